@@ -16,11 +16,11 @@
 use host::settings::Text;
 use seed::fault::{CorruptionSpec, Fault, FaultControl};
 
-use crate::{CorruptionOnset, SelectedHosts, path_phrase_of, per_target_fault};
+use crate::{CorruptionOnset, SelectedHosts, format_of_path_phrase, per_target_fault};
 
 host::settings! {
     /// Whether the end of a file can be corrupted.
-    pub enum FileTailPolicy { Spared = "spared", Corruptible = "hit" }
+    pub enum TailCorruptionPolicy { Spared = "spared", Corruptible = "hit" }
 
     /// The parameters of `bit_rot`.
     pub struct SectorDamageParams {
@@ -29,7 +29,7 @@ host::settings! {
         /// The number of sectors to corrupt.
         places: u64 = "1", "1..1000";
         /// Whether the end of a file can be corrupted.
-        end: FileTailPolicy = "spared";
+        end: TailCorruptionPolicy = "spared";
         /// When the corruption becomes visible: at the next read, at the next boot, or after a
         /// power loss.
         shows: CorruptionOnset = "restart";
@@ -46,10 +46,10 @@ pub fn make_fault(p: SectorDamageParams) -> impl Fault {
 
 /// Returns a fault that permanently corrupts sectors or, if `unreadable`, makes reads of them fail.
 pub fn damage_sectors(p: SectorDamageParams, unreadable: bool) -> impl Fault {
-    let detail = format!(", {} places{}", p.places, path_phrase_of(&p.under));
+    let detail = format!(", {} places{}", p.places, format_of_path_phrase(&p.under));
     let damage = CorruptionSpec {
         unreadable,
-        spares_end: p.end == FileTailPolicy::Spared,
+        spares_end: p.end == TailCorruptionPolicy::Spared,
         shows: p.shows.to_damage_visibility(),
     };
     let inject = move |c: &mut FaultControl<'_>, host| {

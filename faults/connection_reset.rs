@@ -15,7 +15,7 @@ use std::time::Duration;
 use host::unit::{Ratio, nanos, show_duration, show_ratio};
 use seed::fault::{Fault, FaultControl};
 
-use crate::{Direction, FaultTargets, LinkSides, OtherSide};
+use crate::{Direction, FaultTargets, LinkPeers, LinkSides};
 
 host::settings! {
     /// The parameters of `connection_reset`.
@@ -28,7 +28,7 @@ host::settings! {
         /// or those opened by the others.
         direction: Direction = "both";
         /// The hosts on the other side: the other nodes, the clients, or both.
-        others: OtherSide = "nodes";
+        others: LinkPeers = "nodes";
         /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1", "n2"],
         /// ["n3"]].
         between: seed::plan::HostGroups = "";

@@ -18,12 +18,12 @@ use crate::io_fault;
 
 host::settings! {
     /// The directory operations that can be lost.
-    pub enum LossScope { UnsyncedOnly = "unsynced", IncludingSynced = "synced" }
+    pub enum LosableDirOps { UnsyncedOnly = "unsynced", IncludingSynced = "synced" }
 
     /// The parameters of `dir_entry_lost`.
     pub struct DirEntryLostParams {
         /// Whether only unsynced directory operations are lost, or fsynced ones too.
-        reach: LossScope = "unsynced";
+        reach: LosableDirOps = "unsynced";
     }
 }
 
@@ -32,7 +32,7 @@ pub const FAULT_DESCRIPTION: &str = "\
     `synced`, this includes fsynced ones.";
 
 pub fn make_fault(p: DirEntryLostParams) -> impl Fault {
-    let synced = p.reach == LossScope::IncludingSynced;
+    let synced = p.reach == LosableDirOps::IncludingSynced;
     let detail = if synced { ", synced names too" } else { "" };
     io_fault("dir_entry_lost", detail, &Text::default(), IoFaultKind::NamesLost { synced })
 }

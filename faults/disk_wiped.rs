@@ -18,5 +18,5 @@ pub const FAULT_DESCRIPTION: &str =
     "The host goes down and comes back after `lasts` with an empty disk and the same name.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
-    per_target_fault(SelectedHosts, "", |c, h| c.wipe_disk(h), |c, h| c.unwipe(h))
+    per_target_fault(SelectedHosts, "", |c, h| c.wipe_disk(h), |c, h| c.boot_after_wipe(h))
 }

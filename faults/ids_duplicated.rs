@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, show_duration};
 use seed::fault::Fault;
-use seed::workload::RetryHint;
+use seed::workload::RetryOverride;
 
 use crate::retry_storm::ClientRetryFault;
 
@@ -44,7 +44,7 @@ pub fn make_fault(p: IdsDuplicatedParams) -> impl Fault {
     let timeline_detail = format!(", {to} after {}", show_duration(p.after));
     ClientRetryFault {
         client_fraction: p.share,
-        hint: RetryHint::Repeat { after: p.after, elsewhere },
+        requested_behaviour: RetryOverride::Repeat { after: p.after, elsewhere },
         timeline_detail,
         kind: "ids_duplicated",
     }

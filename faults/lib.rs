@@ -24,9 +24,9 @@ use std::sync::Arc;
 
 use host::Rng;
 use host::settings::Text;
-use seed::fault::{DamageVisibility, Fault, FaultControl, IoFaultKind};
+use seed::fault::{DamageOnset, Fault, FaultControl, IoFaultKind};
 use seed::plan::HostGroups;
-use seed::registry::{Definition, fault};
+use seed::registry::{Definition, define_fault};
 
 /// Declares and registers the fault modules. Each has a description (`FAULT_DESCRIPTION`) and a
 /// constructor (`make_fault`). `cargo fmt` only finds modules inside a macro with this name and
@@ -37,7 +37,7 @@ macro_rules! cfg_if {
 
         /// Returns the registry entries of all built-in faults.
         pub fn words() -> Vec<Definition<Arc<dyn Fault>>> {
-            vec![$(fault(stringify!($word), $word::FAULT_DESCRIPTION, $word::make_fault)),*]
+            vec![$(define_fault(stringify!($word), $word::FAULT_DESCRIPTION, $word::make_fault)),*]
         }
     };
 }
@@ -255,33 +255,33 @@ host::settings! {
     /// The direction of the affected links: both ways, out of the selected hosts, or into them.
     pub enum Direction { Both = "both", Out = "out", In = "in" }
     /// The hosts on the other side of the affected links: the other nodes, the clients, or both.
-    pub enum OtherSide { Nodes = "nodes", Clients = "clients", All = "all" }
+    pub enum LinkPeers { Nodes = "nodes", Clients = "clients", All = "all" }
 }
 
 impl CorruptionOnset {
-    fn to_damage_visibility(self) -> DamageVisibility {
+    fn to_damage_visibility(self) -> DamageOnset {
         match self {
-            CorruptionOnset::Now => DamageVisibility::Now,
-            CorruptionOnset::Restart => DamageVisibility::Restart,
-            CorruptionOnset::PowerLoss => DamageVisibility::PowerLoss,
+            CorruptionOnset::Now => DamageOnset::Now,
+            CorruptionOnset::Restart => DamageOnset::Restart,
+            CorruptionOnset::PowerLoss => DamageOnset::PowerLoss,
         }
     }
 }
 
 /// Returns a suffix such as ` of wal/`, or an empty string if all files are affected.
-fn path_phrase_of(under: &Text) -> String {
+fn format_of_path_phrase(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" of {}", under.0) }
 }
 
 /// Returns a suffix such as ` to wal/`, or an empty string if all files are affected.
-fn path_phrase_to(under: &Text) -> String {
+fn format_to_path_phrase(under: &Text) -> String {
     if under.0.is_empty() { String::new() } else { format!(" to {}", under.0) }
 }
 
 /// The sides of a link fault: the selected hosts and the others, or groups of the selected hosts.
 struct LinkSides {
     direction: Direction,
-    others: OtherSide,
+    others: LinkPeers,
     host_groups: HostGroups,
 }
 
@@ -296,7 +296,7 @@ macro_rules! link_settings {
                 /// hosts, or those sent to them.
                 direction: crate::Direction = "both";
                 /// The hosts on the other side: the other nodes, the clients, or both.
-                others: crate::OtherSide = "nodes";
+                others: crate::LinkPeers = "nodes";
                 /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1",
                 /// "n2"], ["n3"]].
                 between: seed::plan::HostGroups = "";
@@ -323,9 +323,9 @@ impl LinkSides {
         hosts: usize,
     ) -> Vec<(usize, usize)> {
         let others = match self.others {
-            OtherSide::Nodes => 0..nodes,
-            OtherSide::Clients => nodes..hosts,
-            OtherSide::All => 0..hosts,
+            LinkPeers::Nodes => 0..nodes,
+            LinkPeers::Clients => nodes..hosts,
+            LinkPeers::All => 0..hosts,
         };
         let others: Vec<usize> = others.filter(|h| !selected.contains(h)).collect();
         let groups = match self.host_groups.0.is_empty() {
@@ -357,9 +357,9 @@ impl LinkSides {
         [both, out, into]: [&str; 3],
     ) -> String {
         let others = match self.others {
-            OtherSide::Nodes => "the others",
-            OtherSide::Clients => "the clients",
-            OtherSide::All => "all others",
+            LinkPeers::Nodes => "the others",
+            LinkPeers::Clients => "the clients",
+            LinkPeers::All => "all others",
         };
         let sides = match self.host_groups.0.is_empty() {
             true => vec![join_host_names(control, selected), others.to_string()],
@@ -395,7 +395,7 @@ impl FaultTargets for LinkSides {
 #[doc(hidden)]
 pub use self::CorruptionOnset as Shown;
 #[doc(hidden)]
-pub use self::OtherSide as Others;
+pub use self::LinkPeers as Others;
 
 #[cfg(test)]
 mod tests {
@@ -403,7 +403,7 @@ mod tests {
 
     use seed::registry::Params;
 
-    use super::{Direction::*, HostGroups, LinkSides, OtherSide::*};
+    use super::{Direction::*, HostGroups, LinkPeers::*, LinkSides};
 
     #[test]
     fn only_links_between_the_sides_are_affected() {

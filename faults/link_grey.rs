@@ -39,7 +39,7 @@ pub fn make_fault(p: Params) -> impl Fault {
     };
     let restore = |c: &mut FaultControl<'_>, (a, b)| {
         c.unslow_link(a, b);
-        c.stop_losing_frames(a, b);
+        c.undo_lose_frames(a, b);
     };
     per_target_fault(p.sides(), detail, slow, restore).with_end_event("link_grey")
 }

@@ -29,6 +29,6 @@ pub const FAULT_DESCRIPTION: &str = "\
 pub fn make_fault(p: Params) -> impl Fault {
     let detail = format!(", {} lost", show_ratio(p.loss));
     let inject = move |c: &mut FaultControl<'_>, (a, b)| c.lose_frames(a, b, p.loss);
-    per_target_fault(p.sides(), detail, inject, |c, (a, b)| c.stop_losing_frames(a, b))
+    per_target_fault(p.sides(), detail, inject, |c, (a, b)| c.undo_lose_frames(a, b))
         .with_end_event("link_lossy")
 }

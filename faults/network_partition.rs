@@ -14,7 +14,7 @@
 use seed::fault::{Fault, FaultControl};
 use seed::plan::HostGroups;
 
-use crate::{Direction, FaultTargets, LinkSides, OtherSide, link_partition_fault};
+use crate::{Direction, FaultTargets, LinkPeers, LinkSides, link_partition_fault};
 
 host::settings! {
     /// The parameters of `network_partition`.
@@ -40,7 +40,7 @@ impl NetworkPartitionParams {
     fn sides(&self) -> LinkSides {
         LinkSides {
             direction: self.direction,
-            others: OtherSide::Nodes,
+            others: LinkPeers::Nodes,
             host_groups: self.between.clone(),
         }
     }

@@ -12,7 +12,7 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{io_fault, path_phrase_of};
+use crate::{format_of_path_phrase, io_fault};
 
 host::settings! {
     /// The parameters of `read_error`.
@@ -28,6 +28,6 @@ pub const FAULT_DESCRIPTION: &str = "\
     Fails a fraction of the host's reads for `lasts`. No data is lost.";
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {
-    let detail = format!(", {} of reads{}", show_ratio(p.share), path_phrase_of(&p.under));
+    let detail = format!(", {} of reads{}", show_ratio(p.share), format_of_path_phrase(&p.under));
     io_fault("read_error", detail, &p.under, IoFaultKind::ReadError(p.share))
 }

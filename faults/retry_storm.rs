@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use host::unit::{Ratio, show_duration};
 use seed::fault::{Fault, FaultControl};
-use seed::workload::RetryHint;
+use seed::workload::RetryOverride;
 
 /// A fault that sets a retry hint on a random fraction of the clients.
 pub struct ClientRetryFault {
     /// The probability that a client is affected.
     pub client_fraction: Ratio,
     /// The retry behaviour requested from the affected clients.
-    pub hint: RetryHint,
+    pub requested_behaviour: RetryOverride,
     /// A description of the hint for the timeline.
     pub timeline_detail: String,
     /// The fault's kind, as written in a scenario.
@@ -32,13 +32,13 @@ impl Fault for ClientRetryFault {
     fn begin(&self, control: &mut FaultControl<'_>, _: &[usize]) -> String {
         let clients = control.sample_clients(self.client_fraction);
         for client in &clients {
-            control.set_retry_hint(*client, self.hint);
+            control.set_retry_override(*client, self.requested_behaviour);
         }
         format!("{} clients{}", clients.len(), self.timeline_detail)
     }
 
     fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
-        control.clear_retry_hints();
+        control.clear_retry_overrides();
         control.emit_fault_ended(self.kind, hosts);
     }
 }
@@ -58,7 +58,12 @@ pub const FAULT_DESCRIPTION: &str = "\
     retries immediately.";
 
 pub fn make_fault(p: RetryStormParams) -> impl Fault {
-    let hint = RetryHint::Hurry { within: p.within };
+    let requested_behaviour = RetryOverride::Hurry { within: p.within };
     let timeline_detail = format!(", after {}", show_duration(p.within));
-    ClientRetryFault { client_fraction: p.share, hint, timeline_detail, kind: "retry_storm" }
+    ClientRetryFault {
+        client_fraction: p.share,
+        requested_behaviour,
+        timeline_detail,
+        kind: "retry_storm",
+    }
 }

@@ -14,7 +14,7 @@ use crate::{SelectedHosts, per_target_fault};
 
 host::settings! {
     /// The parameters of `stop`.
-    pub struct StopParams {
+    pub struct StopFaultParams {
         /// Settings that apply from the restart onwards, such as "pre_vote=on heartbeat=50ms".
         set: NodeSettingOverrides = "";
     }
@@ -24,7 +24,7 @@ pub const FAULT_DESCRIPTION: &str = "\
     Stops the node gracefully and restarts it after `lasts`, or as soon as it exits if that takes \
     longer.";
 
-pub fn make_fault(p: StopParams) -> impl Fault {
+pub fn make_fault(p: StopFaultParams) -> impl Fault {
     let detail = p.set.timeline_suffix();
     let stop = move |c: &mut FaultControl<'_>, h| {
         c.override_settings(h, &p.set);

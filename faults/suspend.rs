@@ -16,7 +16,7 @@ use seed::fault::{Fault, FaultControl};
 use seed::plan::HostGroups;
 use seed::registry::NoParams;
 
-use crate::{Direction, FaultTargets, LinkSides, OtherSide, join_host_names};
+use crate::{Direction, FaultTargets, LinkPeers, LinkSides, join_host_names};
 
 pub const FAULT_DESCRIPTION: &str = "\
     Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, but \
@@ -31,7 +31,7 @@ struct SuspendFault;
 /// The links in both directions between the selected hosts and all other nodes and clients.
 const ALL_LINKS: LinkSides = LinkSides {
     direction: Direction::Both,
-    others: OtherSide::All,
+    others: LinkPeers::All,
     host_groups: HostGroups(Vec::new()),
 };
 

@@ -18,7 +18,7 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{io_fault, path_phrase_of};
+use crate::{format_of_path_phrase, io_fault};
 
 host::settings! {
     /// The state of the dirty pages after a failed fsync.
@@ -44,7 +44,7 @@ pub fn make_fault(p: SyncErrorParams) -> impl Fault {
     let detail = format!(
         ", {} of syncs{}, {}",
         show_ratio(p.share),
-        path_phrase_of(&p.under),
+        format_of_path_phrase(&p.under),
         p.after.word()
     );
     let trouble = match p.after {

@@ -17,7 +17,7 @@ use host::settings::Text;
 use host::unit::nanos;
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{io_fault, path_phrase_of};
+use crate::{format_of_path_phrase, io_fault};
 
 host::settings! {
     /// The parameters of `sync_lies`.
@@ -35,7 +35,7 @@ pub const FAULT_DESCRIPTION: &str = "\
     after the fsync. A power loss before then can lose the data.";
 
 pub fn make_fault(p: SyncLiesParams) -> impl Fault {
-    let detail = path_phrase_of(&p.under).replacen(' ', ", ", 1);
+    let detail = format_of_path_phrase(&p.under).replacen(' ', ", ", 1);
     let delay = (!p.delay.is_zero()).then(|| nanos(p.delay));
     io_fault("sync_lies", detail, &p.under, IoFaultKind::SyncLies(delay))
 }

@@ -11,12 +11,12 @@ use host::unit::show_ratio;
 use seed::fault::{Fault, IoFaultKind};
 
 use crate::read_error::IoErrorParams;
-use crate::{io_fault, path_phrase_of};
+use crate::{format_of_path_phrase, io_fault};
 
 pub const FAULT_DESCRIPTION: &str =
     "Fails a fraction of the host's writes for `lasts`. A failed write changes nothing.";
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {
-    let detail = format!(", {} of writes{}", show_ratio(p.share), path_phrase_of(&p.under));
+    let detail = format!(", {} of writes{}", show_ratio(p.share), format_of_path_phrase(&p.under));
     io_fault("write_error", detail, &p.under, IoFaultKind::WriteError(p.share))
 }

@@ -14,7 +14,7 @@ use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
 
-use crate::{CorruptionOnset, io_fault, path_phrase_to};
+use crate::{CorruptionOnset, format_to_path_phrase, io_fault};
 
 host::settings! {
     /// The parameters of `write_misdirected`.
@@ -34,7 +34,7 @@ pub const FAULT_DESCRIPTION: &str = "\
     succeeds. The corruption becomes visible when the page cache is dropped.";
 
 pub fn make_fault(p: WriteMisdirectedParams) -> impl Fault {
-    let detail = format!(", {} of writes{}", show_ratio(p.share), path_phrase_to(&p.under));
+    let detail = format!(", {} of writes{}", show_ratio(p.share), format_to_path_phrase(&p.under));
     io_fault(
         "write_misdirected",
         detail,

@@ -54,24 +54,30 @@ impl Host {
     }
 
     /// Returns a placeholder for the addresses of all hosts, including this one.
-    pub fn hosts(&self, port: u16) -> String {
+    pub fn all_addresses(&self, port: u16) -> String {
         format!("{{hosts:{port}}}")
+    }
+
+    /// The released name of [`Self::all_addresses`].
+    #[doc(hidden)]
+    pub fn hosts(&self, port: u16) -> String {
+        self.all_addresses(port)
     }
 }
 
 /// The output of a client's future: `()`, or a `Result` whose error means that the client failed.
-pub trait Outcome {
+pub trait ClientReturnValue {
     /// Returns the failure message, or `None` on success.
     fn failure(self) -> Option<String>;
 }
 
-impl Outcome for () {
+impl ClientReturnValue for () {
     fn failure(self) -> Option<String> {
         None
     }
 }
 
-impl<E: Debug> Outcome for Result<(), E> {
+impl<E: Debug> ClientReturnValue for Result<(), E> {
     fn failure(self) -> Option<String> {
         self.err().map(|error| format!("{error:?}"))
     }
@@ -79,17 +85,17 @@ impl<E: Debug> Outcome for Result<(), E> {
 
 type ClientFn = Box<dyn Fn(Client) -> Pin<Box<dyn Future<Output = Option<String>>>>>;
 
-enum StormTarget {
+enum ProgramUnderTest {
     Program(PathBuf),
     MainFunction(Box<dyn Fn()>),
 }
 
 /// A builder for a test that runs your program under injected faults.
 pub struct Storm {
-    target: StormTarget,
+    program_under_test: ProgramUnderTest,
     program_args: Vec<String>,
     host_count: u64,
-    client: Option<ClientFn>,
+    client_fn: Option<ClientFn>,
     seeds: Range<u64>,
     simulator_args: Vec<String>,
 }
@@ -97,21 +103,23 @@ pub struct Storm {
 impl Storm {
     /// Creates a storm that tests a binary, such as `env!("CARGO_BIN_EXE_shop")`.
     pub fn new(program: impl Into<PathBuf>) -> Storm {
-        Storm::with_target(StormTarget::Program(program.into()))
+        Storm::with_program_under_test(ProgramUnderTest::Program(program.into()))
     }
 
     /// Creates a storm that tests a `main` function, such as `shop::main`. The function takes no
     /// arguments, and should store its data under `/data`.
     pub fn of<T: 'static>(main: fn() -> T) -> Storm {
-        Storm::with_target(StormTarget::MainFunction(Box::new(move || drop(main()))))
+        Storm::with_program_under_test(ProgramUnderTest::MainFunction(Box::new(move || {
+            drop(main())
+        })))
     }
 
-    fn with_target(target: StormTarget) -> Storm {
+    fn with_program_under_test(program_under_test: ProgramUnderTest) -> Storm {
         Storm {
-            target,
+            program_under_test,
             program_args: Vec::new(),
             host_count: 1,
-            client: None,
+            client_fn: None,
             seeds: 0..20,
             simulator_args: Vec::new(),
         }
@@ -138,14 +146,14 @@ impl Storm {
     pub fn client<F>(self, work: impl Fn(Client) -> F + 'static) -> Storm
     where
         F: Future + 'static,
-        F::Output: Outcome,
+        F::Output: ClientReturnValue,
     {
         let work = move |client| {
             let work = work(client);
             Box::pin(async move { work.await.failure() })
                 as Pin<Box<dyn Future<Output = Option<String>>>>
         };
-        Storm { client: Some(Box::new(work)), ..self }
+        Storm { client_fn: Some(Box::new(work)), ..self }
     }
 
     /// Sets the seeds. Each seed is a separate run with its own faults. The default is `0..20`.
@@ -173,24 +181,24 @@ impl Storm {
     #[track_caller]
     pub fn run(self) {
         match std::env::var(ROLE_ENV_VAR).as_deref() {
-            Ok("client") => self.run_client(),
-            Ok("host") => match self.target {
-                StormTarget::MainFunction(main) => {
+            Ok("client") => self.run_as_client(),
+            Ok("host") => match self.program_under_test {
+                ProgramUnderTest::MainFunction(main) => {
                     main();
                     std::process::exit(0)
                 }
-                StormTarget::Program(_) => std::process::exit(127),
+                ProgramUnderTest::Program(_) => std::process::exit(127),
             },
             _ => self.run_simulator(),
         }
     }
 
-    fn run_client(self) -> ! {
+    fn run_as_client(self) -> ! {
         // End the line that the test harness has started.
         println!();
         let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("failed to build a tokio runtime on the simulated host");
-        let work = self.client.expect("the client role requires `Storm::client`");
+        let work = self.client_fn.expect("the client role requires `Storm::client`");
         let failure = runtime.block_on(work(Client::from_env()));
         if let Some(why) = &failure {
             println!("{why}");
@@ -214,8 +222,8 @@ impl Storm {
     #[track_caller]
     fn run_simulator(self) {
         let test = current_test_name();
-        let args_are_valid =
-            self.program_args.is_empty() || matches!(self.target, StormTarget::Program(_));
+        let args_are_valid = self.program_args.is_empty()
+            || matches!(self.program_under_test, ProgramUnderTest::Program(_));
         assert!(
             args_are_valid,
             "`Storm::args` cannot be used with `Storm::of`; use environment variables instead"
@@ -231,15 +239,15 @@ impl Storm {
         std::fs::create_dir_all(&scenario_dir)
             .expect("failed to create the directory for the scenario");
         command.arg("--save").arg(scenario_dir.join(format!("{}.toml", test.replace("::", "."))));
-        if self.client.is_some() {
+        if self.client_fn.is_some() {
             let client_args: Vec<String> =
                 Storm::reexec_command("client", &test).iter().map(|arg| shell_quote(arg)).collect();
             command.args(["--client", &client_args.join(" ")]);
         }
         command.args(&self.simulator_args).arg("--");
-        match &self.target {
-            StormTarget::Program(path) => command.arg(path),
-            StormTarget::MainFunction(_) => command.args(Storm::reexec_command("host", &test)),
+        match &self.program_under_test {
+            ProgramUnderTest::Program(path) => command.arg(path),
+            ProgramUnderTest::MainFunction(_) => command.args(Storm::reexec_command("host", &test)),
         };
         let output = command
             .args(&self.program_args)
@@ -318,3 +326,7 @@ fn simulator_binary() -> &'static Path {
         program
     })
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::ClientReturnValue as Outcome;

@@ -16,7 +16,7 @@ macro_rules! cfg_if {
 
         pub(crate) fn definitions() -> Vec<seed::registry::Definition<std::sync::Arc<dyn seed::workload::Workload>>> {
             vec![$({
-                let definition = seed::registry::workload(stringify!($name), $name::WORKLOAD_DESCRIPTION, $name::make_workload);
+                let definition = seed::registry::define_workload(stringify!($name), $name::WORKLOAD_DESCRIPTION, $name::make_workload);
                 $(let definition = with_attribute!(definition, $($attribute)+);)*
                 definition
             }),*]

@@ -5,8 +5,8 @@ use host::{Addr, DeliveryMode, Host};
 use seed::outcome::Outcome;
 
 use crate::bench::{
-    Recorder, TOY_CLASS, clone_recorded, effect_count, fault_toml, ms, recording_registry,
-    registry_with_node, run_hint_sampling,
+    Recorder, TOY_CLASS, clone_recorded, effect_count, fault_toml, ms, registry_with_node,
+    registry_with_shared_state, run_retry_hint_scenario,
 };
 
 /// One wake-up, in nanoseconds: the deadline, the monotonic clock's reading, and the wall clock
@@ -36,9 +36,9 @@ async fn sleeping_node(host: Host, recorder: Recorder<(String, Wakeup)>) -> std:
     }
 }
 
-fn run_sleepers(faults: &str, seed: u64) -> (Outcome, [Vec<Wakeup>; 2]) {
-    let (registry, recorder) = recording_registry(sleeping_node);
-    let outcome = run_hint_sampling(registry, faults, seed);
+fn run_sleeping_nodes(faults: &str, seed: u64) -> (Outcome, [Vec<Wakeup>; 2]) {
+    let (registry, recorder) = registry_with_shared_state(sleeping_node);
+    let outcome = run_retry_hint_scenario(registry, faults, seed);
     let of = |name: &str| {
         clone_recorded(&recorder).into_iter().filter(|w| w.0 == name).map(|w| w.1).collect()
     };
@@ -55,7 +55,8 @@ fn cpu_steal_delays_threads_by_quanta() {
     let mut late = 0;
     let mut all = 0;
     for seed in 0..6 {
-        let (outcome, [affected, unaffected]) = run_sleepers(&fault_toml("cpu_steal", rest), seed);
+        let (outcome, [affected, unaffected]) =
+            run_sleeping_nodes(&fault_toml("cpu_steal", rest), seed);
         let us = wakeup_delays_us(&affected);
         late += us.iter().filter(|us| **us > 100).count();
         all += us.len();
@@ -70,7 +71,7 @@ fn cpu_steal_delays_threads_by_quanta() {
 #[test]
 fn timers_are_late_by_at_most_the_limit() {
     let rest = "on=n1 when=100ms lasts=500ms by=3ms";
-    let (outcome, [affected, unaffected]) = run_sleepers(&fault_toml("timers_late", rest), 1);
+    let (outcome, [affected, unaffected]) = run_sleeping_nodes(&fault_toml("timers_late", rest), 1);
     let us = wakeup_delays_us(&affected);
     assert!(us.iter().all(|us| *us <= 3_010) && us.iter().any(|us| *us > 1_500), "{us:?}");
     assert!(wakeup_delays_us(&unaffected).iter().all(|us| *us < 100));
@@ -81,14 +82,15 @@ fn timers_are_late_by_at_most_the_limit() {
 #[test]
 fn coarse_clock_reads_multiples_of_its_step() {
     let rest = "on=n1 when=100ms lasts=500ms step=15ms";
-    let (outcome, [affected, unaffected]) = run_sleepers(&fault_toml("clock_coarse", rest), 1);
+    let (outcome, [affected, unaffected]) =
+        run_sleeping_nodes(&fault_toml("clock_coarse", rest), 1);
     let coarse =
         |wakes: &[Wakeup]| wakes.iter().filter(|w| w.monotonic_ns % 15_000_000 == 0).count();
     assert!((30..=36).contains(&coarse(&affected)), "{}", coarse(&affected));
     assert_eq!(coarse(&unaffected), 0);
     // A sleeping task must not be polled repeatedly until the coarse clock reaches its deadline.
     let polls = outcome.polls;
-    let (baseline, _) = run_sleepers("", 1);
+    let (baseline, _) = run_sleeping_nodes("", 1);
     assert!(polls < baseline.polls, "{polls} and {}", baseline.polls);
     assert!(effect_count(&outcome, "clock_coarse") > 60);
 }
@@ -96,7 +98,8 @@ fn coarse_clock_reads_multiples_of_its_step() {
 #[test]
 fn strobed_wall_clock_alternates_and_ends_without_offset() {
     let rest = "on=n1 when=100ms lasts=515ms by=2s period=10ms";
-    let (outcome, [affected, unaffected]) = run_sleepers(&fault_toml("clock_strobe", rest), 1);
+    let (outcome, [affected, unaffected]) =
+        run_sleeping_nodes(&fault_toml("clock_strobe", rest), 1);
     let first = affected[0].wall_offset_ns;
     let off: Vec<bool> = affected.iter().map(|w| w.wall_offset_ns != first).collect();
     assert!(
@@ -139,9 +142,9 @@ async fn record_arrivals(host: Host, recorder: Recorder<(u64, u64)>) -> std::io:
 #[test]
 fn suspended_clock_loses_the_suspended_time() {
     for process in ["runs", "stops"] {
-        let (registry, recorder) = recording_registry(record_arrivals);
+        let (registry, recorder) = registry_with_shared_state(record_arrivals);
         let rest = format!("on=n1 when=100ms lasts=400ms process={process}");
-        let outcome = run_hint_sampling(registry, &fault_toml("clock_suspended", &rest), 1);
+        let outcome = run_retry_hint_scenario(registry, &fault_toml("clock_suspended", &rest), 1);
         let all = clone_recorded(&recorder);
         let (frames, clock_ms) = *all.last().unwrap();
         // Messages are sent every 10 ms by n2's clock, which is unaffected.
@@ -158,7 +161,7 @@ fn suspended_clock_loses_the_suspended_time() {
 #[test]
 fn suspended_host_wakes_late_and_its_clock_counts_the_time() {
     let rest = "on=n1 when=100ms lasts=400ms";
-    let (outcome, [affected, unaffected]) = run_sleepers(&fault_toml("suspend", rest), 1);
+    let (outcome, [affected, unaffected]) = run_sleeping_nodes(&fault_toml("suspend", rest), 1);
     let fewer = unaffected.len() - affected.len();
     assert!((54..=60).contains(&fewer), "expected about 57 fewer wake-ups in 400 ms, got {fewer}");
     let us = wakeup_delays_us(&affected);
@@ -177,7 +180,7 @@ fn clock_faults_have_no_effect_if_the_clock_is_unused() {
     for kind in ["clock_drift", "clock_step", "clock_strobe", "clock_suspended"] {
         let registry = registry_with_node(|_, _| std::future::pending());
         let rest = "on=n1 when=100ms lasts=400ms";
-        let outcome = run_hint_sampling(registry, &fault_toml(kind, rest), 1);
+        let outcome = run_retry_hint_scenario(registry, &fault_toml(kind, rest), 1);
         assert_eq!(effect_count(&outcome, kind), 0, "{kind}");
         assert!(outcome.faults.iter().any(|f| f.fired == 1), "{kind} never began");
     }
@@ -186,7 +189,7 @@ fn clock_faults_have_no_effect_if_the_clock_is_unused() {
 #[test]
 fn sleep_resumes_with_its_remaining_time_after_a_clock_suspension() {
     let rest = "on=n1 when=100ms lasts=400ms process=runs";
-    let (_, [affected, unaffected]) = run_sleepers(&fault_toml("clock_suspended", rest), 1);
+    let (_, [affected, unaffected]) = run_sleeping_nodes(&fault_toml("clock_suspended", rest), 1);
     let fewer = unaffected.len() - affected.len();
     assert!((54..=60).contains(&fewer), "expected about 57 fewer wake-ups in 400 ms, got {fewer}");
     assert!(wakeup_delays_us(&affected).iter().all(|us| *us < 100), "late on its own clock");

@@ -13,8 +13,8 @@ use seed::registry::Registry;
 use seed::run::{Options, run};
 
 use crate::bench::{
-    self, IDLE_SCENARIO, TOY_CLASS, TestScenario, effect_count, faults_toml, recording_registry,
-    replay_saved_plan,
+    self, IDLE_SCENARIO, TOY_CLASS, TestScenario, effect_count, faults_toml,
+    registry_with_shared_state, replay_saved_plan,
 };
 
 const RECORD_LEN: usize = 700;
@@ -38,7 +38,7 @@ struct DiskAtBoot {
 /// and the fsynced lengths.
 #[derive(Default)]
 struct DiskObservations {
-    boots: Vec<DiskAtBoot>,
+    disk_at_each_boot: Vec<DiskAtBoot>,
     failed_operations: Vec<&'static str>,
     slowest_iteration: Duration,
     fsynced_len_by_host: std::collections::BTreeMap<String, u64>,
@@ -48,7 +48,7 @@ type SharedObservations = Arc<Mutex<DiskObservations>>;
 
 /// Appends and fsyncs a record every 5 ms, and creates files every 20 ms. Records errors, and
 /// continues after them if `tolerates_errors`.
-async fn log_writer(
+async fn log_writer_node(
     host: Host,
     observations: SharedObservations,
     tolerates_errors: bool,
@@ -76,7 +76,7 @@ async fn log_writer(
         read_failed: error,
         fsynced_len,
     };
-    observations.lock().unwrap().boots.push(boot);
+    observations.lock().unwrap().disk_at_each_boot.push(boot);
     // Drop any partial record, so that new records are aligned.
     let whole = log_len / RECORD_LEN as u64 * RECORD_LEN as u64;
     let _ = file.truncate(whole).await;
@@ -130,7 +130,9 @@ const DISK_SCENARIO: TestScenario<'_> =
     TestScenario { durations_toml: "duration = \"1s\"\nsettle = \"500ms\"", ..IDLE_SCENARIO };
 
 fn log_writer_registry(tolerates_errors: bool) -> (&'static Registry, SharedObservations) {
-    recording_registry(move |host, observations| log_writer(host, observations, tolerates_errors))
+    registry_with_shared_state(move |host, observations| {
+        log_writer_node(host, observations, tolerates_errors)
+    })
 }
 
 /// Runs the node and returns the outcome, n1's disk state at its last boot, and all observations.
@@ -142,13 +144,13 @@ fn run_log_writer(
     let (registry, observations) = log_writer_registry(tolerates_errors);
     let outcome = DISK_SCENARIO.run_expecting_pass(registry, faults, seed);
     let observations = std::mem::take(&mut *observations.lock().unwrap());
-    for other in observations.boots.iter().filter(|f| f.host != "n1") {
+    for other in observations.disk_at_each_boot.iter().filter(|f| f.host != "n1") {
         assert!(
             other.corrupt_bytes == 0 && !other.read_failed && other.log_len == other.fsynced_len,
             "{other:?}"
         );
     }
-    let last = observations.boots.iter().rfind(|f| f.host == "n1").cloned().unwrap();
+    let last = observations.disk_at_each_boot.iter().rfind(|f| f.host == "n1").cloned().unwrap();
     (outcome, last, observations)
 }
 
@@ -156,7 +158,7 @@ fn n1_fault_toml(kind: &str, rest: &str) -> String {
     bench::fault_toml(kind, &format!("on=n1 {rest}"))
 }
 
-const TOLERATE_ONE_DATA_LOSS: &str = "[tolerates]\nforgets = 1\n";
+const TOLERATE_ONE_NODE_DATA_LOSS: &str = "[tolerates]\nforgets = 1\n";
 /// Power is lost at 600 ms of the load, for 50 ms.
 const POWER_LOSS_TOML: &str =
     "[[fault]]\nkind = \"power_loss\"\non = \"n1\"\nwhen = \"600ms\"\nlasts = \"50ms\"\n";
@@ -193,7 +195,7 @@ fn lost_writes_appear_when_the_page_cache_is_dropped() {
     ] {
         let lost = n1_fault_toml("write_lost", &format!("{rest} shows={shows}"));
         let (outcome, boot, _) =
-            run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{lost}{ends}"), 1, false);
+            run_log_writer(&format!("{TOLERATE_ONE_NODE_DATA_LOSS}{lost}{ends}"), 1, false);
         assert_eq!(boot.corrupt_bytes == 0, hidden, "{shows}: {boot:?}");
         let lost = boot.corrupt_bytes / RECORD_LEN as u64;
         assert_eq!(effect_count(&outcome, "write_lost"), lost, "whole records read as zeroes");
@@ -205,7 +207,7 @@ fn lost_writes_appear_when_the_page_cache_is_dropped() {
 fn misdirected_write_corrupts_two_locations() {
     let rest = format!("{LONG_FAULT_TIMING} share=10% under=log");
     let faults = format!(
-        "{TOLERATE_ONE_DATA_LOSS}{}{POWER_LOSS_TOML}",
+        "{TOLERATE_ONE_NODE_DATA_LOSS}{}{POWER_LOSS_TOML}",
         n1_fault_toml("write_misdirected", &rest)
     );
     let (outcome, boot, _) = run_log_writer(&faults, 1, false);
@@ -230,7 +232,8 @@ fn bit_rot_and_sector_errors_appear_and_stay_within_the_budget() {
         let crash = CRASH_TOML.replace("n1", "n1,n2,n3");
         let (outcome, _, observations) = run_log_writer(&format!("{all}{crash}"), 1, true);
         assert!(effect_count(&outcome, kind) >= 3);
-        let corrupted = observations.boots.iter().filter(|f| f.corrupt_bytes > 0 || f.read_failed);
+        let corrupted =
+            observations.disk_at_each_boot.iter().filter(|f| f.corrupt_bytes > 0 || f.read_failed);
         assert!(corrupted.map(|f| f.host.as_str()).all(|host| host == "n1"));
         // The damage is invisible while the pages are cached.
         let (outcome, _, observations) =
@@ -289,7 +292,7 @@ fn reads_and_writes_fail_at_the_configured_rate() {
 fn node_that_exits_on_an_io_error_is_restarted() {
     let rest = "when=300ms lasts=300ms share=20%";
     let (outcome, _, observations) = run_log_writer(&n1_fault_toml("write_error", rest), 1, false);
-    let boots = observations.boots.iter().filter(|f| f.host == "n1").count();
+    let boots = observations.disk_at_each_boot.iter().filter(|f| f.host == "n1").count();
     assert_eq!(boots as u64, 1 + effect_count(&outcome, "write_error"));
     assert!((2..5).contains(&boots), "{boots}");
 }
@@ -330,7 +333,7 @@ fn failed_fsync_follows_the_after_mode() {
 fn power_loss_exposes_a_lying_fsync() {
     let lies = |rest: &str, ends: &str, seed| {
         let lies = n1_fault_toml("sync_lies", &format!("{LONG_FAULT_TIMING}\n{rest}"));
-        run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{lies}{ends}"), seed, false)
+        run_log_writer(&format!("{TOLERATE_ONE_NODE_DATA_LOSS}{lies}{ends}"), seed, false)
     };
     let (outcome, boot, _) = lies("", CRASH_TOML, 1);
     assert!(boot.log_len >= boot.fsynced_len, "a crash must not lose data");
@@ -361,11 +364,11 @@ fn power_loss_undoes_directory_operations() {
         let mut deep = 0;
         for seed in 0..10 {
             let (outcome, boot, observations) = run_log_writer(
-                &format!("{TOLERATE_ONE_DATA_LOSS}{lost}{POWER_LOSS_TOML}"),
+                &format!("{TOLERATE_ONE_NODE_DATA_LOSS}{lost}{POWER_LOSS_TOML}"),
                 seed,
                 false,
             );
-            let before = observations.boots.iter().filter(|f| f.host == "n1").count();
+            let before = observations.disk_at_each_boot.iter().filter(|f| f.host == "n1").count();
             assert_eq!(before, 2, "{boot:?}");
             undone += effect_count(&outcome, "dir_entry_lost");
             // The node creates a file after every fourth record.
@@ -396,24 +399,25 @@ fn fail_slow_disk_is_slow_intermittently() {
 #[test]
 fn a_wiped_disk_is_empty_and_a_restored_one_old() {
     let wiped = n1_fault_toml("disk_wiped", "when=600ms lasts=50ms");
-    let (outcome, boot, _) = run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{wiped}"), 1, false);
+    let (outcome, boot, _) =
+        run_log_writer(&format!("{TOLERATE_ONE_NODE_DATA_LOSS}{wiped}"), 1, false);
     assert_eq!((boot.log_len, boot.other_file_names.len()), (0, 0));
     assert!(boot.fsynced_len > 50_000 && effect_count(&outcome, "disk_wiped") == 1);
     let restored = n1_fault_toml("disk_restored", "when=300ms lasts=300ms");
     let (outcome, boot, _) =
-        run_log_writer(&format!("{TOLERATE_ONE_DATA_LOSS}{restored}"), 1, false);
+        run_log_writer(&format!("{TOLERATE_ONE_NODE_DATA_LOSS}{restored}"), 1, false);
     assert!(boot.log_len > 10_000 && boot.log_len + 20_000 < boot.fsynced_len, "{boot:?}");
     assert_eq!((boot.corrupt_bytes, effect_count(&outcome, "disk_restored")), (0, 1));
     // Other faults may take the host down and restart it in the meantime.
     let both = format!(
-        "{TOLERATE_ONE_DATA_LOSS}{wiped}{}{POWER_LOSS_TOML}",
+        "{TOLERATE_ONE_NODE_DATA_LOSS}{wiped}{}{POWER_LOSS_TOML}",
         n1_fault_toml("disk_restored", "when=590ms lasts=40ms")
     );
     let (_, boot, _) = run_log_writer(&both, 1, false);
     assert!(boot.log_len > 10_000, "the restored disk is the later one: {boot:?}");
 }
 
-const TOLERATE_TWO_BAD_DISKS: &str = "[tolerates]\ndamages = 2\nforgets = 2\n";
+const TWO_BAD_DISKS_TOML: &str = "[tolerates]\ndamages = 2\nforgets = 2\n";
 /// All disk faults together, with random parameters, for a node that tolerates errors.
 const ALL_DISK_FAULTS: &str = r#"
 write_torn sector=512B|4KiB missing=0%..50% lasts=10ms..100ms times=1..3
@@ -438,7 +442,7 @@ proptest! {
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let (registry, _) = log_writer_registry(true);
-        let scenario = DISK_SCENARIO.build(registry, &format!("{TOLERATE_TWO_BAD_DISKS}{}", faults_toml("when=0ms..800ms", ALL_DISK_FAULTS)));
+        let scenario = DISK_SCENARIO.build(registry, &format!("{TWO_BAD_DISKS_TOML}{}", faults_toml("when=0ms..800ms", ALL_DISK_FAULTS)));
         let drawn = run(&scenario, registry, &Options::seed(seed)).unwrap();
         let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 13);
         prop_assert_eq!(again.digest, drawn.digest);

@@ -9,13 +9,13 @@ use seed::outcome::{FailureClass, Verdict};
 use seed::run::{Options, run};
 
 use crate::bench::{
-    HINT_SAMPLING_SCENARIO, TOY_CLASS, TestScenario, fault_toml, ms, registry_with_node,
+    RETRY_HINT_SCENARIO, TOY_CLASS, TestScenario, fault_toml, ms, registry_with_node,
 };
 
 /// How n1 behaves in its first boot: the file it reads, the delay from the first bad read to its
 /// exit, and whether it panics.
 #[derive(Clone, Copy)]
-struct BadReadBehaviour {
+struct BadReadReaction {
     file_to_read: &'static str,
     exit_delay_ms: u64,
     panics: bool,
@@ -23,7 +23,7 @@ struct BadReadBehaviour {
 
 /// Writes two files with several fsyncs each, then reads one of them every 10 ms. If no read is
 /// ever bad, the node exits without cause in the middle of the load phase.
-async fn exiting_node(host: Host, behaviour: BadReadBehaviour) -> Result<()> {
+async fn exiting_node(host: Host, behaviour: BadReadReaction) -> Result<()> {
     let disk = host.disk();
     let clock = host.clock();
     let first = host.name() == "n1" && disk.list("").await?.is_empty();
@@ -53,11 +53,10 @@ async fn exiting_node(host: Host, behaviour: BadReadBehaviour) -> Result<()> {
 
 /// Returns the `nodes_excused` and `nodes_refused` metrics, and whether the node's exit failed the
 /// run.
-fn run_exiting_node(faults: &str, behaviour: BadReadBehaviour) -> (u64, u64, bool) {
+fn run_exiting_node(faults: &str, behaviour: BadReadReaction) -> (u64, u64, bool) {
     let registry = registry_with_node(move |host, _| exiting_node(host, behaviour));
     let durations_toml = "duration = \"3s\"\nsettle = \"300ms\"";
-    let scenario =
-        TestScenario { durations_toml, ..HINT_SAMPLING_SCENARIO }.build(registry, faults);
+    let scenario = TestScenario { durations_toml, ..RETRY_HINT_SCENARIO }.build(registry, faults);
     let outcome = run(&scenario, registry, &Options::seed(1)).unwrap();
     let count = |name: &str| outcome.measures.iter().find(|m| m.name == name).unwrap().value;
     let failed = outcome.verdict == Verdict::Fail;
@@ -69,7 +68,7 @@ const WAL_DAMAGE_PARAMS: &str = "on=n1 when=600ms under=wal shows=now places=3";
 
 #[test]
 fn node_may_refuse_to_run_after_reading_corrupt_data() {
-    let behaviour = BadReadBehaviour { file_to_read: "wal", exit_delay_ms: 0, panics: false };
+    let behaviour = BadReadReaction { file_to_read: "wal", exit_delay_ms: 0, panics: false };
     assert_eq!(
         run_exiting_node(&fault_toml("bit_rot", WAL_DAMAGE_PARAMS), behaviour),
         (0, 1, false)
@@ -77,7 +76,7 @@ fn node_may_refuse_to_run_after_reading_corrupt_data() {
     assert_eq!(
         run_exiting_node(
             &fault_toml("bit_rot", WAL_DAMAGE_PARAMS),
-            BadReadBehaviour { panics: true, ..behaviour }
+            BadReadReaction { panics: true, ..behaviour }
         ),
         (0, 0, true)
     );
@@ -85,7 +84,7 @@ fn node_may_refuse_to_run_after_reading_corrupt_data() {
 
 #[test]
 fn unread_corruption_does_not_excuse_an_exit() {
-    let behaviour = BadReadBehaviour { file_to_read: "other", exit_delay_ms: 0, panics: false };
+    let behaviour = BadReadReaction { file_to_read: "other", exit_delay_ms: 0, panics: false };
     assert_eq!(
         run_exiting_node(&fault_toml("bit_rot", WAL_DAMAGE_PARAMS), behaviour),
         (0, 0, true)
@@ -96,18 +95,18 @@ fn unread_corruption_does_not_excuse_an_exit() {
 fn io_error_excuses_only_a_prompt_exit() {
     let rest = "on=n1 when=600ms lasts=50ms under=wal share=100%";
     let errors = fault_toml("read_error", rest);
-    let behaviour = BadReadBehaviour { file_to_read: "wal", exit_delay_ms: 500, panics: false };
+    let behaviour = BadReadReaction { file_to_read: "wal", exit_delay_ms: 500, panics: false };
     assert_eq!(run_exiting_node(&errors, behaviour), (1, 0, false));
     assert_eq!(
-        run_exiting_node(&errors, BadReadBehaviour { exit_delay_ms: 1_200, ..behaviour }),
+        run_exiting_node(&errors, BadReadReaction { exit_delay_ms: 1_200, ..behaviour }),
         (0, 0, true)
     );
     assert_eq!(
-        run_exiting_node(&errors, BadReadBehaviour { panics: true, ..behaviour }),
+        run_exiting_node(&errors, BadReadReaction { panics: true, ..behaviour }),
         (0, 0, true)
     );
     assert_eq!(
-        run_exiting_node(&errors, BadReadBehaviour { file_to_read: "other", ..behaviour }),
+        run_exiting_node(&errors, BadReadReaction { file_to_read: "other", ..behaviour }),
         (0, 0, true)
     );
 }

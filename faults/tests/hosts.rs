@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use host::{Host, OpenMode};
 use proptest::prelude::*;
 use seed::outcome::Outcome;
-use seed::workload::RetryHints;
+use seed::workload::RetryOverrides;
 
 use crate::bench::{
-    HINT_SAMPLES, HINT_SAMPLING_SCENARIO, HintSample, Recorder, TOY_CLASS, clone_recorded,
-    effect_count, fault_toml, faults_toml, ms, recording_registry, registry_with_node,
-    replay_saved_plan, run_hint_sampling, tolerant_node,
+    RETRY_HINT_SCENARIO, RETRY_OVERRIDE_SAMPLES, Recorder, RetryOverrideSample, TOY_CLASS,
+    clone_recorded, effect_count, fault_toml, faults_toml, ms, registry_with_node,
+    registry_with_shared_state, replay_saved_plan, run_retry_hint_scenario, tolerant_node,
 };
 
 // Processes and power.
@@ -27,8 +27,8 @@ async fn unsynced_writer(host: Host, recorder: Recorder<String>) -> std::io::Res
 }
 
 fn count_boots(faults: &str, seed: u64) -> (Outcome, [usize; 3]) {
-    let (registry, history) = recording_registry(unsynced_writer);
-    let outcome = run_hint_sampling(registry, faults, seed);
+    let (registry, history) = registry_with_shared_state(unsynced_writer);
+    let outcome = run_retry_hint_scenario(registry, faults, seed);
     let count = |name: &str| clone_recorded(&history).iter().filter(|n| *n == name).count();
     (outcome, ["n1", "n2", "n3"].map(count))
 }
@@ -101,9 +101,9 @@ async fn two_task_node(host: Host, recorder: Recorder<String>) -> std::io::Resul
 }
 
 fn run_task_panic(task: &str, lasts: &str) -> (Outcome, usize) {
-    let (registry, history) = recording_registry(two_task_node);
+    let (registry, history) = registry_with_shared_state(two_task_node);
     let rest = format!("on=n2 when=200ms lasts={lasts} task={task}");
-    let outcome = run_hint_sampling(registry, &fault_toml("task_panic", &rest), 1);
+    let outcome = run_retry_hint_scenario(registry, &fault_toml("task_panic", &rest), 1);
     let boots = clone_recorded(&history).iter().filter(|n| *n == "n2").count();
     (outcome, boots)
 }
@@ -127,11 +127,11 @@ fn task_does_not_panic_if_the_fault_ends_before_its_poll() {
 
 // Clients.
 
-fn sample_retry_hints(faults: &str, seed: u64) -> (Outcome, Vec<HintSample>) {
-    HINT_SAMPLES.with(|urged| urged.lock().unwrap().clear());
+fn run_and_record_hints(faults: &str, seed: u64) -> (Outcome, Vec<RetryOverrideSample>) {
+    RETRY_OVERRIDE_SAMPLES.with(|urged| urged.lock().unwrap().clear());
     let outcome =
-        run_hint_sampling(registry_with_node(|_, _| std::future::pending()), faults, seed);
-    (outcome, HINT_SAMPLES.with(clone_recorded))
+        run_retry_hint_scenario(registry_with_node(|_, _| std::future::pending()), faults, seed);
+    (outcome, RETRY_OVERRIDE_SAMPLES.with(clone_recorded))
 }
 
 #[test]
@@ -140,8 +140,9 @@ fn retry_hint_applies_only_to_selected_clients_during_the_fault() {
     let mut shares = BTreeSet::new();
     for seed in 0..8 {
         let storm = fault_toml("retry_storm", &format!("{rest} within=30ms"));
-        let (outcome, all) = sample_retry_hints(&storm, seed);
-        let hit: Vec<&HintSample> = all.iter().filter(|u| u.2 != RetryHints::default()).collect();
+        let (outcome, all) = run_and_record_hints(&storm, seed);
+        let hit: Vec<&RetryOverrideSample> =
+            all.iter().filter(|u| u.2 != RetryOverrides::default()).collect();
         assert!(hit.iter().all(|u| (190..=510).contains(&u.1) && u.2.hurry == Some(ms(30))));
         let clients: BTreeSet<u64> = hit.iter().map(|u| u.0).collect();
         assert!(hit.len() >= 28 * clients.len(), "{} for {clients:?}", hit.len());
@@ -159,22 +160,22 @@ fn overlapping_retry_hints_end_independently() {
         line("retry_storm", "when=300ms lasts=100ms within=10ms"),
         line("ids_duplicated", "when=350ms lasts=400ms to=other after=3ms"),
     ];
-    let (_, all) = sample_retry_hints(&faults.concat(), 1);
+    let (_, all) = run_and_record_hints(&faults.concat(), 1);
     let at = |time| all.iter().find(|u| u.0 == 2 && u.1 == time).unwrap().2;
     let repeat = Some((ms(3), true));
-    assert_eq!(at(50), RetryHints::default());
-    assert_eq!(at(200), RetryHints { hurry: Some(ms(90)), repeat: None });
-    assert_eq!(at(380), RetryHints { hurry: Some(ms(10)), repeat });
-    assert_eq!(at(500), RetryHints { hurry: Some(ms(90)), repeat });
-    assert_eq!(at(700), RetryHints { hurry: None, repeat });
-    assert_eq!(at(800), RetryHints::default());
+    assert_eq!(at(50), RetryOverrides::default());
+    assert_eq!(at(200), RetryOverrides { hurry: Some(ms(90)), repeat: None });
+    assert_eq!(at(380), RetryOverrides { hurry: Some(ms(10)), repeat });
+    assert_eq!(at(500), RetryOverrides { hurry: Some(ms(90)), repeat });
+    assert_eq!(at(700), RetryOverrides { hurry: None, repeat });
+    assert_eq!(at(800), RetryOverrides::default());
 }
 
 // Triggers on disks.
 
 /// Repeatedly writes, fsyncs and renames. On n1, records each completed operation, and the file's
 /// length at boot.
-async fn fsync_and_rename(
+async fn fsync_and_rename_loop(
     host: Host,
     recorder: Recorder<(&'static str, u64)>,
 ) -> std::io::Result<()> {
@@ -198,11 +199,11 @@ async fn fsync_and_rename(
     Ok(())
 }
 
-fn run_power_loss_after(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>) {
-    let (registry, history) = recording_registry(fsync_and_rename);
+fn run_power_loss_on_event(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u64)>) {
+    let (registry, history) = registry_with_shared_state(fsync_and_rename_loop);
     let when = format!("when={{event=\"{event}\",on=\"n1\",nth={nth}}}");
     let line = fault_toml("power_loss", &format!("on=there {when} lasts=50ms"));
-    let outcome = run_hint_sampling(registry, &line, 1);
+    let outcome = run_retry_hint_scenario(registry, &line, 1);
     assert_eq!(outcome.fired.len(), 1);
     assert_eq!(outcome.fired[0].hosts, ["n1"]);
     (outcome, clone_recorded(&history))
@@ -211,7 +212,7 @@ fn run_power_loss_after(event: &str, nth: u64) -> (Outcome, Vec<(&'static str, u
 #[test]
 fn power_loss_on_fsync_keeps_the_data_before_the_node_sees_completion() {
     for nth in [1, 7, 30] {
-        let (_, history) = run_power_loss_after("synced", nth);
+        let (_, history) = run_power_loss_on_event("synced", nth);
         let at = history.iter().rposition(|(what, _)| *what == "boots").unwrap();
         let learned = history[..at].iter().filter(|(what, _)| *what == "synced").count() as u64;
         // Triggers count events from the start of the load phase, and the node has fsynced before
@@ -224,7 +225,7 @@ fn power_loss_on_fsync_keeps_the_data_before_the_node_sees_completion() {
 #[test]
 fn power_loss_on_rename_or_directory_fsync_precedes_the_next_step() {
     let before = |event| {
-        let (_, history) = run_power_loss_after(event, 5);
+        let (_, history) = run_power_loss_on_event(event, 5);
         let at = history.iter().rposition(|(what, _)| *what == "boots").unwrap();
         history[at - 1].0
     };
@@ -259,8 +260,8 @@ fn run_and_replay(lines: &str, seed: u64) -> [(String, String); 2] {
         (format!("{left:?}"), o.digest.clone())
     };
     let lines = faults_toml("when=0ms..800ms", lines);
-    let original = run_hint_sampling(registry, &lines, seed);
-    let scenario = HINT_SAMPLING_SCENARIO.build(registry, &lines);
+    let original = run_retry_hint_scenario(registry, &lines, seed);
+    let scenario = RETRY_HINT_SCENARIO.build(registry, &lines);
     let again = replay_saved_plan(&scenario, registry, (&original, seed), 1);
     [summarise(&original), summarise(&again)]
 }

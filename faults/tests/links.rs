@@ -10,18 +10,18 @@ use seed::run::Options;
 
 use crate::bench::{self, IDLE_SCENARIO, faults_toml, replay_saved_plan, run_expecting_pass};
 use crate::chatter::{
-    DATAGRAM_TRAFFIC, ECHO_TRAFFIC, MAX_NORMAL_LATENCY_US, RECONNECTING_TRAFFIC, ReceivedMessage,
-    STREAM_TRAFFIC,
+    DATAGRAM_PATTERN, ECHO_PATTERN, MAX_NORMAL_LATENCY_US, RECONNECTING_PATTERN, ReceivedMessage,
+    STREAM_PATTERN,
 };
 use crate::chatter::{
-    copies_by_message, fault_window_us, longest_arrival_gap_us, messages_sent_during,
-    n1_fault_toml, run_traffic, total_effects, traffic_registry,
+    copies_by_message, first_fault_window_us, longest_arrival_gap_us, messages_sent_during,
+    n1_fault_toml, registry_with_traffic_node, run_traffic, total_effects,
 };
 
 /// Without faults, no message is late, corrupt or duplicated.
 #[test]
 fn messages_arrive_normally_without_faults() {
-    for traffic in [STREAM_TRAFFIC, RECONNECTING_TRAFFIC, DATAGRAM_TRAFFIC] {
+    for traffic in [STREAM_PATTERN, RECONNECTING_PATTERN, DATAGRAM_PATTERN] {
         let (received, _) = run_traffic(traffic, 3, "", 1);
         assert!(received.len() > 1_000, "{}", received.len());
         assert!(received.iter().all(|h| h.is_intact && h.latency_us() < MAX_NORMAL_LATENCY_US));
@@ -32,8 +32,8 @@ fn messages_arrive_normally_without_faults() {
 #[test]
 fn datagrams_are_duplicated_during_the_fault() {
     let line = n1_fault_toml("frames_duplicated", "share=30% within=5ms");
-    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
-    let (begin, end) = fault_window_us(&outcome);
+    let (received, outcome) = run_traffic(DATAGRAM_PATTERN, 3, &line, 1);
+    let (begin, end) = first_fault_window_us(&outcome);
     let twice: Vec<ReceivedMessage> =
         copies_by_message(&received).into_values().filter(|c| c.len() == 2).map(|c| c[1]).collect();
     assert_eq!(twice.len() as u64, total_effects(&outcome));
@@ -46,7 +46,7 @@ fn datagrams_are_duplicated_during_the_fault() {
 #[test]
 fn start_of_a_stream_is_replayed_as_a_new_connection() {
     let line = n1_fault_toml("frames_duplicated", "share=50% within=60ms");
-    let (received, outcome) = run_traffic(RECONNECTING_TRAFFIC, 3, &line, 1);
+    let (received, outcome) = run_traffic(RECONNECTING_PATTERN, 3, &line, 1);
     let mut replayed_messages = 0;
     for copies in copies_by_message(&received).into_values() {
         assert!(copies.len() <= 2, "{copies:?}");
@@ -74,7 +74,7 @@ fn start_of_a_stream_is_replayed_as_a_new_connection() {
 #[test]
 fn connection_with_a_response_is_not_replayed() {
     let line = n1_fault_toml("frames_duplicated", "share=100% within=60ms");
-    let (received, outcome) = run_traffic(ECHO_TRAFFIC, 3, &line, 1);
+    let (received, outcome) = run_traffic(ECHO_PATTERN, 3, &line, 1);
     assert!(received.len() > 500);
     assert_eq!(total_effects(&outcome), 0);
     assert!(copies_by_message(&received).values().all(|copies| copies.len() == 1));
@@ -83,7 +83,7 @@ fn connection_with_a_response_is_not_replayed() {
 #[test]
 fn datagrams_and_whole_streams_are_reordered() {
     let line = n1_fault_toml("frames_reordered", "share=40% by=60ms");
-    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
+    let (received, outcome) = run_traffic(DATAGRAM_PATTERN, 3, &line, 1);
     let back = |a: &ReceivedMessage, b: &ReceivedMessage| b.sequence < a.sequence;
     let pairs = |received: &[ReceivedMessage],
                  from,
@@ -98,7 +98,7 @@ fn datagrams_and_whole_streams_are_reordered() {
     assert!(pairs(&received, 2, 3, &back) < 4, "other hosts must be unaffected");
     assert!(copies_by_message(&received).values().all(|c| c.len() == 1));
 
-    let (received, outcome) = run_traffic(RECONNECTING_TRAFFIC, 3, &line, 1);
+    let (received, outcome) = run_traffic(RECONNECTING_PATTERN, 3, &line, 1);
     assert!(total_effects(&outcome) > 50);
     let older =
         |a: &ReceivedMessage, b: &ReceivedMessage| b.sender_connection < a.sender_connection;
@@ -116,15 +116,15 @@ fn datagrams_and_whole_streams_are_reordered() {
 #[test]
 fn corruption_is_delivered_unless_a_checksum_catches_it() {
     for (caught, traffic) in [
-        ("0%", STREAM_TRAFFIC),
-        ("0%", DATAGRAM_TRAFFIC),
-        ("100%", STREAM_TRAFFIC),
-        ("100%", DATAGRAM_TRAFFIC),
+        ("0%", STREAM_PATTERN),
+        ("0%", DATAGRAM_PATTERN),
+        ("100%", STREAM_PATTERN),
+        ("100%", DATAGRAM_PATTERN),
     ] {
         let line =
             n1_fault_toml("frames_corrupted", &format!("share=20% caught={caught} direction=out"));
         let (received, outcome) = run_traffic(traffic, 3, &line, 3);
-        let (begin, end) = fault_window_us(&outcome);
+        let (begin, end) = first_fault_window_us(&outcome);
         let damaged = received.iter().filter(|h| !h.is_intact).count() as u64;
         let hit = total_effects(&outcome);
         assert!(hit > 20, "{hit}");
@@ -149,7 +149,7 @@ fn corruption_is_delivered_unless_a_checksum_catches_it() {
 #[test]
 fn links_flap_and_stay_up_afterwards() {
     let line = n1_fault_toml("link_flaps", "period=60ms down=50%");
-    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
+    let (received, outcome) = run_traffic(DATAGRAM_PATTERN, 3, &line, 1);
     assert!(total_effects(&outcome) > 100, "{}", total_effects(&outcome));
     let at: Vec<u64> =
         received.iter().filter(|h| (h.from, h.to) == (1, 2)).map(|h| h.received_us).collect();
@@ -157,16 +157,16 @@ fn links_flap_and_stay_up_afterwards() {
     assert_eq!(gaps, 5);
     assert!(longest_arrival_gap_us(&received, 1, 2) < 40_000);
     assert!(longest_arrival_gap_us(&received, 2, 3) < 8_000);
-    let (_, end) = fault_window_us(&outcome);
+    let (_, end) = first_fault_window_us(&outcome);
     assert!(at.iter().any(|at| *at > end + 50_000));
 }
 
 #[test]
 fn only_the_bridge_reaches_both_halves() {
     let (received, outcome) =
-        run_traffic(DATAGRAM_TRAFFIC, 5, &n1_fault_toml("network_bridge", ""), 1);
+        run_traffic(DATAGRAM_PATTERN, 5, &n1_fault_toml("network_bridge", ""), 1);
     assert!(total_effects(&outcome) > 100);
-    let span = fault_window_us(&outcome);
+    let span = first_fault_window_us(&outcome);
     let talks = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     assert_eq!(reach(1), [2, 3, 4, 5]);
@@ -181,8 +181,8 @@ fn only_the_bridge_reaches_both_halves() {
 #[test]
 fn each_node_in_the_ring_reaches_two_neighbours() {
     let (received, outcome) =
-        run_traffic(DATAGRAM_TRAFFIC, 5, &n1_fault_toml("network_ring", ""), 1);
-    let span = fault_window_us(&outcome);
+        run_traffic(DATAGRAM_PATTERN, 5, &n1_fault_toml("network_ring", ""), 1);
+    let span = first_fault_window_us(&outcome);
     let talks = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
     let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
     let all: Vec<Vec<u64>> = (1..=5).map(reach).collect();
@@ -193,10 +193,10 @@ fn each_node_in_the_ring_reaches_two_neighbours() {
 
 #[test]
 fn held_messages_arrive_together_and_none_is_lost() {
-    for traffic in [STREAM_TRAFFIC, RECONNECTING_TRAFFIC, DATAGRAM_TRAFFIC] {
+    for traffic in [STREAM_PATTERN, RECONNECTING_PATTERN, DATAGRAM_PATTERN] {
         let (received, outcome) =
             run_traffic(traffic, 3, &n1_fault_toml("link_holds", "direction=out"), 1);
-        let (begin, end) = fault_window_us(&outcome);
+        let (begin, end) = first_fault_window_us(&outcome);
         let during = messages_sent_during(&received, (1, 2), (begin, end - 1_000));
         let held: Vec<u64> = during.map(|h| h.received_us).collect();
         assert!(held.iter().all(|at| *at >= end && *at < end + 5_000), "{held:?}");
@@ -226,8 +226,8 @@ fn held_messages_arrive_together_and_none_is_lost() {
 #[test]
 fn half_open_blocks_existing_connections_but_not_new_ones() {
     let (received, outcome) =
-        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("link_half_open", ""), 1);
-    let (begin, end) = fault_window_us(&outcome);
+        run_traffic(STREAM_PATTERN, 3, &n1_fault_toml("link_half_open", ""), 1);
+    let (begin, end) = first_fault_window_us(&outcome);
     assert!(total_effects(&outcome) > 100);
     let quiet = |h: &&ReceivedMessage| {
         h.received_us > begin + MAX_NORMAL_LATENCY_US
@@ -240,8 +240,8 @@ fn half_open_blocks_existing_connections_but_not_new_ones() {
         "the connection must recover"
     );
     let (received, outcome) =
-        run_traffic(RECONNECTING_TRAFFIC, 3, &n1_fault_toml("link_half_open", ""), 1);
-    let (begin, end) = fault_window_us(&outcome);
+        run_traffic(RECONNECTING_PATTERN, 3, &n1_fault_toml("link_half_open", ""), 1);
+    let (begin, end) = first_fault_window_us(&outcome);
     let during = messages_sent_during(&received, (1, 2), (begin + 60_000, end));
     assert!(
         during.filter(|h| h.received_us < end).count() > 50,
@@ -252,8 +252,8 @@ fn half_open_blocks_existing_connections_but_not_new_ones() {
 #[test]
 fn a_grey_link_is_slow_one_way() {
     let line = n1_fault_toml("link_grey", "factor=200 loss=10% direction=out");
-    let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &line, 1);
-    let span = fault_window_us(&outcome);
+    let (received, outcome) = run_traffic(DATAGRAM_PATTERN, 3, &line, 1);
+    let span = first_fault_window_us(&outcome);
     let usual = messages_sent_during(&received, (2, 1), span)
         .map(ReceivedMessage::latency_us)
         .max()
@@ -273,10 +273,10 @@ fn a_grey_link_is_slow_one_way() {
 
 #[test]
 fn only_messages_of_one_class_are_dropped() {
-    for traffic in [STREAM_TRAFFIC, DATAGRAM_TRAFFIC] {
+    for traffic in [STREAM_PATTERN, DATAGRAM_PATTERN] {
         let line = n1_fault_toml("class_lossy", "class=odd direction=in");
         let (received, outcome) = run_traffic(traffic, 3, &line, 1);
-        let span = fault_window_us(&outcome);
+        let span = first_fault_window_us(&outcome);
         assert_eq!(
             messages_sent_during(&received, (2, 1), span).find(|h| h.sequence % 2 == 1),
             None
@@ -299,7 +299,7 @@ fn only_messages_of_one_class_are_dropped() {
         );
     }
     let unused_class = n1_fault_toml("class_lossy", "class=nobody");
-    assert_eq!(total_effects(&run_traffic(STREAM_TRAFFIC, 3, &unused_class, 1).1), 0);
+    assert_eq!(total_effects(&run_traffic(STREAM_PATTERN, 3, &unused_class, 1).1), 0);
 }
 
 #[test]
@@ -309,21 +309,21 @@ fn connections_are_reset_once_or_repeatedly() {
         here.map(|h| (h.from, h.to, h.sender_connection)).collect()
     };
     let (received, outcome) =
-        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("connection_reset", ""), 1);
+        run_traffic(STREAM_PATTERN, 3, &n1_fault_toml("connection_reset", ""), 1);
     assert_eq!((connections(&received).len(), total_effects(&outcome)), (8, 4));
     let line = n1_fault_toml("connection_reset", "every=100ms direction=out");
-    let (received, outcome) = run_traffic(STREAM_TRAFFIC, 3, &line, 1);
+    let (received, outcome) = run_traffic(STREAM_PATTERN, 3, &line, 1);
     assert_eq!((connections(&received).len(), total_effects(&outcome)), (2 + 8, 6));
     let (received, outcome) =
-        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("connection_reset", "share=0%"), 1);
+        run_traffic(STREAM_PATTERN, 3, &n1_fault_toml("connection_reset", "share=0%"), 1);
     assert_eq!((connections(&received).len(), total_effects(&outcome)), (4, 0));
 }
 
 #[test]
 fn slow_reader_delays_messages_and_eventually_reads_all() {
     let (received, outcome) =
-        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("reader_slow", "rate=0B/s"), 1);
-    let (begin, end) = fault_window_us(&outcome);
+        run_traffic(STREAM_PATTERN, 3, &n1_fault_toml("reader_slow", "rate=0B/s"), 1);
+    let (begin, end) = first_fault_window_us(&outcome);
     let quiet = |h: &&ReceivedMessage| {
         h.to == 1 && h.received_us > begin + MAX_NORMAL_LATENCY_US && h.received_us < end
     };
@@ -336,8 +336,8 @@ fn slow_reader_delays_messages_and_eventually_reads_all() {
     assert!(total_effects(&outcome) > 200);
     // Two senders, each sending 64 bytes every 2 ms, total 64 KB/s.
     let (received, outcome) =
-        run_traffic(STREAM_TRAFFIC, 3, &n1_fault_toml("reader_slow", "rate=32KB/s"), 1);
-    let (begin, end) = fault_window_us(&outcome);
+        run_traffic(STREAM_PATTERN, 3, &n1_fault_toml("reader_slow", "rate=32KB/s"), 1);
+    let (begin, end) = first_fault_window_us(&outcome);
     let read = received
         .iter()
         .filter(|h| h.to == 1 && h.received_us > begin && h.received_us < end)
@@ -371,8 +371,8 @@ fn network_recovers_after_overlapping_faults() {
         };
         for (a, b) in [((50, 200), (100, 50)), ((50, 100), (100, 150))] {
             let faults = format!("{}{}", line(a.0, a.1), line(b.0, b.1));
-            let (received, outcome) = run_traffic(DATAGRAM_TRAFFIC, 3, &faults, 2);
-            let over = fault_window_us(&outcome).0 + 200_000;
+            let (received, outcome) = run_traffic(DATAGRAM_PATTERN, 3, &faults, 2);
+            let over = first_fault_window_us(&outcome).0 + 200_000;
             let after: Vec<&ReceivedMessage> =
                 received.iter().filter(|h| h.sent_us > over + MAX_NORMAL_LATENCY_US).collect();
             assert!(after.len() > 500, "{kind}: {}", after.len());
@@ -393,7 +393,7 @@ fn network_recovers_after_overlapping_faults() {
 
 /// All kinds together, with random parameters. All corruption is caught, because the test node
 /// would trust corrupt data.
-const ALL_LINK_FAULTS: &str = r#"
+const ALL_LINK_FAULTS_TOML: &str = r#"
 frames_duplicated share=1%..60% within=1ms..100ms direction=both|out|in
 frames_reordered share=1%..60% by=1ms..100ms
 frames_corrupted share=1%..20% caught=100%
@@ -414,8 +414,8 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let lines = faults_toml("when=0ms..500ms lasts=10ms..200ms times=1..2", ALL_LINK_FAULTS);
-        let (registry, _) = traffic_registry(RECONNECTING_TRAFFIC);
+        let lines = faults_toml("when=0ms..500ms lasts=10ms..200ms times=1..2", ALL_LINK_FAULTS_TOML);
+        let (registry, _) = registry_with_traffic_node(RECONNECTING_PATTERN);
         let scenario = IDLE_SCENARIO.build(registry, &lines);
         let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
         let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 12);

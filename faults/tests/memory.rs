@@ -11,14 +11,14 @@ use host::{Host, Mono, Work};
 use proptest::prelude::*;
 use seed::event::KernelEvent;
 use seed::history::Trace;
-use seed::observe::{Observer, RunActivity, RunObservers};
+use seed::observe::{ObservedActivity, Observer, RunObservers};
 use seed::outcome::{Outcome, RunTraceLine};
 use seed::registry::Registry;
 use seed::run::{Options, run, run_observed};
 
 use crate::bench::{
-    HINT_SAMPLING_SCENARIO, Recorder, TestScenario, clone_recorded, fault_toml, faults_toml, ms,
-    recording_registry, registry_with_node, replay_saved_plan, run_expecting_pass,
+    RETRY_HINT_SCENARIO, Recorder, TestScenario, clone_recorded, fault_toml, faults_toml, ms,
+    registry_with_node, registry_with_shared_state, replay_saved_plan, run_expecting_pass,
 };
 
 const MB: u64 = 1_000_000;
@@ -37,11 +37,11 @@ const DOTNET_PROFILE: &[(&str, &str)] = &[
     ("cost.toy.base", "20ms"),
 ];
 
-fn scenario_with_profile<'a>(profile_overrides: &'a [(&'a str, &'a str)]) -> TestScenario<'a> {
+fn scenario_with_overrides<'a>(profile_overrides: &'a [(&'a str, &'a str)]) -> TestScenario<'a> {
     TestScenario {
         durations_toml: "duration = \"2s\"\nsettle = \"300ms\"",
         profile_overrides,
-        ..HINT_SAMPLING_SCENARIO
+        ..RETRY_HINT_SCENARIO
     }
 }
 
@@ -53,7 +53,7 @@ fn run_traced(
 ) -> Outcome {
     let options = Options { trace: Trace::Full, ..Options::seed(seed) };
     run_expecting_pass(
-        &scenario_with_profile(constants).build(registry, faults),
+        &scenario_with_overrides(constants).build(registry, faults),
         registry,
         &options,
     )
@@ -66,8 +66,8 @@ struct MemoryEvents(Vec<KernelEvent>);
 impl Observer for MemoryEvents {
     fn begin(&mut self, _hosts: &[&str], _nodes: usize) {}
 
-    fn see(&mut self, _at_ns: u64, activity: &RunActivity<'_>) {
-        if let RunActivity::Event { event, .. } = activity
+    fn see(&mut self, _at_ns: u64, activity: &ObservedActivity<'_>) {
+        if let ObservedActivity::Event { event, .. } = activity
             && let Some(event @ (KernelEvent::Collected { .. } | KernelEvent::OutOfMemory { .. })) =
                 (*event as &dyn Any).downcast_ref()
         {
@@ -77,30 +77,30 @@ impl Observer for MemoryEvents {
 }
 
 /// Runs seed 1 and returns its collections and OOM kills.
-fn memory_events(
+fn run_for_gc_and_oom_events(
     registry: &'static Registry,
     constants: &[(&str, &str)],
     faults: &str,
 ) -> Vec<KernelEvent> {
     let events = Arc::new(Mutex::new(MemoryEvents::default()));
     let observers = RunObservers { observer: Some(events.clone()), ..RunObservers::default() };
-    let scenario = scenario_with_profile(constants).build(registry, faults);
+    let scenario = scenario_with_overrides(constants).build(registry, faults);
     run_observed(&scenario, registry, &Options::seed(1), observers).unwrap();
     std::mem::take(&mut events.lock().unwrap().0)
 }
 
 /// Returns the bytes that the server's collection number `index` freed, and those it left live.
 fn gc_freed_and_live_bytes(faults: &str, index: usize) -> (u64, u64) {
-    let (registry, _) = recording_registry(|host, samples| {
+    let (registry, _) = registry_with_shared_state(|host, samples| {
         allocating_server(host, BufferStrategy::FreshPerRequest, samples)
     });
-    match &memory_events(registry, DOTNET_PROFILE, faults)[index] {
+    match &run_for_gc_and_oom_events(registry, DOTNET_PROFILE, faults)[index] {
         KernelEvent::Collected { garbage, live, .. } => (*garbage, *live),
         other => panic!("not a collection: {other:?}"),
     }
 }
 
-fn trace_events<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a RunTraceLine> {
+fn matching_trace_lines<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec<&'a RunTraceLine> {
     outcome.trace.iter().filter(|line| line.host == host && line.word == word).collect()
 }
 
@@ -148,7 +148,7 @@ enum BufferStrategy {
     /// A new one for every request.
     FreshPerRequest,
     /// The same one for all.
-    Pooled,
+    OneReusedBuffer,
     /// A new one for every request, with a forced collection after every tenth.
     FreshWithForcedGc,
 }
@@ -167,7 +167,7 @@ async fn allocating_server(
         if host.name() != "n1" {
             continue;
         }
-        if buffers != BufferStrategy::Pooled {
+        if buffers != BufferStrategy::OneReusedBuffer {
             memory.allocate_transient("request", MB)?;
         }
         if buffers == BufferStrategy::FreshWithForcedGc && n % 10 == 0 {
@@ -178,16 +178,16 @@ async fn allocating_server(
     Ok(())
 }
 
-fn run_server(buffers: BufferStrategy, faults: &str) -> (Outcome, Samples) {
+fn run_allocating_server(buffers: BufferStrategy, faults: &str) -> (Outcome, Samples) {
     let (registry, samples) =
-        recording_registry(move |host, samples| allocating_server(host, buffers, samples));
+        registry_with_shared_state(move |host, samples| allocating_server(host, buffers, samples));
     (run_traced(registry, DOTNET_PROFILE, faults, 1), samples)
 }
 
 #[test]
 fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
-    let (outcome, samples) = run_server(BufferStrategy::FreshPerRequest, "");
-    let collections = trace_events(&outcome, "n1", "collected");
+    let (outcome, samples) = run_allocating_server(BufferStrategy::FreshPerRequest, "");
+    let collections = matching_trace_lines(&outcome, "n1", "collected");
     assert!(collections.len() >= 3, "{collections:?}");
     // 45 MB of garbage is freed. The 1 MB pool and the runtime's 4 MB remain.
     let expected = "took 185.000 ms, 45 MB freed, 5 MB live";
@@ -205,20 +205,20 @@ fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
     assert!((1..=collections.len()).contains(&late(works)));
     assert!(sample_values(&samples, "n2", "beat").iter().all(|us| *us < 6_000));
     assert!(sample_values(&samples, "n2", "work").iter().all(|us| *us < 21_000));
-    assert!(trace_events(&outcome, "n2", "collected").is_empty());
+    assert!(matching_trace_lines(&outcome, "n2", "collected").is_empty());
 }
 
 #[test]
 fn pooled_buffers_leave_nothing_to_collect_and_early_collections_are_short() {
-    let (_, fresh_samples) = run_server(BufferStrategy::FreshPerRequest, "");
-    let (pooled, pooled_samples) = run_server(BufferStrategy::Pooled, "");
-    assert!(trace_events(&pooled, "n1", "collected").is_empty());
+    let (_, fresh_samples) = run_allocating_server(BufferStrategy::FreshPerRequest, "");
+    let (pooled, pooled_samples) = run_allocating_server(BufferStrategy::OneReusedBuffer, "");
+    assert!(matching_trace_lines(&pooled, "n1", "collected").is_empty());
     let max =
         |samples: &Samples, what| sample_values(samples, "n1", what).into_iter().max().unwrap();
     assert_eq!(max(&pooled_samples, "held"), 5 * MB);
     assert!(max(&pooled_samples, "beat") < 6_000);
-    let (often, collected_samples) = run_server(BufferStrategy::FreshWithForcedGc, "");
-    assert!(trace_events(&often, "n1", "collected").len() > 10);
+    let (often, collected_samples) = run_allocating_server(BufferStrategy::FreshWithForcedGc, "");
+    assert!(matching_trace_lines(&often, "n1", "collected").len() > 10);
     assert!(max(&collected_samples, "held") <= 15 * MB && max(&fresh_samples, "held") > 45 * MB);
     assert!(max(&collected_samples, "beat") < 60_000 && max(&fresh_samples, "beat") > 185_000);
 }
@@ -227,9 +227,9 @@ fn pooled_buffers_leave_nothing_to_collect_and_early_collections_are_short() {
 /// end time (ns), and the time 85 ms before its end, in milliseconds since the load phase began at
 /// 1 s.
 fn find_gc_under_load() -> (usize, u64, u64) {
-    let (plain, _) = run_server(BufferStrategy::FreshPerRequest, "");
+    let (plain, _) = run_allocating_server(BufferStrategy::FreshPerRequest, "");
     let ends: Vec<u64> =
-        trace_events(&plain, "n1", "collected").iter().map(|line| line.at).collect();
+        matching_trace_lines(&plain, "n1", "collected").iter().map(|line| line.at).collect();
     let which = ends.iter().position(|at| *at > 1_200_000_000).expect("a collection");
     (which, ends[which], ends[which] / 1_000_000 - 1_000 - 85)
 }
@@ -238,8 +238,8 @@ fn find_gc_under_load() -> (usize, u64, u64) {
 fn a_pause_in_the_middle_of_a_collection_prolongs_it() {
     let (which, end, at) = find_gc_under_load();
     let pause = fault_toml("pause", &format!("on=n1 when={at}ms lasts=300ms"));
-    let (paused, samples) = run_server(BufferStrategy::FreshPerRequest, &pause);
-    let again = trace_events(&paused, "n1", "collected")[which];
+    let (paused, samples) = run_allocating_server(BufferStrategy::FreshPerRequest, &pause);
+    let again = matching_trace_lines(&paused, "n1", "collected")[which];
     // The executor's clock ticks a little with every poll.
     assert!((again.at - end).abs_diff(300_000_000) < 10_000, "{} after {end}", again.at);
     assert!(again.text.contains("took 185.000 ms"), "{}", again.text);
@@ -256,8 +256,8 @@ fn crash_during_a_collection_does_not_affect_the_next_boot() {
     for kind in ["crash", "power_loss"] {
         let rest = format!("on=n1 when={at}ms lasts=20ms");
         let (crashed, samples) =
-            run_server(BufferStrategy::FreshPerRequest, &fault_toml(kind, &rest));
-        let after = trace_events(&crashed, "n1", "collected");
+            run_allocating_server(BufferStrategy::FreshPerRequest, &fault_toml(kind, &rest));
+        let after = matching_trace_lines(&crashed, "n1", "collected");
         let next = after[which];
         assert!(next.at > (at + 1_000 + 200) * 1_000_000, "{kind}: {after:?}");
         assert_eq!(gc_freed_and_live_bytes(&fault_toml(kind, &rest), which).0, 45 * MB, "{kind}");
@@ -283,10 +283,10 @@ fn oversized_allocation_fails_and_the_node_continues() {
         std::future::pending::<()>().await;
         Ok(())
     };
-    let (registry, samples) = recording_registry(node);
+    let (registry, samples) = registry_with_shared_state(node);
     let outcome = run_traced(registry, DOTNET_PROFILE, "", 1);
     assert_eq!(sample_values(&samples, "n1", "done"), [64 * MB]);
-    assert!(trace_events(&outcome, "n1", "out_of_memory").is_empty());
+    assert!(matching_trace_lines(&outcome, "n1", "out_of_memory").is_empty());
 }
 
 #[test]
@@ -302,8 +302,8 @@ fn node_that_exits_on_a_failed_allocation_is_restarted() {
     let mut constants = DOTNET_PROFILE.to_vec();
     constants.push(("memory_heap_limit", "20MB"));
     let outcome = run_traced(registry_with_node(node), &constants, "", 1);
-    let boots = trace_events(&outcome, "n1", "booted");
-    let ends = trace_events(&outcome, "n1", "exited");
+    let boots = matching_trace_lines(&outcome, "n1", "booted");
+    let ends = matching_trace_lines(&outcome, "n1", "exited");
     assert!(boots.len() >= 2 && ends.len() >= 2, "{boots:?} {ends:?}");
     assert!(ends[0].text.contains("memory allocation of"), "{}", ends[0].text);
 }
@@ -344,13 +344,14 @@ fn process_over_its_limit_is_killed_and_restarted_after_a_second() {
         ("dotnet_server", &[("memory_collector", "dotnet_server"), ("memory_limit", "30MB")]),
     ];
     for (name, constants) in limits {
-        let (registry, samples) = recording_registry(growing_node);
+        let (registry, samples) = registry_with_shared_state(growing_node);
         let outcome = run_traced(registry, constants, "", 1);
-        let ended = trace_events(&outcome, "n1", "out_of_memory");
-        let boots = trace_events(&outcome, "n1", "booted");
+        let ended = matching_trace_lines(&outcome, "n1", "out_of_memory");
+        let boots = matching_trace_lines(&outcome, "n1", "booted");
         assert!(ended.len() >= 2 && boots.len() >= 2, "{name}: {ended:?}");
         assert!(ended[0].text.contains("out of memory at 31 MB"), "{name}: {}", ended[0].text);
-        let exact = memory_events(recording_registry(growing_node).0, constants, "");
+        let exact =
+            run_for_gc_and_oom_events(registry_with_shared_state(growing_node).0, constants, "");
         let first_kill =
             exact.iter().find(|event| matches!(event, KernelEvent::OutOfMemory { .. }));
         assert_eq!(first_kill, Some(&KernelEvent::OutOfMemory { held: 31 * MB }), "{name}");
@@ -360,11 +361,11 @@ fn process_over_its_limit_is_killed_and_restarted_after_a_second() {
         assert_eq!(sample_values(&samples, "n1", "still uses").first(), Some(&0), "{name}");
         assert_eq!(sample_values(&samples, "n1", "lives on"), [0; 0], "{name}");
         assert!(sample_values(&samples, "n1", "dropped").len() >= ended.len(), "{name}");
-        assert!(trace_events(&outcome, "n2", "out_of_memory").is_empty(), "{name}");
+        assert!(matching_trace_lines(&outcome, "n2", "out_of_memory").is_empty(), "{name}");
     }
 }
 
-const STORM_FAULTS: &str = r#"
+const STORM_FAULT_LINES: &str = r#"
 pause when=0ms..1800ms lasts=1ms..400ms times=1..5
 crash when=0ms..1800ms lasts=1ms..300ms times=1..3
 cpu_steal when=0ms..1500ms lasts=10ms..400ms times=1..3
@@ -403,7 +404,7 @@ proptest! {
         if v8 {
             constants.push(("memory_collector", "v8"));
         }
-        let scenario = scenario_with_profile(&constants).build(registry, &faults_toml("", STORM_FAULTS));
+        let scenario = scenario_with_overrides(&constants).build(registry, &faults_toml("", STORM_FAULT_LINES));
         let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
         let again = run(&scenario, registry, &Options::seed(seed)).unwrap();
         prop_assert_eq!(&again.digest, &drawn.digest);

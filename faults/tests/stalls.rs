@@ -4,14 +4,14 @@
 use seed::outcome::Outcome;
 
 use crate::bench::{
-    IterationTiming, clone_recorded, echo_and_fsync, effect_count, fault_toml, recording_registry,
-    run_hint_sampling,
+    IterationTiming, clone_recorded, echo_and_fsync, effect_count, fault_toml,
+    registry_with_shared_state, run_retry_hint_scenario,
 };
 
 /// Runs the nodes under `faults` and returns the outcome and n1's timings in milliseconds.
 fn run_echo_and_fsync(faults: &str) -> (Outcome, Vec<IterationTiming>) {
-    let (registry, timings) = recording_registry(echo_and_fsync);
-    let outcome = run_hint_sampling(registry, faults, 1);
+    let (registry, timings) = registry_with_shared_state(echo_and_fsync);
+    let outcome = run_retry_hint_scenario(registry, faults, 1);
     let in_ms = |(start, answer, sync)| (start / 1_000, answer / 1_000, sync / 1_000);
     (outcome, clone_recorded(&timings).into_iter().map(in_ms).collect())
 }

@@ -9,7 +9,7 @@ use seed::registry::Registry;
 
 use crate::bench::{
     IDLE_SCENARIO, Recorder, TOY_CLASS, TestScenario, clone_recorded, echo_and_fsync, effect_count,
-    fault_toml, faults_toml, ms, recording_registry, registry_with_node, replay_saved_plan,
+    fault_toml, faults_toml, ms, registry_with_node, registry_with_shared_state, replay_saved_plan,
     tolerant_node,
 };
 
@@ -141,7 +141,7 @@ async fn disk_filling_node(host: Host, recorder: Recorder<(u64, bool)>) -> std::
 
 #[test]
 fn full_disk_rejects_writes_and_recovers() {
-    let (registry, history) = recording_registry(disk_filling_node);
+    let (registry, history) = registry_with_shared_state(disk_filling_node);
     let first = fault_toml("disk_full", "on=n1 when=300ms lasts=300ms");
     let second = "on=n1 when=500ms lasts=200ms leaves=3KB";
     let outcome =
@@ -179,7 +179,7 @@ async fn sleeping_node(host: Host, recorder: Recorder<(String, u64, i64)>) -> st
 }
 
 fn run_sleepers(faults: &str, seed: u64) -> (Outcome, u64, u64, Vec<i64>) {
-    let (registry, history) = recording_registry(sleeping_node);
+    let (registry, history) = registry_with_shared_state(sleeping_node);
     let outcome = run_idle_scenario(registry, faults, seed);
     let history = clone_recorded(&history);
     let rings = |name: &str| history.iter().filter(|s| s.0 == name).count() as u64;
@@ -222,7 +222,7 @@ const FIXED_LATENCY_SCENARIO: TestScenario<'_> =
 
 /// Returns the outcome, the longest (round trip, fsync) times, and the last such pair.
 fn run_echo_and_fsync(faults: &str, seed: u64) -> (Outcome, (u64, u64), (u64, u64)) {
-    let (registry, history) = recording_registry(echo_and_fsync);
+    let (registry, history) = registry_with_shared_state(echo_and_fsync);
     let outcome = FIXED_LATENCY_SCENARIO.run_expecting_pass(registry, faults, seed);
     let history = clone_recorded(&history);
     let worst =
@@ -276,7 +276,7 @@ fn slow_disk_delays_fsyncs_and_recovers() {
 // Plans.
 
 /// The faults of this file together, with random parameters.
-const ALL_FAULTS: &str = r#"
+const COMBINED_FAULTS_TOML: &str = r#"
 stop on=one lasts=10ms..300ms
 link_slow on=minority adds=1ms..50ms direction=both|out|in others=nodes|clients|all lasts=10ms..500ms
 link_lossy loss=1%..30% lasts=10ms..500ms
@@ -292,7 +292,7 @@ proptest! {
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let registry = registry_with_node(tolerant_node);
-        let lines = faults_toml("when=0ms..800ms times=1..3", ALL_FAULTS);
+        let lines = faults_toml("when=0ms..800ms times=1..3", COMBINED_FAULTS_TOML);
         let drawn = run_idle_scenario(registry, &lines, seed);
         let scenario = IDLE_SCENARIO.build(registry, &lines);
         let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 6);

@@ -136,7 +136,7 @@ pub enum MembersCommand {
 
 /// The value to write, given as an argument, on stdin or in a file.
 #[derive(Debug, Args)]
-pub struct ValueSource {
+pub struct ValueArgs {
     /// The value; `-` reads it from stdin
     #[arg(required_unless_present = "value_file", conflicts_with = "value_file")]
     pub value: Option<String>,
@@ -153,7 +153,7 @@ pub enum ClientCommand {
         /// The key
         key: String,
         #[command(flatten)]
-        value: ValueSource,
+        value: ValueArgs,
         #[command(flatten)]
         whom: ClientOptions,
     },
@@ -178,7 +178,7 @@ pub enum ClientCommand {
         /// The expected version; 0 means that the key must not exist
         expected: u64,
         #[command(flatten)]
-        value: ValueSource,
+        value: ValueArgs,
         #[command(flatten)]
         whom: ClientOptions,
     },

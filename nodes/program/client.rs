@@ -20,7 +20,7 @@ use host::real::Machine;
 use host::{Addr, Host, Member, Members};
 use store::client::{Client, REASON_NO_REPLY};
 
-use super::args::{ClientCommand, ClientOptions, ValueSource};
+use super::args::{ClientCommand, ClientOptions, ValueArgs};
 use super::output::{self, CommandResult, StatusResult};
 use super::{CliError, file, members, print_stderr};
 
@@ -34,7 +34,7 @@ const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 pub fn run_client_command(ask: ClientCommand) -> Result<ExitCode, CliError> {
     match ask {
         ClientCommand::Put { key, value, whom: options } => {
-            let value = read_value(value)?;
+            let value = read_value_argument(value)?;
             run_operation(&options, "put", move |mut client, within| async move {
                 client.put(key.as_bytes(), 1, value, within).await.into()
             })
@@ -50,7 +50,7 @@ pub fn run_client_command(ask: ClientCommand) -> Result<ExitCode, CliError> {
             })
         }
         ClientCommand::Cas { key, expected, value, whom: options } => {
-            let value = read_value(value)?;
+            let value = read_value_argument(value)?;
             run_operation(&options, "cas", move |mut client, within| async move {
                 client.compare_and_set(key.as_bytes(), 1, expected, value, within).await.into()
             })
@@ -157,7 +157,7 @@ fn discover_addresses(
     let (tx, rx) = mpsc::channel();
     let mut client = Client::new(host.clone(), members.clone(), random_client_id(&host));
     host.thread("main").spawn("addresses", async move {
-        let _ = tx.send(client.addresses_at(at, within).await);
+        let _ = tx.send(client.fetch_addresses_from(at, within).await);
     });
     let mut all = rx.recv().ok().and_then(Result::ok).unwrap_or_default();
     all.retain(|(_, addr)| !file::is_wildcard(addr));
@@ -195,7 +195,7 @@ fn random_client_id(host: &Host) -> u64 {
     host.rng("client", 0).bits()
 }
 
-fn read_value(value: ValueSource) -> Result<Bytes, CliError> {
+fn read_value_argument(value: ValueArgs) -> Result<Bytes, CliError> {
     let (name, source): (String, Box<dyn Read>) = match (value.value_file, value.value) {
         (Some(path), _) => {
             let name = path.display().to_string();

@@ -182,16 +182,16 @@ pub fn members_for_client(options: &ClientOptions) -> Result<Members, CliError> 
 }
 
 fn load_config_doc(path: &Path) -> Result<TomlDoc, CliError> {
-    let text = text::read(path).map_err(|why| match why {
+    let text = text::read_text_file(path).map_err(|why| match why {
         ReadError::Io(why) => CliError::io(why),
         ReadError::Data(problem) => CliError::bad_config_file(problem.to_string()),
     })?;
     TomlDoc::parse(&path.display().to_string(), &text, "")
-        .map_err(|problems| problems_to_failure(&problems))
+        .map_err(|problems| problems_to_cli_error(&problems))
 }
 
 /// Returns a usage error if all problems come from `--set`, and a config file error otherwise.
-fn problems_to_failure(problems: &[Problem]) -> CliError {
+fn problems_to_cli_error(problems: &[Problem]) -> CliError {
     let text = problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n");
     let from_flags = problems.iter().all(|problem| problem.place == "--set");
     if from_flags { CliError::usage(text) } else { CliError::bad_config_file(text) }
@@ -223,7 +223,7 @@ fn read_config_doc(
     }
     reader.declare_key("", "member");
     for at in 0..doc.count_tables("member") {
-        contents.members.extend(read_member(&mut reader, &format!("member.{at}")));
+        contents.members.extend(read_member_section(&mut reader, &format!("member.{at}")));
     }
     reader.read_fields("config", "", fields, &mut |name, text| config.set(name, text));
     reader.finish();
@@ -236,11 +236,11 @@ fn read_config_doc(
     if reader.problems.is_empty() {
         Ok(contents)
     } else {
-        Err(problems_to_failure(&reader.problems))
+        Err(problems_to_cli_error(&reader.problems))
     }
 }
 
-fn read_member(reader: &mut SettingsReader<'_>, section: &str) -> Option<Member> {
+fn read_member_section(reader: &mut SettingsReader<'_>, section: &str) -> Option<Member> {
     let texts = ["id", "peer", "client"].map(|name| {
         let text = reader.read_scalar(section, name);
         if text.is_none() {
@@ -337,7 +337,7 @@ mod tests {
 
     fn parse_config_text(text: &str) -> Result<ConfigFileContents, CliError> {
         let doc = TomlDoc::parse("dir/x.toml", text, "")
-            .map_err(|problems| problems_to_failure(&problems))?;
+            .map_err(|problems| problems_to_cli_error(&problems))?;
         let mut config = store::Config::default();
         read_config_doc(
             &doc,
@@ -466,7 +466,7 @@ mod tests {
         assert!(build_node_spec(broker, &flags("host:2")).is_ok());
     }
 
-    fn node_spec_failure(text: &str, sets: &[(&str, &str)]) -> CliError {
+    fn expect_node_spec_error(text: &str, sets: &[(&str, &str)]) -> CliError {
         let dir = std::env::temp_dir();
         let path = dir.join(format!("wavetank-{}-{:016x}.toml", std::process::id(), sets.len()));
         std::fs::write(&path, text).unwrap();
@@ -485,14 +485,14 @@ mod tests {
 
     #[test]
     fn errors_are_attributed_to_the_flag_or_the_file() {
-        let from_flag = node_spec_failure(VALID_CONFIG_TOML, &[("heartbeat", "30s")]);
+        let from_flag = expect_node_spec_error(VALID_CONFIG_TOML, &[("heartbeat", "30s")]);
         assert_eq!(
             (from_flag.exit_code, from_flag.message.starts_with("--set: ")),
             (64, true),
             "{}",
             from_flag.message
         );
-        let both = node_spec_failure(
+        let both = expect_node_spec_error(
             &VALID_CONFIG_TOML.replace("60ms", "30s"),
             &[("reads", "index"), ("reads", "lease")],
         );
@@ -502,8 +502,10 @@ mod tests {
             "{}",
             both.message
         );
-        let empty =
-            node_spec_failure("", &[("reads", "index"), ("reads", "lease"), ("reads", "index")]);
+        let empty = expect_node_spec_error(
+            "",
+            &[("reads", "index"), ("reads", "lease"), ("reads", "index")],
+        );
         let names_file = empty.message.contains(".toml: no members are defined");
         assert_eq!((empty.exit_code, names_file), (65, true), "{}", empty.message);
     }

@@ -19,14 +19,18 @@ use rustix::fs::{Access, access};
 /// The name of the file that records a data directory's node type and format.
 const KIND_FILE: &str = "kind";
 /// The temporary name of `KIND_FILE` while it is being written.
-const KIND_TEMP_FILE: &str = "kind.new";
+const KIND_FILE_TEMP_NAME: &str = "kind.new";
 /// The only entry in the root of a newly created file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Marks `dir` as belonging to `node_type`, in the last of `formats`. The directory must be empty,
 /// or already of that type and in one of `formats`. Otherwise, or if it is not writable, returns an
 /// error and writes nothing.
-pub fn claim_data_dir(dir: &Path, node_type: &str, formats: RangeInclusive<u32>) -> io::Result<()> {
+pub fn check_or_stamp_data_dir(
+    dir: &Path,
+    node_type: &str,
+    formats: RangeInclusive<u32>,
+) -> io::Result<()> {
     access(dir, Access::WRITE_OK | Access::EXEC_OK)
         .map_err(|why| error_with_context("the directory is not writable", &why.into()))?;
     match fs::read_to_string(dir.join(KIND_FILE)) {
@@ -73,7 +77,7 @@ fn parse_kind_file(text: &str, node_type: &str, formats: &RangeInclusive<u32>) -
 fn check_dir_empty(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        if name != KIND_TEMP_FILE && name != LOST_AND_FOUND {
+        if name != KIND_FILE_TEMP_NAME && name != LOST_AND_FOUND {
             let name = name.display();
             let text = format!("this directory contains `{name}` but no `{KIND_FILE}` file");
             return Err(invalid_input_error(format!(
@@ -86,7 +90,7 @@ fn check_dir_empty(dir: &Path) -> io::Result<()> {
 
 /// Writes the `kind` file atomically and durably.
 fn write_kind_file(dir: &Path, node_type: &str, format: u32) -> io::Result<()> {
-    let temp = dir.join(KIND_TEMP_FILE);
+    let temp = dir.join(KIND_FILE_TEMP_NAME);
     let mut file = File::create(&temp)?;
     match format {
         // Omit the number, so that versions from before format numbers can read the file.
@@ -122,11 +126,12 @@ mod tests {
     fn directory_is_bound_to_the_node_type_that_created_it() {
         let dir = temp_dir("kind");
         // Left behind by an interrupted start.
-        fs::write(dir.join(KIND_TEMP_FILE), "bro").unwrap();
-        claim_data_dir(&dir, "store", 1..=1).unwrap();
+        fs::write(dir.join(KIND_FILE_TEMP_NAME), "bro").unwrap();
+        check_or_stamp_data_dir(&dir, "store", 1..=1).unwrap();
         fs::write(dir.join("data"), "").unwrap();
-        claim_data_dir(&dir, "store", 1..=1).unwrap();
-        let error_for = |node_type| claim_data_dir(&dir, node_type, 1..=1).unwrap_err().to_string();
+        check_or_stamp_data_dir(&dir, "store", 1..=1).unwrap();
+        let error_for =
+            |node_type| check_or_stamp_data_dir(&dir, node_type, 1..=1).unwrap_err().to_string();
         assert_eq!(
             error_for("broker"),
             "this directory belongs to a store, but this node is a broker"
@@ -145,15 +150,15 @@ mod tests {
     fn older_format_is_upgraded_and_unknown_format_is_rejected() {
         let dir = temp_dir("format");
         let file = dir.join(KIND_FILE);
-        claim_data_dir(&dir, "store", 1..=1).unwrap();
+        check_or_stamp_data_dir(&dir, "store", 1..=1).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "store\n");
         for known in ["store", "store 1\n", "store 1"] {
             fs::write(&file, known).unwrap();
-            claim_data_dir(&dir, "store", 1..=1).unwrap();
+            check_or_stamp_data_dir(&dir, "store", 1..=1).unwrap();
         }
         for (text, number) in [("store 2", "2"), ("store 0", "0"), ("store x\u{7}", "x\\u{7}")] {
             fs::write(&file, text).unwrap();
-            let why = claim_data_dir(&dir, "store", 1..=1).unwrap_err().to_string();
+            let why = check_or_stamp_data_dir(&dir, "store", 1..=1).unwrap_err().to_string();
             let expected = format!(
                 "this directory was written by a store in format {number}, but this version only \
                  reads format 1; run the version that wrote it"
@@ -162,11 +167,11 @@ mod tests {
         }
         fs::write(&file, "store\n").unwrap();
         // Open a directory in an older format, and then again in the current one.
-        claim_data_dir(&dir, "store", 1..=2).unwrap();
+        check_or_stamp_data_dir(&dir, "store", 1..=2).unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "store 2\n");
-        claim_data_dir(&dir, "store", 1..=2).unwrap();
-        assert!(claim_data_dir(&dir, "store", 1..=1).is_err());
-        let why = claim_data_dir(&dir, "store", 3..=4).unwrap_err().to_string();
+        check_or_stamp_data_dir(&dir, "store", 1..=2).unwrap();
+        assert!(check_or_stamp_data_dir(&dir, "store", 1..=1).is_err());
+        let why = check_or_stamp_data_dir(&dir, "store", 3..=4).unwrap_err().to_string();
         assert!(why.contains("in format 2, but this version only reads formats 3 to 4"), "{why}");
         fs::remove_dir_all(dir).unwrap();
     }

@@ -15,7 +15,7 @@ use super::output::CommandResult;
 /// A requested membership change.
 pub enum MembershipChange {
     /// No change; only show the membership.
-    None,
+    ShowOnly,
     /// Make these hosts voters.
     AddVoters(Vec<u64>),
     /// Make these hosts learners.
@@ -28,7 +28,7 @@ impl MembersCommand {
     /// Splits the command into the change and the client options.
     pub fn into_parts(self) -> (MembershipChange, ClientOptions) {
         match self {
-            MembersCommand::Show { whom: options } => (MembershipChange::None, options),
+            MembersCommand::Show { whom: options } => (MembershipChange::ShowOnly, options),
             MembersCommand::Add { ids, learner: false, whom: options } => {
                 (MembershipChange::AddVoters(ids), options)
             }
@@ -59,7 +59,7 @@ impl MembershipChange {
         match self {
             MembershipChange::AddVoters(ids) => target.voters.extend(ids),
             MembershipChange::AddLearners(ids) => target.learners.extend(ids),
-            MembershipChange::Remove(_) | MembershipChange::None => {}
+            MembershipChange::Remove(_) | MembershipChange::ShowOnly => {}
         }
         target
     }
@@ -73,7 +73,7 @@ pub async fn run_membership_change(
 ) -> CommandResult {
     match client.members(within).await {
         Err(why) => CommandResult::ReadUnanswered { reason: why.to_string() },
-        Ok(members) if matches!(change, MembershipChange::None) => {
+        Ok(members) if matches!(change, MembershipChange::ShowOnly) => {
             CommandResult::Members { members }
         }
         Ok(members) => {

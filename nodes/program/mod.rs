@@ -56,7 +56,7 @@ impl DynNodeConfig for store::Config {
     }
 
     fn client_limits(&self) -> ListenerLimits {
-        let connections = host_connection_limit(self.own.max_clients);
+        let connections = listener_connection_limit(self.own.max_clients);
         ListenerLimits {
             connections,
             frame: MAX_STORE_REQUEST_BYTES,
@@ -82,7 +82,7 @@ impl DynNodeConfig for broker::Config {
     fn client_limits(&self) -> ListenerLimits {
         // Longer messages are not read.
         let frame = self.own.request_max.0.max(2 * self.own.message_max.0);
-        let connections = host_connection_limit(self.own.max_connections);
+        let connections = listener_connection_limit(self.own.max_connections);
         ListenerLimits {
             connections,
             frame,
@@ -97,7 +97,7 @@ impl DynNodeConfig for broker::Config {
 }
 
 /// Returns three quarters of the node's own connection limit.
-fn host_connection_limit(node_limit: u64) -> usize {
+fn listener_connection_limit(node_limit: u64) -> usize {
     let node_limit = usize::try_from(node_limit).unwrap_or(usize::MAX);
     (node_limit - node_limit / 4).max(1)
 }

@@ -246,13 +246,17 @@ fn id_mismatch_messages(members: &Members, file: &Path, statuses: &[StatusResult
 
 /// Returns the member id at an address: the one that the node reported, or else the one in the
 /// config file.
-fn resolve_member_id(member: &Member, from_file: bool, status: &StatusResult) -> Option<u64> {
+fn reported_or_configured_id(
+    member: &Member,
+    from_file: bool,
+    status: &StatusResult,
+) -> Option<u64> {
     status.as_ref().ok().map(|(me, _)| *me).or(from_file.then_some(member.id))
 }
 
 fn status_json(member: &Member, from_file: bool, status: &StatusResult) -> Value {
     let mut object = json!({
-        "member": resolve_member_id(member, from_file, status),
+        "member": reported_or_configured_id(member, from_file, status),
         "client": member.client_addr.0,
         "reachable": status.is_ok(),
     });
@@ -272,7 +276,7 @@ fn format_status_table(members: &Members, from_file: bool, statuses: &[StatusRes
     let cells = ["member", "address", "state", "index", "keys", "hash"].map(String::from);
     let mut rows = vec![cells];
     for (member, statuses) in members.all.iter().zip(statuses) {
-        let id = resolve_member_id(member, from_file, statuses)
+        let id = reported_or_configured_id(member, from_file, statuses)
             .map_or("?".to_string(), |id| format!("n{id}"));
         let addr = member.client_addr.0.clone();
         rows.push(match statuses {

@@ -23,7 +23,7 @@ use super::{CliError, DynNodeConfig, kind};
 /// How long a node may take to stop, and to send its last messages.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to check whether the node is listening for clients yet.
-const LISTEN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const READINESS_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the node until it stops, and returns the exit code.
 pub fn serve_node(spec: NodeSpec) -> Result<ExitCode, CliError> {
@@ -47,12 +47,12 @@ pub fn serve_node(spec: NodeSpec) -> Result<ExitCode, CliError> {
         _ => failed(why),
     })?;
     // The directory exists and is locked only after the machine has started.
-    kind::claim_data_dir(&dir, node_type.name, node_type.data_dir_formats.clone())
+    kind::check_or_stamp_data_dir(&dir, node_type.name, node_type.data_dir_formats.clone())
         .map_err(failed)?;
     info!(target: "wavetank", host = name, "starts as {} in {}", node_type.name, dir.display());
     let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
     let outcome = runtime.and_then(|runtime| {
-        runtime.block_on(run_until_exit(&machine, node_type.name, config, members))
+        runtime.block_on(run_node_until_exit(&machine, node_type.name, config, members))
     });
     machine.flush_sends(SHUTDOWN_TIMEOUT);
     let panics = machine.panics();
@@ -69,7 +69,7 @@ pub fn serve_node(spec: NodeSpec) -> Result<ExitCode, CliError> {
 
 /// Runs the node until it exits or its shutdown times out, and handles signals. Returns the reason
 /// for the exit.
-async fn run_until_exit(
+async fn run_node_until_exit(
     machine: &Machine,
     node_type: &'static str,
     config: Box<dyn DynNodeConfig>,
@@ -139,7 +139,7 @@ fn is_sighup_ignored() -> bool {
 async fn log_when_listening(machine: &Machine, members: &Members) {
     let Some(me) = members.get(members.me) else { return };
     while !machine.listens_at(&me.client_addr) {
-        sleep(LISTEN_POLL_INTERVAL).await;
+        sleep(READINESS_POLL_INTERVAL).await;
     }
     info!(
         target: "wavetank",

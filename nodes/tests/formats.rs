@@ -154,7 +154,7 @@ fn with_client<T>(node: &FixtureNode, query: impl AsyncFnOnce(&Cluster, &Consume
 /// Returns all records of a topic, one per line: partition, offset, value.
 async fn fetch_topic_lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
     let lines = Mutex::new(String::new());
-    for partition in 0..cluster.wait_for_topic(topic).await {
+    for partition in 0..cluster.wait_for_partition_count(topic).await {
         let place = PartitionId::new(topic, partition);
         let read = consumer.read_all(&place, WAIT_TIMEOUT, |fetched| {
             for (offset, value) in fetched.records {

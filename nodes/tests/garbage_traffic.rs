@@ -6,8 +6,8 @@
 //! - the node closes all these connections, except those with random bytes, which the test closes;
 //! - no node logs an election, and the leader and term do not change;
 //! - every write is acknowledged, and can be read back afterwards;
-//! - the leader's peak memory (VmHWM) grows by at most [`max_memory_growth_kb`], and its final
-//!   memory (VmRSS) by at most [`max_memory_growth_kb`] without the allowance for frames;
+//! - the leader's peak memory (VmHWM) grows by at most [`allowed_memory_growth_kb`], and its final
+//!   memory (VmRSS) by at most [`allowed_memory_growth_kb`] without the allowance for frames;
 //! - its number of fds returns to the original level.
 //!
 //! Not asserted: the client's write latency, which is only printed, and CPU time.
@@ -36,7 +36,7 @@ const MAX_DATA_COPIES: u64 = 3;
 
 /// Returns how much the process may grow with `idle_count` idle connections and `written` bytes of
 /// client writes. Each of the two ports keeps at most 1,024 connections.
-fn max_memory_growth_kb(frames_kb: u64, idle_count: usize, written: u64) -> u64 {
+fn allowed_memory_growth_kb(frames_kb: u64, idle_count: usize, written: u64) -> u64 {
     frames_kb
         + PER_CONNECTION_KB * idle_count.min(2 * 1024) as u64
         + MAX_DATA_COPIES * written / 1024
@@ -193,7 +193,7 @@ fn garbage_traffic_does_not_disturb_the_leader() {
         cluster.runtime.block_on(worker).unwrap();
     let peak = grown("VmHWM");
     let retained = grown("VmRSS");
-    let max = |frames_kb| max_memory_growth_kb(frames_kb, idle_count, written_bytes);
+    let max = |frames_kb| allowed_memory_growth_kb(frames_kb, idle_count, written_bytes);
     let done = outcomes.iter().filter(|o| matches!(o, Outcome::Ok { .. })).count();
     println!(
         "garbage: {done} of {} writes done ({} kB, the longest took {} ms); led by n{leader} in \

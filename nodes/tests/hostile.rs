@@ -123,7 +123,7 @@ fn fetch_request(max_wait_ms: i32, min_bytes: i32, max_bytes: i32) -> Vec<u8> {
 
 /// Builds a ListOffsets v1 request that repeats a timestamp lookup in partition 0 of `t`, `times`
 /// times.
-fn list_offsets_request(times: i32) -> Vec<u8> {
+fn repeated_list_offsets(times: i32) -> Vec<u8> {
     let part = [&0i32.to_be_bytes()[..], &(1i64 << 62).to_be_bytes()].concat();
     let head = [&(-1i32).to_be_bytes()[..], &1i32.to_be_bytes(), &[0, 1], b"t"].concat();
     encode_request(
@@ -268,7 +268,7 @@ fn hostile_messages() -> Vec<HostileMessage> {
         ),
         (
             "30,000 timestamp lookups in one partition",
-            list_offsets_request(30_000),
+            repeated_list_offsets(30_000),
             SECOND_LIST_OFFSETS_ERROR_AT,
         ),
         ("ApiVersions of version 99", encode_request(API_VERSIONS_API_KEY, 99, &[]), 0),
@@ -301,15 +301,15 @@ fn print_result_row(
 }
 
 /// Runs `work`, prints its result, and asserts that memory grows by at most `MAX_GROWTH_KB`.
-fn assert_default_memory_limit(
+fn assert_small_memory_growth(
     broker: &BrokerProcess,
     what: &str,
     work: impl FnOnce() -> BrokerReaction,
 ) -> BrokerReaction {
-    assert_memory_limit(MAX_GROWTH_KB, broker, what, work)
+    assert_memory_growth(MAX_GROWTH_KB, broker, what, work)
 }
 
-fn assert_memory_limit(
+fn assert_memory_growth(
     max_growth_kb: u64,
     broker: &BrokerProcess,
     what: &str,
@@ -389,7 +389,7 @@ fn open_idle_connections(broker: &BrokerProcess, count: usize) -> BrokerReaction
 }
 
 /// Asserts that a record can be produced and fetched.
-fn assert_round_trip(broker: &BrokerProcess) {
+fn assert_produce_and_fetch(broker: &BrokerProcess) {
     wait_for("the topic to have a leader", || {
         let mut stream = broker.connect();
         stream.write_all(&metadata_request()).unwrap();
@@ -444,13 +444,13 @@ fn start_slow_attacks(
 fn malicious_messages_are_rejected_with_bounded_memory() {
     let _exclusive = lock_out_other_tests();
     let broker = BrokerProcess::start();
-    assert_round_trip(&broker);
+    assert_produce_and_fetch(&broker);
     let baseline_rss = broker.proc_status_kb("VmRSS");
     let slow = start_slow_attacks(&broker);
     println!("\n{:48} {:10} {:>12} {:>10} {:>10}", "", "response", "time", "peak", "retained");
     for (what, bytes, error) in hostile_messages() {
         let begin = Instant::now();
-        let reaction = assert_default_memory_limit(&broker, what, || {
+        let reaction = assert_small_memory_growth(&broker, what, || {
             send_on_new_connection(&broker, &bytes, error)
         });
         let refused = matches!(
@@ -460,16 +460,16 @@ fn malicious_messages_are_rejected_with_bounded_memory() {
         assert!(refused && begin.elapsed() < RESPONSE_TIMEOUT, "{what}: {reaction:?}");
     }
     let huge_fetch = "a fetch with max_bytes of 2^31-1";
-    let reaction = assert_default_memory_limit(&broker, huge_fetch, || {
+    let reaction = assert_small_memory_growth(&broker, huge_fetch, || {
         send_on_new_connection(&broker, &fetch_request(0, 0, i32::MAX), usize::MAX)
     });
     assert_eq!(reaction, BrokerReaction::Response(None));
     let long_fetch = "a fetch that waits 24 days for 2^31-1 bytes";
-    assert_default_memory_limit(&broker, long_fetch, || {
+    assert_small_memory_growth(&broker, long_fetch, || {
         send_on_new_connection(&broker, &fetch_request(i32::MAX, i32::MAX, i32::MAX), usize::MAX)
     });
     let unread =
-        assert_default_memory_limit(&broker, "200,000 fetches with unread responses", || {
+        assert_small_memory_growth(&broker, "200,000 fetches with unread responses", || {
             send_without_reading(&broker)
         });
     assert_ne!(
@@ -478,21 +478,21 @@ fn malicious_messages_are_rejected_with_bounded_memory() {
         "the broker accepted all requests without backpressure"
     );
     let before = broker.proc_status_kb("VmRSS");
-    assert_default_memory_limit(&broker, "once more", || send_without_reading(&broker));
+    assert_small_memory_growth(&broker, "once more", || send_without_reading(&broker));
     let leaked = broker.proc_status_kb("VmRSS").saturating_sub(before);
     assert!(leaked < MAX_GROWTH_KB / 4, "the memory was not released: {leaked} kB");
     let all = "600 MB of records with acks=0";
     let taken =
-        assert_memory_limit(MAX_FLOOD_GROWTH_KB, &broker, all, || flood_with_records(&broker));
+        assert_memory_growth(MAX_FLOOD_GROWTH_KB, &broker, all, || flood_with_records(&broker));
     assert_eq!(taken, BrokerReaction::Response(None), "no record is rejected");
     // Recent records stay cached for readers, and the allocator retains some more. A second flood
     // adds nothing.
     let baseline_rss = broker.proc_status_kb("VmRSS").max(baseline_rss);
-    let again = assert_memory_limit(MAX_FLOOD_GROWTH_KB, &broker, "once more", || {
+    let again = assert_memory_growth(MAX_FLOOD_GROWTH_KB, &broker, "once more", || {
         flood_with_records(&broker)
     });
     assert_eq!(again, BrokerReaction::Response(None), "no record is rejected");
-    let many = assert_default_memory_limit(&broker, "2,000 idle connections", || {
+    let many = assert_small_memory_growth(&broker, "2,000 idle connections", || {
         open_idle_connections(&broker, 2000)
     });
     assert_eq!(many, BrokerReaction::ClosedConnection);
@@ -505,7 +505,7 @@ fn malicious_messages_are_rejected_with_bounded_memory() {
         );
         assert_eq!(reaction, BrokerReaction::ClosedConnection, "{what}");
     }
-    assert_round_trip(&broker);
+    assert_produce_and_fetch(&broker);
     let left = wait_for("memory to be released", || {
         Some(broker.proc_status_kb("VmRSS").saturating_sub(baseline_rss))
             .filter(|kb| *kb <= MAX_GROWTH_KB)

@@ -11,12 +11,12 @@ use rustix::process::Signal;
 use crate::process::{ChildProcess, TestDir, lock_out_other_tests, program_command, wait_for};
 
 /// Opens `/dev/full`, on which every write fails with `ENOSPC`.
-fn dev_full() -> Stdio {
+fn open_dev_full() -> Stdio {
     File::options().write(true).open("/dev/full").unwrap().into()
 }
 
 /// Returns a pipe whose read end is closed.
-fn broken_pipe() -> Stdio {
+fn closed_pipe_stdio() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     writer.into()
@@ -35,7 +35,7 @@ fn run_for_exit_code(command: &mut Command) -> Option<i32> {
 
 /// Runs a single-member node on two free ports with the given stderr, checks its clients' exit
 /// codes, and stops it with `signal`.
-fn exercise_node(name: &str, stderr: Stdio, signal: Signal) {
+fn run_node_with_stderr(name: &str, stderr: Stdio, signal: Signal) {
     let dir = TestDir::new(name);
     let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let [peer, client] = listeners.map(|it| it.local_addr().unwrap().to_string());
@@ -49,11 +49,11 @@ fn exercise_node(name: &str, stderr: Stdio, signal: Signal) {
             program_command(&args).stdout(stdout.unwrap_or_else(Stdio::null)).stderr(stderr),
         )
     };
-    assert_eq!(run_client(&["put", "key", "value"], None, dev_full()), Some(0));
-    assert_eq!(run_client(&["get", "nokey"], None, dev_full()), Some(1));
-    assert_eq!(run_client(&["get", "nokey"], None, broken_pipe()), Some(1));
-    assert_eq!(run_client(&["get", "key"], Some(dev_full()), broken_pipe()), Some(74));
-    assert_eq!(run_client(&["status"], Some(dev_full()), dev_full()), Some(74));
+    assert_eq!(run_client(&["put", "key", "value"], None, open_dev_full()), Some(0));
+    assert_eq!(run_client(&["get", "nokey"], None, open_dev_full()), Some(1));
+    assert_eq!(run_client(&["get", "nokey"], None, closed_pipe_stdio()), Some(1));
+    assert_eq!(run_client(&["get", "key"], Some(open_dev_full()), closed_pipe_stdio()), Some(74));
+    assert_eq!(run_client(&["status"], Some(open_dev_full()), open_dev_full()), Some(74));
     assert_eq!(node.signal_and_wait(signal).code(), Some(0), "graceful shutdown");
 }
 
@@ -68,24 +68,29 @@ fn sighup_or_sigterm() -> Signal {
 #[test]
 fn node_keeps_running_with_unwritable_stderr() {
     let _exclusive = lock_out_other_tests();
-    exercise_node("full", dev_full(), Signal::TERM);
-    exercise_node("broken", broken_pipe(), sighup_or_sigterm());
+    run_node_with_stderr("full", open_dev_full(), Signal::TERM);
+    run_node_with_stderr("broken", closed_pipe_stdio(), sighup_or_sigterm());
 }
 
 #[test]
 fn usage_errors_keep_their_exit_code_with_unwritable_stderr() {
     let _exclusive = lock_out_other_tests();
-    for stderr in [dev_full(), broken_pipe()] {
+    for stderr in [open_dev_full(), closed_pipe_stdio()] {
         assert_eq!(
             run_for_exit_code(command_with_null_stdout(&["sttus"]).stderr(stderr)),
             Some(64)
         );
     }
     for args in [&["store"][..], &["get", "k"], &["get", "k", "--clients", "nonsense"]] {
-        assert_eq!(run_for_exit_code(command_with_null_stdout(args).stderr(dev_full())), Some(64));
+        assert_eq!(
+            run_for_exit_code(command_with_null_stdout(args).stderr(open_dev_full())),
+            Some(64)
+        );
     }
     assert_eq!(
-        run_for_exit_code(program_command(&["--help"]).stdout(dev_full()).stderr(dev_full())),
+        run_for_exit_code(
+            program_command(&["--help"]).stdout(open_dev_full()).stderr(open_dev_full())
+        ),
         Some(74)
     );
 }

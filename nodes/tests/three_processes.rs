@@ -39,7 +39,7 @@ fn utf8_lossy(output: &[u8]) -> String {
 }
 
 /// Runs a client command against the cluster. Returns its exit code, stdout and stderr.
-fn run_client(cluster: &ProcessCluster, args: &[&str]) -> (Option<i32>, String, String) {
+fn run_client_command(cluster: &ProcessCluster, args: &[&str]) -> (Option<i32>, String, String) {
     let config = cluster.config_path();
     let output = run_program(&[args, &["--config", &config]].concat());
     (output.status.code(), utf8_lossy(&output.stdout), utf8_lossy(&output.stderr))
@@ -50,12 +50,12 @@ fn client_commands_print_results_and_exit_codes() {
     let mut cluster = ProcessCluster::start("commands", 41, "");
     let leader = cluster.wait_for_leader() % 3 + 1;
     let done = |args: &[&str]| {
-        let (code, out, err) = run_client(&cluster, args);
+        let (code, out, err) = run_client_command(&cluster, args);
         assert_eq!(code, Some(0), "{args:?}: {out}{err}");
         out
     };
     let not_done = |args: &[&str]| {
-        let (code, out, err) = run_client(&cluster, args);
+        let (code, out, err) = run_client_command(&cluster, args);
         assert_eq!((code, &*out), (Some(1), ""), "{args:?}: {err}");
         err
     };
@@ -88,7 +88,7 @@ fn client_commands_print_results_and_exit_codes() {
     cluster.put_all(&mut follower_client, 0..20);
     cluster.assert_all_readable(follower_client.id(), 0..20);
     cluster.kill_node(follower.id);
-    let (code, table, _) = run_client(&cluster, &["status", "--within", "2s"]);
+    let (code, table, _) = run_client_command(&cluster, &["status", "--within", "2s"]);
     assert_eq!(code, Some(0));
     let rows: Vec<&str> = table.lines().collect();
     assert!(rows.len() == 4 && rows[follower.id as usize].contains("no answer"), "{table}");
@@ -100,9 +100,9 @@ fn client_commands_print_results_and_exit_codes() {
     } else {
         follower.id % 3 + 1
     });
-    let (code, out, err) = run_client(&cluster, &["put", "late", "x", "--within", "1s"]);
+    let (code, out, err) = run_client_command(&cluster, &["put", "late", "x", "--within", "1s"]);
     assert!(matches!(code, Some(1 | 6)), "{code:?} {out}{err}");
-    let (code, ..) = run_client(&cluster, &["get", "greeting", "--within", "1s"]);
+    let (code, ..) = run_client_command(&cluster, &["get", "greeting", "--within", "1s"]);
     assert_eq!(code, Some(6));
 }
 
@@ -156,13 +156,13 @@ fn every_acknowledged_write_is_fsynced_by_its_whole_quorum() {
 /// State shared by the writing clients: the acknowledgement count, the longest gap between
 /// acknowledgements, and a stop flag.
 #[derive(Default)]
-struct LoadStats {
+struct SharedWriterState {
     ack_count: AtomicU64,
     last_ack_and_max_gap: Mutex<Option<(Instant, Duration)>>,
     should_stop: AtomicBool,
 }
 
-impl LoadStats {
+impl SharedWriterState {
     fn record_ack(&self) {
         self.ack_count.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
@@ -178,7 +178,10 @@ impl LoadStats {
 
 /// Writes distinct keys, each once, until the stop flag is set. Half of the clients use a short
 /// timeout.
-async fn write_until_stopped(mut client: Client, stats: Arc<LoadStats>) -> (u64, Vec<Outcome>) {
+async fn write_until_stopped(
+    mut client: Client,
+    stats: Arc<SharedWriterState>,
+) -> (u64, Vec<Outcome>) {
     let id = client.id();
     let within = if id.is_multiple_of(2) { WAIT_TIMEOUT } else { Duration::from_millis(300) };
     let mut outcomes = Vec::new();
@@ -225,7 +228,7 @@ fn no_acknowledged_write_is_lost_when_leaders_are_killed() {
     let kills = std::env::var("WAVETANK_KILLS").ok().and_then(|n| n.parse().ok()).unwrap_or(3u64);
     let mut cluster =
         ProcessCluster::start("kills", 43, "snapshot_every = 1000\nwal_segment = \"1MiB\"\n");
-    let stats = Arc::new(LoadStats::default());
+    let stats = Arc::new(SharedWriterState::default());
     let clients: Vec<_> = (1..=4)
         .map(|id| cluster.runtime.spawn(write_until_stopped(cluster.new_client(id), stats.clone())))
         .collect();

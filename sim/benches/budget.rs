@@ -29,8 +29,8 @@ cargo bench                  print the whole table (ten minutes); instruction co
 cargo bench -- SCENARIO...   only these, by name or file, with the seeds of their row, or else ten
 cargo bench -- --update      save the whole table, for `sim/regenerate results/measured/bench.md`
 cargo bench -- --check       report each short row that differs from the saved table by over 3%";
-const SAVED_TABLE_PATH: &str = "results/measured/bench.md";
-const SAVED_TABLE_PREFACE: &str = "\
+const BASELINE_TABLE_PATH: &str = "results/measured/bench.md";
+const BASELINE_TABLE_PREFACE: &str = "\
 # The cost of a seed
 
 Generated; do not edit. See [the method and the hardware](speed.md).
@@ -40,7 +40,7 @@ The last three columns divide the seed's instructions by its number of messages,
 const REDIS_SCENARIO: &str = "sim/benches/redis.toml";
 const TIMING_ROUNDS: usize = 5;
 /// How many copies of each check or metric are run to measure their cost.
-const CHECK_AND_METRIC_COPIES: usize = 3;
+const COST_MEASUREMENT_COPIES: usize = 3;
 
 fn cpu_time() -> Duration {
     let t = clock_gettime(ClockId::ProcessCPUTime);
@@ -105,7 +105,7 @@ impl BenchRunner {
         for (index, row) in rows.iter().enumerate() {
             let figures = self.time_row(row)?;
             peak.get_or_insert_with(peak_rss_mb);
-            let total = instructions::count_for_seeds(index, row.seed_count, named)
+            let total = instructions::count_instructions(index, row.seed_count, named)
                 .map_err(|why| count_error = Some(why));
             let instructions = total.ok().map(|total| total / row.seed_count);
             print(&table::format_row(
@@ -121,7 +121,7 @@ impl BenchRunner {
     fn compare_redis_cpu_time(&self, required: bool) -> Result<String, String> {
         let Some(real) = redis::measure_native_cpu_time() else {
             let error =
-                format!("{SAVED_TABLE_PATH} was not updated: redis-server is not installed");
+                format!("{BASELINE_TABLE_PATH} was not updated: redis-server is not installed");
             return if required { Err(error) } else { Ok("redis-server is not installed".into()) };
         };
         let scenario = self.load_scenario(&BenchRow::new(REDIS_SCENARIO, 1))?;
@@ -137,15 +137,15 @@ impl BenchRunner {
     /// Returns the fractions of a seed's CPU time that are spent on checks and on metrics.
     ///
     /// Removing the checks would change the run, because it would have no final fault and no settle
-    /// phase. So the same run is repeated with `CHECK_AND_METRIC_COPIES` copies of each check, or
+    /// phase. So the same run is repeated with `COST_MEASUREMENT_COPIES` copies of each check, or
     /// of each metric, and the cost is derived from the extra time.
     fn check_and_metric_overheads(&self, scenario: &Arc<Scenario>, seeds: u64) -> (f64, f64) {
         let extra_checks = Scenario {
-            checks: vec![scenario.checks.clone(); CHECK_AND_METRIC_COPIES].concat(),
+            checks: vec![scenario.checks.clone(); COST_MEASUREMENT_COPIES].concat(),
             ..Scenario::clone(scenario)
         };
         let extra_checks = Arc::new(extra_checks);
-        let extra_metrics = leak(registry_with_metric_copies(CHECK_AND_METRIC_COPIES));
+        let extra_metrics = leak(registry_with_metric_copies(COST_MEASUREMENT_COPIES));
         let [mut usual_time, mut checks_time, mut metrics_time] = [Duration::ZERO; 3];
         for seed in 0..=seeds {
             let time_seed = |scenario: &Arc<Scenario>, registry: &'static Registry| {
@@ -169,7 +169,7 @@ impl BenchRunner {
         }
         let fraction = |more: Duration| {
             (more.as_secs_f64() / usual_time.as_secs_f64() - 1.0)
-                / (CHECK_AND_METRIC_COPIES - 1) as f64
+                / (COST_MEASUREMENT_COPIES - 1) as f64
         };
         (fraction(checks_time), fraction(metrics_time))
     }
@@ -193,13 +193,16 @@ fn peak_rss_mb() -> u64 {
 
 /// Compares the instruction counts of the rows that CI checks with the saved table.
 fn check_against_saved_table() -> Result<(), String> {
-    let saved = std::fs::read_to_string(SAVED_TABLE_PATH)
-        .map_err(|e| format!("{SAVED_TABLE_PATH}: {e}"))?;
+    let saved = std::fs::read_to_string(BASELINE_TABLE_PATH)
+        .map_err(|e| format!("{BASELINE_TABLE_PATH}: {e}"))?;
     for (index, row) in BENCH_ROWS.iter().enumerate().filter(|(_, row)| row.checked_in_ci) {
-        let per_seed = instructions::count_for_seeds(index, row.seed_count, &[])? / row.seed_count;
+        let per_seed =
+            instructions::count_instructions(index, row.seed_count, &[])? / row.seed_count;
         match table::describe_change(&saved, row.name, per_seed) {
             Some(change) => {
-                println!("SPEED  {change}; run `sim/regenerate {SAVED_TABLE_PATH}` to accept this")
+                println!(
+                    "SPEED  {change}; run `sim/regenerate {BASELINE_TABLE_PATH}` to accept this"
+                )
             }
             None => println!("unchanged  {}: {} thousand instructions", row.name, per_seed / 1000),
         }
@@ -212,7 +215,7 @@ fn run_benchmarks(
     (rows, named): (&[BenchRow<'_>], &[String]),
     update: bool,
 ) -> Result<(), String> {
-    let mut output = format!("{SAVED_TABLE_PREFACE}\n");
+    let mut output = format!("{BASELINE_TABLE_PREFACE}\n");
     let mut print = |line: &str| {
         println!("{line}");
         output += &format!("{line}\n");
@@ -230,17 +233,17 @@ fn run_benchmarks(
         print(&format!("- A request to redis-server: {}.", bench.compare_redis_cpu_time(update)?));
     }
     match count_error {
-        Some(why) if update => return Err(format!("{SAVED_TABLE_PATH} was not updated: {why}")),
+        Some(why) if update => return Err(format!("{BASELINE_TABLE_PATH} was not updated: {why}")),
         Some(why) => eprintln!("no instructions were counted: {why}"),
-        None if update => std::fs::write(SAVED_TABLE_PATH, output)
-            .map_err(|e| format!("{SAVED_TABLE_PATH}: {e}"))?,
+        None if update => std::fs::write(BASELINE_TABLE_PATH, output)
+            .map_err(|e| format!("{BASELINE_TABLE_PATH}: {e}"))?,
         None => {}
     }
     Ok(())
 }
 
 /// Returns the rows for the named scenarios, or all rows if none is named.
-fn select_rows(named: &[String]) -> Vec<BenchRow<'_>> {
+fn select_bench_rows(named: &[String]) -> Vec<BenchRow<'_>> {
     let standard_row = |name| BENCH_ROWS.iter().copied().find(|row| row.name == name);
     match named {
         [] => BENCH_ROWS.to_vec(),
@@ -265,10 +268,13 @@ fn dispatch_args(args: &[String]) -> Result<(), String> {
     let registry = leak(program::builtin_registry());
     let bench = BenchRunner { registry, scenario_library: Library::discover(registry) };
     match args {
-        [flag, row, seeds, named @ ..] if flag == instructions::ONLY_RUN_FLAG => {
+        [flag, row, seeds, named @ ..] if flag == instructions::VALGRIND_CHILD_FLAG => {
             let (row, seeds) = row.parse::<usize>().ok().zip(seeds.parse().ok()).ok_or(USAGE)?;
             bench
-                .run_seeds(&bench.load_scenario(select_rows(named).get(row).ok_or(USAGE)?)?, seeds)
+                .run_seeds(
+                    &bench.load_scenario(select_bench_rows(named).get(row).ok_or(USAGE)?)?,
+                    seeds,
+                )
                 .map(drop)
         }
         [flag] if flag == "--check" => check_against_saved_table(),
@@ -279,7 +285,7 @@ fn dispatch_args(args: &[String]) -> Result<(), String> {
         }
         named => match named.iter().find(|arg| arg.starts_with('-')) {
             Some(flag) => Err(format!("unexpected argument `{flag}`; usage:\n{USAGE}")),
-            None => run_benchmarks(&bench, (&select_rows(named), named), false),
+            None => run_benchmarks(&bench, (&select_bench_rows(named), named), false),
         },
     }
 }

@@ -8,10 +8,10 @@ use std::process::Command;
 
 /// The flag for the process under valgrind. It is followed by a row's index and a number of seeds
 /// to run.
-pub const ONLY_RUN_FLAG: &str = "--only-run";
+pub const VALGRIND_CHILD_FLAG: &str = "--only-run";
 
 /// Returns the total instructions of `seeds` seeds of the row at index `row`.
-pub fn count_for_seeds(row: usize, seeds: u64, scenarios: &[String]) -> Result<u64, String> {
+pub fn count_instructions(row: usize, seeds: u64, scenarios: &[String]) -> Result<u64, String> {
     Ok(count_with_valgrind(row, seeds, scenarios)?
         .saturating_sub(count_with_valgrind(row, 0, scenarios)?))
 }
@@ -20,7 +20,7 @@ fn count_with_valgrind(row: usize, seeds: u64, scenarios: &[String]) -> Result<u
     let output = Command::new("valgrind")
         .args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null"])
         .arg(std::env::current_exe().map_err(|e| e.to_string())?)
-        .args([ONLY_RUN_FLAG, &row.to_string(), &seeds.to_string()])
+        .args([VALGRIND_CHILD_FLAG, &row.to_string(), &seeds.to_string()])
         .args(scenarios)
         .output()
         .map_err(|e| format!("cannot start valgrind, which counts instructions: {e}"))?;

@@ -46,12 +46,12 @@ impl<'a> BenchRow<'a> {
         BenchRow { cpu_time_budget, ..self }
     }
 
-    const fn with_ci_check(self) -> BenchRow<'a> {
+    const fn also_run_in_ci(self) -> BenchRow<'a> {
         BenchRow { checked_in_ci: true, ..self }
     }
 }
 
-const STARTUP_ONLY_OVERRIDES: &[(&str, &str)] =
+const MINIMAL_RUN_OVERRIDES: &[(&str, &str)] =
     &[("boot", "1ms"), ("duration", "1ms"), ("settle", "1ms")];
 const IDLE_OVERRIDES: &[(&str, &str)] = &[("count", "1"), ("clients", "1"), ("think", "10s")];
 
@@ -60,25 +60,25 @@ pub const BENCH_ROWS: &[BenchRow<'static>] = &[
     BenchRow::new("snapshot_starves_heartbeat", 1),
     BenchRow::new("fsync_stall_loses_lease", 1),
     BenchRow::new("interval_bloats_wal", 1),
-    BenchRow::new("swarm", 10).with_budget("30 ms").with_ci_check(),
-    BenchRow::new("swarm_broker", 3).with_ci_check(),
+    BenchRow::new("swarm", 10).with_budget("30 ms").also_run_in_ci(),
+    BenchRow::new("swarm_broker", 3).also_run_in_ci(),
     BenchRow::new("swarm_busy", 3),
     BenchRow::new("swarm_calm", 3),
     BenchRow::new("swarm_members", 3),
     BenchRow::new("swarm_service", 3),
     BenchRow::new("swarm_three", 3),
     BenchRow::new(FAULT_FREE_SCENARIO, 50)
-        .with_overrides("start-up of a seed", STARTUP_ONLY_OVERRIDES)
+        .with_overrides("start-up of a seed", MINIMAL_RUN_OVERRIDES)
         .with_budget("0.2 ms")
-        .with_ci_check(),
+        .also_run_in_ci(),
     BenchRow::new(FAULT_FREE_SCENARIO, 10)
         .with_overrides("five idle nodes, 10 s", IDLE_OVERRIDES)
         .with_budget("4 ms")
-        .with_ci_check(),
+        .also_run_in_ci(),
     BenchRow::new(FAULT_FREE_SCENARIO, 2)
         .with_overrides("10,000 proposals", &[])
         .with_budget("80 ms")
-        .with_ci_check(),
+        .also_run_in_ci(),
     BenchRow::new(FAULT_FREE_SCENARIO, 1).with_overrides(
         "ten times the log",
         &[("count", "100000"), ("cluster.config.snapshot_every", "1000000")],

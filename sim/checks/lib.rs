@@ -72,13 +72,15 @@ pub fn definitions() -> Vec<CheckDefinition> {
 }
 
 /// Returns the name and description of every metric, including those of disabled features.
-pub fn measures() -> Vec<(&'static str, &'static str)> {
+pub fn metric_descriptions() -> Vec<(&'static str, &'static str)> {
     glossary::METRIC_DESCRIPTIONS.to_vec()
 }
 
 // Released names.
 #[doc(hidden)]
 pub use self::definitions as words;
+#[doc(hidden)]
+pub use self::metric_descriptions as measures;
 
 #[cfg(test)]
 mod tests {

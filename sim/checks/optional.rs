@@ -5,18 +5,18 @@
 /// The queue of the broker's producer, for `latency`.
 #[cfg(feature = "broker")]
 pub(crate) mod producer {
-    pub(crate) use broker::event::ProducerEvent;
+    pub(crate) use broker::event::ProducerBacklogEvent;
     use seed::check::ObservedEvent;
 
     /// The number of records that the event adds to the queue.
     pub(crate) fn submitted_record_count(fact: &ObservedEvent<'_>) -> Option<u64> {
-        let ProducerEvent::Submitted { count } = fact.get()? else { return None };
+        let ProducerBacklogEvent::Submitted { count } = fact.get()? else { return None };
         Some(*count)
     }
 
     /// The number of records that the event drops from the queue unsent.
     pub(crate) fn dropped_record_count(fact: &ObservedEvent<'_>) -> Option<u64> {
-        let ProducerEvent::OmittedByShrunkPlan { count } = fact.get()? else { return None };
+        let ProducerBacklogEvent::OmittedByShrunkPlan { count } = fact.get()? else { return None };
         Some(*count)
     }
 }
@@ -25,7 +25,7 @@ pub(crate) mod producer {
 pub(crate) mod producer {
     use seed::check::ObservedEvent;
 
-    pub(crate) enum ProducerEvent {}
+    pub(crate) enum ProducerBacklogEvent {}
 
     pub(crate) fn submitted_record_count(_: &ObservedEvent<'_>) -> Option<u64> {
         None

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::{DigestWriter, Event, Host, InjectedBug, Members};
-use kernel::registry::{NoParams, Registry, node, workload};
+use host::{DigestInputBuffer, Event, Host, InjectedBug, Members};
+use kernel::registry::{NoParams, Registry, define_node, define_workload};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 const INJECTED_BUGS: &[(&str, &str)] = &[
@@ -36,7 +36,7 @@ impl Event for DecidedEvent {
     fn text(&self) -> String {
         format!("decided {}", self.0)
     }
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
         facts.num(self.0);
     }
 }
@@ -94,7 +94,7 @@ impl WorkloadRun for IdleWorkload {
 
 fn main() {
     let registry = Registry {
-        nodes: vec![node(
+        nodes: vec![define_node(
             "leaky",
             "Emits a value every 5 ms.",
             INJECTED_BUGS,
@@ -102,7 +102,9 @@ fn main() {
             |_| Ok(()),
             run_node,
         )],
-        workloads: vec![workload("idle", "Sleeps for a second.", |_: NoParams| Ok(IdleWorkload))],
+        workloads: vec![define_workload("idle", "Sleeps for a second.", |_: NoParams| {
+            Ok(IdleWorkload)
+        })],
         ..Registry::default()
     };
     std::process::exit(cli::main(registry));

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use host::{DigestWriter, Event, Host, InjectedBug, Members};
-use kernel::registry::{NoParams, Registry, node, workload};
+use host::{DigestInputBuffer, Event, Host, InjectedBug, Members};
+use kernel::registry::{NoParams, Registry, define_node, define_workload};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 const INJECTED_BUGS: &[(&str, &str)] = &[
@@ -42,7 +42,7 @@ impl Event for BugResultEvent {
     fn text(&self) -> String {
         format!("seen {}", self.0)
     }
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
         facts.num(self.0);
     }
 }
@@ -132,7 +132,7 @@ impl WorkloadRun for IdleWorkload {
 
 fn main() {
     let registry = Registry {
-        nodes: vec![node(
+        nodes: vec![define_node(
             "mortal",
             "Emits one event.",
             INJECTED_BUGS,
@@ -140,7 +140,9 @@ fn main() {
             |_| Ok(()),
             run_node,
         )],
-        workloads: vec![workload("idle", "Sleeps for a second.", |_: NoParams| Ok(IdleWorkload))],
+        workloads: vec![define_workload("idle", "Sleeps for a second.", |_: NoParams| {
+            Ok(IdleWorkload)
+        })],
         ..Registry::default()
     };
     std::process::exit(cli::main(registry));

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::HOSTS_ENV_VAR;
 
 const PHASE_ENV_VAR: &str = "WAVETANK_PHASE";
-const RUN_NUMBER_ENV_VAR: &str = "WAVETANK_RUN";
+const CLIENT_RUN_ENV_VAR: &str = "WAVETANK_RUN";
 const CLIENT_NUMBER_ENV_VAR: &str = "WAVETANK_CLIENT";
 
 /// The context of a test client, which runs on its own simulated host.
@@ -31,13 +31,19 @@ impl Client {
             number: var(CLIENT_NUMBER_ENV_VAR).parse().unwrap_or(0),
             hosts: var(HOSTS_ENV_VAR).split(',').map(str::to_string).collect(),
             after: var(PHASE_ENV_VAR) == "after",
-            run: var(RUN_NUMBER_ENV_VAR).parse().unwrap_or(0),
+            run: var(CLIENT_RUN_ENV_VAR).parse().unwrap_or(0),
         }
     }
 
     /// Returns the address of the first host as `name:port`.
-    pub fn address(&self, port: u16) -> String {
+    pub fn first_host_address(&self, port: u16) -> String {
         format!("{}:{port}", self.hosts[0])
+    }
+
+    /// The released name of [`Self::first_host_address`].
+    #[doc(hidden)]
+    pub fn address(&self, port: u16) -> String {
+        self.first_host_address(port)
     }
 
     /// Records the start of a write. Call it before sending the request.

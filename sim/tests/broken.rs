@@ -14,7 +14,7 @@ use std::sync::OnceLock;
 use kernel::draw::RandomStreams;
 use kernel::library::{Library, LoadError};
 use kernel::plan::Plan;
-use kernel::registry::{Registry, node};
+use kernel::registry::{Registry, define_node};
 use kernel::run::leak;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -208,7 +208,7 @@ fn malformed_files() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 /// Collects error messages for a golden file, and any problems found with them.
 #[derive(Default)]
 struct ErrorMessageChecker {
-    text: String,
+    golden_text: String,
     problems: Vec<String>,
 }
 
@@ -239,12 +239,12 @@ impl ErrorMessageChecker {
         for phrase in phrases.iter().filter(|phrase| !text.contains(**phrase)) {
             add_problem(format!("the error lacks `{phrase}`"));
         }
-        self.text += &format!("{name}, exit {code}\n{text}\n");
+        self.golden_text += &format!("{name}, exit {code}\n{text}\n");
     }
 
     fn assert_golden(self, file: &str) {
         assert!(self.problems.is_empty(), "\n{}", self.problems.join("\n"));
-        assert_golden(file, &self.text);
+        assert_golden(file, &self.golden_text);
     }
 }
 
@@ -354,7 +354,7 @@ fn registry_and_library() -> &'static (&'static Registry, Library) {
     LIBRARY.get_or_init(|| {
         let validate = store::Config::validate;
         let registry = leak(Registry {
-            nodes: vec![node(
+            nodes: vec![define_node(
                 "store",
                 "As in the program.",
                 store::INJECTED_BUGS,
@@ -374,9 +374,9 @@ fn registry_and_library() -> &'static (&'static Registry, Library) {
 /// A small change to a file. Positions are fractions of the file's length.
 #[derive(Clone, Debug)]
 enum FileMutation {
-    Flip(Index, u8),
-    Delete(Index),
-    Insert(Index, &'static str),
+    FlipBit(Index, u8),
+    DeleteByte(Index),
+    InsertText(Index, &'static str),
     DeleteLine(Index),
     RepeatLine(Index),
     MoveLine(Index, Index),
@@ -410,9 +410,9 @@ fn mutation_strategy() -> impl Strategy<Value = FileMutation> {
         "_",
     ]);
     prop_oneof![
-        4 => (at(), 0u8..8).prop_map(|(i, bit)| FileMutation::Flip(i, bit)),
-        4 => at().prop_map(FileMutation::Delete),
-        6 => (at(), piece).prop_map(|(i, piece)| FileMutation::Insert(i, piece)),
+        4 => (at(), 0u8..8).prop_map(|(i, bit)| FileMutation::FlipBit(i, bit)),
+        4 => at().prop_map(FileMutation::DeleteByte),
+        6 => (at(), piece).prop_map(|(i, piece)| FileMutation::InsertText(i, piece)),
         3 => at().prop_map(FileMutation::DeleteLine),
         3 => at().prop_map(FileMutation::RepeatLine),
         3 => (at(), at()).prop_map(|(i, j)| FileMutation::MoveLine(i, j)),
@@ -428,16 +428,16 @@ impl FileMutation {
         let mut lines: Vec<Vec<u8>> =
             bytes.split_inclusive(|b| *b == b'\n').map(<[u8]>::to_vec).collect();
         match self {
-            FileMutation::Flip(i, bit) => {
+            FileMutation::FlipBit(i, bit) => {
                 let i = i.index(bytes.len());
                 bytes[i] ^= 1 << bit;
                 return;
             }
-            FileMutation::Delete(i) => {
+            FileMutation::DeleteByte(i) => {
                 bytes.remove(i.index(bytes.len()));
                 return;
             }
-            FileMutation::Insert(i, piece) => {
+            FileMutation::InsertText(i, piece) => {
                 let i = i.index(bytes.len());
                 bytes.splice(i..i, piece.bytes());
                 return;
@@ -466,7 +466,7 @@ fn loads_as_scenario(path: &Path) -> bool {
     match library.load(path.to_str().expect("UTF-8"), &[]) {
         Ok(scenario) => {
             let rng = RandomStreams::new(7);
-            let _ = scenario.boot(registry, &rng);
+            let _ = scenario.node_boot_fn(registry, &rng);
             let _ = Plan::draw(&scenario.faults, &scenario.swarm, &rng);
             true
         }
@@ -481,9 +481,9 @@ fn loads_as_scenario(path: &Path) -> bool {
     }
 }
 
-fn mutant_path() -> &'static PathBuf {
-    static MUTANT_PATH: OnceLock<PathBuf> = OnceLock::new();
-    MUTANT_PATH.get_or_init(|| scratch_dir("broken-mutants").join("mutant.toml"))
+fn mutated_scenario_path() -> &'static PathBuf {
+    static MUTATED_FILE_PATH: OnceLock<PathBuf> = OnceLock::new();
+    MUTATED_FILE_PATH.get_or_init(|| scratch_dir("broken-mutants").join("mutant.toml"))
 }
 
 proptest! {
@@ -499,8 +499,8 @@ proptest! {
         for mutation in &mutations {
             mutation.apply(&mut bytes);
         }
-        fs::write(mutant_path(), bytes).unwrap();
-        let is_valid = loads_as_scenario(mutant_path());
+        fs::write(mutated_scenario_path(), bytes).unwrap();
+        let is_valid = loads_as_scenario(mutated_scenario_path());
         prop_assert!(is_valid || !mutations.is_empty(), "the unmodified scenario was rejected");
     }
 }

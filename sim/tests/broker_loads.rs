@@ -13,7 +13,7 @@ fn metric(outcome: &Value, name: &str) -> f64 {
     outcome["measures"][name].as_f64().unwrap_or_else(|| panic!("no {name}: {outcome}"))
 }
 
-fn run_passing(line: &str) -> Value {
+fn run_expecting_pass(line: &str) -> Value {
     let outcome = run_scenario(&format!("{SCENARIO_PATH} {line}"));
     assert_eq!(outcome["verdict"], "pass", "{line}: {outcome}");
     outcome
@@ -22,7 +22,7 @@ fn run_passing(line: &str) -> Value {
 #[test]
 fn every_codec_round_trips_records_in_fewer_bytes() {
     let run_with =
-        |codec: &str| run_passing(&format!("--seed 5 --set workload.1.compression={codec}"));
+        |codec: &str| run_expecting_pass(&format!("--seed 5 --set workload.1.compression={codec}"));
     let uncompressed = run_with("none");
     // One client sends 2,000 records per second, and four threads of another client add to that.
     assert!(metric(&uncompressed, "records_acked") > 7_000.0, "{uncompressed}");
@@ -38,7 +38,7 @@ fn every_codec_round_trips_records_in_fewer_bytes() {
 fn broker_run_is_deterministic() {
     let verified = run_json(&format!("verify {SCENARIO_PATH} --seed 3")).remove(0);
     assert_eq!(verified["same"], true, "{verified}");
-    assert_eq!(verified["digest"], run_passing("--seed 3")["digest"]);
+    assert_eq!(verified["digest"], run_expecting_pass("--seed 3")["digest"]);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn plan_can_skip_batches() {
                 \n[[skip]]\nclient = 0\nops = [\"0..100000000\"]\n\
                 \n[[skip]]\nclient = 1\nops = [\"0..199\"]\n";
     fs::write(&plan, text).expect("a plan can be written");
-    let partial = run_passing(&format!("--plan {}", plan.display()));
+    let partial = run_expecting_pass(&format!("--plan {}", plan.display()));
     let partial = metric(&partial, "records_acked");
     let total = 2_000.0 * 4.0;
     assert!((4_000.0..total - 200.0).contains(&partial), "{partial}");

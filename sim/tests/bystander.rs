@@ -8,26 +8,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kernel::event::OpOutcome;
-use kernel::registry::{Definition, NoParams, workload};
+use kernel::registry::{Definition, NoParams, define_workload};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 /// Returns the registry entry of the `bystander` workload.
 pub fn bystander_registry_entry() -> Definition<Arc<dyn Workload>> {
-    workload("bystander", "Nothing.", |_: NoParams| Ok(BystanderWorkload))
+    define_workload("bystander", "Nothing.", |_: NoParams| Ok(IdleClientWorkload))
 }
 
-struct BystanderWorkload;
+struct IdleClientWorkload;
 
-impl Workload for BystanderWorkload {
+impl Workload for IdleClientWorkload {
     fn clients(&self) -> u64 {
         1
     }
     fn start(&self) -> Arc<dyn WorkloadRun> {
-        Arc::new(BystanderWorkload)
+        Arc::new(IdleClientWorkload)
     }
 }
 
-impl WorkloadRun for BystanderWorkload {
+impl WorkloadRun for IdleClientWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.record_invocation(0, "nothing", "", 0);

@@ -13,7 +13,7 @@ use std::fs;
 use std::sync::{Arc, OnceLock};
 
 use kernel::claims::accept::scale_constant;
-use kernel::claims::audit::{audit, siblings};
+use kernel::claims::audit::{audit, sibling_scenario_pairs};
 use kernel::claims::figure::is_same_quantity;
 use kernel::claims::layout::ReportLayout;
 use kernel::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
@@ -52,9 +52,9 @@ fn format_problems(problems: &[kernel::doc::Problem]) -> String {
 fn claims_are_consistent() {
     let all = all_scenarios();
     let library = scenario_library();
-    let problems = audit(&all, &library.report_names());
+    let problems = audit(&all, &library.published_report_names());
     assert!(problems.is_empty(), "\n{}", format_problems(&problems));
-    for name in library.report_names() {
+    for name in library.published_report_names() {
         let (file, text) = library.report_layout_text(&name).unwrap();
         let rows = all.iter().flat_map(|s| &s.claims.rows).filter(|row| row.report == name);
         let rows: Vec<&ClaimRow> = rows.collect();
@@ -90,18 +90,18 @@ fn report_inputs_match_effective_settings() {
 #[test]
 fn siblings_may_differ_only_in_what_the_report_varies() {
     let mut all = all_scenarios();
-    let pairs = siblings(&all);
+    let pairs = sibling_scenario_pairs(&all);
     assert!(!pairs.is_empty() && pairs.iter().all(|p| !p.differences.is_empty()));
     let name = pairs[0].other.name.clone();
     let before = pairs[0].differences.len();
-    let reports = scenario_library().report_names();
+    let reports = scenario_library().published_report_names();
     let at = all.iter().position(|s| s.name == name).unwrap();
     // A scenario that inherits through `like` already lists its differences, so clear `like`.
     let sets = [("cluster.hosts", "7"), ("like", "")];
     all[at] = load_scenario(&name, &sets.map(|(key, value)| (key.to_string(), value.to_string())));
     let problems = format_problems(&audit(&all, &reports));
     assert!(problems.contains(&format!("`cluster.hosts` is 3 here but 7 in the sibling `{name}`")));
-    let after = siblings(&all).into_iter().find(|p| p.other.name == name).unwrap();
+    let after = sibling_scenario_pairs(&all).into_iter().find(|p| p.other.name == name).unwrap();
     assert_eq!(after.differences.len(), before + 1);
     // Titles may differ.
     all[at] = load_scenario(&name, &[("title".to_string(), "Another".to_string())]);
@@ -189,18 +189,18 @@ fn every_fitted_constant_affects_a_prediction() {
     }
 }
 
-const REPRODUCE_SCENARIO_PATH: &str = "sim/tests/claimed.toml";
+const CLAIMS_SCENARIO_PATH: &str = "sim/tests/claimed.toml";
 
 #[test]
 fn small_claims_report_is_golden() {
-    let output = run_wavetank(&["reproduce", REPRODUCE_SCENARIO_PATH, "--jobs", "1"]);
+    let output = run_wavetank(&["reproduce", CLAIMS_SCENARIO_PATH, "--jobs", "1"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert_golden("claimed.txt", &String::from_utf8_lossy(&output.stdout));
 }
 
 #[test]
 fn json_output_has_every_row_with_all_keys() {
-    let output = run_json(&format!("reproduce {REPRODUCE_SCENARIO_PATH} --seeds 0..3")).remove(0);
+    let output = run_json(&format!("reproduce {CLAIMS_SCENARIO_PATH} --seeds 0..3")).remove(0);
     let rows = output["rows"].as_array().unwrap();
     let keys = [
         "claim",
@@ -280,7 +280,7 @@ fn errors_for_broken_claims_are_golden() {
         ("varies", ("[cluster]", "varies = [\"cluster.host\"]\n[cluster]"), "`cluster.hosts`?"),
     ];
     let dir = scratch_dir("broken-claims");
-    let valid = fs::read_to_string(project_root().join(REPRODUCE_SCENARIO_PATH)).unwrap();
+    let valid = fs::read_to_string(project_root().join(CLAIMS_SCENARIO_PATH)).unwrap();
     let mut log = String::new();
     let mut problems = Vec::new();
     for (name, (old, new), phrase) in cases {

@@ -137,7 +137,7 @@ fn rejected_vote_request_costs_less_if_it_does_not_reset_the_timer() {
 
 /// Returns three times of the last election, in microseconds: when the first vote request reached
 /// another node, when the candidate's own vote counted, and when it became leader.
-fn last_election_times_us(seed: u64, request: &str) -> [u64; 3] {
+fn election_milestones_us(seed: u64, request: &str) -> [u64; 3] {
     let line = format!(
         "run leader_crash_elects --seed {seed} --trace full --no-cure --set \
          cluster.config.vote_request={request} --set cluster.config.logs=same"
@@ -182,12 +182,12 @@ fn last_election_times_us(seed: u64, request: &str) -> [u64; 3] {
 #[test]
 fn candidate_may_request_votes_before_its_own_is_durable_but_leads_only_after() {
     for seed in 0..8 {
-        let [requested, voted, elected] = last_election_times_us(seed, "at_once");
+        let [requested, voted, elected] = election_milestones_us(seed, "at_once");
         assert!(
             requested < voted && voted <= elected,
             "seed {seed}: {requested} {voted} {elected}"
         );
-        let [requested, voted, elected] = last_election_times_us(seed, "durable");
+        let [requested, voted, elected] = election_milestones_us(seed, "durable");
         assert!(
             voted <= requested && requested < elected,
             "seed {seed}: {requested} {voted} {elected}"

@@ -8,10 +8,10 @@ const ELISION_MARKER: &str = "...";
 /// How many lines a piece may gain or lose when it is regenerated.
 const MAX_LINE_COUNT_CHANGE: usize = 2;
 /// The similarity penalty per line gained or lost, so that a piece keeps its length if possible.
-const LENGTH_PENALTY: f64 = 0.08;
+const LENGTH_CHANGE_PENALTY: f64 = 0.08;
 /// Below this similarity, the output no longer contains the lines that the piece was chosen to
 /// show.
-const MIN_SIMILARITY: f64 = 0.4;
+const MIN_EXCERPT_SIMILARITY: f64 = 0.4;
 
 fn lines_without_digests(text: &str) -> Vec<&str> {
     text.trim_end().lines().map(|line| line.split("; digest ").next().unwrap_or(line)).collect()
@@ -50,7 +50,7 @@ pub fn regenerate_excerpt(shown: &str, printed: &str) -> Result<String, String> 
     for (n, piece) in pieces.iter().enumerate().filter(|(_, piece)| !piece.is_empty()) {
         let wanted = weighted_word_counts(piece);
         let mut next: BTreeMap<usize, (f64, Vec<Range<usize>>)> = BTreeMap::new();
-        for window in candidate_line_ranges(piece.len(), printed.len()) {
+        for window in line_ranges_near_length(piece.len(), printed.len()) {
             let misplaced = (n == 0 && window.start > 0)
                 || (n == pieces.len() - 1 && window.end < printed.len());
             if misplaced {
@@ -60,10 +60,11 @@ pub fn regenerate_excerpt(shown: &str, printed: &str) -> Result<String, String> 
                 dice_similarity(&wanted, &weighted_word_counts(&printed[window.clone()]));
             let earlier = best.range(..=window.start).map(|(_, placement)| placement);
             let earlier = earlier.max_by(|a, b| a.0.total_cmp(&b.0));
-            let Some((score, placed)) = earlier.filter(|_| similarity >= MIN_SIMILARITY) else {
+            let Some((score, placed)) = earlier.filter(|_| similarity >= MIN_EXCERPT_SIMILARITY)
+            else {
                 continue;
             };
-            let penalty = LENGTH_PENALTY * window.len().abs_diff(piece.len()) as f64;
+            let penalty = LENGTH_CHANGE_PENALTY * window.len().abs_diff(piece.len()) as f64;
             let score = score + similarity - penalty / piece.len() as f64;
             if next.get(&window.end).is_none_or(|(other, _)| score > *other) {
                 next.insert(window.end, (score, [&placed[..], &[window]].concat()));
@@ -89,7 +90,7 @@ pub fn regenerate_excerpt(shown: &str, printed: &str) -> Result<String, String> 
 }
 
 /// Returns all ranges of about `length` lines among `total` lines.
-fn candidate_line_ranges(length: usize, total: usize) -> impl Iterator<Item = Range<usize>> {
+fn line_ranges_near_length(length: usize, total: usize) -> impl Iterator<Item = Range<usize>> {
     let lengths =
         length.saturating_sub(MAX_LINE_COUNT_CHANGE).max(1)..=length + MAX_LINE_COUNT_CHANGE;
     let all = lengths.flat_map(move |length| (0..total).map(move |start| start..start + length));

@@ -19,7 +19,7 @@ use host::{Chunks, Host, Members};
 use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckDefinition, Claim, Registry, node};
+use kernel::registry::{CheckDefinition, Claim, Registry, define_node};
 use kernel::run::{Options, leak, run};
 use raft_driver::event::RaftEvent;
 use raft_driver::{Config, Raft, SnapshotImage, StateMachine};
@@ -117,15 +117,15 @@ async fn propose_while_leader(
 
 /// Records what a run exercised, so that the test can tell that it was not vacuous.
 #[derive(Default)]
-struct CoverageCheck {
+struct NonVacuityCheck {
     last_applied_by_group: BTreeMap<u32, u64>,
     leader_hosts: BTreeSet<usize>,
     groups_with_install: BTreeSet<u32>,
     /// For each (host, WAL segment), the groups that acknowledged an entry stored in that segment.
-    groups_by_segment: BTreeMap<(usize, u64), BTreeSet<u32>>,
+    raft_groups_by_wal_segment: BTreeMap<(usize, u64), BTreeSet<u32>>,
 }
 
-impl Check for CoverageCheck {
+impl Check for NonVacuityCheck {
     fn observe(&mut self, event: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match event.get() {
             Some(RaftEvent::Applied { group, last, .. }) => {
@@ -139,7 +139,7 @@ impl Check for CoverageCheck {
                 self.groups_with_install.insert(*group);
             }
             Some(RaftEvent::AppendAcked { group, wal_segment, .. }) => {
-                self.groups_by_segment
+                self.raft_groups_by_wal_segment
                     .entry((event.host, *wal_segment))
                     .or_default()
                     .insert(*group);
@@ -154,7 +154,7 @@ impl Check for CoverageCheck {
         let min_applied =
             GROUP_IDS.iter().map(|g| self.last_applied_by_group.get(g).copied().unwrap_or(0)).min();
         let shared = self
-            .groups_by_segment
+            .raft_groups_by_wal_segment
             .values()
             .filter(|groups| groups.len() == GROUP_IDS.len())
             .count();
@@ -172,12 +172,12 @@ fn registry() -> Registry {
         word: "seen",
         about: "Measures what the run exercised.",
         claim: Claim::Measures,
-        make: |_| Ok(Box::new(CoverageCheck::default())),
+        make: |_| Ok(Box::new(NonVacuityCheck::default())),
     };
     let mut checks = checks::definitions();
     checks.push(coverage);
     Registry {
-        nodes: vec![node(
+        nodes: vec![define_node(
             "groups",
             "Four groups.",
             raft_driver::PLANTS,

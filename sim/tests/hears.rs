@@ -74,15 +74,15 @@ macro_rules! unfiltered_constructors {
     };
 }
 
-const UNFILTERED_CONSTRUCTORS: [MakeCheck; 90] = unfiltered_constructors![0 1 2 3 4 5 6 7 8];
+const UNFILTERED_CHECK_MAKERS: [MakeCheck; 90] = unfiltered_constructors![0 1 2 3 4 5 6 7 8];
 
-fn unfiltered_registry() -> Registry {
+fn unfiltered_checks_registry() -> Registry {
     let entries = checks::definitions();
-    assert!(entries.len() <= UNFILTERED_CONSTRUCTORS.len());
+    assert!(entries.len() <= UNFILTERED_CHECK_MAKERS.len());
     let unfiltered =
         |(entry, make): (CheckDefinition, &MakeCheck)| CheckDefinition { make: *make, ..entry };
     Registry {
-        checks: entries.into_iter().zip(&UNFILTERED_CONSTRUCTORS).map(unfiltered).collect(),
+        checks: entries.into_iter().zip(&UNFILTERED_CHECK_MAKERS).map(unfiltered).collect(),
         ..tank::builtin_registry()
     }
 }
@@ -95,7 +95,7 @@ fn format_outcome(outcome: &Outcome) -> String {
 #[test]
 fn unsubscribed_events_do_not_affect_any_check() {
     let filtered = leak(tank::builtin_registry());
-    let unfiltered = leak(unfiltered_registry());
+    let unfiltered = leak(unfiltered_checks_registry());
     let load = |registry: &'static Registry, name: &str| {
         let found = Library::discover(registry).load(name, &[]);
         Arc::new(found.unwrap_or_else(|problems| panic!("{name}: {problems:?}")))

@@ -17,7 +17,7 @@ use crate::update;
 /// How many seeds are searched for a replacement.
 const MAX_SEARCH_SEEDS: u64 = 2000;
 /// With these options the shrunk plan does not depend on the machine's speed.
-const SHRINK_OPTIONS: &str = "--runs 200 --jobs 2 --budget 1h";
+const REPEATABLE_SHRINK_ARGS: &str = "--runs 200 --jobs 2 --budget 1h";
 
 /// Returns the scenarios that have saved plans.
 fn scenarios_with_plans() -> BTreeSet<String> {
@@ -52,7 +52,7 @@ fn regenerate_plan(scenario: &str, file: &str, check: &Value) {
     let failing = failing.unwrap_or_else(|| {
         panic!("{file}: none of {MAX_SEARCH_SEEDS} seeds fails {check} with{options}")
     });
-    let shrunk = run_json(&format!("shrink {failing} {SHRINK_OPTIONS} --keep")).remove(0);
+    let shrunk = run_json(&format!("shrink {failing} {REPEATABLE_SHRINK_ARGS} --keep")).remove(0);
     assert_eq!(shrunk["check"], *check, "{shrunk}");
     // The new plan has overwritten the old one if both have the same seed.
     if shrunk["plan"] != file {

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Chunks, DigestWriter, Event, Host, Members};
+use host::{Chunks, DigestInputBuffer, Event, Host, Members};
 use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckDefinition, Claim, Registry, node};
+use kernel::registry::{CheckDefinition, Claim, Registry, define_node};
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 use raft_driver::event::RaftEvent;
@@ -26,8 +26,8 @@ use crate::bystander;
 const GROUP_ID: u32 = 1;
 const SEED_COUNT: u64 = 6;
 /// A leader's steps between two leadership transfers, and (below) its steps until it stops.
-const STEPS_PER_TRANSFER: u64 = 60;
-const STEPS_UNTIL_STOP: u64 = 200;
+const STEPS_PER_LEADER_TRANSFER: u64 = 60;
+const LEADER_STEPS_UNTIL_STOP: u64 = 200;
 /// The number of proposals made just before a stop.
 const PROPOSALS_BEFORE_STOP: u64 = 5;
 
@@ -35,7 +35,7 @@ const PROPOSALS_BEFORE_STOP: u64 = 5;
 #[derive(Debug)]
 struct GracefulStopEvent {
     /// The number of final proposals that succeeded.
-    successful_proposals: u64,
+    final_proposals_ok: u64,
 }
 
 impl Event for GracefulStopEvent {
@@ -48,18 +48,18 @@ impl Event for GracefulStopEvent {
     fn text(&self) -> String {
         format!(
             "stopped, {} of {PROPOSALS_BEFORE_STOP} proposals succeeded",
-            self.successful_proposals
+            self.final_proposals_ok
         )
     }
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
-        facts.num(self.successful_proposals);
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
+        facts.num(self.final_proposals_ok);
     }
 }
 
 /// A state machine that counts its entries.
-struct EntryCounter(u64);
+struct CountingStateMachine(u64);
 
-impl StateMachine for EntryCounter {
+impl StateMachine for CountingStateMachine {
     fn apply(&mut self, _: u64, _: u64, _: &Bytes, _: &Bytes) -> Bytes {
         self.0 += 1;
         Bytes::new()
@@ -84,7 +84,7 @@ impl StateMachine for EntryCounter {
 
 async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()> {
     loop {
-        let machine = |_| -> Box<dyn StateMachine> { Box::new(EntryCounter(0)) };
+        let machine = |_| -> Box<dyn StateMachine> { Box::new(CountingStateMachine(0)) };
         let raft = raft_driver::start(&host, &config, &members, &[GROUP_ID], machine).await?;
         let load = generate_load(host.clone(), raft.clone(), members.clone());
         let load = host.thread("load").spawn("load", load);
@@ -96,14 +96,14 @@ async fn run_node(host: Host, config: Config, members: Members) -> io::Result<()
 async fn generate_load(host: Host, raft: Raft, members: Members) {
     let propose = || raft.propose(GROUP_ID, b"", Bytes::from_static(&[7; 400]));
     let mut step = 0;
-    while step < STEPS_UNTIL_STOP {
+    while step < LEADER_STEPS_UNTIL_STOP {
         host.clock().sleep(Duration::from_millis(4)).await;
         if raft.leader(GROUP_ID) != members.me {
             continue;
         }
         step += 1;
         drop(raft.read(GROUP_ID));
-        if step % STEPS_PER_TRANSFER == 0 {
+        if step % STEPS_PER_LEADER_TRANSFER == 0 {
             // No proposal is in flight, so `TimeoutNow` is sent immediately, before the partition.
             let to = members.me % members.all.len() as u64 + 1;
             drop(raft.transfer(GROUP_ID, to));
@@ -113,11 +113,11 @@ async fn generate_load(host: Host, raft: Raft, members: Members) {
     }
     let pending: Vec<_> = (0..PROPOSALS_BEFORE_STOP).map(|_| propose()).collect();
     raft.stop().await.expect("the disk has not failed");
-    let mut successful_proposals = 0;
+    let mut final_proposals_ok = 0;
     for outcome in pending {
-        successful_proposals += u64::from(outcome.await.is_ok());
+        final_proposals_ok += u64::from(outcome.await.is_ok());
     }
-    host.emit(GracefulStopEvent { successful_proposals });
+    host.emit(GracefulStopEvent { final_proposals_ok });
 }
 
 /// Checks that no lease read is served in a term after a leader is elected in a later term.
@@ -125,16 +125,16 @@ async fn generate_load(host: Host, raft: Raft, members: Members) {
 struct ExclusiveLeaseCheck {
     latest_leader_term: u64,
     transfers: u64,
-    lease_reads: u64,
-    stops: u64,
+    lease_read_count: u64,
+    graceful_stop_count: u64,
     proposals_ok_at_stop: u64,
 }
 
 impl Check for ExclusiveLeaseCheck {
     fn observe(&mut self, event: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(GracefulStopEvent { successful_proposals }) = event.get() {
-            self.stops += 1;
-            self.proposals_ok_at_stop += successful_proposals;
+        if let Some(GracefulStopEvent { final_proposals_ok }) = event.get() {
+            self.graceful_stop_count += 1;
+            self.proposals_ok_at_stop += final_proposals_ok;
         }
         match event.get() {
             Some(RaftEvent::Leader { term, .. }) => {
@@ -142,7 +142,7 @@ impl Check for ExclusiveLeaseCheck {
             }
             Some(RaftEvent::TransferStarted { .. }) => self.transfers += 1,
             Some(RaftEvent::LeaseRead { term, reads, .. }) => {
-                self.lease_reads += reads;
+                self.lease_read_count += reads;
                 if *term < self.latest_leader_term {
                     let text = format!(
                         "lease read in term {term}, but term {} already has a leader",
@@ -160,8 +160,8 @@ impl Check for ExclusiveLeaseCheck {
         let count = |name, value| Measure { name, value, unit: MetricUnit::Count };
         vec![
             count("transfers", self.transfers),
-            count("lease_reads", self.lease_reads),
-            count("stops", self.stops),
+            count("lease_reads", self.lease_read_count),
+            count("stops", self.graceful_stop_count),
             count("ok_at_stop", self.proposals_ok_at_stop),
         ]
     }
@@ -177,7 +177,7 @@ fn registry() -> Registry {
     let mut checks = checks::definitions();
     checks.push(exclusive);
     Registry {
-        nodes: vec![node(
+        nodes: vec![define_node(
             "leases",
             "One Raft group with lease reads.",
             raft_driver::PLANTS,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kernel::outcome::exit;
 use kernel::session::Session;
-use kernel::sweep::{Isolation, ResultsDirectory, Sweep, SweepConfig, SweepEvent};
+use kernel::sweep::{ResultsDirectory, SeedIsolation, Sweep, SweepConfig, SweepEvent};
 
 use crate::program;
 
@@ -19,7 +19,7 @@ fn new_session() -> Session {
 fn sweep_config(test: &str, seeds: u64) -> SweepConfig {
     let mut config = SweepConfig::new(SCENARIO_NAME);
     config.seeds = Some(0..seeds);
-    config.directory = ResultsDirectory::At(program::scratch_dir(&format!("library_{test}")));
+    config.results_dir = ResultsDirectory::At(program::scratch_dir(&format!("library_{test}")));
     config
 }
 
@@ -45,7 +45,7 @@ fn stopped_sweep_does_not_pass_and_can_be_resumed() {
     let observer = move |_: SweepEvent<'_>| flag.store(true, Ordering::SeqCst);
     open.run(&|| stop.load(Ordering::SeqCst), observer).unwrap();
     for requested_code in [None, Some(exit::OK)] {
-        let stopped = handle.finish(requested_code);
+        let stopped = handle.close_and_collect(requested_code);
         assert!(stopped.tally.passed_count() > 0);
         assert_eq!(
             (stopped.exit_code(), stopped.tally.failure_rate_bound()),
@@ -76,7 +76,7 @@ fn invalid_settings_are_rejected() {
     };
     assert!(error_for(|config| config.shard.number = 0).contains("not a shard"));
     assert!(error_for(|config| config.seeds = Some(5..5)).contains("5..5 is empty"));
-    let timeout = error_for(|config| config.workers.seed_timeout = Some(Default::default()));
+    let timeout = error_for(|config| config.worker_config.seed_timeout = Some(Default::default()));
     assert!(timeout.contains("Isolation::Processes"), "{timeout}");
 }
 
@@ -84,8 +84,8 @@ fn invalid_settings_are_rejected() {
 #[test]
 fn missing_worker_entry_point_is_reported() {
     let mut config = sweep_config("unserved", 1);
-    config.workers.isolation = Isolation::Processes;
-    config.workers.jobs = 1;
+    config.worker_config.isolation = SeedIsolation::Processes;
+    config.worker_config.jobs = 1;
     // The test harness parses the worker's arguments as filters, and rejects this option before it
     // runs any test.
     config.run_spec.track_coverage = true;

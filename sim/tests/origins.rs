@@ -22,7 +22,7 @@ fn run_wavetank(dir: &Path, line: &str) -> (i32, String, String) {
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-fn parse_last_line(stdout: &str) -> Value {
+fn parse_last_line_as_json(stdout: &str) -> Value {
     serde_json::from_str(stdout.lines().last().unwrap()).unwrap()
 }
 
@@ -38,8 +38,8 @@ fn plan_replays_with_its_injected_bugs_and_settings() {
 
     let replay = "run sim/tests/mixed.toml --plan @/p.toml --format json";
     let (code, again, stderr) = run_wavetank(&dir, replay);
-    let first = parse_last_line(&first);
-    let again = parse_last_line(&again);
+    let first = parse_last_line_as_json(&first);
+    let again = parse_last_line_as_json(&again);
     assert_eq!(
         (code, &again["violations"], &again["origin"]),
         (1, &first["violations"], &first["origin"])
@@ -63,7 +63,7 @@ fn failure_records_its_origin_in_every_format() {
         &dir,
         &format!("sweep {ALWAYS_FAILING_ARGS} --seeds 0..2 {files} --format json"),
     );
-    let origin = &parse_last_line(&lines)["summary"]["origin"];
+    let origin = &parse_last_line_as_json(&lines)["summary"]["origin"];
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     let run = run_wavetank(&dir, &format!("run {ALWAYS_FAILING_ARGS}")).1;
     let sweep = run_wavetank(&dir, &format!("sweep {ALWAYS_FAILING_ARGS} --seeds 0..2")).1;
@@ -102,7 +102,7 @@ fn failure_from_another_build_does_not_pass_silently() {
     }
     let merge =
         "merge sim/tests/released/sweep --out @/merged --failed-seeds @/seeds --format json";
-    let summary = parse_last_line(&run_wavetank(&dir, merge).1);
+    let summary = parse_last_line_as_json(&run_wavetank(&dir, merge).1);
     let envelope =
         fs::read_to_string(project_root().join("sim/tests/released/sweep/envelope.json")).unwrap();
     let build = summary["summary"]["origin"]["build"].as_str().unwrap();

@@ -212,7 +212,7 @@ impl BugCase {
         let must_search =
             update::is_update_mode() || std::env::var_os("WAVETANK_SEARCH_PLANTS").is_some();
         if let Some(seed) =
-            seeds::try_recorded_seed(&self.recorded_seed_name()).filter(|_| !must_search)
+            seeds::find_recorded_seed(&self.recorded_seed_name()).filter(|_| !must_search)
             && self.catching_seeds([seed]) == [seed]
             && self.isolates_its_check(seed)
         {
@@ -241,7 +241,7 @@ impl BugCase {
                 isolating.or_else(|| catching.into_iter().find(|s| self.isolates_its_check(*s)));
             if let Some(seed) = isolating.filter(|_| from < catches * limit) {
                 if update::is_update_mode() {
-                    seeds::record_seed(&self.recorded_seed_name(), seed);
+                    seeds::save_named_seed(&self.recorded_seed_name(), seed);
                 }
                 return 0..from + SEEDS_PER_SEARCH_STEP;
             }
@@ -255,9 +255,9 @@ impl BugCase {
 /// Asserts that `seeds` pass without an injected bug. Each seed runs only in the first test that
 /// requests it.
 fn assert_pass_without_bug(scenario: &'static str, seeds: Range<u64>) {
-    static BUG_FREE_SEEDS_STARTED: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
+    static STARTED_BUG_FREE_SEEDS: Mutex<BTreeSet<(&str, u64)>> = Mutex::new(BTreeSet::new());
     let unclaimed =
-        seeds.filter(|seed| BUG_FREE_SEEDS_STARTED.lock().unwrap().insert((scenario, *seed)));
+        seeds.filter(|seed| STARTED_BUG_FREE_SEEDS.lock().unwrap().insert((scenario, *seed)));
     let failed = run_seeds_one_by_one(scenario, unclaimed);
     assert!(failed.is_empty(), "{scenario} fails without an injected bug: {failed:?}");
 }

@@ -126,7 +126,7 @@ fn all_bug_cases() -> impl Iterator<Item = &'static BugCase> {
         plants_members::MEMBERSHIP_BUGS,
         plants_net::CORRUPTION_BUGS,
     ];
-    let broker = plants_broker::BROKER_BUG_TABLES;
+    let broker = plants_broker::ALL_BROKER_BUG_CASES;
     let all = own.iter().chain(raft).chain(&others).chain(&broker);
     all.copied().flatten().collect::<Vec<_>>().into_iter()
 }

@@ -31,7 +31,7 @@ const DATA_LOSS_CHECKS: &[&str] = &[
     "replicas_equal_below_high_watermark",
 ];
 /// The checks that detect lost records before clients read them back.
-const EARLY_LOSS_CHECKS: &[&str] = &[
+const PRE_READ_BACK_LOSS_CHECKS: &[&str] = &[
     "consumer_below_high_watermark",
     "high_watermark_monotonic",
     "isr_rules",
@@ -63,7 +63,7 @@ const REPLICATION_BUGS: &[BugCase] = &[
 const DATA_LOSS_BUGS: &[BugCase] = &[
     bug_case("acked_at_write", "acked_never_lost", POWER_LOSS_SCENARIO, 20)
         .allow_failed_checks(&["idempotent_once"])
-        .detected_earlier_by(EARLY_LOSS_CHECKS),
+        .detected_earlier_by(PRE_READ_BACK_LOSS_CHECKS),
     bug_case("isr_shrunk_locally", "high_watermark_monotonic", SWARM_SCENARIO, 40)
         .allow_failed_checks(DATA_LOSS_CHECKS)
         .detected_earlier_by(INCOMPLETE_REPLICA_CHECKS),
@@ -133,7 +133,7 @@ const RETENTION_BUGS: &[BugCase] = &[
 ];
 
 /// All tables of broker bugs.
-pub const BROKER_BUG_TABLES: [&[BugCase]; 7] = [
+pub const ALL_BROKER_BUG_CASES: [&[BugCase]; 7] = [
     REPLICATION_BUGS,
     DATA_LOSS_BUGS,
     DAMAGED_DISK_BUGS,

@@ -28,16 +28,16 @@ pub const RAFT_BUG_TABLES: &[&[BugCase]] = &[
 
 /// The checks that also fail without a leader: replicas cannot converge, and clients cannot read
 /// back their writes.
-const LEADERLESS_CHECKS: &[&str] = &["converged", "acked_durable"];
+const CHECKS_NEEDING_LEADER: &[&str] = &["converged", "acked_durable"];
 
 const VOTE_BUGS: &[BugCase] = &[
     bug_case("candidate_votes_again", "one_vote_per_term", SWARM_SCENARIO, 20),
     bug_case("vote_for_stale_log", "leader_completeness", SWARM_SCENARIO, 20)
         .allow_failed_checks(&["commit_monotonic"]),
     bug_case("vote_outlives_term", "leader_within", SWARM_SCENARIO, 10)
-        .allow_failed_checks(LEADERLESS_CHECKS),
+        .allow_failed_checks(CHECKS_NEEDING_LEADER),
     bug_case("request_renews_promise", "leader_within", SWARM_SCENARIO, 150)
-        .allow_failed_checks(LEADERLESS_CHECKS),
+        .allow_failed_checks(CHECKS_NEEDING_LEADER),
 ];
 
 const LOG_BUGS: &[BugCase] = &[

@@ -11,7 +11,7 @@ use kernel::registry::Registry;
 use crate::tank;
 
 /// Settings that are cited as origins, and their default values.
-const DEFAULTS_CITED_AS_ORIGIN: [(&str, &str); 6] = [
+const CITED_SETTING_DEFAULTS: [(&str, &str); 6] = [
     ("dirty_expire_centisecs", "30s"),
     ("tcp_wmem", "4MiB"),
     ("M_MMAP_THRESHOLD", "128KiB"),
@@ -62,7 +62,7 @@ fn same_origin_implies_same_value() {
 
 #[test]
 fn constants_based_on_a_setting_have_its_default() {
-    for (setting, default) in DEFAULTS_CITED_AS_ORIGIN {
+    for (setting, default) in CITED_SETTING_DEFAULTS {
         let all = all_profile_constants();
         let named: Vec<_> = all.iter().filter(|[.., origin]| origin.contains(setting)).collect();
         assert!(!named.is_empty(), "no constant is based on {setting}");

@@ -206,12 +206,12 @@ fn trace_syscalls(directory: &Path, command: &[&str]) -> (String, Vec<(String, S
     (String::from_utf8_lossy(&output.stdout).into_owned(), calls.collect())
 }
 
-fn uses_socket(call: &str) -> bool {
+fn syscall_uses_socket(call: &str) -> bool {
     let names = ["socket(", "connect(", "bind(", "listen(", "accept4(", "sendto(", "sendmsg("];
     names.iter().any(|name| call.starts_with(name))
 }
 
-fn modifies_file(call: &str) -> bool {
+fn syscall_modifies_file(call: &str) -> bool {
     let names = ["write", "pwrite", "unlink", "rename", "mkdir", "ftruncate", "link"];
     let flags = ["flags: CREAT", "|CREAT", "WRONLY"];
     names.iter().any(|name| call.starts_with(name)) || flags.iter().any(|flag| call.contains(flag))
@@ -226,8 +226,14 @@ fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
 
     // Positive control: outside the simulator, the trace must show both kinds of syscall.
     let (_, native) = trace_syscalls(&scratch_dir("trace_native"), &[&program]);
-    assert!(native.iter().any(|(_, call)| uses_socket(call)), "perf traced no socket syscall");
-    assert!(native.iter().any(|(_, call)| modifies_file(call)), "perf traced no file change");
+    assert!(
+        native.iter().any(|(_, call)| syscall_uses_socket(call)),
+        "perf traced no socket syscall"
+    );
+    assert!(
+        native.iter().any(|(_, call)| syscall_modifies_file(call)),
+        "perf traced no file change"
+    );
 
     let path = write_scenario("traced", &program, "");
     let binary = env!("CARGO_BIN_EXE_wavetank");
@@ -240,8 +246,8 @@ fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
         "perf traced no syscall of the simulated program"
     );
     // The program opened, wrote, renamed and removed many files, all on its simulated host.
-    let escaped = calls
-        .iter()
-        .filter(|(thread, call)| uses_socket(call) || !is_simulator(thread) && modifies_file(call));
+    let escaped = calls.iter().filter(|(thread, call)| {
+        syscall_uses_socket(call) || !is_simulator(thread) && syscall_modifies_file(call)
+    });
     assert_eq!(escaped.collect::<Vec<_>>(), [] as [&(String, String); 0]);
 }

@@ -14,7 +14,7 @@ fn retained_records_are_intact() {
 }
 
 /// Returns the trace lines in which a broker reports a new log start offset.
-fn log_start_changes(line: &str) -> Vec<String> {
+fn log_start_trace_lines(line: &str) -> Vec<String> {
     let arguments = format!("run {SCENARIO_PATH} --trace full {line}");
     let output = run_wavetank(&arguments.split(' ').collect::<Vec<_>>());
     assert!(output.status.success(), "{line}: {output:?}");
@@ -27,8 +27,11 @@ fn clock_steps_delete_nothing() {
     let long_retention =
         "--set cluster.config.retention=1h --set cluster.config.retention_bytes=0B";
     for seed in 0..6 {
-        let changes = log_start_changes(&format!("--seed {seed} {long_retention}"));
+        let changes = log_start_trace_lines(&format!("--seed {seed} {long_retention}"));
         assert!(changes.is_empty(), "seed {seed}: {changes:?}");
     }
-    assert!(log_start_changes("--seed 1").len() > 20, "records should be deleted once they expire");
+    assert!(
+        log_start_trace_lines("--seed 1").len() > 20,
+        "records should be deleted once they expire"
+    );
 }

@@ -19,10 +19,10 @@ use crate::program::{
     build_example, parse_json_lines, project_root, run_wavetank, scratch_dir, wavetank_command,
 };
 
-const MORTAL_EXAMPLE_SCENARIO: &str = "sim/examples/mortal.toml";
+const CRASHING_EXAMPLE_SCENARIO: &str = "sim/examples/mortal.toml";
 
 /// Returns a command for the `mortal` example, which is built on first use.
-fn mortal_example_command() -> Command {
+fn crashing_example_command() -> Command {
     static BINARY_PATH: OnceLock<PathBuf> = OnceLock::new();
     let path = BINARY_PATH.get_or_init(|| build_example("mortal"));
     let mut command = Command::new(path);
@@ -34,27 +34,27 @@ fn mortal_example_command() -> Command {
 struct SweepOutput {
     exit_code: Option<i32>,
     results_by_seed: BTreeMap<u64, Value>,
-    summary: Value,
+    summary_json: Value,
     stderr: String,
 }
 
 fn parse_sweep(output: &Output) -> SweepOutput {
     let mut lines = parse_json_lines(&output.stdout);
-    let summary = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["summary"].take();
+    let summary_json = lines.pop().unwrap_or_else(|| panic!("{output:?}"))["summary"].take();
     let order: Vec<u64> = lines.iter().map(|line| line["seed"].as_u64().unwrap()).collect();
     assert!(order.is_sorted(), "seeds should be printed in order: {order:?}");
     let results_by_seed = order.into_iter().zip(lines).collect();
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-    SweepOutput { exit_code: output.status.code(), results_by_seed, summary, stderr }
+    SweepOutput { exit_code: output.status.code(), results_by_seed, summary_json, stderr }
 }
 
-fn sweep_mortal_example(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
+fn sweep_crashing_example(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutput {
     let out = scratch_dir(dir_name).display().to_string();
     let mark = scratch_dir(&format!("{dir_name}-mark")).join("mark");
-    let mut command = mortal_example_command();
+    let mut command = crashing_example_command();
     command.args([
         "sweep",
-        MORTAL_EXAMPLE_SCENARIO,
+        CRASHING_EXAMPLE_SCENARIO,
         "--seeds",
         seeds,
         "--format",
@@ -72,7 +72,7 @@ fn sweep_mortal_example(dir_name: &str, seeds: &str, more: &[&str]) -> SweepOutp
 fn bug_free_results() -> &'static BTreeMap<u64, Value> {
     static BUG_FREE_RESULTS: OnceLock<BTreeMap<u64, Value>> = OnceLock::new();
     BUG_FREE_RESULTS.get_or_init(|| {
-        let output = sweep_mortal_example("runner-sound", "0..30", &[]);
+        let output = sweep_crashing_example("runner-sound", "0..30", &[]);
         assert_eq!(
             (output.exit_code, output.results_by_seed.len()),
             (Some(0), 30),
@@ -112,12 +112,16 @@ fn seed_that_kills_its_worker_fails_alone() {
         let arguments = [&["--plant", bug], more].concat();
         // Each hanging seed takes two seconds.
         let seeds = if bug == "hangs" { "0..9" } else { "0..30" };
-        let run = sweep_mortal_example(&format!("runner-{bug}"), seeds, &arguments);
+        let run = sweep_crashing_example(&format!("runner-{bug}"), seeds, &arguments);
         assert_eq!(run.exit_code, Some(8), "{bug}: {}", run.stderr);
-        let lost: Vec<u64> =
-            run.results_by_seed.values().filter(|l| l["class"] == class).map(seed_of).collect();
-        assert!(!lost.is_empty(), "{bug}: {}", run.summary);
-        assert_eq!(run.summary["failed"], lost.len(), "{bug}");
+        let lost: Vec<u64> = run
+            .results_by_seed
+            .values()
+            .filter(|l| l["class"] == class)
+            .map(seed_of_result)
+            .collect();
+        assert!(!lost.is_empty(), "{bug}: {}", run.summary_json);
+        assert_eq!(run.summary_json["failed"], lost.len(), "{bug}");
         for (seed, line) in &run.results_by_seed {
             if lost.contains(seed) {
                 assert_eq!(line["verdict"], "fail", "{bug}");
@@ -142,14 +146,14 @@ fn seed_that_kills_its_worker_fails_alone() {
     assert!(fatal[0].len() < 20, "too many seeds are fatal: {fatal:?}");
 }
 
-fn seed_of(line: &Value) -> u64 {
+fn seed_of_result(line: &Value) -> u64 {
     line["seed"].as_u64().expect("a seed")
 }
 
 #[test]
 fn single_worker_death_does_not_affect_results() {
     let run =
-        sweep_mortal_example("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
+        sweep_crashing_example("runner-once", "0..30", &["--plant", "aborts_once", "--jobs", "1"]);
     assert_eq!(run.exit_code, Some(0), "{}", run.stderr);
     assert_eq!(run.stderr.matches("(signal 6: SIGABRT); retrying once").count(), 1);
     assert_eq!(&run.results_by_seed, bug_free_results());
@@ -157,7 +161,7 @@ fn single_worker_death_does_not_affect_results() {
 
 #[test]
 fn node_stdout_does_not_corrupt_results() {
-    let run = sweep_mortal_example("runner-prints", "0..30", &["--plant", "prints"]);
+    let run = sweep_crashing_example("runner-prints", "0..30", &["--plant", "prints"]);
     assert_eq!(run.exit_code, Some(0), "{}", run.stderr);
     assert_eq!(&run.results_by_seed, bug_free_results());
     assert!(run.stderr.contains("half a line"), "{}", run.stderr);
@@ -165,11 +169,11 @@ fn node_stdout_does_not_corrupt_results() {
 
 #[test]
 fn differing_runs_are_flaky_and_both_digests_are_reported() {
-    let run = sweep_mortal_example("runner-flaky", "0..200", &["--plant", "counts"]);
+    let run = sweep_crashing_example("runner-flaky", "0..200", &["--plant", "counts"]);
     assert_eq!(run.exit_code, Some(4), "{}", run.stderr);
     let flaky: Vec<&Value> =
         run.results_by_seed.values().filter(|l| l["verdict"] == "flaky").collect();
-    assert!(!flaky.is_empty() && run.summary["flaky"] == flaky.len(), "{}", run.summary);
+    assert!(!flaky.is_empty() && run.summary_json["flaky"] == flaky.len(), "{}", run.summary_json);
     for line in &flaky {
         assert_eq!((&line["again"], &line["class"]), (&"differs".into(), &"nondeterminism".into()));
     }
@@ -178,14 +182,14 @@ fn differing_runs_are_flaky_and_both_digests_are_reported() {
         (3..=25).contains(&rerun_count),
         "about one in twenty of 200 seeds should run twice, not {rerun_count}"
     );
-    assert_eq!(run.summary["again"], rerun_count);
+    assert_eq!(run.summary_json["again"], rerun_count);
     let text = flaky[0]["violations"][0]["text"].as_str().unwrap();
     let first: String = flaky[0]["digest"].as_str().unwrap().chars().take(12).collect();
     assert!(text.contains("two digests") && text.contains(&first), "{text}");
-    let output = mortal_example_command()
+    let output = crashing_example_command()
         .args([
             "sweep",
-            MORTAL_EXAMPLE_SCENARIO,
+            CRASHING_EXAMPLE_SCENARIO,
             "--seeds",
             "0..200",
             "--plant",

@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::program::{project_root, scratch_dir, wavetank_command};
 
 /// Returns `text` in each encoding, as (name, bytes).
-fn file_encodings_of(text: &str) -> [(&'static str, Vec<u8>); 5] {
+fn text_in_each_encoding(text: &str) -> [(&'static str, Vec<u8>); 5] {
     let utf16 = |bytes: fn(u16) -> [u8; 2]| {
         std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
     };
@@ -25,19 +25,20 @@ fn file_encodings_of(text: &str) -> [(&'static str, Vec<u8>); 5] {
 /// encoding of `varied_file`.
 fn assert_encoding_independent(name: &str, files: &[(&str, &str)], varied_file: &str, line: &str) {
     let mut first = None;
-    for index in 0..file_encodings_of("").len() {
+    for index in 0..text_in_each_encoding("").len() {
         let dir = scratch_dir(&format!("saved-{name}"));
         for (file, text) in files {
             let path = dir.join(file);
             fs::create_dir_all(path.parent().expect("a parent directory")).unwrap();
-            let (_, bytes) = &file_encodings_of(text)[if *file == varied_file { index } else { 0 }];
+            let (_, bytes) =
+                &text_in_each_encoding(text)[if *file == varied_file { index } else { 0 }];
             fs::write(path, bytes).unwrap();
         }
         let arguments: Vec<&str> = line.split(' ').collect();
         let output = wavetank_command(&dir, &arguments).output().unwrap();
         let result = (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned());
         assert!(result.0.is_some_and(|code| code < 2) && !result.1.is_empty(), "{output:?}");
-        let encoding = file_encodings_of("")[index].0;
+        let encoding = text_in_each_encoding("")[index].0;
         assert_eq!(
             first.get_or_insert_with(|| result.clone()),
             &result,

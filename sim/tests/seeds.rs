@@ -32,7 +32,7 @@ fn parse_seeds_file(text: &str) -> BTreeMap<&str, u64> {
 }
 
 /// Returns the seed recorded under `name`, if there is one.
-pub fn try_recorded_seed(name: &str) -> Option<u64> {
+pub fn find_recorded_seed(name: &str) -> Option<u64> {
     let text =
         fs::read_to_string(workspace_root().join(SEEDS_FILE)).expect("the seed file is readable");
     parse_seeds_file(&text).get(name).copied()
@@ -40,12 +40,12 @@ pub fn try_recorded_seed(name: &str) -> Option<u64> {
 
 /// Returns the seed recorded under `name`. Panics if there is none.
 pub fn recorded_seed(name: &str) -> u64 {
-    try_recorded_seed(name)
+    find_recorded_seed(name)
         .unwrap_or_else(|| panic!("{SEEDS_FILE} has no `{name}`; run sim/regenerate"))
 }
 
 /// Records `seed` under `name`.
-pub fn record_seed(name: &str, seed: u64) {
+pub fn save_named_seed(name: &str, seed: u64) {
     update::edit_file(&workspace_root().join(SEEDS_FILE), |text| {
         let mut seeds = parse_seeds_file(text);
         seeds.insert(name, seed);
@@ -74,11 +74,11 @@ pub fn seed_with_property(
         );
         return seed;
     }
-    let recorded = try_recorded_seed(name);
+    let recorded = find_recorded_seed(name);
     let others = candidates.into_iter().filter(|seed| Some(*seed) != recorded);
     let found = recorded.into_iter().chain(others).find(|seed| property(*seed));
     let seed = found.unwrap_or_else(|| panic!("no candidate seed has the property `{name}`"));
-    record_seed(name, seed);
+    save_named_seed(name, seed);
     seed
 }
 

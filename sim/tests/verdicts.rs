@@ -53,7 +53,7 @@ fn run_sweep(path: &Path, seeds: &str) -> (Vec<Value>, Value) {
     (lines, summary)
 }
 
-fn run_text_report(path: &Path) -> String {
+fn run_and_capture_stdout(path: &Path) -> String {
     let output = run_wavetank(&["run", &path.display().to_string()]);
     String::from_utf8(output.stdout).expect("UTF-8")
 }
@@ -86,7 +86,7 @@ fn faults_without_effect_fail_a_sweep_with_a_reason() {
     let wiped = "[[fault]]\nkind = \"disk_wiped\"\non = \"n2\"\nwhen = \"500ms\"\nlasts = \"100ms\"\n\
                  [check]\nalways = [\"election_safety\"]\n";
     let spared = write_scenario("spared", &[], wiped);
-    let text = run_text_report(&spared);
+    let text = run_and_capture_stdout(&spared);
     let why = "no fault had an effect: skipped n2: over the [tolerates] limit (forgets = 0)";
     assert!(text.contains(&format!("PASS\n  {why}\n  1 check held\n")), "{text}");
     assert!(
@@ -165,10 +165,10 @@ fn scenario_without_checks_gets_the_defaults_of_its_node() {
     let defaults = shown.lines().filter(|line| line.ends_with("default of store"));
     let keys: Vec<&str> = defaults.filter_map(|line| line.split_whitespace().next()).collect();
     assert_eq!(keys, ["check.always", "check.eventually"], "{shown}");
-    let text = run_text_report(&bare);
+    let text = run_and_capture_stdout(&bare);
     assert!(text.contains(" read back, 0 faults injected\n  7 checks held\n"), "{text}");
     let none = write_scenario("none", &[("4s", "1s")], "[check]\nalways = []\n");
-    let text = run_text_report(&none);
+    let text = run_and_capture_stdout(&none);
     assert!(
         text.contains("PASS\n  0 faults injected\n  no check is enabled, so nothing could fail"),
         "{text}"

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use crate::program::{build_example, project_root, run_wavetank};
 
-fn verify_leaky_example(arguments: &[&str]) -> Output {
+fn run_verify_on_leaky_example(arguments: &[&str]) -> Output {
     Command::new(build_example("leaky"))
         .args(["verify", "sim/examples/leaky.toml", "--seed", "3"])
         .args(arguments)
@@ -17,14 +17,14 @@ fn verify_leaky_example(arguments: &[&str]) -> Output {
 
 #[test]
 fn deterministic_node_verifies() {
-    let output = verify_leaky_example(&[]);
+    let output = run_verify_on_leaky_example(&[]);
     assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
 fn every_source_of_nondeterminism_is_found() {
     for bug in ["leak_hashmap", "leak_address", "leak_static"] {
-        let output = verify_leaky_example(&["--plant", bug]);
+        let output = run_verify_on_leaky_example(&["--plant", bug]);
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(4), "{bug}: {output:?}");
         assert!(text.contains("NOT DETERMINISTIC"), "{bug}: {text}");

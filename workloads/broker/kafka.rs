@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker::PartitionId;
 use broker::client::{
-    Cluster, Codec, Consumer, FetchOptions, Fetched, Producer, ProducerOptions, ReadError,
+    Cluster, Codec, Consumer, FetchOptions, Fetched, PartitionReadError, Producer, ProducerOptions,
 };
 use broker::event::RecordEvent;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use host::{CancelOnDrop, Mono, Thread};
 use seed::workload::{Client, Workload, WorkloadRun};
 use tokio::sync::mpsc;
 
-use crate::broker::kafka_content::content_pool;
+use crate::broker::kafka_content::value_source_bytes;
 use crate::broker::kafka_records::{BatchRecorder, SharedTopicWrites, emit_reads};
 use crate::common::per_run::PerRunWorkload;
 use crate::common::values::{self, ValueContent};
@@ -209,7 +209,7 @@ impl CommonProducerParams {
             // Too few brokers may be up yet.
             client.host.clock().sleep(CREATE_TOPIC_BACKOFF).await;
         }
-        cluster.wait_for_topic(topic).await;
+        cluster.wait_for_partition_count(topic).await;
         cluster
     }
 }
@@ -266,7 +266,7 @@ impl CommonProducerParams {
         };
         let producer = Producer::new(&host, thread, cluster, options, Arc::new(recorder));
         // Another client may have created the topic with fewer partitions.
-        let partitions = cluster.partitions(&self.topic.0).unwrap_or(u32::MAX);
+        let partitions = cluster.partition_count(&self.topic.0).unwrap_or(u32::MAX);
         let places = (0..partitions.min(self.partitions as u32)).map(|at| self.topic_partition(at));
         let lanes = places.map(|place| producer.partition_index(&place)).collect();
         TopicProducer { producer: Arc::new(producer), lane_by_partition: Arc::new(lanes) }
@@ -274,7 +274,7 @@ impl CommonProducerParams {
 }
 
 /// Spawns each future as a task on `thread` and waits for all of them.
-pub(crate) async fn spawn_and_join_on<F: Future<Output = ()> + Send + 'static>(
+pub(crate) async fn spawn_and_join_all<F: Future<Output = ()> + Send + 'static>(
     thread: &Thread,
     task_name: &'static str,
     futures: impl Iterator<Item = F>,
@@ -305,8 +305,8 @@ pub(crate) async fn spawn_and_join_each<F: Future<Output = ()> + Send + 'static>
 pub(crate) struct ProducerLoad<A> {
     pub(crate) params: WithCommonParams<A>,
     pub(crate) content_kind: ValueContent,
-    pub(crate) content_pool: Bytes,
-    pub(crate) topic_writes: SharedTopicWrites,
+    pub(crate) value_source_bytes: Bytes,
+    pub(crate) write_tracker: SharedTopicWrites,
 }
 
 /// Builds a producer workload from its parameters.
@@ -318,12 +318,12 @@ where
     let content_kind = params.common.content;
     let new_load = move || {
         let params = params.clone();
-        let content_pool = content_pool(content_kind);
+        let value_source_bytes = value_source_bytes(content_kind);
         ProducerLoad {
             params,
             content_kind,
-            content_pool,
-            topic_writes: SharedTopicWrites::default(),
+            value_source_bytes,
+            write_tracker: SharedTopicWrites::default(),
         }
     };
     PerRunWorkload { client_count, new_load }
@@ -341,7 +341,7 @@ impl CommonProducerParams {
     pub(crate) fn untested_reason(&self, written: &SharedTopicWrites) -> Option<String> {
         let topic = &self.topic.0;
         let sent = written.sent_partition_mask.load(Ordering::Relaxed) != 0;
-        if !sent && written.too_few_brokers.load(Ordering::Relaxed) {
+        if !sent && written.has_too_few_brokers.load(Ordering::Relaxed) {
             let replicas = self.replicas;
             return Some(format!(
                 "the topic `{topic}` cannot be created: `replicas` ({replicas}) exceeds `cluster.hosts`"
@@ -349,7 +349,7 @@ impl CommonProducerParams {
         }
         let what = if sent { "acknowledged" } else { "sent; check that the nodes are brokers" };
         written
-            .successes
+            .success_tracker
             .is_stuck_without_faults()
             .then(|| format!("no record for the topic `{topic}` was {what}"))
     }
@@ -357,10 +357,10 @@ impl CommonProducerParams {
     /// Registers the start of a producer's workload, for [`CommonProducerParams::untested_reason`]
     /// and for the topic's consumers.
     pub(crate) fn register_producer_start(&self, client: &Client, written: &SharedTopicWrites) {
-        client.declare_topic(&self.topic.0);
-        written.successes.record_client_start(client);
+        client.declare_produce_topic(&self.topic.0);
+        written.success_tracker.record_client_start(client);
         let too_few = self.replicas > client.members.all.len() as u64;
-        written.too_few_brokers.store(too_few, Ordering::Relaxed);
+        written.has_too_few_brokers.store(too_few, Ordering::Relaxed);
     }
 
     /// Reads back all partitions that the workload wrote to, concurrently. Each read gives up after
@@ -382,14 +382,14 @@ impl CommonProducerParams {
                     Ok((start, end)) => {
                         client.host.emit(RecordEvent::ReadAll { place, start, end });
                     }
-                    Err(ReadError::Late(_) | ReadError::Damaged) => {
+                    Err(PartitionReadError::Late(_) | PartitionReadError::Damaged) => {
                         client.host.emit(RecordEvent::ReadAllFailed { place });
                     }
                 }
             }
         };
         let partitions = (0..64).filter(|at| written & 1 << at != 0);
-        spawn_and_join_on(&thread, "read_back", partitions.map(read_partition)).await;
+        spawn_and_join_all(&thread, "read_back", partitions.map(read_partition)).await;
     }
 }
 
@@ -420,7 +420,7 @@ mod tests {
     fn combined_parameters_have_no_duplicate_names() {
         for fields in [
             WithCommonParams::<crate::broker::kafka_async::KafkaAsyncParams>::fields(),
-            WithCommonParams::<crate::broker::kafka_sync::KafkaSyncParams>::fields(),
+            WithCommonParams::<crate::broker::kafka_sync::SyncProducerParams>::fields(),
         ] {
             let mut names: Vec<&str> = fields.iter().map(|f| f.name).collect();
             names.sort_unstable();

@@ -130,7 +130,7 @@ impl ProducerLoad<KafkaAsyncParams> {
                 let mut rng = client.host.rng("load", burst);
                 self.submit_burst((client, thread), topic_producer, submitted..due, &mut rng).await;
                 if own.rate == 0 {
-                    clock.sleep(timing::sample_span(own.think, &mut rng)).await;
+                    clock.sleep(timing::sample_duration(own.think, &mut rng)).await;
                     clock.sleep_until(began + MIN_TIME_PER_RECORD * (due - submitted) as u32).await;
                 }
                 submitted = due;
@@ -166,8 +166,8 @@ impl ProducerLoad<KafkaAsyncParams> {
             let time = kafka::record_timestamp_ms(client.host.now());
             let value = |sequence| {
                 let number = make_record_number(self.content_kind, at as u32, sequence);
-                kafka_records::value_header_and_content(
-                    &self.content_pool,
+                kafka_records::build_value_parts(
+                    &self.value_source_bytes,
                     writer,
                     number,
                     len - VALUE_HEADER_LEN,
@@ -182,11 +182,12 @@ impl WorkloadRun for ProducerLoad<KafkaAsyncParams> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
-            common.register_producer_start(&client, &self.topic_writes);
+            common.register_producer_start(&client, &self.write_tracker);
             timing::stagger_start(&client, common.stagger).await;
             let thread = common.application_thread(&client);
             let cluster = common.connect_and_create_topic(&client).await;
-            let topic_producer = common.new_producer(&client, &cluster, (0, 1), &self.topic_writes);
+            let topic_producer =
+                common.new_producer(&client, &cluster, (0, 1), &self.write_tracker);
             let load = self.clone();
             let task_client = client.clone();
             let task_thread = thread.clone();
@@ -205,7 +206,7 @@ impl WorkloadRun for ProducerLoad<KafkaAsyncParams> {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.params.common.read_back(&client, &self.topic_writes).await })
+        Box::pin(async move { self.params.common.read_back(&client, &self.write_tracker).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -213,7 +214,7 @@ impl WorkloadRun for ProducerLoad<KafkaAsyncParams> {
     }
 
     fn untested(&self) -> Option<String> {
-        self.params.common.untested_reason(&self.topic_writes)
+        self.params.common.untested_reason(&self.write_tracker)
     }
 }
 

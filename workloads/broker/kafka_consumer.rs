@@ -59,14 +59,14 @@ pub fn make_workload(params: KafkaConsumerParams) -> Result<impl Workload, Strin
     let client_count = params.clients;
     let new_load = move || KafkaConsumerLoad {
         params: params.clone(),
-        successes: AnySuccessTracker::default(),
+        success_tracker: AnySuccessTracker::default(),
     };
     Ok(PerRunWorkload { client_count, new_load })
 }
 
 struct KafkaConsumerLoad {
     params: KafkaConsumerParams,
-    successes: AnySuccessTracker,
+    success_tracker: AnySuccessTracker,
 }
 
 impl KafkaConsumerLoad {
@@ -91,7 +91,7 @@ impl KafkaConsumerLoad {
 impl WorkloadRun for KafkaConsumerLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            self.successes.record_client_start(&client);
+            self.success_tracker.record_client_start(&client);
             timing::stagger_start(&client, self.params.stagger).await;
             let clock = client.host.clock();
             let thread = client.host.thread(kafka::IO_THREAD);
@@ -101,8 +101,8 @@ impl WorkloadRun for KafkaConsumerLoad {
             let task_client = client.clone();
             let read = records.clone();
             let load = self.clone();
-            let follow = consumer.follow(self.start_positions(), move |fetched| {
-                load.successes.record_outcome(!fetched.records.is_empty());
+            let follow = consumer.consume_continuously(self.start_positions(), move |fetched| {
+                load.success_tracker.record_outcome(!fetched.records.is_empty());
                 read.fetch_add(fetched.records.len() as u64, Ordering::Relaxed);
                 kafka_records::emit_reads(&task_client, &fetched, false);
             });
@@ -123,7 +123,7 @@ impl WorkloadRun for KafkaConsumerLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        let why = self.successes.nothing_read_reason(&self.params.topic.0)?;
+        let why = self.success_tracker.nothing_read_reason(&self.params.topic.0)?;
         Some(format!("`kafka_consumer` {why}"))
     }
 }

@@ -18,7 +18,7 @@ pub(crate) const MAX_CONTENT_LEN: usize = 1 << 20;
 static JSON_POOL: LazyLock<Bytes> = LazyLock::new(|| generate_json_lines(JSON_POOL_LEN).into());
 
 /// Returns the pool for a kind of content.
-pub(crate) fn content_pool(kind: ValueContent) -> Bytes {
+pub(crate) fn value_source_bytes(kind: ValueContent) -> Bytes {
     match kind {
         ValueContent::Random => values::RANDOM_POOL.clone(),
         ValueContent::Pattern => values::value_pool(kind, Ratio(0)),
@@ -27,7 +27,7 @@ pub(crate) fn content_pool(kind: ValueContent) -> Bytes {
 }
 
 /// Returns the offset in `pool` at which the content of a writer's record starts.
-pub(crate) fn content_offset(pool: &[u8], writer: u64, number: u64) -> usize {
+pub(crate) fn offset_in_pool(pool: &[u8], writer: u64, number: u64) -> usize {
     let room = pool.len().min(JSON_POOL_LEN) - MAX_CONTENT_LEN;
     (splitmix64(writer ^ splitmix64(number)) % room as u64) as usize
 }
@@ -76,9 +76,9 @@ mod tests {
     #[test]
     fn longest_value_always_fits_in_the_pool() {
         for kind in ValueContent::ALL.iter().copied() {
-            let pool = content_pool(kind);
+            let pool = value_source_bytes(kind);
             for number in 0..200 {
-                let start = content_offset(&pool, number * 7, number);
+                let start = offset_in_pool(&pool, number * 7, number);
                 assert!(pool.get(start..start + MAX_CONTENT_LEN).is_some(), "{kind:?}");
             }
         }
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn json_pool_has_one_object_per_line() {
-        let pool = content_pool(ValueContent::Json);
+        let pool = value_source_bytes(ValueContent::Json);
         let text = std::str::from_utf8(&pool).expect("ASCII");
         let whole: Vec<&str> = text.lines().take(1_000).collect();
         assert!(whole.iter().all(|line| line.starts_with("{\"id\":") && line.ends_with('}')));

@@ -108,7 +108,7 @@ struct KafkaGroupLoad {
     params: KafkaGroupParams,
     /// The topic's partition count, or 0 until a member has looked it up.
     partition_count: AtomicU32,
-    successes: AnySuccessTracker,
+    success_tracker: AnySuccessTracker,
 }
 
 impl KafkaGroupLoad {
@@ -144,11 +144,12 @@ impl KafkaGroupLoad {
     /// Samples the processing time and stall time for batch number `batch`.
     fn sample_processing_time(&self, client: &Client, began: Mono, batch: u64) -> ProcessingTime {
         let mut rng = client.host.rng("group_work", batch);
-        let works = timing::sample_span(self.params.work, &mut rng);
+        let works = timing::sample_duration(self.params.work, &mut rng);
         match rng.chance(self.params.stalls.0) && !self.has_churn_ended(client, began) {
-            true => {
-                ProcessingTime { works, stands: timing::sample_span(self.params.stall, &mut rng) }
-            }
+            true => ProcessingTime {
+                works,
+                stands: timing::sample_duration(self.params.stall, &mut rng),
+            },
             false => ProcessingTime { works, stands: Duration::ZERO },
         }
     }
@@ -159,25 +160,25 @@ impl WorkloadRun for KafkaGroupLoad {
         Box::pin(async move {
             let clock = client.host.clock();
             let began = clock.now();
-            self.successes.record_client_start(&client);
+            self.success_tracker.record_client_start(&client);
             timing::stagger_start(&client, self.params.stagger).await;
             let thread = client.host.thread(kafka::IO_THREAD);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
-            let partitions = cluster.wait_for_topic(&self.params.topic.0).await;
+            let partitions = cluster.wait_for_partition_count(&self.params.topic.0).await;
             self.partition_count.fetch_max(partitions, Ordering::Relaxed);
             let mut member =
                 Member::new(&client.host, &thread, &cluster, self.member_config(&client));
             let batches = AtomicU64::new(0);
             for life in 0.. {
                 let mut rng = client.host.rng("group_life", life);
-                let stays = timing::sample_span(self.params.stays, &mut rng);
+                let stays = timing::sample_duration(self.params.stays, &mut rng);
                 let stays = if stays.is_zero() || self.has_churn_ended(&client, began) {
                     Duration::MAX
                 } else {
                     stays
                 };
                 let process = |fetched: &Fetched<'_>| {
-                    self.successes.record_outcome(!fetched.records.is_empty());
+                    self.success_tracker.record_outcome(!fetched.records.is_empty());
                     kafka_records::emit_reads(&client, fetched, false);
                     self.sample_processing_time(
                         &client,
@@ -186,7 +187,7 @@ impl WorkloadRun for KafkaGroupLoad {
                     )
                 };
                 member.consume_until(clock.now() + stays, process).await;
-                clock.sleep(timing::sample_span(self.params.away, &mut rng)).await;
+                clock.sleep(timing::sample_duration(self.params.away, &mut rng)).await;
             }
         })
     }
@@ -224,7 +225,7 @@ impl WorkloadRun for KafkaGroupLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        let why = self.successes.nothing_read_reason(&self.params.topic.0)?;
+        let why = self.success_tracker.nothing_read_reason(&self.params.topic.0)?;
         Some(format!("the group `{}` {why}", self.params.group.0))
     }
 }

@@ -9,13 +9,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use broker::client::{BatchInfo, BatchOutcome, Fetched, ProducerObserver, RetryOverrides};
-use broker::event::{ProducerEvent, RecordEvent};
+use broker::client::{BatchInfo, BatchOutcome, Fetched, ProducerHooks, RetryOverrides};
+use broker::event::{ProducerBacklogEvent, RecordEvent};
 use bytes::Bytes;
 use seed::event::OpOutcome;
 use seed::workload::Client;
 
-use crate::broker::kafka_content::{content_offset, content_pool};
+use crate::broker::kafka_content::{offset_in_pool, value_source_bytes};
 use crate::common::progress::AnySuccessTracker;
 use crate::common::values::ValueContent;
 
@@ -30,18 +30,18 @@ const PRODUCER_SHIFT: u32 = 32;
 /// The writer id reported for a record whose value is corrupt.
 const CORRUPT_WRITER_ID: u64 = u64::MAX;
 
-/// A shared handle to a workload's [`TopicWrites`].
-pub(crate) type SharedTopicWrites = Arc<TopicWrites>;
+/// A shared handle to a workload's [`TopicWriteTracker`].
+pub(crate) type SharedTopicWrites = Arc<TopicWriteTracker>;
 
 /// Tracks the writes of a workload's producers to its topic.
 #[derive(Default)]
-pub(crate) struct TopicWrites {
+pub(crate) struct TopicWriteTracker {
     /// A bitmask of the partitions to which a batch was sent.
     pub(crate) sent_partition_mask: AtomicU64,
     /// Whether any batch was acknowledged.
-    pub(crate) successes: AnySuccessTracker,
+    pub(crate) success_tracker: AnySuccessTracker,
     /// Whether `replicas` exceeds the number of brokers, so that the topic cannot be created.
-    pub(crate) too_few_brokers: AtomicBool,
+    pub(crate) has_too_few_brokers: AtomicBool,
 }
 
 /// Returns the writer id of one producer of a client.
@@ -98,9 +98,9 @@ impl BatchRecorder {
     }
 }
 
-impl ProducerObserver for BatchRecorder {
+impl ProducerHooks for BatchRecorder {
     fn skips(&self, batch: u64) -> bool {
-        self.client.skips(self.op_id(batch))
+        self.client.skips_op(self.op_id(batch))
     }
 
     fn leaves(&self, batch: &BatchInfo<'_>) {
@@ -135,7 +135,7 @@ impl ProducerObserver for BatchRecorder {
         let acks = self.acks;
         let (event, end, version) = match outcome {
             BatchOutcome::Acked { offset } => {
-                self.topic_writes.successes.record_outcome(true);
+                self.topic_writes.success_tracker.record_outcome(true);
                 let acked =
                     RecordEvent::Told { place, client, first, count, offset, acks, attempts };
                 (acked, OpOutcome::Ok, offset.max(0) as u64)
@@ -153,11 +153,11 @@ impl ProducerObserver for BatchRecorder {
     }
 
     fn skipped(&self, batch: &BatchInfo<'_>) {
-        self.client.host.emit(ProducerEvent::OmittedByShrunkPlan { count: batch.count });
+        self.client.host.emit(ProducerBacklogEvent::OmittedByShrunkPlan { count: batch.count });
     }
 
     fn urged(&self) -> RetryOverrides {
-        let urges = self.client.read_retry_hints();
+        let urges = self.client.read_retry_overrides();
         RetryOverrides { hurry: urges.hurry, repeat: urges.repeat.map(|(after, _)| after) }
     }
 }
@@ -177,9 +177,10 @@ fn identify_record(value: &[u8]) -> Option<(u64, u64)> {
     let number = |at: usize| head[at..at + 8].try_into().ok().map(u64::from_be_bytes);
     let writer = number(0)?;
     let number = number(8)?;
-    let pool =
-        content_pool(ValueContent::ALL.get((number >> CONTENT_KIND_SHIFT) as usize).copied()?);
-    let start = content_offset(&pool, writer, number);
+    let pool = value_source_bytes(
+        ValueContent::ALL.get((number >> CONTENT_KIND_SHIFT) as usize).copied()?,
+    );
+    let start = offset_in_pool(&pool, writer, number);
     (pool.get(start..start + content.len())? == content).then_some((writer, number))
 }
 
@@ -207,7 +208,7 @@ fn group_consecutive_records(records: &[(i64, Bytes)]) -> Vec<ConsecutiveRecords
 
 /// Emits an event that the application is about to submit `count` records to its producer.
 pub(crate) fn emit_submitted(client: &Client, count: u64) {
-    client.host.emit(ProducerEvent::Submitted { count });
+    client.host.emit(ProducerBacklogEvent::Submitted { count });
 }
 
 /// Emits an event for each run of fetched records. `is_read_back` is true after the final power
@@ -233,13 +234,13 @@ pub(crate) fn emit_reads(client: &Client, fetched: &Fetched<'_>, is_read_back: b
 }
 
 /// Returns a record's value as its header and `content` bytes from `pool`.
-pub(crate) fn value_header_and_content(
+pub(crate) fn build_value_parts(
     pool: &[u8],
     writer: u64,
     number: u64,
     content: u64,
 ) -> ([u8; VALUE_HEADER_LEN as usize], &[u8]) {
-    let start = content_offset(pool, writer, number);
+    let start = offset_in_pool(pool, writer, number);
     (encode_value_header(writer, number), &pool[start..start + content as usize])
 }
 
@@ -247,9 +248,9 @@ pub(crate) fn value_header_and_content(
 mod tests {
     use super::*;
 
-    fn record_value_bytes(kind: ValueContent, writer: u64, number: u64, content: u64) -> Bytes {
-        let pool = content_pool(kind);
-        let (head, content) = value_header_and_content(&pool, writer, number, content);
+    fn build_record_value(kind: ValueContent, writer: u64, number: u64, content: u64) -> Bytes {
+        let pool = value_source_bytes(kind);
+        let (head, content) = build_value_parts(&pool, writer, number, content);
         [&head[..], content].concat().into()
     }
 
@@ -258,7 +259,7 @@ mod tests {
         for kind in ValueContent::ALL.iter().copied() {
             let number = make_record_number(kind, 63, 1 << 39);
             let writer = make_writer_id(7, 127);
-            let good = record_value_bytes(kind, writer, number, 100);
+            let good = build_record_value(kind, writer, number, 100);
             assert_eq!(identify_record(&good), Some((writer, number)));
             assert_eq!(identify_record(&good[..VALUE_HEADER_LEN as usize]), Some((writer, number)));
             let mut bad = good.to_vec();
@@ -285,7 +286,7 @@ mod tests {
         let record = |writer, sequence, offset| {
             (
                 offset,
-                record_value_bytes(
+                build_record_value(
                     ValueContent::Random,
                     writer,
                     make_record_number(ValueContent::Random, 0, sequence),

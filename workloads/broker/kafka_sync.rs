@@ -33,7 +33,7 @@ host::settings! {
     pub enum ProducerSharing { PerThread = "own", Shared = "shared" }
 
     /// The parameters of `kafka_sync`, in addition to the common ones.
-    pub struct KafkaSyncParams {
+    pub struct SyncProducerParams {
         /// The number of threads per client.
         threads: u64 = "128", "1..10000";
         /// Whether each thread has its own producer, or a client's threads share one.
@@ -50,14 +50,16 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Each thread sends one record to the brokers and waits for its acknowledgement before it sends \
     the next.";
 
-pub fn make_workload(params: WithCommonParams<KafkaSyncParams>) -> Result<impl Workload, String> {
+pub fn make_workload(
+    params: WithCommonParams<SyncProducerParams>,
+) -> Result<impl Workload, String> {
     params.common.validate()?;
     Ok(kafka::producer_workload(params))
 }
 
 /// One thread of a client.
 struct SyncSendWorker {
-    load: Arc<ProducerLoad<KafkaSyncParams>>,
+    load: Arc<ProducerLoad<SyncProducerParams>>,
     client: Client,
     thread: Thread,
     producer: Arc<Producer>,
@@ -71,14 +73,14 @@ struct SyncSendWorker {
 }
 
 /// The randomly chosen properties of one record.
-struct SampledRecord {
+struct RandomRecordParams {
     partition: u64,
     content_len: u64,
-    pause: Duration,
+    think_time: Duration,
 }
 
-impl ProducerLoad<KafkaSyncParams> {
-    fn sample_record(&self, op: u64, rng: &mut Rng) -> SampledRecord {
+impl ProducerLoad<SyncProducerParams> {
+    fn sample_record(&self, op: u64, rng: &mut Rng) -> RandomRecordParams {
         let common = &self.params.common;
         let (min, max) = common.value_size_range();
         let content = rng.between(min, max) - VALUE_HEADER_LEN;
@@ -87,10 +89,10 @@ impl ProducerLoad<KafkaSyncParams> {
             Partitioner::Random => random_partition,
             Partitioner::RoundRobin => op % common.partitions,
         };
-        SampledRecord {
+        RandomRecordParams {
             partition,
             content_len: content,
-            pause: timing::sample_span(self.params.specific.think, rng),
+            think_time: timing::sample_duration(self.params.specific.think, rng),
         }
     }
 
@@ -112,13 +114,13 @@ impl SyncSendWorker {
         for op in ops.take_while(|op| count == 0 || *op < count) {
             let record = self.load.sample_record(op, &mut self.client.host.rng("load", op));
             self.send_record(&record).await;
-            if !record.pause.is_zero() {
-                self.client.host.clock().sleep(record.pause).await;
+            if !record.think_time.is_zero() {
+                self.client.host.clock().sleep(record.think_time).await;
             }
         }
     }
 
-    async fn send_record(&self, record: &SampledRecord) {
+    async fn send_record(&self, record: &RandomRecordParams) {
         let clock = self.client.host.clock();
         let began = clock.now();
         let bytes = record.content_len + VALUE_HEADER_LEN;
@@ -133,8 +135,8 @@ impl SyncSendWorker {
         let partition = at as u32;
         let value = |sequence| {
             let number = make_record_number(load.content_kind, partition, sequence);
-            kafka_records::value_header_and_content(
-                &load.content_pool,
+            kafka_records::build_value_parts(
+                &load.value_source_bytes,
                 writer,
                 number,
                 record.content_len,
@@ -151,21 +153,21 @@ impl SyncSendWorker {
     }
 }
 
-impl WorkloadRun for ProducerLoad<KafkaSyncParams> {
+impl WorkloadRun for ProducerLoad<SyncProducerParams> {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let common = &self.params.common;
-            common.register_producer_start(&client, &self.topic_writes);
+            common.register_producer_start(&client, &self.write_tracker);
             timing::stagger_start(&client, common.stagger).await;
             let thread = common.application_thread(&client);
             let cluster = common.connect_and_create_topic(&client).await;
             let threads = self.params.specific.threads;
             let shared = (self.producers_per_client() == 1)
-                .then(|| common.new_producer(&client, &cluster, (0, 1), &self.topic_writes));
+                .then(|| common.new_producer(&client, &cluster, (0, 1), &self.write_tracker));
             let worker = |at| {
                 let at_producer = if shared.is_some() { 0 } else { at };
                 let topic_producer = shared.clone().unwrap_or_else(|| {
-                    common.new_producer(&client, &cluster, (at, threads), &self.topic_writes)
+                    common.new_producer(&client, &cluster, (at, threads), &self.write_tracker)
                 });
                 let worker = SyncSendWorker {
                     load: self.clone(),
@@ -179,12 +181,12 @@ impl WorkloadRun for ProducerLoad<KafkaSyncParams> {
                 };
                 worker.send_all_records()
             };
-            kafka::spawn_and_join_on(&thread, "sender", (0..threads).map(worker)).await;
+            kafka::spawn_and_join_all(&thread, "sender", (0..threads).map(worker)).await;
         })
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move { self.params.common.read_back(&client, &self.topic_writes).await })
+        Box::pin(async move { self.params.common.read_back(&client, &self.write_tracker).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -192,6 +194,6 @@ impl WorkloadRun for ProducerLoad<KafkaSyncParams> {
     }
 
     fn untested(&self) -> Option<String> {
-        self.params.common.untested_reason(&self.topic_writes)
+        self.params.common.untested_reason(&self.write_tracker)
     }
 }

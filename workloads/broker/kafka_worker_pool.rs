@@ -29,7 +29,7 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio::sync::oneshot::Receiver;
 
 use crate::broker::kafka::{self, Acks, CommonProducerParams, MIN_TIME_PER_RECORD, TopicProducer};
-use crate::broker::kafka_content::content_pool;
+use crate::broker::kafka_content::value_source_bytes;
 use crate::broker::kafka_records::{
     self, SharedTopicWrites, VALUE_HEADER_LEN, make_record_number, make_writer_id,
 };
@@ -51,9 +51,9 @@ const RECORDS_PER_YIELD: u64 = 1_000;
 
 host::settings! {
     /// Whether the producer supports the batching options.
-    pub enum ProducerKind { Kafkajs = "kafkajs", Accumulating = "accumulating" }
+    pub enum ProducerLibrary { Kafkajs = "kafkajs", Accumulating = "accumulating" }
     /// When a record's value is serialised.
-    pub enum SerialisationMode { PerSend = "each", Once = "once" }
+    pub enum SerialisationTiming { PerSend = "each", Once = "once" }
 
     /// The parameters of `kafka_worker_pool`.
     pub struct KafkaWorkerPoolParams {
@@ -77,10 +77,10 @@ host::settings! {
         /// The interval between `send` calls when `under_way` is 0.
         timer: Duration = "1ms", "1ms..1h";
         /// Whether values are serialised for each `send`, or once in advance.
-        serialised: SerialisationMode = "once";
+        serialised: SerialisationTiming = "once";
         /// The client library. `kafkajs` ignores `linger`, `batch_size` and `buffer_memory`;
         /// `accumulating` honours them.
-        client: ProducerKind = "kafkajs";
+        client: ProducerLibrary = "kafkajs";
         /// How long a batch waits for more records.
         linger: Duration = "0ns", "0ns..10s";
         /// The maximum size of a batch, before compression.
@@ -115,7 +115,7 @@ pub const WORKLOAD_DESCRIPTION: &str =
 pub fn make_workload(params: KafkaWorkerPoolParams) -> Result<impl Workload, String> {
     let common = params.to_common_params();
     common.validate()?;
-    if params.client == ProducerKind::Accumulating && params.buffer_memory.0 < params.value.0 {
+    if params.client == ProducerLibrary::Accumulating && params.buffer_memory.0 < params.value.0 {
         return Err("`buffer_memory` must hold at least one value".into());
     }
     let new_load = move || {
@@ -125,7 +125,7 @@ pub fn make_workload(params: KafkaWorkerPoolParams) -> Result<impl Workload, Str
             params,
             common,
             topic_writes: SharedTopicWrites::default(),
-            content_pool: content_pool(ValueContent::Json),
+            value_source_bytes: value_source_bytes(ValueContent::Json),
         }
     };
     Ok(PerRunWorkload { client_count: 1, new_load })
@@ -153,7 +153,7 @@ impl KafkaWorkerPoolParams {
 
     /// Returns the options of a worker's producer.
     fn producer_options(&self, common: &CommonProducerParams) -> ProducerOptions {
-        let honoured = self.client == ProducerKind::Accumulating;
+        let honoured = self.client == ProducerLibrary::Accumulating;
         let pick = |option: u64, without: u64| if honoured { option } else { without };
         let in_flight = if self.max_in_flight == 0 { u64::MAX } else { self.max_in_flight };
         ProducerOptions {
@@ -174,7 +174,7 @@ struct WorkerPoolLoad {
     params: KafkaWorkerPoolParams,
     common: CommonProducerParams,
     topic_writes: SharedTopicWrites,
-    content_pool: Bytes,
+    value_source_bytes: Bytes,
 }
 
 /// One Node.js worker thread, with its producer and heap.
@@ -188,7 +188,7 @@ struct NodeJsWorker {
     writer_id: u64,
     heap: V8Heap,
     /// Counts submitted records, to choose partitions round-robin.
-    submitted_count: u64,
+    submitted_records: u64,
 }
 
 /// The pending outcomes of one `send`, one per batch.
@@ -210,8 +210,8 @@ impl NodeJsWorker {
             }
             let began = clock.now();
             match params.client {
-                ProducerKind::Kafkajs => in_flight.push_back(self.kafkajs_send().await),
-                ProducerKind::Accumulating => self.submit_to_accumulator().await,
+                ProducerLibrary::Kafkajs => in_flight.push_back(self.kafkajs_send().await),
+                ProducerLibrary::Accumulating => self.submit_to_accumulator().await,
             }
             sent += 1;
             while params.under_way > 0 && in_flight.len() as u64 >= params.under_way {
@@ -259,7 +259,7 @@ impl NodeJsWorker {
     /// Charges this worker the CPU time for encoding `records` records, including garbage
     /// collection.
     async fn charge_encode_cpu(&mut self, records: u64) {
-        let each = self.load.params.serialised == SerialisationMode::PerSend;
+        let each = self.load.params.serialised == SerialisationTiming::PerSend;
         let encodes = if records > MAX_RECORDS_IN_CPU_CACHE {
             "kafkajs_record_cold"
         } else {
@@ -292,15 +292,15 @@ impl NodeJsWorker {
         let load = &self.load;
         let made = &self.topic_producer;
         let bytes = load.params.value.0;
-        let at = (self.submitted_count % made.lane_by_partition.len() as u64) as usize;
-        self.submitted_count += 1;
+        let at = (self.submitted_records % made.lane_by_partition.len() as u64) as usize;
+        self.submitted_records += 1;
         let room = made.producer.reserve_buffer(bytes).await;
         let time = kafka::record_timestamp_ms(self.client.host.now());
         let writer = self.writer_id;
         let value = |sequence| {
             let number = make_record_number(ValueContent::Json, at as u32, sequence);
-            kafka_records::value_header_and_content(
-                &load.content_pool,
+            kafka_records::build_value_parts(
+                &load.value_source_bytes,
                 writer,
                 number,
                 bytes - VALUE_HEADER_LEN,
@@ -330,12 +330,11 @@ impl WorkerPoolLoad {
     /// Returns the process's memory use in bytes while every worker is encoding a `send`.
     fn peak_memory_bytes(&self) -> u64 {
         let records = match self.params.client {
-            ProducerKind::Kafkajs => self.params.records * self.params.under_way.max(1),
-            ProducerKind::Accumulating => self.params.buffer_memory.0 / self.params.value.0,
+            ProducerLibrary::Kafkajs => self.params.records * self.params.under_way.max(1),
+            ProducerLibrary::Accumulating => self.params.buffer_memory.0 / self.params.value.0,
         };
-        v8::PROCESS_BASE_BYTES
-            + self.params.workers
-                * (v8::PROCESS_BYTES_PER_WORKER + records * v8::PROCESS_BYTES_PER_RECORD)
+        v8::RSS_BASE_BYTES
+            + self.params.workers * (v8::RSS_BYTES_PER_WORKER + records * v8::RSS_BYTES_PER_RECORD)
     }
 }
 
@@ -369,7 +368,7 @@ impl WorkloadRun for WorkerPoolLoad {
                     topic_producer: made,
                     writer_id: make_writer_id(client.number, at),
                     heap: V8Heap::default(),
-                    submitted_count: at,
+                    submitted_records: at,
                 };
                 (thread, worker.run_send_loop())
             };

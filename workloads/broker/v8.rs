@@ -23,11 +23,11 @@ const IDLE_LIVE_BYTES: u64 = 6_000_000;
 /// The additional live heap bytes per record of a worker's `send`.
 const LIVE_BYTES_PER_RECORD: u64 = 240;
 /// The base memory use of a Node.js process.
-pub(crate) const PROCESS_BASE_BYTES: u64 = 55_000_000;
+pub(crate) const RSS_BASE_BYTES: u64 = 55_000_000;
 /// The additional memory use of a Node.js process per worker.
-pub(crate) const PROCESS_BYTES_PER_WORKER: u64 = 10_000_000;
+pub(crate) const RSS_BYTES_PER_WORKER: u64 = 10_000_000;
 /// The additional memory use of a Node.js process per record being sent.
-pub(crate) const PROCESS_BYTES_PER_RECORD: u64 = 1_000;
+pub(crate) const RSS_BYTES_PER_RECORD: u64 = 1_000;
 
 /// The garbage collections that are due after encoding records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,9 +17,9 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use crate::common::per_run::PerRunWorkload;
 
 /// The names of the events that end a process.
-const CRASH_EVENTS: [&str; 2] = ["crashed", "power_lost"];
+const CRASH_EVENT_NAMES: [&str; 2] = ["crashed", "power_lost"];
 /// The name of the event that reports a new leader.
-const ELECTION_EVENTS: [&str; 1] = ["leader_elected"];
+const ELECTION_EVENT_NAMES: [&str; 1] = ["leader_elected"];
 
 host::settings! {
     /// The parameters of `await_leader`.
@@ -46,7 +46,7 @@ struct AwaitLeaderLoad {
     /// The number of crashes and power losses seen so far.
     crashes_seen: AtomicU64,
     /// Whether a leader was elected after the required number of `deaths`.
-    has_elected_leader: AtomicBool,
+    has_elected_after_crashes: AtomicBool,
 }
 
 impl WorkloadRun for AwaitLeaderLoad {
@@ -54,14 +54,14 @@ impl WorkloadRun for AwaitLeaderLoad {
         Box::pin(async move {
             client.record_invocation(0, "await", "leader", 0);
             for _ in 0..self.params.deaths {
-                client.wait_for_event(&CRASH_EVENTS).await;
+                client.wait_for_event(&CRASH_EVENT_NAMES).await;
                 self.crashes_seen.fetch_add(1, Ordering::Relaxed);
             }
-            client.wait_for_event(&ELECTION_EVENTS).await;
-            self.has_elected_leader.store(true, Ordering::Relaxed);
+            client.wait_for_event(&ELECTION_EVENT_NAMES).await;
+            self.has_elected_after_crashes.store(true, Ordering::Relaxed);
             let clock = client.host.clock();
             while clock
-                .timeout(self.params.lasts, client.wait_for_event(&ELECTION_EVENTS))
+                .timeout(self.params.lasts, client.wait_for_event(&ELECTION_EVENT_NAMES))
                 .await
                 .is_some()
             {}
@@ -81,7 +81,7 @@ impl WorkloadRun for AwaitLeaderLoad {
                 "`await_leader` saw {seen} of the {wanted} crashes that `deaths` requires"
             ));
         }
-        let elected = self.has_elected_leader.load(Ordering::Relaxed);
+        let elected = self.has_elected_after_crashes.load(Ordering::Relaxed);
         (!elected).then(|| "`await_leader` saw no election during the load".to_string())
     }
 }

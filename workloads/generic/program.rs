@@ -21,7 +21,7 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
 use crate::common::per_run::PerRunWorkload;
-use crate::common::timing::sample_span;
+use crate::common::timing::sample_duration;
 use crate::generic::reporter::HistoryRecorder;
 use transcript::ClientOutputRecorder;
 
@@ -64,11 +64,11 @@ pub fn make_workload(params: ProgramParams) -> Result<impl Workload, String> {
     }
     let client_count = params.clients;
     let new_load =
-        move || ProgramLoad { params: params.clone(), load_runs_by_client: Mutex::default() };
+        move || ClientProgramLoad { params: params.clone(), load_runs_by_client: Mutex::default() };
     Ok(PerRunWorkload { client_count, new_load })
 }
 
-struct ProgramLoad {
+struct ClientProgramLoad {
     params: ProgramParams,
     /// The number of times that each client has started its command during the load phase.
     load_runs_by_client: Mutex<BTreeMap<u64, u64>>,
@@ -80,7 +80,7 @@ enum WorkloadPhase {
     ReadBack,
 }
 
-impl ProgramLoad {
+impl ClientProgramLoad {
     /// Runs the command once and returns its exit code, or `None` if the simulator cannot run it to
     /// completion.
     async fn run_command(&self, client: &Client, phase: WorkloadPhase, op: u64) -> Option<i32> {
@@ -133,7 +133,7 @@ impl ProgramLoad {
 
 /// Returns the operation id of a run of the command. The operations it prints get the following
 /// ids, with a million reserved per run.
-fn first_op_id_of_run(client: &Client, run: u64) -> u64 {
+fn op_id_of_command_run(client: &Client, run: u64) -> u64 {
     (client.number << 32) | (run * 1_000_000)
 }
 
@@ -141,19 +141,19 @@ fn outcome_of_exit_code(exit: Option<i32>) -> OpOutcome {
     if exit == Some(0) { OpOutcome::Ok } else { OpOutcome::Fail }
 }
 
-impl WorkloadRun for ProgramLoad {
+impl WorkloadRun for ClientProgramLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             if !self.params.delay.is_zero() {
                 client.host.clock().sleep(self.params.delay).await;
             }
             for run in 0..self.params.count {
-                let op = first_op_id_of_run(&client, run);
-                if !client.skips(op) {
+                let op = op_id_of_command_run(&client, run);
+                if !client.skips_op(op) {
                     let exit = self.run_command(&client, WorkloadPhase::Load, op).await;
                     client.record_return(op, outcome_of_exit_code(exit), 0, 0);
                 }
-                let pause = sample_span(self.params.think, &mut client.host.rng("load", run));
+                let pause = sample_duration(self.params.think, &mut client.host.rng("load", run));
                 client.host.clock().sleep(pause).await;
             }
         })
@@ -162,7 +162,7 @@ impl WorkloadRun for ProgramLoad {
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let deadline = client.host.now() + self.params.within;
-            let op = first_op_id_of_run(&client, self.params.count);
+            let op = op_id_of_command_run(&client, self.params.count);
             client.record_invocation(op, COMMAND_RUN_OP_KIND, &self.params.run.0, 0);
             loop {
                 let exit = self.run_command(&client, WorkloadPhase::ReadBack, op).await;

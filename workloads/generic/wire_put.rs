@@ -17,7 +17,7 @@ use programs::ProgramEvent;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::per_run::PerRunWorkload;
-use crate::common::timing::{sample_span, stagger_start};
+use crate::common::timing::{sample_duration, stagger_start};
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::{ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol};
 
@@ -238,8 +238,8 @@ impl WorkloadRun for WirePutLoad {
             for op in (client.index..params.count).step_by(params.clients as usize) {
                 let mut rng = client.host.rng("load", op);
                 let written = client_key_name(client.number, rng.below(params.keys));
-                let pause = sample_span(params.think, &mut rng);
-                if !client.skips(op) {
+                let pause = sample_duration(params.think, &mut rng);
+                if !client.skips_op(op) {
                     connection.put(op, &written, &format!("op{op}-{}", client.host.name())).await;
                     if rng.chance(params.reads.0) {
                         let writer = client.number - client.index + rng.below(params.clients);

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use grid::client::{Client as Grid, ClientOptions, Refusal};
 use grid::rows::{self, BODY_MAX, ROW_BYTES, ROWS_MAX, Rows, RowsBuilder};
-use grid::stream::LoadClientEvent;
+use grid::stream::TableLoaderEvent;
 use host::unit::{Size, show_size};
 use host::{CancelOnDrop, InjectedBug, Mono, Task, Thread, Work};
 use seed::event::OpOutcome;
@@ -39,15 +39,15 @@ const ROWS_PER_CHUNK: u64 = 256;
 
 host::settings! {
     /// Whether the batches of a partition are sent sequentially or concurrently.
-    pub enum BatchOrder { Chained = "chained", Parallel = "parallel" }
+    pub enum BatchConcurrency { Sequential = "chained", Parallel = "parallel" }
     /// How rows are produced.
-    pub enum RowPublisher { OnDemand = "demand", Blocking = "blocking" }
+    pub enum RowProductionMode { OnDemand = "demand", Blocking = "blocking" }
     /// Which nodes the client connects to.
-    pub enum ConnectionMode { AllNodes = "all", OneNode = "one" }
+    pub enum NodesToConnect { AllNodes = "all", OneNode = "one" }
     /// When the table gets its second index.
     pub enum IndexBuildTime { BeforeLoad = "before", AfterLoad = "after", Never = "never" }
     /// Whether the bytes of rows are materialised.
-    pub enum RowContents { Zeroed = "derived", Materialised = "written" }
+    pub enum RowMaterialisation { Zeroed = "derived", Materialised = "written" }
     /// How the client handles a batch that the cluster rejects.
     pub enum RejectedBatchPolicy { Retry = "again", EndStream = "ends" }
 
@@ -65,23 +65,23 @@ host::settings! {
         operations: u64 = "1", "1..1000";
         /// Whether the batches of a partition are sent sequentially (`chained`) or concurrently
         /// (`parallel`).
-        order: BatchOrder = "chained";
+        order: BatchConcurrency = "chained";
         /// Whether rows are produced on demand, or by a thread that blocks when 256 rows are
         /// waiting.
-        publisher: RowPublisher = "demand";
+        publisher: RowProductionMode = "demand";
         /// The number of parts that the rows are split into. Each part starts when the previous one
         /// is complete.
         parts: u64 = "1", "1..100000";
         /// Whether the client connects to every node, or to one node that forwards requests to the
         /// others.
-        connections: ConnectionMode = "all";
+        connections: NodesToConnect = "all";
         /// When the index on the random column is built, relative to loading the rows.
         index: IndexBuildTime = "before";
         /// How long a partly filled page waits before it is sent.
         auto_flush: Duration = "1s", "1ms..1h";
         /// Whether rows have their real bytes (`written`), or are replaced by the same number of
         /// zeroes (`derived`).
-        contents: RowContents = "derived";
+        contents: RowMaterialisation = "derived";
         /// Whether a rejected batch is retried (`again`) or ends the stream (`ends`). The cluster
         /// rejects a batch if its partition has no primary or the primary has changed.
         refused: RejectedBatchPolicy = "again";
@@ -145,7 +145,7 @@ struct RowStreamState {
 }
 
 /// The stream of one client.
-struct RowStream {
+struct ClientRowStream {
     load: Arc<DataStreamerLoad>,
     client: Client,
     grid_client: Grid,
@@ -156,7 +156,7 @@ struct RowStream {
     ignores_demand: bool,
 }
 
-impl RowStream {
+impl ClientRowStream {
     /// Returns the maximum number of rows in flight.
     fn max_rows_in_flight(&self, state: &RowStreamState) -> u64 {
         let params = &self.load.params;
@@ -185,7 +185,7 @@ impl RowStream {
             }
             let work = Work { kind: "client_row", bytes: chunk * ROW_BYTES };
             self.thread.run_job(work, || ()).await;
-            if params.publisher == RowPublisher::Blocking {
+            if params.publisher == RowProductionMode::Blocking {
                 self.thread.run_job(Work { kind: "publisher_wake", bytes: 0 }, || ()).await;
             }
             for row in next..next + chunk {
@@ -231,7 +231,7 @@ impl RowStream {
         let allowed = self.max_rows_in_flight(&state);
         drop(state);
         let partition_ = partition as u32;
-        let event = LoadClientEvent::Enlisted { partition: partition_, rows, in_flight, allowed };
+        let event = TableLoaderEvent::Enlisted { partition: partition_, rows, in_flight, allowed };
         self.client.host.emit(event);
         self.send_queued_batches(partition);
     }
@@ -239,7 +239,8 @@ impl RowStream {
     /// Sends as many queued batches of a partition as its concurrency limit allows.
     fn send_queued_batches(self: &Arc<Self>, partition: usize) {
         let params = &self.load.params;
-        let limit = if params.order == BatchOrder::Chained { 1 } else { params.operations };
+        let limit =
+            if params.order == BatchConcurrency::Sequential { 1 } else { params.operations };
         loop {
             let next = {
                 let lane = &mut lock(&self.state).partitions[partition];
@@ -260,7 +261,7 @@ impl RowStream {
 
     /// Sends a batch until it is acknowledged or the client gives up.
     async fn deliver_batch(&self, partition: u32, mut op: u64, batch: &Rows) {
-        while !self.client.skips(op) && !lock(&self.state).gave_up {
+        while !self.client.skips_op(op) && !lock(&self.state).gave_up {
             let done = self.try_upsert_batch(partition, op, batch).await;
             let mut state = lock(&self.state);
             match done {
@@ -280,7 +281,9 @@ impl RowStream {
         let rows = u64::from(batch.count());
         self.client.record_invocation(op, "upsert", &format!("p{partition}"), rows);
         let body = match self.load.params.contents {
-            RowContents::Materialised => batch.materialise_sized(self.load.params.row.0),
+            RowMaterialisation::Materialised => {
+                batch.materialise_with_row_size(self.load.params.row.0)
+            }
             _ => rows::placeholder_body_sized(batch.count(), self.load.params.row.0),
         };
         let outcome = self.grid_client.upsert(partition, batch, body).await;
@@ -299,7 +302,7 @@ impl RowStream {
         self.client.record_return(op, end, 0, rows);
         let done = end == OpOutcome::Ok;
         let attempts = outcome.attempts.into();
-        self.client.host.emit(LoadClientEvent::Over { partition, rows, done, attempts });
+        self.client.host.emit(TableLoaderEvent::Over { partition, rows, done, attempts });
         outcome.done
     }
 
@@ -362,7 +365,7 @@ impl DataStreamerLoad {
         let partitions = lock(&self.outcomes_by_partition).len() as u32;
         for partition in 0..partitions {
             let Some(stored) = grid.scan(partition).await else {
-                client.host.emit(LoadClientEvent::Unread { partition });
+                client.host.emit(TableLoaderEvent::Unread { partition });
                 continue;
             };
             let sorted = |batches: &[Rows]| {
@@ -381,13 +384,13 @@ impl DataStreamerLoad {
             let missing = count_absent(&done, &[&stored]);
             let strange = count_absent(&stored, &[&done, &unknown]);
             let rows = stored.len() as u64;
-            client.host.emit(LoadClientEvent::Compared { partition, rows, missing, strange });
+            client.host.emit(TableLoaderEvent::Compared { partition, rows, missing, strange });
         }
     }
 
     fn new_grid_client(&self, client: &Client) -> Grid {
         let ways = ClientOptions {
-            all: self.params.connections == ConnectionMode::AllNodes,
+            all: self.params.connections == NodesToConnect::AllNodes,
             retries: self.params.retries as u32,
             insists: self.params.refused == RejectedBatchPolicy::Retry,
         };
@@ -414,7 +417,7 @@ impl WorkloadRun for DataStreamerLoad {
         Box::pin(async move {
             let grid = self.new_grid_client(&client);
             let partitions = grid.wait_for_primaries().await;
-            client.host.emit(LoadClientEvent::Began { row_bytes: self.params.row.0 });
+            client.host.emit(TableLoaderEvent::Began { row_bytes: self.params.row.0 });
             lock(&self.outcomes_by_partition)
                 .resize_with(partitions as usize, BatchOutcomes::default);
             let mut indexed = true;
@@ -423,7 +426,7 @@ impl WorkloadRun for DataStreamerLoad {
             }
             let thread = client.host.thread("main");
             let lanes = (0..partitions).map(|_| PartitionQueue::default()).collect();
-            let stream = Arc::new(RowStream {
+            let stream = Arc::new(ClientRowStream {
                 load: self.clone(),
                 client: client.clone(),
                 grid_client: grid.clone(),
@@ -447,14 +450,14 @@ impl WorkloadRun for DataStreamerLoad {
             };
             let stored = lock(&self.outcomes_by_partition).iter().map(done).sum();
             if lock(&stream.state).gave_up {
-                client.host.emit(LoadClientEvent::GaveUp { rows: stored, of: rows });
+                client.host.emit(TableLoaderEvent::GaveUp { rows: stored, of: rows });
             } else {
-                client.host.emit(LoadClientEvent::Streamed { rows });
+                client.host.emit(TableLoaderEvent::Streamed { rows });
                 if self.params.index == IndexBuildTime::AfterLoad {
                     indexed = self.build_index(&client, &grid, partitions).await;
                 }
                 if indexed {
-                    client.host.emit(LoadClientEvent::Loaded { rows: stored });
+                    client.host.emit(TableLoaderEvent::Loaded { rows: stored });
                 }
             }
             self.scan_and_verify_rows(&client, &grid).await;

@@ -6,7 +6,7 @@
 use std::sync::Mutex;
 
 use seed::workload::{Client, RunInspector};
-use store::client::{Outcome, REASON_NO_LEADER, REASON_NO_REPLY, REASON_UNKNOWN_LEADER};
+use store::client::{Outcome, REASON_LEADER_NOT_LISTED, REASON_NO_LEADER, REASON_NO_REPLY};
 
 use crate::common::mutex::lock;
 
@@ -37,7 +37,9 @@ impl AdminRequestTracker {
         let mut tally = lock(&self.0);
         match outcome {
             Outcome::Unknown
-            | Outcome::Fail(REASON_NO_LEADER | REASON_NO_REPLY | REASON_UNKNOWN_LEADER) => return,
+            | Outcome::Fail(REASON_NO_LEADER | REASON_NO_REPLY | REASON_LEADER_NOT_LISTED) => {
+                return;
+            }
             Outcome::Ok { .. } => tally.any_applied = true,
             Outcome::Fail(why) => tally.last_rejection = Some(why),
             Outcome::Mismatch { .. } => tally.last_rejection = Some("version mismatch"),

@@ -43,7 +43,7 @@ pub(crate) fn client_op_numbers(
 pub(crate) fn new_store_client(client: &Client, default_policy: RetryPolicy) -> Store {
     let handle = client.clone();
     let current_policy = move || {
-        let urges = handle.read_retry_hints();
+        let urges = handle.read_retry_overrides();
         let pauses = if urges.hurry.is_some() { Backoff::None } else { default_policy.pauses };
         let twice = urges.repeat.map(|(after, elsewhere)| DuplicateSendPlan { after, elsewhere });
         RetryPolicy {
@@ -93,7 +93,7 @@ struct TrackedKeys {
 
 impl KeyTracker {
     /// Records that `client` uses `key`.
-    pub(crate) fn record_key(&self, client: u64, key: &str) {
+    pub(crate) fn record_key_use(&self, client: u64, key: &str) {
         let keys = &mut lock(&self.0).first_client_by_key;
         if !keys.contains_key(key) {
             keys.insert(key.to_string(), client);

@@ -91,7 +91,7 @@ fn new_mixed_load(params: &KvMixedParams, value_size_range: (u64, u64)) -> KvMix
         params: params.clone(),
         value_size_range,
         key_tracker: KeyTracker::default(),
-        successes: AnySuccessTracker::default(),
+        success_tracker: AnySuccessTracker::default(),
     }
 }
 
@@ -166,7 +166,7 @@ struct KvMixedLoad {
     params: KvMixedParams,
     value_size_range: (u64, u64),
     key_tracker: KeyTracker,
-    successes: AnySuccessTracker,
+    success_tracker: AnySuccessTracker,
 }
 
 /// The state of one running client.
@@ -188,7 +188,7 @@ impl KvMixedLoad {
             value: kv::sample_value(&values::RANDOM_POOL, self.value_size_range, rng),
             range_key_count: rng.between(1, MAX_RANGE_KEYS),
             transfer_target: rng.below(members as u64) as usize,
-            pause: timing::sample_span(self.params.think, rng),
+            pause: timing::sample_duration(self.params.think, rng),
         }
     }
 }
@@ -197,7 +197,7 @@ impl KvMixedWorker<'_> {
     async fn execute(&mut self, sampled: &SampledOp) {
         let key = self.load.params.key_name(sampled.key_index);
         if !matches!(sampled.kind, KvOpKind::Range | KvOpKind::TransferLeadership) {
-            self.load.key_tracker.record_key(self.client.number, &key);
+            self.load.key_tracker.record_key_use(self.client.number, &key);
         }
         match sampled.kind {
             KvOpKind::Put | KvOpKind::CompareAndSet | KvOpKind::Delete => {
@@ -237,7 +237,7 @@ impl KvMixedWorker<'_> {
             }
         };
         let (end, version) = kv::outcome_and_version(&outcome);
-        self.load.successes.record_outcome(end == OpOutcome::Ok);
+        self.load.success_tracker.record_outcome(end == OpOutcome::Ok);
         self.client.record_return(op, end, version, id);
         match outcome {
             Outcome::Ok { .. } if sampled.kind == KvOpKind::Delete => {
@@ -261,7 +261,7 @@ impl KvMixedWorker<'_> {
                 return self.client.record_return(sampled.op_number, OpOutcome::Fail, 0, 0);
             }
         };
-        self.load.successes.record_outcome(true);
+        self.load.success_tracker.record_outcome(true);
         self.client.record_read(sampled.op_number, &key, found);
         let (version, id) = found.unwrap_or((0, 0));
         self.client.record_return(sampled.op_number, OpOutcome::Ok, version, id);
@@ -280,7 +280,7 @@ impl KvMixedWorker<'_> {
         let limit = keys.len() as u32;
         match self.store_client.range(from, to, limit, self.load.params.within).await {
             RangeResult::Items { items, more } => {
-                self.load.successes.record_outcome(true);
+                self.load.success_tracker.record_outcome(true);
                 let covered = count_covered_keys(&keys, &items, more);
                 for key in keys.into_iter().take(covered) {
                     let item = items.iter().find(|item| item.key == key.as_bytes());
@@ -306,7 +306,7 @@ impl KvMixedWorker<'_> {
         let outcome =
             self.store_client.transfer_leadership(member.id, self.load.params.within).await;
         let (end, version) = kv::outcome_and_version(&outcome);
-        self.load.successes.record_outcome(end == OpOutcome::Ok);
+        self.load.success_tracker.record_outcome(end == OpOutcome::Ok);
         self.client.record_return(sampled.op_number, end, version, 0);
     }
 }
@@ -323,7 +323,7 @@ fn count_covered_keys(keys: &[String], items: &[Item], more: bool) -> usize {
 impl WorkloadRun for KvMixedLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            self.successes.record_client_start(&client);
+            self.success_tracker.record_client_start(&client);
             let store_client = kv::new_store_client(&client, self.params.retry_policy());
             let mut worker = KvMixedWorker {
                 load: &self,
@@ -338,7 +338,7 @@ impl WorkloadRun for KvMixedLoad {
                 let sampled = self.sample_op(members, op, &mut client.host.rng("load", op));
                 // An operation that the plan skips still pauses, so later operations keep roughly
                 // their timing.
-                if !client.skips(op) {
+                if !client.skips_op(op) {
                     worker.execute(&sampled).await;
                 }
                 client.host.clock().sleep(sampled.pause).await;
@@ -355,7 +355,7 @@ impl WorkloadRun for KvMixedLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        self.successes
+        self.success_tracker
             .is_stuck_without_faults()
             .then(|| "no operation of `kv_mixed` succeeded".to_string())
     }
@@ -364,7 +364,7 @@ impl WorkloadRun for KvMixedLoad {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use seed::registry::{Params as Written, workload};
+    use seed::registry::{Params as Written, define_workload};
 
     fn load_with_settings(settings: &[(&str, &str)]) -> KvMixedLoad {
         let mut params = KvMixedParams::default();
@@ -377,7 +377,7 @@ mod tests {
         )
     }
 
-    fn sample_seeded_op(load: &KvMixedLoad, op: u64) -> SampledOp {
+    fn sample_op_by_number(load: &KvMixedLoad, op: u64) -> SampledOp {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&op.to_le_bytes());
         load.sample_op(3, op, &mut Rng::from_key(key))
@@ -393,7 +393,7 @@ mod tests {
         ]);
         let mut kinds = BTreeMap::new();
         for op in 0..2_000 {
-            *kinds.entry(sample_seeded_op(&load, op).kind).or_insert(0_i32) += 1;
+            *kinds.entry(sample_op_by_number(&load, op).kind).or_insert(0_i32) += 1;
         }
         let near =
             |kind, want: i32| assert!((kinds[&kind] - want).abs() < 100, "{kind:?}: {kinds:?}");
@@ -410,8 +410,8 @@ mod tests {
         let some = load_with_settings(&[]);
         let none = load_with_settings(&[("gets", "0%"), ("ranges", "0%"), ("cas", "0%")]);
         for op in 0..50 {
-            let a = sample_seeded_op(&some, op);
-            let b = sample_seeded_op(&none, op);
+            let a = sample_op_by_number(&some, op);
+            let b = sample_op_by_number(&none, op);
             assert_eq!(
                 SampledOp { kind: KvOpKind::Put, ..a },
                 SampledOp { kind: KvOpKind::Put, ..b }
@@ -451,7 +451,7 @@ mod tests {
             pairs.iter().map(|(key, text)| (key.to_string(), text.to_string())).collect()
         };
         let at_limit = written(&[("gets", "75%"), ("transfers", "0%")]);
-        let word = workload("kv_mixed", WORKLOAD_DESCRIPTION, make_workload);
+        let word = define_workload("kv_mixed", WORKLOAD_DESCRIPTION, make_workload);
         assert!(word.make(&at_limit).is_ok());
         let (_, why) =
             word.make(&written(&[("gets", "76%")])).err().expect("the parameters are rejected");

@@ -105,7 +105,7 @@ fn new_write_load(params: &KvWriteParams, value_size_range: (u64, u64)) -> KvWri
         value_size_range,
         value_pool,
         key_tracker: KeyTracker::default(),
-        successes: AnySuccessTracker::default(),
+        success_tracker: AnySuccessTracker::default(),
     }
 }
 
@@ -114,7 +114,7 @@ struct SampledPut {
     op_number: u64,
     key: String,
     value: Bytes,
-    pause: Duration,
+    think_time: Duration,
 }
 
 /// The per-run state of the workload.
@@ -124,7 +124,7 @@ struct KvWriteLoad {
     /// The pool from which values are sliced.
     value_pool: Bytes,
     key_tracker: KeyTracker,
-    successes: AnySuccessTracker,
+    success_tracker: AnySuccessTracker,
 }
 
 impl KvWriteLoad {
@@ -136,18 +136,23 @@ impl KvWriteLoad {
             KeySharing::PerOperation => format!("{name}-{op}"),
             KeySharing::Shared => format!("k{shared}"),
         };
-        SampledPut { op_number: op, key, value, pause: timing::sample_span(self.params.think, rng) }
+        SampledPut {
+            op_number: op,
+            key,
+            value,
+            think_time: timing::sample_duration(self.params.think, rng),
+        }
     }
 
     async fn execute_put(&self, client: &Client, store: &mut Store, put: &SampledPut) {
         let id = make_value_id(client.number, put.op_number);
-        self.key_tracker.record_key(client.number, &put.key);
+        self.key_tracker.record_key_use(client.number, &put.key);
         self.key_tracker.record_value(id, &put.value);
         client.record_invocation(put.op_number, "put", &put.key, id);
         let within = self.params.within;
         let outcome = store.put(put.key.as_bytes(), put.op_number, put.value.clone(), within).await;
         let (end, version) = kv::outcome_and_version(&outcome);
-        self.successes.record_outcome(end == OpOutcome::Ok);
+        self.success_tracker.record_outcome(end == OpOutcome::Ok);
         client.record_return(put.op_number, end, version, id);
     }
 }
@@ -155,7 +160,7 @@ impl KvWriteLoad {
 impl WorkloadRun for KvWriteLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            self.successes.record_client_start(&client);
+            self.success_tracker.record_client_start(&client);
             let host = client.host.clone();
             let mut store = kv::new_store_client(&client, self.params.retry_policy());
             if self.params.connects_first {
@@ -168,12 +173,12 @@ impl WorkloadRun for KvWriteLoad {
                 let started = self.params.paced.then(|| host.now());
                 // An operation that the plan skips still pauses, so later operations keep roughly
                 // their timing.
-                if !client.skips(op) {
+                if !client.skips_op(op) {
                     self.execute_put(&client, &mut store, &put).await;
                 }
                 match started {
-                    Some(started) => host.clock().sleep_until(started + put.pause).await,
-                    None => host.clock().sleep(put.pause).await,
+                    Some(started) => host.clock().sleep_until(started + put.think_time).await,
+                    None => host.clock().sleep(put.think_time).await,
                 }
             }
         })
@@ -188,7 +193,7 @@ impl WorkloadRun for KvWriteLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        self.successes
+        self.success_tracker
             .is_stuck_without_faults()
             .then(|| "no operation of `kv_write` succeeded".to_string())
     }
@@ -197,10 +202,10 @@ impl WorkloadRun for KvWriteLoad {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use seed::registry::{Params as Written, workload};
+    use seed::registry::{Params as Written, define_workload};
     use std::collections::BTreeSet;
 
-    fn load_with_settings(settings: &[(&str, &str)]) -> KvWriteLoad {
+    fn workload_with_settings(settings: &[(&str, &str)]) -> KvWriteLoad {
         let mut params = KvWriteParams::default();
         for (key, text) in settings {
             host::settings::Settings::set(&mut params, key, text).expect("the setting is valid");
@@ -217,10 +222,10 @@ mod tests {
 
     #[test]
     fn value_size_and_key_follow_the_parameters() {
-        let fixed = sample_seeded_put(&load_with_settings(&[("value", "16MB")]), 7);
+        let fixed = sample_seeded_put(&workload_with_settings(&[("value", "16MB")]), 7);
         assert_eq!((fixed.key.as_str(), fixed.value.len()), ("c3-7", 16_000_000));
         let varied =
-            load_with_settings(&[("value", "1KB"), ("value_max", "2MB"), ("keys", "shared")]);
+            workload_with_settings(&[("value", "1KB"), ("value_max", "2MB"), ("keys", "shared")]);
         let sizes: BTreeSet<usize> =
             (0..20).map(|op| sample_seeded_put(&varied, op).value.len()).collect();
         assert!(sizes.len() > 10 && sizes.iter().all(|s| (1_000..=2_000_000).contains(s)));
@@ -229,10 +234,10 @@ mod tests {
 
     #[test]
     fn content_affects_only_the_bytes() {
-        let noise = sample_seeded_put(&load_with_settings(&[("value", "10KB")]), 7);
+        let noise = sample_seeded_put(&workload_with_settings(&[("value", "10KB")]), 7);
         let settings = [("value", "10KB"), ("content", "pattern"), ("random_share", "1%")];
-        let pattern = sample_seeded_put(&load_with_settings(&settings), 7);
-        assert_eq!((noise.key, noise.pause), (pattern.key, pattern.pause));
+        let pattern = sample_seeded_put(&workload_with_settings(&settings), 7);
+        assert_eq!((noise.key, noise.think_time), (pattern.key, pattern.think_time));
         assert_eq!(noise.value.len(), pattern.value.len());
         let letters = |value: &Bytes| value.iter().filter(|b| b.is_ascii_uppercase()).count();
         assert!(letters(&pattern.value) > 9_800 && letters(&noise.value) < 2_000);
@@ -244,7 +249,7 @@ mod tests {
             ("value".to_string(), "2MB".to_string()),
             ("value_max".to_string(), "1MB".to_string()),
         ]);
-        let word = workload("kv_write", WORKLOAD_DESCRIPTION, make_workload);
+        let word = define_workload("kv_write", WORKLOAD_DESCRIPTION, make_workload);
         let (key, why) = word.make(&written).err().expect("the parameters are rejected");
         assert_eq!(key, "");
         assert!(why.contains("value_max is smaller"), "{why}");

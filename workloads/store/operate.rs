@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use host::settings::Setting;
 use host::unit::show_duration;
-use host::{DigestWriter, Event, EventWeight};
+use host::{DigestInputBuffer, Event, EventWeight};
 use seed::event::OpOutcome;
-use seed::workload::{Client, ClientFuture, HostNameSetting, Workload, WorkloadRun};
+use seed::workload::{Client, ClientFuture, NodeHostSetting, Workload, WorkloadRun};
 use store::client::{Client as Store, Membership, Outcome, TargetMembership};
 
 use crate::common::per_run::PerRunWorkload;
@@ -39,9 +39,9 @@ host::settings! {
         /// leadership to it.
         act: OperatorAction = "transfer";
         /// The member that the action applies to.
-        member: HostNameSetting = "n1";
+        member: NodeHostSetting = "n1";
         /// The new member that replaces `member`, with `act = "replace"`.
-        by: HostNameSetting = "";
+        by: NodeHostSetting = "";
         /// Whether a new voter has to catch up as a learner first.
         catch_up: bool = "on";
         /// The timeout of each of the operator's requests, including retries.
@@ -66,7 +66,7 @@ impl Event for OperatorActionEvent {
         self.0.clone()
     }
 
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
         facts.text(&self.0);
     }
 
@@ -86,9 +86,9 @@ pub fn make_workload(params: OperateParams) -> Result<impl Workload, String> {
         }
         (false, 1..) => Err("`by` is only valid with `act = \"replace\"`".to_string()),
         _ => {
-            let new_load = move || OperateLoad {
+            let new_load = move || OperatorActionLoad {
                 params: params.clone(),
-                requests: AdminRequestTracker::default(),
+                request_tracker: AdminRequestTracker::default(),
             };
             Ok(PerRunWorkload { client_count: 1, new_load })
         }
@@ -96,9 +96,9 @@ pub fn make_workload(params: OperateParams) -> Result<impl Workload, String> {
 }
 
 /// The per-run state of the workload.
-struct OperateLoad {
+struct OperatorActionLoad {
     params: OperateParams,
-    requests: AdminRequestTracker,
+    request_tracker: AdminRequestTracker,
 }
 
 impl OperateParams {
@@ -166,19 +166,19 @@ impl OperateParams {
     }
 }
 
-impl WorkloadRun for OperateLoad {
+impl WorkloadRun for OperatorActionLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            if client.skips(0) {
+            if client.skips_op(0) {
                 return;
             }
             client.host.clock().sleep(self.params.at).await;
-            self.requests.record_issued(&client);
+            self.request_tracker.record_issued(&client);
             let outcome = self
                 .params
                 .perform_action(&client, &mut kv::new_store_client(&client, Default::default()))
                 .await;
-            self.requests.record_outcome(&outcome);
+            self.request_tracker.record_outcome(&outcome);
             let (end, version, summary) = match outcome {
                 Outcome::Ok { version } => (OpOutcome::Ok, version, "done"),
                 Outcome::Unknown => (OpOutcome::Unknown, 0, "no answer in time"),
@@ -200,7 +200,7 @@ impl WorkloadRun for OperateLoad {
     fn untested(&self) -> Option<String> {
         let not_issued =
             || format!("the load ended before `at` ({})", show_duration(self.params.at));
-        let why = self.requests.untested_reason(not_issued)?;
+        let why = self.request_tracker.untested_reason(not_issued)?;
         Some(format!("`operate` ({}) never took effect: {why}", self.params.describe_action()))
     }
 }
@@ -214,8 +214,8 @@ mod tests {
         let after = |act, member, by| {
             let params = OperateParams {
                 act,
-                member: HostNameSetting(member),
-                by: HostNameSetting(by),
+                member: NodeHostSetting(member),
+                by: NodeHostSetting(by),
                 ..OperateParams::default()
             };
             let now =

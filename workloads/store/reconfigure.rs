@@ -57,7 +57,7 @@ pub fn make_workload(params: ReconfigureParams) -> Result<impl Workload, String>
     let client_count = params.clients;
     let new_load = move || ReconfigureLoad {
         params: params.clone(),
-        requests: AdminRequestTracker::default(),
+        request_tracker: AdminRequestTracker::default(),
     };
     Ok(PerRunWorkload { client_count, new_load })
 }
@@ -66,7 +66,7 @@ pub fn make_workload(params: ReconfigureParams) -> Result<impl Workload, String>
 struct ReconfigureLoad {
     params: ReconfigureParams,
     /// Requests for a membership other than the initial one.
-    requests: AdminRequestTracker,
+    request_tracker: AdminRequestTracker,
 }
 
 /// A requested cluster membership.
@@ -178,7 +178,7 @@ impl PlannedMembership {
 struct SampledReconfiguration {
     target: PlannedMembership,
     waits_for_catch_up: bool,
-    pause: Duration,
+    pause_after: Duration,
 }
 
 impl ReconfigureLoad {
@@ -191,7 +191,7 @@ impl ReconfigureLoad {
         let min_voters = self.params.least as usize;
         let waits_for_catch_up = rng.below(1_000_000) < u64::from(self.params.catch_up.0);
         let replace_all = rng.below(1_000_000) < u64::from(self.params.replace_all.0);
-        let pause = timing::sample_span(self.params.think, rng);
+        let pause_after = timing::sample_duration(self.params.think, rng);
         let first = rng.below(SAMPLED_CHANGE_KINDS.len() as u64) as usize;
         // If a kind of change is impossible now, try the next kind.
         let kinds = SAMPLED_CHANGE_KINDS
@@ -204,7 +204,7 @@ impl ReconfigureLoad {
             replace_all.then_some(MembershipChangeKind::ReplaceAll).into_iter().chain(kinds);
         let mut possible = kinds.filter_map(|kind| group.with_change(kind, hosts, min_voters, rng));
         let target = possible.next().unwrap_or_else(|| group.clone());
-        SampledReconfiguration { target, waits_for_catch_up, pause }
+        SampledReconfiguration { target, waits_for_catch_up, pause_after }
     }
 
     async fn request_change(
@@ -229,11 +229,11 @@ impl ReconfigureLoad {
             PlannedMembership::initial(client.members.all.len() as u64, self.params.voters);
         let differs = sampled.target != initial;
         if differs {
-            self.requests.record_issued(client);
+            self.request_tracker.record_issued(client);
         }
         let outcome = store.change_membership(target, self.params.within).await;
         if differs {
-            self.requests.record_outcome(&outcome);
+            self.request_tracker.record_outcome(&outcome);
         }
         let (end, version) = match outcome {
             Outcome::Ok { version } => (OpOutcome::Ok, version),
@@ -254,9 +254,9 @@ impl WorkloadRun for ReconfigureLoad {
             timing::stagger_start(&client, self.params.stagger).await;
             for op in kv::client_op_numbers(client.index, self.params.clients, self.params.count) {
                 let sampled = self.sample_change(hosts, &group, &mut host.rng("load", op));
-                if !client.skips(op) {
+                if !client.skips_op(op) {
                     self.request_change(&client, &mut store, op, &sampled).await;
-                    host.clock().sleep(sampled.pause).await;
+                    host.clock().sleep(sampled.pause_after).await;
                 }
                 group = sampled.target;
             }
@@ -275,7 +275,7 @@ impl WorkloadRun for ReconfigureLoad {
                 self.params.least
             )
         };
-        let why = self.requests.untested_reason(not_issued)?;
+        let why = self.request_tracker.untested_reason(not_issued)?;
         Some(format!("`reconfigure` never changed the membership: {why}"))
     }
 }
@@ -284,9 +284,9 @@ impl WorkloadRun for ReconfigureLoad {
 mod tests {
     use super::*;
 
-    fn sample_target_memberships(least: u64, count: u8) -> Vec<PlannedMembership> {
+    fn sample_membership_series(least: u64, count: u8) -> Vec<PlannedMembership> {
         let params = ReconfigureParams { least, ..ReconfigureParams::default() };
-        let load = ReconfigureLoad { params, requests: AdminRequestTracker::default() };
+        let load = ReconfigureLoad { params, request_tracker: AdminRequestTracker::default() };
         let mut group = PlannedMembership::initial(5, 3);
         let draw = |op: u8| {
             group = load.sample_change(5, &group, &mut Rng::from_key([op; 32])).target;
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn targets_always_have_the_minimum_number_of_voters() {
-        for group in sample_target_memberships(3, 200) {
+        for group in sample_membership_series(3, 200) {
             assert!((3..=5).contains(&group.voters.len()), "{group:?}");
             assert!(group.voters.is_disjoint(&group.learners), "{group:?}");
             assert!(group.voters.union(&group.learners).all(|id| (1..=5).contains(id)));
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn all_kinds_occur_and_consecutive_targets_differ() {
-        let all = sample_target_memberships(3, 200);
+        let all = sample_membership_series(3, 200);
         assert!(all.windows(2).all(|pair| pair[0] != pair[1]));
         assert!(all.iter().any(|g| g.voters.len() == 5) && all.iter().any(|g| g.voters.len() == 3));
         assert!(all.iter().any(|g| !g.learners.is_empty()));

@@ -8,10 +8,10 @@ use host::{Addr, DeliveryMode, Host, IoClass, Members, Mono, OpenMode};
 use seed::doc::{Problem, TomlDoc};
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::Plan;
-use seed::registry::{NoParams, Registry, node, workload};
+use seed::registry::{NoParams, Registry, define_node, define_workload};
 use seed::run::{Options, leak, run};
 use seed::scenario::Scenario;
-use seed::workload::{Client, ClientFuture, RetryHints, Workload, WorkloadRun};
+use seed::workload::{Client, ClientFuture, RetryOverrides, Workload, WorkloadRun};
 
 pub const TOY_CLASS: IoClass = IoClass("toy");
 
@@ -26,14 +26,14 @@ pub fn clone_recorded<T: Clone>(told: &Recorder<T>) -> Vec<T> {
 }
 
 /// A sample of a client's retry hints: (client number, milliseconds since it started, hints).
-pub type HintSample = (u64, u64, RetryHints);
+pub type RetryOverrideSample = (u64, u64, RetryOverrides);
 
-/// A workload that runs until the scenario ends. If `samples` is set, each client records its retry
+/// A workload that runs until the scenario ends. If `retry_hint_samples` is set, each client records its retry
 /// hints every 10 ms.
 #[derive(Clone)]
 struct IdleWorkload {
     client_count: u64,
-    samples: Option<Recorder<HintSample>>,
+    retry_hint_samples: Option<Recorder<RetryOverrideSample>>,
 }
 
 impl Workload for IdleWorkload {
@@ -50,10 +50,16 @@ impl WorkloadRun for IdleWorkload {
         Box::pin(async move {
             client.record_invocation(0, "nothing", "k", 0);
             client.record_return(0, seed::event::OpOutcome::Ok, 1, 0);
-            let Some(samples) = &self.samples else { return std::future::pending().await };
+            let Some(samples) = &self.retry_hint_samples else {
+                return std::future::pending().await;
+            };
             let clock = client.host.clock();
             for n in 0.. {
-                samples.lock().unwrap().push((client.number, n * 10, client.read_retry_hints()));
+                samples.lock().unwrap().push((
+                    client.number,
+                    n * 10,
+                    client.read_retry_overrides(),
+                ));
                 clock.sleep(ms(10)).await;
             }
         })
@@ -64,7 +70,7 @@ impl WorkloadRun for IdleWorkload {
 }
 
 thread_local! {
-    pub static HINT_SAMPLES: Recorder<HintSample> = Recorder::default();
+    pub static RETRY_OVERRIDE_SAMPLES: Recorder<RetryOverrideSample> = Recorder::default();
 }
 
 /// Returns a registry with the node `run`, both test workloads and all faults.
@@ -75,13 +81,16 @@ where
 {
     let run = move |host, _: NoParams, members| run(host, members);
     leak(Registry {
-        nodes: vec![node("toy", "Under test.", &[], &[], |_| Ok(()), run)],
+        nodes: vec![define_node("toy", "Under test.", &[], &[], |_| Ok(()), run)],
         workloads: vec![
-            workload("waits", "Never ends.", |_: NoParams| {
-                Ok(IdleWorkload { client_count: 1, samples: None })
+            define_workload("waits", "Never ends.", |_: NoParams| {
+                Ok(IdleWorkload { client_count: 1, retry_hint_samples: None })
             }),
-            workload("watches", "Never ends.", |_: NoParams| {
-                Ok(IdleWorkload { client_count: 4, samples: Some(HINT_SAMPLES.with(Arc::clone)) })
+            define_workload("watches", "Never ends.", |_: NoParams| {
+                Ok(IdleWorkload {
+                    client_count: 4,
+                    retry_hint_samples: Some(RETRY_OVERRIDE_SAMPLES.with(Arc::clone)),
+                })
             }),
         ],
         faults: faults::words(),
@@ -91,7 +100,7 @@ where
 
 /// Like `registry_with_node`, but also passes the node shared state in which to record its
 /// observations.
-pub fn recording_registry<S, F, R>(run: R) -> (&'static Registry, S)
+pub fn registry_with_shared_state<S, F, R>(run: R) -> (&'static Registry, S)
 where
     S: Clone + Default + Send + Sync + 'static,
     F: Future<Output = std::io::Result<()>> + Send + 'static,
@@ -111,7 +120,7 @@ pub struct TestScenario<'a> {
     pub profile_overrides: &'a [(&'a str, &'a str)],
 }
 
-pub const HINT_SAMPLING_SCENARIO: TestScenario<'_> = TestScenario {
+pub const RETRY_HINT_SCENARIO: TestScenario<'_> = TestScenario {
     durations_toml: "duration = \"1s\"\nsettle = \"300ms\"",
     host_count: 3,
     workload_kind: "watches",
@@ -120,7 +129,7 @@ pub const HINT_SAMPLING_SCENARIO: TestScenario<'_> = TestScenario {
 pub const IDLE_SCENARIO: TestScenario<'_> = TestScenario {
     durations_toml: "duration = \"1s\"\nsettle = \"200ms\"",
     workload_kind: "waits",
-    ..HINT_SAMPLING_SCENARIO
+    ..RETRY_HINT_SCENARIO
 };
 
 impl TestScenario<'_> {
@@ -173,8 +182,8 @@ pub fn run_expecting_pass(
     outcome
 }
 
-pub fn run_hint_sampling(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
-    HINT_SAMPLING_SCENARIO.run_expecting_pass(registry, faults, seed)
+pub fn run_retry_hint_scenario(registry: &'static Registry, faults: &str, seed: u64) -> Outcome {
+    RETRY_HINT_SCENARIO.run_expecting_pass(registry, faults, seed)
 }
 
 /// Replays a run from its saved plan, which must have at least `min_entries` entries.

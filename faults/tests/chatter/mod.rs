@@ -51,21 +51,21 @@ pub struct TrafficPattern {
     pub receiver_echoes: bool,
 }
 
-pub const STREAM_TRAFFIC: TrafficPattern = TrafficPattern {
+pub const STREAM_PATTERN: TrafficPattern = TrafficPattern {
     transport: DeliveryMode::Stream,
     messages_per_connection: u64::MAX,
     send_interval: Duration::from_millis(2),
     receiver_echoes: false,
 };
-pub const ECHO_TRAFFIC: TrafficPattern = TrafficPattern {
+pub const ECHO_PATTERN: TrafficPattern = TrafficPattern {
     send_interval: Duration::from_millis(20),
     receiver_echoes: true,
-    ..STREAM_TRAFFIC
+    ..STREAM_PATTERN
 };
-pub const RECONNECTING_TRAFFIC: TrafficPattern =
-    TrafficPattern { messages_per_connection: 10, ..STREAM_TRAFFIC };
-pub const DATAGRAM_TRAFFIC: TrafficPattern =
-    TrafficPattern { transport: DeliveryMode::Datagram, ..STREAM_TRAFFIC };
+pub const RECONNECTING_PATTERN: TrafficPattern =
+    TrafficPattern { messages_per_connection: 10, ..STREAM_PATTERN };
+pub const DATAGRAM_PATTERN: TrafficPattern =
+    TrafficPattern { transport: DeliveryMode::Datagram, ..STREAM_PATTERN };
 
 /// The state of one node, booted at the start of the run. Each clock starts at a whole second
 /// (`clock_origin_ns`), so the time since the start of the run can be computed.
@@ -168,7 +168,7 @@ async fn run_node(
     Ok(())
 }
 
-pub fn traffic_registry(traffic: TrafficPattern) -> (&'static Registry, ReceiveLog) {
+pub fn registry_with_traffic_node(traffic: TrafficPattern) -> (&'static Registry, ReceiveLog) {
     let log = ReceiveLog::default();
     let node_log = log.clone();
     let run = move |host, members| run_node(host, members, traffic, node_log.clone());
@@ -183,7 +183,7 @@ pub fn run_traffic(
     faults: &str,
     seed: u64,
 ) -> (Vec<ReceivedMessage>, Outcome) {
-    let (registry, log) = traffic_registry(traffic);
+    let (registry, log) = registry_with_traffic_node(traffic);
     let outcome =
         TestScenario { host_count, ..IDLE_SCENARIO }.run_expecting_pass(registry, faults, seed);
     let log = std::mem::take(&mut *log.lock().unwrap());
@@ -200,7 +200,7 @@ pub fn n1_fault_toml(kind: &str, rest: &str) -> String {
 }
 
 /// Returns the 300 ms interval (us) from the start of the run's first fault.
-pub fn fault_window_us(outcome: &Outcome) -> (u64, u64) {
+pub fn first_fault_window_us(outcome: &Outcome) -> (u64, u64) {
     let begin = outcome.fired[0].at / 1_000;
     // Trim both ends to allow for clock skew.
     (begin + 500, begin + 299_500)

@@ -39,7 +39,7 @@ pub(crate) const HEADER_LEN: usize = 61;
 const LENGTH_FIELD_END: usize = 12;
 /// The length of the stamp: base offset, batch length and leader epoch. A broker never changes
 /// later bytes.
-pub(crate) const STAMP_LEN: usize = 16;
+pub(crate) const BROKER_STAMP_LEN: usize = 16;
 /// The position of the first byte that the checksum covers.
 const CRC_DATA_START: usize = 21;
 
@@ -78,17 +78,17 @@ pub(crate) struct BatchHeader {
 #[derive(Clone)]
 pub(crate) struct RecordBatch {
     header: BatchHeader,
-    layout: BatchLayout,
+    memory_layout: BatchBytes,
 }
 
 /// The layout of a batch's bytes in memory.
 #[derive(Clone)]
-enum BatchLayout {
+enum BatchBytes {
     /// One contiguous slice.
     Contiguous(Bytes),
     /// Two slices: the 16-byte stamp that a broker wrote, and the remaining bytes from the
     /// producer.
-    SplitAtStamp(Bytes, Bytes),
+    SplitAfterPrefix(Bytes, Bytes),
 }
 
 /// The source of the bytes, which determines how strictly they are validated.
@@ -178,7 +178,7 @@ pub(crate) enum BatchError {
     /// The records do not match the header.
     InvalidRecord(&'static str),
     /// The batch requests broker-assigned timestamps (`LogAppendTime`).
-    InvalidTimestamp,
+    UsesLogAppendTime,
     /// The batch belongs to a transaction.
     Transactional,
 }
@@ -189,7 +189,7 @@ impl BatchError {
         match self {
             BatchError::Corrupt(why) => (2, why),
             BatchError::TooLarge => (10, "a batch is too large"),
-            BatchError::InvalidTimestamp => {
+            BatchError::UsesLogAppendTime => {
                 (32, "a producer's batch must not use LogAppendTime timestamps")
             }
             BatchError::UnsupportedMagic => (43, "a batch is not of format 2"),
@@ -254,22 +254,22 @@ impl PartialEq for RecordBatch {
     }
 }
 
-impl BatchLayout {
+impl BatchBytes {
     /// Returns the bytes after the 16-byte stamp.
-    fn bytes_after_stamp(&self) -> Bytes {
+    fn bytes_after_prefix(&self) -> Bytes {
         match self {
-            BatchLayout::Contiguous(whole) => whole.slice(STAMP_LEN..),
-            BatchLayout::SplitAtStamp(_, rest) => rest.clone(),
+            BatchBytes::Contiguous(whole) => whole.slice(BROKER_STAMP_LEN..),
+            BatchBytes::SplitAfterPrefix(_, rest) => rest.clone(),
         }
     }
 
     fn header_bytes(&self) -> [u8; HEADER_LEN] {
         let mut head = [0; HEADER_LEN];
         match self {
-            BatchLayout::Contiguous(whole) => head.copy_from_slice(&whole[..HEADER_LEN]),
-            BatchLayout::SplitAtStamp(stamp, rest) => {
-                head[..STAMP_LEN].copy_from_slice(stamp);
-                head[STAMP_LEN..].copy_from_slice(&rest[..HEADER_LEN - STAMP_LEN]);
+            BatchBytes::Contiguous(whole) => head.copy_from_slice(&whole[..HEADER_LEN]),
+            BatchBytes::SplitAfterPrefix(stamp, rest) => {
+                head[..BROKER_STAMP_LEN].copy_from_slice(stamp);
+                head[BROKER_STAMP_LEN..].copy_from_slice(&rest[..HEADER_LEN - BROKER_STAMP_LEN]);
             }
         }
         head
@@ -278,15 +278,15 @@ impl BatchLayout {
     /// Returns the bytes that the checksum covers.
     fn crc_data(&self) -> &[u8] {
         match self {
-            BatchLayout::Contiguous(whole) => &whole[CRC_DATA_START..],
-            BatchLayout::SplitAtStamp(_, rest) => &rest[CRC_DATA_START - STAMP_LEN..],
+            BatchBytes::Contiguous(whole) => &whole[CRC_DATA_START..],
+            BatchBytes::SplitAfterPrefix(_, rest) => &rest[CRC_DATA_START - BROKER_STAMP_LEN..],
         }
     }
 
     fn len(&self) -> usize {
         match self {
-            BatchLayout::Contiguous(whole) => whole.len(),
-            BatchLayout::SplitAtStamp(_, rest) => STAMP_LEN + rest.len(),
+            BatchBytes::Contiguous(whole) => whole.len(),
+            BatchBytes::SplitAfterPrefix(_, rest) => BROKER_STAMP_LEN + rest.len(),
         }
     }
 }
@@ -314,7 +314,7 @@ impl RecordBatch {
 
     /// The size in bytes, which is the same on the wire and on disk.
     pub(crate) fn len(&self) -> u64 {
-        self.layout.len() as u64
+        self.memory_layout.len() as u64
     }
 
     /// Returns this batch with the given base offset and leader epoch. The offset of the last
@@ -323,24 +323,24 @@ impl RecordBatch {
         if self.header.base_offset == base_offset && self.header.leader_epoch == epoch {
             return self.clone();
         }
-        let mut stamp = [0; STAMP_LEN];
+        let mut stamp = [0; BROKER_STAMP_LEN];
         stamp[..8].copy_from_slice(&base_offset.to_be_bytes());
-        let length = (self.layout.len() - LENGTH_FIELD_END) as i32;
+        let length = (self.memory_layout.len() - LENGTH_FIELD_END) as i32;
         stamp[8..LENGTH_FIELD_END].copy_from_slice(&length.to_be_bytes());
         stamp[LENGTH_FIELD_END..].copy_from_slice(&epoch.to_be_bytes());
         let header = BatchHeader { base_offset, leader_epoch: epoch, ..self.header.clone() };
-        let layout = BatchLayout::SplitAtStamp(
+        let memory_layout = BatchBytes::SplitAfterPrefix(
             Bytes::copy_from_slice(&stamp),
-            self.layout.bytes_after_stamp(),
+            self.memory_layout.bytes_after_prefix(),
         );
-        RecordBatch { header, layout }
+        RecordBatch { header, memory_layout }
     }
 
     /// Returns the encoded batch. The producer's bytes are shared, not copied.
     pub(crate) fn to_chunks(&self) -> Chunks {
-        match &self.layout {
-            BatchLayout::Contiguous(whole) => whole.clone().into(),
-            BatchLayout::SplitAtStamp(stamp, rest) => {
+        match &self.memory_layout {
+            BatchBytes::Contiguous(whole) => whole.clone().into(),
+            BatchBytes::SplitAfterPrefix(stamp, rest) => {
                 let mut out = Chunks::from(stamp.clone());
                 out.push(rest.clone());
                 out
@@ -350,7 +350,7 @@ impl RecordBatch {
 
     /// Returns the records without decompressing them.
     fn records_bytes(&self) -> Bytes {
-        self.layout.bytes_after_stamp().slice(HEADER_LEN - STAMP_LEN..)
+        self.memory_layout.bytes_after_prefix().slice(HEADER_LEN - BROKER_STAMP_LEN..)
     }
 
     /// Prepares the batch to outlive its message, in which its partition takes `partition_bytes` of
@@ -362,11 +362,14 @@ impl RecordBatch {
 
     /// Returns a copy of the batch in its own allocation.
     pub(crate) fn deep_copy(&self) -> RecordBatch {
-        let mut whole = BytesMut::with_capacity(self.layout.len());
+        let mut whole = BytesMut::with_capacity(self.memory_layout.len());
         for chunk in self.to_chunks().parts() {
             whole.extend_from_slice(chunk);
         }
-        RecordBatch { header: self.header.clone(), layout: BatchLayout::Contiguous(whole.freeze()) }
+        RecordBatch {
+            header: self.header.clone(),
+            memory_layout: BatchBytes::Contiguous(whole.freeze()),
+        }
     }
 }
 
@@ -380,7 +383,7 @@ fn peek_batch_len(bytes: &[u8], max_len: usize) -> Result<Option<usize>, BatchEr
         .map_err(|_| BatchError::Corrupt("a batch's length is negative"))?;
     // All format versions have the magic byte at the same position and define the length in the
     // same way.
-    if let Some(&magic) = bytes.get(STAMP_LEN) {
+    if let Some(&magic) = bytes.get(BROKER_STAMP_LEN) {
         check_magic(magic)?;
     }
     if length < HEADER_LEN - LENGTH_FIELD_END {
@@ -401,15 +404,15 @@ fn check_magic(magic: u8) -> Result<(), BatchError> {
 }
 
 /// Validates the header and checksum, and returns the batch.
-fn validate_batch(layout: BatchLayout) -> Result<RecordBatch, BatchError> {
-    let head = layout.header_bytes();
-    check_magic(head[STAMP_LEN])?;
+fn validate_batch(memory_layout: BatchBytes) -> Result<RecordBatch, BatchError> {
+    let head = memory_layout.header_bytes();
+    check_magic(head[BROKER_STAMP_LEN])?;
     let header = BatchHeader::parse(&head);
-    if crc32c::crc32c(layout.crc_data()) != header.crc {
+    if crc32c::crc32c(memory_layout.crc_data()) != header.crc {
         return Err(BatchError::Corrupt("a batch's checksum is wrong"));
     }
     check_count_and_offsets(&header)?;
-    Ok(RecordBatch { header, layout })
+    Ok(RecordBatch { header, memory_layout })
 }
 
 /// Parses the batch at the start of `bytes` and validates its length, header and checksum. Returns
@@ -420,7 +423,7 @@ pub(crate) fn parse_first_batch(
 ) -> Result<Option<RecordBatch>, BatchError> {
     match peek_batch_len(bytes, max_len)? {
         Some(length) if length <= bytes.len() => {
-            validate_batch(BatchLayout::Contiguous(bytes.slice(..length))).map(Some)
+            validate_batch(BatchBytes::Contiguous(bytes.slice(..length))).map(Some)
         }
         _ => Ok(None),
     }
@@ -463,7 +466,7 @@ pub(crate) fn parse_batches(
 /// Removes the next batch from the front of `parts`. Returns `None` if there is none or it is
 /// truncated. Brokers send a batch as one slice or as two (the stamp and the rest). Any other
 /// layout is concatenated first.
-fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<BatchLayout>, BatchError> {
+fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<BatchBytes>, BatchError> {
     while let Some(front) = parts.front_mut() {
         let length = peek_batch_len(front, usize::MAX)?;
         if let Some(length) = length.filter(|length| *length <= front.len()) {
@@ -471,20 +474,22 @@ fn pop_batch(parts: &mut VecDeque<Bytes>) -> Result<Option<BatchLayout>, BatchEr
             if front.is_empty() {
                 parts.pop_front();
             }
-            return Ok(Some(BatchLayout::Contiguous(whole)));
+            return Ok(Some(BatchBytes::Contiguous(whole)));
         }
         if parts.len() == 1 {
             return Ok(None);
         }
         let stamp = parts[0].clone();
-        let rest = length.filter(|_| stamp.len() == STAMP_LEN).map(|length| length - STAMP_LEN);
+        let rest = length
+            .filter(|_| stamp.len() == BROKER_STAMP_LEN)
+            .map(|length| length - BROKER_STAMP_LEN);
         if let Some(rest) = rest.filter(|rest| *rest <= parts[1].len()) {
             parts.pop_front();
             let taken = parts[0].split_to(rest);
             if parts[0].is_empty() {
                 parts.pop_front();
             }
-            return Ok(Some(BatchLayout::SplitAtStamp(stamp, taken)));
+            return Ok(Some(BatchBytes::SplitAfterPrefix(stamp, taken)));
         }
         let mut joined = BytesMut::with_capacity(parts.iter().map(Bytes::len).sum());
         parts.drain(..).for_each(|part| joined.extend_from_slice(&part));
@@ -508,7 +513,7 @@ fn parse_producer_batch(bytes: Bytes, limits: &SizeLimits) -> Result<RecordBatch
         return Err(BatchError::Transactional);
     }
     if header.attributes & ATTR_LOG_APPEND_TIME != 0 {
-        return Err(BatchError::InvalidTimestamp);
+        return Err(BatchError::UsesLogAppendTime);
     }
     if header.record_count < 1 || header.last_offset_delta != header.record_count - 1 {
         return Err(BatchError::InvalidRecord(

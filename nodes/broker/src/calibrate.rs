@@ -11,15 +11,15 @@
 use std::hint::black_box;
 
 use bytes::Bytes;
-use host::{BenchmarkFn, Calibration, Host, Wall};
+use host::{BenchmarkFn, Host, Microbenchmark, Wall};
 use tokio::sync::oneshot;
 
 use crate::batch::{BatchBuilder, Codec};
 use crate::hot_log;
 use crate::place::PartitionId;
 
-/// The length of `format_typical_line`, in bytes.
-const TYPICAL_LINE_BYTES: u64 = 124;
+/// The length of `format_typical_log_line`, in bytes.
+const TYPICAL_LOG_LINE_BYTES: u64 = 124;
 
 /// The size of a record's value, as in the benchmark of the report `chronik_releases`.
 const RECORD_VALUE_BYTES: u64 = 256;
@@ -27,29 +27,29 @@ const RECORD_VALUE_BYTES: u64 = 256;
 const COMPRESSION_SIZES: &[u64] = &[1_024, 16_384, 131_072, 1_048_576];
 
 /// All of the broker's microbenchmarks.
-pub const CALIBRATIONS: &[Calibration] = &[
-    Calibration {
+pub const CALIBRATIONS: &[Microbenchmark] = &[
+    Microbenchmark {
         kind: "task_spawn",
         about: "Spawning an empty task on its parent's thread and running it to completion.",
         unit: "task",
         unit_bytes: 0,
         sizes: &[0],
-        prepare: task_spawn_job,
+        prepare: task_spawn_benchmark_fn,
     },
-    Calibration {
+    Microbenchmark {
         kind: "log_line",
         about: "Formatting log lines on the hot path, by bytes of text.",
         unit: "line",
-        unit_bytes: TYPICAL_LINE_BYTES,
+        unit_bytes: TYPICAL_LOG_LINE_BYTES,
         sizes: &[
-            TYPICAL_LINE_BYTES,
-            4 * TYPICAL_LINE_BYTES,
-            12 * TYPICAL_LINE_BYTES,
-            48 * TYPICAL_LINE_BYTES,
+            TYPICAL_LOG_LINE_BYTES,
+            4 * TYPICAL_LOG_LINE_BYTES,
+            12 * TYPICAL_LOG_LINE_BYTES,
+            48 * TYPICAL_LOG_LINE_BYTES,
         ],
-        prepare: log_line_job,
+        prepare: log_line_benchmark_fn,
     },
-    Calibration {
+    Microbenchmark {
         kind: "record_encode",
         about: "Building a batch of 256-byte records, including its checksum, by bytes of values.",
         unit: "record",
@@ -60,45 +60,45 @@ pub const CALIBRATIONS: &[Calibration] = &[
             64 * RECORD_VALUE_BYTES,
             1_024 * RECORD_VALUE_BYTES,
         ],
-        prepare: record_encode_job,
+        prepare: record_encode_benchmark_fn,
     },
     compression_benchmark(
         "gzip_compress",
         "Compressing JSON events with gzip at its default level.",
-        |_, bytes| compression_job(Codec::Gzip, generate_json_events(bytes)),
+        |_, bytes| compression_benchmark_fn(Codec::Gzip, generate_json_events(bytes)),
     ),
     compression_benchmark(
         "snappy_compress",
         "Compressing JSON events with Snappy, in xerial framing.",
-        |_, bytes| compression_job(Codec::Snappy, generate_json_events(bytes)),
+        |_, bytes| compression_benchmark_fn(Codec::Snappy, generate_json_events(bytes)),
     ),
     compression_benchmark(
         "lz4_compress",
         "Compressing JSON events in the LZ4 frame format.",
-        |_, bytes| compression_job(Codec::Lz4, generate_json_events(bytes)),
+        |_, bytes| compression_benchmark_fn(Codec::Lz4, generate_json_events(bytes)),
     ),
     compression_benchmark(
         "lz4_compress_noise",
         "Compressing incompressible bytes in the LZ4 frame format.",
-        |_, bytes| compression_job(Codec::Lz4, incompressible_bytes(bytes)),
+        |_, bytes| compression_benchmark_fn(Codec::Lz4, incompressible_bytes(bytes)),
     ),
     compression_benchmark(
         "zstd_compress",
         "Compressing JSON events with zstd at its default level.",
-        |_, bytes| compression_job(Codec::Zstd, generate_json_events(bytes)),
+        |_, bytes| compression_benchmark_fn(Codec::Zstd, generate_json_events(bytes)),
     ),
     compression_benchmark(
         "zstd_compress_noise",
         "Compressing incompressible bytes with zstd at its default level.",
-        |_, bytes| compression_job(Codec::Zstd, incompressible_bytes(bytes)),
+        |_, bytes| compression_benchmark_fn(Codec::Zstd, incompressible_bytes(bytes)),
     ),
-    Calibration {
+    Microbenchmark {
         kind: "crc32c",
         about: "Computing a batch's checksum, by batch size.",
         unit: "byte",
         unit_bytes: 1,
         sizes: &[256, 4_096, 65_536, 1_048_576],
-        prepare: crc32c_job,
+        prepare: crc32c_benchmark_fn,
     },
 ];
 
@@ -107,18 +107,18 @@ const fn compression_benchmark(
     kind: &'static str,
     about: &'static str,
     prepare: fn(&Host, u64) -> BenchmarkFn,
-) -> Calibration {
-    Calibration { kind, about, unit: "byte", unit_bytes: 1, sizes: COMPRESSION_SIZES, prepare }
+) -> Microbenchmark {
+    Microbenchmark { kind, about, unit: "byte", unit_bytes: 1, sizes: COMPRESSION_SIZES, prepare }
 }
 
-fn job_from_sync_fn(mut iteration: impl FnMut() -> u64 + Send + 'static) -> BenchmarkFn {
+fn benchmark_fn_from_sync(mut iteration: impl FnMut() -> u64 + Send + 'static) -> BenchmarkFn {
     Box::new(move |times| {
         let sum = (0..times).fold(0_u64, |sum, _| sum.wrapping_add(iteration()));
         Box::pin(std::future::ready(sum))
     })
 }
 
-fn task_spawn_job(host: &Host, _: u64) -> BenchmarkFn {
+fn task_spawn_benchmark_fn(host: &Host, _: u64) -> BenchmarkFn {
     let thread = host.thread("calibrate");
     Box::new(move |times| {
         let thread = thread.clone();
@@ -138,30 +138,30 @@ fn task_spawn_job(host: &Host, _: u64) -> BenchmarkFn {
 }
 
 /// Formats a log line of typical length.
-fn format_typical_line(out: &mut String, place: &PartitionId) {
+fn format_typical_log_line(out: &mut String, place: &PartitionId) {
     let at = Wall(1_767_225_600_123_456_789);
-    hot_log::format_log_line(out, at, 4, place, (1_234_567, 256));
+    hot_log::format_hot_path_line(out, at, 4, place, (1_234_567, 256));
 }
 
-fn log_line_job(_: &Host, bytes: u64) -> BenchmarkFn {
-    let lines = bytes / TYPICAL_LINE_BYTES;
+fn log_line_benchmark_fn(_: &Host, bytes: u64) -> BenchmarkFn {
+    let lines = bytes / TYPICAL_LOG_LINE_BYTES;
     let place = PartitionId::new("bench-test", 1);
     let mut text = String::new();
-    job_from_sync_fn(move || {
+    benchmark_fn_from_sync(move || {
         let mut written = 0;
         for _ in 0..lines {
             text.clear();
-            format_typical_line(&mut text, black_box(&place));
+            format_typical_log_line(&mut text, black_box(&place));
             written += black_box(text.len()) as u64;
         }
         written
     })
 }
 
-fn record_encode_job(_: &Host, bytes: u64) -> BenchmarkFn {
+fn record_encode_benchmark_fn(_: &Host, bytes: u64) -> BenchmarkFn {
     let count = bytes / RECORD_VALUE_BYTES;
     let content = incompressible_bytes(RECORD_VALUE_BYTES);
-    job_from_sync_fn(move || {
+    benchmark_fn_from_sync(move || {
         let capacity = count as usize * BatchBuilder::max_record_len(0, content.len());
         let mut batch = BatchBuilder::new(Codec::None, capacity);
         for _ in 0..count {
@@ -171,13 +171,13 @@ fn record_encode_job(_: &Host, bytes: u64) -> BenchmarkFn {
     })
 }
 
-fn compression_job(codec: Codec, content: Bytes) -> BenchmarkFn {
-    job_from_sync_fn(move || codec.compress(black_box(&content)).len() as u64)
+fn compression_benchmark_fn(codec: Codec, content: Bytes) -> BenchmarkFn {
+    benchmark_fn_from_sync(move || codec.compress(black_box(&content)).len() as u64)
 }
 
-fn crc32c_job(_: &Host, bytes: u64) -> BenchmarkFn {
+fn crc32c_benchmark_fn(_: &Host, bytes: u64) -> BenchmarkFn {
     let content = incompressible_bytes(bytes);
-    job_from_sync_fn(move || u64::from(::crc32c::crc32c(black_box(&content))))
+    benchmark_fn_from_sync(move || u64::from(::crc32c::crc32c(black_box(&content))))
 }
 
 /// Generates `bytes` bytes of concatenated JSON events.
@@ -227,8 +227,8 @@ mod tests {
     #[test]
     fn typical_line_has_declared_length() {
         let mut out = String::new();
-        format_typical_line(&mut out, &PartitionId::new("bench-test", 1));
-        assert_eq!(out.len() as u64, TYPICAL_LINE_BYTES, "{out}");
+        format_typical_log_line(&mut out, &PartitionId::new("bench-test", 1));
+        assert_eq!(out.len() as u64, TYPICAL_LOG_LINE_BYTES, "{out}");
     }
 
     #[test]

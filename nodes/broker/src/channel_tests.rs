@@ -15,7 +15,7 @@ use crate::wire::{ZeroCopyProduceRequest, encode_response, parse_request};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs `test` on a new real host, passing it the host and a free address.
-fn run_on_host<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Host, Addr) -> F) {
+fn run_on_real_host<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Host, Addr) -> F) {
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = Addr(free.local_addr().unwrap().to_string());
     drop(free);
@@ -47,7 +47,7 @@ async fn connect_to_fake_broker(host: &Host, addr: &Addr) -> (BrokerChannel, Fak
 
 impl FakeBroker {
     /// Reads the next request and returns its correlation id.
-    async fn next_request_id(&mut self) -> i32 {
+    async fn recv_correlation_id(&mut self) -> i32 {
         let frame = self.rx.recv().await.unwrap().expect("a request");
         parse_request(frame.to_bytes(), &SizeLimits::new(1 << 20, 1 << 20)).unwrap().correlation_id
     }
@@ -77,13 +77,13 @@ fn spawn_call(host: &Host, channel: &BrokerChannel) -> oneshot::Receiver<io::Res
 
 #[test]
 fn responses_match_requests_in_any_order() {
-    run_on_host(|host, addr| async move {
+    run_on_real_host(|host, addr| async move {
         let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let mut calls = Vec::new();
         let mut correlation_ids = Vec::new();
         for _ in 0..5 {
             calls.push(spawn_call(&host, &channel));
-            correlation_ids.push(broker.next_request_id().await);
+            correlation_ids.push(broker.recv_correlation_id().await);
         }
         assert_eq!(channel.pending_call_count(), 5);
         for (i, correlation_id) in correlation_ids.into_iter().enumerate().rev() {
@@ -98,16 +98,16 @@ fn responses_match_requests_in_any_order() {
 
 #[test]
 fn cancelled_call_does_not_affect_other_calls() {
-    run_on_host(|host, addr| async move {
+    run_on_real_host(|host, addr| async move {
         let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let body = ApiVersionsRequest::default();
         let timeout = Duration::from_millis(20);
         let nothing = host.clock().timeout(timeout, channel.call(0, &body)).await;
         assert!(nothing.is_none());
         assert_eq!(channel.pending_call_count(), 0);
-        let late = broker.next_request_id().await;
+        let late = broker.recv_correlation_id().await;
         let result = spawn_call(&host, &channel);
-        let correlation_id = broker.next_request_id().await;
+        let correlation_id = broker.recv_correlation_id().await;
         broker.respond(late, 1).await;
         broker.respond(correlation_id, 2).await;
         assert_eq!(result.await.unwrap().unwrap(), 2);
@@ -117,10 +117,10 @@ fn cancelled_call_does_not_affect_other_calls() {
 
 #[test]
 fn broken_connection_fails_all_calls() {
-    run_on_host(|host, addr| async move {
+    run_on_real_host(|host, addr| async move {
         let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let calls = [spawn_call(&host, &channel), spawn_call(&host, &channel)];
-        broker.next_request_id().await;
+        broker.recv_correlation_id().await;
         drop(broker);
         for result in calls {
             assert!(result.await.unwrap().is_err());
@@ -133,11 +133,12 @@ fn broken_connection_fails_all_calls() {
 
 #[test]
 fn malformed_response_fails_only_its_call() {
-    run_on_host(|host, addr| async move {
+    run_on_real_host(|host, addr| async move {
         let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let first = spawn_call(&host, &channel);
         let second = spawn_call(&host, &channel);
-        let correlation_ids = [broker.next_request_id().await, broker.next_request_id().await];
+        let correlation_ids =
+            [broker.recv_correlation_id().await, broker.recv_correlation_id().await];
         // Declares an array of 2^31 - 1 APIs.
         let mut malformed = correlation_ids[0].to_be_bytes().to_vec();
         malformed.extend_from_slice(&[0, 0, 0x7f, 0xff, 0xff, 0xff]);
@@ -153,15 +154,15 @@ fn malformed_response_fails_only_its_call() {
 
 #[test]
 fn dropping_last_clone_closes_connection() {
-    run_on_host(|host, addr| async move {
+    run_on_real_host(|host, addr| async move {
         let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         let other = channel.clone();
         channel.send_one_way(3, &ZeroCopyProduceRequest::default()).await.unwrap();
         assert_eq!(channel.pending_call_count(), 0);
         drop(channel);
         let result = spawn_call(&host, &other);
-        assert_eq!(broker.next_request_id().await, 0);
-        let correlation_id = broker.next_request_id().await;
+        assert_eq!(broker.recv_correlation_id().await, 0);
+        let correlation_id = broker.recv_correlation_id().await;
         broker.respond(correlation_id, 4).await;
         assert_eq!(result.await.unwrap().unwrap(), 4);
         drop(other);
@@ -171,7 +172,7 @@ fn dropping_last_clone_closes_connection() {
 
 #[test]
 fn unencodable_request_is_not_sent() {
-    run_on_host(|host, addr| async move {
+    run_on_real_host(|host, addr| async move {
         let (channel, mut broker) = connect_to_fake_broker(&host, &addr).await;
         // Version 0 has no field to disable topic auto-creation.
         let metadata_request = MetadataRequest::default().with_allow_auto_topic_creation(false);
@@ -182,7 +183,7 @@ fn unencodable_request_is_not_sent() {
         assert!(encode_response(12, 0, &produce_response).is_ok());
         assert!(encode_response(99, 0, &produce_response).is_err());
         let next_call = spawn_call(&host, &channel);
-        let correlation_id = broker.next_request_id().await;
+        let correlation_id = broker.recv_correlation_id().await;
         broker.respond(correlation_id, 5).await;
         assert_eq!(next_call.await.unwrap().unwrap(), 5);
     });

@@ -3,7 +3,7 @@
 //! requests in flight per connection and retries failures.
 //!
 //! [`Cluster`] caches metadata, [`Producer`] sends, [`Consumer`] reads, and [`Member`] reads as
-//! part of a consumer group. A [`ProducerObserver`] observes the outcome of each batch.
+//! part of a consumer group. A [`ProducerHooks`] observes the outcome of each batch.
 //!
 //! Not supported: transactions, quotas, old request versions.
 
@@ -27,7 +27,7 @@ mod queue;
 mod requests;
 
 pub use cluster::Cluster;
-pub use consumer::{Consumer, FetchOptions, Fetched, ReadError, StartPosition};
+pub use consumer::{Consumer, FetchOptions, Fetched, PartitionReadError, StartPosition};
 pub use member::{Member, ProcessingTime};
 pub use membership::GroupMemberConfig;
 pub use producer::{BufferReservation, Producer};
@@ -111,11 +111,11 @@ pub enum BatchOutcome {
         /// Whether the batch may nevertheless be in the log.
         unknown: bool,
     },
-    /// The batch was skipped without being sent (see [`ProducerObserver::skips`]).
+    /// The batch was skipped without being sent (see [`ProducerHooks::skips`]).
     LeftOut,
 }
 
-/// The description of a batch that is passed to a [`ProducerObserver`].
+/// The description of a batch that is passed to a [`ProducerHooks`].
 #[derive(Clone, Copy, Debug)]
 pub struct BatchInfo<'a> {
     /// The destination partition.
@@ -142,7 +142,7 @@ pub struct RetryOverrides {
 }
 
 /// An observer of a producer's batches, which can also skip batches and override retry behaviour.
-pub trait ProducerObserver: Send + Sync {
+pub trait ProducerHooks: Send + Sync {
     /// Returns whether to skip the batch with this number.
     fn skips(&self, _number: u64) -> bool {
         false
@@ -171,13 +171,13 @@ pub use self::FetchOptions as Patience;
 #[doc(hidden)]
 pub use self::GroupMemberConfig as Membership;
 #[doc(hidden)]
+pub use self::PartitionReadError as Unread;
+#[doc(hidden)]
 pub use self::ProcessingTime as Takes;
 #[doc(hidden)]
-pub use self::ProducerObserver as Witness;
+pub use self::ProducerHooks as Witness;
 #[doc(hidden)]
 pub use self::ProducerOptions as Options;
-#[doc(hidden)]
-pub use self::ReadError as Unread;
 #[doc(hidden)]
 pub use self::RetryOverrides as Urged;
 #[doc(hidden)]

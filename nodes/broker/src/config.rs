@@ -14,17 +14,17 @@ host::settings! {
     /// When a group commit starts.
     pub enum GroupCommitTrigger { Notify = "notify", Window = "window" }
     /// What a write does when another write holds the queue's lock.
-    pub enum Backpressure { Await = "await", TryLock = "try_lock" }
+    pub enum QueueLockPolicy { Await = "await", TryLock = "try_lock" }
     /// What acks=all waits for.
-    pub enum Quorum { Isr = "isr", TwoWithoutSelf = "two_without_self" }
+    pub enum AcksAllRule { Isr = "isr", TwoWithoutSelf = "two_without_self" }
     /// When a request that waits for replication is registered.
-    pub enum WaiterRegistration { Before = "before", After = "after" }
+    pub enum WaiterRegistrationOrder { Before = "before", After = "after" }
     /// How a follower fsyncs fetched batches.
     pub enum FollowerFsyncMode { Grouped = "grouped", Serial = "serial" }
     /// The source of a new leader's high watermark.
     pub enum WatermarkFrom { Replicas = "replicas", Metadata = "metadata" }
     /// How the high watermark is written to the metadata.
-    pub enum WatermarkUpdate {
+    pub enum WatermarkUpdateMode {
         None = "none", Logged = "logged", Spawned = "spawned", Direct = "direct", Background = "background"
     }
     /// The full-text index mode.
@@ -35,7 +35,7 @@ host::settings! {
     pub enum IndexPriority { Fixed = "fixed", Dynamic = "dynamic" }
 
     /// Whether a broker's replicas are trusted after an unclean shutdown.
-    pub enum UncleanStop { Trusted = "trusted", Distrusted = "distrusted" }
+    pub enum UncleanStopPolicy { Trusted = "trusted", Distrusted = "distrusted" }
 
     /// The broker-specific settings, excluding those of Raft.
     pub struct BrokerSettings {
@@ -128,15 +128,15 @@ host::settings! {
         /// KIP-966). With `distrusted`, no records become visible while fewer than
         /// `min_insync_replicas` replicas are in sync. Useful when records are not fsynced
         /// immediately.
-        unclean_stop: UncleanStop = "trusted";
+        unclean_stop: UncleanStopPolicy = "trusted";
         /// What a write does when another write holds the queue's lock: wait (`await`) or be
         /// rejected (`try_lock`).
-        backpressure: Backpressure = "await";
+        backpressure: QueueLockPolicy = "await";
         /// What acks=all waits for: every in-sync replica, or two replicas besides the leader.
-        quorum: Quorum = "isr";
+        quorum: AcksAllRule = "isr";
         /// Whether a request that waits for replication is registered `before` or `after` followers
         /// can see its records.
-        register: WaiterRegistration = "before";
+        register: WaiterRegistrationOrder = "before";
         /// Whether a follower fsyncs fetched batches together (`grouped`) or one at a time
         /// (`serial`).
         follower_apply: FollowerFsyncMode = "grouped";
@@ -152,7 +152,7 @@ host::settings! {
         /// How the high watermark is written to the metadata: never (`none`), before a record is
         /// acknowledged (`logged`), by a task per batch (`spawned`), only in this broker's memory
         /// (`direct`) or periodically (`background`).
-        watermark_update: WatermarkUpdate = "none";
+        watermark_update: WatermarkUpdateMode = "none";
         /// The update interval if `watermark_update` is `background`.
         watermark_interval: Duration = "5s", "10ms..1h";
         /// Real-time full-text indexing of produced records: none (`off`), one index per broker
@@ -183,7 +183,7 @@ impl raft_driver::AppSettings for BrokerSettings {
             return Err("group_session_max must not be shorter than group_session_min".into());
         }
         if self.watermark_from == WatermarkFrom::Metadata
-            && self.watermark_update == WatermarkUpdate::None
+            && self.watermark_update == WatermarkUpdateMode::None
         {
             return Err("watermark_from = metadata needs a watermark_update other than none".into());
         }
@@ -202,6 +202,8 @@ pub(crate) fn settings_with(changes: &[(&str, &str)]) -> BrokerSettings {
 
 // Released names.
 #[doc(hidden)]
+pub use self::AcksAllRule as Quorum;
+#[doc(hidden)]
 pub use self::BrokerSettings as Own;
 #[doc(hidden)]
 pub use self::FollowerFsyncMode as FollowerApply;
@@ -210,7 +212,13 @@ pub use self::FullTextIndexMode as Index;
 #[doc(hidden)]
 pub use self::GroupCommitTrigger as WalCommit;
 #[doc(hidden)]
-pub use self::WaiterRegistration as Register;
+pub use self::QueueLockPolicy as Backpressure;
+#[doc(hidden)]
+pub use self::UncleanStopPolicy as UncleanStop;
+#[doc(hidden)]
+pub use self::WaiterRegistrationOrder as Register;
+#[doc(hidden)]
+pub use self::WatermarkUpdateMode as WatermarkUpdate;
 
 #[cfg(test)]
 mod tests {

@@ -23,7 +23,7 @@ use crate::server::Broker;
 use crate::wire::{self, RequestParseError};
 
 #[derive(Default)]
-struct RequestQueueState {
+struct ResponseQueueState {
     requests: VecDeque<(QueuedRequest, u64)>,
     /// The number of requests whose response has not been sent.
     unanswered_requests: u64,
@@ -34,13 +34,13 @@ struct RequestQueueState {
 
 /// A connection's queue of requests that are waiting for a response.
 #[derive(Default)]
-pub(crate) struct RequestQueue {
-    state: Mutex<RequestQueueState>,
+pub(crate) struct ResponseQueue {
+    state: Mutex<ResponseQueueState>,
     request_added: Notify,
     space_freed: Notify,
 }
 
-impl RequestQueue {
+impl ResponseQueue {
     fn push(&self, turn: QueuedRequest, bytes: u64) {
         let mut state = self.state.lock();
         state.unanswered_requests += 1;
@@ -98,7 +98,7 @@ pub(crate) async fn receive_requests(
     broker: Arc<Broker>,
     thread: Thread,
     mut rx: Receiver,
-    queue: Arc<RequestQueue>,
+    queue: Arc<ResponseQueue>,
 ) {
     let clock = broker.host.clock();
     let settings = &broker.settings;
@@ -138,7 +138,7 @@ async fn decode_and_begin_request(
     let work = Work { kind, bytes: frame.len() };
     let request = thread.run_job(work, || wire::parse_request(frame, &broker.size_limits)).await;
     match request {
-        Ok(request) => serve::begin_request(broker, thread, request).await,
+        Ok(request) => serve::begin_handling_request(broker, thread, request).await,
         Err(RequestParseError::InvalidFrame(_)) => RequestAction::CloseConnection,
         Err(RequestParseError::UnsupportedVersion(unserved)) => {
             match wire::unsupported_version_response(&unserved) {
@@ -157,7 +157,7 @@ pub(crate) async fn send_responses(
     broker: Arc<Broker>,
     thread: Thread,
     (mut tx, host_name): (Sender, String),
-    queue: Arc<RequestQueue>,
+    queue: Arc<ResponseQueue>,
 ) {
     let caller = ConnectedClient { host_name, fetch_wakeup: Arc::default() };
     while let Some((turn, bytes)) = queue.pop().await {
@@ -185,41 +185,41 @@ mod tests {
 
     use super::*;
 
-    fn ready_response(text: &'static str) -> QueuedRequest {
+    fn encoded_response(text: &'static str) -> QueuedRequest {
         QueuedRequest::EncodedResponse(IoClass(text), Chunks::new())
     }
 
-    fn poll_pop_class_name(queue: &RequestQueue) -> Option<Option<&'static str>> {
+    fn try_pop_message_class(queue: &ResponseQueue) -> Option<Option<&'static str>> {
         let class_name = |turn| match turn {
             QueuedRequest::EncodedResponse(class, _) => class.0,
-            QueuedRequest::Produce(_) | QueuedRequest::Unprocessed(_) => "other",
+            QueuedRequest::ProduceAwaitingAck(_) | QueuedRequest::Unprocessed(_) => "other",
         };
         poll_once(queue.pop()).map(|next| next.map(|(turn, _)| class_name(turn)))
     }
 
     #[test]
     fn requests_are_served_in_order_and_drained_before_close() {
-        let queue = RequestQueue::default();
-        assert_eq!(poll_pop_class_name(&queue), None, "the queue is empty");
-        queue.push(ready_response("one"), 10);
-        queue.push(ready_response("two"), 10);
+        let queue = ResponseQueue::default();
+        assert_eq!(try_pop_message_class(&queue), None, "the queue is empty");
+        queue.push(encoded_response("one"), 10);
+        queue.push(encoded_response("two"), 10);
         queue.close();
         assert_eq!(
-            [poll_pop_class_name(&queue), poll_pop_class_name(&queue)],
+            [try_pop_message_class(&queue), try_pop_message_class(&queue)],
             [Some(Some("one")), Some(Some("two"))]
         );
-        assert_eq!(poll_pop_class_name(&queue), Some(None));
+        assert_eq!(try_pop_message_class(&queue), Some(None));
     }
 
     #[test]
     fn request_holds_space_until_response_is_sent() {
-        let queue = RequestQueue::default();
-        queue.push(ready_response("one"), 60);
+        let queue = ResponseQueue::default();
+        queue.push(encoded_response("one"), 60);
         assert!(poll_once(queue.wait_for_room(2, 100)).is_some());
-        queue.push(ready_response("two"), 60);
+        queue.push(encoded_response("two"), 60);
         assert!(poll_once(queue.wait_for_room(3, 100)).is_none(), "too many bytes");
         assert!(poll_once(queue.wait_for_room(2, 1000)).is_none(), "too many requests");
-        assert!(poll_pop_class_name(&queue).is_some());
+        assert!(try_pop_message_class(&queue).is_some());
         assert!(
             poll_once(queue.wait_for_room(2, 1000)).is_none(),
             "the response has not been sent"

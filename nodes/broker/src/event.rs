@@ -11,11 +11,11 @@ mod producer;
 
 use std::sync::Arc;
 
-use host::human::format_count;
+use host::human::count_with_noun;
 
 use crate::place::PartitionId;
 pub use group::GroupEvent;
-pub use producer::ProducerEvent;
+pub use producer::ProducerBacklogEvent;
 
 /// Wraps `host::events!` and prepends common fields to each event: the partition, the leader epoch,
 /// and the client and its record range. Events in square brackets are passed through unchanged.
@@ -66,7 +66,7 @@ fn format_brokers(brokers: &[i32]) -> String {
 }
 
 /// Formats `number` after `prefix`, or returns `negative` if the number is negative.
-fn format_if_nonnegative(number: i32, prefix: &str, negative: &str) -> String {
+fn format_nonnegative_or(number: i32, prefix: &str, negative: &str) -> String {
     if number < 0 { negative.into() } else { format!("{prefix}{number}") }
 }
 
@@ -104,7 +104,7 @@ events! {
             /// The number of batches read during recovery.
             read: u64,
         } => Detail, "opens {place} with offsets {start}..{end}, {} read, {torn} bytes dropped",
-            format_count(read, "batches");
+            count_with_noun(read, "batches");
         /// This broker became the partition's leader.
         LeaderBegins(place epoch) = "leader_begins" {
             /// The log end offset.
@@ -146,7 +146,7 @@ events! {
             end: i64,
             /// The number of batches in this fsync.
             batches: u64,
-        } => Fine, "{place} durable before {end}, {}", format_count(batches, "batches");
+        } => Fine, "{place} durable before {end}, {}", count_with_noun(batches, "batches");
         /// The log is written up to `end` without an fsync, because the settings leave writeback to
         /// the OS.
         Unsynced(place) = "batches_left_unsynced" {
@@ -202,7 +202,7 @@ events! {
             min_isr: u32 = untold,
             /// Whether the request was a duplicate of a batch already in the log.
             repeated: bool,
-        } => Fine, "{place} {first}..={last} acknowledged, acks={}", format_if_nonnegative((*acks).into(), "", "all");
+        } => Fine, "{place} {first}..={last} acknowledged, acks={}", format_nonnegative_or((*acks).into(), "", "all");
         /// A batch was rejected.
         Refused(place) = "produce_refused" {
             /// Kafka's error code.
@@ -220,7 +220,7 @@ events! {
             to: i32,
             /// The high watermark in the response.
             watermark: i64,
-        } => Fine, "serves {place} {first}..={last} to {}", format_if_nonnegative(*to, "n", "a consumer");
+        } => Fine, "serves {place} {first}..={last} to {}", format_nonnegative_or(*to, "n", "a consumer");
         /// A request timed out waiting for replication.
         WaitExpired(place) = "wait_expired" {
             /// The end offset that had to be replicated.
@@ -237,7 +237,7 @@ events! {
             records: u64,
             /// The number of bytes written.
             bytes: u64,
-        } => Fine, "indexed {}, {bytes} bytes", format_count(records, "records");
+        } => Fine, "indexed {}, {bytes} bytes", count_with_noun(records, "records");
         /// Indexing could not proceed because another writer held the index lock.
         IndexLockBusy = "index_lock_busy" {
             /// The topic being indexed.
@@ -280,7 +280,7 @@ events! {
             idempotent: bool = untold,
             /// When the first record was submitted to the producer, on this host's monotonic clock.
             since_ns: u64 = untold,
-        } => Fine, "c{client} sends {} from #{first} to {place}", format_count(count, "records");
+        } => Fine, "c{client} sends {} from #{first} to {place}", count_with_noun(count, "records");
         /// Records were acknowledged or, with acks = 0, handed to the connection.
         Told(place; client first count) = "records_told" {
             /// The base offset; -1 if the broker did not report one.
@@ -290,7 +290,7 @@ events! {
             /// How many times they were sent.
             attempts: u64,
         } => Fine, "c{client}: {} from #{first} acknowledged at offset {offset} of {place}",
-            format_count(count, "records");
+            count_with_noun(count, "records");
         /// Records were not acknowledged.
         Failed(place; client first count) = "records_failed" {
             /// Kafka's error code; 0 if there was no response.
@@ -300,7 +300,7 @@ events! {
             /// How many times they were sent; 0 if they expired in the producer's queue.
             attempts: u64,
         } => Detail, "c{client}: {} from #{first} to {place}: {} (error {code})",
-            format_count(count, "records"), if *unknown { "unknown" } else { "failed" };
+            count_with_noun(count, "records"), if *unknown { "unknown" } else { "failed" };
         /// Consecutive records of one client were read.
         Read(place; client first count) = "records_read" {
             /// The first offset.
@@ -310,7 +310,7 @@ events! {
             /// Whether this read is part of the read-back after the run.
             back: bool,
         } => Fine, "reads {} of c{client} from #{first} at offset {offset} of {place}",
-            format_count(count, "records");
+            count_with_noun(count, "records");
         /// The read-back of a partition reached its end.
         ReadAll(place) = "partition_read" {
             /// The log start offset.

@@ -60,11 +60,11 @@ pub(crate) struct ReplicaFetcher {
     /// How long a fetch waits for records.
     max_wait: Duration,
     /// How long a fetch's response may take beyond the wait for records.
-    response_timeout: Duration,
+    timeout_after_max_wait: Duration,
     max_bytes: i32,
     applies_serially: bool,
     batch_size_limits: SizeLimits,
-    followed: Mutex<Vec<FollowedReplica>>,
+    followed_replicas: Mutex<Vec<FollowedReplica>>,
     followed_change_notify: Notify,
 }
 
@@ -99,11 +99,11 @@ impl ReplicaFetcher {
             leader_addr: member.map(|member| member.client_addr.clone()),
             thread: common.thread.clone(),
             max_wait: settings.replica_fetch_wait,
-            response_timeout: settings.replica_lag_max,
+            timeout_after_max_wait: settings.replica_lag_max,
             max_bytes: i32::try_from(settings.fetch_max.0).unwrap_or(i32::MAX),
             applies_serially: settings.follower_apply == FollowerFsyncMode::Serial,
             batch_size_limits: SizeLimits::from_settings(settings),
-            followed: Mutex::default(),
+            followed_replicas: Mutex::default(),
             followed_change_notify: Notify::new(),
         });
         drop(common.thread.spawn("follow", fetcher.clone().run()));
@@ -112,7 +112,7 @@ impl ReplicaFetcher {
 
     /// Replaces the set of followed partitions.
     pub(crate) fn set_followed(&self, list: Vec<FollowedReplica>) {
-        let mut current = self.followed.lock();
+        let mut current = self.followed_replicas.lock();
         let names = |list: &[FollowedReplica]| -> Vec<_> {
             list.iter().map(|(replica, epoch)| (replica.partition_id.clone(), *epoch)).collect()
         };
@@ -123,7 +123,7 @@ impl ReplicaFetcher {
     }
 
     fn followed(&self) -> Vec<FollowedReplica> {
-        self.followed.lock().clone()
+        self.followed_replicas.lock().clone()
     }
 
     async fn run(self: Arc<ReplicaFetcher>) {
@@ -239,7 +239,7 @@ impl ReplicaFetcher {
         wait: Duration,
     ) -> io::Result<ZeroCopyFetchResponse> {
         let clock = self.context.host.clock();
-        let deadline = clock.now() + self.response_timeout + wait;
+        let deadline = clock.now() + self.timeout_after_max_wait + wait;
         let mut call = pin!(channel.call_with_class(
             IoClass(REPLICA_FETCH_CLASS),
             REPLICA_FETCH_VERSION,

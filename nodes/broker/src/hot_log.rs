@@ -100,7 +100,7 @@ impl HotPathLogger {
             false => ring.pop_front().unwrap_or_default(),
         };
         text.clear();
-        format_log_line(&mut text, wall, step, place, (offset, bytes));
+        format_hot_path_line(&mut text, wall, step, place, (offset, bytes));
         let len = text.len() as u64;
         ring.push_back(text);
         len
@@ -108,7 +108,7 @@ impl HotPathLogger {
 }
 
 /// Formats one log line into `out`.
-pub(crate) fn format_log_line(
+pub(crate) fn format_hot_path_line(
     out: &mut String,
     at: Wall,
     step: u64,
@@ -141,7 +141,7 @@ mod tests {
     fn line_has_time_stage_and_partition() {
         let mut text = String::new();
         let at = Wall(951_782_400_000_000_000 + 3_723_004_005_000);
-        format_log_line(&mut text, at, 4, &PartitionId::new("bench", 2), (17, 256));
+        format_hot_path_line(&mut text, at, 4, &PartitionId::new("bench", 2), (17, 256));
         let expected = "2000-02-29T01:02:03.004005Z  INFO broker::produce: batch queued step=4 topic=bench \
                       partition=2 offset=17 bytes=256";
         assert_eq!(text, expected);

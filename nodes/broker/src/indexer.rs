@@ -33,7 +33,7 @@ const DOCUMENTS_PER_BATCH: u64 = 1_000;
 /// The maximum time that a document waits for its batch to fill.
 const MAX_BATCH_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of attempts per batch.
-const MAX_INDEX_ATTEMPTS: u32 = 3;
+const MAX_ATTEMPTS_PER_BATCH: u32 = 3;
 /// The backoff when the index lock is busy.
 const LOCK_BACKOFF: Duration = Duration::from_millis(50);
 /// The backoff when the log is busy.
@@ -62,7 +62,7 @@ struct IndexerShared {
     segment_dir: &'static str,
     /// The directory for lock files.
     lock_dir: &'static str,
-    log_queue_fill: Option<LogQueueFillFn>,
+    log_queue_fill_fn: Option<LogQueueFillFn>,
     pending_by_topic: Mutex<PendingByTopic>,
     /// Notified when a topic gets its first pending documents or fills a batch.
     documents_notify: Notify,
@@ -97,7 +97,7 @@ impl FullTextIndexer {
             } else {
                 segment_dir
             },
-            log_queue_fill: (settings.indexer_priority == IndexPriority::Dynamic)
+            log_queue_fill_fn: (settings.indexer_priority == IndexPriority::Dynamic)
                 .then_some(pressure),
             pending_by_topic: Mutex::default(),
             documents_notify: Notify::new(),
@@ -178,7 +178,7 @@ impl IndexerShared {
         bytes: u64,
     ) -> io::Result<()> {
         let mut tries = 0;
-        while self.is_log_busy() && tries < MAX_INDEX_ATTEMPTS {
+        while self.is_log_busy() && tries < MAX_ATTEMPTS_PER_BATCH {
             tries += 1;
             self.host.clock().sleep(BUSY_LOG_BACKOFF).await;
         }
@@ -189,7 +189,7 @@ impl IndexerShared {
                 Err(why) if why.kind() == io::ErrorKind::ResourceBusy => {
                     self.host.emit(BrokerEvent::IndexLockBusy { topic: topic.clone() });
                     tries += 1;
-                    if tries == MAX_INDEX_ATTEMPTS {
+                    if tries == MAX_ATTEMPTS_PER_BATCH {
                         return Ok(());
                     }
                     self.host.clock().sleep(LOCK_BACKOFF).await;
@@ -216,7 +216,7 @@ impl IndexerShared {
 
     /// Whether the log's queue is so full that indexing should back off.
     fn is_log_busy(&self) -> bool {
-        let load = self.log_queue_fill.as_ref().map(|pressure| pressure());
+        let load = self.log_queue_fill_fn.as_ref().map(|pressure| pressure());
         load.is_some_and(|(waiting, capacity)| waiting > capacity / 2)
     }
 

@@ -85,7 +85,7 @@ pub(crate) struct Partition {
     role: ReplicaRole,
     high_watermark: i64,
     /// The high watermark last emitted as an event in the current role.
-    emitted_watermark: Option<i64>,
+    emitted_high_watermark: Option<i64>,
 }
 
 impl Partition {
@@ -100,7 +100,7 @@ impl Partition {
             partition_epoch: -1,
             role: ReplicaRole::Leaderless,
             high_watermark: start,
-            emitted_watermark: None,
+            emitted_high_watermark: None,
         }
     }
 
@@ -227,7 +227,7 @@ impl Partition {
     }
 
     /// The offset below which acks=all requests can be acknowledged.
-    pub(crate) fn replicated_offset(&self) -> i64 {
+    pub(crate) fn acks_all_offset(&self) -> i64 {
         let ReplicaRole::Leader(leading) = &self.role else { return self.high_watermark };
         let nth_highest_end = |n: usize, isr_only: bool| {
             let followers = leading.followers.iter();
@@ -286,7 +286,7 @@ impl Partition {
             _ => {}
         }
         (self.leader_epoch, self.partition_epoch) = (state.leader_epoch, state.partition_epoch);
-        self.emitted_watermark = None;
+        self.emitted_high_watermark = None;
         self.role = match state.leader {
             leader if leader == self.rules.broker_id => {
                 self.become_leader((state, fenced), ends, now, &mut effects)
@@ -401,7 +401,7 @@ impl Partition {
         known.last_fetch_time_and_log_end = (now, end);
         if known.end_offset != offset {
             let in_sync = leading.isr.contains(&follower);
-            effects.follower_ack = Some((known.end_offset, offset, in_sync));
+            effects.received_follower_ack = Some((known.end_offset, offset, in_sync));
             known.end_offset = offset;
             self.advance_watermark(&mut effects);
         }
@@ -548,8 +548,8 @@ impl Partition {
     }
 
     fn emit_watermark(&mut self, effects: &mut PartitionEffects) {
-        if self.emitted_watermark != Some(self.high_watermark) {
-            self.emitted_watermark = Some(self.high_watermark);
+        if self.emitted_high_watermark != Some(self.high_watermark) {
+            self.emitted_high_watermark = Some(self.high_watermark);
             effects.events.push(Event::Watermark {
                 place: self.id.clone(),
                 epoch: self.leader_epoch,

@@ -70,8 +70,8 @@ fn watermark_is_minimum_end_offset_of_isr() {
     assert_eq!(partition.consumer_fetch_limit(), Ok(0));
     let effects = partition.on_follower_fetch((3, 1), 4, mono_from_ms(1)).unwrap();
     assert_eq!(event_names(&effects), ["watermark"]);
-    assert_eq!((partition.consumer_fetch_limit(), partition.replicated_offset()), (Ok(4), 4));
-    assert_eq!(effects.follower_ack, Some((-1, 4, true)));
+    assert_eq!((partition.consumer_fetch_limit(), partition.acks_all_offset()), (Ok(4), 4));
+    assert_eq!(effects.received_follower_ack, Some((-1, 4, true)));
 }
 
 #[test]
@@ -222,9 +222,9 @@ fn two_without_self_waits_for_two_followers() {
     );
     append_durably(&mut partition, 10);
     partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
-    assert_eq!((partition.replicated_offset(), partition.consumer_fetch_limit()), (-1, Ok(10)));
+    assert_eq!((partition.acks_all_offset(), partition.consumer_fetch_limit()), (-1, Ok(10)));
     partition.on_follower_fetch((3, 1), 6, mono_from_ms(1)).unwrap();
-    assert_eq!(partition.replicated_offset(), 6);
+    assert_eq!(partition.acks_all_offset(), 6);
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn injected_bugs_behave_as_described() {
     };
     let none = InjectedBugs::default();
     let partition = grown(with_bugs(InjectedBugs { all_means_min_isr: true, ..none }));
-    assert_eq!((partition.replicated_offset(), partition.consumer_fetch_limit()), (8, Ok(0)));
+    assert_eq!((partition.acks_all_offset(), partition.consumer_fetch_limit()), (8, Ok(0)));
     let partition = grown(with_bugs(InjectedBugs { watermark_is_furthest: true, ..none }));
     assert_eq!(partition.consumer_fetch_limit(), Ok(9));
     let partition = grown(with_bugs(InjectedBugs { fetch_beyond_watermark: true, ..none }));
@@ -369,14 +369,18 @@ fn delayed_fetch_is_ignored_unless_follower_restarted() {
     let mut partition = leader_partition(&[1, 2], 0);
     append_durably(&mut partition, 10);
     partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
-    assert_eq!(partition.replicated_offset(), 10);
+    assert_eq!(partition.acks_all_offset(), 10);
     let effects = partition.on_follower_fetch((2, 1), 4, mono_from_ms(2)).unwrap();
-    assert!(effects.follower_ack.is_none() && effects.isr_proposal.is_none());
+    assert!(effects.received_follower_ack.is_none() && effects.isr_proposal.is_none());
     let effects = partition.on_follower_fetch((2, 5), 4, mono_from_ms(3)).unwrap();
-    assert_eq!(effects.follower_ack, Some((10, 4, true)), "the restarted follower lost records");
+    assert_eq!(
+        effects.received_follower_ack,
+        Some((10, 4, true)),
+        "the restarted follower lost records"
+    );
     let effects = partition.on_follower_fetch((2, 1), 10, mono_from_ms(4)).unwrap();
     assert!(
-        effects.follower_ack.is_none() && effects.isr_proposal.is_none(),
+        effects.received_follower_ack.is_none() && effects.isr_proposal.is_none(),
         "a fetch from before the restart is ignored"
     );
 }

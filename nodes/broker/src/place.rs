@@ -5,7 +5,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use host::{DigestField, DigestWriter};
+use host::{DigestField, DigestInputBuffer};
 
 /// Identifies a partition by its topic name and index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,7 +24,7 @@ impl PartitionId {
 }
 
 impl DigestField for PartitionId {
-    fn note(&self, facts: &mut DigestWriter<'_>) {
+    fn note(&self, facts: &mut DigestInputBuffer<'_>) {
         facts.text(&self.topic).num(u64::from(self.partition));
     }
 }

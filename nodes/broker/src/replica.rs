@@ -20,7 +20,7 @@ use crate::config::BrokerSettings;
 use crate::control::{ControlPlane, MetadataImage, PartitionState, TopicOverrides};
 use crate::event::BrokerEvent as Event;
 use crate::hot_log::HotPathLogger;
-use crate::log::{AppendError, CacheBudget, LogNotification, LogPolicy, PartitionLog};
+use crate::log::{AppendError, CacheBudget, LogNotification, LogRetentionPolicy, PartitionLog};
 use crate::partition::{EndOffsets, IsrProposal, Partition, PartitionEffects};
 use crate::place::PartitionId;
 use crate::retention::RetentionWatchList;
@@ -61,7 +61,7 @@ pub(crate) struct Replica {
     context: Arc<ReplicaContext>,
     weak_self: Weak<Replica>,
     state: Mutex<ReplicaState>,
-    size_limits: Mutex<SizeLimits>,
+    batch_size_limits: Mutex<SizeLimits>,
     role_lock: RwLock<()>,
     /// Notified when a follower's log start offset changes.
     log_start_notify: Notify,
@@ -115,7 +115,7 @@ impl Replica {
             Mutex::new(ReplicaState { partition, waiting_requests: WaitingRequests::default() });
         let context = common.clone();
         let gate = RwLock::new(());
-        let size_limits = Mutex::new(SizeLimits::from_settings(own));
+        let batch_size_limits = Mutex::new(SizeLimits::from_settings(own));
         let replica = Arc::new_cyclic(|me: &Weak<Replica>| {
             let weak_self = me.clone();
             let begun = Notify::new();
@@ -125,7 +125,7 @@ impl Replica {
                 context,
                 weak_self,
                 state,
-                size_limits,
+                batch_size_limits,
                 role_lock: gate,
                 log_start_notify: begun,
             }
@@ -141,7 +141,7 @@ impl Replica {
     }
 
     /// Runs a state change under the lock and applies its effects.
-    fn update_partition(&self, change: impl FnOnce(&mut Partition) -> PartitionEffects) {
+    fn with_partition_mut(&self, change: impl FnOnce(&mut Partition) -> PartitionEffects) {
         let mut state = self.state.lock();
         let effects = change(&mut state.partition);
         self.apply_effects(&mut state, effects);
@@ -160,7 +160,7 @@ impl Replica {
         if effects.leader_epoch_ended || role_changed {
             state.waiting_requests.wake_all_watchers();
         }
-        if let Some((from, to, in_sync)) = effects.follower_ack
+        if let Some((from, to, in_sync)) = effects.received_follower_ack
             && self.rules().registers_waiter_late
             && state.waiting_requests.record_follower_ack(from, to, in_sync)
         {
@@ -171,7 +171,7 @@ impl Replica {
         let partition = &state.partition;
         state
             .waiting_requests
-            .complete_up_to(partition.durable_offset(), partition.replicated_offset());
+            .complete_up_to(partition.durable_offset(), partition.acks_all_offset());
         state.waiting_requests.wake_ready_watchers(
             self.follower_fetch_limit(),
             partition.consumer_fetch_limit().unwrap_or(i64::MIN),
@@ -184,7 +184,7 @@ impl Replica {
     fn on_log_progress(&self, progress: LogNotification) {
         match progress {
             LogNotification::DurableBefore(end) => {
-                self.update_partition(|partition| partition.on_fsync(end))
+                self.with_partition_mut(|partition| partition.on_fsync(end))
             }
             LogNotification::RetentionEnabled => {
                 RetentionWatchList::watch(&self.context, &self.weak_self)
@@ -217,12 +217,12 @@ impl Replica {
         let ReplicaContext { host, control_plane, .. } = &*self.context;
         while self.state.lock().partition.has_pending_isr(leader_epoch, partition_epoch) {
             let result = control_plane
-                .alter_partition(&self.partition_id, leader_epoch, partition_epoch, &isr)
+                .request_isr_change(&self.partition_id, leader_epoch, partition_epoch, &isr)
                 .await;
             let code = match result {
                 Ok((isr, version)) => {
                     return self
-                        .update_partition(|p| p.on_isr_confirmed(leader_epoch, isr, version));
+                        .with_partition_mut(|p| p.on_isr_confirmed(leader_epoch, isr, version));
                 }
                 Err(error) => error.0,
             };
@@ -254,7 +254,7 @@ impl Replica {
             false => None,
         };
         let now = self.context.host.now();
-        self.update_partition(|partition| {
+        self.with_partition_mut(|partition| {
             // Read the offsets under the lock, so that any later fsync is reported to the new role.
             let ends = EndOffsets {
                 log_end: self.log.end_offset(),
@@ -275,14 +275,14 @@ impl Replica {
     /// Stops leading or following before shutdown.
     pub(crate) async fn resign_for_shutdown(&self) {
         let _exclusive = self.role_lock.write().await;
-        self.update_partition(Partition::resign_for_shutdown);
+        self.with_partition_mut(Partition::resign_for_shutdown);
     }
 
     /// Stops serving requests and closes the log, because the topic was deleted.
     pub(crate) async fn close_as_deleted(&self) {
         {
             let _exclusive = self.role_lock.write().await;
-            self.update_partition(Partition::mark_deleted);
+            self.with_partition_mut(Partition::mark_deleted);
         }
         self.log.close().await;
     }
@@ -293,10 +293,10 @@ impl Replica {
         self.state.lock().partition.set_min_isr(usize::try_from(min_isr).unwrap_or(1));
         let max_message_bytes =
             u64::try_from(settings.effective_value("max.message.bytes", own)).unwrap_or(0);
-        *self.size_limits.lock() = SizeLimits::new(max_message_bytes, own.request_max.0);
+        *self.batch_size_limits.lock() = SizeLimits::new(max_message_bytes, own.request_max.0);
         // A negative value means unlimited.
         let limit = |key| u64::try_from(settings.effective_value(key, own)).ok();
-        self.log.set_policy(LogPolicy {
+        self.log.set_policy(LogRetentionPolicy {
             retention_age: limit("retention.ms").map(Duration::from_millis),
             retention_bytes: limit("retention.bytes"),
             segment_bytes: limit("segment.bytes").unwrap_or(own.segment.0),
@@ -304,8 +304,8 @@ impl Replica {
     }
 
     /// The size limits for produced batches.
-    pub(crate) fn size_limits(&self) -> SizeLimits {
-        *self.size_limits.lock()
+    pub(crate) fn batch_size_limits(&self) -> SizeLimits {
+        *self.batch_size_limits.lock()
     }
 
     /// Proposes an ISR shrink if a follower has lagged for too long.
@@ -329,7 +329,7 @@ impl Replica {
     ) -> Result<AppendedBatch, (ResponseError, &'static str)> {
         // Wait before taking the role lock, so that backpressure on a producer cannot delay a role
         // change.
-        self.log.wait_for_capacity().await;
+        self.log.wait_for_queue_space().await;
         let _shared = self.role_lock.read().await;
         let leader_epoch = {
             let partition = &self.state.lock().partition;
@@ -381,7 +381,7 @@ impl Replica {
                 || others.is_none()
             {
                 let durable = state.partition.durable_offset();
-                let replicated = state.partition.replicated_offset();
+                let replicated = state.partition.acks_all_offset();
                 let key = state.waiting_requests.register_waiter(end, condition, pending, part);
                 state.waiting_requests.complete_up_to(durable, replicated);
                 return Some(key);
@@ -396,7 +396,11 @@ impl Replica {
         let replica = self.weak_self.upgrade()?;
         let pending = pending.clone();
         let register = async move {
-            replica.state.lock().waiting_requests.register_reserved(key, condition, &pending, part);
+            replica
+                .state
+                .lock()
+                .waiting_requests
+                .register_reserved_waiter(key, condition, &pending, part);
         };
         drop(thread.spawn("note_wait", register));
         Some(key)
@@ -592,7 +596,7 @@ impl Replica {
     /// Applies a high watermark received from a leader, given as (id, leader epoch).
     pub(crate) fn on_leader_watermark(&self, leader: (i32, i32), watermark: i64) {
         let end = self.log.end_offset();
-        self.update_partition(|partition| partition.on_leader_watermark(leader, watermark, end));
+        self.with_partition_mut(|partition| partition.on_leader_watermark(leader, watermark, end));
     }
 
     /// Empties the log and restarts it at `base`, because the leader has no earlier records. The

@@ -98,7 +98,7 @@ impl ReplicaManager {
                 places.push((place, 0));
             }
             if let (Some(mark), Some((_, known))) =
-                (parse_incarnation_file_name(file), places.last_mut())
+                (parse_topic_marker_name(file), places.last_mut())
             {
                 *known = mark;
             }
@@ -124,7 +124,7 @@ impl ReplicaManager {
             // directory has any other file.
             host.disk()
                 .open(
-                    &format!("log/{place}/{mark}{INCARNATION_FILE_SUFFIX}"),
+                    &format!("log/{place}/{mark}{TOPIC_MARKER_SUFFIX}"),
                     OpenMode::CreateIfMissing,
                 )
                 .await?;
@@ -252,7 +252,7 @@ impl ReplicaManager {
 
     /// Returns the number of writes waiting for fsync in the log with the longest queue, and that
     /// queue's capacity.
-    pub(crate) fn longest_queue_fill(&self) -> (u64, u64) {
+    pub(crate) fn max_queue_len_and_capacity(&self) -> (u64, u64) {
         let fills =
             self.all_replicas().into_iter().map(|replica| replica.log.queue_len_and_capacity());
         fills.max().unwrap_or((0, 1))
@@ -282,11 +282,11 @@ fn parse_log_path(name: &str) -> Option<(PartitionId, &str)> {
 }
 
 /// The suffix of the marker file that identifies a directory's topic.
-const INCARNATION_FILE_SUFFIX: &str = ".topic";
+const TOPIC_MARKER_SUFFIX: &str = ".topic";
 
 /// Returns the topic's marker id if `file` is a marker file.
-fn parse_incarnation_file_name(file: &str) -> Option<u64> {
-    file.strip_suffix(INCARNATION_FILE_SUFFIX)?.parse().ok()
+fn parse_topic_marker_name(file: &str) -> Option<u64> {
+    file.strip_suffix(TOPIC_MARKER_SUFFIX)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -299,9 +299,9 @@ mod tests {
         assert_eq!(place, Some((PartitionId::new("a-b.c", 12), "00000000000000000000.log")));
         assert_eq!(
             (
-                parse_incarnation_file_name("17.topic"),
-                parse_incarnation_file_name("x.topic"),
-                parse_incarnation_file_name("17.log")
+                parse_topic_marker_name("17.topic"),
+                parse_topic_marker_name("x.topic"),
+                parse_topic_marker_name("17.log")
             ),
             (Some(17), None, None)
         );

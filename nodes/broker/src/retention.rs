@@ -51,7 +51,7 @@ impl RetentionWatchList {
         }
     }
 
-    fn live_replicas(&self) -> Vec<Arc<Replica>> {
+    fn undropped_replicas(&self) -> Vec<Arc<Replica>> {
         let mut watched = self.replicas.lock();
         let Some(watched) = &mut *watched else { return Vec::new() };
         watched.retain(|replica| replica.strong_count() > 0);
@@ -69,7 +69,7 @@ async fn enforce_retention(common: Arc<ReplicaContext>) {
         let now = clock.now();
         let elapsed = now.since(std::mem::replace(&mut last_check, now));
         let mut next = SegmentAges::default();
-        for replica in common.retention_watch_list.live_replicas() {
+        for replica in common.retention_watch_list.undropped_replicas() {
             let policy = replica.log.policy();
             if !policy.has_retention_limit() {
                 continue;

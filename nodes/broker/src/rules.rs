@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use host::Host;
 
-use crate::config::{BrokerSettings, Quorum, UncleanStop, WaiterRegistration, WatermarkFrom};
+use crate::config::{
+    AcksAllRule, BrokerSettings, UncleanStopPolicy, WaiterRegistrationOrder, WatermarkFrom,
+};
 
 host::plants! {
     /// Injected bugs that the checks must catch, each with its description.
@@ -69,10 +71,10 @@ impl ReplicationRules {
             broker_id,
             min_isr: own.min_insync_replicas as usize,
             follower_lag_max: own.replica_lag_max,
-            strict_min_isr: own.unclean_stop == UncleanStop::Distrusted,
+            strict_min_isr: own.unclean_stop == UncleanStopPolicy::Distrusted,
             watermark_from_metadata: own.watermark_from == WatermarkFrom::Metadata,
-            needs_two_followers: own.quorum == Quorum::TwoWithoutSelf,
-            registers_waiter_late: own.register == WaiterRegistration::After,
+            needs_two_followers: own.quorum == AcksAllRule::TwoWithoutSelf,
+            registers_waiter_late: own.register == WaiterRegistrationOrder::After,
             injected_bugs: InjectedBugs::of(host),
         }
     }

@@ -1,4 +1,4 @@
-//! Request handling, in two steps. `begin_request` runs as soon as a request is read, and
+//! Request handling, in two steps. `begin_handling_request` runs as soon as a request is read, and
 //! `build_response` runs when the request is next in the connection's response order. Only Produce
 //! does any work in the first step: it appends its records.
 //!
@@ -43,7 +43,7 @@ pub(crate) struct ConnectedClient {
 /// A request that is queued for its response.
 pub(crate) enum QueuedRequest {
     /// A produce request whose records have been appended.
-    Produce(AppendedProduce),
+    ProduceAwaitingAck(AppendedProduce),
     /// A request that has not been processed yet.
     Unprocessed(DecodedRequest),
     /// A response that is already encoded.
@@ -88,7 +88,7 @@ fn find_replica(
     if let Some(replica) = broker.replicas.get(topic, partition) {
         return Ok(replica);
     }
-    let image = broker.control_plane.metadata().unfiltered_image();
+    let image = broker.control_plane.metadata().image_for_clients();
     let known = u32::try_from(partition).is_ok_and(|p| image.partition(topic, p).is_some());
     Err(if known {
         ResponseError::NotLeaderOrFollower
@@ -114,7 +114,7 @@ async fn wait_for_leader_replica(
     // A broker that polls for leadership changes does not wait.
     let gets_pushed_updates = broker.settings.discovery_interval.is_zero();
     let may_lead_soon = || {
-        let image = broker.control_plane.metadata().unfiltered_image();
+        let image = broker.control_plane.metadata().image_for_clients();
         let number = u32::try_from(partition).unwrap_or(u32::MAX);
         let leader =
             |partition: &PartitionState| partition.leader == replicas.context.rules.broker_id;
@@ -151,7 +151,7 @@ async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteT
         let PartitionId { topic, partition } = &copy.partition_id;
         let current = broker.replicas.get(topic, *partition as i32);
         let deleted =
-            !broker.control_plane.metadata().unfiltered_image().topics.contains_key(topic);
+            !broker.control_plane.metadata().image_for_clients().topics.contains_key(topic);
         deleted && current.is_some_and(|current| Arc::ptr_eq(&current, copy))
     };
     loop {
@@ -165,7 +165,7 @@ async fn delete_topics(broker: &Broker, request: DeleteTopicsRequest) -> DeleteT
 }
 
 /// Runs the first step of handling a request, which appends the records of a Produce.
-pub(crate) async fn begin_request(
+pub(crate) async fn begin_handling_request(
     broker: &Arc<Broker>,
     thread: &Thread,
     request: DecodedRequest,
@@ -191,7 +191,9 @@ pub(crate) async fn build_response(
     caller: &ConnectedClient,
 ) -> HandlerResult {
     match queued {
-        QueuedRequest::Produce(produce) => produce.wait_and_respond(broker, thread).await,
+        QueuedRequest::ProduceAwaitingAck(produce) => {
+            produce.wait_and_respond(broker, thread).await
+        }
         QueuedRequest::Unprocessed(request) => dispatch_request(broker, request, caller).await,
         QueuedRequest::EncodedResponse(class, frame) => Ok(Some((class, frame))),
     }
@@ -268,7 +270,7 @@ async fn dispatch_request(
         Kind::AllocateProducerIds(body) => {
             controller_call!(AllocateProducerIds AllocateProducerIds body)
         }
-        // Produce is handled in `begin_request`.
+        // Produce is handled in `begin_handling_request`.
         Kind::Produce(_) => Err(io::ErrorKind::InvalidInput.into()),
     };
     Ok(Some((class, frame?)))

@@ -21,8 +21,8 @@ use tokio::sync::Notify;
 use crate::Config;
 use crate::batch::SizeLimits;
 use crate::channel::BrokerChannel;
-use crate::config::{BrokerSettings, UncleanStop};
-use crate::connection::{self, RequestQueue};
+use crate::config::{BrokerSettings, UncleanStopPolicy};
+use crate::connection::{self, ResponseQueue};
 use crate::control::{
     self, ControlPlane, ControllerRequest, ControllerResponse, ControllerResponseFuture,
     ControllerTransport, MetadataImage,
@@ -36,7 +36,7 @@ use crate::replica::ReplicaContext;
 use crate::replicas::{CLEAN_SHUTDOWN_FILE, ReplicaManager};
 use crate::retention::RetentionWatchList;
 use crate::rules::ReplicationRules;
-use crate::watermark::WatermarkUpdater;
+use crate::watermark::WatermarkPropagator;
 
 /// Delay after a failed `accept`.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -50,7 +50,7 @@ const WORKER_THREAD_NAMES: &str = "\
 
 /// An open connection.
 struct OpenConnection {
-    request_queue: Arc<RequestQueue>,
+    request_queue: Arc<ResponseQueue>,
     receive_task: Task,
     respond_task: Task,
 }
@@ -61,11 +61,11 @@ pub(crate) struct Broker {
     pub(crate) settings: BrokerSettings,
     pub(crate) size_limits: SizeLimits,
     pub(crate) control_plane: ControlPlane,
-    pub(crate) groups: GroupCoordinator,
+    pub(crate) group_coordinator: GroupCoordinator,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) hot_path_logger: HotPathLogger,
     pub(crate) full_text_indexer: FullTextIndexer,
-    pub(crate) watermark_updater: WatermarkUpdater<ControlPlane>,
+    pub(crate) watermark_updater: WatermarkPropagator<ControlPlane>,
     worker_threads: Vec<Thread>,
     next_unique_id: AtomicU64,
     connections: Mutex<BTreeMap<u64, OpenConnection>>,
@@ -82,7 +82,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let peers = PeerConnections {
         host: host.clone(),
         thread: host.thread("control"),
-        slots: Mutex::default(),
+        connection_by_addr: Mutex::default(),
     };
     let control_plane =
         control::start_control_plane(&host, &config, &members, Box::new(peers)).await?;
@@ -106,8 +106,9 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         .map(|name| host.thread(name));
     let replicas = Arc::new(ReplicaManager::new(common, &settings));
     let weak_replicas = Arc::downgrade(&replicas);
-    let pressure =
-        move || weak_replicas.upgrade().map_or((0, 1), |replicas| replicas.longest_queue_fill());
+    let pressure = move || {
+        weak_replicas.upgrade().map_or((0, 1), |replicas| replicas.max_queue_len_and_capacity())
+    };
     let broker = Arc::new(Broker {
         size_limits: SizeLimits::from_settings(&settings),
         full_text_indexer: FullTextIndexer::start(&host, &settings, Arc::new(pressure)),
@@ -115,8 +116,12 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         worker_threads: workers.collect(),
         next_unique_id: AtomicU64::new(0),
         connections: Mutex::default(),
-        watermark_updater: WatermarkUpdater::start(&host, &settings, control_plane.clone()),
-        groups: GroupCoordinator::new(&host, &control_plane, settings.group_initial_delay),
+        watermark_updater: WatermarkPropagator::start(&host, &settings, control_plane.clone()),
+        group_coordinator: GroupCoordinator::new(
+            &host,
+            &control_plane,
+            settings.group_initial_delay,
+        ),
         host,
         settings,
         control_plane,
@@ -187,7 +192,7 @@ impl Broker {
     async fn follow_metadata(self: &Arc<Broker>) -> io::Error {
         let clean_shutdown = match self.replicas.open_existing_logs().await {
             Ok(clean_shutdown) => {
-                clean_shutdown || self.settings.unclean_stop == UncleanStop::Trusted
+                clean_shutdown || self.settings.unclean_stop == UncleanStopPolicy::Trusted
             }
             Err(error) => return error,
         };
@@ -207,7 +212,7 @@ impl Broker {
                 self.host.emit(BrokerEvent::Serving);
                 tasks = self.control_plane.spawn_tasks(empty);
                 tasks.push(
-                    self.worker_threads[0].spawn("isr_look", check_follower_lag(self.clone())),
+                    self.worker_threads[0].spawn("isr_look", run_follower_lag_checks(self.clone())),
                 );
             }
             if self.settings.discovery_interval.is_zero() {
@@ -246,7 +251,7 @@ impl Broker {
         if outcome.is_ok() {
             self.replicas.close().await;
             let intact = self.replicas.context.first_log_failure.lock().is_none();
-            if intact && self.settings.unclean_stop == UncleanStop::Distrusted {
+            if intact && self.settings.unclean_stop == UncleanStopPolicy::Distrusted {
                 self.mark_clean_shutdown().await?;
             }
         }
@@ -289,7 +294,7 @@ fn with_recovery_advice(why: &io::Error, brokers: usize) -> io::Error {
 }
 
 /// Periodically checks every replica for lagging followers.
-async fn check_follower_lag(broker: Arc<Broker>) {
+async fn run_follower_lag_checks(broker: Arc<Broker>) {
     loop {
         broker.host.clock().sleep(broker.settings.replica_lag_max / 2).await;
         for replica in broker.replicas.all_replicas() {
@@ -319,7 +324,7 @@ fn spawn_connection(broker: &Arc<Broker>, conn: Conn) {
     let thread = broker.worker_threads[number as usize % broker.worker_threads.len()].clone();
     let peer = conn.peer().to_string();
     let (tx, rx) = conn.split();
-    let line = Arc::new(RequestQueue::default());
+    let line = Arc::new(ResponseQueue::default());
     let mut open = broker.connections.lock();
     let node = broker.clone();
     let work = thread.clone();
@@ -349,7 +354,7 @@ type ConnectionSlot = Arc<tokio::sync::Mutex<Option<BrokerChannel>>>;
 struct PeerConnections {
     host: Host,
     thread: Thread,
-    slots: Mutex<BTreeMap<Addr, ConnectionSlot>>,
+    connection_by_addr: Mutex<BTreeMap<Addr, ConnectionSlot>>,
 }
 
 impl ControllerTransport for PeerConnections {
@@ -362,7 +367,7 @@ impl ControllerTransport for PeerConnections {
         let host = self.host.clone();
         let thread = self.thread.clone();
         let to = to.clone();
-        let mut known = self.slots.lock();
+        let mut known = self.connection_by_addr.lock();
         let slot = known.entry(to.clone()).or_default().clone();
         drop(known);
         Box::pin(async move {

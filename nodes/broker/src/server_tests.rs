@@ -85,11 +85,15 @@ async fn create_topic(
     (response.error_code, response.error_message.map(|why| why.to_string()).unwrap_or_default())
 }
 
-async fn produce(channel: &BrokerChannel, name: &str, batch: Bytes) -> PartitionProduceResponse {
-    produce_with_version(9, channel, name, batch).await
+async fn send_produce(
+    channel: &BrokerChannel,
+    name: &str,
+    batch: Bytes,
+) -> PartitionProduceResponse {
+    send_produce_with_version(9, channel, name, batch).await
 }
 
-async fn produce_with_version(
+async fn send_produce_with_version(
     version: i16,
     channel: &BrokerChannel,
     name: &str,
@@ -116,7 +120,7 @@ fn new_topic_accepts_records_and_oversized_batch_keeps_connection_open() {
             let name = format!("new-{number}");
             assert_eq!(create_topic(&channel, &name, 3, 1).await, (0, String::new()));
             assert_eq!(
-                produce(&channel, &name, single_record_batch(Codec::None)).await.error_code,
+                send_produce(&channel, &name, single_record_batch(Codec::None)).await.error_code,
                 0,
                 "{name}"
             );
@@ -125,11 +129,11 @@ fn new_topic_accepts_records_and_oversized_batch_keeps_connection_open() {
         let mut long = vec![0; 64 << 20];
         long[8..12].copy_from_slice(&((64 << 20) - 12i32).to_be_bytes());
         long[16] = 2;
-        let response = produce(&channel, "new-0", long.into()).await;
+        let response = send_produce(&channel, "new-0", long.into()).await;
         assert_eq!((response.error_code, response.base_offset), (10, -1));
         let why = response.error_message.unwrap();
         assert!(why.contains("67108864") && why.contains("1048588"), "{why}");
-        let response = produce(&channel, "new-0", single_record_batch(Codec::None)).await;
+        let response = send_produce(&channel, "new-0", single_record_batch(Codec::None)).await;
         assert_eq!(
             (response.error_code, response.base_offset),
             (0, 1),
@@ -140,7 +144,7 @@ fn new_topic_accepts_records_and_oversized_batch_keeps_connection_open() {
 
 /// Produces one record and returns the error code and base offset.
 async fn produce_one_record(channel: &BrokerChannel) -> (i16, i64) {
-    let response = produce(channel, "t", single_record_batch(Codec::None)).await;
+    let response = send_produce(channel, "t", single_record_batch(Codec::None)).await;
     (response.error_code, response.base_offset)
 }
 
@@ -204,11 +208,11 @@ fn create_topics_errors_explain_the_cause() {
 fn unsupported_and_unknown_cases_match_kafka() {
     with_broker("codes", |channel| async move {
         create_topic(&channel, "t", 1, 1).await;
-        produce(&channel, "t", single_record_batch(Codec::None)).await;
+        send_produce(&channel, "t", single_record_batch(Codec::None)).await;
         // Produce versions before 7 must not send zstd batches.
         for (version, code) in [(6, 76), (7, 0)] {
             let response =
-                produce_with_version(version, &channel, "t", single_record_batch(Codec::Zstd))
+                send_produce_with_version(version, &channel, "t", single_record_batch(Codec::Zstd))
                     .await;
             assert_eq!(response.error_code, code, "version {version}");
         }
@@ -262,7 +266,7 @@ fn delete_records_is_limited_by_high_watermark() {
     with_broker("deletes", |channel| async move {
         create_topic(&channel, "t", 1, 1).await;
         for _ in 0..3 {
-            produce(&channel, "t", single_record_batch(Codec::None)).await;
+            send_produce(&channel, "t", single_record_batch(Codec::None)).await;
         }
         let mut results = Vec::new();
         // -1 means the high watermark.
@@ -284,7 +288,7 @@ fn delete_records_is_limited_by_high_watermark() {
         let response = channel.call(1, &request).await.unwrap();
         assert_eq!(response.topics[0].partitions[0].offset, 3);
 
-        let next = produce(&channel, "t", single_record_batch(Codec::None)).await;
+        let next = send_produce(&channel, "t", single_record_batch(Codec::None)).await;
         assert_eq!((next.base_offset, next.log_start_offset), (3, 3));
         for (offset, code) in [(2, 1), (3, 0)] {
             let part = FetchPartition::default().with_fetch_offset(offset);

@@ -98,7 +98,7 @@ struct ProduceWaiter {
     pending_produce: Arc<PendingProduce>,
     outcome_index: usize,
     /// The number of followers that have acknowledged since the waiter was registered.
-    follower_ack_count: u32,
+    follower_acks_received: u32,
 }
 
 #[derive(Debug)]
@@ -118,7 +118,7 @@ pub(crate) struct WaitingRequests {
     last_waiter_seq: u64,
     produce_waiters: BTreeMap<ProduceWaiterKey, ProduceWaiter>,
     /// Waiters that are not registered yet, although followers can already fetch their records.
-    reserved_keys: BTreeMap<ProduceWaiterKey, ()>,
+    reserved_waiter_keys: BTreeMap<ProduceWaiterKey, ()>,
     fetch_watchers: Vec<FetchWatcher>,
 }
 
@@ -144,10 +144,10 @@ impl WaitingRequests {
         outcome_index: usize,
     ) {
         let pending_produce = pending.clone();
-        let follower_ack_count = 0;
+        let follower_acks_received = 0;
         self.produce_waiters.insert(
             key,
-            ProduceWaiter { condition, pending_produce, outcome_index, follower_ack_count },
+            ProduceWaiter { condition, pending_produce, outcome_index, follower_acks_received },
         );
     }
 
@@ -155,26 +155,27 @@ impl WaitingRequests {
     /// waiter is registered later.
     pub(crate) fn reserve_waiter_key(&mut self, end: i64) -> ProduceWaiterKey {
         self.last_waiter_seq += 1;
-        self.reserved_keys.insert((end, self.last_waiter_seq), ());
+        self.reserved_waiter_keys.insert((end, self.last_waiter_seq), ());
         (end, self.last_waiter_seq)
     }
 
     /// Registers the waiter for a reserved key, unless it was cancelled.
-    pub(crate) fn register_reserved(
+    pub(crate) fn register_reserved_waiter(
         &mut self,
         key: ProduceWaiterKey,
         condition: ProduceWaitCondition,
         pending: &Arc<PendingProduce>,
         part: usize,
     ) {
-        if self.reserved_keys.remove(&key).is_some() {
+        if self.reserved_waiter_keys.remove(&key).is_some() {
             self.insert_waiter(key, condition, pending, part);
         }
     }
 
     /// Cancels a waiter. Returns whether it was registered or reserved.
     pub(crate) fn cancel_waiter(&mut self, key: ProduceWaiterKey) -> bool {
-        self.reserved_keys.remove(&key).is_some() | self.produce_waiters.remove(&key).is_some()
+        self.reserved_waiter_keys.remove(&key).is_some()
+            | self.produce_waiters.remove(&key).is_some()
     }
 
     /// Completes the waiters whose condition is met by the `durable` and `replicated` offsets.
@@ -190,7 +191,7 @@ impl WaitingRequests {
                         ProduceWaitCondition::Durable => durable,
                         ProduceWaitCondition::Replicated => replicated,
                         ProduceWaitCondition::FollowerAcks { needed, .. }
-                            if waiter.follower_ack_count >= needed =>
+                            if waiter.follower_acks_received >= needed =>
                         {
                             replicated
                         }
@@ -218,14 +219,14 @@ impl WaitingRequests {
             else {
                 continue;
             };
-            waiter.follower_ack_count += u32::from(is_in_sync || !in_sync);
+            waiter.follower_acks_received += u32::from(is_in_sync || !in_sync);
         }
-        self.reserved_keys.range((from + 1, 0)..=(to, u64::MAX)).next().is_some()
+        self.reserved_waiter_keys.range((from + 1, 0)..=(to, u64::MAX)).next().is_some()
     }
 
     /// Fails all waiters because this broker lost leadership.
     pub(crate) fn fail_all_waiters(&mut self) {
-        self.reserved_keys.clear();
+        self.reserved_waiter_keys.clear();
         for waiter in std::mem::take(&mut self.produce_waiters).into_values() {
             waiter
                 .pending_produce
@@ -280,7 +281,7 @@ impl WaitingRequests {
 mod tests {
     use super::*;
 
-    fn current_outcomes(pendings: &[Arc<PendingProduce>]) -> Vec<Option<ProduceWaitOutcome>> {
+    fn produce_wait_outcomes(pendings: &[Arc<PendingProduce>]) -> Vec<Option<ProduceWaitOutcome>> {
         pendings.iter().map(|p| p.outcome(0)).collect()
     }
 
@@ -292,14 +293,17 @@ mod tests {
         waits.register_waiter(10, ProduceWaitCondition::Replicated, &pending[1], 0);
         waits.register_waiter(20, ProduceWaitCondition::Durable, &pending[2], 0);
         waits.complete_up_to(15, 5);
-        assert_eq!(current_outcomes(&pending), [Some(ProduceWaitOutcome::AcksMet), None, None]);
+        assert_eq!(
+            produce_wait_outcomes(&pending),
+            [Some(ProduceWaitOutcome::AcksMet), None, None]
+        );
         waits.complete_up_to(15, 10);
         assert_eq!(
-            current_outcomes(&pending),
+            produce_wait_outcomes(&pending),
             [Some(ProduceWaitOutcome::AcksMet), Some(ProduceWaitOutcome::AcksMet), None]
         );
         waits.fail_all_waiters();
-        assert_eq!(current_outcomes(&pending)[2], Some(ProduceWaitOutcome::LeadershipLost));
+        assert_eq!(produce_wait_outcomes(&pending)[2], Some(ProduceWaitOutcome::LeadershipLost));
     }
 
     #[test]
@@ -320,9 +324,9 @@ mod tests {
         let exposed = waits.reserve_waiter_key(10);
         let condition = ProduceWaitCondition::FollowerAcks { needed: 2, isr_only: true };
         assert!(waits.record_follower_ack(0, 10, true), "the waiter was not registered yet");
-        waits.register_reserved(exposed, condition, &late, 0);
+        waits.register_reserved_waiter(exposed, condition, &late, 0);
         let exposed = waits.reserve_waiter_key(20);
-        waits.register_reserved(exposed, condition, &early, 0);
+        waits.register_reserved_waiter(exposed, condition, &early, 0);
         assert!(!waits.record_follower_ack(0, 20, true));
         assert!(
             !waits.record_follower_ack(0, 20, false),
@@ -337,7 +341,10 @@ mod tests {
             "a replica that joined the ISR does not have the records yet"
         );
         waits.complete_up_to(99, 99);
-        assert_eq!(current_outcomes(&[early, late]), [Some(ProduceWaitOutcome::AcksMet), None]);
+        assert_eq!(
+            produce_wait_outcomes(&[early, late]),
+            [Some(ProduceWaitOutcome::AcksMet), None]
+        );
     }
 
     #[test]

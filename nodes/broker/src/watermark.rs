@@ -24,7 +24,7 @@ use std::time::Duration;
 use host::{Host, Mono, Mutex, Reservation, Thread, Work};
 use tokio::sync::{Notify, oneshot};
 
-use crate::config::{BrokerSettings, WatermarkUpdate as How};
+use crate::config::{BrokerSettings, WatermarkUpdateMode as How};
 use crate::control::{AlterPartitionError, ControlPlane};
 use crate::event::BrokerEvent;
 use crate::place::PartitionId;
@@ -34,17 +34,17 @@ use crate::place::PartitionId;
 const PROPOSAL_TASK_BYTES: u64 = 512;
 
 /// The metadata store that receives high watermark updates.
-pub(crate) trait WatermarkStore: Send + Sync + 'static {
+pub(crate) trait WatermarkMetadataStore: Send + Sync + 'static {
     /// Stores the high watermark in this broker's memory immediately. A value below the current one
     /// is ignored.
-    fn set_local(&self, place: &PartitionId, end: i64);
+    fn raise_in_memory(&self, place: &PartitionId, end: i64);
     /// Submits all of `ends` in one proposal. Completes when it is committed to the metadata.
     fn propose(&self, ends: Vec<(PartitionId, i64)>)
     -> impl Future<Output = io::Result<()>> + Send;
 }
 
-impl WatermarkStore for ControlPlane {
-    fn set_local(&self, place: &PartitionId, end: i64) {
+impl WatermarkMetadataStore for ControlPlane {
+    fn raise_in_memory(&self, place: &PartitionId, end: i64) {
         self.metadata().raise_local_watermark(place, end);
     }
 
@@ -61,46 +61,46 @@ type ProposalResult = Result<(), io::ErrorKind>;
 
 /// High watermark updates that have not been proposed yet.
 #[derive(Default)]
-struct PendingWatermarks {
+struct UnproposedWatermarks {
     by_partition: BTreeMap<PartitionId, i64>,
     waiters: Vec<oneshot::Sender<ProposalResult>>,
 }
 
 /// The count and memory reservation of unfinished proposal tasks in `spawned` mode.
 #[derive(Default)]
-struct ProposalTaskUsage {
+struct PendingProposalTasks {
     task_count: u64,
     memory_reservation: Option<Reservation>,
 }
 
-struct WatermarkUpdaterShared<M> {
+struct WatermarkPropagatorShared<M> {
     mode: How,
     host: Host,
     store: M,
-    pending: Mutex<PendingWatermarks>,
+    pending: Mutex<UnproposedWatermarks>,
     pending_notify: Notify,
     /// The lock that all spawned proposal tasks contend for.
     proposal_lock: tokio::sync::Mutex<()>,
-    proposal_task_usage: Mutex<ProposalTaskUsage>,
+    proposal_task_memory: Mutex<PendingProposalTasks>,
 }
 
 /// Propagates the high watermarks of a broker's partitions to the metadata. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct WatermarkUpdater<M>(Arc<WatermarkUpdaterShared<M>>);
+pub(crate) struct WatermarkPropagator<M>(Arc<WatermarkPropagatorShared<M>>);
 
-impl<M: WatermarkStore> WatermarkUpdater<M> {
+impl<M: WatermarkMetadataStore> WatermarkPropagator<M> {
     /// Applies the broker's settings. In `logged` and `background` modes, also starts the proposer
     /// task on the `watermark` thread.
-    pub(crate) fn start(host: &Host, own: &BrokerSettings, store: M) -> WatermarkUpdater<M> {
+    pub(crate) fn start(host: &Host, own: &BrokerSettings, store: M) -> WatermarkPropagator<M> {
         let mode = own.watermark_update;
-        let inner = Arc::new(WatermarkUpdaterShared {
+        let inner = Arc::new(WatermarkPropagatorShared {
             mode,
             host: host.clone(),
             store,
             pending: Mutex::default(),
             pending_notify: Notify::new(),
             proposal_lock: tokio::sync::Mutex::new(()),
-            proposal_task_usage: Mutex::default(),
+            proposal_task_memory: Mutex::default(),
         });
         let thread = host.thread("watermark");
         match mode {
@@ -111,7 +111,7 @@ impl<M: WatermarkStore> WatermarkUpdater<M> {
             }
             _ => {}
         }
-        WatermarkUpdater(inner)
+        WatermarkPropagator(inner)
     }
 
     /// Records that the high watermark is now `end`. A task on `thread` must call this before it
@@ -134,7 +134,7 @@ impl<M: WatermarkStore> WatermarkUpdater<M> {
             inner.propose_and_wait(place, end).await?;
         } else {
             let apply = Work { kind: "metadata_apply", bytes: 0 };
-            thread.run_job(apply, || inner.store.set_local(place, end)).await;
+            thread.run_job(apply, || inner.store.raise_in_memory(place, end)).await;
         }
         match inner.mode {
             How::Spawned => {
@@ -149,7 +149,7 @@ impl<M: WatermarkStore> WatermarkUpdater<M> {
     }
 }
 
-impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
+impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
     /// Emits `WatermarkNoted` with the duration of the blocking part of the update.
     fn emit_updated(&self, place: PartitionId, end: i64, started_at: Mono) {
         let took = self.host.now().since(started_at);
@@ -176,7 +176,7 @@ impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
     async fn propose_continuously(self: Arc<Self>) {
         loop {
             self.pending_notify.notified().await;
-            let PendingWatermarks { by_partition, waiters } =
+            let UnproposedWatermarks { by_partition, waiters } =
                 std::mem::take(&mut *self.pending.lock());
             if waiters.is_empty() {
                 continue;
@@ -208,7 +208,7 @@ impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
 
     /// Spawns a detached task that proposes the update.
     async fn spawn_proposal_task(self: Arc<Self>, thread: &Thread, place: PartitionId, end: i64) {
-        self.adjust_task_count(1);
+        self.adjust_proposal_tasks(1);
         let task_thread = thread.clone();
         let start = Work { kind: "task_spawn", bytes: 0 };
         let spawn = || {
@@ -222,15 +222,15 @@ impl<M: WatermarkStore> WatermarkUpdaterShared<M> {
                 self.emit_updated(place.clone(), end, started_at);
                 // A failed proposal is ignored.
                 let _ = self.store.propose(vec![(place, end)]).await;
-                self.adjust_task_count(-1);
+                self.adjust_proposal_tasks(-1);
             })
         };
         drop(thread.run_job(start, spawn).await);
     }
 
     /// Adjusts the number of proposal tasks by `delta` and updates their memory reservation.
-    fn adjust_task_count(&self, delta: i64) {
-        let mut proposal_tasks = self.proposal_task_usage.lock();
+    fn adjust_proposal_tasks(&self, delta: i64) {
+        let mut proposal_tasks = self.proposal_task_memory.lock();
         proposal_tasks.task_count = proposal_tasks.task_count.saturating_add_signed(delta);
         let bytes = proposal_tasks.task_count * PROPOSAL_TASK_BYTES;
         // The task runs even if the reservation fails, because memory is not checked before

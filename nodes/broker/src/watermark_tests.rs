@@ -23,8 +23,8 @@ struct MockWatermarkStore {
     rejections_left: Arc<Mutex<u64>>,
 }
 
-impl WatermarkStore for MockWatermarkStore {
-    fn set_local(&self, place: &PartitionId, end: i64) {
+impl WatermarkMetadataStore for MockWatermarkStore {
+    fn raise_in_memory(&self, place: &PartitionId, end: i64) {
         self.calls.lock().set_local_args.push((place.clone(), end));
     }
 
@@ -43,7 +43,7 @@ impl WatermarkStore for MockWatermarkStore {
 struct WatermarkFixture {
     machine: Machine,
     store: MockWatermarkStore,
-    updater: WatermarkUpdater<MockWatermarkStore>,
+    updater: WatermarkPropagator<MockWatermarkStore>,
 }
 
 impl WatermarkFixture {
@@ -56,7 +56,7 @@ impl WatermarkFixture {
             proposal_permits,
             rejections_left: Arc::default(),
         };
-        let updater = WatermarkUpdater::start(&machine.host(), &own, store.clone());
+        let updater = WatermarkPropagator::start(&machine.host(), &own, store.clone());
         WatermarkFixture { machine, store, updater }
     }
 

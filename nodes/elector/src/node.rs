@@ -23,8 +23,14 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         host.stopping().await;
         return Ok(());
     };
-    if raft_driver::prior::write_prior_log(&host, &config.raft, &members, RAFT_GROUP_ID, entries)
-        .await?
+    if raft_driver::prior::write_prefilled_log(
+        &host,
+        &config.raft,
+        &members,
+        RAFT_GROUP_ID,
+        entries,
+    )
+    .await?
     {
         host.emit(ElectorEvent::LogGiven { entries });
     }

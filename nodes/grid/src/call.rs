@@ -18,7 +18,7 @@ use crate::Config;
 use crate::event::GridEvent;
 use crate::link::ConnectionPool;
 use crate::timeout::AdaptiveTimeout;
-use crate::wire::{Reply, Request};
+use crate::wire::{GridRequest, Reply};
 
 /// A command with its body and the body's checksum.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ enum AttemptError {
 pub(crate) struct RetryTimedOut;
 
 #[derive(Debug)]
-struct GroupClientState {
+struct RaftGroupClientState {
     timeout: AdaptiveTimeout,
     /// The peer for the next attempt.
     next_peer: u64,
@@ -60,7 +60,7 @@ struct GroupClientState {
 }
 
 /// A client for one Raft group.
-pub(crate) struct GroupClient {
+pub(crate) struct RaftGroupClient {
     host: Host,
     me: u64,
     group: u32,
@@ -68,20 +68,20 @@ pub(crate) struct GroupClient {
     local_raft: Option<Raft>,
     replica_ids: Vec<u64>,
     connection_pool: Arc<ConnectionPool>,
-    state: Mutex<GroupClientState>,
+    state: Mutex<RaftGroupClientState>,
     /// The time limit for all attempts together.
     retry_timeout: Duration,
     retry_delay: Duration,
 }
 
-impl GroupClient {
+impl RaftGroupClient {
     pub(crate) fn new(
         (host, me, links): (&Host, u64, &Arc<ConnectionPool>),
         config: &Config,
         group: u32,
         replica_ids: Vec<u64>,
         local_raft: Option<Raft>,
-    ) -> GroupClient {
+    ) -> RaftGroupClient {
         let retry_timeout = config.retry_timeout;
         let delay = config.retry_delay;
         let timeout = AdaptiveTimeout::new(config.response_timeout, retry_timeout, host.now());
@@ -89,7 +89,7 @@ impl GroupClient {
         let unresponsive_peers = BTreeSet::new();
         let warned_unavailable = false;
         let failover_count = 0;
-        let state = Mutex::new(GroupClientState {
+        let state = Mutex::new(RaftGroupClientState {
             timeout,
             next_peer,
             unresponsive_peers,
@@ -98,7 +98,7 @@ impl GroupClient {
         });
         let host = host.clone();
         let connection_pool = links.clone();
-        GroupClient {
+        RaftGroupClient {
             host,
             me,
             group,
@@ -195,7 +195,7 @@ impl GroupClient {
                 }
             }
             _ => {
-                let request = Request::Propose { group: self.group, command: command.clone() };
+                let request = GridRequest::Propose { group: self.group, command: command.clone() };
                 match self.connection_pool.request(peer, &request, body.clone()).await {
                     Ok(Reply::Applied(response)) => Ok(response),
                     Ok(Reply::NotLeader(leader)) => Err(AttemptError::NotLeader(leader)),
@@ -216,7 +216,7 @@ pub(crate) async fn propose_locally(
     crc: u32,
 ) -> Result<Bytes, ProposeError> {
     let (sender, outcome) = tokio::sync::oneshot::channel();
-    raft.propose_with(group, context, body, crc, move |outcome| {
+    raft.propose_with_callback(group, context, body, crc, move |outcome| {
         let _ = sender.send(outcome);
     });
     outcome.await.unwrap_or(Err(ProposeError::Stopped)).map(|applied| applied.reply)

@@ -30,8 +30,8 @@ use crate::memory::{PageMemory, page_file_path};
 const CHECKPOINT_IO_CLASS: IoClass = IoClass("checkpoint");
 const COMPACTION_IO_CLASS: IoClass = IoClass("compaction");
 /// The file that records the log indices covered by the last checkpoint.
-const MARKER_FILE: &str = "pages/mark";
-const MARKER_TEMP_FILE: &str = "pages/mark.begun";
+const CHECKPOINT_MARKER_FILE: &str = "pages/mark";
+const CHECKPOINT_MARKER_TEMP_FILE: &str = "pages/mark.begun";
 /// The number of pages per write.
 const PAGES_PER_WRITE: usize = 64;
 /// The names of the checkpoint writer threads.
@@ -61,7 +61,7 @@ impl AppliedIndices {
 
     /// Reads the indices saved by the last checkpoint before this boot.
     pub(crate) async fn read_from_marker(host: &Host) -> io::Result<AppliedIndices> {
-        let file = match host.disk().open(MARKER_FILE, OpenMode::Existing).await {
+        let file = match host.disk().open(CHECKPOINT_MARKER_FILE, OpenMode::Existing).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(AppliedIndices::default());
             }
@@ -86,11 +86,11 @@ struct DeltaFile {
 
 /// The checkpointer and compactor of one node.
 pub(crate) struct Checkpointer {
-    memory: Arc<PageMemory>,
+    page_memory: Arc<PageMemory>,
     applied_indices: Arc<AppliedIndices>,
     interval: Duration,
     /// The directories of the Raft logs to fsync before pages are written.
-    log_dirs: Vec<Host>,
+    raft_log_dirs: Vec<Host>,
     unmerged_deltas: Mutex<VecDeque<DeltaFile>>,
     new_delta_notify: Notify,
 }
@@ -100,17 +100,17 @@ impl Checkpointer {
         memory: &Arc<PageMemory>,
         applied: &Arc<AppliedIndices>,
         interval: Duration,
-        log_dirs: Vec<Host>,
+        raft_log_dirs: Vec<Host>,
     ) -> Arc<Checkpointer> {
-        let memory = memory.clone();
+        let page_memory = memory.clone();
         let applied_indices = applied.clone();
         let unmerged_deltas = Mutex::default();
         let arrived = Notify::new();
         Arc::new(Checkpointer {
-            memory,
+            page_memory,
             applied_indices,
             interval,
-            log_dirs,
+            raft_log_dirs,
             unmerged_deltas,
             new_delta_notify: arrived,
         })
@@ -120,7 +120,7 @@ impl Checkpointer {
     pub(crate) async fn run(self: Arc<Self>) -> io::Result<()> {
         self.remove_old_deltas().await?;
         for name in COMPACTOR_THREAD_NAMES {
-            let thread = self.memory.host.thread(name);
+            let thread = self.page_memory.host.thread(name);
             let this = self.clone();
             drop(thread.spawn("grid_compact", async move { this.run_compactor().await }));
         }
@@ -134,7 +134,7 @@ impl Checkpointer {
     /// Removes delta files from before the boot. Their pages are derived from the log, so they need
     /// no merging.
     async fn remove_old_deltas(&self) -> io::Result<()> {
-        let disk = self.memory.host.disk();
+        let disk = self.page_memory.host.disk();
         for name in disk.list("pages/").await?.iter().filter(|name| name.contains(".delta")) {
             disk.remove(name).await?;
         }
@@ -143,15 +143,15 @@ impl Checkpointer {
 
     /// Waits until a checkpoint is due and returns the reason.
     async fn wait_until_due(&self, number: u64) -> &'static str {
-        let host = &self.memory.host;
+        let host = &self.page_memory.host;
         let fifth = nanos(self.interval) / 5;
         let jitter = host.rng("checkpoint", number).between(0, 2 * fifth);
         let interval = Duration::from_nanos(nanos(self.interval) - fifth + jitter);
         let clock = host.clock();
         let needed = async {
             // The notification may be stale: a checkpoint that began since may have handled it.
-            while !self.memory.needs_checkpoint() {
-                self.memory.checkpoint_due_notify.notified().await;
+            while !self.page_memory.needs_checkpoint() {
+                self.page_memory.checkpoint_due_notify.notified().await;
             }
         };
         let mut needed = pin!(needed);
@@ -164,8 +164,8 @@ impl Checkpointer {
     }
 
     async fn checkpoint(self: &Arc<Self>, number: u64, reason: &'static str) -> io::Result<()> {
-        let memory = &self.memory;
-        let host = &self.memory.host;
+        let memory = &self.page_memory;
+        let host = &self.page_memory.host;
         let clock = host.clock();
         let thread = host.thread("checkpoint");
         let began = clock.now();
@@ -201,7 +201,7 @@ impl Checkpointer {
 
     /// Fsyncs the last segment of each Raft log.
     async fn fsync_raft_logs(&self) -> io::Result<()> {
-        for log in &self.log_dirs {
+        for log in &self.raft_log_dirs {
             let names = log.disk().list("wal/").await?;
             if let Some(last) =
                 names.iter().rfind(|name| name.ends_with(|c: char| c.is_ascii_digit()))
@@ -228,7 +228,7 @@ impl Checkpointer {
             let items = items.clone();
             let done = done.clone();
             let work = work.clone();
-            self.memory.host.thread(name).spawn("grid_checkpoint", async move {
+            self.page_memory.host.thread(name).spawn("grid_checkpoint", async move {
                 while let Some(item) = lock(&items) {
                     let outcome = work(item).await;
                     let mut done = done.lock();
@@ -250,12 +250,14 @@ impl Checkpointer {
 
     async fn write_deltas(&self, number: u64, files: Vec<Vec<u32>>) -> io::Result<Vec<DeltaFile>> {
         let dirty = files.into_iter().enumerate().filter(|(_, pages)| !pages.is_empty());
-        let memory = self.memory.clone();
+        let memory = self.page_memory.clone();
         self.run_on_writers(dirty.collect(), move |(file_index, mut left): (usize, Vec<u32>)| {
             let memory = memory.clone();
             async move {
-                let path =
-                    format!("{}.delta{number}", page_file_path(memory.partitions[file_index]));
+                let path = format!(
+                    "{}.delta{number}",
+                    page_file_path(memory.partition_numbers[file_index])
+                );
                 let delta = memory.host.disk().open(&path, OpenMode::Fresh).await?;
                 let mut page_numbers = Vec::with_capacity(left.len());
                 while !left.is_empty() {
@@ -278,7 +280,7 @@ impl Checkpointer {
     async fn fsync_deltas(&self, deltas: &[DeltaFile]) -> io::Result<()> {
         let files =
             deltas.iter().map(|delta| (delta.path.clone(), delta.page_numbers.len())).collect();
-        let memory = self.memory.clone();
+        let memory = self.page_memory.clone();
         let synced = self.run_on_writers(files, move |(path, pages): (String, usize)| {
             let memory = memory.clone();
             async move {
@@ -298,25 +300,25 @@ impl Checkpointer {
             bytes.put_u32_le(*partition);
             bytes.put_u64_le(*index);
         }
-        let disk = self.memory.host.disk();
+        let disk = self.page_memory.host.disk();
         let bytes = bytes.freeze();
-        let file = disk.open(MARKER_TEMP_FILE, OpenMode::Fresh).await?;
-        self.memory
+        let file = disk.open(CHECKPOINT_MARKER_TEMP_FILE, OpenMode::Fresh).await?;
+        self.page_memory
             .retry_while_disk_full(|| file.append(CHECKPOINT_IO_CLASS, bytes.clone().into()))
             .await?;
         file.sync(CHECKPOINT_IO_CLASS).await?;
-        disk.rename(MARKER_TEMP_FILE, MARKER_FILE).await?;
+        disk.rename(CHECKPOINT_MARKER_TEMP_FILE, CHECKPOINT_MARKER_FILE).await?;
         disk.sync_dir().await
     }
 
     /// Merges delta files into the main files for as long as the node runs.
     async fn run_compactor(&self) {
-        let clock = self.memory.host.clock();
+        let clock = self.page_memory.host.clock();
         loop {
             let arrived = self.new_delta_notify.notified();
             let lags = self.unmerged_deltas.lock().len()
-                > MAX_DELTA_BACKLOG * self.memory.partitions.len();
-            if self.memory.is_checkpointing() && !lags {
+                > MAX_DELTA_BACKLOG * self.page_memory.partition_numbers.len();
+            if self.page_memory.is_checkpointing() && !lags {
                 clock.sleep(COMPACTOR_POLL_INTERVAL).await;
                 continue;
             }
@@ -330,13 +332,13 @@ impl Checkpointer {
     }
 
     async fn merge_delta(&self, delta: &DeltaFile) -> io::Result<()> {
-        let disk = self.memory.host.disk();
-        let main = self.memory.file(delta.file_index);
+        let disk = self.page_memory.host.disk();
+        let main = self.page_memory.file(delta.file_index);
         let from = disk.open(&delta.path, OpenMode::Existing).await?;
         for (at, chunk) in delta.page_numbers.chunks(PAGES_PER_WRITE).enumerate() {
             let bytes = chunk.len() as u64 * PAGE_BYTES;
             let contents = from.read_at((at * PAGES_PER_WRITE) as u64 * PAGE_BYTES, bytes).await?;
-            self.memory.verify_checksums(delta.file_index, &contents);
+            self.page_memory.verify_checksums(delta.file_index, &contents);
             let runs = || {
                 let mut contents = RopeReader::new(&contents);
                 let run = |run: &[u32]| {
@@ -347,13 +349,13 @@ impl Checkpointer {
                 };
                 chunk.chunk_by(|a, b| a + 1 == *b).map(run).collect()
             };
-            self.memory
+            self.page_memory
                 .retry_while_disk_full(|| main.write_at(COMPACTION_IO_CLASS, runs()))
                 .await?;
         }
         main.sync(COMPACTION_IO_CLASS).await?;
         disk.remove(&delta.path).await?;
-        self.memory.host.emit(GridEvent::Compacted { pages: delta.page_numbers.len() as u64 });
+        self.page_memory.host.emit(GridEvent::Compacted { pages: delta.page_numbers.len() as u64 });
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use host::{Host, Members, Mutex, Thread};
 
 use crate::link::ConnectionPool;
 use crate::rows::Rows;
-use crate::wire::{Reply, Request};
+use crate::wire::{GridRequest, Reply};
 
 pub use crate::wire::Refusal;
 
@@ -44,7 +44,7 @@ pub struct ClientOptions {
 
 /// The result of a request, after any retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub struct RequestOutcome {
     /// `Ok` if the request succeeded, otherwise the reason it failed.
     pub done: Result<(), Refusal>,
     /// The number of times the request was sent.
@@ -72,7 +72,7 @@ impl Client {
     pub async fn refresh_primaries(&self) -> bool {
         for node in &self.node_ids {
             if let Ok(Reply::Primaries(all)) =
-                self.connection_pool.request(*node, &Request::GetPrimaries, Bytes::new()).await
+                self.connection_pool.request(*node, &GridRequest::GetPrimaries, Bytes::new()).await
             {
                 let complete = !all.is_empty() && !all.contains(&0);
                 *self.primaries.lock() = all;
@@ -105,7 +105,7 @@ impl Client {
     async fn send_with_retries(
         &self,
         partition: u32,
-        request: &Request,
+        request: &GridRequest,
         body: Bytes,
     ) -> (Reply, u32) {
         let mut attempts = 0;
@@ -127,38 +127,41 @@ impl Client {
         }
     }
 
-    fn reply_to_outcome((reply, attempts): (Reply, u32)) -> Outcome {
+    fn reply_to_outcome((reply, attempts): (Reply, u32)) -> RequestOutcome {
         let done = match reply {
             Reply::Done => Ok(()),
             Reply::Refused(why) => Err(why),
             _ => Err(Refusal::Nonsense),
         };
-        Outcome { done, attempts }
+        RequestOutcome { done, attempts }
     }
 
     /// Adds rows to a partition. `body` holds their contents, or placeholder zeroes.
-    pub async fn upsert(&self, partition: u32, rows: &Rows, body: Bytes) -> Outcome {
-        let request = Request::Upsert { partition, lease_token: 0, rows: rows.clone() };
+    pub async fn upsert(&self, partition: u32, rows: &Rows, body: Bytes) -> RequestOutcome {
+        let request = GridRequest::Upsert { partition, lease_token: 0, rows: rows.clone() };
         Client::reply_to_outcome(self.send_with_retries(partition, &request, body).await)
     }
 
     /// Builds a partition's secondary index.
-    pub async fn build_index(&self, partition: u32) -> Outcome {
+    pub async fn build_index(&self, partition: u32) -> RequestOutcome {
         Client::reply_to_outcome(
-            self.send_with_retries(partition, &Request::BuildIndex { partition }, Bytes::new())
+            self.send_with_retries(partition, &GridRequest::BuildIndex { partition }, Bytes::new())
                 .await,
         )
     }
 
     /// The released name of [`Self::build_index`].
     #[doc(hidden)]
-    pub async fn index(&self, partition: u32) -> Outcome {
+    pub async fn index(&self, partition: u32) -> RequestOutcome {
         self.build_index(partition).await
     }
 
     /// Returns all rows of a partition, or `None` if the scan failed.
     pub async fn scan(&self, partition: u32) -> Option<Vec<Rows>> {
-        match self.send_with_retries(partition, &Request::Scan { partition }, Bytes::new()).await.0
+        match self
+            .send_with_retries(partition, &GridRequest::Scan { partition }, Bytes::new())
+            .await
+            .0
         {
             Reply::Rows(batches) => Some(batches),
             _ => None,
@@ -169,3 +172,5 @@ impl Client {
 // Released names.
 #[doc(hidden)]
 pub use self::ClientOptions as Ways;
+#[doc(hidden)]
+pub use self::RequestOutcome as Outcome;

@@ -10,10 +10,10 @@ use host::unit::{DurationRange, Ratio, Size};
 
 host::settings! {
     /// Which thread writes the metastorage's log.
-    pub enum MetaLogThread { Shared = "shared", Own = "own" }
+    pub enum MetaLogThreadMode { Shared = "shared", Own = "own" }
 
     /// Which device holds the metastorage's log.
-    pub enum MetaLogDevice { Same = "same", Own = "own" }
+    pub enum MetaLogDeviceMode { Same = "same", Own = "own" }
 
     /// How writers are throttled during a checkpoint.
     pub enum Throttling { Speed = "speed", Ratio = "ratio", Off = "off" }
@@ -43,9 +43,9 @@ host::settings! {
         lease_check: Duration = "500ms", "10ms..1min";
         /// Whether the metastorage (the Raft group that stores the leases) writes its log on a
         /// thread shared with partitions or on its own thread.
-        system_stripe: MetaLogThread = "shared";
+        system_stripe: MetaLogThreadMode = "shared";
         /// Whether the metastorage's log shares a device with all other data or has its own device.
-        system_device: MetaLogDevice = "same";
+        system_device: MetaLogDeviceMode = "same";
         /// Whether metastorage writes that arrive while its disk is busy share one fsync, instead
         /// of one fsync each.
         system_group_commit: bool = "on";
@@ -107,9 +107,9 @@ impl Config {
 
 // Released names.
 #[doc(hidden)]
-pub use self::MetaLogDevice as Device;
+pub use self::MetaLogDeviceMode as Device;
 #[doc(hidden)]
-pub use self::MetaLogThread as Stripe;
+pub use self::MetaLogThreadMode as Stripe;
 
 #[cfg(test)]
 mod tests {

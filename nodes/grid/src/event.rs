@@ -7,7 +7,7 @@
 use std::any::Any;
 
 use host::Event;
-use host::human::format_count;
+use host::human::count_with_noun;
 use raft_driver::event::RaftEvent;
 
 /// The severity of a log line.
@@ -45,7 +45,7 @@ host::events! {
             memory: u64,
             /// The reason the checkpoint was triggered.
             reason: &'static str,
-        } => Story, "checkpoint of {} started: {reason}", format_count(pages, "pages");
+        } => Story, "checkpoint of {} started: {reason}", count_with_noun(pages, "pages");
         /// A checkpoint finished and its pages are on disk.
         CheckpointFinished = "checkpoint_finished" {
             /// The number of pages written.
@@ -61,12 +61,12 @@ host::events! {
             /// The total duration of the checkpoint.
             total_ns: u64,
         } => Story, "checkpoint of {} took {}: write {}, fsync {}",
-            format_count(pages, "pages"), format_ms(*total_ns), format_ms(*write_ns), format_ms(*sync_ns);
+            count_with_noun(pages, "pages"), format_ms(*total_ns), format_ms(*write_ns), format_ms(*sync_ns);
         /// A checkpoint's delta file was merged into the partition's main file.
         Compacted = "compacted" {
             /// The number of pages merged.
             pages: u64,
-        } => Detail, "compacted {} into the partition file", format_count(pages, "pages");
+        } => Detail, "compacted {} into the partition file", count_with_noun(pages, "pages");
         /// Page memory is full, so pages are evicted and reloaded from now on. Emitted once.
         ReplacementStarted = "replacement_started" => Story,
             "PersistentPageMemory: Page replacements started, pages will be rotated with disk";
@@ -78,7 +78,7 @@ host::events! {
             /// The number of dirty pages.
             dirty: u64,
         } => Story, "writers are throttled {}% of the time, {} dirty",
-            parked / 10, format_count(dirty, "pages");
+            parked / 10, count_with_noun(dirty, "pages");
         /// The Raft log's in-memory buffer was flushed to disk.
         LogFlushed = "log_flushed" {
             /// The size of the buffer before compression.
@@ -152,7 +152,7 @@ host::events! {
             partition: u32,
             /// The number of rows indexed.
             rows: u64,
-        } => Detail, "the index of partition {partition} covers {}", format_count(rows, "rows");
+        } => Detail, "the index of partition {partition} covers {}", count_with_noun(rows, "rows");
         /// A replica of a partition was scanned in full.
         Scanned = "partition_scanned" {
             /// The partition.
@@ -162,7 +162,7 @@ host::events! {
             /// The number of missing or extra index entries and corrupt rows.
             mismatches: u64,
         } => Detail, "scanned partition {partition}: {}, {}",
-            format_count(rows, "rows"), format_count(mismatches, "mismatches");
+            count_with_noun(rows, "rows"), count_with_noun(mismatches, "mismatches");
     }
     impl {
         fn warns(&self) -> bool {

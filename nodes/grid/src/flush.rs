@@ -20,7 +20,7 @@ use crate::page_contents::zero_pages;
 const FLUSH_IO_CLASS: IoClass = IoClass("log_flush");
 
 /// The log buffer shared by a node's partitions.
-pub(crate) struct LogBuffer {
+pub(crate) struct SharedLogBuffer {
     host: Host,
     flush_threshold_bytes: u64,
     compression_ratio: Ratio,
@@ -28,13 +28,13 @@ pub(crate) struct LogBuffer {
     flush_count: AtomicU64,
 }
 
-impl LogBuffer {
-    pub(crate) fn new(host: &Host, config: &Config) -> Arc<LogBuffer> {
+impl SharedLogBuffer {
+    pub(crate) fn new(host: &Host, config: &Config) -> Arc<SharedLogBuffer> {
         let flush_threshold_bytes = config.log_buffer.0;
         let compression_ratio = config.log_compressed;
         let buffered_bytes = AtomicU64::new(0);
         let flushed = AtomicU64::new(0);
-        Arc::new(LogBuffer {
+        Arc::new(SharedLogBuffer {
             host: host.clone(),
             flush_threshold_bytes,
             compression_ratio,

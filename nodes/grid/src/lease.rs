@@ -17,7 +17,7 @@ use host::unit::nanos;
 use raft_driver::rope::LittleEndianReader;
 
 /// How long an offered lease waits to be accepted.
-const OFFER_TIMEOUT: Duration = Duration::from_secs(120);
+const LEASE_OFFER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The lease of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) enum OfferResponse {
 pub(crate) type OfferResponses = BTreeMap<u32, (u64, OfferResponse)>;
 
 /// The inputs to a lease renewal.
-pub(crate) struct RenewalParams<'a> {
+pub(crate) struct LeaseRenewalInputs<'a> {
     /// How long a lease lasts.
     pub(crate) lease_duration: Duration,
     /// The number of partitions. `replicas_of` returns each one's nodes, the preferred one first.
@@ -53,7 +53,7 @@ pub(crate) struct RenewalParams<'a> {
     pub(crate) reassign_early: bool,
 }
 
-impl RenewalParams<'_> {
+impl LeaseRenewalInputs<'_> {
     /// Picks the node to offer a lease to: the last holder if it is alive, otherwise a live
     /// replica.
     fn pick_candidate(&self, partition: u32, last: Option<u64>) -> u64 {
@@ -103,7 +103,7 @@ impl Leases {
     pub(crate) fn renew_if_due(
         &self,
         now: Wall,
-        params: &RenewalParams<'_>,
+        params: &LeaseRenewalInputs<'_>,
         responses: &OfferResponses,
     ) -> Option<(Leases, Vec<(u32, u64)>)> {
         let mut expired = Vec::new();
@@ -116,7 +116,7 @@ impl Leases {
                 Lease {
                     holder,
                     token,
-                    expires_at_ns: now.0 + nanos(OFFER_TIMEOUT),
+                    expires_at_ns: now.0 + nanos(LEASE_OFFER_TIMEOUT),
                     accepted: false,
                 }
             };
@@ -163,7 +163,7 @@ mod tests {
         now: u64,
         responses: &OfferResponses,
     ) -> Option<(Leases, Vec<(u32, u64)>)> {
-        let params = RenewalParams {
+        let params = LeaseRenewalInputs {
             lease_duration: Duration::from_secs(5),
             partition_count: 2,
             replicas_of: &|p| (u64::from(p) + 1..u64::from(p) + 4).collect(),
@@ -173,7 +173,7 @@ mod tests {
         leases.renew_if_due(Wall(now), &params, responses)
     }
 
-    fn renew_all_alive(
+    fn renew_with_no_dead_node(
         leases: &Leases,
         now: u64,
         responses: &OfferResponses,
@@ -184,24 +184,24 @@ mod tests {
     #[test]
     fn lease_is_offered_accepted_and_renewed() {
         let (offered, _) =
-            renew_all_alive(&Leases::default(), 10 * SECOND_NS, &OfferResponses::new())
+            renew_with_no_dead_node(&Leases::default(), 10 * SECOND_NS, &OfferResponses::new())
                 .expect("offers");
         assert!(
             offered.0.iter().all(|lease| !lease.accepted && !lease.is_valid(Wall(10 * SECOND_NS)))
         );
-        assert_eq!(renew_all_alive(&offered, 11 * SECOND_NS, &OfferResponses::new()), None);
+        assert_eq!(renew_with_no_dead_node(&offered, 11 * SECOND_NS, &OfferResponses::new()), None);
         let responses = OfferResponses::from([
             (0, (10 * SECOND_NS, OfferResponse::Accepted)),
             (1, (10 * SECOND_NS, OfferResponse::Redirected(5))),
         ]);
-        let (mixed, _) =
-            renew_all_alive(&offered, 11 * SECOND_NS, &responses).expect("an update is due");
+        let (mixed, _) = renew_with_no_dead_node(&offered, 11 * SECOND_NS, &responses)
+            .expect("an update is due");
         assert_eq!((mixed.0[0].expires_at_ns, mixed.0[0].accepted), (16 * SECOND_NS, true));
         assert_eq!((mixed.0[1].holder, mixed.0[1].accepted), (5, false));
         assert!(mixed.0[1].token > offered.0[1].token);
-        assert_eq!(renew_all_alive(&mixed, 13 * SECOND_NS, &responses), None);
-        let (later, expired) =
-            renew_all_alive(&mixed, 14 * SECOND_NS, &responses).expect("less than half is left");
+        assert_eq!(renew_with_no_dead_node(&mixed, 13 * SECOND_NS, &responses), None);
+        let (later, expired) = renew_with_no_dead_node(&mixed, 14 * SECOND_NS, &responses)
+            .expect("less than half is left");
         assert_eq!(
             (later.0[0].expires_at_ns, later.0[0].token, expired),
             (19 * SECOND_NS, 10 * SECOND_NS, vec![])
@@ -215,7 +215,8 @@ mod tests {
             Lease { holder: 3, token: SECOND_NS, expires_at_ns: 6 * SECOND_NS, accepted: true };
         let leases = Leases(vec![lease; 2]);
         let (new, expired) =
-            renew_all_alive(&leases, 7 * SECOND_NS, &OfferResponses::new()).expect("offers");
+            renew_with_no_dead_node(&leases, 7 * SECOND_NS, &OfferResponses::new())
+                .expect("offers");
         assert_eq!(expired, [(0, 3), (1, 3)]);
         assert_eq!((new.0[0].holder, new.0[0].token, new.0[0].accepted), (3, 7 * SECOND_NS, false));
     }

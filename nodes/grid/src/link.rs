@@ -13,7 +13,7 @@ use host::{
 };
 use tokio::sync::oneshot;
 
-use crate::wire::{Reply, Request};
+use crate::wire::{GridRequest, Reply};
 
 /// The request timeout. No node works on a request for longer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -90,7 +90,7 @@ impl ConnectionPool {
     pub(crate) async fn request(
         &self,
         node: u64,
-        request: &Request,
+        request: &GridRequest,
         body: Bytes,
     ) -> io::Result<Reply> {
         let exchange = self.request_without_timeout(node, request, body);
@@ -101,7 +101,7 @@ impl ConnectionPool {
     async fn request_without_timeout(
         &self,
         node: u64,
-        request: &Request,
+        request: &GridRequest,
         body: Bytes,
     ) -> io::Result<Reply> {
         let link = self.get_or_connect(node).await?;

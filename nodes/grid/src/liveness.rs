@@ -13,7 +13,7 @@ use bytes::Bytes;
 use host::{Mono, Mutex, Thread};
 
 use crate::link::ConnectionPool;
-use crate::wire::Request;
+use crate::wire::GridRequest;
 
 /// A node is considered dead after this long without a response, or after three ping intervals if
 /// that is longer.
@@ -62,7 +62,7 @@ impl FailureDetector {
             let this = self.clone();
             let links = links.clone();
             drop(thread.spawn("grid_alive", async move {
-                let response = links.request(node, &Request::GetPrimaries, Bytes::new()).await;
+                let response = links.request(node, &GridRequest::GetPrimaries, Bytes::new()).await;
                 let mut state = this.state.lock();
                 state.awaiting_reply.remove(&node);
                 if response.is_ok() {

@@ -18,12 +18,12 @@ use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 use crate::Config;
 use crate::PAGE_BYTES;
 use crate::event::GridEvent;
-use crate::page_contents::PageContents;
-use crate::placement::STRIPE_COUNT;
+use crate::page_contents::FilePageContents;
+use crate::placement::THREAD_STRIPE_COUNT;
 use crate::region::{PageCache, PageEffects};
-use crate::store::{ApplyMode, PageAccessor};
+use crate::store::{NewOrReplay, PageAccessor};
 use crate::throttle::{
-    CheckpointProgress, DIRTY_HARD_LIMIT_PERMILLE, DIRTY_SOFT_LIMIT_PERMILLE, MemoryUsage,
+    CheckpointProgress, DIRTY_HARD_LIMIT_PERMILLE, DIRTY_SOFT_LIMIT_PERMILLE, ThrottleInputs,
     WriteThrottle, is_buffer_nearly_full,
 };
 
@@ -34,7 +34,7 @@ const DIRTY_PAGES_PER_ROW_MAX: u32 = 7;
 /// The minimum park time. Shorter waits are not worth a syscall.
 const MIN_PARK_TIME: Duration = Duration::from_micros(10);
 /// How often the time spent throttled is measured.
-const THROTTLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const THROTTLED_TIME_SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 const THROTTLE_EVENT_INTERVAL: Duration = Duration::from_secs(10);
 /// `Throttled` is emitted if writers were parked for more than this fraction of the time, in
 /// thousandths.
@@ -55,7 +55,7 @@ struct PageMemoryState {
     running_checkpoint: Option<CheckpointProgress>,
     eviction_started: bool,
     /// The total time that writers were parked since `last_throttle_check`.
-    parked_time: Duration,
+    writers_parked_time: Duration,
     last_throttle_check: Mono,
     last_throttle_event: Option<Mono>,
     /// The number of pages that were corrupt when read back.
@@ -66,7 +66,7 @@ struct PageMemoryState {
 pub(crate) struct PageMemory {
     pub(crate) host: Host,
     /// The partitions stored on this node, in the same order as `files`.
-    pub(crate) partitions: Vec<u32>,
+    pub(crate) partition_numbers: Vec<u32>,
     files: Vec<File>,
     pub(crate) capacity_pages: u32,
     checkpoint_buffer_pages: u32,
@@ -113,14 +113,14 @@ impl PageMemory {
             throttle: WriteThrottle::new(config.throttling),
             running_checkpoint: None,
             eviction_started: false,
-            parked_time: Duration::ZERO,
+            writers_parked_time: Duration::ZERO,
             last_throttle_check: host.now(),
             last_throttle_event: None,
             corrupt_page_count: 0,
         };
         Ok(Arc::new(PageMemory {
             host: host.clone(),
-            partitions,
+            partition_numbers: partitions,
             files,
             capacity_pages,
             checkpoint_buffer_pages: (config.checkpoint_buffer.0 / PAGE_BYTES) as u32,
@@ -141,7 +141,7 @@ impl PageMemory {
 
     /// Runs `job` in replay mode: the file's pages are already on disk, so using them costs
     /// nothing.
-    pub(crate) fn with_replay_pages(
+    pub(crate) fn run_in_replay_mode(
         &self,
         file_index: usize,
         job: impl FnOnce(&mut PageAccessor<'_>),
@@ -151,7 +151,7 @@ impl PageMemory {
         job(&mut PageAccessor {
             cache,
             file_index,
-            mode: ApplyMode::Replay,
+            apply_mode: NewOrReplay::Replay,
             effects: &mut effects,
         });
     }
@@ -186,7 +186,7 @@ impl PageMemory {
                         &mut PageAccessor {
                             cache,
                             file_index,
-                            mode: ApplyMode::New,
+                            apply_mode: NewOrReplay::New,
                             effects: &mut effects,
                         },
                     );
@@ -207,18 +207,19 @@ impl PageMemory {
     /// Returns whether one more row could exceed the dirty limit or overflow the checkpoint buffer.
     fn must_block_writers(&self, inner: &PageMemoryState) -> bool {
         inner.cache.dirty_count() + DIRTY_PAGES_PER_ROW_MAX > self.dirty_hard_limit
-            || inner.cache.copied_count() + DIRTY_PAGES_PER_ROW_MAX > self.checkpoint_buffer_pages
+            || inner.cache.checkpoint_buffer_pages() + DIRTY_PAGES_PER_ROW_MAX
+                > self.checkpoint_buffer_pages
     }
 
     /// Returns the bytes that a checkpoint writes for `pages`.
     pub(crate) fn checkpoint_page_images(&self, file: usize, pages: &[u32]) -> Chunks {
-        self.state.lock().cache.contents(file).checkpoint_page_images(pages)
+        self.state.lock().cache.file_contents(file).checkpoint_page_images(pages)
     }
 
     /// Verifies the checksums of pages read from disk and counts the failures.
     pub(crate) fn verify_checksums(&self, file: usize, read: &Chunks) {
         let mut inner = self.state.lock();
-        inner.corrupt_page_count += inner.cache.contents(file).count_corrupt(read);
+        inner.corrupt_page_count += inner.cache.file_contents(file).count_corrupt(read);
     }
 
     /// Returns the mismatches that `job` finds in a file's pages, plus the corrupt pages read from
@@ -226,10 +227,10 @@ impl PageMemory {
     pub(crate) fn count_content_errors(
         &self,
         file: usize,
-        job: impl FnOnce(&PageContents) -> u64,
+        job: impl FnOnce(&FilePageContents) -> u64,
     ) -> u64 {
         let inner = self.state.lock();
-        job(inner.cache.contents(file)) + inner.corrupt_page_count
+        job(inner.cache.file_contents(file)) + inner.corrupt_page_count
     }
 
     /// Performs the page reads and eviction writes in `effects`, then parks the writer if it is
@@ -237,8 +238,8 @@ impl PageMemory {
     async fn do_io_and_throttle(&self, file: usize, effects: &PageEffects) -> io::Result<()> {
         // Subscribe first, so that a notification during the I/O is not missed.
         let unthrottled = self.unthrottle_notify.notified();
-        let wait = self.record_effects(effects);
-        for (file, page) in &effects.write_backs {
+        let wait = self.account_page_effects(effects);
+        for (file, page) in &effects.evicted_pages_to_write {
             let file = *file as usize;
             let at = u64::from(*page) * PAGE_BYTES;
             let contents = self.checkpoint_page_images(file, &[*page]);
@@ -256,14 +257,14 @@ impl PageMemory {
             let clock = self.host.clock();
             let began = clock.now();
             let _ = clock.timeout(wait, unthrottled).await;
-            self.state.lock().parked_time += clock.now().since(began);
+            self.state.lock().writers_parked_time += clock.now().since(began);
         }
         Ok(())
     }
 
     /// Updates the checkpoint and throttling state for `effects`, and returns how long the writer
     /// must park.
-    fn record_effects(&self, effects: &PageEffects) -> Duration {
+    fn account_page_effects(&self, effects: &PageEffects) -> Duration {
         let now = self.host.now();
         let mut inner = self.state.lock();
         let inner = &mut *inner;
@@ -274,12 +275,12 @@ impl PageMemory {
         if dirty_pages >= self.dirty_soft_limit() && inner.running_checkpoint.is_none() {
             self.checkpoint_due_notify.notify_one();
         }
-        let state = MemoryUsage {
+        let state = ThrottleInputs {
             dirty_pages,
             capacity_pages: self.capacity_pages,
-            copied_pages: inner.cache.copied_count(),
+            copied_pages: inner.cache.checkpoint_buffer_pages(),
             checkpoint_buffer_pages: self.checkpoint_buffer_pages,
-            writer_count: STRIPE_COUNT as u32,
+            writer_count: THREAD_STRIPE_COUNT as u32,
         };
         let wait = inner.throttle.park_duration(
             now,
@@ -291,10 +292,10 @@ impl PageMemory {
         let event_allowed = inner
             .last_throttle_event
             .is_none_or(|stated| now.since(stated) >= THROTTLE_EVENT_INTERVAL);
-        if elapsed >= THROTTLE_CHECK_INTERVAL && event_allowed {
-            let fraction = inner.parked_time.as_micros() * 1_000
-                / (elapsed.as_micros() * STRIPE_COUNT as u128);
-            (inner.parked_time, inner.last_throttle_check) = (Duration::ZERO, now);
+        if elapsed >= THROTTLED_TIME_SAMPLE_PERIOD && event_allowed {
+            let fraction = inner.writers_parked_time.as_micros() * 1_000
+                / (elapsed.as_micros() * THREAD_STRIPE_COUNT as u128);
+            (inner.writers_parked_time, inner.last_throttle_check) = (Duration::ZERO, now);
             if fraction as u64 > THROTTLE_EVENT_PERMILLE {
                 inner.last_throttle_event = Some(now);
                 let parked = (fraction as u64).min(1_000);
@@ -333,8 +334,8 @@ impl PageMemory {
     ) -> Vec<u32> {
         let region = &self.state.lock().cache;
         let limit = limit.min(left.len());
-        if is_buffer_nearly_full(region.copied_count(), self.checkpoint_buffer_pages) {
-            left.sort_by_key(|page| !region.is_copied(file, *page));
+        if is_buffer_nearly_full(region.checkpoint_buffer_pages(), self.checkpoint_buffer_pages) {
+            left.sort_by_key(|page| !region.is_in_checkpoint_buffer(file, *page));
         }
         left.drain(..limit).collect()
     }
@@ -342,12 +343,17 @@ impl PageMemory {
     /// Records that the checkpoint has written `pages`.
     pub(crate) fn record_written(&self, file: usize, pages: &[u32]) {
         let mut inner = self.state.lock();
-        let was_nearly_full =
-            is_buffer_nearly_full(inner.cache.copied_count(), self.checkpoint_buffer_pages);
+        let was_nearly_full = is_buffer_nearly_full(
+            inner.cache.checkpoint_buffer_pages(),
+            self.checkpoint_buffer_pages,
+        );
         let full = self.must_block_writers(&inner);
         inner.cache.record_written(file, pages);
         if was_nearly_full
-            && !is_buffer_nearly_full(inner.cache.copied_count(), self.checkpoint_buffer_pages)
+            && !is_buffer_nearly_full(
+                inner.cache.checkpoint_buffer_pages(),
+                self.checkpoint_buffer_pages,
+            )
         {
             self.unthrottle_notify.notify_waiters();
         }

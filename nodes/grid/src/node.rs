@@ -24,27 +24,29 @@ use raft_driver::{ProposeError, Raft};
 use tokio::sync::{Mutex as Turns, oneshot};
 
 use crate::Config;
-use crate::call::{GroupClient, Proposal, RetryTimedOut, propose_locally};
+use crate::call::{Proposal, RaftGroupClient, RetryTimedOut, propose_locally};
 use crate::checkpoint::{AppliedIndices, Checkpointer};
-use crate::config::{MetaLogDevice, MetaLogThread};
+use crate::config::{MetaLogDeviceMode, MetaLogThreadMode};
 use crate::event::GridEvent;
-use crate::flush::LogBuffer;
+use crate::flush::SharedLogBuffer;
 use crate::lease::Lease;
 use crate::link::ConnectionPool;
 use crate::liveness::FailureDetector;
 use crate::memory::PageMemory;
 use crate::meta::{LocalLeases, Metastorage};
-use crate::placement::{self, META_GROUP_ID, PartitionLayout, STRIPE_COUNT, group_of_partition};
+use crate::placement::{
+    self, META_GROUP_ID, PartitionLayout, THREAD_STRIPE_COUNT, group_of_partition,
+};
 use crate::rows::{self, Rows};
-use crate::state_machine::{CommandResult, Partition, PartitionCommand};
+use crate::state_machine::{CommandResult, LocalPartition, PartitionCommand};
 use crate::updater::LeaseUpdater;
-use crate::wire::{Refusal, Reply, Request};
+use crate::wire::{GridRequest, Refusal, Reply};
 
 /// The names of the request threads, one per stripe. The log, Raft and apply threads follow.
-const REQUEST_THREAD_NAMES: [&str; STRIPE_COUNT] = ["serve1", "serve2", "serve3", "serve4"];
-const LOG_THREAD_NAMES: [&str; STRIPE_COUNT] = ["log1", "log2", "log3", "log4"];
-const RAFT_THREAD_NAMES: [&str; STRIPE_COUNT] = ["raft1", "raft2", "raft3", "raft4"];
-const APPLY_THREAD_NAMES: [&str; STRIPE_COUNT] = ["apply1", "apply2", "apply3", "apply4"];
+const REQUEST_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["serve1", "serve2", "serve3", "serve4"];
+const LOG_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["log1", "log2", "log3", "log4"];
+const RAFT_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["raft1", "raft2", "raft3", "raft4"];
+const APPLY_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["apply1", "apply2", "apply3", "apply4"];
 /// The number of rows that each `BuildIndex` command indexes.
 const ROWS_PER_INDEX_COMMAND: u32 = 100;
 /// How often a request that waits for a primary checks for one.
@@ -52,12 +54,12 @@ const PRIMARY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node's replica of a partition, with its Raft handles.
 struct PartitionReplica {
-    partition: Arc<Partition>,
+    partition: Arc<LocalPartition>,
     raft: Raft,
-    group_client: GroupClient,
+    group_client: RaftGroupClient,
     /// The last lease token announced to the Raft group. Other tasks wait on the lock during an
     /// announcement.
-    announced_token: Turns<u64>,
+    announced_lease_token: Turns<u64>,
 }
 
 /// A running node.
@@ -71,7 +73,7 @@ pub(crate) struct GridNode {
     connection_pool: Arc<ConnectionPool>,
     request_threads: Vec<Thread>,
     /// The length and checksum of the last placeholder (all-zero) body.
-    crc_cache: Mutex<(usize, u32)>,
+    placeholder_crc_cache: Mutex<(usize, u32)>,
 }
 
 /// Returns the Raft settings common to all of the grid's groups.
@@ -88,7 +90,7 @@ fn raft_config(config: &Config, stripe: usize) -> raft_driver::Config {
         apply_thread: Keyword(APPLY_THREAD_NAMES[stripe]),
         ..raft_driver::Config::default()
     };
-    // Keep the log in one segment. `LogBuffer` flushes to separate files.
+    // Keep the log in one segment. `SharedLogBuffer` flushes to separate files.
     raft.wal_segment.0 = 1 << 40;
     raft
 }
@@ -101,13 +103,13 @@ async fn start_metastorage(
     leases: &Arc<LocalLeases>,
 ) -> io::Result<Raft> {
     let mut raft = raft_config(config, 0);
-    if config.system_stripe == MetaLogThread::Own {
+    if config.system_stripe == MetaLogThreadMode::Own {
         raft.wal_thread = Keyword("log_system");
     }
     (raft.raft_thread, raft.apply_thread) = (Keyword("raft_system"), Keyword("apply_system"));
     raft.group_commit = config.system_group_commit;
     let dir =
-        if config.system_device == MetaLogDevice::Own { "volumes/system/" } else { "system/" };
+        if config.system_device == MetaLogDeviceMode::Own { "volumes/system/" } else { "system/" };
     let machine = |_| -> Box<dyn raft_driver::StateMachine> {
         let clock = host.clock();
         Box::new(Metastorage::new(leases, move || clock.now()))
@@ -116,31 +118,31 @@ async fn start_metastorage(
 }
 
 /// The state shared by a node's partition groups.
-struct PartitionContext<'a> {
+struct SharedPartitionContext<'a> {
     host: &'a Host,
     config: &'a Config,
     members: &'a Members,
     layout: PartitionLayout,
-    memory: Arc<PageMemory>,
+    page_memory: Arc<PageMemory>,
     applied_indices: Arc<AppliedIndices>,
-    log_buffer: Arc<LogBuffer>,
+    log_buffer: Arc<SharedLogBuffer>,
     connection_pool: Arc<ConnectionPool>,
 }
 
-impl PartitionContext<'_> {
+impl SharedPartitionContext<'_> {
     /// Starts one Raft driver with its groups, and returns a handle to its log directory.
     async fn start_driver(
         &self,
-        assignment: &placement::DriverAssignment,
+        assignment: &placement::RaftDriverAssignment,
         local_replicas: &mut BTreeMap<u32, PartitionReplica>,
     ) -> io::Result<Host> {
-        let PartitionContext { host, config, members, layout, .. } = self;
+        let SharedPartitionContext { host, config, members, layout, .. } = self;
         let below = host
             .with_subdir(&format!("log/{}-{}/", assignment.first_node_index, assignment.stripe));
         let thread = host.thread(APPLY_THREAD_NAMES[assignment.stripe]);
-        let node = (&self.memory, &self.applied_indices, &self.log_buffer);
-        let make = |p: &u32| (*p, Arc::new(Partition::new(*p, node, thread.clone())));
-        let partitions: BTreeMap<u32, Arc<Partition>> =
+        let node = (&self.page_memory, &self.applied_indices, &self.log_buffer);
+        let make = |p: &u32| (*p, Arc::new(LocalPartition::new(*p, node, thread.clone())));
+        let partitions: BTreeMap<u32, Arc<LocalPartition>> =
             assignment.partitions.iter().map(make).collect();
         // Acknowledge once written. A partition's log is fsynced when a checkpoint requires it.
         let raft_config = raft_driver::Config {
@@ -160,7 +162,7 @@ impl PartitionContext<'_> {
         for (number, partition) in partitions {
             let replicas = layout.replicas_of(number).collect();
             let context = (*host, members.me, &self.connection_pool);
-            let group_client = GroupClient::new(
+            let group_client = RaftGroupClient::new(
                 context,
                 config,
                 group_of_partition(number),
@@ -168,10 +170,10 @@ impl PartitionContext<'_> {
                 Some(raft.clone()),
             );
             let raft = raft.clone();
-            let announced_token = Turns::new(0);
+            let announced_lease_token = Turns::new(0);
             local_replicas.insert(
                 number,
-                PartitionReplica { partition, raft, group_client, announced_token },
+                PartitionReplica { partition, raft, group_client, announced_lease_token },
             );
         }
         Ok(below)
@@ -196,14 +198,14 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     host.emit(GridEvent::SeedFiltered);
     let warnings = (config.startup_warnings + node_count - 1 - me.id % node_count) / node_count;
     (0..warnings).for_each(|_| host.emit(GridEvent::GroupNoted));
-    let common = PartitionContext {
+    let common = SharedPartitionContext {
         host: &host,
         config: &config,
         members: &members,
         layout,
-        memory: PageMemory::open(&host, &config, local_partitions).await?,
+        page_memory: PageMemory::open(&host, &config, local_partitions).await?,
         applied_indices: Arc::new(AppliedIndices::read_from_marker(&host).await?),
-        log_buffer: LogBuffer::new(&host, &config),
+        log_buffer: SharedLogBuffer::new(&host, &config),
         connection_pool: ConnectionPool::new(&host, &host.thread("net"), &members),
     };
     let leases = Arc::new(LocalLeases::default());
@@ -213,9 +215,9 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     for assignment in &assignments {
         logs.push(common.start_driver(assignment, &mut local_replicas).await?);
     }
-    let PartitionContext { memory, applied_indices, connection_pool, .. } = common;
+    let SharedPartitionContext { page_memory, applied_indices, connection_pool, .. } = common;
     let checkpoints =
-        Checkpointer::new(&memory, &applied_indices, config.checkpoint_interval, logs);
+        Checkpointer::new(&page_memory, &applied_indices, config.checkpoint_interval, logs);
     let updater = LeaseUpdater {
         host: host.clone(),
         thread: host.thread("lease"),
@@ -225,7 +227,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         meta_raft: meta_raft.clone(),
         leases: leases.clone(),
         connection_pool: connection_pool.clone(),
-        meta_client: GroupClient::new(
+        meta_client: RaftGroupClient::new(
             (&host, me.id, &connection_pool),
             &config,
             META_GROUP_ID,
@@ -245,7 +247,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         leases,
         connection_pool,
         request_threads: REQUEST_THREAD_NAMES.iter().map(|name| host.thread(name)).collect(),
-        crc_cache: Mutex::new((0, 0)),
+        placeholder_crc_cache: Mutex::new((0, 0)),
         host,
         config,
     });
@@ -264,7 +266,7 @@ impl GridNode {
         let net = self.host.thread("net");
         let updating = lease.spawn("grid_updater", updater.run());
         let this = self.clone();
-        let watching = lease.spawn("grid_watch", this.watch_leases());
+        let watching = lease.spawn("grid_watch", this.announce_lease_changes());
         let accepting = net.spawn("grid_accept", crate::serve::accept_loop(self.clone(), listener));
         let (error_sender, failed) = oneshot::channel();
         let checkpointing = self.host.thread("checkpoint").spawn("grid_checkpoints", async move {
@@ -309,7 +311,7 @@ impl GridNode {
     }
 
     /// Emits this node's leases whenever they change, and announces new ones to their Raft groups.
-    async fn watch_leases(self: Arc<Self>) {
+    async fn announce_lease_changes(self: Arc<Self>) {
         let mut announced_tokens = BTreeMap::new();
         loop {
             let changed = self.leases.change_notify.notified();
@@ -329,7 +331,7 @@ impl GridNode {
                         drop(thread.spawn("grid_announce", async move {
                             let Some(replica) = this.replicas.get(&partition) else { return };
                             // If this times out, the next batch repeats the announcement.
-                            let _ = this.announce_lease(replica, token).await;
+                            let _ = this.propose_lease_token(replica, token).await;
                         }));
                     }
                 }
@@ -346,12 +348,12 @@ impl GridNode {
 
     /// Announces `token` to the partition's Raft group, which then rejects batches begun under
     /// older leases.
-    async fn announce_lease(
+    async fn propose_lease_token(
         &self,
         replica: &PartitionReplica,
         token: u64,
     ) -> Result<(), RetryTimedOut> {
-        let mut announced = replica.announced_token.lock().await;
+        let mut announced = replica.announced_lease_token.lock().await;
         if *announced < token {
             replica
                 .group_client
@@ -363,47 +365,49 @@ impl GridNode {
     }
 
     /// The thread that serves a request.
-    pub(crate) fn thread_for(&self, request: &Request) -> &Thread {
+    pub(crate) fn thread_for(&self, request: &GridRequest) -> &Thread {
         let partition = match request {
-            Request::Upsert { partition, .. }
-            | Request::BuildIndex { partition }
-            | Request::Scan { partition }
-            | Request::ScanOnLeader { partition }
-            | Request::VerifyReplica { partition }
-            | Request::OfferLease { partition } => *partition,
-            Request::Propose { group, .. } => placement::partition_of_group(*group).unwrap_or(0),
-            Request::GetPrimaries => 0,
+            GridRequest::Upsert { partition, .. }
+            | GridRequest::BuildIndex { partition }
+            | GridRequest::Scan { partition }
+            | GridRequest::ScanOnLeader { partition }
+            | GridRequest::VerifyReplica { partition }
+            | GridRequest::OfferLease { partition } => *partition,
+            GridRequest::Propose { group, .. } => {
+                placement::partition_of_group(*group).unwrap_or(0)
+            }
+            GridRequest::GetPrimaries => 0,
         };
         &self.request_threads[placement::stripe_of_partition(partition)]
     }
 
     /// Handles a request. Runs on the request's thread.
-    pub(crate) async fn handle_request(&self, request: Request, body: Bytes) -> Reply {
+    pub(crate) async fn handle_request(&self, request: GridRequest, body: Bytes) -> Reply {
         match &request {
-            Request::GetPrimaries => {
+            GridRequest::GetPrimaries => {
                 let all = 0..self.config.partitions as u32;
                 Reply::Primaries(all.map(|p| self.valid_lease(p).map_or(0, |l| l.holder)).collect())
             }
-            Request::Upsert { partition, .. }
-            | Request::BuildIndex { partition }
-            | Request::Scan { partition } => {
+            GridRequest::Upsert { partition, .. }
+            | GridRequest::BuildIndex { partition }
+            | GridRequest::Scan { partition } => {
                 self.serve_or_forward(*partition, &request, body).await
             }
-            Request::ScanOnLeader { partition } => match self.replicas.get(partition) {
+            GridRequest::ScanOnLeader { partition } => match self.replicas.get(partition) {
                 Some(replica) => self.scan(replica, false).await,
                 None => Reply::Refused(Refusal::Nonsense),
             },
-            Request::VerifyReplica { partition } => match self.replicas.get(partition) {
+            GridRequest::VerifyReplica { partition } => match self.replicas.get(partition) {
                 Some(replica) => {
                     self.verify_replica(replica).await;
                     Reply::Done
                 }
                 None => Reply::Refused(Refusal::Nonsense),
             },
-            Request::Propose { group, command: context } => {
+            GridRequest::Propose { group, command: context } => {
                 self.propose_for_peer(*group, context, body).await
             }
-            Request::OfferLease { partition } => match self.replicas.get(partition) {
+            GridRequest::OfferLease { partition } => match self.replicas.get(partition) {
                 Some(replica) => match replica.raft.leader(group_of_partition(*partition)) {
                     leader if leader == self.me => Reply::Done,
                     leader => Reply::NotLeader(leader),
@@ -414,14 +418,14 @@ impl GridNode {
     }
 
     /// Handles a request that needs the partition's primary, forwarding it if that is another node.
-    async fn serve_or_forward(&self, partition: u32, request: &Request, body: Bytes) -> Reply {
+    async fn serve_or_forward(&self, partition: u32, request: &GridRequest, body: Bytes) -> Reply {
         if u64::from(partition) >= self.config.partitions {
             return Reply::Refused(Refusal::Nonsense);
         }
         let clock = self.host.clock();
         let deadline = clock.now() + self.config.retry_timeout;
         let request_token =
-            if let Request::Upsert { lease_token, .. } = request { *lease_token } else { 0 };
+            if let GridRequest::Upsert { lease_token, .. } = request { *lease_token } else { 0 };
         let lease = loop {
             // The forwarding node may have seen a new lease before this node has.
             match self.valid_lease(partition).filter(|lease| lease.token >= request_token) {
@@ -436,15 +440,17 @@ impl GridNode {
         let Some(replica) = self.replicas.get(&partition).filter(|_| lease.holder == self.me)
         else {
             let mut request = request.clone();
-            if let Request::Upsert { lease_token, .. } = &mut request {
+            if let GridRequest::Upsert { lease_token, .. } = &mut request {
                 *lease_token = lease.token;
             }
             let forwarded = self.connection_pool.request(lease.holder, &request, body).await;
             return forwarded.unwrap_or(Reply::Refused(Refusal::Unknown));
         };
         let outcome = match request {
-            Request::Upsert { rows, .. } => self.upsert(replica, lease.token, (rows, body)).await,
-            Request::BuildIndex { .. } => self.build_index(replica).await,
+            GridRequest::Upsert { rows, .. } => {
+                self.upsert(replica, lease.token, (rows, body)).await
+            }
+            GridRequest::BuildIndex { .. } => self.build_index(replica).await,
             _ => Ok(self.scan(replica, true).await),
         };
         outcome.unwrap_or(Reply::Refused(Refusal::Unknown))
@@ -457,11 +463,11 @@ impl GridNode {
         (rows, body): (&Rows, Bytes),
     ) -> Result<Reply, RetryTimedOut> {
         let number = replica.partition.number;
-        if rows::checked_row_size(rows.count(), &body).is_none() {
+        if rows::infer_row_size(rows.count(), &body).is_none() {
             return Ok(Reply::Refused(Refusal::Nonsense));
         }
         let bytes = u64::from(rows.count()) * rows::ROW_BYTES;
-        self.announce_lease(replica, lease_token).await?;
+        self.propose_lease_token(replica, lease_token).await?;
         let thread = &self.request_threads[placement::stripe_of_partition(number)];
         thread.run_job(Work { kind: "row_lock", bytes }, || ()).await;
         let current = self.valid_lease(number).map_or(0, |lease| lease.token);
@@ -491,7 +497,7 @@ impl GridNode {
         if !rows::is_placeholder(body) {
             return crc32fast::hash(body);
         }
-        let mut last = self.crc_cache.lock();
+        let mut last = self.placeholder_crc_cache.lock();
         if last.0 != body.len() {
             *last = (body.len(), crc32fast::hash(body));
         }
@@ -525,17 +531,17 @@ impl GridNode {
             }
             let forwarded = self
                 .connection_pool
-                .request(leader, &Request::ScanOnLeader { partition }, Bytes::new())
+                .request(leader, &GridRequest::ScanOnLeader { partition }, Bytes::new())
                 .await;
             return forwarded.unwrap_or(Reply::Refused(Refusal::Unknown));
         }
-        let batches = replica.partition.lock_table().batches().to_vec();
+        let batches = replica.partition.lock_table().row_batches().to_vec();
         self.verify_replica(replica).await;
         for id in replica.group_client.replica_ids().filter(|id| *id != self.me) {
             // A replica that does not respond is not verified.
             let _ = self
                 .connection_pool
-                .request(id, &Request::VerifyReplica { partition }, Bytes::new())
+                .request(id, &GridRequest::VerifyReplica { partition }, Bytes::new())
                 .await;
         }
         Reply::Rows(batches)

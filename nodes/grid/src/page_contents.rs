@@ -29,13 +29,13 @@ pub(crate) fn zero_pages(pages: usize) -> Chunks {
 
 /// The contents of one file's pages.
 #[derive(Debug, Default)]
-pub(crate) struct PageContents {
+pub(crate) struct FilePageContents {
     pages: Vec<Vec<u8>>,
     /// The old contents of pages that changed before the running checkpoint wrote them.
     checkpoint_copies: BTreeMap<u32, Vec<u8>>,
 }
 
-impl PageContents {
+impl FilePageContents {
     /// Whether any page contents are stored.
     pub(crate) fn is_materialised(&self) -> bool {
         !self.pages.is_empty()
@@ -87,7 +87,7 @@ impl PageContents {
 
     /// Counts the `expected` entries (page, key, row) that are missing, plus the unexpected entries
     /// on `pages`.
-    pub(crate) fn count_misplaced(
+    pub(crate) fn count_mismatched_entries(
         &self,
         pages: impl Iterator<Item = u32>,
         len: usize,
@@ -115,7 +115,7 @@ impl PageContents {
     }
 
     /// Drops a page's saved copy once the checkpoint has written it.
-    pub(crate) fn drop_copy(&mut self, page: u32) {
+    pub(crate) fn drop_saved_copy(&mut self, page: u32) {
         self.checkpoint_copies.remove(&page);
     }
 
@@ -155,28 +155,28 @@ mod tests {
 
     #[test]
     fn entries_move_when_a_page_splits() {
-        let mut contents = PageContents::default();
+        let mut contents = FilePageContents::default();
         (0..10).for_each(|row| contents.append_index_entry(3, 28, row as u32 * 10, row));
         contents.split_page(3, 5, 28, |key| key >= 50);
         let expected_on = |pages: [u32; 10]| -> BTreeSet<(u32, u32, u64)> {
             (0..10).map(|row| (pages[row as usize], row as u32 * 10, row)).collect()
         };
         let right = expected_on([3, 3, 3, 3, 3, 5, 5, 5, 5, 5]);
-        assert_eq!(contents.count_misplaced([3, 5].into_iter(), 28, &right), 0);
+        assert_eq!(contents.count_mismatched_entries([3, 5].into_iter(), 28, &right), 0);
         // A misplaced entry counts twice: missing on one page and extra on the other.
         let wrong = expected_on([3, 3, 3, 3, 5, 5, 5, 5, 5, 5]);
-        assert_eq!(contents.count_misplaced([3, 5].into_iter(), 28, &wrong), 2);
+        assert_eq!(contents.count_mismatched_entries([3, 5].into_iter(), 28, &wrong), 2);
     }
 
     #[test]
     fn checkpoint_writes_pages_as_they_were_at_its_start() {
-        let mut contents = PageContents::default();
+        let mut contents = FilePageContents::default();
         contents.append(0, b"one");
         let before = contents.checkpoint_page_images(&[0]);
         contents.save_copy(0);
         contents.append(0, b"two");
         assert_eq!(contents.checkpoint_page_images(&[0]).to_bytes(), before.to_bytes());
-        contents.drop_copy(0);
+        contents.drop_saved_copy(0);
         let after = contents.checkpoint_page_images(&[0]);
         assert!(after.to_bytes().starts_with(b"onetwo") && after.len() == PAGE_BYTES);
         assert_eq!(contents.count_corrupt(&after), 0);
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "has no room")]
     fn overfilling_a_page_panics() {
-        let mut contents = PageContents::default();
+        let mut contents = FilePageContents::default();
         (0..15).for_each(|_| contents.append(0, &[7; 1_100]));
     }
 }

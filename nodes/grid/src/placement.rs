@@ -10,7 +10,7 @@ use host::{Addr, Member, Members};
 
 /// The number of threads of each kind. It equals the core count of the hosts in the `datastreamer`
 /// report.
-pub(crate) const STRIPE_COUNT: usize = 4;
+pub(crate) const THREAD_STRIPE_COUNT: usize = 4;
 /// The id of the metastorage's Raft group, which stores leases and table metadata.
 pub const META_GROUP_ID: u32 = 1;
 /// The first port used by Raft drivers.
@@ -28,7 +28,7 @@ pub fn partition_of_group(group: u32) -> Option<u32> {
 
 /// The stripe that serves a partition.
 pub(crate) fn stripe_of_partition(partition: u32) -> usize {
-    partition as usize % STRIPE_COUNT
+    partition as usize % THREAD_STRIPE_COUNT
 }
 
 /// The placement of partitions on nodes.
@@ -41,7 +41,7 @@ pub(crate) struct PartitionLayout {
 
 /// The partitions that one Raft driver serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DriverAssignment {
+pub(crate) struct RaftDriverAssignment {
     /// The first replica node, counted from 0. Together with `stripe`, it identifies the driver.
     pub(crate) first_node_index: u64,
     pub(crate) stripe: usize,
@@ -57,8 +57,8 @@ impl PartitionLayout {
     }
 
     /// Returns node `me`'s partitions, grouped by Raft driver.
-    pub(crate) fn driver_assignments(&self, me: u64) -> Vec<DriverAssignment> {
-        let mut assignments: Vec<DriverAssignment> = Vec::new();
+    pub(crate) fn driver_assignments(&self, me: u64) -> Vec<RaftDriverAssignment> {
+        let mut assignments: Vec<RaftDriverAssignment> = Vec::new();
         for partition in (0..self.partition_count).filter(|p| self.replicas_of(*p).any(|n| n == me))
         {
             // If every node holds every partition, the first node is irrelevant.
@@ -73,7 +73,7 @@ impl PartitionLayout {
                 .find(|s| (s.first_node_index, s.stripe) == (first_node_index, stripe))
             {
                 Some(assignment) => assignment.partitions.push(partition),
-                None => assignments.push(DriverAssignment {
+                None => assignments.push(RaftDriverAssignment {
                     first_node_index,
                     stripe,
                     partitions: vec![partition],
@@ -84,11 +84,12 @@ impl PartitionLayout {
     }
 }
 
-impl DriverAssignment {
+impl RaftDriverAssignment {
     /// Returns the members of this driver's groups, addressed at the driver's port.
     pub(crate) fn members(&self, layout: PartitionLayout, members: &Members) -> Members {
-        let port =
-            RAFT_BASE_PORT + self.first_node_index * STRIPE_COUNT as u64 + self.stripe as u64;
+        let port = RAFT_BASE_PORT
+            + self.first_node_index * THREAD_STRIPE_COUNT as u64
+            + self.stripe as u64;
         let holds = |m: &&Member| layout.replicas_of(self.partitions[0]).any(|id| id == m.id);
         let with_port = |m: &Member| {
             let peer_addr = Addr(format!("{}:{port}", m.name));

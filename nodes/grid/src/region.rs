@@ -10,7 +10,7 @@
 //! Not modelled: segments with separate hands, and the cost of their lock. Source: Apache Ignite
 //! 3's persistent page memory with `replacementMode=CLOCK`.
 
-use crate::page_contents::PageContents;
+use crate::page_contents::FilePageContents;
 
 /// In memory.
 const PAGE_LOADED: u8 = 1;
@@ -31,7 +31,7 @@ pub(crate) struct PageEffects {
     /// The number of pages to read from disk.
     pub(crate) pages_to_read: u32,
     /// The evicted pages to write to disk, as (file, page).
-    pub(crate) write_backs: Vec<(u32, u32)>,
+    pub(crate) evicted_pages_to_write: Vec<(u32, u32)>,
     /// The number of pages copied to the checkpoint buffer.
     pub(crate) pages_copied: u32,
     /// Whether any page was evicted.
@@ -44,11 +44,11 @@ pub(crate) struct PageEffects {
 pub(crate) struct PageCache {
     capacity_pages: u32,
     page_flags: Vec<Vec<u8>>,
-    contents: Vec<PageContents>,
+    contents: Vec<FilePageContents>,
     frames: Vec<(u32, u32)>,
     clock_hand: usize,
     dirty_count: u32,
-    copied_count: u32,
+    checkpoint_buffer_pages: u32,
 }
 
 impl PageCache {
@@ -57,8 +57,8 @@ impl PageCache {
         let frames = Vec::new();
         let clock_hand = 0;
         let dirty_count = 0;
-        let copied_count = 0;
-        let contents = (0..files).map(|_| PageContents::default()).collect();
+        let checkpoint_buffer_pages = 0;
+        let contents = (0..files).map(|_| FilePageContents::default()).collect();
         let page_flags = vec![Vec::new(); files];
         PageCache {
             capacity_pages: capacity,
@@ -67,7 +67,7 @@ impl PageCache {
             frames,
             clock_hand,
             dirty_count,
-            copied_count,
+            checkpoint_buffer_pages,
         }
     }
 
@@ -82,19 +82,19 @@ impl PageCache {
     }
 
     /// The page contents of a file.
-    pub(crate) fn contents(&self, file: usize) -> &PageContents {
+    pub(crate) fn file_contents(&self, file: usize) -> &FilePageContents {
         &self.contents[file]
     }
 
     /// The page contents of a file, mutably. Call `mark_dirty` first, so that a page's old contents
     /// can be copied.
-    pub(crate) fn contents_mut(&mut self, file: usize) -> &mut PageContents {
+    pub(crate) fn file_contents_mut(&mut self, file: usize) -> &mut FilePageContents {
         &mut self.contents[file]
     }
 
     /// The number of pages in the checkpoint buffer.
-    pub(crate) fn copied_count(&self) -> u32 {
-        self.copied_count
+    pub(crate) fn checkpoint_buffer_pages(&self) -> u32 {
+        self.checkpoint_buffer_pages
     }
 
     /// Appends a new dirty page to a file and returns its number.
@@ -127,7 +127,7 @@ impl PageCache {
         let flags = &mut self.page_flags[file][page as usize];
         if *flags & (PAGE_IN_CHECKPOINT | PAGE_COPIED) == PAGE_IN_CHECKPOINT {
             *flags |= PAGE_COPIED;
-            self.copied_count += 1;
+            self.checkpoint_buffer_pages += 1;
             effects.pages_copied += 1;
             self.contents[file].save_copy(page);
         }
@@ -163,7 +163,7 @@ impl PageCache {
                 *flags &= !PAGE_REFERENCED;
             } else if *flags & PAGE_DIRTY == 0 {
                 if *flags & PAGE_IN_CHECKPOINT != 0 {
-                    effects.write_backs.push((file, page));
+                    effects.evicted_pages_to_write.push((file, page));
                 }
                 *flags = 0;
                 return at;
@@ -177,7 +177,7 @@ impl PageCache {
 
     /// Starts a checkpoint and returns each file's dirty pages in order.
     pub(crate) fn begin_checkpoint(&mut self) -> Vec<Vec<u32>> {
-        debug_assert_eq!(self.copied_count, 0, "one checkpoint at a time");
+        debug_assert_eq!(self.checkpoint_buffer_pages, 0, "one checkpoint at a time");
         self.dirty_count = 0;
         let mark = |(page, flags): (usize, &mut u8)| {
             let dirty = *flags & PAGE_DIRTY != 0;
@@ -191,7 +191,7 @@ impl PageCache {
     }
 
     /// Whether a page's old contents are in the checkpoint buffer.
-    pub(crate) fn is_copied(&self, file: usize, page: u32) -> bool {
+    pub(crate) fn is_in_checkpoint_buffer(&self, file: usize, page: u32) -> bool {
         self.page_flags[file][page as usize] & PAGE_COPIED != 0
     }
 
@@ -200,8 +200,8 @@ impl PageCache {
         for page in pages {
             let flags = &mut self.page_flags[file][*page as usize];
             if *flags & PAGE_COPIED != 0 {
-                self.copied_count -= 1;
-                self.contents[file].drop_copy(*page);
+                self.checkpoint_buffer_pages -= 1;
+                self.contents[file].drop_saved_copy(*page);
             }
             *flags &= !(PAGE_IN_CHECKPOINT | PAGE_COPIED);
         }
@@ -223,9 +223,12 @@ mod tests {
         let mut again = PageEffects::default();
         region.mark_dirty(0, page, &mut again);
         region.mark_dirty(0, page, &mut again);
-        assert_eq!((again.pages_copied, again.pages_dirtied, region.copied_count()), (1, 1, 1));
+        assert_eq!(
+            (again.pages_copied, again.pages_dirtied, region.checkpoint_buffer_pages()),
+            (1, 1, 1)
+        );
         region.record_written(0, &[page]);
-        assert_eq!((region.copied_count(), region.dirty_count()), (0, 1));
+        assert_eq!((region.checkpoint_buffer_pages(), region.dirty_count()), (0, 1));
     }
 
     fn file_page_count(region: &PageCache, file: usize) -> u32 {

@@ -35,7 +35,7 @@ static ZEROES: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; BODY_MAX as usize]);
 /// The salts that are mixed with a row's number, one per derived value.
 const KEY_SALT: u64 = 0x6b65_7900;
 const COLUMN_SALT: u64 = 0x636f_6c00;
-const VERSION_SALT: u64 = 0x7665_7200;
+const ROW_VERSION_SALT: u64 = 0x7665_7200;
 const DIGEST_SALT: u64 = 0x7375_6d00;
 
 /// Splitmix64's finaliser: a bijection with good avalanche.
@@ -57,12 +57,12 @@ pub fn partition(row: u64, partitions: u32) -> u32 {
 }
 
 /// Returns a row's position in the version tree. Rows get random ids.
-pub fn version_key(row: u64) -> u32 {
-    salted_hash(row, VERSION_SALT) as u32
+pub fn version_tree_key(row: u64) -> u32 {
+    salted_hash(row, ROW_VERSION_SALT) as u32
 }
 
 /// Returns the value of a row's indexed column, which is its position in the secondary index.
-pub fn indexed_value(row: u64) -> u32 {
+pub fn indexed_column_value(row: u64) -> u32 {
     (salted_hash(row, COLUMN_SALT) >> 32) as u32
 }
 
@@ -84,7 +84,7 @@ pub fn placeholder_body_sized(rows: u32, row_bytes: u64) -> Bytes {
 
 /// Returns the size of each row in `body`, or `None` if it does not divide into `rows` rows of a
 /// valid size.
-pub fn checked_row_size(rows: u32, body: &[u8]) -> Option<u64> {
+pub fn infer_row_size(rows: u32, body: &[u8]) -> Option<u64> {
     let total = body.len() as u64;
     let rows = u64::from(rows);
     let row_bytes = total.checked_div(rows)?;
@@ -98,15 +98,15 @@ pub fn is_placeholder(body: &[u8]) -> bool {
 }
 
 /// Returns a row's real contents at the default size: key, text, integer and timestamp.
-pub fn materialise(row: u64) -> Vec<u8> {
-    materialise_sized(row, ROW_BYTES)
+pub fn row_contents(row: u64) -> Vec<u8> {
+    row_contents_sized(row, ROW_BYTES)
 }
 
 /// Returns a row's real contents, with the text sized so that the row is `row_bytes` long.
-pub fn materialise_sized(row: u64, row_bytes: u64) -> Vec<u8> {
+pub fn row_contents_sized(row: u64, row_bytes: u64) -> Vec<u8> {
     // The other fields take at most 76 bytes.
     let text = "A".repeat(row_bytes.saturating_sub(76) as usize);
-    let integer = indexed_value(row);
+    let integer = indexed_column_value(row);
     let mut out = format!("Primary Key {row}|{text}{row}|{integer}|{row}").into_bytes();
     out.resize(row_bytes as usize, b' ');
     out
@@ -115,8 +115,8 @@ pub fn materialise_sized(row: u64, row_bytes: u64) -> Vec<u8> {
 /// A batch of one partition's rows, stored as ascending row numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rows {
-    first_row: u64,
-    last_row: u64,
+    first_row_number: u64,
+    last_row_number: u64,
     count: u32,
     /// The distances from each row to the next, as varints.
     encoded_row_gaps: Bytes,
@@ -129,19 +129,19 @@ impl Rows {
     }
 
     /// The range from the first row number to the last.
-    pub fn row_range(&self) -> RangeInclusive<u64> {
-        self.first_row..=self.last_row
+    pub fn row_number_range(&self) -> RangeInclusive<u64> {
+        self.first_row_number..=self.last_row_number
     }
 
-    /// The released name of [`Self::row_range`].
+    /// The released name of [`Self::row_number_range`].
     #[doc(hidden)]
     pub fn span(&self) -> RangeInclusive<u64> {
-        self.row_range()
+        self.row_number_range()
     }
 
     /// Iterates over the row numbers in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
-        let mut row = self.first_row;
+        let mut row = self.first_row_number;
         let mut steps = self.encoded_row_gaps.as_ref();
         std::iter::once(row).chain(std::iter::from_fn(move || {
             row += read_varint(&mut steps)?;
@@ -150,27 +150,27 @@ impl Rows {
     }
 
     /// Returns the rows' concatenated contents at the default row size.
-    pub fn materialise(&self) -> Bytes {
-        self.materialise_sized(ROW_BYTES)
+    pub fn contents(&self) -> Bytes {
+        self.materialise_with_row_size(ROW_BYTES)
     }
 
     /// The released name of [`Self::materialise`].
     #[doc(hidden)]
     pub fn written(&self) -> Bytes {
-        self.materialise()
+        self.contents()
     }
 
     /// Returns the rows' concatenated contents at `row_bytes` per row.
-    pub fn materialise_sized(&self, row_bytes: u64) -> Bytes {
+    pub fn materialise_with_row_size(&self, row_bytes: u64) -> Bytes {
         let mut out = BytesMut::with_capacity(self.count as usize * row_bytes as usize);
-        self.iter().for_each(|row| out.put_slice(&materialise_sized(row, row_bytes)));
+        self.iter().for_each(|row| out.put_slice(&row_contents_sized(row, row_bytes)));
         out.freeze()
     }
 
     /// The released name of [`Self::materialise_sized`].
     #[doc(hidden)]
     pub fn written_in(&self, row_bytes: u64) -> Bytes {
-        self.materialise_sized(row_bytes)
+        self.materialise_with_row_size(row_bytes)
     }
 
     /// Extracts the bytes of the rows in `subset` from `body`, the body of this batch.
@@ -202,7 +202,7 @@ impl Rows {
         }
         let row_bytes = body.len() / self.count as usize;
         let stored = self.iter().zip(body.chunks(row_bytes));
-        stored.filter(|(row, bytes)| materialise_sized(*row, row_bytes as u64) != *bytes).count()
+        stored.filter(|(row, bytes)| row_contents_sized(*row, row_bytes as u64) != *bytes).count()
             as u64
     }
 
@@ -214,8 +214,8 @@ impl Rows {
 
     /// Appends the encoded row numbers to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
-        out.put_u64_le(self.first_row);
-        out.put_u64_le(self.last_row);
+        out.put_u64_le(self.first_row_number);
+        out.put_u64_le(self.last_row_number);
         out.put_u32_le(self.count);
         out.put_u32_le(self.encoded_row_gaps.len() as u32);
         out.put_slice(&self.encoded_row_gaps);
@@ -225,8 +225,8 @@ impl Rows {
     /// Returns `None` if it is malformed.
     pub fn decode(message: &Bytes, at: usize) -> Option<Rows> {
         let mut n = LittleEndianReader(message.get(at..)?);
-        let first_row = n.u64()?;
-        let last_row = n.u64()?;
+        let first_row_number = n.u64()?;
+        let last_row_number = n.u64()?;
         let count = n.u32()?;
         let len = n.u32()?;
         let rest = n.0.len();
@@ -234,8 +234,8 @@ impl Rows {
             return None;
         }
         let rows = Rows {
-            first_row,
-            last_row,
+            first_row_number,
+            last_row_number,
             count,
             encoded_row_gaps: message.slice(message.len() - rest..),
         };
@@ -243,7 +243,7 @@ impl Rows {
     }
 
     fn is_valid(&self) -> bool {
-        let mut row = self.first_row;
+        let mut row = self.first_row_number;
         let mut steps = self.encoded_row_gaps.as_ref();
         let mut count = 1u32;
         while !steps.is_empty() {
@@ -255,7 +255,7 @@ impl Rows {
             }
             (row, count) = (next, count.saturating_add(1));
         }
-        (row, count) == (self.last_row, self.count)
+        (row, count) == (self.last_row_number, self.count)
     }
 }
 
@@ -308,7 +308,12 @@ impl RowsBuilder {
     pub fn take(&mut self) -> Option<Rows> {
         let RowsBuilder { first_row, last_row, count, encoded_row_gaps: steps } =
             std::mem::take(self);
-        (count > 0).then(|| Rows { first_row, last_row, count, encoded_row_gaps: steps.into() })
+        (count > 0).then(|| Rows {
+            first_row_number: first_row,
+            last_row_number: last_row,
+            count,
+            encoded_row_gaps: steps.into(),
+        })
     }
 }
 
@@ -316,21 +321,21 @@ impl RowsBuilder {
 #[doc(hidden)]
 pub use self::RowsBuilder as Gathering;
 #[doc(hidden)]
-pub use self::checked_row_size as size_of;
+pub use self::indexed_column_value as column;
 #[doc(hidden)]
-pub use self::indexed_value as column;
+pub use self::infer_row_size as size_of;
 #[doc(hidden)]
 pub use self::is_placeholder as is_derived;
-#[doc(hidden)]
-pub use self::materialise as written;
-#[doc(hidden)]
-pub use self::materialise_sized as written_in;
 #[doc(hidden)]
 pub use self::placeholder_body as body;
 #[doc(hidden)]
 pub use self::placeholder_body_sized as body_of;
 #[doc(hidden)]
-pub use self::version_key as version;
+pub use self::row_contents as written;
+#[doc(hidden)]
+pub use self::row_contents_sized as written_in;
+#[doc(hidden)]
+pub use self::version_tree_key as version;
 
 #[cfg(test)]
 mod tests {
@@ -351,17 +356,13 @@ mod tests {
     #[test]
     fn row_has_the_requested_size() {
         for size in [ROW_BYTES_MIN, ROW_BYTES, ROW_BYTES_MAX] {
-            let row = materialise_sized(9_999_999_999, size);
+            let row = row_contents_sized(9_999_999_999, size);
             assert!(row.len() as u64 == size && row.trim_ascii_end().ends_with(b"|9999999999"));
-            assert_eq!(checked_row_size(3, &placeholder_body_sized(3, size)), Some(size));
+            assert_eq!(infer_row_size(3, &placeholder_body_sized(3, size)), Some(size));
         }
-        assert_eq!(materialise(7), materialise_sized(7, ROW_BYTES));
+        assert_eq!(row_contents(7), row_contents_sized(7, ROW_BYTES));
         for (rows, bytes) in [(3, 3_301), (3, 30), (1, 16_001), (0, 1_100), (0, 0)] {
-            assert_eq!(
-                checked_row_size(rows, &vec![0; bytes]),
-                None,
-                "{rows} rows in {bytes} bytes"
-            );
+            assert_eq!(infer_row_size(rows, &vec![0; bytes]), None, "{rows} rows in {bytes} bytes");
         }
     }
 
@@ -393,12 +394,12 @@ mod tests {
             let total = build_batch(&mut rows.keys().copied()).expect("the batch is not empty");
             let some = build_batch(&mut rows.iter().filter(|(_, there)| **there).map(|(row, _)| *row));
             if let Some(some) = some {
-                let part = total.subset_body(&some, &total.materialise_sized(size));
-                prop_assert_eq!((some.count_corrupt(&part), &part), (0, &some.materialise_sized(size)));
+                let part = total.subset_body(&some, &total.materialise_with_row_size(size));
+                prop_assert_eq!((some.count_corrupt(&part), &part), (0, &some.materialise_with_row_size(size)));
                 let placeholder = total.subset_body(&some, &placeholder_body_sized(total.count(), size));
-                prop_assert_eq!(checked_row_size(some.count(), &placeholder), Some(size));
+                prop_assert_eq!(infer_row_size(some.count(), &placeholder), Some(size));
             }
-            let mut corrupt = total.materialise_sized(size).to_vec();
+            let mut corrupt = total.materialise_with_row_size(size).to_vec();
             corrupt[size as usize / 2] ^= 1;
             prop_assert_eq!(total.count_corrupt(&corrupt), 1);
         }

@@ -11,7 +11,7 @@ use host::{Conn, IoClass, Listener, Receiver, Sender};
 use tokio::sync::mpsc;
 
 use crate::node::GridNode;
-use crate::wire::{Reply, Request};
+use crate::wire::{GridRequest, Reply};
 
 /// Pause after a failed accept.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -40,7 +40,7 @@ async fn receive_requests(
     replies: mpsc::UnboundedSender<(u64, Reply)>,
 ) {
     while let Ok(Some(frame)) = receiver.recv().await {
-        let Some((id, request, body)) = Request::decode(&frame) else { return };
+        let Some((id, request, body)) = GridRequest::decode(&frame) else { return };
         let handler = node.clone();
         let replies = replies.clone();
         let thread = node.thread_for(&request).clone();

@@ -19,10 +19,10 @@ use raft_driver::rope::LittleEndianReader;
 use raft_driver::{SnapshotImage, StateMachine, StateMachineFuture};
 
 use crate::checkpoint::AppliedIndices;
-use crate::flush::LogBuffer;
+use crate::flush::SharedLogBuffer;
 use crate::memory::PageMemory;
 use crate::rows::{ROW_BYTES, Rows};
-use crate::store::{PageAccessor, PartitionTable};
+use crate::store::{PageAccessor, PartitionRowStore};
 
 /// The number of rows whose pages are updated per lock acquisition.
 const ROWS_PER_LOCK: usize = 28;
@@ -106,21 +106,21 @@ impl CommandResult {
 }
 
 /// The page updates still to be made for an applied command.
-enum PageUpdate {
+enum PendingPageWork {
     PlaceRows(Rows),
     CreateIndex,
     BuildIndex(u32),
 }
 
 /// This node's replica of a partition, shared by all tasks that use it.
-pub(crate) struct Partition {
+pub(crate) struct LocalPartition {
     pub(crate) number: u32,
     /// The index of the partition's file in the page memory.
     file_index: usize,
-    table: Mutex<PartitionTable>,
-    memory: Arc<PageMemory>,
+    table: Mutex<PartitionRowStore>,
+    page_memory: Arc<PageMemory>,
     applied_indices: Arc<AppliedIndices>,
-    log_buffer: Arc<LogBuffer>,
+    log_buffer: Arc<SharedLogBuffer>,
     /// The last log index whose pages were on disk at boot.
     checkpoint_index_at_boot: u64,
     apply_thread: Thread,
@@ -133,29 +133,31 @@ struct InjectedBugs {
     duplicate_index_entries: bool,
 }
 
-impl Partition {
+impl LocalPartition {
     pub(crate) fn new(
         number: u32,
-        (memory, applied, log): (&Arc<PageMemory>, &Arc<AppliedIndices>, &Arc<LogBuffer>),
+        (memory, applied, log): (&Arc<PageMemory>, &Arc<AppliedIndices>, &Arc<SharedLogBuffer>),
         apply_thread: Thread,
-    ) -> Partition {
-        let file_index =
-            memory.partitions.binary_search(&number).expect("the partition is stored on this node");
-        let memory = memory.clone();
+    ) -> LocalPartition {
+        let file_index = memory
+            .partition_numbers
+            .binary_search(&number)
+            .expect("the partition is stored on this node");
+        let page_memory = memory.clone();
         let applied_indices = applied.clone();
         let log_buffer = log.clone();
         let table = Mutex::default();
         let checkpoint_index_at_boot = applied_indices.get(number);
-        let is_injected = |name| memory.host.is_bug_enabled(InjectedBug(name));
+        let is_injected = |name| page_memory.host.is_bug_enabled(InjectedBug(name));
         let bugs = InjectedBugs {
             drop_batch_in_checkpoint: is_injected("batch_lost_at_checkpoint"),
             duplicate_index_entries: is_injected("entries_made_again"),
         };
-        Partition {
+        LocalPartition {
             number,
             file_index,
             table,
-            memory,
+            page_memory,
             applied_indices,
             log_buffer,
             checkpoint_index_at_boot,
@@ -164,20 +166,20 @@ impl Partition {
         }
     }
 
-    pub(crate) fn lock_table(&self) -> MutexGuard<'_, PartitionTable> {
+    pub(crate) fn lock_table(&self) -> MutexGuard<'_, PartitionRowStore> {
         self.table.lock()
     }
 
     /// Counts corrupt rows and missing or extra index entries.
     pub(crate) fn count_content_errors(&self) -> u64 {
-        self.memory.count_content_errors(self.file_index, |contents| {
+        self.page_memory.count_content_errors(self.file_index, |contents| {
             self.lock_table().count_content_errors(contents)
         })
     }
 
     /// Adds rows to the table and returns those whose pages need updating.
     fn add_rows(&self, rows: Rows, body: &Bytes) -> Option<Rows> {
-        if self.bugs.drop_batch_in_checkpoint && self.memory.is_checkpointing() {
+        if self.bugs.drop_batch_in_checkpoint && self.page_memory.is_checkpointing() {
             return None;
         }
         let new = self.lock_table().add_rows(&rows, body);
@@ -200,28 +202,28 @@ impl Partition {
 
     async fn run_deferred_updates(
         self: Arc<Self>,
-        jobs: Vec<PageUpdate>,
+        jobs: Vec<PendingPageWork>,
         bytes: u64,
         index: u64,
     ) -> io::Result<()> {
         for job in jobs {
             if index <= self.checkpoint_index_at_boot {
-                self.memory.with_replay_pages(self.file_index, |pages| {
+                self.page_memory.run_in_replay_mode(self.file_index, |pages| {
                     self.replay_page_update(&job, pages)
                 });
                 continue;
             }
             match &job {
-                PageUpdate::PlaceRows(rows) => self.place_rows(rows).await?,
-                PageUpdate::CreateIndex => {
+                PendingPageWork::PlaceRows(rows) => self.place_rows_on_pages(rows).await?,
+                PendingPageWork::CreateIndex => {
                     let work = Work { kind: "index_create", bytes: 0 };
                     let create =
                         |_, pages: &mut PageAccessor<'_>| self.lock_table().create_index(pages);
-                    self.memory
+                    self.page_memory
                         .modify_pages(&self.apply_thread, work, (self.file_index, 1), create)
                         .await?;
                 }
-                PageUpdate::BuildIndex(rows) => self.index_next_rows(*rows).await?,
+                PendingPageWork::BuildIndex(rows) => self.index_next_rows(*rows).await?,
             }
         }
         if index > self.checkpoint_index_at_boot {
@@ -232,16 +234,18 @@ impl Partition {
     }
 
     /// Runs a whole job synchronously.
-    fn replay_page_update(&self, job: &PageUpdate, pages: &mut PageAccessor<'_>) {
+    fn replay_page_update(&self, job: &PendingPageWork, pages: &mut PageAccessor<'_>) {
         let mut store = self.lock_table();
         match job {
-            PageUpdate::PlaceRows(rows) => rows.iter().for_each(|row| store.place_row(row, pages)),
-            PageUpdate::CreateIndex => store.create_index(pages),
-            PageUpdate::BuildIndex(rows) => store.index_next_rows(u64::from(*rows), pages),
+            PendingPageWork::PlaceRows(rows) => {
+                rows.iter().for_each(|row| store.add_row_to_pages(row, pages))
+            }
+            PendingPageWork::CreateIndex => store.create_index(pages),
+            PendingPageWork::BuildIndex(rows) => store.index_next_rows(u64::from(*rows), pages),
         }
     }
 
-    async fn place_rows(&self, rows: &Rows) -> io::Result<()> {
+    async fn place_rows_on_pages(&self, rows: &Rows) -> io::Result<()> {
         let indexed = self.lock_table().has_secondary_index();
         let kind = if indexed { "row_apply_indexed" } else { "row_apply" };
         let mut rows = rows.iter();
@@ -259,9 +263,9 @@ impl Partition {
                 if at == 0 {
                     store.warm_cpu_cache(&chunk, pages);
                 }
-                store.place_row(chunk[at], pages);
+                store.add_row_to_pages(chunk[at], pages);
             };
-            self.memory.modify_pages(&self.apply_thread, work, steps, place).await?;
+            self.page_memory.modify_pages(&self.apply_thread, work, steps, place).await?;
         }
     }
 
@@ -272,7 +276,7 @@ impl Partition {
             let work = Work { kind: "row_index", bytes: chunk * ROW_BYTES };
             let build =
                 |_, pages: &mut PageAccessor<'_>| self.lock_table().index_next_rows(1, pages);
-            self.memory
+            self.page_memory
                 .modify_pages(&self.apply_thread, work, (self.file_index, chunk as usize), build)
                 .await?;
             left -= chunk;
@@ -283,13 +287,13 @@ impl Partition {
 
 /// The state machine of a partition.
 pub(crate) struct PartitionStateMachine {
-    partition: Arc<Partition>,
+    partition: Arc<LocalPartition>,
     /// The token of the current lease.
     lease_token: u64,
     /// The number of rows still to index, once the index exists. Tracked here because page updates
     /// lag behind.
     unindexed_rows: Option<u64>,
-    pending_updates: Vec<PageUpdate>,
+    pending_updates: Vec<PendingPageWork>,
     /// The total size of the commands that produced `pending_updates`.
     pending_command_bytes: u64,
     applied_index: u64,
@@ -312,17 +316,17 @@ impl StateMachine for PartitionStateMachine {
             }
             PartitionCommand::Upsert { rows, .. } => {
                 self.pending_updates
-                    .extend(self.partition.add_rows(rows, data).map(PageUpdate::PlaceRows));
+                    .extend(self.partition.add_rows(rows, data).map(PendingPageWork::PlaceRows));
             }
             PartitionCommand::SetLease { token } => self.lease_token = self.lease_token.max(token),
             PartitionCommand::CreateIndex => {
                 self.unindexed_rows.get_or_insert_with(|| self.partition.lock_table().row_count());
-                self.pending_updates.push(PageUpdate::CreateIndex);
+                self.pending_updates.push(PendingPageWork::CreateIndex);
             }
             PartitionCommand::BuildIndex { row_count } => {
                 rows_to_index = self.unindexed_rows.unwrap_or(0).saturating_sub(row_count.into());
                 self.unindexed_rows = Some(rows_to_index);
-                self.pending_updates.push(PageUpdate::BuildIndex(row_count));
+                self.pending_updates.push(PendingPageWork::BuildIndex(row_count));
             }
         }
         CommandResult::Done { rows_to_index }.encode()

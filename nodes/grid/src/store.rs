@@ -16,7 +16,7 @@ use std::hint::black_box;
 use bytes::Bytes;
 
 use crate::PAGE_BYTES;
-use crate::page_contents::{PageContents, USABLE_PAGE_BYTES};
+use crate::page_contents::{FilePageContents, USABLE_PAGE_BYTES};
 use crate::region::{PageCache, PageEffects};
 use crate::rows::{self, ROW_BYTES, Rows, RowsBuilder};
 use crate::tree::BTreeModel;
@@ -31,7 +31,7 @@ const SECONDARY_LEAF_CAPACITY: u32 = (PAGE_BYTES / 28) as u32;
 
 /// Whether a command is new, or is replayed from before the boot with its pages already on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ApplyMode {
+pub(crate) enum NewOrReplay {
     New,
     Replay,
 }
@@ -40,35 +40,35 @@ pub(crate) enum ApplyMode {
 pub(crate) struct PageAccessor<'a> {
     pub(crate) cache: &'a mut PageCache,
     pub(crate) file_index: usize,
-    pub(crate) mode: ApplyMode,
+    pub(crate) apply_mode: NewOrReplay,
     pub(crate) effects: &'a mut PageEffects,
 }
 
 impl PageAccessor<'_> {
     fn allocate_page(&mut self) -> u32 {
-        match self.mode {
-            ApplyMode::New => self.cache.allocate_page(self.file_index, self.effects),
-            ApplyMode::Replay => self.cache.add_on_disk_page(self.file_index),
+        match self.apply_mode {
+            NewOrReplay::New => self.cache.allocate_page(self.file_index, self.effects),
+            NewOrReplay::Replay => self.cache.add_on_disk_page(self.file_index),
         }
     }
 
     fn mark_dirty(&mut self, page: u32) {
-        if self.mode == ApplyMode::New {
+        if self.apply_mode == NewOrReplay::New {
             self.cache.mark_dirty(self.file_index, page, self.effects);
         }
     }
 
     fn touch_page(&mut self, page: u32) {
-        if self.mode == ApplyMode::New {
+        if self.apply_mode == NewOrReplay::New {
             self.cache.touch_page(self.file_index, page, self.effects);
         }
     }
 
     /// Adds a row's entry to a tree.
-    fn insert_entry(&mut self, tree: &mut BTreeModel, key: u32, row: u64) {
+    fn insert_into_tree(&mut self, tree: &mut BTreeModel, key: u32, row: u64) {
         let changed = tree.insert(key, || self.allocate_page());
         self.mark_dirty(changed.leaf);
-        let contents = self.cache.contents_mut(self.file_index);
+        let contents = self.cache.file_contents_mut(self.file_index);
         let len = tree.entry_bytes();
         if contents.is_materialised() {
             contents.append_index_entry(changed.leaf, len, key, row);
@@ -105,7 +105,7 @@ impl HeapPages {
     }
 
     /// Returns the position in `page_numbers` of the page that holds `entry`.
-    fn page_index(&self, entry: u64) -> usize {
+    fn page_position_of(&self, entry: u64) -> usize {
         self.first_entry_by_page.partition_point(|first| *first <= entry) - 1
     }
 }
@@ -124,8 +124,8 @@ struct IndexBuildProgress {
 
 /// The table of a partition.
 #[derive(Debug, Default)]
-pub(crate) struct PartitionTable {
-    batches: Vec<Rows>,
+pub(crate) struct PartitionRowStore {
+    row_numbers_by_batch: Vec<Rows>,
     /// The body of each batch.
     batch_bodies: Vec<Bytes>,
     /// The next row to put on a page, as (batch, position in the batch).
@@ -133,17 +133,17 @@ pub(crate) struct PartitionTable {
     /// Batches by their first row.
     batch_by_first_row: BTreeMap<u64, usize>,
     /// The widest span of a batch.
-    widest_batch_span: u64,
+    max_batch_row_span: u64,
     row_count: u64,
     digest: u64,
-    heap: HeapPages,
+    row_pages: HeapPages,
     version_tree: Option<BTreeModel>,
     key_index: Option<BTreeModel>,
     secondary_index: Option<BTreeModel>,
     index_build: Option<IndexBuildProgress>,
 }
 
-impl PartitionTable {
+impl PartitionRowStore {
     /// How many rows there are.
     pub(crate) fn row_count(&self) -> u64 {
         self.row_count
@@ -155,35 +155,37 @@ impl PartitionTable {
     }
 
     /// All rows, batch by batch.
-    pub(crate) fn batches(&self) -> &[Rows] {
-        &self.batches
+    pub(crate) fn row_batches(&self) -> &[Rows] {
+        &self.row_numbers_by_batch
     }
 
-    /// Adds rows and returns those that are new. The caller must then call `place_row` for each, in
+    /// Adds rows and returns those that are new. The caller must then call `add_row_to_pages` for each, in
     /// order.
     pub(crate) fn add_rows(&mut self, batch: &Rows, body: &Bytes) -> Option<Rows> {
         let new = self.filter_new_rows(batch)?;
         self.batch_bodies.push(batch.subset_body(&new, body));
-        let first = *new.row_range().start();
-        let last = *new.row_range().end();
+        let first = *new.row_number_range().start();
+        let last = *new.row_number_range().end();
         self.digest = new.iter().fold(self.digest, |d, row| d.wrapping_add(rows::digest(row)));
         self.row_count += u64::from(new.count());
-        self.widest_batch_span = self.widest_batch_span.max(last - first);
-        self.batch_by_first_row.insert(first, self.batches.len());
-        self.batches.push(new.clone());
+        self.max_batch_row_span = self.max_batch_row_span.max(last - first);
+        self.batch_by_first_row.insert(first, self.row_numbers_by_batch.len());
+        self.row_numbers_by_batch.push(new.clone());
         Some(new)
     }
 
     /// Returns the rows of `batch` that are not stored yet, or `None` if all are.
     fn filter_new_rows(&self, batch: &Rows) -> Option<Rows> {
-        let first = *batch.row_range().start();
-        let last = *batch.row_range().end();
+        let first = *batch.row_number_range().start();
+        let last = *batch.row_number_range().end();
         let near = self
             .batch_by_first_row
-            .range(first.saturating_sub(self.widest_batch_span)..=last)
+            .range(first.saturating_sub(self.max_batch_row_span)..=last)
             .map(|(_, at)| *at);
-        let overlapping = near.filter(|at| *self.batches[*at].row_range().end() >= first);
-        let mut known: Vec<u64> = overlapping.flat_map(|at| self.batches[at].iter()).collect();
+        let overlapping =
+            near.filter(|at| *self.row_numbers_by_batch[*at].row_number_range().end() >= first);
+        let mut known: Vec<u64> =
+            overlapping.flat_map(|at| self.row_numbers_by_batch[at].iter()).collect();
         if known.is_empty() {
             return Some(batch.clone());
         }
@@ -203,24 +205,24 @@ impl PartitionTable {
                 |row: &&u64| pages.cache.is_dirty(pages.file_index, tree.leaf_page_for(key(**row)));
             black_box(rows.iter().filter(dirty).count());
         };
-        per_tree(&self.version_tree, rows::version_key);
+        per_tree(&self.version_tree, rows::version_tree_key);
         per_tree(&self.key_index, rows::key_hash);
-        per_tree(&self.secondary_index, rows::indexed_value);
+        per_tree(&self.secondary_index, rows::indexed_column_value);
     }
 
     /// Updates the table and index pages for a row that was added.
-    pub(crate) fn place_row(&mut self, row: u64, pages: &mut PageAccessor<'_>) {
+    pub(crate) fn add_row_to_pages(&mut self, row: u64, pages: &mut PageAccessor<'_>) {
         self.append_row_to_heap(pages);
         let versions = self
             .version_tree
             .get_or_insert_with(|| BTreeModel::new(VERSION_LEAF_CAPACITY, pages.allocate_page()));
-        pages.insert_entry(versions, rows::version_key(row), row);
+        pages.insert_into_tree(versions, rows::version_tree_key(row), row);
         let keys = self
             .key_index
             .get_or_insert_with(|| BTreeModel::new(KEY_LEAF_CAPACITY, pages.allocate_page()));
-        pages.insert_entry(keys, rows::key_hash(row), row);
+        pages.insert_into_tree(keys, rows::key_hash(row), row);
         if let Some(column) = &mut self.secondary_index {
-            pages.insert_entry(column, rows::indexed_value(row), row);
+            pages.insert_into_tree(column, rows::indexed_column_value(row), row);
         }
     }
 
@@ -228,18 +230,20 @@ impl PartitionTable {
     /// materialised.
     fn append_row_to_heap(&mut self, pages: &mut PageAccessor<'_>) {
         let (batch, at) = self.next_row_to_place;
-        let Some((rows, body)) = self.batches.get(batch).zip(self.batch_bodies.get(batch)) else {
+        let Some((rows, body)) =
+            self.row_numbers_by_batch.get(batch).zip(self.batch_bodies.get(batch))
+        else {
             // Only reached with an injected bug: the row has already been placed.
-            return self.heap.allocate_entry(ROW_BYTES + ROW_OVERHEAD_BYTES, pages);
+            return self.row_pages.allocate_entry(ROW_BYTES + ROW_OVERHEAD_BYTES, pages);
         };
         let count = rows.count() as usize;
         let len = bytes_per_row(rows, body);
-        self.heap.allocate_entry(len as u64 + ROW_OVERHEAD_BYTES, pages);
+        self.row_pages.allocate_entry(len as u64 + ROW_OVERHEAD_BYTES, pages);
         if !rows::is_placeholder(body) {
-            let last = *self.heap.page_numbers.last().expect("the row has its page");
+            let last = *self.row_pages.page_numbers.last().expect("the row has its page");
             pages
                 .cache
-                .contents_mut(pages.file_index)
+                .file_contents_mut(pages.file_index)
                 .append(last, &body[at * len..(at + 1) * len]);
         }
         self.next_row_to_place = if at + 1 == count { (batch + 1, 0) } else { (batch, at + 1) };
@@ -255,7 +259,7 @@ impl PartitionTable {
                 next_batch_index: 0,
                 pending_row_numbers: Vec::new(),
                 indexed_rows: 0,
-                total_rows: self.heap.entry_count,
+                total_rows: self.row_pages.entry_count,
             };
             self.index_build = Some(building).filter(|b| b.total_rows > 0);
         }
@@ -280,13 +284,17 @@ impl PartitionTable {
         };
         for _ in 0..rows.min(building.total_rows - building.indexed_rows) {
             if building.pending_row_numbers.is_empty() {
-                building.pending_row_numbers.extend(self.batches[building.next_batch_index].iter());
+                building
+                    .pending_row_numbers
+                    .extend(self.row_numbers_by_batch[building.next_batch_index].iter());
                 building.pending_row_numbers.reverse();
                 building.next_batch_index += 1;
             }
             let row = building.pending_row_numbers.pop().expect("no batch is empty");
-            pages.touch_page(self.heap.page_numbers[self.heap.page_index(building.indexed_rows)]);
-            pages.insert_entry(column, rows::indexed_value(row), row);
+            pages.touch_page(
+                self.row_pages.page_numbers[self.row_pages.page_position_of(building.indexed_rows)],
+            );
+            pages.insert_into_tree(column, rows::indexed_column_value(row), row);
             building.indexed_rows += 1;
         }
         if building.indexed_rows == building.total_rows {
@@ -296,27 +304,36 @@ impl PartitionTable {
 
     /// Counts the rows and index entries that are not on their expected pages. Returns 0 unless
     /// pages are materialised.
-    fn count_all_misplaced(&self, contents: &PageContents) -> u64 {
+    fn count_all_misplaced(&self, contents: &FilePageContents) -> u64 {
         if !contents.is_materialised() {
             return 0;
         }
-        let rows = || self.batches.iter().flat_map(Rows::iter).take(self.heap.entry_count as usize);
+        let rows = || {
+            self.row_numbers_by_batch
+                .iter()
+                .flat_map(Rows::iter)
+                .take(self.row_pages.entry_count as usize)
+        };
         let per_tree = |tree: Option<&BTreeModel>, key: fn(u64) -> u32| {
             let Some(tree) = tree else { return 0 };
             let entry = |row| (tree.leaf_page_for(key(row)), key(row), row);
             let expected: BTreeSet<(u32, u32, u64)> = rows().map(entry).collect();
-            contents.count_misplaced(tree.leaf_page_numbers(), tree.entry_bytes(), &expected)
+            contents.count_mismatched_entries(
+                tree.leaf_page_numbers(),
+                tree.entry_bytes(),
+                &expected,
+            )
         };
         let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
         self.count_misplaced_rows(contents)
-            + per_tree(self.version_tree.as_ref(), rows::version_key)
+            + per_tree(self.version_tree.as_ref(), rows::version_tree_key)
             + per_tree(self.key_index.as_ref(), rows::key_hash)
-            + per_tree(column, rows::indexed_value)
+            + per_tree(column, rows::indexed_column_value)
     }
 
     /// Counts the rows whose bytes are not at the expected offset of their page.
-    fn count_misplaced_rows(&self, contents: &PageContents) -> u64 {
-        let batches = self.batches.iter().zip(&self.batch_bodies);
+    fn count_misplaced_rows(&self, contents: &FilePageContents) -> u64 {
+        let batches = self.row_numbers_by_batch.iter().zip(&self.batch_bodies);
         let rows = batches.flat_map(|(rows, body)| {
             let len = bytes_per_row(rows, body);
             rows.iter().map(move |row| (row, len))
@@ -324,37 +341,38 @@ impl PartitionTable {
         let mut misplaced = 0;
         let mut page = 0;
         let mut from = 0;
-        for (entry, (row, len)) in (0..self.heap.entry_count).zip(rows) {
-            if self.heap.first_entry_by_page.get(page + 1) == Some(&entry) {
+        for (entry, (row, len)) in (0..self.row_pages.entry_count).zip(rows) {
+            if self.row_pages.first_entry_by_page.get(page + 1) == Some(&entry) {
                 (page, from) = (page + 1, 0);
             }
-            let stored = contents.slice(self.heap.page_numbers[page], from, len);
-            misplaced += u64::from(stored != Some(&rows::materialise_sized(row, len as u64)[..]));
+            let stored = contents.slice(self.row_pages.page_numbers[page], from, len);
+            misplaced += u64::from(stored != Some(&rows::row_contents_sized(row, len as u64)[..]));
             from += len;
         }
         misplaced
     }
 
     /// Counts missing or extra entries in all indices, plus corrupt rows.
-    pub(crate) fn count_content_errors(&self, contents: &PageContents) -> u64 {
-        let bodies = self.batches.iter().zip(&self.batch_bodies);
+    pub(crate) fn count_content_errors(&self, contents: &FilePageContents) -> u64 {
+        let bodies = self.row_numbers_by_batch.iter().zip(&self.batch_bodies);
         let corrupt: u64 = bodies.map(|(rows, body)| rows.count_corrupt(body)).sum();
         // Rows that were added but not yet placed have no entries.
-        let placed = self.heap.entry_count as usize;
-        let rows = || self.batches.iter().flat_map(Rows::iter).take(placed);
+        let placed = self.row_pages.entry_count as usize;
+        let rows = || self.row_numbers_by_batch.iter().flat_map(Rows::iter).take(placed);
         let keys = self.key_index.as_ref();
         let versions = self.version_tree.as_ref();
         let keys = keys.map_or(0, |keys| keys.count_missing_or_extra(rows().map(rows::key_hash)));
-        let versions =
-            versions.map_or(0, |all| all.count_missing_or_extra(rows().map(rows::version_key)));
+        let versions = versions
+            .map_or(0, |all| all.count_missing_or_extra(rows().map(rows::version_tree_key)));
         // An index that is still being built cannot be verified.
         let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
         corrupt
             + self.count_all_misplaced(contents)
             + keys
             + versions
-            + column
-                .map_or(0, |column| column.count_missing_or_extra(rows().map(rows::indexed_value)))
+            + column.map_or(0, |column| {
+                column.count_missing_or_extra(rows().map(rows::indexed_column_value))
+            })
     }
 }
 
@@ -369,7 +387,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    fn test_batch(rows: impl IntoIterator<Item = u64>) -> Rows {
+    fn batch_of_rows(rows: impl IntoIterator<Item = u64>) -> Rows {
         let mut builder = RowsBuilder::default();
         rows.into_iter().for_each(|row| builder.push(row));
         builder.take().expect("the batch is not empty")
@@ -378,41 +396,46 @@ mod tests {
     /// Runs `job` on the pages and returns its effects on the page memory.
     fn with_pages(
         cache: &mut PageCache,
-        mode: ApplyMode,
+        apply_mode: NewOrReplay,
         job: impl FnOnce(&mut PageAccessor<'_>),
     ) -> PageEffects {
         let mut effects = PageEffects::default();
-        job(&mut PageAccessor { cache, file_index: 0, mode, effects: &mut effects });
+        job(&mut PageAccessor { cache, file_index: 0, apply_mode, effects: &mut effects });
         effects
     }
 
     /// Adds rows.
     fn add_and_place_rows(
-        store: &mut PartitionTable,
+        store: &mut PartitionRowStore,
         region: &mut PageCache,
-        mode: ApplyMode,
+        mode: NewOrReplay,
         rows: Rows,
     ) -> PageEffects {
-        let new = store.add_rows(&rows, &rows.materialise());
+        let new = store.add_rows(&rows, &rows.contents());
         let new = new.iter().flat_map(Rows::iter);
-        with_pages(region, mode, |pages| new.for_each(|row| store.place_row(row, pages)))
+        with_pages(region, mode, |pages| new.for_each(|row| store.add_row_to_pages(row, pages)))
     }
 
     #[test]
     fn secondary_index_dirties_all_its_leaves() {
         let dirtied = |indexed: bool| {
-            let mut store = PartitionTable::default();
+            let mut store = PartitionRowStore::default();
             let mut region = PageCache::new(100_000, 1);
             if indexed {
-                with_pages(&mut region, ApplyMode::New, |pages| store.create_index(pages));
+                with_pages(&mut region, NewOrReplay::New, |pages| store.create_index(pages));
             }
-            add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch(0..160_000));
+            add_and_place_rows(
+                &mut store,
+                &mut region,
+                NewOrReplay::New,
+                batch_of_rows(0..160_000),
+            );
             region.begin_checkpoint();
             add_and_place_rows(
                 &mut store,
                 &mut region,
-                ApplyMode::New,
-                test_batch(160_000..170_000),
+                NewOrReplay::New,
+                batch_of_rows(160_000..170_000),
             )
             .pages_dirtied
         };
@@ -427,23 +450,28 @@ mod tests {
 
     #[test]
     fn index_built_later_has_the_same_entries() {
-        let mut store = PartitionTable::default();
+        let mut store = PartitionRowStore::default();
         let mut region = PageCache::new(10_000, 1);
         add_and_place_rows(
             &mut store,
             &mut region,
-            ApplyMode::New,
-            test_batch((0..9_000).step_by(3)),
+            NewOrReplay::New,
+            batch_of_rows((0..9_000).step_by(3)),
         );
-        with_pages(&mut region, ApplyMode::New, |pages| {
+        with_pages(&mut region, NewOrReplay::New, |pages| {
             store.create_index(pages);
             store.index_next_rows(2_000, pages);
         });
         assert_eq!(store.unindexed_rows(), 1_000);
-        add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch([1, 4, 10_000]));
-        with_pages(&mut region, ApplyMode::New, |pages| store.index_next_rows(2_000, pages));
+        add_and_place_rows(
+            &mut store,
+            &mut region,
+            NewOrReplay::New,
+            batch_of_rows([1, 4, 10_000]),
+        );
+        with_pages(&mut region, NewOrReplay::New, |pages| store.index_next_rows(2_000, pages));
         assert_eq!(
-            (store.unindexed_rows(), store.count_content_errors(region.contents(0))),
+            (store.unindexed_rows(), store.count_content_errors(region.file_contents(0))),
             (0, 0)
         );
         assert_eq!(store.secondary_index.as_ref().map(BTreeModel::entry_count), Some(3_003));
@@ -451,12 +479,12 @@ mod tests {
 
     #[test]
     fn pages_from_before_the_boot_are_neither_dirty_nor_loaded() {
-        let mut store = PartitionTable::default();
+        let mut store = PartitionRowStore::default();
         let mut region = PageCache::new(10_000, 1);
-        add_and_place_rows(&mut store, &mut region, ApplyMode::Replay, test_batch(0..10_000));
+        add_and_place_rows(&mut store, &mut region, NewOrReplay::Replay, batch_of_rows(0..10_000));
         assert_eq!(region.dirty_count(), 0);
         let effects =
-            add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch([20_000]));
+            add_and_place_rows(&mut store, &mut region, NewOrReplay::New, batch_of_rows([20_000]));
         assert_eq!((effects.pages_to_read, effects.pages_dirtied), (3, 3));
     }
 
@@ -464,20 +492,21 @@ mod tests {
     /// intact.
     #[test]
     fn rows_of_any_size_fill_pages() {
-        let mut store = PartitionTable::default();
+        let mut store = PartitionRowStore::default();
         let mut region = PageCache::new(10_000, 1);
         let mut before = 0;
         for (first, size, expected) in [(0, 1_100, 8), (1_000, 64, 1), (2_000, 16_000, 100)] {
-            let rows = test_batch(first..first + 100);
-            let new = store.add_rows(&rows, &rows.materialise_sized(size)).expect("new rows");
-            with_pages(&mut region, ApplyMode::New, |pages| {
-                new.iter().for_each(|row| store.place_row(row, pages))
+            let rows = batch_of_rows(first..first + 100);
+            let new =
+                store.add_rows(&rows, &rows.materialise_with_row_size(size)).expect("new rows");
+            with_pages(&mut region, NewOrReplay::New, |pages| {
+                new.iter().for_each(|row| store.add_row_to_pages(row, pages))
             });
-            let grown = store.heap.page_numbers.len() - before;
+            let grown = store.row_pages.page_numbers.len() - before;
             assert!((expected - 1..=expected).contains(&grown), "{grown} pages for {size} bytes");
-            before = store.heap.page_numbers.len();
+            before = store.row_pages.page_numbers.len();
         }
-        assert_eq!(store.count_content_errors(region.contents(0)), 0);
+        assert_eq!(store.count_content_errors(region.file_contents(0)), 0);
     }
 
     proptest! {
@@ -486,21 +515,21 @@ mod tests {
         fn a_row_is_added_once(
             batches in prop::collection::vec(prop::collection::btree_set(0u64..300, 1..30), 1..20),
         ) {
-            let mut store = PartitionTable::default();
+            let mut store = PartitionRowStore::default();
             let mut region = PageCache::new(10_000, 1);
             let mut all = BTreeSet::new();
             for rows in batches {
                 all.extend(rows.iter().copied());
-                add_and_place_rows(&mut store, &mut region, ApplyMode::New, test_batch(rows));
+                add_and_place_rows(&mut store, &mut region, NewOrReplay::New, batch_of_rows(rows));
                 prop_assert_eq!(store.row_count(), all.len() as u64);
             }
-            let stored: Vec<u64> = store.batches().iter().flat_map(Rows::iter).collect();
+            let stored: Vec<u64> = store.row_batches().iter().flat_map(Rows::iter).collect();
             prop_assert_eq!(stored.len(), all.len());
             prop_assert_eq!(stored.into_iter().collect::<BTreeSet<_>>(), all);
-            prop_assert_eq!(store.count_content_errors(region.contents(0)), 0);
+            prop_assert_eq!(store.count_content_errors(region.file_contents(0)), 0);
             // Add a spurious entry to the first page after the table's.
-            region.contents_mut(0).append_index_entry(1, 40, 7, 7);
-            prop_assert_eq!(store.count_content_errors(region.contents(0)), 1);
+            region.file_contents_mut(0).append_index_entry(1, 40, 7, 7);
+            prop_assert_eq!(store.count_content_errors(region.file_contents(0)), 1);
         }
     }
 }

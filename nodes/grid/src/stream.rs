@@ -2,12 +2,12 @@
 //! completion, and which rows are readable afterwards. The checks `in_flight_allowed`,
 //! `rows_readable` and `table_loaded` and the `streams` metrics use them.
 
-use host::human::format_count;
+use host::human::count_with_noun;
 
 host::events! {
     /// An event emitted by a client that loads the table.
     #[derive(Copy)]
-    pub enum LoadClientEvent: "stream" {
+    pub enum TableLoaderEvent: "stream" {
         /// The client started streaming rows.
         Began = "stream_begun" {
             /// The size of a row in bytes.
@@ -25,7 +25,7 @@ host::events! {
             /// parallel operation, for each partition used so far.
             allowed: u64 = untold,
         } => Fine, "queued {} for partition {partition}, {in_flight} in flight",
-            format_count(rows, "rows");
+            count_with_noun(rows, "rows");
         /// A batch finished, successfully or not.
         Over = "batch_over" {
             /// The batch's partition.
@@ -37,24 +37,24 @@ host::events! {
             /// The number of times the batch was sent.
             attempts: u64,
         } => Fine, "batch of {} for partition {partition} {} on attempt {attempts}",
-            format_count(rows, "rows"), if *done { "done" } else { "failed" };
+            count_with_noun(rows, "rows"), if *done { "done" } else { "failed" };
         /// All rows were sent and every batch got a response.
         Streamed = "streamed" {
             /// The number of rows streamed.
             rows: u64,
-        } => Story, "has streamed {}", format_count(rows, "rows");
+        } => Story, "has streamed {}", count_with_noun(rows, "rows");
         /// The client stopped sending because a batch's outcome is unknown.
         GaveUp = "stream_given_up" {
             /// The number of acknowledged rows.
             rows: u64,
             /// The number of rows that were to be loaded.
             of: u64,
-        } => Story, "gives up after loading {rows} of {}", format_count(of, "rows");
+        } => Story, "gives up after loading {rows} of {}", count_with_noun(of, "rows");
         /// Loading finished, including any index built afterwards.
         Loaded = "loaded" {
             /// The number of acknowledged rows.
             rows: u64,
-        } => Story, "has loaded {}", format_count(rows, "rows");
+        } => Story, "has loaded {}", count_with_noun(rows, "rows");
         /// A partition was read and compared with the batches acknowledged to clients.
         Compared = "partition_compared" {
             /// The partition.
@@ -66,7 +66,7 @@ host::events! {
             /// The number of rows found that no client sent.
             strange: u64,
         } => Detail, "partition {partition}: {}, {missing} missing, {strange} unexpected",
-            format_count(rows, "rows");
+            count_with_noun(rows, "rows");
         /// A partition could not be read.
         Unread = "partition_unread" {
             /// The partition.
@@ -77,4 +77,4 @@ host::events! {
 
 // Released names.
 #[doc(hidden)]
-pub use self::LoadClientEvent as StreamEvent;
+pub use self::TableLoaderEvent as StreamEvent;

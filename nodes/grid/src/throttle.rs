@@ -26,11 +26,11 @@ pub(crate) const DIRTY_SOFT_LIMIT_PERMILLE: u64 = 750;
 const RATE_WINDOW: Duration = Duration::from_millis(250);
 /// The fraction of a page's progress that writing accounts for (the rest is fsync), until a
 /// checkpoint has measured it.
-const DEFAULT_WRITE_WEIGHT: f64 = 5.0 / 6.0;
-/// The initial park time when the checkpoint buffer is nearly full. It grows by `BACKOFF_FACTOR`
+const DEFAULT_PAGE_WRITE_SHARE: f64 = 5.0 / 6.0;
+/// The initial park time when the checkpoint buffer is nearly full. It grows by `PARK_GROWTH_FACTOR`
 /// per page.
-const INITIAL_BACKOFF_NS: f64 = 4_000.0;
-const BACKOFF_FACTOR: f64 = 1.05;
+const INITIAL_PARK_NS: f64 = 4_000.0;
+const PARK_GROWTH_FACTOR: f64 = 1.05;
 /// The maximum park time per page, in nanoseconds.
 const PARK_NS_MAX: f64 = 1e9;
 
@@ -57,7 +57,7 @@ impl CheckpointProgress {
     /// dirty.
     pub(crate) fn new(started_at: Mono, pages: u32, ratio: f64) -> CheckpointProgress {
         let initial_allowed_dirty_ratio = ratio.max(0.5);
-        let write_weight = DEFAULT_WRITE_WEIGHT;
+        let write_weight = DEFAULT_PAGE_WRITE_SHARE;
         CheckpointProgress {
             started_at,
             total_pages: pages,
@@ -76,7 +76,7 @@ impl CheckpointProgress {
 
 /// The page memory's usage, as input to the throttle.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MemoryUsage {
+pub(crate) struct ThrottleInputs {
     pub(crate) dirty_pages: u32,
     pub(crate) capacity_pages: u32,
     pub(crate) copied_pages: u32,
@@ -94,9 +94,9 @@ pub(crate) struct WriteThrottle {
     /// Pages dirtied per second.
     dirtied_per_sec: f64,
     /// The number of consecutive pages dirtied while the checkpoint buffer was nearly full.
-    backoff_pages: u32,
+    backoff_page_streak: u32,
     /// The fraction of the last checkpoint's time spent writing rather than fsyncing.
-    write_weight: f64,
+    write_time_fraction: f64,
     /// The last checkpoint's rate in pages per second, or 0 before the first.
     checkpoint_pages_per_sec: f64,
 }
@@ -104,14 +104,14 @@ pub(crate) struct WriteThrottle {
 impl WriteThrottle {
     pub(crate) fn new(rule: Throttling) -> WriteThrottle {
         let window = Mono(0);
-        let write_weight = DEFAULT_WRITE_WEIGHT;
+        let write_time_fraction = DEFAULT_PAGE_WRITE_SHARE;
         WriteThrottle {
             policy: rule,
             window_start: window,
             dirtied_in_window: 0,
             dirtied_per_sec: 0.0,
-            backoff_pages: 0,
-            write_weight,
+            backoff_page_streak: 0,
+            write_time_fraction,
             checkpoint_pages_per_sec: 0.0,
         }
     }
@@ -120,7 +120,7 @@ impl WriteThrottle {
     /// memory that was dirty.
     pub(crate) fn begin_checkpoint(&self, now: Mono, pages: u32, ratio: f64) -> CheckpointProgress {
         CheckpointProgress {
-            write_weight: self.write_weight,
+            write_weight: self.write_time_fraction,
             ..CheckpointProgress::new(now, pages, ratio)
         }
     }
@@ -130,7 +130,7 @@ impl WriteThrottle {
         let writing = writing.as_secs_f64();
         let syncing = syncing.as_secs_f64();
         if writing + syncing > 0.0 && pages > 0 {
-            self.write_weight = writing / (writing + syncing);
+            self.write_time_fraction = writing / (writing + syncing);
             self.checkpoint_pages_per_sec = f64::from(pages) / (writing + syncing);
         }
     }
@@ -150,21 +150,21 @@ impl WriteThrottle {
         &mut self,
         now: Mono,
         pages: u32,
-        state: MemoryUsage,
+        state: ThrottleInputs,
         running: Option<&CheckpointProgress>,
     ) -> Duration {
         self.record_dirtied(now, pages);
         let Some(running) = running else {
-            self.backoff_pages = 0;
+            self.backoff_page_streak = 0;
             return Duration::ZERO;
         };
         let ns = match is_buffer_nearly_full(state.copied_pages, state.checkpoint_buffer_pages) {
             true => {
-                self.backoff_pages += pages;
-                INITIAL_BACKOFF_NS * BACKOFF_FACTOR.powi(self.backoff_pages.min(500) as i32)
+                self.backoff_page_streak += pages;
+                INITIAL_PARK_NS * PARK_GROWTH_FACTOR.powi(self.backoff_page_streak.min(500) as i32)
             }
             false => {
-                self.backoff_pages = 0;
+                self.backoff_page_streak = 0;
                 if self.policy == Throttling::Off {
                     0.0
                 } else {
@@ -176,7 +176,12 @@ impl WriteThrottle {
     }
 
     /// Returns the park time per page due to the fraction of dirty pages.
-    fn park_ns_per_page(&self, now: Mono, state: MemoryUsage, running: &CheckpointProgress) -> f64 {
+    fn park_ns_per_page(
+        &self,
+        now: Mono,
+        state: ThrottleInputs,
+        running: &CheckpointProgress,
+    ) -> f64 {
         let capacity = f64::from(state.capacity_pages);
         let dirty = f64::from(state.dirty_pages) / capacity;
         let hard = DIRTY_HARD_LIMIT_PERMILLE as f64 / 1e3;
@@ -188,7 +193,7 @@ impl WriteThrottle {
             return 0.0;
         }
         if self.policy == Throttling::Ratio {
-            return INITIAL_BACKOFF_NS * BACKOFF_FACTOR.powf((dirty - allowed) * 1e3);
+            return INITIAL_PARK_NS * PARK_GROWTH_FACTOR.powf((dirty - allowed) * 1e3);
         }
         let elapsed = now.since(running.started_at).as_secs_f64().max(1e-3);
         let left = (f64::from(running.total_pages) - running.weighted_pages_done()).max(1.0);
@@ -217,8 +222,8 @@ mod tests {
 
     const MILLISECOND_NS: u64 = 1_000_000;
 
-    fn usage_with_dirty(dirty_pages: u32) -> MemoryUsage {
-        MemoryUsage {
+    fn usage_with_dirty(dirty_pages: u32) -> ThrottleInputs {
+        ThrottleInputs {
             dirty_pages,
             capacity_pages: 1_000,
             copied_pages: 0,
@@ -228,7 +233,7 @@ mod tests {
     }
 
     /// Returns a throttle that has measured `speed` dirtied pages per second.
-    fn throttle_at_speed(rule: Throttling, speed: u32) -> WriteThrottle {
+    fn throttle_with_dirty_rate(rule: Throttling, speed: u32) -> WriteThrottle {
         let mut throttle = WriteThrottle::new(rule);
         for quarter in 0..4 {
             throttle.record_dirtied(Mono(250 * MILLISECOND_NS * quarter), speed / 4);
@@ -238,7 +243,7 @@ mod tests {
 
     #[test]
     fn no_throttling_without_a_checkpoint_or_below_the_threshold() {
-        let mut throttle = throttle_at_speed(Throttling::Speed, 1_000);
+        let mut throttle = throttle_with_dirty_rate(Throttling::Speed, 1_000);
         let now = Mono(1_000 * MILLISECOND_NS);
         assert_eq!(throttle.park_duration(now, 10, usage_with_dirty(890), None), Duration::ZERO);
         let running =
@@ -251,7 +256,7 @@ mod tests {
             throttle.park_duration(now, 10, usage_with_dirty(700), Some(&running)) > Duration::ZERO
         );
         assert_eq!(
-            throttle_at_speed(Throttling::Off, 9_999)
+            throttle_with_dirty_rate(Throttling::Off, 9_999)
                 .park_duration(now, 9, usage_with_dirty(890), Some(&running))
                 .as_nanos(),
             0
@@ -266,7 +271,7 @@ mod tests {
             written_pages: 100,
             ..CheckpointProgress::new(Mono(0), 750, 0.75)
         };
-        let mut throttle = throttle_at_speed(Throttling::Speed, 1_000);
+        let mut throttle = throttle_with_dirty_rate(Throttling::Speed, 1_000);
         let waits = throttle.park_duration(
             Mono(1_000 * MILLISECOND_NS),
             1,
@@ -275,7 +280,7 @@ mod tests {
         );
         // Four writers at one page per 320 ms each make about 12 pages per second.
         assert!((300..340).contains(&waits.as_millis()), "{waits:?}");
-        let mut slow = throttle_at_speed(Throttling::Speed, 8);
+        let mut slow = throttle_with_dirty_rate(Throttling::Speed, 8);
         assert_eq!(
             slow.park_duration(
                 Mono(1_000 * MILLISECOND_NS),
@@ -289,7 +294,7 @@ mod tests {
 
     #[test]
     fn writes_count_as_little_progress_when_fsync_dominates() {
-        let mut throttle = throttle_at_speed(Throttling::Speed, 1_000);
+        let mut throttle = throttle_with_dirty_rate(Throttling::Speed, 1_000);
         let now = Mono(1_000 * MILLISECOND_NS);
         let begins = |throttle: &WriteThrottle| throttle.begin_checkpoint(Mono(0), 750, 0.75);
         // After 1 s all pages are written but none is fsynced.
@@ -309,7 +314,7 @@ mod tests {
     fn park_time_grows_while_the_buffer_is_nearly_full() {
         let running = CheckpointProgress::new(Mono(0), 750, 0.75);
         let mut throttle = WriteThrottle::new(Throttling::Speed);
-        let full = MemoryUsage { copied_pages: 250, ..usage_with_dirty(10) };
+        let full = ThrottleInputs { copied_pages: 250, ..usage_with_dirty(10) };
         let first = throttle.park_duration(Mono(MILLISECOND_NS), 1, full, Some(&running));
         let later = (0..50)
             .map(|_| throttle.park_duration(Mono(MILLISECOND_NS), 1, full, Some(&running)))

@@ -52,7 +52,7 @@ pub(crate) struct BTreeModel {
     leaves: Vec<BTreeLeaf>,
 }
 
-fn bucket_of(key: u32) -> usize {
+fn key_bucket_index(key: u32) -> usize {
     (key >> 18) as usize
 }
 
@@ -74,7 +74,7 @@ impl BTreeModel {
 
     /// Adds an entry. `grow` allocates a new page.
     pub(crate) fn insert(&mut self, key: u32, grow: impl FnOnce() -> u32) -> ChangedPages {
-        let bucket = &mut self.buckets[bucket_of(key)];
+        let bucket = &mut self.buckets[key_bucket_index(key)];
         bucket.entry_count += 1;
         let at = usize::from(bucket.leaf_index);
         let leaf = &mut self.leaves[at];
@@ -106,7 +106,7 @@ impl BTreeModel {
 
     /// Returns the page that inserting `key` would change.
     pub(crate) fn leaf_page_for(&self, key: u32) -> u32 {
-        self.leaves[usize::from(self.buckets[bucket_of(key)].leaf_index)].next_insert_page
+        self.leaves[usize::from(self.buckets[key_bucket_index(key)].leaf_index)].next_insert_page
     }
 
     /// Splits a leaf, moving the upper half of its range to a new leaf on `page`.
@@ -142,7 +142,7 @@ impl BTreeModel {
     /// Counts missing or extra entries, given all the expected `keys`.
     pub(crate) fn count_missing_or_extra(&self, keys: impl Iterator<Item = u32>) -> u64 {
         let mut expected = vec![0u16; KEY_BUCKET_COUNT];
-        keys.for_each(|key| expected[bucket_of(key)] += 1);
+        keys.for_each(|key| expected[key_bucket_index(key)] += 1);
         let differ = |(bucket, b): (&KeyBucket, &u16)| u64::from(bucket.entry_count.abs_diff(*b));
         self.buckets.iter().zip(&expected).map(differ).sum()
     }
@@ -157,7 +157,7 @@ mod tests {
         let mut tree = BTreeModel::new(100, 0);
         let mut pages = 1;
         for row in 0..rows {
-            tree.insert(rows::indexed_value(row), || {
+            tree.insert(rows::indexed_column_value(row), || {
                 pages += 1;
                 pages - 1
             });
@@ -200,9 +200,9 @@ mod tests {
     #[test]
     fn missing_and_extra_entries_are_counted() {
         let (mut tree, _) = tree_with_rows(1_000);
-        assert_eq!(tree.count_missing_or_extra((0..1_000).map(rows::indexed_value)), 0);
-        assert_eq!(tree.count_missing_or_extra((0..1_001).map(rows::indexed_value)), 1);
-        tree.insert(rows::indexed_value(5_000), || 0);
-        assert_eq!(tree.count_missing_or_extra((0..1_000).map(rows::indexed_value)), 1);
+        assert_eq!(tree.count_missing_or_extra((0..1_000).map(rows::indexed_column_value)), 0);
+        assert_eq!(tree.count_missing_or_extra((0..1_001).map(rows::indexed_column_value)), 1);
+        tree.insert(rows::indexed_column_value(5_000), || 0);
+        assert_eq!(tree.count_missing_or_extra((0..1_000).map(rows::indexed_column_value)), 1);
     }
 }

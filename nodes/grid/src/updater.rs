@@ -15,14 +15,14 @@ use host::{Host, InjectedBug, Mutex, Thread};
 use raft_driver::Raft;
 
 use crate::Config;
-use crate::call::{GroupClient, Proposal};
+use crate::call::{Proposal, RaftGroupClient};
 use crate::event::GridEvent;
-use crate::lease::{Leases, OfferResponse, OfferResponses, RenewalParams};
+use crate::lease::{LeaseRenewalInputs, Leases, OfferResponse, OfferResponses};
 use crate::link::ConnectionPool;
 use crate::liveness::FailureDetector;
 use crate::meta::{self, LocalLeases};
 use crate::placement::{META_GROUP_ID, PartitionLayout};
-use crate::wire::{Reply, Request};
+use crate::wire::{GridRequest, Reply};
 
 /// The state of the lease renewal loop.
 pub(crate) struct LeaseUpdater {
@@ -34,7 +34,7 @@ pub(crate) struct LeaseUpdater {
     pub(crate) meta_raft: Raft,
     pub(crate) leases: Arc<LocalLeases>,
     pub(crate) connection_pool: Arc<ConnectionPool>,
-    pub(crate) meta_client: GroupClient,
+    pub(crate) meta_client: RaftGroupClient,
     pub(crate) offer_responses: Mutex<OfferResponses>,
     /// For each partition, the token of the last lease reported as expired.
     pub(crate) reported_expired_tokens: Mutex<BTreeMap<u32, u64>>,
@@ -62,7 +62,7 @@ impl LeaseUpdater {
         let mono = self.host.now();
         let others = (1..=self.layout.node_count).filter(|id| *id != self.me);
         self.failure_detector.ping(mono, others, (&self.thread, &self.connection_pool));
-        let params = RenewalParams {
+        let params = LeaseRenewalInputs {
             lease_duration: self.config.lease_interval,
             partition_count: self.layout.partition_count,
             replicas_of: &|partition| self.layout.replicas_of(partition).collect(),
@@ -127,7 +127,7 @@ impl LeaseUpdater {
             let this = self.clone();
             let lease = *lease;
             drop(self.thread.spawn("grid_offer", async move {
-                let request = Request::OfferLease { partition };
+                let request = GridRequest::OfferLease { partition };
                 let offer_response = match this
                     .connection_pool
                     .request(lease.holder, &request, Bytes::new())

@@ -12,7 +12,7 @@ use crate::rows::Rows;
 
 /// A request from a client or another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Request {
+pub(crate) enum GridRequest {
     /// Returns the primary of each partition.
     GetPrimaries,
     /// Adds rows to a partition, with their bytes in the body. A forwarding node sets `lease_token`
@@ -50,7 +50,7 @@ pub enum Refusal {
 const REFUSALS_BY_CODE: [Refusal; 4] =
     [Refusal::NotPrimary, Refusal::PrimaryChanged, Refusal::Unknown, Refusal::Nonsense];
 
-/// A node's response to a [`Request`].
+/// A node's response to a [`GridRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
     /// The primary of each partition, or 0 if it has none.
@@ -89,12 +89,12 @@ fn split_frame(frame: &Chunks) -> Option<(u64, Bytes, Bytes)> {
     Some((id, head, body))
 }
 
-impl Request {
+impl GridRequest {
     /// The message class of this request.
     pub(crate) fn message_class(&self) -> &'static str {
         match self {
-            Request::Upsert { .. } => "upsert",
-            Request::Propose { .. } => "command",
+            GridRequest::Upsert { .. } => "upsert",
+            GridRequest::Propose { .. } => "command",
             _ => "ask",
         }
     }
@@ -106,43 +106,43 @@ impl Request {
             out.put_u32_le(number);
         };
         match self {
-            Request::GetPrimaries => put_header(0, 0),
-            Request::Upsert { partition, lease_token, rows } => {
+            GridRequest::GetPrimaries => put_header(0, 0),
+            GridRequest::Upsert { partition, lease_token, rows } => {
                 put_header(1, *partition);
                 out.put_u64_le(*lease_token);
                 rows.encode(&mut out);
             }
-            Request::BuildIndex { partition } => put_header(2, *partition),
-            Request::Scan { partition } => put_header(3, *partition),
-            Request::Propose { group, command } => {
+            GridRequest::BuildIndex { partition } => put_header(2, *partition),
+            GridRequest::Scan { partition } => put_header(3, *partition),
+            GridRequest::Propose { group, command } => {
                 put_header(4, *group);
                 out.put_slice(command);
             }
-            Request::OfferLease { partition } => put_header(5, *partition),
-            Request::ScanOnLeader { partition } => put_header(6, *partition),
-            Request::VerifyReplica { partition } => put_header(7, *partition),
+            GridRequest::OfferLease { partition } => put_header(5, *partition),
+            GridRequest::ScanOnLeader { partition } => put_header(6, *partition),
+            GridRequest::VerifyReplica { partition } => put_header(7, *partition),
         }
         encode_frame(id, out, body)
     }
 
-    pub(crate) fn decode(frame: &Chunks) -> Option<(u64, Request, Bytes)> {
+    pub(crate) fn decode(frame: &Chunks) -> Option<(u64, GridRequest, Bytes)> {
         let (id, head, body) = split_frame(frame)?;
         let mut n = LittleEndianReader(&head);
         let kind = n.u8()?;
         let number = n.u32()?;
         let request = match kind {
-            0 => Request::GetPrimaries,
+            0 => GridRequest::GetPrimaries,
             1 => {
                 let lease_token = n.u64()?;
                 let rows = Rows::decode(&head, 13)?;
-                Request::Upsert { partition: number, lease_token, rows }
+                GridRequest::Upsert { partition: number, lease_token, rows }
             }
-            2 => Request::BuildIndex { partition: number },
-            3 => Request::Scan { partition: number },
-            4 => Request::Propose { group: number, command: head.slice(5..) },
-            5 => Request::OfferLease { partition: number },
-            6 => Request::ScanOnLeader { partition: number },
-            7 => Request::VerifyReplica { partition: number },
+            2 => GridRequest::BuildIndex { partition: number },
+            3 => GridRequest::Scan { partition: number },
+            4 => GridRequest::Propose { group: number, command: head.slice(5..) },
+            5 => GridRequest::OfferLease { partition: number },
+            6 => GridRequest::ScanOnLeader { partition: number },
+            7 => GridRequest::VerifyReplica { partition: number },
             _ => return None,
         };
         Some((id, request, body))
@@ -229,18 +229,18 @@ mod tests {
     #[test]
     fn requests_and_replies_round_trip() {
         let requests = [
-            Request::GetPrimaries,
-            Request::Upsert { partition: 3, lease_token: 9, rows: test_rows_starting_at(7) },
-            Request::BuildIndex { partition: 4 },
-            Request::Scan { partition: 5 },
-            Request::Propose { group: 6, command: Bytes::from_static(b"do") },
-            Request::OfferLease { partition: 7 },
-            Request::ScanOnLeader { partition: 8 },
-            Request::VerifyReplica { partition: 9 },
+            GridRequest::GetPrimaries,
+            GridRequest::Upsert { partition: 3, lease_token: 9, rows: test_rows_starting_at(7) },
+            GridRequest::BuildIndex { partition: 4 },
+            GridRequest::Scan { partition: 5 },
+            GridRequest::Propose { group: 6, command: Bytes::from_static(b"do") },
+            GridRequest::OfferLease { partition: 7 },
+            GridRequest::ScanOnLeader { partition: 8 },
+            GridRequest::VerifyReplica { partition: 9 },
         ];
         for (id, request) in (9..).zip(requests) {
             let body = Bytes::from_static(b"rows");
-            let read = Request::decode(&request.encode(id, body.clone()));
+            let read = GridRequest::decode(&request.encode(id, body.clone()));
             assert_eq!(read, Some((id, request, body)));
         }
         let replies = [
@@ -264,7 +264,7 @@ mod tests {
                 noise[..4].copy_from_slice(&len.to_le_bytes());
             }
             let frame = Chunks::from(noise);
-            let _ = (Request::decode(&frame), Reply::decode(&frame));
+            let _ = (GridRequest::decode(&frame), Reply::decode(&frame));
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::event::RaftEvent;
 use crate::format::unknown_format_error;
 use crate::log::LogPosition;
 use crate::mailbox::Mailbox;
-use crate::members::{decode_change, is_conf_change};
+use crate::members::{decode_conf_change, is_conf_change};
 use crate::plants::InjectedBugs;
 use crate::responder::Responder;
 use crate::snapshot::file::SnapshotImage;
@@ -170,7 +170,7 @@ impl ReplicaState {
     }
 
     /// Marks a snapshot as started. Returns false if one is already in progress.
-    pub(crate) fn begin_snapshot(&mut self) -> bool {
+    pub(crate) fn try_begin_snapshot(&mut self) -> bool {
         let started = !self.is_snapshotting;
         (self.is_snapshotting, self.is_writing_snapshot) =
             (true, self.is_writing_snapshot || started);
@@ -234,15 +234,15 @@ pub(crate) struct Applier {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SnapshotSchedule {
     pub(crate) interval_entries: u64,
-    pub(crate) offset: u64,
+    pub(crate) index_remainder: u64,
 }
 
 impl SnapshotSchedule {
     /// Returns the first index after `index` at which a snapshot is due.
     pub(crate) fn next_after(self, index: u64) -> u64 {
-        assert!(self.offset < self.interval_entries);
+        assert!(self.index_remainder < self.interval_entries);
         let next = index + 1;
-        next + (self.interval_entries + self.offset - next % self.interval_entries)
+        next + (self.interval_entries + self.index_remainder - next % self.interval_entries)
             % self.interval_entries
     }
 }
@@ -346,7 +346,7 @@ impl Applier {
     fn check_entry_formats(&self, group: u32, entries: &[Entry]) -> io::Result<()> {
         let replica = self.replicas[&group].lock();
         let is_known = |entry: &&Entry| match entry.context.get(BODY_CRC_LEN..) {
-            _ if is_conf_change(entry) => decode_change(entry).is_some(),
+            _ if is_conf_change(entry) => decode_conf_change(entry).is_some(),
             Some(context) => replica.state_machine.knows(context),
             None => true,
         };
@@ -408,7 +408,7 @@ impl Applier {
             replica.conf_state = conf;
         }
         let state_hash = replica.state_machine.state_hash();
-        let due = position.index >= replica.next_snapshot_index && replica.begin_snapshot();
+        let due = position.index >= replica.next_snapshot_index && replica.try_begin_snapshot();
         if due {
             replica.next_snapshot_index = self.snapshot_schedule.next_after(position.index);
         }
@@ -428,7 +428,7 @@ impl Applier {
         let restore = || {
             let mut replica = replica.lock();
             (replica.conf_state, replica.restore_memory) =
-                (std::mem::take(&mut snapshot.conf), None);
+                (std::mem::take(&mut snapshot.conf_state), None);
             replica.snapshot_files = std::mem::take(&mut snapshot.chain_files);
             snapshot.restore(&mut *replica.state_machine)?;
             replica.applied_position = position;
@@ -469,15 +469,15 @@ mod tests {
 
     #[test]
     fn snapshots_are_due_at_the_hosts_offset() {
-        let schedule = SnapshotSchedule { interval_entries: 100, offset: 30 };
+        let schedule = SnapshotSchedule { interval_entries: 100, index_remainder: 30 };
         assert_eq!([0, 29, 30, 129, 130].map(|i| schedule.next_after(i)), [30, 30, 130, 130, 230]);
-        let equal = SnapshotSchedule { interval_entries: 100, offset: 0 };
+        let equal = SnapshotSchedule { interval_entries: 100, index_remainder: 0 };
         assert_eq!([0, 99, 100].map(|i| equal.next_after(i)), [100, 100, 200]);
     }
 
-    struct NoopMachine;
+    struct NoopStateMachine;
 
-    impl StateMachine for NoopMachine {
+    impl StateMachine for NoopStateMachine {
         fn knows(&self, context: &[u8]) -> bool {
             context != b"later"
         }
@@ -505,7 +505,7 @@ mod tests {
             host,
             injected_bugs: InjectedBugs::default(),
             replicas: BTreeMap::from([(1, replica.clone())]),
-            snapshot_schedule: SnapshotSchedule { interval_entries: 1000, offset: 0 },
+            snapshot_schedule: SnapshotSchedule { interval_entries: 1000, index_remainder: 0 },
             jobs: Mailbox::new(),
             snapshot_jobs: Mailbox::new(),
             driver_inbox: Mailbox::new(),
@@ -522,7 +522,7 @@ mod tests {
             [(command(b"later"), 1), (change, 1), (command(b"now"), 4)]
         {
             let replica = ReplicaState::new(
-                Box::new(NoopMachine),
+                Box::new(NoopStateMachine),
                 LogPosition::START,
                 ConfState::default(),
                 1000,
@@ -576,12 +576,12 @@ mod tests {
     fn apply_waits_for_snapshot_write_when_configured() {
         for waits in [false, true] {
             let mut replica = ReplicaState::new(
-                Box::new(NoopMachine),
+                Box::new(NoopStateMachine),
                 LogPosition::START,
                 ConfState::default(),
                 1000,
             );
-            assert!(replica.begin_snapshot());
+            assert!(replica.try_begin_snapshot());
             let replica = Arc::new(Mutex::new(replica));
             let written = Arc::new(Notify::new());
             let applier = test_applier(&replica, waits.then(|| written.clone()));

@@ -16,10 +16,10 @@ use crate::apply::{
     Applier, ReplicaState, SharedReplica, SnapshotSchedule, StateMachine, reserve_restore_memory,
 };
 use crate::config::{
-    CommitNoticeTiming, Config, EmptyDiskVoting, SnapshotBuffering, SnapshotCoverage,
-    SnapshotStaggering, Transport, WalSync,
+    CommitNoticeTiming, Config, EmptyDiskVoting, SnapshotBuffering, SnapshotMode,
+    SnapshotStaggering, Transport, WalSyncScope,
 };
-use crate::driver::{Driver, DriverInput, Peer, TickClock};
+use crate::driver::{Driver, DriverInput, PeerOutbound, TickClock};
 use crate::event::RaftEvent;
 use crate::group::RaftGroup;
 use crate::log::LogStore;
@@ -32,7 +32,7 @@ use crate::snapshot::take::{SNAPSHOT_BUFFER_BYTES, Snapshotter};
 use crate::transport::accept::{self, PeerAcceptor};
 use crate::transport::cluster_hash;
 use crate::transport::codec::ChecksumMode;
-use crate::transport::link::{self, LinkConfig, PeerLink};
+use crate::transport::link::{self, PeerLink, PeerLinkConfig};
 use crate::wal::codec::WalOwner;
 use crate::wal::recover::recover_wal;
 use crate::wal::writer::{FsyncPolicy, WalAckMode, WalWriter};
@@ -60,7 +60,7 @@ pub async fn start(
     let shared = driver.shared.clone();
     let accept = driver.acceptor.clone();
     let thread = host.thread(config.raft_thread.0);
-    spawn_tasks(host, config, driver, |tasks| {
+    spawn_driver_tasks(host, config, driver, |tasks| {
         tasks.push(thread.spawn("raft_accept", accept::accept_loop(accept, listener)));
     });
     Ok(Raft::new(shared))
@@ -179,11 +179,11 @@ pub(crate) fn initial_voters(config: &Config, members: &Members) -> io::Result<C
 
 fn snapshot_schedule(host: &Host, config: &Config) -> SnapshotSchedule {
     let interval_entries = config.snapshot_every;
-    let offset = match config.snapshot_phase {
+    let index_remainder = match config.snapshot_phase {
         SnapshotStaggering::Own => host.rng("snapshot_phase", 0).below(interval_entries),
         SnapshotStaggering::Equal => 0,
     };
-    SnapshotSchedule { interval_entries, offset }
+    SnapshotSchedule { interval_entries, index_remainder }
 }
 
 /// Creates the state for accepting connections from all other members.
@@ -212,7 +212,7 @@ fn build_acceptor(
 }
 
 /// Starts every task on its thread.
-fn spawn_tasks(
+fn spawn_driver_tasks(
     host: &Host,
     config: &Config,
     mut driver: Driver,
@@ -223,7 +223,7 @@ fn spawn_tasks(
     let apply_thread = host.thread(config.apply_thread.0);
     let snapshot_thread = host.thread(config.snapshot_thread.0);
     let kept_segments =
-        (config.wal_sync == WalSync::Kept).then(|| driver.wal_layout.segment_numbers());
+        (config.wal_sync == WalSyncScope::Kept).then(|| driver.wal_layout.segment_numbers());
     let timeout = config.election_timeout.max;
     let ack_mode =
         if config.ack_waits_flush { WalAckMode::AfterFsync } else { WalAckMode::AfterWrite };
@@ -258,7 +258,7 @@ fn spawn_tasks(
         injected_bugs: driver.injected_bugs,
         thread: snapshot_thread.clone(),
         buffers_whole_image: config.snapshot_form == SnapshotBuffering::Whole,
-        incremental: config.snapshot_kind == SnapshotCoverage::Incremental,
+        incremental: config.snapshot_kind == SnapshotMode::Incremental,
         may_have_deltas: driver.uses_snapshot_chains,
         heap_gc_after_snapshot: config.collect_after_snapshot,
         attempt_done_notify,
@@ -321,7 +321,7 @@ async fn restore_replicas(
         let next = snapshot_schedule(host, config).next_after(position.index);
         let replica = ReplicaState {
             snapshot_files,
-            ..ReplicaState::new(machine, position, log.snapshot_conf().clone(), next)
+            ..ReplicaState::new(machine, position, log.snapshot_conf_state().clone(), next)
         };
         out.insert(group, Arc::new(Mutex::new(replica)));
     }
@@ -332,7 +332,7 @@ async fn restore_replicas(
 /// configured, or there is one on disk.
 fn uses_snapshot_chains(config: &Config, replicas: &BTreeMap<u32, SharedReplica>) -> bool {
     let several = |replica: &SharedReplica| replica.lock().snapshot_files.len() > 1;
-    config.snapshot_kind == SnapshotCoverage::Incremental || replicas.values().any(several)
+    config.snapshot_kind == SnapshotMode::Incremental || replicas.values().any(several)
 }
 
 /// Removes snapshot files that no snapshot record in the log refers to: incomplete files, and
@@ -380,7 +380,7 @@ fn build_raft_groups(
         // Injected bug: the tail of a log may exist only on this disk, and the next leader may
         // overwrite it.
         if plants.log_end_taken_for_committed {
-            log.commit_all();
+            log.treat_all_as_committed();
         }
         let first = log.first_entry_index();
         let last = log.last_entry_index();
@@ -441,12 +441,12 @@ fn build_peers(
     plants: InjectedBugs,
     members: &Members,
     inbox: &Mailbox<DriverInput>,
-) -> Vec<Peer> {
+) -> Vec<PeerOutbound> {
     let target_frame_bytes = if plants.neutral_frame_per_message { 1 } else { TARGET_FRAME_BYTES };
     let request = config.transport == Transport::Request;
     let others = members.all.iter().filter(|m| m.id != members.me);
     let peer = |m: &host::Member| {
-        let link_config = LinkConfig {
+        let link_config = PeerLinkConfig {
             host: host.clone(),
             peer_addr: m.peer_addr.clone(),
             me: members.me,
@@ -464,7 +464,7 @@ fn build_peers(
             },
             driver_inbox: inbox.clone(),
         };
-        Peer {
+        PeerOutbound {
             id: m.id,
             link: PeerLink::new(&link_config),
             link_config,

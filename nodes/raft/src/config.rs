@@ -38,13 +38,13 @@ host::settings! {
     pub enum Transport { Stream = "stream", Request = "request" }
 
     /// Which WAL segments a flush fsyncs.
-    pub enum WalSync { Segment = "segment", Kept = "kept" }
+    pub enum WalSyncScope { Segment = "segment", Kept = "kept" }
 
     /// When nodes take snapshots.
     pub enum SnapshotStaggering { Own = "own", Equal = "equal" }
 
     /// Whether a snapshot contains the full state or only changes.
-    pub enum SnapshotCoverage { Full = "full", Incremental = "incremental" }
+    pub enum SnapshotMode { Full = "full", Incremental = "incremental" }
 
     /// How a snapshot is buffered in memory while it is written or restored.
     pub enum SnapshotBuffering { Streamed = "streamed", Whole = "whole" }
@@ -136,7 +136,7 @@ host::settings! {
         ack_waits_flush: bool = "on";
         /// Whether a flush fsyncs only the segment that it wrote (`segment`), or every retained
         /// segment (`kept`), as do stores that keep all segments memory-mapped.
-        wal_sync: WalSync = "segment";
+        wal_sync: WalSyncScope = "segment";
         /// The number of entries applied between two snapshots.
         snapshot_every: u64 = "10000", "1..1000000000";
         /// Whether each node takes snapshots at its own random offset (`own`), or all nodes at the
@@ -145,7 +145,7 @@ host::settings! {
         /// Whether a snapshot contains the full state (`full`) or the changes since the previous
         /// snapshot (`incremental`). With `incremental`, a full snapshot is taken only when the
         /// accumulated changes are larger than the last full one.
-        snapshot_kind: SnapshotCoverage = "full";
+        snapshot_kind: SnapshotMode = "full";
         /// Whether a snapshot is written through a small buffer (`streamed`), or first serialised
         /// into a single buffer that doubles as it fills (`whole`).
         snapshot_form: SnapshotBuffering = "streamed";
@@ -296,11 +296,13 @@ pub use self::ReadMode as Reads;
 #[doc(hidden)]
 pub use self::SnapshotBuffering as SnapshotForm;
 #[doc(hidden)]
-pub use self::SnapshotCoverage as SnapshotKind;
+pub use self::SnapshotMode as SnapshotKind;
 #[doc(hidden)]
 pub use self::SnapshotStaggering as SnapshotPhase;
 #[doc(hidden)]
 pub use self::VoteRequestTiming as VoteRequest;
+#[doc(hidden)]
+pub use self::WalSyncScope as WalSync;
 
 #[cfg(test)]
 mod tests {

@@ -31,11 +31,11 @@ use crate::log::{LogPosition, WalLocation};
 use crate::mailbox::Mailbox;
 use crate::members::TargetMembership;
 use crate::plants::InjectedBugs;
-use crate::snapshot::stream::SnapshotSender;
+use crate::snapshot::stream::OutgoingSnapshot;
 use crate::snapshot::take::{CompletedSnapshot, SnapshotJob};
 use crate::transport::accept::PeerAcceptor;
 use crate::transport::codec::GroupMessage;
-use crate::transport::link::{LinkConfig, PeerLink};
+use crate::transport::link::{PeerLink, PeerLinkConfig};
 use crate::wal::layout::{WalJob, WalLayout};
 use crate::{ProposeError, RaftShared};
 pub(crate) use ticks::TickClock;
@@ -88,14 +88,14 @@ pub(crate) enum DriverInput {
     PeerUnreachable(u64),
     FatalError(io::Error),
     /// The WAL has been waiting for free disk space for a long time.
-    DiskFull,
+    DiskFullTooLong,
     Stop,
 }
 
 /// The work to finish when a WAL batch completes.
 pub(crate) enum WalCompletion {
     /// A Ready, whose messages can then be sent.
-    Ready {
+    RaftReady {
         number: u64,
         messages: Vec<Message>,
         ack: Option<AppendAck>,
@@ -117,15 +117,15 @@ pub(crate) struct AppendAck {
 pub(crate) struct PendingWalWrite {
     pub(crate) seq: u64,
     pub(crate) queued_at: Mono,
-    pub(crate) group_index: usize,
+    pub(crate) group_slot: usize,
     pub(crate) on_completion: WalCompletion,
 }
 
 /// The outgoing link to one peer, and the messages for it from this iteration.
-pub(crate) struct Peer {
+pub(crate) struct PeerOutbound {
     pub(crate) id: u64,
     pub(crate) link: PeerLink,
-    pub(crate) link_config: LinkConfig,
+    pub(crate) link_config: PeerLinkConfig,
     pub(crate) outbox: Vec<GroupMessage>,
     /// The largest queue size reported in a `QueueGrew` event.
     pub(crate) reported_queue_peak_bytes: u64,
@@ -143,7 +143,7 @@ pub(crate) struct Driver {
     /// Indices of the groups that may have work to process, without duplicates.
     pub(crate) dirty_groups: Vec<usize>,
     pub(crate) is_group_dirty: Vec<bool>,
-    pub(crate) peers: Vec<Peer>,
+    pub(crate) peers: Vec<PeerOutbound>,
     /// The ids of all hosts, including this one.
     pub(crate) host_ids: Vec<u64>,
     pub(crate) wal_layout: WalLayout,
@@ -189,7 +189,7 @@ impl Driver {
             if let Some(error) = self.step(&mut inputs) {
                 break Err(error);
             }
-            if self.is_drained() {
+            if self.is_shutdown_drain_over() {
                 break Ok(());
             }
         };
@@ -223,7 +223,7 @@ impl Driver {
         }
     }
 
-    fn group_index(&self, group: u32) -> Option<usize> {
+    fn group_slot(&self, group: u32) -> Option<usize> {
         self.groups.binary_search_by_key(&group, |g| g.id).ok()
     }
 
@@ -233,7 +233,7 @@ impl Driver {
         for input in inputs.drain(..) {
             match input {
                 DriverInput::PeerMessage(GroupMessage { group, message }) => {
-                    if let Some(idx) = self.group_index(group) {
+                    if let Some(idx) = self.group_slot(group) {
                         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
                         self.groups[idx].step(&self.host, now, message);
                         if is_snapshot && !self.groups[idx].has_snapshot_to_install() {
@@ -243,7 +243,7 @@ impl Driver {
                     }
                 }
                 DriverInput::Propose { group, context, data, reply } => {
-                    if let Some(idx) = self.group_index(group) {
+                    if let Some(idx) = self.group_slot(group) {
                         if self.shutdown_deadline.is_some() && self.groups[idx].is_leader() {
                             reply.respond(Err(ProposeError::Dropped));
                             continue;
@@ -255,13 +255,13 @@ impl Driver {
                     }
                 }
                 DriverInput::ReadBarrier { group, reply } => {
-                    if let Some(idx) = self.group_index(group) {
+                    if let Some(idx) = self.group_slot(group) {
                         self.groups[idx].enqueue_read(now, reply);
                         self.mark_group_dirty(idx);
                     }
                 }
                 DriverInput::TransferLeadership { group, to, reply } => {
-                    if let Some(idx) = self.group_index(group) {
+                    if let Some(idx) = self.group_slot(group) {
                         self.groups[idx].transfer_leadership(&self.host, to, reply);
                         self.mark_group_dirty(idx);
                     }
@@ -284,7 +284,7 @@ impl Driver {
                 DriverInput::PeerUnreachable(peer) => self.report_unreachable(peer),
                 DriverInput::FatalError(error) => failed = Some(error),
                 // Pending requests cannot be applied on this node while the disk is full.
-                DriverInput::DiskFull => {
+                DriverInput::DiskFullTooLong => {
                     self.groups.iter_mut().for_each(RaftGroup::fail_pending_requests)
                 }
                 DriverInput::Stop => self.begin_shutdown(now),
@@ -294,7 +294,7 @@ impl Driver {
     }
 
     fn on_applied(&mut self, group: u32, index: u64) {
-        let Some(idx) = self.group_index(group) else { return };
+        let Some(idx) = self.group_slot(group) else { return };
         let group = &mut self.groups[idx];
         group.applied_index = group.applied_index.max(index);
         group.advance_applied(index);
@@ -309,7 +309,7 @@ impl Driver {
         target: TargetMembership,
         reply: ChangeResponder,
     ) {
-        let Some(idx) = self.group_index(group) else { return };
+        let Some(idx) = self.group_slot(group) else { return };
         if self.shutdown_deadline.is_some() && self.groups[idx].is_leader() {
             return reply.respond(Err(ProposeError::Dropped));
         }
@@ -325,7 +325,7 @@ impl Driver {
     }
 
     fn on_snapshot_sent(&mut self, group: u32, to: u64, index: u64, ok: bool) {
-        let Some(idx) = self.group_index(group) else { return };
+        let Some(idx) = self.group_slot(group) else { return };
         self.host.emit(RaftEvent::SnapshotSent { group, to, index, ok });
         let status = if ok { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         // raft-rs pauses replication to a follower until the snapshot's status is reported. etcd's
@@ -368,7 +368,7 @@ impl Driver {
         }
         // `report_unreachable` creates no new work. It only reduces how much Raft sends ahead.
         self.dirty_groups.drain(..).for_each(|idx| self.is_group_dirty[idx] = false);
-        self.wal_mailbox.push_all(&mut self.wal_layout.pending_jobs);
+        self.wal_mailbox.push_all(&mut self.wal_layout.unsubmitted_jobs);
         // Store the flag before the inbox is polled again, so that no report from the apply task is
         // missed.
         let readers_waiting = self.groups.iter().any(RaftGroup::has_confirmed_reads);
@@ -379,19 +379,19 @@ impl Driver {
 
     /// Queues a message, which goes to the transport at the end of this iteration.
     pub(crate) fn queue_message(&mut self, idx: usize, message: Message) {
-        for copy in self.groups[idx].vote_requests_for_learners(&message) {
-            self.route_message(idx, copy);
+        for copy in self.groups[idx].inject_learner_vote_requests(&message) {
+            self.send_message(idx, copy);
         }
-        self.route_message(idx, message);
+        self.send_message(idx, message);
     }
 
-    fn route_message(&mut self, idx: usize, mut message: Message) {
+    fn send_message(&mut self, idx: usize, mut message: Message) {
         let group = &mut self.groups[idx];
         if group.is_premature_resend(&message, self.now) {
             return;
         }
         group.report_outgoing_vote(&self.host, self.me, &message);
-        group.stamp_heartbeat(&self.host, self.now, &mut message);
+        group.add_lease_stamp(&self.host, self.now, &mut message);
         group.overstate_heartbeat_commit(&mut message);
         let Some(peer) = self.peers.iter_mut().find(|p| p.id == message.to) else { return };
         let group = group.id;
@@ -403,7 +403,7 @@ impl Driver {
             peer.outbox.push(GroupMessage { group, message });
             return;
         }
-        let outgoing = SnapshotSender {
+        let outgoing = OutgoingSnapshot {
             host: self.host.clone(),
             peer_addr: peer.link_config.peer_addr.clone(),
             me: self.me,

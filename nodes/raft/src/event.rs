@@ -32,7 +32,7 @@ fn format_membership(voters: u64, outgoing: u64, learners: u64) -> String {
 }
 
 /// Formats a follower's role, with its leader if known.
-fn format_follower(leader: u64) -> String {
+fn format_follower_role(leader: u64) -> String {
     if leader == 0 { "follower".into() } else { format!("follows n{leader}") }
 }
 
@@ -143,7 +143,7 @@ events! {
         term: u64,
         /// The leader's id, or 0 if unknown.
         leader: u64,
-    } => Story, "{}, term {term}{}", format_follower(*leader), if *leader == 0 { ", no leader" } else { "" };
+    } => Story, "{}, term {term}{}", format_follower_role(*leader), if *leader == 0 { ", no leader" } else { "" };
     /// The node sent a vote. A candidate's vote for itself is emitted when it sends its first vote
     /// request, because the vote counts from then on.
     VoteGranted = "vote_granted" {
@@ -335,7 +335,7 @@ events! {
         index: u64,
         /// The number of reads.
         reads: u64,
-    } => Fine, "{} at index {index} under its lease", host::human::format_count(*reads, "reads");
+    } => Fine, "{} at index {index} under its lease", host::human::count_with_noun(*reads, "reads");
     /// The leader started a leadership transfer.
     TransferStarted = "transfer_started" {
         /// The term it leads.

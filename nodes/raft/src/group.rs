@@ -39,7 +39,7 @@ use crate::plants::InjectedBugs;
 use crate::responder::Responder;
 use abstention::VoteAbstention;
 use admission::ApplyingBatch;
-use early_send::EarlyVoteRequest;
+use early_send::PreFsyncVoteRequest;
 pub(crate) use members::ChangeResponder;
 use members::{PendingMembershipChange, RemovalHandover};
 use transfer::LeadershipTransfer;
@@ -52,7 +52,7 @@ pub(crate) type ReadResponder = Responder<()>;
 struct RoleState {
     term: u64,
     role: StateRole,
-    leader: u64,
+    leader_id: u64,
 }
 
 /// One Raft group's state on this node.
@@ -63,9 +63,9 @@ pub(crate) struct RaftGroup {
     last_observed_role: RoleState,
     /// The number of election timeouts sampled so far. `election_timeout_ticks` is the latest, in
     /// ticks.
-    timeout_sample_count: u64,
+    election_timeout_samples: u64,
     election_timeout_ticks: usize,
-    early_vote_request: EarlyVoteRequest,
+    pre_fsync_vote_request: PreFsyncVoteRequest,
     abstention: VoteAbstention,
     /// The term in which this node voted for itself as the sole voter.
     sole_voter_candidate_term: Option<u64>,
@@ -113,7 +113,7 @@ pub(crate) struct RaftGroup {
     /// The highest count reported in a `WaitersGrew` event.
     reported_waiter_peak: usize,
     /// The (term, index, recipient) of the last `AppendAcked` event.
-    pub(crate) last_reported_ack: (u64, u64, u64),
+    pub(crate) last_append_acked_event: (u64, u64, u64),
     injected_bugs: InjectedBugs,
     /// With `reads = "lease"`: this node's promise to the leader not to vote for another node.
     lease_promise: Option<LeasePromise>,
@@ -128,7 +128,7 @@ pub(crate) struct RaftGroup {
     /// The membership currently in effect.
     pub(crate) membership: Membership,
     /// The membership change in progress, if it was requested from this leader.
-    pending_change: Option<PendingMembershipChange>,
+    pending_membership_change: Option<PendingMembershipChange>,
     /// The progress of this leader's handover, if a membership change removes it from the voters.
     removal_handover: Option<RemovalHandover>,
     election_deferral: Option<defer::ElectionDeferral>,
@@ -151,7 +151,7 @@ impl RaftGroup {
         let last_observed_role = RoleState {
             term: raw_node.raft.term,
             role: raw_node.raft.state,
-            leader: raw_node.raft.leader_id,
+            leader_id: raw_node.raft.leader_id,
         };
         let commit_index = raw_node.raft.raft_log.committed;
         let applied_index = raw_node.raft.raft_log.applied;
@@ -161,10 +161,10 @@ impl RaftGroup {
             abstention: VoteAbstention::new(config, &raw_node),
             raw_node,
             last_observed_role,
-            timeout_sample_count: 0,
+            election_timeout_samples: 0,
             election_timeout_ticks: 0,
             durable_term: 0,
-            early_vote_request: EarlyVoteRequest::default(),
+            pre_fsync_vote_request: PreFsyncVoteRequest::default(),
             sole_voter_candidate_term: None,
             last_leader_contact: now,
             last_led_at: now,
@@ -187,7 +187,7 @@ impl RaftGroup {
             resolved_read_request_id: 0,
             confirmed_reads: Vec::new(),
             reported_waiter_peak: 0,
-            last_reported_ack: (0, 0, 0),
+            last_append_acked_event: (0, 0, 0),
             injected_bugs,
             lease_promise,
             has_seen_leader: false,
@@ -195,7 +195,7 @@ impl RaftGroup {
             reported_lease_expiry: Mono(0),
             leader_transfer: None,
             membership: Membership::default(),
-            pending_change: None,
+            pending_membership_change: None,
             removal_handover: None,
             election_deferral: None,
             resend_tracker: resend::ResendTracker::new(config.append_timeout),
@@ -222,8 +222,8 @@ impl RaftGroup {
     /// Samples the next election timeout.
     pub(crate) fn resample_election_timeout(&mut self, host: &Host) {
         let (min, max) = self.config.election_tick_range();
-        let key = u64::from(self.id) << 32 | self.timeout_sample_count;
-        self.timeout_sample_count += 1;
+        let key = u64::from(self.id) << 32 | self.election_timeout_samples;
+        self.election_timeout_samples += 1;
         self.election_timeout_ticks = (min + host.rng("election", key).below(max - min)) as usize;
         self.raw_node.raft.set_randomized_election_timeout(self.election_timeout_ticks);
     }
@@ -281,14 +281,14 @@ impl RaftGroup {
         use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
         if self.buffer_vote_response(&message)
             || self.abstains_from(&message)
-            || self.is_rival_vote_request(now, &message)
+            || self.requests_reserved_vote(now, &message)
         {
             return;
         }
         let is_timeout_now = message.get_msg_type() == MessageType::MsgTimeoutNow;
         let ignore = self.promise_forbids_vote(now, &message)
             || self.is_non_member_vote_request(now, &message);
-        self.renew_promise_on_request(now, &message);
+        self.renew_promise_on_vote_request(now, &message);
         if ignore
             || (self.is_installing_snapshot && is_timeout_now)
             || self.inject_incoming_bugs(&mut message)
@@ -305,7 +305,7 @@ impl RaftGroup {
         self.maybe_defer_election(now, &message);
         let term_notice = self.stale_term_response(&message);
         self.count_learner_as_voter(&mut message);
-        self.handle_incoming_stamp(host, now, &mut message);
+        self.handle_lease_stamp(host, now, &mut message);
         let from = message.from;
         let term = message.term;
         let from_leader = matches!(message.get_msg_type(), MsgAppend | MsgHeartbeat | MsgSnapshot);
@@ -356,7 +356,7 @@ impl RaftGroup {
     /// role or leader. `repeated_campaign` marks a campaign that changed neither term nor role.
     pub(crate) fn handle_role_change(&mut self, host: &Host, repeated_campaign: bool) {
         let raft = &self.raw_node.raft;
-        let current = RoleState { term: raft.term, role: raft.state, leader: raft.leader_id };
+        let current = RoleState { term: raft.term, role: raft.state, leader_id: raft.leader_id };
         if current == self.last_observed_role && !repeated_campaign {
             if raft.randomized_election_timeout() != self.election_timeout_ticks {
                 self.raw_node.raft.set_randomized_election_timeout(self.election_timeout_ticks);
@@ -378,7 +378,7 @@ impl RaftGroup {
             StateRole::PreCandidate => host.emit(RaftEvent::PreCandidate { group, term }),
             StateRole::Candidate => {}
             StateRole::Follower => {
-                host.emit(RaftEvent::Follower { group, term, leader: current.leader });
+                host.emit(RaftEvent::Follower { group, term, leader: current.leader_id });
             }
             StateRole::Leader => {
                 let log = self.raw_node.store();
@@ -392,8 +392,8 @@ impl RaftGroup {
             }
         }
         if before.role == StateRole::Leader && current.role != StateRole::Leader {
-            self.pending_change = None;
-            self.redirect_reads(current.leader);
+            self.pending_membership_change = None;
+            self.redirect_reads(current.leader_id);
             self.fail_pending_if_disk_stalled();
         }
     }
@@ -407,7 +407,8 @@ impl RaftGroup {
                 host.emit(RaftEvent::VoteGranted { group, term, to: message.to });
             }
             MessageType::MsgRequestVote
-                if self.reported_self_vote_term < term && !self.early_vote_request.is_pending() =>
+                if self.reported_self_vote_term < term
+                    && !self.pre_fsync_vote_request.is_pending() =>
             {
                 self.reported_self_vote_term = term;
                 host.emit(RaftEvent::VoteGranted { group, term, to: me });
@@ -497,7 +498,7 @@ impl RaftGroup {
     }
 
     /// Emits `Replaced` if appending at index `first` overwrites existing entries.
-    pub(crate) fn report_replaced_entries(&self, host: &Host, first: u64) {
+    pub(crate) fn emit_if_entries_replaced(&self, host: &Host, first: u64) {
         let log = self.raw_node.store();
         if let Some(end) = (first <= log.last_entry_index())
             .then(|| log.position_at(log.last_entry_index()))

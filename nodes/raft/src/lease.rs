@@ -83,7 +83,7 @@ impl LeaseStamp {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeasePromise {
     /// How long the voter ignores vote requests.
-    ignore_requests_for: Duration,
+    ignore_vote_requests_for: Duration,
     /// The minimum time before the voter votes for any node, including itself.
     pub(crate) min_duration: Duration,
 }
@@ -93,7 +93,7 @@ impl LeasePromise {
     pub(crate) fn new(tick: Duration, election_ticks: u64) -> LeasePromise {
         let ticks = |n: u64| Duration::from_nanos(nanos(tick).saturating_mul(n));
         LeasePromise {
-            ignore_requests_for: ticks(election_ticks),
+            ignore_vote_requests_for: ticks(election_ticks),
             min_duration: ticks(election_ticks.saturating_sub(1)),
         }
     }
@@ -101,7 +101,7 @@ impl LeasePromise {
     /// Returns whether the promise is still in effect. `last_contact` is the time of the last
     /// message from a leader, or of boot.
     pub(crate) fn is_active(&self, last_contact: Mono, now: Mono) -> bool {
-        now.since(last_contact) < self.ignore_requests_for
+        now.since(last_contact) < self.ignore_vote_requests_for
     }
 
     /// Returns whether this promise is at least as long as the stamp requires.

@@ -201,7 +201,7 @@ impl Raft {
     ) -> impl Future<Output = Result<Applied, ProposeError>> + Send + use<> {
         let (reply, outcome) = callback_and_future();
         let data_crc = host::crc::checksum(&data);
-        self.propose_with(group, context, data, data_crc, reply);
+        self.propose_with_callback(group, context, data, data_crc, reply);
         outcome
     }
 
@@ -221,7 +221,7 @@ impl Raft {
     /// Like `propose`, but with a callback, for callers with many concurrent proposals. `reply`
     /// runs on a driver thread and must return quickly. It is always called, with `Stopped` if the
     /// outcome is unknown. `data_crc` must be the CRC32 of `data`, because the log relies on it.
-    pub fn propose_with(
+    pub fn propose_with_callback(
         &self,
         group: u32,
         context: &[u8],
@@ -242,6 +242,19 @@ impl Raft {
         });
     }
 
+    /// The released name of [`Self::propose_with_callback`].
+    #[doc(hidden)]
+    pub fn propose_with(
+        &self,
+        group: u32,
+        context: &[u8],
+        data: Bytes,
+        data_crc: u32,
+        reply: impl FnOnce(Result<Applied, ProposeError>) + Send + 'static,
+    ) {
+        self.propose_with_callback(group, context, data, data_crc, reply)
+    }
+
     /// Waits until this node's state machine has applied every write that any node acknowledged
     /// before the call. Reading the state machine is then linearizable. Succeeds only on the
     /// leader.
@@ -250,17 +263,27 @@ impl Raft {
         group: u32,
     ) -> impl Future<Output = Result<(), ProposeError>> + Send + use<> {
         let (reply, outcome) = callback_and_future();
-        self.read_with(group, reply);
+        self.read_with_callback(group, reply);
         outcome
     }
 
     /// Like `read`, but with a callback, for callers with many concurrent reads.
-    pub fn read_with(
+    pub fn read_with_callback(
         &self,
         group: u32,
         reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
     ) {
         self.submit_request(group, reply, |reply| DriverInput::ReadBarrier { group, reply });
+    }
+
+    /// The released name of [`Self::read_with_callback`].
+    #[doc(hidden)]
+    pub fn read_with(
+        &self,
+        group: u32,
+        reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
+    ) {
+        self.read_with_callback(group, reply)
     }
 
     /// Transfers leadership of the group to member `to`. Completes when this node learns of another

@@ -48,26 +48,26 @@ pub(crate) struct LogStore {
     stored_entries: VecDeque<StoredEntry>,
     hard_state: HardState,
     /// The membership as of the newest snapshot.
-    snapshot_conf: ConfState,
+    snapshot_conf_state: ConfState,
     /// Set when raft-rs requested a snapshot for a member that the newest snapshot does not
     /// include.
     snapshot_requested: AtomicBool,
     /// The newest snapshot; index 0 if there is none.
     snapshot_position: LogPosition,
     /// The newest snapshot whose WAL record is durable. A restart would recover this one.
-    durable_snapshot: LogPosition,
+    durable_snapshot_position: LogPosition,
 }
 
 impl LogStore {
-    pub(crate) fn new(snapshot_conf: ConfState) -> LogStore {
+    pub(crate) fn new(snapshot_conf_state: ConfState) -> LogStore {
         LogStore {
             position_before_first: LogPosition::START,
             stored_entries: VecDeque::new(),
             hard_state: HardState::default(),
-            snapshot_conf,
+            snapshot_conf_state,
             snapshot_requested: AtomicBool::new(false),
             snapshot_position: LogPosition::START,
-            durable_snapshot: LogPosition::START,
+            durable_snapshot_position: LogPosition::START,
         }
     }
 
@@ -80,8 +80,8 @@ impl LogStore {
         self.hard_state = hard;
     }
 
-    pub(crate) fn snapshot_conf(&self) -> &ConfState {
-        &self.snapshot_conf
+    pub(crate) fn snapshot_conf_state(&self) -> &ConfState {
+        &self.snapshot_conf_state
     }
 
     pub(crate) fn snapshot_position(&self) -> LogPosition {
@@ -89,14 +89,14 @@ impl LogStore {
     }
 
     /// Returns the newest snapshot that a restart would recover. The log up to it can be removed.
-    pub(crate) fn durable_snapshot(&self) -> LogPosition {
-        self.durable_snapshot
+    pub(crate) fn durable_snapshot_position(&self) -> LogPosition {
+        self.durable_snapshot_position
     }
 
     /// Records that this snapshot's WAL record is durable.
-    pub(crate) fn set_durable_snapshot(&mut self, position: LogPosition) {
-        if position.index > self.durable_snapshot.index {
-            self.durable_snapshot = position;
+    pub(crate) fn set_durable_snapshot_position(&mut self, position: LogPosition) {
+        if position.index > self.durable_snapshot_position.index {
+            self.durable_snapshot_position = position;
         }
     }
 
@@ -179,7 +179,7 @@ impl LogStore {
         self.stored_entries.clear();
         self.position_before_first = position;
         self.snapshot_position = position;
-        self.snapshot_conf = conf;
+        self.snapshot_conf_state = conf;
         self.hard_state.commit = self.hard_state.commit.max(position.index);
     }
 
@@ -190,7 +190,7 @@ impl LogStore {
             position.index >= self.snapshot_position.index
                 && position.index <= self.last_entry_index()
         );
-        (self.snapshot_position, self.snapshot_conf) = (position, conf);
+        (self.snapshot_position, self.snapshot_conf_state) = (position, conf);
         self.compact_to(position.index.saturating_sub(keep));
     }
 
@@ -230,7 +230,7 @@ impl LogStore {
     }
 
     /// Injected bug `log_end_taken_for_committed`: treats the whole log as committed.
-    pub(crate) fn commit_all(&mut self) {
+    pub(crate) fn treat_all_as_committed(&mut self) {
         self.hard_state.commit = self.last_entry_index();
     }
 
@@ -245,8 +245,8 @@ impl LogStore {
 
     /// Records the durable snapshot that recovery found.
     pub(crate) fn set_recovered_snapshot(&mut self, position: LogPosition, conf: ConfState) {
-        (self.snapshot_position, self.durable_snapshot) = (position, position);
-        self.snapshot_conf = conf;
+        (self.snapshot_position, self.durable_snapshot_position) = (position, position);
+        self.snapshot_conf_state = conf;
     }
 }
 
@@ -254,7 +254,7 @@ impl Storage for LogStore {
     fn initial_state(&self) -> Result<RaftState> {
         let mut hard_state = self.hard_state.clone();
         hard_state.commit = hard_state.commit.max(self.snapshot_position.index);
-        Ok(RaftState { hard_state, conf_state: self.snapshot_conf.clone() })
+        Ok(RaftState { hard_state, conf_state: self.snapshot_conf_state.clone() })
     }
 
     fn entries(
@@ -307,7 +307,7 @@ impl Storage for LogStore {
 
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         // A node does not install a snapshot whose configuration excludes it.
-        let conf = &self.snapshot_conf;
+        let conf = &self.snapshot_conf_state;
         let mut members = conf.voters.iter().chain(&conf.learners).chain(&conf.voters_outgoing);
         if !members.any(|id| *id == to) {
             self.snapshot_requested.store(true, Ordering::Relaxed);
@@ -316,7 +316,7 @@ impl Storage for LogStore {
         if self.snapshot_position.index == 0 || self.snapshot_position.index < request_index {
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
-        Ok(build_raft_snapshot(self.snapshot_position, &self.snapshot_conf))
+        Ok(build_raft_snapshot(self.snapshot_position, &self.snapshot_conf_state))
     }
 }
 
@@ -392,11 +392,14 @@ mod tests {
         let mut log = LogStore::new(ConfState::default());
         let position = |index| LogPosition { index, term: 1, chain_hash: index };
         log.install_snapshot(position(73), ConfState::default());
-        log.set_durable_snapshot(position(51));
-        assert_eq!((log.snapshot_position().index, log.durable_snapshot().index), (73, 51));
-        log.set_durable_snapshot(position(73));
-        log.set_durable_snapshot(position(51));
-        assert_eq!(log.durable_snapshot().index, 73);
+        log.set_durable_snapshot_position(position(51));
+        assert_eq!(
+            (log.snapshot_position().index, log.durable_snapshot_position().index),
+            (73, 51)
+        );
+        log.set_durable_snapshot_position(position(73));
+        log.set_durable_snapshot_position(position(51));
+        assert_eq!(log.durable_snapshot_position().index, 73);
     }
 
     #[test]

@@ -167,7 +167,10 @@ impl Membership {
 
     /// Returns the intermediate target in which new voters are learners. Returns `None` if there
     /// are no new voters or `catch_up` is off.
-    pub(crate) fn catch_up_target(&self, target: &TargetMembership) -> Option<TargetMembership> {
+    pub(crate) fn target_via_learners(
+        &self,
+        target: &TargetMembership,
+    ) -> Option<TargetMembership> {
         let new: Vec<u64> =
             target.voters.iter().copied().filter(|v| !self.voters.contains(v)).collect();
         if new.is_empty() || !target.catch_up {
@@ -248,7 +251,7 @@ pub(crate) fn is_conf_change(entry: &Entry) -> bool {
 }
 
 /// Decodes the membership change in `entry`; `None` if it holds no valid change.
-pub(crate) fn decode_change(entry: &Entry) -> Option<ConfChangeV2> {
+pub(crate) fn decode_conf_change(entry: &Entry) -> Option<ConfChangeV2> {
     if entry.get_entry_type() != EntryType::EntryConfChangeV2 {
         return None;
     }
@@ -304,13 +307,13 @@ mod tests {
             prop_assume!(!from.voters.is_empty() && !to.voters.is_empty() && from != to);
             let to = to.validated(known).unwrap();
             let mut node = test_raw_node(&from.voters, &from.learners);
-            let change = decode_change(&enter_joint_entry(&current_membership(&node), &to)).expect("a change");
+            let change = decode_conf_change(&enter_joint_entry(&current_membership(&node), &to)).expect("a change");
             node.apply_conf_change(&change).unwrap();
             let joint = current_membership(&node);
             prop_assert!(joint.is_joint() && joint.outgoing == from.voters);
             prop_assert_eq!(&joint.voters, &to.voters);
             prop_assert!(!joint.matches_target(&to));
-            node.apply_conf_change(&decode_change(&leave_joint_entry()).expect("a change")).unwrap();
+            node.apply_conf_change(&decode_conf_change(&leave_joint_entry()).expect("a change")).unwrap();
             prop_assert!(current_membership(&node).matches_target(&to));
         }
 
@@ -318,7 +321,7 @@ mod tests {
         fn decoding_garbage_does_not_panic(data in prop::collection::vec(any::<u8>(), 0..60)) {
             let mut entry = leave_joint_entry();
             entry.data = data.into();
-            let _ = decode_change(&entry);
+            let _ = decode_conf_change(&entry);
         }
     }
 
@@ -342,7 +345,7 @@ mod tests {
         let now = Membership { voters: vec![1, 2], learners: vec![5], ..Membership::default() };
         let wanted = |voters: &[u64], catch_up| {
             let voters = voters.to_vec();
-            now.catch_up_target(&TargetMembership {
+            now.target_via_learners(&TargetMembership {
                 voters,
                 catch_up,
                 ..TargetMembership::default()

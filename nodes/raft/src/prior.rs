@@ -22,14 +22,14 @@ use crate::wal::recover::recover_wal;
 use crate::wal::{TEMP_SEGMENT_PATH, WAL_IO_CLASS};
 
 /// The term of every entry and of the hard state.
-const PRIOR_LOG_TERM: u64 = 1;
+const PREFILLED_LOG_TERM: u64 = 1;
 
 /// Writes a durable log of `entries` entries for `group`. Returns `false` if the disk already has a
 /// log.
 ///
 /// Call this before [`crate::start`], with the same host, settings and members. Fails on a disk
 /// error, or on settings that `start` would also reject.
-pub async fn write_prior_log(
+pub async fn write_prefilled_log(
     host: &Host,
     config: &Config,
     members: &Members,
@@ -52,14 +52,14 @@ pub async fn write_prior_log(
     let mut logs = empty.logs;
     let log = logs.get_mut(&group).expect("the group was passed to recover");
     for index in 1..=entries {
-        let entry = Entry { index, term: PRIOR_LOG_TERM, ..Entry::default() };
+        let entry = Entry { index, term: PREFILLED_LOG_TERM, ..Entry::default() };
         let chain = log.append(entry.clone());
         layout.add_entry(group, &entry, chain);
     }
-    layout.add_hard_state(group, &HardState { term: PRIOR_LOG_TERM, ..HardState::default() });
+    layout.add_hard_state(group, &HardState { term: PREFILLED_LOG_TERM, ..HardState::default() });
     layout.close_batch(FsyncUrgency::Now);
     let mut new_segment: Option<(File, u64)> = None;
-    for job in layout.pending_jobs.drain(..) {
+    for job in layout.unsubmitted_jobs.drain(..) {
         match job {
             WalJob::RollSegment { segment, data } => {
                 sync_and_rename_segment(&disk, new_segment.take()).await?;
@@ -89,7 +89,7 @@ async fn sync_and_rename_segment(disk: &Disk, new_segment: Option<(File, u64)>) 
 
 // Released names.
 #[doc(hidden)]
-pub use self::write_prior_log as write;
+pub use self::write_prefilled_log as write;
 
 #[cfg(test)]
 mod tests {
@@ -112,7 +112,7 @@ mod tests {
 
     fn write_test_log(machine: &TestMachine, entries: u64) -> bool {
         let host = machine.boot();
-        poll_once(write_prior_log(
+        poll_once(write_prefilled_log(
             &host,
             &small_segment_config(),
             &single_node_members(),
@@ -143,7 +143,7 @@ mod tests {
             let log = &found.logs[&1];
             assert_eq!(
                 (log.last_entry_index(), log.hard_state().term, log.hard_state().commit),
-                (entries, PRIOR_LOG_TERM, 0)
+                (entries, PREFILLED_LOG_TERM, 0)
             );
             assert!(found.truncated_tail.is_none());
         }

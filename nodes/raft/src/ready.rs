@@ -19,52 +19,52 @@ use crate::wal::layout::{FsyncUrgency, SegmentRoll};
 
 impl Driver {
     /// Processes the `Ready`s of one group until none is left.
-    pub(crate) fn process_ready(&mut self, group_index: usize) {
-        while self.groups[group_index].raw_node.has_ready() {
-            let mut ready = self.groups[group_index].raw_node.ready();
+    pub(crate) fn process_ready(&mut self, group_slot: usize) {
+        while self.groups[group_slot].raw_node.has_ready() {
+            let mut ready = self.groups[group_slot].raw_node.ready();
             for message in ready.take_messages() {
-                self.queue_message(group_index, message);
+                self.queue_message(group_slot, message);
             }
             for state in ready.take_read_states() {
-                self.groups[group_index].on_read_index(&state.request_ctx, state.index);
+                self.groups[group_slot].on_read_index(&state.request_ctx, state.index);
             }
-            let installed_snapshot = self.install_peer_snapshot(group_index, &ready);
-            let wrote = self.write_ready_to_wal(group_index, &mut ready, installed_snapshot);
-            self.dispatch_committed_entries(group_index, &mut ready);
+            let installed_snapshot = self.install_peer_snapshot(group_slot, &ready);
+            let wrote = self.write_ready_to_wal(group_slot, &mut ready, installed_snapshot);
+            self.dispatch_committed_entries(group_slot, &mut ready);
             let number = ready.number();
             let messages =
-                self.send_early_messages(group_index, number, ready.take_persisted_messages());
-            let ack = self.highest_append_ack(group_index, &messages);
-            self.groups[group_index].raw_node.advance_append_async(ready);
-            if self.injected_bugs.own_log_before_fsync && self.groups[group_index].is_leader() {
-                self.groups[group_index].raw_node.on_persist_ready(number);
+                self.send_early_messages(group_slot, number, ready.take_persisted_messages());
+            let ack = self.highest_append_ack(group_slot, &messages);
+            self.groups[group_slot].raw_node.advance_append_async(ready);
+            if self.injected_bugs.own_log_before_fsync && self.groups[group_slot].is_leader() {
+                self.groups[group_slot].raw_node.on_persist_ready(number);
             }
-            let completes = WalCompletion::Ready { number, messages, ack, installed_snapshot };
-            if wrote || self.groups[group_index].pending_wal_batches > 0 {
-                self.groups[group_index].pending_wal_batches += 1;
+            let completes = WalCompletion::RaftReady { number, messages, ack, installed_snapshot };
+            if wrote || self.groups[group_slot].pending_wal_batches > 0 {
+                self.groups[group_slot].pending_wal_batches += 1;
                 let seq = self.wal_layout.last_batch_seq();
                 let queued_at = self.now;
                 self.pending_writes.push_back(PendingWalWrite {
                     seq,
                     queued_at,
-                    group_index,
+                    group_slot,
                     on_completion: completes,
                 });
             } else {
-                self.run_write_completion(group_index, completes);
+                self.run_write_completion(group_slot, completes);
             }
         }
-        let leader = self.groups[group_index].leader();
-        self.shared.set_leader(group_index, leader);
-        if self.groups[group_index].raw_node.store().take_snapshot_request() {
-            self.request_snapshot(group_index);
+        let leader = self.groups[group_slot].leader();
+        self.shared.set_leader(group_slot, leader);
+        if self.groups[group_slot].raw_node.store().take_snapshot_request() {
+            self.request_snapshot(group_slot);
         }
     }
 
     /// Requests an unscheduled snapshot, unless one is in progress.
     fn request_snapshot(&mut self, group_index: usize) {
         let group = self.groups[group_index].id;
-        if self.replica_states[&group].lock().begin_snapshot() {
+        if self.replica_states[&group].lock().try_begin_snapshot() {
             let _ = self.snapshot_jobs.push(SnapshotJob::Take { group });
         }
     }
@@ -87,7 +87,7 @@ impl Driver {
         // If the old log is removed first, a restart finds it missing. This is why CockroachDB and
         // TiKV write a snapshot's state, hard state and log in one batch.
         if self.injected_bugs.snapshot_installed_before_durable {
-            group.raw_node.mut_store().set_durable_snapshot(mark);
+            group.raw_node.mut_store().set_durable_snapshot_position(mark);
             self.compact_wal_and_snapshots(group_index);
         }
         let group = &mut self.groups[group_index];
@@ -113,7 +113,7 @@ impl Driver {
         let range = entries.first().zip(entries.last()).map(|(a, b)| (a.index, b.index, b.term));
         if let Some((first, _, term)) = range {
             group.fail_overwritten_waiters(first, term);
-            group.report_replaced_entries(&self.host, first);
+            group.emit_if_entries_replaced(&self.host, first);
         }
         let mut changes = Vec::new();
         for entry in entries {
@@ -177,7 +177,7 @@ impl Driver {
     }
 
     fn report_segment_rolls(&mut self) {
-        for SegmentRoll { segment, segment_count: segments, total_wal_bytes } in
+        for SegmentRoll { new_segment: segment, segment_count: segments, total_wal_bytes } in
             self.wal_layout.unreported_rolls.drain(..)
         {
             let bytes_total = total_wal_bytes;
@@ -199,7 +199,7 @@ impl Driver {
         let mut entries = ready.take_committed_entries();
         let group = &mut self.groups[group_index];
         if self.injected_bugs.uncommitted_applied {
-            entries = group.entries_incl_uncommitted(entries);
+            entries = group.entries_to_apply_by_bug(entries);
         }
         let committed = group.raw_node.raft.raft_log.committed;
         // Uses `!=` rather than `>` so that checks can detect a commit index that decreases.
@@ -247,7 +247,7 @@ impl Driver {
             .front()
             .is_some_and(|o| self.now.since(o.queued_at) >= disk_timeout);
         let send_vote_requests =
-            !disk_stalled && self.groups[group_index].begin_early_vote_request(number, &messages);
+            !disk_stalled && self.groups[group_index].try_begin_early_vote(number, &messages);
         let bug_injected =
             plants.vote_before_fsync || plants.ack_before_fsync || plants.request_before_fsync;
         let send_heartbeat_responses = self.groups[group_index].sends_heartbeat_responses_early();
@@ -294,7 +294,7 @@ impl Driver {
             let wal_end = place.end_offset;
             let group = &mut self.groups[group_index];
             // Emit no event for an exact repeat of the previous acknowledgement.
-            if std::mem::replace(&mut group.last_reported_ack, (term, index, to))
+            if std::mem::replace(&mut group.last_append_acked_event, (term, index, to))
                 != (term, index, to)
             {
                 let group = group.id;
@@ -317,17 +317,17 @@ impl Driver {
     pub(crate) fn on_wal_written(&mut self, seq: u64) {
         while self.pending_writes.front().is_some_and(|o| o.seq <= seq) {
             let done = self.pending_writes.pop_front().expect("checked above");
-            self.groups[done.group_index].pending_wal_batches -= 1;
-            self.run_write_completion(done.group_index, done.on_completion);
-            self.mark_group_dirty(done.group_index);
+            self.groups[done.group_slot].pending_wal_batches -= 1;
+            self.run_write_completion(done.group_slot, done.on_completion);
+            self.mark_group_dirty(done.group_slot);
         }
     }
 
     fn run_write_completion(&mut self, group_index: usize, completes: WalCompletion) {
         match completes {
-            WalCompletion::Ready { number, messages, ack, installed_snapshot } => {
+            WalCompletion::RaftReady { number, messages, ack, installed_snapshot } => {
                 self.groups[group_index].raw_node.on_persist_ready(number);
-                self.groups[group_index].release_vote_responses(&self.host, self.now, number);
+                self.groups[group_index].step_held_vote_responses(&self.host, self.now, number);
                 self.emit_ack_and_queue_messages(group_index, messages, ack);
                 if let Some(mark) = installed_snapshot {
                     self.finish_snapshot_install(group_index, mark);
@@ -346,7 +346,7 @@ impl Driver {
     /// Raft uses the applied index only for membership changes.
     fn finish_snapshot_install(&mut self, group_index: usize, mark: LogPosition) {
         let group = &mut self.groups[group_index];
-        group.raw_node.mut_store().set_durable_snapshot(mark);
+        group.raw_node.mut_store().set_durable_snapshot_position(mark);
         // If another snapshot has arrived in the meantime, installation continues.
         group.is_installing_snapshot = group.raw_node.store().snapshot_position() != mark;
         group.advance_applied(mark.index);
@@ -356,33 +356,39 @@ impl Driver {
     /// Handles a local snapshot whose file is complete. It must be recorded in the WAL before
     /// anything is removed.
     pub(crate) fn on_snapshot_taken(&mut self, taken: CompletedSnapshot) {
-        let group_index = self
+        let group_slot = self
             .groups
             .binary_search_by_key(&taken.group, |g| g.id)
             .expect("the group is hosted on this node");
-        let store = self.groups[group_index].raw_node.store();
+        let store = self.groups[group_slot].raw_node.store();
         if taken.position.index <= store.snapshot_position().index {
             self.replica_states[&taken.group].lock().is_snapshotting = false;
             return;
         }
-        self.wal_layout.add_snapshot_mark(taken.group, taken.position, &taken.conf);
+        self.wal_layout.add_snapshot_mark(taken.group, taken.position, &taken.conf_state);
         self.wal_layout.close_batch(FsyncUrgency::Now);
         self.report_segment_rolls();
         let seq = self.wal_layout.last_batch_seq();
-        self.groups[group_index].pending_wal_batches += 1;
+        self.groups[group_slot].pending_wal_batches += 1;
         let completes = WalCompletion::SnapshotRecord(taken);
         let queued_at = self.now;
         self.pending_writes.push_back(PendingWalWrite {
             seq,
             queued_at,
-            group_index,
+            group_slot,
             on_completion: completes,
         });
     }
 
     fn on_snapshot_record_durable(&mut self, group_index: usize, taken: CompletedSnapshot) {
-        let CompletedSnapshot { group, position, conf, file_len: bytes, started_at, serialized_at } =
-            taken;
+        let CompletedSnapshot {
+            group,
+            position,
+            conf_state,
+            file_len: bytes,
+            started_at,
+            serialized_at,
+        } = taken;
         self.replica_states[&group].lock().is_snapshotting = false;
         let state = &mut self.groups[group_index];
         // The state machine had reached this index when it was serialised. Raft must no longer read
@@ -390,9 +396,9 @@ impl Driver {
         state.applied_index = state.applied_index.max(position.index);
         state.advance_applied(position.index);
         let store = state.raw_node.mut_store();
-        store.set_durable_snapshot(position);
+        store.set_durable_snapshot_position(position);
         if position.index > store.snapshot_position().index {
-            store.record_snapshot(position, conf, self.config.keep_entries);
+            store.record_snapshot(position, conf_state, self.config.keep_entries);
         }
         let took_ns = host::unit::nanos(self.host.now().since(started_at));
         let serialized_ns = host::unit::nanos(serialized_at.since(started_at));
@@ -407,7 +413,7 @@ impl Driver {
     fn compact_wal_and_snapshots(&mut self, group_index: usize) {
         let group = &self.groups[group_index];
         let id = group.id;
-        let durable = group.raw_node.store().durable_snapshot().index;
+        let durable = group.raw_node.store().durable_snapshot_position().index;
         let before_index = durable.min(group.applied_index);
         let groups = &self.groups;
         let plants = self.injected_bugs;
@@ -415,11 +421,13 @@ impl Driver {
             // Applied state is only in memory, and a restart begins at the snapshot. The `raft`
             // crate's example compacts to the applied index because it stores nothing on disk.
             Ok(group_index) if plants.log_compacted_to_applied => groups[group_index].applied_index,
-            Ok(group_index) => groups[group_index].raw_node.store().durable_snapshot().index,
+            Ok(group_index) => {
+                groups[group_index].raw_node.store().durable_snapshot_position().index
+            }
             Err(_) => 0,
         };
         if !self.injected_bugs.log_never_compacted
-            && let Some((first, bytes_removed)) = self.wal_layout.compact(durable)
+            && let Some((first, bytes_removed)) = self.wal_layout.remove_covered_segments(durable)
         {
             self.host.emit(RaftEvent::Compacted { group: 0, first, bytes_removed });
         }

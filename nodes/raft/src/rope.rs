@@ -38,7 +38,7 @@ impl<'a> RopeReader<'a> {
             return None;
         }
         let n = usize::try_from(n).expect("bounded by what is in memory");
-        let Some(part) = self.rope.part(self.part_index).filter(|_| n > 0) else {
+        let Some(part) = self.rope.part_at_index(self.part_index).filter(|_| n > 0) else {
             return Some(Bytes::new());
         };
         if n <= part.len() - self.offset_in_part {
@@ -56,7 +56,8 @@ impl<'a> RopeReader<'a> {
         let end = self.bytes_left.checked_sub(n)?;
         let mut out = Chunks::new();
         while self.bytes_left > end {
-            let part = self.rope.part(self.part_index).expect("the remaining length was checked");
+            let part =
+                self.rope.part_at_index(self.part_index).expect("the remaining length was checked");
             let step =
                 (self.bytes_left - end).min((part.len() - self.offset_in_part) as u64) as usize;
             out.push(part.slice(self.offset_in_part..self.offset_in_part + step));
@@ -91,7 +92,8 @@ impl<'a> RopeReader<'a> {
     #[inline]
     fn copy_to(&mut self, mut out: &mut [u8]) {
         while !out.is_empty() {
-            let part = self.rope.part(self.part_index).expect("the remaining length was checked");
+            let part =
+                self.rope.part_at_index(self.part_index).expect("the remaining length was checked");
             let step = out.len().min(part.len() - self.offset_in_part);
             let (head, rest) = out.split_at_mut(step);
             head.copy_from_slice(&part[self.offset_in_part..self.offset_in_part + step]);

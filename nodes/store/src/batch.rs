@@ -21,9 +21,9 @@ use raft_driver::{Applied, ProposeError, Raft};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, Semaphore};
 
-use crate::command::{CommandOrigin, LogCommand, WriteAction};
+use crate::command::{CommandOrigin, LogEntryCommand, WriteAction};
 use crate::config::StoreSettings;
-use crate::config::{self, Encoding};
+use crate::config::{self, ValueEncoding};
 use crate::connection::Outbox;
 use crate::encoding::{EncodedValue, encode_value};
 use crate::event::StoreEvent;
@@ -49,7 +49,7 @@ pub(crate) struct WriteProposer {
     host: Host,
     thread: Thread,
     raft: Raft,
-    encoding: Encoding,
+    encoding: ValueEncoding,
     table: SharedTable,
     /// Injected bug: acknowledge a batched command as soon as it is proposed.
     acks_before_apply: bool,
@@ -128,7 +128,7 @@ impl WriteProposer {
         let outbox = outbox.clone();
         let id = *request_id;
         let on_reply = move |reply| outbox.push(id, reply);
-        if self.encoding == Encoding::Raw {
+        if self.encoding == ValueEncoding::Raw {
             return self.propose(write, on_reply);
         }
         let proposer = self.clone();
@@ -140,7 +140,7 @@ impl WriteProposer {
 
     /// Charges the thread for the CPU time of encoding the value.
     async fn charge_encoding_cpu(&self, write: &ClientWrite) {
-        if self.encoding != Encoding::Raw {
+        if self.encoding != ValueEncoding::Raw {
             let work = Work { kind: "command_encode", bytes: write.value.len() as u64 };
             self.thread.run_job(work, || ()).await;
         }
@@ -148,9 +148,9 @@ impl WriteProposer {
 
     /// Accounts for the memory of the encoded command, and of one append message per peer.
     fn charge_buffer_memory(&self, body: u64) -> io::Result<()> {
-        self.table.buffers.account_temp_buffer("encoded command", body)?;
+        self.table.buffer_memory.account_temp_buffer("encoded command", body)?;
         (0..self.peer_count)
-            .try_for_each(|_| self.table.buffers.account_temp_buffer("append", body))
+            .try_for_each(|_| self.table.buffer_memory.account_temp_buffer("append", body))
     }
 
     fn propose(&self, write: ClientWrite, on_reply: impl FnOnce(Reply) + Send + 'static) {
@@ -161,12 +161,13 @@ impl WriteProposer {
         if self.charge_buffer_memory(body.len() as u64).is_err() {
             return on_reply(Reply::Busy);
         }
-        if self.encoding != Encoding::Raw {
+        if self.encoding != ValueEncoding::Raw {
             self.host.emit(StoreEvent::Encoded { raw, body: body.len() as u64 });
         }
-        let command = LogCommand::Write { origin, action, body_format: format, stored_crc, key };
+        let command =
+            LogEntryCommand::Write { origin, action, body_format: format, stored_crc, key };
         let on_reply = move |done: Result<Applied, ProposeError>| on_reply(proposal_reply(done));
-        self.raft.propose_with(RAFT_GROUP, &command.encode(), body, body_crc, on_reply);
+        self.raft.propose_with_callback(RAFT_GROUP, &command.encode(), body, body_crc, on_reply);
     }
 }
 

@@ -22,7 +22,7 @@ use crate::config::{self, StoreSettings};
 pub(crate) struct BufferMemoryModel(Arc<BufferMemoryState>);
 
 struct BufferMemoryState {
-    memory: Memory,
+    host_memory: Memory,
     allocates_per_use: bool,
     /// Bytes of memory per byte of text: 2 for UTF-16, otherwise 1.
     bytes_per_text_byte: u64,
@@ -36,12 +36,12 @@ impl BufferMemoryModel {
     pub(crate) fn new(host: &Host, settings: &StoreSettings) -> BufferMemoryModel {
         let pooled_buffer_bytes = AtomicU64::new(0);
         let pooled_reservation = Mutex::new(None);
-        let memory = host.memory();
+        let host_memory = host.memory();
         let allocates_per_use = settings.buffers == config::BufferAllocation::Fresh;
         let bytes_per_text_byte =
             if settings.strings == config::StringEncoding::Utf16 { 2 } else { 1 };
         BufferMemoryModel(Arc::new(BufferMemoryState {
-            memory,
+            host_memory,
             allocates_per_use,
             bytes_per_text_byte,
             pooled_buffer_bytes,
@@ -56,7 +56,7 @@ impl BufferMemoryModel {
 
     /// Reserves memory for a value loaded as a string, until the reservation is dropped.
     pub(crate) fn reserve_string(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
-        self.0.memory.reserve(what, bytes.saturating_mul(self.0.bytes_per_text_byte))
+        self.0.host_memory.reserve(what, bytes.saturating_mul(self.0.bytes_per_text_byte))
     }
 
     /// Whether each use allocates a new buffer.
@@ -69,7 +69,7 @@ impl BufferMemoryModel {
     pub(crate) fn account_temp_buffer(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         let inner = &*self.0;
         if inner.allocates_per_use {
-            return inner.memory.allocate_transient(what, bytes);
+            return inner.host_memory.allocate_transient(what, bytes);
         }
         if bytes <= inner.pooled_buffer_bytes.load(Ordering::Relaxed) {
             return Ok(());
@@ -77,7 +77,7 @@ impl BufferMemoryModel {
         let mut pool = inner.pooled_reservation.lock();
         match &mut *pool {
             Some(reservation) => reservation.resize(bytes)?,
-            none => *none = Some(inner.memory.reserve("buffer", bytes)?),
+            none => *none = Some(inner.host_memory.reserve("buffer", bytes)?),
         }
         inner.pooled_buffer_bytes.store(bytes, Ordering::Relaxed);
         Ok(())

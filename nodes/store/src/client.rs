@@ -20,7 +20,7 @@ use host::{Addr, Host, Members};
 
 use crate::command::{CommandOrigin, MAX_KEY_LEN, WriteAction};
 pub use crate::requester::{Backoff, DuplicateSendPlan, RetryPolicy};
-use crate::requester::{LeaderContact, OperationTimeouts, RequestResult, RetryingRequester};
+use crate::requester::{LeaderReachability, OperationTimeouts, RequestResult, RetryingRequester};
 pub use crate::wire::Item;
 use crate::wire::{MAX_MEMBER_IDS, Reply, Request};
 pub use raft_driver::members::{Membership, TargetMembership};
@@ -99,7 +99,7 @@ pub const REASON_NO_LEADER: &str = "no leader in time";
 /// Failure reason: no node replied.
 pub const REASON_NO_REPLY: &str = "no node answered in time";
 /// Failure reason: a node redirected to a leader that is not in the client's member list.
-pub const REASON_UNKNOWN_LEADER: &str =
+pub const REASON_LEADER_NOT_LISTED: &str =
     "the leader is not among the given members; add its address";
 const REASON_KEY_TOO_LONG: &str = "the key is too long";
 
@@ -198,7 +198,7 @@ impl Client {
             Some(Reply::KeyNotFound) => GetResult::Missing,
             Some(Reply::Rejected { reason: rule }) => GetResult::Fail(rule.message()),
             Some(_) => GetResult::Fail("unexpected reply from the node"),
-            None => GetResult::Fail(no_reply_reason(result.leader_contact)),
+            None => GetResult::Fail(no_reply_reason(result.leader_reachability)),
         }
     }
 
@@ -228,7 +228,7 @@ impl Client {
             Some(Reply::RangeItems { items, has_more: more }) => RangeResult::Items { items, more },
             Some(Reply::Rejected { reason: rule }) => RangeResult::Fail(rule.message()),
             Some(_) => RangeResult::Fail("unexpected reply from the node"),
-            None => RangeResult::Fail(no_reply_reason(result.leader_contact)),
+            None => RangeResult::Fail(no_reply_reason(result.leader_reachability)),
         }
     }
 
@@ -246,7 +246,7 @@ impl Client {
     /// # Panics
     /// If `at` is out of range.
     pub async fn status_at(&mut self, at: usize, within: Duration) -> io::Result<(u64, Status)> {
-        match self.requester.send_to_node(at, &Request::Status, within).await? {
+        match self.requester.send_once_to_node(at, &Request::Status, within).await? {
             Reply::Status {
                 member_id,
                 leader,
@@ -263,14 +263,14 @@ impl Client {
     ///
     /// # Panics
     /// If `at` is out of range.
-    pub async fn addresses_at(
+    pub async fn fetch_addresses_from(
         &mut self,
         at: usize,
         within: Duration,
     ) -> io::Result<Vec<(u64, Addr)>> {
         let invalid_reply = || io::Error::from(io::ErrorKind::InvalidData);
         let Reply::Addresses(all) =
-            self.requester.send_to_node(at, &Request::GetAddresses, within).await?
+            self.requester.send_once_to_node(at, &Request::GetAddresses, within).await?
         else {
             return Err(invalid_reply());
         };
@@ -279,6 +279,16 @@ impl Client {
             Ok((id, Addr::from(text)))
         };
         all.into_iter().map(read).collect()
+    }
+
+    /// The released name of [`Self::fetch_addresses_from`].
+    #[doc(hidden)]
+    pub async fn addresses_at(
+        &mut self,
+        at: usize,
+        within: Duration,
+    ) -> io::Result<Vec<(u64, Addr)>> {
+        self.fetch_addresses_from(at, within).await
     }
 
     /// Transfers leadership to the member `to`. Also succeeds if `to` is already the leader, or if
@@ -303,7 +313,7 @@ impl Client {
         match result.definite_reply {
             Some(Reply::Membership(members)) => Ok(members),
             Some(_) => Err("unexpected reply from the node"),
-            None => Err(no_reply_reason(result.leader_contact)),
+            None => Err(no_reply_reason(result.leader_reachability)),
         }
     }
 
@@ -376,7 +386,7 @@ impl Client {
                 let result =
                     self.requester.send_with_retries(&Request::OpenSession, timeouts).await;
                 let Some(Reply::SessionOpened { session_id }) = result.definite_reply else {
-                    return Err(no_reply_reason(result.leader_contact));
+                    return Err(no_reply_reason(result.leader_reachability));
                 };
                 none.insert(ClientSession { id: session_id, last_sequence: 0 })
             }
@@ -395,7 +405,7 @@ fn command_outcome(result: RequestResult) -> Outcome {
         Some(Reply::VersionMismatch { current_version: version }) => Outcome::Mismatch { version },
         _ if result.maybe_applied => Outcome::Unknown,
         Some(Reply::Rejected { reason: rule }) => Outcome::Fail(rule.message()),
-        None => Outcome::Fail(no_reply_reason(result.leader_contact)),
+        None => Outcome::Fail(no_reply_reason(result.leader_reachability)),
         // A stale sequence number, or a reply of the wrong type. Neither is expected, and neither
         // proves that the command was not applied.
         Some(_) => Outcome::Unknown,
@@ -403,11 +413,11 @@ fn command_outcome(result: RequestResult) -> Outcome {
 }
 
 /// Returns the failure reason for a request that got no definite reply.
-fn no_reply_reason(contact: LeaderContact) -> &'static str {
+fn no_reply_reason(contact: LeaderReachability) -> &'static str {
     match contact {
-        LeaderContact::NoReply => REASON_NO_REPLY,
-        LeaderContact::OnlyNonLeaders => REASON_NO_LEADER,
-        LeaderContact::UnknownLeader => REASON_UNKNOWN_LEADER,
+        LeaderReachability::NoNodeReplied => REASON_NO_REPLY,
+        LeaderReachability::OnlyNonLeaders => REASON_NO_LEADER,
+        LeaderReachability::LeaderNotInMemberList => REASON_LEADER_NOT_LISTED,
     }
 }
 
@@ -419,11 +429,11 @@ pub use self::DuplicateSendPlan as Twice;
 #[doc(hidden)]
 pub use self::GetResult as Found;
 #[doc(hidden)]
+pub use self::REASON_LEADER_NOT_LISTED as STRANGERS;
+#[doc(hidden)]
 pub use self::REASON_NO_LEADER as LATE;
 #[doc(hidden)]
 pub use self::REASON_NO_REPLY as NOBODY;
-#[doc(hidden)]
-pub use self::REASON_UNKNOWN_LEADER as STRANGERS;
 #[doc(hidden)]
 pub use self::RangeResult as Listing;
 #[doc(hidden)]
@@ -442,7 +452,7 @@ mod tests {
             command_outcome(RequestResult {
                 definite_reply,
                 maybe_applied,
-                leader_contact: LeaderContact::OnlyNonLeaders,
+                leader_reachability: LeaderReachability::OnlyNonLeaders,
             })
         };
         assert_eq!(outcome_of(Some(Reply::Done { version: 3 }), true), Outcome::Ok { version: 3 });

@@ -73,7 +73,7 @@ pub(crate) enum WriteAction {
 
 /// The header of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LogCommand {
+pub(crate) enum LogEntryCommand {
     /// Opens a session whose id is the entry's index. `max_sessions` is the proposer's
     /// `max_sessions`. It is part of the entry so that all nodes evict the same sessions.
     OpenSession { max_sessions: u64 },
@@ -88,15 +88,15 @@ pub(crate) enum LogCommand {
     },
 }
 
-impl LogCommand {
+impl LogEntryCommand {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(64);
         match self {
-            LogCommand::OpenSession { max_sessions } => {
+            LogEntryCommand::OpenSession { max_sessions } => {
                 out.put_u8(1);
                 out.put_u64_le(*max_sessions);
             }
-            LogCommand::Write { origin, action, body_format, stored_crc, key } => {
+            LogEntryCommand::Write { origin, action, body_format, stored_crc, key } => {
                 let action_code = match action {
                     WriteAction::Put => 2,
                     WriteAction::Delete => 3,
@@ -122,9 +122,9 @@ impl LogCommand {
     }
 
     /// Decodes an entry's context. Returns `None` if this version does not know the command.
-    pub(crate) fn decode(context: &[u8]) -> Option<LogCommand> {
-        let (mut command, rest) = LogCommand::decode_header(context)?;
-        if let LogCommand::Write { key, .. } = &mut command {
+    pub(crate) fn decode(context: &[u8]) -> Option<LogEntryCommand> {
+        let (mut command, rest) = LogEntryCommand::decode_header(context)?;
+        if let LogEntryCommand::Write { key, .. } = &mut command {
             // Copy the key, so that it does not keep the whole message buffer alive.
             *key = Bytes::copy_from_slice(rest);
         }
@@ -133,16 +133,16 @@ impl LogCommand {
 
     /// Returns whether this version can decode the command in `context`.
     pub(crate) fn is_decodable(context: &[u8]) -> bool {
-        LogCommand::decode_header(context).is_some()
+        LogEntryCommand::decode_header(context).is_some()
     }
 
     /// Decodes the command except for its key, and returns the key as a borrowed slice.
-    fn decode_header(context: &[u8]) -> Option<(LogCommand, &[u8])> {
+    fn decode_header(context: &[u8]) -> Option<(LogEntryCommand, &[u8])> {
         let mut n = LittleEndianReader(context);
         let kind = n.u8()?;
         if kind == 1 {
             let max_sessions = n.u64()?;
-            return n.0.is_empty().then_some((LogCommand::OpenSession { max_sessions }, n.0));
+            return n.0.is_empty().then_some((LogEntryCommand::OpenSession { max_sessions }, n.0));
         }
         let origin = CommandOrigin::decode(&mut n)?;
         let stored_crc = n.u32()?;
@@ -159,7 +159,7 @@ impl LogCommand {
             _ => return None,
         };
         let command =
-            LogCommand::Write { origin, action, body_format, stored_crc, key: Bytes::new() };
+            LogEntryCommand::Write { origin, action, body_format, stored_crc, key: Bytes::new() };
         (n.0.len() <= MAX_KEY_LEN).then_some((command, n.0))
     }
 }
@@ -243,13 +243,13 @@ pub(crate) mod tests {
         ]
     }
 
-    fn any_command() -> impl Strategy<Value = LogCommand> {
+    fn any_command() -> impl Strategy<Value = LogEntryCommand> {
         let key = prop::collection::vec(any::<u8>(), 0..=MAX_KEY_LEN).prop_map(Bytes::from);
         prop_oneof![
-            any::<u64>().prop_map(|max_sessions| LogCommand::OpenSession { max_sessions }),
+            any::<u64>().prop_map(|max_sessions| LogEntryCommand::OpenSession { max_sessions }),
             (any_origin(), any_action(), any_body_format(), any::<u32>(), key).prop_map(
                 |(origin, action, body_format, stored_crc, key)| {
-                    LogCommand::Write { origin, action, body_format, stored_crc, key }
+                    LogEntryCommand::Write { origin, action, body_format, stored_crc, key }
                 }
             ),
         ]
@@ -258,7 +258,7 @@ pub(crate) mod tests {
     proptest! {
         #[test]
         fn commands_and_results_round_trip(command in any_command(), version in any::<u64>()) {
-            prop_assert_eq!(LogCommand::decode(&command.encode()), Some(command));
+            prop_assert_eq!(LogEntryCommand::decode(&command.encode()), Some(command));
             for result in [
                 ApplyResult::SessionOpened,
                 ApplyResult::Done { version },
@@ -274,8 +274,8 @@ pub(crate) mod tests {
         #[test]
         fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..1200)) {
             let _ = ApplyResult::decode(&mut LittleEndianReader(&bytes));
-            prop_assert_eq!(LogCommand::is_decodable(&bytes), LogCommand::decode(&bytes).is_some());
-            if let Some(command) = LogCommand::decode(&bytes) {
+            prop_assert_eq!(LogEntryCommand::is_decodable(&bytes), LogEntryCommand::decode(&bytes).is_some());
+            if let Some(command) = LogEntryCommand::decode(&bytes) {
                 prop_assert_eq!(command.encode(), bytes);
             }
         }
@@ -283,10 +283,10 @@ pub(crate) mod tests {
 
     #[test]
     fn commands_of_later_versions_are_unknown() {
-        let open = LogCommand::OpenSession { max_sessions: 3 }.encode();
+        let open = LogEntryCommand::OpenSession { max_sessions: 3 }.encode();
         let origin = CommandOrigin { session_id: 1, sequence: 1, client_id: 1, op_id: 1 };
         let key = Bytes::new();
-        let put = LogCommand::Write {
+        let put = LogEntryCommand::Write {
             origin,
             action: WriteAction::Put,
             body_format: BodyFormat::Plain,
@@ -296,11 +296,13 @@ pub(crate) mod tests {
         .encode();
         let of_kind = |kind: u8| [&[kind], &put[1..]].concat();
         assert!(
-            [&open, &put, &of_kind(3)].into_iter().all(|known| LogCommand::is_decodable(known))
+            [&open, &put, &of_kind(3)]
+                .into_iter()
+                .all(|known| LogEntryCommand::is_decodable(known))
         );
         let longer = [&open[..], &[0]].concat();
         for later in [of_kind(5), of_kind(0x42), of_kind(0x32), longer, Vec::new()] {
-            assert!(!LogCommand::is_decodable(&later), "{later:?}");
+            assert!(!LogEntryCommand::is_decodable(&later), "{later:?}");
         }
     }
 
@@ -308,13 +310,13 @@ pub(crate) mod tests {
     fn command_with_oversized_key_does_not_decode() {
         let origin = CommandOrigin { session_id: 1, sequence: 1, client_id: 1, op_id: 1 };
         let key = Bytes::from(vec![7; MAX_KEY_LEN + 1]);
-        let long = LogCommand::Write {
+        let long = LogEntryCommand::Write {
             origin,
             action: WriteAction::Put,
             body_format: BodyFormat::Plain,
             stored_crc: 0,
             key,
         };
-        assert_eq!(LogCommand::decode(&long.encode()), None);
+        assert_eq!(LogEntryCommand::decode(&long.encode()), None);
     }
 }

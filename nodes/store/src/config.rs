@@ -8,7 +8,7 @@ use host::unit::Size;
 
 host::settings! {
     /// How values are encoded in the log.
-    pub enum Encoding { Raw = "raw", Json = "json", Lz4 = "lz4" }
+    pub enum ValueEncoding { Raw = "raw", Json = "json", Lz4 = "lz4" }
 
     /// How commands are proposed.
     pub enum ProposalMode { Direct = "direct", Batched = "batched" }
@@ -48,7 +48,7 @@ host::settings! {
         /// How values are encoded in the log: unchanged (`raw`), as base64 that is decoded when
         /// applied (`json`), or compressed (`lz4`). Compressed values stay compressed in the table
         /// and in snapshots.
-        encoding: Encoding = "raw";
+        encoding: ValueEncoding = "raw";
         /// Whether each command is proposed on arrival (`direct`), or a single loop proposes them
         /// in batches (`batched`).
         writes: ProposalMode = "direct";
@@ -101,6 +101,8 @@ pub use self::StringEncoding as Strings;
 pub use self::TableCloseTiming as Close;
 #[doc(hidden)]
 pub use self::TableStorage as Table;
+#[doc(hidden)]
+pub use self::ValueEncoding as Encoding;
 
 #[cfg(test)]
 mod tests {

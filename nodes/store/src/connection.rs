@@ -47,7 +47,7 @@ pub(crate) struct Outbox(Arc<Mutex<OutboxState>>);
 
 impl Outbox {
     /// Counts a new request, and returns how many were outstanding before it.
-    fn count_request(&self) -> u64 {
+    fn add_outstanding_request(&self) -> u64 {
         let mut state = self.0.lock();
         state.outstanding_requests += 1;
         state.outstanding_requests - 1
@@ -153,7 +153,7 @@ pub(crate) async fn receive_requests(
             .await
         };
         let Some((id, request)) = frame.as_ref().and_then(decode_request) else { break };
-        match outbox.count_request() {
+        match outbox.add_outstanding_request() {
             outstanding if outstanding < limits.max_requests => serve(&outbox, id, request),
             outstanding if outstanding < 2 * limits.max_requests => outbox.push(id, Reply::Busy),
             _ => break,
@@ -220,11 +220,11 @@ mod tests {
     #[test]
     fn request_is_outstanding_until_its_reply_is_sent() {
         let outbox = Outbox::default();
-        assert_eq!((outbox.count_request(), outbox.count_request()), (0, 1));
+        assert_eq!((outbox.add_outstanding_request(), outbox.add_outstanding_request()), (0, 1));
         outbox.push(1, Reply::Busy);
-        assert_eq!(outbox.count_request(), 2);
+        assert_eq!(outbox.add_outstanding_request(), 2);
         assert!(matches!(poll_next_reply(&outbox), Poll::Ready(Some(_))));
         outbox.mark_sent();
-        assert_eq!(outbox.count_request(), 2);
+        assert_eq!(outbox.add_outstanding_request(), 2);
     }
 }

@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use crate::config::Encoding;
+use crate::config::ValueEncoding;
 
 /// The highest allowed `max_value`, and so the size limit of any value.
 pub(crate) const MAX_VALUE_LEN: u32 = 16 << 20;
@@ -41,15 +41,15 @@ pub(crate) struct EncodedValue {
 }
 
 /// Encodes a value. An empty value stays raw.
-pub(crate) fn encode_value(encoding: Encoding, value: Bytes) -> EncodedValue {
+pub(crate) fn encode_value(encoding: ValueEncoding, value: Bytes) -> EncodedValue {
     match encoding {
-        Encoding::Json if !value.is_empty() => {
+        ValueEncoding::Json if !value.is_empty() => {
             let body = Bytes::from(to_base64(&value));
             let body_crc = host::crc::checksum(&body);
             let stored_crc = host::crc::checksum(&value);
             EncodedValue { format: BodyFormat::Base64, body, body_crc, stored_crc }
         }
-        Encoding::Lz4 if !value.is_empty() && value.len() <= MAX_VALUE_LEN as usize => {
+        ValueEncoding::Lz4 if !value.is_empty() && value.len() <= MAX_VALUE_LEN as usize => {
             let block = lz4_flex::block::compress(&value);
             if block.len() >= value.len() {
                 return encode_plain(value);
@@ -140,9 +140,9 @@ mod tests {
     fn incompressible_value_stays_raw() {
         let noise: Vec<u8> =
             (0..2000_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
-        let encoded = encode_value(Encoding::Lz4, Bytes::from(b"abc".to_vec()));
+        let encoded = encode_value(ValueEncoding::Lz4, Bytes::from(b"abc".to_vec()));
         assert_eq!((encoded.format, &encoded.body[..]), (BodyFormat::Plain, &b"abc"[..]));
-        let encoded = encode_value(Encoding::Lz4, noise.clone().into());
+        let encoded = encode_value(ValueEncoding::Lz4, noise.clone().into());
         assert!(encoded.body.len() <= noise.len());
     }
 
@@ -152,11 +152,11 @@ mod tests {
             value in prop::collection::vec(any::<u8>(), 0..300), times in 1usize..40,
         ) {
             let value = Bytes::from(value.repeat(times));
-            for encoding in [Encoding::Raw, Encoding::Json, Encoding::Lz4] {
+            for encoding in [ValueEncoding::Raw, ValueEncoding::Json, ValueEncoding::Lz4] {
                 let encoded = encode_value(encoding, value.clone());
                 prop_assert_eq!(encoded.body_crc, crc32fast::hash(&encoded.body));
                 prop_assert_eq!(decode_value(&encoded), Some(value.clone()));
-                if encoding == Encoding::Lz4 {
+                if encoding == ValueEncoding::Lz4 {
                     prop_assert!(encoded.body.len() <= value.len());
                 }
             }

@@ -1,7 +1,7 @@
 //! The store's events. Elections, the log and snapshots are covered by the Raft driver's events.
 //! These cover only behaviour that clients can observe and that no other event implies.
 
-use host::human::format_count;
+use host::human::count_with_noun;
 
 host::events! {
     /// An event of a store node.
@@ -10,7 +10,7 @@ host::events! {
         Serving = "serving" {
             /// The number of keys restored from the snapshot.
             keys: u64,
-        } => Detail, "serving clients, {} restored from snapshot", format_count(keys, "keys");
+        } => Detail, "serving clients, {} restored from snapshot", count_with_noun(keys, "keys");
         /// This node's state machine applied a client's command.
         Done = "command_done" {
             /// The client's session: the log index at which it was opened.
@@ -42,12 +42,12 @@ host::events! {
             commands: u64,
             /// The total size of their values in bytes.
             bytes: u64,
-        } => Fine, "proposed a batch of {}, {bytes} bytes", format_count(*commands, "commands");
+        } => Fine, "proposed a batch of {}, {bytes} bytes", count_with_noun(*commands, "commands");
         /// A batch timed out, and its remaining commands were reported to their clients as unknown.
         BatchGivenUp = "batch_given_up" {
             /// The number of commands whose outcome is unknown.
             commands: u64,
-        } => Story, "batch timed out, outcome of {} unknown", format_count(*commands, "commands");
+        } => Story, "batch timed out, outcome of {} unknown", count_with_noun(*commands, "commands");
         /// The disk is too full for the table's files. Nothing is applied until space is available.
         TableWaits = "table_waits" => Story, "table write blocked, disk full";
         /// A command was being applied after the table had been closed.

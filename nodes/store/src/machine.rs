@@ -22,8 +22,8 @@ use raft_driver::{SnapshotImage, StateMachine, StateMachineFuture, unknown_forma
 
 use crate::Config;
 use crate::buffers::BufferMemoryModel;
-use crate::command::{LogCommand, WriteAction};
-use crate::config::{self, Encoding, TableCloseTiming};
+use crate::command::{LogEntryCommand, WriteAction};
+use crate::config::{self, TableCloseTiming, ValueEncoding};
 use crate::encoding::BodyFormat;
 use crate::event::StoreEvent;
 use crate::pages::TableFiles;
@@ -35,17 +35,17 @@ use crate::table::{ApplyOutcome, KvTable, TableItem};
 pub(crate) struct SharedTable {
     host: Host,
     table: Arc<Mutex<KvTable>>,
-    pub(crate) buffers: BufferMemoryModel,
-    worker: Option<Arc<DeferredWorker>>,
+    pub(crate) buffer_memory: BufferMemoryModel,
+    deferred_worker: Option<Arc<DeferredWorkRunner>>,
     /// Whether the values count as being in memory, rather than only on disk.
     values_in_memory: bool,
     /// Whether values are written to snapshots as their stored LZ4 blocks.
-    snapshots_compressed: bool,
+    compresses_snapshots: bool,
 }
 
 impl SharedTable {
     /// Creates an empty table at boot, and truncates its files, if any.
-    pub(crate) async fn open(host: &Host, config: &Config) -> io::Result<SharedTable> {
+    pub(crate) async fn create_empty(host: &Host, config: &Config) -> io::Result<SharedTable> {
         let mut table = KvTable::new(InjectedBugs::of(host));
         table.host_memory = Some(host.memory());
         if config.own.starts_with > 0 {
@@ -53,17 +53,17 @@ impl SharedTable {
             table.preload(config.own.starts_with, &value);
         }
         let table = Arc::new(Mutex::new(table));
-        let worker = DeferredWorker::open(host, config).await?.map(Arc::new);
-        let buffers = BufferMemoryModel::new(host, &config.own);
+        let deferred_worker = DeferredWorkRunner::open(host, config).await?.map(Arc::new);
+        let buffer_memory = BufferMemoryModel::new(host, &config.own);
         let values_in_memory = config.own.table == config::TableStorage::Memory;
-        let snapshots_compressed = config.own.encoding == Encoding::Lz4;
+        let compresses_snapshots = config.own.encoding == ValueEncoding::Lz4;
         Ok(SharedTable {
             host: host.clone(),
             table,
-            buffers,
-            worker,
+            buffer_memory,
+            deferred_worker,
             values_in_memory,
-            snapshots_compressed,
+            compresses_snapshots,
         })
     }
 
@@ -87,25 +87,27 @@ impl SharedTable {
 
     /// Whether a command was applied after the table was closed.
     pub(crate) fn was_used_after_close(&self) -> bool {
-        self.worker.as_ref().is_some_and(|worker| worker.used_after_close.load(Ordering::SeqCst))
+        self.deferred_worker
+            .as_ref()
+            .is_some_and(|worker| worker.used_after_close.load(Ordering::SeqCst))
     }
 
     /// Closes the table, so that applying further commands fails.
     pub(crate) fn close(&self) {
-        if let Some(worker) = &self.worker {
+        if let Some(worker) = &self.deferred_worker {
             worker.is_table_closed.store(true, Ordering::SeqCst);
         }
     }
 }
 
 /// Deferred work for one log entry. `decoded_len` is the value's decoded length in bytes.
-enum DeferredWork {
+enum DeferredApplyWork {
     /// Charge the CPU time for decoding a value.
     ChargeDecodeCpu { decoded_len: u64 },
     /// Empty the table's files.
     TruncateFiles,
     /// Write a value restored from a snapshot.
-    RestoreValue { key: Bytes, decoded_len: u64 },
+    WriteSnapshotValue { key: Bytes, decoded_len: u64 },
     /// Write a value that a command put.
     PutValue { key: Bytes, decoded_len: u64 },
     /// Remove a key.
@@ -113,7 +115,7 @@ enum DeferredWork {
 }
 
 /// Performs the deferred work of applied entries.
-struct DeferredWorker {
+struct DeferredWorkRunner {
     host: Host,
     /// The apply thread.
     apply_thread: Thread,
@@ -125,18 +127,18 @@ struct DeferredWorker {
     used_after_close: AtomicBool,
 }
 
-impl DeferredWorker {
-    async fn open(host: &Host, config: &Config) -> io::Result<Option<DeferredWorker>> {
+impl DeferredWorkRunner {
+    async fn open(host: &Host, config: &Config) -> io::Result<Option<DeferredWorkRunner>> {
         let settings = &config.own;
         let on_disk = settings.table == config::TableStorage::Pages;
         if !on_disk
-            && settings.encoding == Encoding::Raw
+            && settings.encoding == ValueEncoding::Raw
             && settings.close == TableCloseTiming::Drains
         {
             return Ok(None);
         }
-        let table_files = if on_disk { Some(TableFiles::open(host).await?) } else { None };
-        Ok(Some(DeferredWorker {
+        let table_files = if on_disk { Some(TableFiles::create(host).await?) } else { None };
+        Ok(Some(DeferredWorkRunner {
             host: host.clone(),
             apply_thread: host.thread(config.raft.apply_thread.0),
             snapshot_thread: host.thread(config.raft.snapshot_thread.0),
@@ -147,7 +149,7 @@ impl DeferredWorker {
     }
 
     /// Performs the deferred work, given with each entry's log index. Fails if the table is closed.
-    async fn perform_all(&self, deferred: Vec<(u64, DeferredWork)>) -> io::Result<()> {
+    async fn perform_all(&self, deferred: Vec<(u64, DeferredApplyWork)>) -> io::Result<()> {
         for (index, deferred) in deferred {
             self.check_open(index)?;
             self.perform(deferred).await?;
@@ -156,26 +158,26 @@ impl DeferredWorker {
         Ok(())
     }
 
-    async fn perform(&self, deferred: DeferredWork) -> io::Result<()> {
+    async fn perform(&self, deferred: DeferredApplyWork) -> io::Result<()> {
         let work = |kind, bytes| Work { kind, bytes };
         match (deferred, &self.table_files) {
-            (DeferredWork::ChargeDecodeCpu { decoded_len: raw }, _) => {
+            (DeferredApplyWork::ChargeDecodeCpu { decoded_len: raw }, _) => {
                 self.apply_thread.run_job(work("command_decode", raw), || ()).await;
                 Ok(())
             }
             (_, None) => Ok(()),
-            (DeferredWork::TruncateFiles, Some(pages)) => pages.truncate().await,
+            (DeferredApplyWork::TruncateFiles, Some(pages)) => pages.truncate().await,
             // The Raft driver charges the CPU time of a restore.
-            (DeferredWork::RestoreValue { key, decoded_len: raw }, Some(pages)) => {
-                pages.put(&key, raw).await
+            (DeferredApplyWork::WriteSnapshotValue { key, decoded_len: raw }, Some(pages)) => {
+                pages.put_key(&key, raw).await
             }
-            (DeferredWork::PutValue { key, decoded_len: raw }, Some(pages)) => {
+            (DeferredApplyWork::PutValue { key, decoded_len: raw }, Some(pages)) => {
                 self.apply_thread.run_job(work("table_write", raw), || ()).await;
-                pages.put(&key, raw).await
+                pages.put_key(&key, raw).await
             }
-            (DeferredWork::RemoveKey { key }, Some(pages)) => {
+            (DeferredApplyWork::RemoveKey { key }, Some(pages)) => {
                 self.apply_thread.run_job(work("table_write", 0), || ()).await;
-                pages.remove(&key).await
+                pages.remove_key(&key).await
             }
         }
     }
@@ -193,14 +195,14 @@ impl DeferredWorker {
 
 /// The error for a snapshot that does not decode. Its checksums were valid, so it is in a foreign
 /// format rather than corrupt.
-fn snapshot_format_error() -> io::Error {
+fn foreign_snapshot_error() -> io::Error {
     unknown_format_error("the state in a snapshot")
 }
 
 /// The store's Raft state machine.
 pub(crate) struct StoreStateMachine {
     table: SharedTable,
-    deferred_work: Vec<(u64, DeferredWork)>,
+    deferred_work: Vec<(u64, DeferredApplyWork)>,
     /// The memory reservation for the table's values.
     memory_reservation: Option<Reservation>,
     /// A fatal error, which the next `settle` returns.
@@ -213,9 +215,9 @@ impl StoreStateMachine {
     fn account_memory(&mut self, raw: u64, table: u64) {
         let document = match self.table.values_in_memory {
             true => Ok(()),
-            false => self.table.buffers.account_temp_buffer("document", raw),
+            false => self.table.buffer_memory.account_temp_buffer("document", raw),
         };
-        let decoded = self.table.buffers.account_temp_string("decoded command", raw);
+        let decoded = self.table.buffer_memory.account_temp_string("decoded command", raw);
         let grown = self
             .ensure_reservation()
             .and_then(|reserved| reserved.map_or(Ok(()), |reserved| reserved.resize(table)));
@@ -237,16 +239,19 @@ impl StoreStateMachine {
     fn account_table_reload(&mut self) -> io::Result<()> {
         let shared = self.table.table.clone();
         let table = shared.lock();
-        if self.table.worker.as_ref().is_some_and(|worker| worker.table_files.is_some()) {
+        if self.table.deferred_worker.as_ref().is_some_and(|worker| worker.table_files.is_some()) {
             let put = |(key, item): (&Bytes, &TableItem)| {
                 (
                     table.applied_index,
-                    DeferredWork::RestoreValue { key: key.clone(), decoded_len: item.len() },
+                    DeferredApplyWork::WriteSnapshotValue {
+                        key: key.clone(),
+                        decoded_len: item.len(),
+                    },
                 )
             };
             // Write the table only once, even if it is restored from a snapshot and several deltas.
             self.deferred_work.clear();
-            self.deferred_work.push((table.applied_index, DeferredWork::TruncateFiles));
+            self.deferred_work.push((table.applied_index, DeferredApplyWork::TruncateFiles));
             self.deferred_work.extend(table.range(b"", b"").map(put));
         }
         if let Some(reserved) = self.ensure_reservation()? {
@@ -264,20 +269,20 @@ impl StoreStateMachine {
 
     /// Queues the deferred work of an applied entry. Returns the length of the key's value.
     fn defer_work(&mut self, index: u64, context: &[u8], took_effect: bool) -> u64 {
-        let Some(LogCommand::Write { action, body_format: format, key, .. }) =
-            LogCommand::decode(context)
+        let Some(LogEntryCommand::Write { action, body_format: format, key, .. }) =
+            LogEntryCommand::decode(context)
         else {
             return 0;
         };
         let decoded_len = self.table.lock().get(&key).map_or(0, |item| item.len());
         if format != BodyFormat::Plain {
-            self.deferred_work.push((index, DeferredWork::ChargeDecodeCpu { decoded_len }));
+            self.deferred_work.push((index, DeferredApplyWork::ChargeDecodeCpu { decoded_len }));
         }
         if took_effect {
             let change = match action {
-                WriteAction::Delete => DeferredWork::RemoveKey { key },
+                WriteAction::Delete => DeferredApplyWork::RemoveKey { key },
                 WriteAction::Put | WriteAction::CompareAndSet { .. } => {
-                    DeferredWork::PutValue { key, decoded_len }
+                    DeferredApplyWork::PutValue { key, decoded_len }
                 }
             };
             self.deferred_work.push((index, change));
@@ -288,18 +293,18 @@ impl StoreStateMachine {
 
 impl StateMachine for StoreStateMachine {
     fn knows(&self, context: &[u8]) -> bool {
-        LogCommand::is_decodable(context)
+        LogEntryCommand::is_decodable(context)
     }
 
     fn apply(&mut self, index: u64, _: u64, context: &Bytes, data: &Bytes) -> Bytes {
         let mut table = self.table.lock();
         if table.injected_bugs.session_expires_by_own_clock {
-            table.expire_sessions(index, self.table.host.now());
+            table.expire_by_local_clock(index, self.table.host.now());
         }
         let ApplyOutcome { result, event: emitted } = table.apply(index, context, data);
         let size = table.snapshot_size();
         drop(table);
-        let raw = match self.table.worker.is_some() {
+        let raw = match self.table.deferred_worker.is_some() {
             true => {
                 self.defer_work(index, context, matches!(emitted, Some(StoreEvent::Done { .. })))
             }
@@ -313,14 +318,14 @@ impl StateMachine for StoreStateMachine {
     }
 
     fn settles(&self) -> bool {
-        self.table.worker.is_some()
+        self.table.deferred_worker.is_some()
     }
 
     fn settle(&mut self) -> Option<StateMachineFuture> {
         if let Some(error) = self.fatal_error.take() {
             return Some(Box::pin(async { Err(error) }));
         }
-        let worker = self.table.worker.clone()?;
+        let worker = self.table.deferred_worker.clone()?;
         let deferred = std::mem::take(&mut self.deferred_work);
         (!deferred.is_empty()).then(|| -> StateMachineFuture {
             Box::pin(async move { worker.perform_all(deferred).await })
@@ -328,13 +333,13 @@ impl StateMachine for StoreStateMachine {
     }
 
     fn serializing(&self) -> &'static str {
-        if self.table.snapshots_compressed { "snapshot_pack" } else { "snapshot_serialize" }
+        if self.table.compresses_snapshots { "snapshot_pack" } else { "snapshot_serialize" }
     }
 
     fn gather(&self) -> Option<StateMachineFuture> {
-        let worker = self.table.worker.as_ref();
+        let worker = self.table.deferred_worker.as_ref();
         let pages = worker.and_then(|u| Some((u.table_files.clone()?, u.snapshot_thread.clone())));
-        let buffers = self.table.buffers.clone();
+        let buffers = self.table.buffer_memory.clone();
         if pages.is_none() && !buffers.allocates_per_use() {
             return None;
         }
@@ -364,14 +369,14 @@ impl StateMachine for StoreStateMachine {
         let mut table = self.table.lock();
         let memory = table.host_memory.take();
         *table = KvTable::from_snapshot(&image, table.injected_bugs)
-            .ok_or_else(snapshot_format_error)?;
+            .ok_or_else(foreign_snapshot_error)?;
         table.host_memory = memory;
         drop(table);
         self.account_table_reload()
     }
 
     fn patch(&mut self, delta: Chunks) -> io::Result<()> {
-        self.table.lock().apply_delta(&delta).ok_or_else(snapshot_format_error)?;
+        self.table.lock().apply_delta(&delta).ok_or_else(foreign_snapshot_error)?;
         self.account_table_reload()
     }
 

@@ -33,7 +33,7 @@ const PAGE_SIZE: u64 = 8192;
 /// The number of bytes in a page that hold value data.
 const PAGE_PAYLOAD_BYTES: u64 = PAGE_SIZE - 32;
 /// The journal size, in pages, that triggers a checkpoint.
-const CHECKPOINT_PAGES: u64 = 1000;
+const CHECKPOINT_TRIGGER_PAGES: u64 = 1000;
 /// The shared contents of all pages.
 static ZEROES: [u8; 1 << 20] = [0; 1 << 20];
 /// How long to wait before retrying a write to a full disk.
@@ -50,7 +50,7 @@ struct PageRun {
 
 /// The allocation of the data file's pages to keys.
 #[derive(Debug, Default)]
-struct PageLayout {
+struct PageAllocator {
     runs_by_key: BTreeMap<Bytes, Vec<PageRun>>,
     free_runs: Vec<PageRun>,
     /// The number of pages in the data file.
@@ -61,19 +61,19 @@ struct PageLayout {
     dirty_pages: BTreeSet<u64>,
 }
 
-impl PageLayout {
+impl PageAllocator {
     /// Returns the number of pages needed for a value of `bytes` bytes.
     fn pages_needed(bytes: u64) -> u64 {
         bytes.div_ceil(PAGE_PAYLOAD_BYTES).max(1)
     }
 
     /// Allocates pages for a key's value. Returns the number of pages to write to the journal.
-    fn put(&mut self, key: &Bytes, bytes: u64) -> u64 {
-        let count = PageLayout::pages_needed(bytes);
+    fn allocate_pages_for(&mut self, key: &Bytes, bytes: u64) -> u64 {
+        let count = PageAllocator::pages_needed(bytes);
         let current_count =
             self.runs_by_key.get(key).map(|runs| runs.iter().map(|r| r.page_count).sum());
         if current_count != Some(count) {
-            self.free_pages_of(key);
+            self.free_pages_of_key(key);
             let runs = self.allocate(count);
             self.runs_by_key.insert(key.clone(), runs);
         }
@@ -91,12 +91,12 @@ impl PageLayout {
             return 0;
         };
         self.dirty_pages.insert(first);
-        self.free_pages_of(key);
+        self.free_pages_of_key(key);
         self.journal_pages += 1;
         1
     }
 
-    fn free_pages_of(&mut self, key: &Bytes) {
+    fn free_pages_of_key(&mut self, key: &Bytes) {
         self.free_runs.extend(self.runs_by_key.remove(key).unwrap_or_default());
     }
 
@@ -122,8 +122,8 @@ impl PageLayout {
     }
 
     /// If the journal is full, marks it as empty and returns the pages to write to the data file.
-    fn checkpoint_if_due(&mut self) -> Option<Vec<PageRun>> {
-        if self.journal_pages < CHECKPOINT_PAGES {
+    fn take_checkpoint_pages(&mut self) -> Option<Vec<PageRun>> {
+        if self.journal_pages < CHECKPOINT_TRIGGER_PAGES {
             return None;
         }
         self.journal_pages = 0;
@@ -155,34 +155,34 @@ pub(crate) struct TableFiles {
     host: Host,
     data_file: File,
     journal_file: File,
-    layout: Arc<Mutex<PageLayout>>,
+    allocator: Arc<Mutex<PageAllocator>>,
 }
 
 impl TableFiles {
     /// Creates or truncates both files.
-    pub(crate) async fn open(host: &Host) -> io::Result<TableFiles> {
+    pub(crate) async fn create(host: &Host) -> io::Result<TableFiles> {
         let disk = host.disk();
         let data_file = disk.open("table/data", OpenMode::Fresh).await?;
         let journal_file = disk.open("table/journal", OpenMode::Fresh).await?;
-        Ok(TableFiles { host: host.clone(), data_file, journal_file, layout: Arc::default() })
+        Ok(TableFiles { host: host.clone(), data_file, journal_file, allocator: Arc::default() })
     }
 
     /// Truncates both files.
     pub(crate) async fn truncate(&self) -> io::Result<()> {
-        *self.layout.lock() = PageLayout::default();
+        *self.allocator.lock() = PageAllocator::default();
         self.journal_file.truncate(0).await?;
         self.data_file.truncate(0).await
     }
 
     /// Writes a value of `bytes` bytes.
-    pub(crate) async fn put(&self, key: &Bytes, bytes: u64) -> io::Result<()> {
-        let pages = self.layout.lock().put(key, bytes);
+    pub(crate) async fn put_key(&self, key: &Bytes, bytes: u64) -> io::Result<()> {
+        let pages = self.allocator.lock().allocate_pages_for(key, bytes);
         self.write_journal(pages).await
     }
 
     /// Removes a key.
-    pub(crate) async fn remove(&self, key: &Bytes) -> io::Result<()> {
-        let pages = self.layout.lock().remove(key);
+    pub(crate) async fn remove_key(&self, key: &Bytes) -> io::Result<()> {
+        let pages = self.allocator.lock().remove(key);
         self.write_journal(pages).await
     }
 
@@ -193,7 +193,7 @@ impl TableFiles {
             })
             .await?;
         }
-        let Some(runs) = self.layout.lock().checkpoint_if_due() else { return Ok(()) };
+        let Some(runs) = self.allocator.lock().take_checkpoint_pages() else { return Ok(()) };
         // Retrying a failed fsync is safe here, because recovery does not use these files.
         self.retry_while_disk_full(|| self.journal_file.sync(TABLE_IO_CLASS)).await?;
         let extent = |run: &PageRun| (run.first_page * PAGE_SIZE, zeroed_pages(run.page_count));
@@ -261,7 +261,7 @@ mod tests {
     fn values_take_whole_pages() {
         assert_eq!(
             [0, 1, PAGE_PAYLOAD_BYTES, PAGE_PAYLOAD_BYTES + 1, 1_000_000]
-                .map(PageLayout::pages_needed),
+                .map(PageAllocator::pages_needed),
             [1, 1, 1, 2, 123]
         );
         assert_eq!(zeroed_pages(300).len(), 300 * PAGE_SIZE);
@@ -269,15 +269,15 @@ mod tests {
 
     #[test]
     fn checkpoint_writes_each_dirty_page_once() {
-        let mut layout = PageLayout::default();
+        let mut layout = PageAllocator::default();
         let key = Bytes::from_static(b"a");
         for _ in 0..8 {
-            assert_eq!(layout.put(&key, 1_000_000), 123);
-            assert_eq!(layout.checkpoint_if_due(), None);
+            assert_eq!(layout.allocate_pages_for(&key, 1_000_000), 123);
+            assert_eq!(layout.take_checkpoint_pages(), None);
         }
-        layout.put(&key, 1_000_000);
+        layout.allocate_pages_for(&key, 1_000_000);
         assert_eq!(
-            layout.checkpoint_if_due(),
+            layout.take_checkpoint_pages(),
             Some(vec![PageRun { first_page: 0, page_count: 123 }])
         );
         assert_eq!((layout.journal_pages, layout.data_pages), (0, 123));
@@ -290,13 +290,13 @@ mod tests {
         fn every_page_has_one_owner(
             steps in prop::collection::vec((0u8..6, 0u64..60_000, any::<bool>()), 0..80),
         ) {
-            let mut layout = PageLayout::default();
+            let mut layout = PageAllocator::default();
             let mut sizes = BTreeMap::new();
             for (key, bytes, put) in steps {
                 let key = Bytes::from(vec![key]);
                 if put {
-                    prop_assert_eq!(layout.put(&key, bytes), PageLayout::pages_needed(bytes));
-                    sizes.insert(key, PageLayout::pages_needed(bytes));
+                    prop_assert_eq!(layout.allocate_pages_for(&key, bytes), PageAllocator::pages_needed(bytes));
+                    sizes.insert(key, PageAllocator::pages_needed(bytes));
                 } else {
                     prop_assert_eq!(layout.remove(&key), u64::from(sizes.remove(&key).is_some()));
                 }

@@ -104,18 +104,18 @@ pub(crate) struct RequestResult {
     /// Whether any attempt or duplicate was sent and has an unknown outcome.
     pub(crate) maybe_applied: bool,
     /// Which nodes were reached, to explain a missing reply.
-    pub(crate) leader_contact: LeaderContact,
+    pub(crate) leader_reachability: LeaderReachability,
 }
 
 /// How far a client got in reaching the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LeaderContact {
+pub(crate) enum LeaderReachability {
     /// No node replied.
-    NoReply,
+    NoNodeReplied,
     /// Some nodes replied, but they have no leader, or the leader did not reply.
     OnlyNonLeaders,
     /// A node redirected to a leader that is not in the client's member list.
-    UnknownLeader,
+    LeaderNotInMemberList,
 }
 
 /// Sends requests to the cluster, with redirects and retries.
@@ -166,11 +166,11 @@ impl RetryingRequester {
         timeouts: OperationTimeouts,
     ) -> RequestResult {
         let mut maybe_applied = false;
-        let mut leader_contact = LeaderContact::NoReply;
+        let mut leader_reachability = LeaderReachability::NoNodeReplied;
         while !self.time_left(timeouts).is_zero() {
             let attempt = self.attempt_request(request, timeouts).await;
             if attempt.is_ok() {
-                leader_contact = LeaderContact::OnlyNonLeaders;
+                leader_reachability = LeaderReachability::OnlyNonLeaders;
             }
             maybe_applied |= may_be_applied(&attempt, self.policy.twice.is_some());
             match attempt {
@@ -185,7 +185,7 @@ impl RetryingRequester {
                 }
                 Ok(Reply::Redirect { leader }) => {
                     if leader > 0 && self.members.get(leader).is_none() {
-                        leader_contact = LeaderContact::UnknownLeader;
+                        leader_reachability = LeaderReachability::LeaderNotInMemberList;
                     }
                     self.switch_node(leader, timeouts).await;
                 }
@@ -196,16 +196,16 @@ impl RetryingRequester {
                     return RequestResult {
                         definite_reply: Some(reply),
                         maybe_applied,
-                        leader_contact,
+                        leader_reachability,
                     };
                 }
             }
         }
-        RequestResult { definite_reply: None, maybe_applied, leader_contact }
+        RequestResult { definite_reply: None, maybe_applied, leader_reachability }
     }
 
     /// Sends a request once, to the member at index `at`, without following redirects.
-    pub(crate) async fn send_to_node(
+    pub(crate) async fn send_once_to_node(
         &mut self,
         at: usize,
         request: &Request,

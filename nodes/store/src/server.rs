@@ -21,7 +21,7 @@ use raft_driver::{ProposeError, Raft};
 
 use crate::Config;
 use crate::batch::{ClientWrite, WriteProposer};
-use crate::command::LogCommand;
+use crate::command::LogEntryCommand;
 use crate::config::TableCloseTiming;
 use crate::connection::{self, ConnectionLimits, Outbox};
 use crate::event::StoreEvent;
@@ -42,7 +42,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let me = members
         .get(members.me)
         .ok_or_else(|| invalid("this host is not a member of the cluster".into()))?;
-    let table = SharedTable::open(&host, &config).await?;
+    let table = SharedTable::create_empty(&host, &config).await?;
     let machine = |_| -> Box<dyn raft_driver::StateMachine> { Box::new(table.new_state_machine()) };
     let raft = raft_driver::start(&host, &config.raft, &members, &[RAFT_GROUP], machine).await?;
     let listener = host.net().listen(&me.client_addr).await?;
@@ -200,7 +200,11 @@ fn dispatch_request(node: &Arc<StoreNode>, outbox: &Outbox, request_id: u64, req
             outbox.push(request_id, Reply::Rejected { reason: RejectReason::ValueTooLong });
         }
         Request::Write { value, .. }
-            if node.table.buffers.account_temp_string("request", value.len() as u64).is_err() =>
+            if node
+                .table
+                .buffer_memory
+                .account_temp_string("request", value.len() as u64)
+                .is_err() =>
         {
             outbox.push(request_id, Reply::Busy);
         }
@@ -252,10 +256,16 @@ fn dispatch_request(node: &Arc<StoreNode>, outbox: &Outbox, request_id: u64, req
 
 fn open_session(node: &StoreNode, outbox: &Outbox, id: u64) {
     let outbox = outbox.clone();
-    let open = LogCommand::OpenSession { max_sessions: node.config.own.max_sessions }.encode();
-    node.raft.propose_with(RAFT_GROUP, &open, Bytes::new(), crc32fast::hash(b""), move |done| {
-        outbox.push(id, proposal_reply(done));
-    });
+    let open = LogEntryCommand::OpenSession { max_sessions: node.config.own.max_sessions }.encode();
+    node.raft.propose_with_callback(
+        RAFT_GROUP,
+        &open,
+        Bytes::new(),
+        crc32fast::hash(b""),
+        move |done| {
+            outbox.push(id, proposal_reply(done));
+        },
+    );
 }
 
 fn start_linearizable_read(
@@ -266,7 +276,7 @@ fn start_linearizable_read(
 ) {
     let outbox = outbox.clone();
     let table = node.table.clone();
-    node.raft.read_with(RAFT_GROUP, move |outcome| {
+    node.raft.read_with_callback(RAFT_GROUP, move |outcome| {
         outbox.push(id, outcome.map_or_else(error_reply, |()| query(&table)));
     });
 }
@@ -322,7 +332,7 @@ fn change_membership(node: &StoreNode, outbox: &Outbox, id: u64, target: TargetM
 fn look_up_key(table: &SharedTable, key: &[u8]) -> Reply {
     let found = table.lock().get(key).cloned();
     let Some(item) = found else { return Reply::KeyNotFound };
-    if table.buffers.account_temp_string("reply", item.len()).is_err() {
+    if table.buffer_memory.account_temp_string("reply", item.len()).is_err() {
         return Reply::Busy;
     }
     match item.value() {
@@ -347,7 +357,7 @@ fn read_range(shared: &SharedTable, from: &[u8], to: &[u8], limit: u32, max_byte
         if items.len() >= limit as usize || (bytes > max_bytes && !items.is_empty()) {
             return Reply::RangeItems { items, has_more: true };
         }
-        if shared.buffers.account_temp_string("reply", item.len()).is_err() {
+        if shared.buffer_memory.account_temp_string("reply", item.len()).is_err() {
             return Reply::Busy;
         }
         let version = item.version;

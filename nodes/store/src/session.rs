@@ -182,7 +182,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn command_origin(session_id: u64, sequence: u64) -> CommandOrigin {
+    fn test_command_origin(session_id: u64, sequence: u64) -> CommandOrigin {
         CommandOrigin { session_id, sequence, client_id: 0, op_id: 0 }
     }
 
@@ -191,19 +191,19 @@ mod tests {
         let mut sessions = SessionTable::default();
         sessions.open(5, 10);
         assert_eq!(
-            sessions.check_sequence(&command_origin(5, 0)),
+            sessions.check_sequence(&test_command_origin(5, 0)),
             SequenceCheck::Stale,
             "sequence numbers start at 1"
         );
-        assert_eq!(sessions.check_sequence(&command_origin(5, 1)), SequenceCheck::Next);
-        assert_eq!(sessions.check_sequence(&command_origin(6, 1)), SequenceCheck::NoSession);
-        sessions.record_result(&command_origin(5, 3), ApplyResult::Done { version: 7 }, 7);
+        assert_eq!(sessions.check_sequence(&test_command_origin(5, 1)), SequenceCheck::Next);
+        assert_eq!(sessions.check_sequence(&test_command_origin(6, 1)), SequenceCheck::NoSession);
+        sessions.record_result(&test_command_origin(5, 3), ApplyResult::Done { version: 7 }, 7);
         assert_eq!(
-            sessions.check_sequence(&command_origin(5, 3)),
+            sessions.check_sequence(&test_command_origin(5, 3)),
             SequenceCheck::Duplicate(ApplyResult::Done { version: 7 })
         );
-        assert_eq!(sessions.check_sequence(&command_origin(5, 2)), SequenceCheck::Stale);
-        assert_eq!(sessions.check_sequence(&command_origin(5, 4)), SequenceCheck::Next);
+        assert_eq!(sessions.check_sequence(&test_command_origin(5, 2)), SequenceCheck::Stale);
+        assert_eq!(sessions.check_sequence(&test_command_origin(5, 4)), SequenceCheck::Next);
     }
 
     #[test]
@@ -234,7 +234,7 @@ mod tests {
                     1 => sessions.touch(id, index),
                     _ if sessions.by_id.contains_key(&id) => {
                         let result = ApplyResult::VersionMismatch { current_version: 9 };
-                        sessions.record_result(&command_origin(id, sequence), result, index);
+                        sessions.record_result(&test_command_origin(id, sequence), result, index);
                     }
                     _ => {}
                 }

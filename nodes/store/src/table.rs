@@ -16,7 +16,7 @@ use host::{Chunks, Memory, Mono};
 use raft_driver::rope::{LittleEndianReader, RopeReader};
 use raft_driver::{EMPTY_LOG_HASH, SnapshotImage, extend_chain_hash};
 
-use crate::command::{ApplyResult, CommandOrigin, LogCommand, MAX_KEY_LEN, WriteAction};
+use crate::command::{ApplyResult, CommandOrigin, LogEntryCommand, MAX_KEY_LEN, WriteAction};
 use crate::encoding::{self, BodyFormat};
 use crate::event::StoreEvent;
 use crate::plants::InjectedBugs;
@@ -28,10 +28,10 @@ mod delta;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableItem {
     /// The raw value, or its LZ4 block.
-    stored_bytes: Bytes,
-    /// The decompressed length if `stored_bytes` is an LZ4 block, and otherwise 0.
+    stored_value: Bytes,
+    /// The decompressed length if `stored_value` is an LZ4 block, and otherwise 0.
     decompressed_len: u32,
-    /// The CRC of `stored_bytes`.
+    /// The CRC of `stored_value`.
     crc: u32,
     /// The log index of the command that wrote the value.
     pub(crate) version: u64,
@@ -45,22 +45,22 @@ impl TableItem {
         if self.decompressed_len > 0 {
             u64::from(self.decompressed_len)
         } else {
-            self.stored_bytes.len() as u64
+            self.stored_value.len() as u64
         }
     }
 
     /// Returns the value, or `None` if it fails to decompress.
     pub(crate) fn value(&self) -> Option<Bytes> {
         match self.decompressed_len {
-            0 => Some(self.stored_bytes.clone()),
-            raw => encoding::decompress(&self.stored_bytes, raw),
+            0 => Some(self.stored_value.clone()),
+            raw => encoding::decompress(&self.stored_value, raw),
         }
     }
 
     /// Returns the item's size in a snapshot, given a key of `key_len` bytes.
     fn snapshot_size(&self, key_len: usize) -> u64 {
         let length = if self.decompressed_len > 0 { COMPRESSED_HEADER_LEN } else { 0 };
-        (ITEM_HEADER_LEN + length + key_len + self.stored_bytes.len()) as u64
+        (ITEM_HEADER_LEN + length + key_len + self.stored_value.len()) as u64
     }
 }
 
@@ -76,13 +76,13 @@ fn item_hash(key: &[u8], item: &TableItem) -> u64 {
         key_hash,
         item.client_id,
         item.op_id,
-        item.stored_bytes.len() as u32,
+        item.stored_value.len() as u32,
         item.decompressed_len,
     )
 }
 
 /// Injected bug: how long a session may be idle, by the node's local clock.
-const SESSION_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
+const BUG_SESSION_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The result of applying an entry, and the event to emit for it.
 #[derive(Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ pub(crate) struct KvTable {
     /// The host memory that holds decoded values.
     pub(crate) host_memory: Option<Memory>,
     /// Injected bug: the local times at which this node applied its recent entries.
-    entry_applied_at: VecDeque<(u64, Mono)>,
+    recent_apply_times: VecDeque<(u64, Mono)>,
 }
 
 /// The snapshot image's format number. It is stored in the top byte of the item count, which is
@@ -162,7 +162,7 @@ impl KvTable {
         let crc = crc32fast::hash(value);
         for op in 0..count {
             let item = TableItem {
-                stored_bytes: value.clone(),
+                stored_value: value.clone(),
                 decompressed_len: 0,
                 crc,
                 version: 1,
@@ -203,12 +203,13 @@ impl KvTable {
     /// Applies the command in `context`, which this version must be able to decode.
     pub(crate) fn apply(&mut self, index: u64, context: &[u8], value: &Bytes) -> ApplyOutcome {
         self.applied_index = index;
-        match LogCommand::decode(context).expect("the Raft driver only applies known commands") {
-            LogCommand::OpenSession { max_sessions } => {
+        match LogEntryCommand::decode(context).expect("the Raft driver only applies known commands")
+        {
+            LogEntryCommand::OpenSession { max_sessions } => {
                 self.sessions.open(index, max_sessions);
                 ApplyOutcome::without_event(ApplyResult::SessionOpened)
             }
-            LogCommand::Write { origin, action, body_format, stored_crc: crc, key } => {
+            LogEntryCommand::Write { origin, action, body_format, stored_crc: crc, key } => {
                 let check = self.sessions.check_sequence(&origin);
                 match check {
                     SequenceCheck::Duplicate(result) if !self.injected_bugs.session_forgotten => {
@@ -232,13 +233,13 @@ impl KvTable {
                     | SequenceCheck::NoSession => {}
                 }
                 // Every node has the same bytes at this index, so all of them reject the command.
-                let Some((stored_bytes, decompressed_len)) =
+                let Some((stored_value, decompressed_len)) =
                     body_to_stored_bytes(body_format, value, self.host_memory.as_ref())
                 else {
                     return ApplyOutcome::without_event(ApplyResult::Malformed);
                 };
                 let item = TableItem {
-                    stored_bytes,
+                    stored_value,
                     decompressed_len,
                     crc,
                     version: index,
@@ -255,15 +256,15 @@ impl KvTable {
     /// Injected bug: expires sessions by local time. Time is not replicated, so a node that replays
     /// the log later expires different sessions. This is why the leader proposes the expiry of
     /// leases in etcd, and of sessions in ZooKeeper.
-    pub(crate) fn expire_sessions(&mut self, index: u64, now: Mono) {
-        self.entry_applied_at.push_back((index, now));
+    pub(crate) fn expire_by_local_clock(&mut self, index: u64, now: Mono) {
+        self.recent_apply_times.push_back((index, now));
         while self
-            .entry_applied_at
+            .recent_apply_times
             .front()
-            .is_some_and(|(_, at)| now.since(*at) > SESSION_IDLE_TIMEOUT)
+            .is_some_and(|(_, at)| now.since(*at) > BUG_SESSION_IDLE_TIMEOUT)
         {
             let (index, _) =
-                self.entry_applied_at.pop_front().expect("checked by the loop condition");
+                self.recent_apply_times.pop_front().expect("checked by the loop condition");
             self.sessions.expire_unused_since(index);
         }
     }
@@ -340,7 +341,7 @@ impl KvTable {
         let mut reader = RopeReader::new(image);
         let head = reader.take(SNAPSHOT_HEADER_LEN)?;
         let mut n = LittleEndianReader(&head);
-        let count = parse_item_count(n.u64()?)?;
+        let count = parse_image_item_count(n.u64()?)?;
         let applied_index = n.u64()?;
         let sessions = n.u64()?;
         let sessions = reader.take(sessions.checked_mul(session::ENCODED_SESSION_LEN as u64)?)?;
@@ -365,7 +366,7 @@ impl KvTable {
 
 /// Returns the item count from an image's first word, or `None` if that word specifies another
 /// format.
-fn parse_item_count(first: u64) -> Option<u64> {
+fn parse_image_item_count(first: u64) -> Option<u64> {
     (first >> 56 == SNAPSHOT_FORMAT).then_some(first)
 }
 
@@ -373,7 +374,7 @@ fn parse_item_count(first: u64) -> Option<u64> {
 fn encode_item(image: &mut SnapshotImage, buffer: &mut BytesMut, key: &Bytes, item: &TableItem) {
     let flag = if item.decompressed_len > 0 { COMPRESSED_FLAG } else { 0 };
     buffer.put_u32_le(key.len() as u32 | flag);
-    buffer.put_u32_le(item.stored_bytes.len() as u32);
+    buffer.put_u32_le(item.stored_value.len() as u32);
     buffer.put_u32_le(item.crc);
     buffer.put_u64_le(item.version);
     buffer.put_u64_le(item.client_id);
@@ -383,7 +384,7 @@ fn encode_item(image: &mut SnapshotImage, buffer: &mut BytesMut, key: &Bytes, it
     }
     buffer.put_slice(key);
     image.push(buffer.split().freeze());
-    image.push_with_crc(item.stored_bytes.clone(), item.crc);
+    image.push_with_crc(item.stored_value.clone(), item.crc);
 }
 
 /// Reads the next item of an image. Returns `None` if it is malformed or its version is not in
@@ -405,15 +406,15 @@ fn decode_item(
         _ => LittleEndianReader(&reader.take(COMPRESSED_HEADER_LEN as u64)?).u32()?,
     };
     let key = reader.take(u64::from(key_len & !COMPRESSED_FLAG))?;
-    let stored_bytes = reader.take(u64::from(stored_len))?;
+    let stored_value = reader.take(u64::from(stored_len))?;
     let is_valid = key_len & COMPRESSED_FLAG == 0
-        || encoding::is_plausible_lz4_len(stored_bytes.len(), decompressed_len);
+        || encoding::is_plausible_lz4_len(stored_value.len(), decompressed_len);
     if !is_valid || key.len() > MAX_KEY_LEN || !versions.contains(&version) {
         return None;
     }
     // Copy the key, so that it does not keep the whole snapshot buffer alive.
     let key = Bytes::copy_from_slice(&key);
-    Some((key, TableItem { stored_bytes, decompressed_len, crc, version, client_id, op_id }))
+    Some((key, TableItem { stored_value, decompressed_len, crc, version, client_id, op_id }))
 }
 
 #[cfg(test)]

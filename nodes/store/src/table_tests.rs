@@ -1,7 +1,7 @@
 //! Tests of the table's commands, sessions and snapshots.
 
 use super::*;
-use crate::config::Encoding;
+use crate::config::ValueEncoding;
 use crate::encoding::{EncodedValue, encode_value};
 use proptest::prelude::*;
 
@@ -17,7 +17,7 @@ fn encode_write_command(
     let stored_crc = crc32fast::hash(&value);
     let key = Bytes::copy_from_slice(key.as_bytes());
     (
-        LogCommand::Write { origin, action, body_format: BodyFormat::Plain, stored_crc, key }
+        LogEntryCommand::Write { origin, action, body_format: BodyFormat::Plain, stored_crc, key }
             .encode(),
         value,
     )
@@ -27,7 +27,7 @@ fn encode_write_command(
 fn table_with_session(plants: InjectedBugs) -> KvTable {
     let mut table = KvTable::new(plants);
     let outcome =
-        table.apply(1, &LogCommand::OpenSession { max_sessions: 3 }.encode(), &Bytes::new());
+        table.apply(1, &LogEntryCommand::OpenSession { max_sessions: 3 }.encode(), &Bytes::new());
     assert_eq!(outcome, ApplyOutcome::without_event(ApplyResult::SessionOpened));
     table
 }
@@ -113,11 +113,13 @@ fn duplicate_command_is_applied_once_and_stale_command_never() {
 fn base64_is_stored_decoded_and_lz4_compressed() {
     let mut table = table_with_session(InjectedBugs::default());
     let value = Bytes::from(b"ABCDEFG".repeat(100));
-    for (sequence, encoding) in [(1, Encoding::Raw), (2, Encoding::Json), (3, Encoding::Lz4)] {
+    for (sequence, encoding) in
+        [(1, ValueEncoding::Raw), (2, ValueEncoding::Json), (3, ValueEncoding::Lz4)]
+    {
         let EncodedValue { format, body, stored_crc, .. } = encode_value(encoding, value.clone());
         let origin = CommandOrigin { session_id: 1, sequence, client_id: 1, op_id: sequence };
         let key = Bytes::from(vec![sequence as u8]);
-        let context = LogCommand::Write {
+        let context = LogEntryCommand::Write {
             origin,
             action: WriteAction::Put,
             body_format: format,
@@ -131,8 +133,8 @@ fn base64_is_stored_decoded_and_lz4_compressed() {
         );
         let item = table.get(&key).unwrap();
         assert_eq!((item.value().unwrap(), item.len()), (value.clone(), 700));
-        assert_eq!(item.stored_bytes.len() < 100, encoding == Encoding::Lz4);
-        assert_eq!(item.crc, crc32fast::hash(&item.stored_bytes));
+        assert_eq!(item.stored_value.len() < 100, encoding == ValueEncoding::Lz4);
+        assert_eq!(item.crc, crc32fast::hash(&item.stored_value));
     }
     let image = table.to_snapshot();
     assert_eq!(image.data().len(), table.snapshot_size());
@@ -150,7 +152,7 @@ fn body_that_does_not_match_its_format_is_rejected() {
         BodyFormat::Lz4 { decompressed_len: 0 },
     ] {
         let origin = CommandOrigin { session_id: 1, sequence: 1, client_id: 1, op_id: 1 };
-        let context = LogCommand::Write {
+        let context = LogEntryCommand::Write {
             origin,
             action: WriteAction::Put,
             body_format,
@@ -171,7 +173,11 @@ fn body_that_does_not_match_its_format_is_rejected() {
 fn evicted_session_is_unknown() {
     let mut table = table_with_session(InjectedBugs::default());
     for index in 2..=4 {
-        table.apply(index, &LogCommand::OpenSession { max_sessions: 3 }.encode(), &Bytes::new());
+        table.apply(
+            index,
+            &LogEntryCommand::OpenSession { max_sessions: 3 }.encode(),
+            &Bytes::new(),
+        );
     }
     assert_eq!(
         apply_write(&mut table, 1, WriteAction::Put, "a", b"x"),

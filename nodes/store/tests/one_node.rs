@@ -13,7 +13,9 @@ use host::real::Machine;
 use raft_driver::{StateMachine, Stateless};
 use store::client::{Client, GetResult, Item, Outcome, RangeResult};
 
-use crate::nodes::{RunningNode, TIMEOUT, boot_node, config_with, loopback_members, temp_dir};
+use crate::nodes::{
+    CLIENT_TIMEOUT, RunningNode, boot_node, config_with, loopback_members, temp_dir,
+};
 
 /// A single-node cluster, and a separate machine for its clients.
 struct OneNodeCluster {
@@ -39,7 +41,7 @@ impl OneNodeCluster {
     /// Opens a plain TCP connection to the node, bypassing the client library.
     fn connect_raw(&self) -> TcpStream {
         let conn = TcpStream::connect(&self.members.all[0].client_addr.0).unwrap();
-        conn.set_read_timeout(Some(TIMEOUT)).unwrap();
+        conn.set_read_timeout(Some(CLIENT_TIMEOUT)).unwrap();
         conn
     }
 
@@ -77,21 +79,23 @@ fn every_command_works() {
         let value = |fill: u8| Bytes::from(vec![fill; 400]);
         for (op, key) in ["a", "b", "c", "d"].into_iter().enumerate() {
             expect_ok_version(
-                client.put(key.as_bytes(), op as u64, value(op as u8), TIMEOUT).await,
+                client.put(key.as_bytes(), op as u64, value(op as u8), CLIENT_TIMEOUT).await,
             );
         }
-        let found = client.get(b"b", TIMEOUT).await;
+        let found = client.get(b"b", CLIENT_TIMEOUT).await;
         let GetResult::Value { version: b, client: 7, op: 1, value: read } = found else {
             panic!("{found:?}")
         };
         assert_eq!(read, value(1));
-        let wrong = client.compare_and_set(b"b", 4, b + 1, value(4), TIMEOUT).await;
+        let wrong = client.compare_and_set(b"b", 4, b + 1, value(4), CLIENT_TIMEOUT).await;
         assert_eq!(wrong, Outcome::Mismatch { version: b });
-        let newer = expect_ok_version(client.compare_and_set(b"b", 5, b, value(5), TIMEOUT).await);
+        let newer =
+            expect_ok_version(client.compare_and_set(b"b", 5, b, value(5), CLIENT_TIMEOUT).await);
         assert!(newer > b);
-        let fresh = expect_ok_version(client.compare_and_set(b"e", 6, 0, value(6), TIMEOUT).await);
-        assert!(expect_ok_version(client.delete(b"e", 7, TIMEOUT).await) > fresh);
-        assert_eq!(client.get(b"e", TIMEOUT).await, GetResult::Missing);
+        let fresh =
+            expect_ok_version(client.compare_and_set(b"e", 6, 0, value(6), CLIENT_TIMEOUT).await);
+        assert!(expect_ok_version(client.delete(b"e", 7, CLIENT_TIMEOUT).await) > fresh);
+        assert_eq!(client.get(b"e", CLIENT_TIMEOUT).await, GetResult::Missing);
 
         let keys = |listing: RangeResult| match listing {
             RangeResult::Items { items, more } => {
@@ -101,14 +105,14 @@ fn every_command_works() {
             RangeResult::Fail(why) => panic!("{why}"),
         };
         // Two 400-byte items fit within the `max_range` of 1 KB.
-        assert_eq!(keys(client.range(b"", b"", 100, TIMEOUT).await), ("ab".into(), true));
-        assert_eq!(keys(client.range(b"c", b"", 100, TIMEOUT).await), ("cd".into(), false));
-        assert_eq!(keys(client.range(b"a", b"b", 100, TIMEOUT).await), ("a".into(), false));
-        assert_eq!(keys(client.range(b"a", b"z", 1, TIMEOUT).await), ("a".into(), true));
-        assert_eq!(keys(client.range(b"z", b"a", 1, TIMEOUT).await), (String::new(), false));
+        assert_eq!(keys(client.range(b"", b"", 100, CLIENT_TIMEOUT).await), ("ab".into(), true));
+        assert_eq!(keys(client.range(b"c", b"", 100, CLIENT_TIMEOUT).await), ("cd".into(), false));
+        assert_eq!(keys(client.range(b"a", b"b", 100, CLIENT_TIMEOUT).await), ("a".into(), false));
+        assert_eq!(keys(client.range(b"a", b"z", 1, CLIENT_TIMEOUT).await), ("a".into(), true));
+        assert_eq!(keys(client.range(b"z", b"a", 1, CLIENT_TIMEOUT).await), (String::new(), false));
 
         assert_eq!(
-            client.transfer_leadership(1, TIMEOUT).await,
+            client.transfer_leadership(1, CLIENT_TIMEOUT).await,
             Outcome::Ok { version: 0 },
             "already the leader"
         );
@@ -118,8 +122,8 @@ fn every_command_works() {
                 "{outcome:?}"
             );
         };
-        assert_rejected(client.transfer_leadership(9, TIMEOUT).await, "no such member");
-        let long = client.put(b"a", 8, vec![0; 3_000_000].into(), TIMEOUT).await;
+        assert_rejected(client.transfer_leadership(9, CLIENT_TIMEOUT).await, "no such member");
+        let long = client.put(b"a", 8, vec![0; 3_000_000].into(), CLIENT_TIMEOUT).await;
         assert_rejected(long, "max_value");
     });
     drop(client);
@@ -133,8 +137,8 @@ fn evicted_session_is_replaced() {
     let mut other = fixture.new_client(2);
     block_on(async {
         for op in 0..5 {
-            expect_ok_version(one.put(b"one", op, Bytes::new(), TIMEOUT).await);
-            expect_ok_version(other.put(b"other", op, Bytes::new(), TIMEOUT).await);
+            expect_ok_version(one.put(b"one", op, Bytes::new(), CLIENT_TIMEOUT).await);
+            expect_ok_version(other.put(b"other", op, Bytes::new(), CLIENT_TIMEOUT).await);
         }
     });
     drop((one, other));
@@ -145,7 +149,7 @@ fn evicted_session_is_replaced() {
 fn garbage_closes_only_its_connection() {
     let fixture = OneNodeCluster::new("garbage", &[]);
     let mut client = fixture.new_client(1);
-    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
+    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), CLIENT_TIMEOUT).await) });
     // A frame that is not a request, and other length prefixes, the largest of which exceeds the
     // frame limit.
     for head in [[9_u8, 0, 0, 0], [0; 4], [0xff; 4], [0, 0, 0, 9]] {
@@ -158,7 +162,7 @@ fn garbage_closes_only_its_connection() {
         assert!(is_closed(&mut conn), "{head:?}");
     }
     block_on(async {
-        let found = client.get(b"k", TIMEOUT).await;
+        let found = client.get(b"k", CLIENT_TIMEOUT).await;
         assert!(matches!(found, GetResult::Value { op: 1, .. }), "{found:?}");
     });
     drop(client);
@@ -171,13 +175,13 @@ fn connections_are_limited_and_time_out_when_idle() {
     let fixture = OneNodeCluster::new("bounds", &settings);
     // Wait until the node serves clients.
     let mut client = fixture.new_client(1);
-    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
+    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), CLIENT_TIMEOUT).await) });
     drop(client);
     let mut connections: Vec<TcpStream> = (0..20).map(|_| fixture.connect_raw()).collect();
     // Most are closed immediately, and the accepted ones after the idle timeout.
     assert!(connections.iter_mut().all(is_closed));
     let mut client = fixture.new_client(2);
-    block_on(async { expect_ok_version(client.put(b"k", 2, Bytes::new(), TIMEOUT).await) });
+    block_on(async { expect_ok_version(client.put(b"k", 2, Bytes::new(), CLIENT_TIMEOUT).await) });
     fixture.shutdown();
 }
 
@@ -185,7 +189,7 @@ fn connections_are_limited_and_time_out_when_idle() {
 fn shutdown_closes_connections_after_their_replies() {
     let fixture = OneNodeCluster::new("stop", &[]);
     let mut client = fixture.new_client(1);
-    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), TIMEOUT).await) });
+    block_on(async { expect_ok_version(client.put(b"k", 1, Bytes::new(), CLIENT_TIMEOUT).await) });
     let mut silent = fixture.connect_raw();
     let members = fixture.members.clone();
     fixture.shutdown();

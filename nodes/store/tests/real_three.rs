@@ -9,11 +9,13 @@ use bytes::Bytes;
 use host::real::Machine;
 use store::client::{Client, GetResult, Outcome};
 
-use crate::nodes::{RunningNode, TIMEOUT, boot_node, config_with, loopback_members, temp_dir};
+use crate::nodes::{
+    CLIENT_TIMEOUT, RunningNode, boot_node, config_with, loopback_members, temp_dir,
+};
 
 async fn put_with_retries(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
     for _ in 0..10 {
-        match client.put(key.as_bytes(), op, value.clone().into(), TIMEOUT).await {
+        match client.put(key.as_bytes(), op, value.clone().into(), CLIENT_TIMEOUT).await {
             Outcome::Ok { .. } => return,
             // No other client writes this key, so repeating the put is harmless.
             Outcome::Unknown => {}
@@ -24,7 +26,7 @@ async fn put_with_retries(client: &mut Client, key: &str, op: u64, value: Vec<u8
 }
 
 async fn assert_value(client: &mut Client, key: &str, op: u64, value: Vec<u8>) {
-    match client.get(key.as_bytes(), TIMEOUT).await {
+    match client.get(key.as_bytes(), CLIENT_TIMEOUT).await {
         GetResult::Value { op: got_op, value: got, .. } => {
             assert_eq!(got_op, op, "{key}");
             assert_eq!(got, Bytes::from(value), "{key}");
@@ -65,7 +67,8 @@ fn run_restart_scenario(name: &str, settings: &[(&str, &str)]) {
             put_with_retries(&mut client, &format!("key{}", i % 20), i, value(i)).await;
         }
         nodes[1].take().unwrap().stop().await;
-        let syncs = || [0, 2].map(|at: usize| nodes[at].as_ref().unwrap().machine.fsync_count());
+        let syncs =
+            || [0, 2].map(|at: usize| nodes[at].as_ref().unwrap().host_machine.fsync_count());
         for i in 60..120 {
             let before = syncs();
             put_with_retries(&mut client, &format!("key{}", i % 20), i, value(i)).await;

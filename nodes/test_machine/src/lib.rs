@@ -64,11 +64,11 @@ struct TestMachineState {
     freed_per_sleep: u64,
     disk_op_budget: u64,
     syncs_until_failure: u64,
-    holds_syncs: bool,
+    blocks_fsyncs: bool,
     /// The largest allocation that succeeds, in bytes.
     max_allocation: u64,
     reservations: BTreeMap<u64, u64>,
-    peak_reserved: u64,
+    peak_reserved_memory: u64,
     gc_count: u64,
     /// Messages from the peer that have not been received yet.
     incoming_messages: VecDeque<Chunks>,
@@ -76,21 +76,21 @@ struct TestMachineState {
     injected_bug: Option<&'static str>,
     /// The name and text of each emitted event.
     events: Vec<(String, String)>,
-    synced_files: Vec<String>,
+    synced_file_names: Vec<String>,
     /// The number of durable bytes that were overwritten in place.
-    overwritten_bytes: u64,
+    durable_bytes_overwritten: u64,
     cpu_work_by_kind: BTreeMap<&'static str, (u64, u64)>,
 }
 
-enum OpStatus {
-    Ready(io::Result<OpOutput>),
-    HeldSync(Op),
+enum BackendOpState {
+    Completed(io::Result<OpOutput>),
+    HeldFsync(Op),
     BlockedForever,
 }
 
 /// The fake machine. Clones share its state.
 #[derive(Clone)]
-pub struct TestMachine(Arc<Mutex<(TestMachineState, BTreeMap<Ticket, OpStatus>)>>);
+pub struct TestMachine(Arc<Mutex<(TestMachineState, BTreeMap<Ticket, BackendOpState>)>>);
 
 /// Selects how much unsynced data survives a power loss. The numbers may have any size, and are
 /// reduced modulo the number of possibilities.
@@ -133,7 +133,7 @@ impl TestMachine {
         TestMachine(Arc::new(Mutex::new((state, BTreeMap::new()))))
     }
 
-    fn lock(&self) -> MutexGuard<'_, (TestMachineState, BTreeMap<Ticket, OpStatus>)> {
+    fn lock(&self) -> MutexGuard<'_, (TestMachineState, BTreeMap<Ticket, BackendOpState>)> {
         self.0.lock().unwrap()
     }
 
@@ -155,14 +155,14 @@ impl TestMachine {
     }
 
     /// Allows `budget` more disk operations, after which they block forever.
-    pub fn with_disk_op_budget(&self, budget: u64) -> TestMachine {
+    pub fn with_disk_hang_after(&self, budget: u64) -> TestMachine {
         self.update_state(|state| state.disk_op_budget = budget)
     }
 
-    /// The released name of [`Self::with_disk_op_budget`].
+    /// The released name of [`Self::with_disk_hang_after`].
     #[doc(hidden)]
     pub fn with_budget(&self, budget: u64) -> TestMachine {
-        self.with_disk_op_budget(budget)
+        self.with_disk_hang_after(budget)
     }
 
     /// Sets the free disk space to `free` bytes. Each sleep frees another `freed_per_sleep` bytes.
@@ -179,8 +179,14 @@ impl TestMachine {
     }
 
     /// Lets `count` more fsyncs succeed. The next one then fails once with `StorageFull`.
-    pub fn with_good_syncs(&self, count: u64) -> TestMachine {
+    pub fn with_fsync_failure_after(&self, count: u64) -> TestMachine {
         self.update_state(|state| state.syncs_until_failure = count)
+    }
+
+    /// The released name of [`Self::with_fsync_failure_after`].
+    #[doc(hidden)]
+    pub fn with_good_syncs(&self, count: u64) -> TestMachine {
+        self.with_fsync_failure_after(count)
     }
 
     /// Makes memory reservations larger than `bytes` fail.
@@ -207,7 +213,7 @@ impl TestMachine {
 
     /// While `hold` is true, fsyncs stay pending.
     pub fn hold_syncs(&self, hold: bool) {
-        self.lock().0.holds_syncs = hold;
+        self.lock().0.blocks_fsyncs = hold;
     }
 
     /// Queues messages from the peer. Once they are consumed, receiving blocks forever.
@@ -253,8 +259,8 @@ impl TestMachine {
     /// is `None`.
     pub fn after_loss(&self, loss: Option<PowerLoss>) -> TestMachine {
         let mut state = self.lock().0.clone();
-        (state.open_files, state.holds_syncs) = (BTreeMap::new(), false);
-        (state.events, state.synced_files) = (Vec::new(), Vec::new());
+        (state.open_files, state.blocks_fsyncs) = (BTreeMap::new(), false);
+        (state.events, state.synced_file_names) = (Vec::new(), Vec::new());
         if let Some(loss) = loss {
             let keep = loss.names as usize % (state.dir_undo_log.len() + 1);
             if let Some(names) = state.dir_undo_log.get(keep) {
@@ -314,7 +320,7 @@ impl TestMachine {
 
     /// Returns the names of the fsynced files, in order.
     pub fn synced_files(&self) -> Vec<String> {
-        self.lock().0.synced_files.clone()
+        self.lock().0.synced_file_names.clone()
     }
 
     /// The released name of [`Self::synced_files`].
@@ -325,7 +331,7 @@ impl TestMachine {
 
     /// Returns how many durable bytes were overwritten in place.
     pub fn overwritten_bytes(&self) -> u64 {
-        self.lock().0.overwritten_bytes
+        self.lock().0.durable_bytes_overwritten
     }
 
     /// Returns how often CPU work of this kind was charged, and its total bytes.
@@ -342,7 +348,7 @@ impl TestMachine {
     /// Returns the reserved bytes, their peak, and the number of garbage collections.
     pub fn memory_used(&self) -> (u64, u64, u64) {
         let state = &self.lock().0;
-        (state.reservations.values().sum(), state.peak_reserved, state.gc_count)
+        (state.reservations.values().sum(), state.peak_reserved_memory, state.gc_count)
     }
 }
 
@@ -429,7 +435,7 @@ impl TestMachineState {
         let inode = self.open_files[&file];
         self.inodes[inode].durable_contents = self.inodes[inode].contents.clone();
         let name = self.dir_entries.iter().find(|(_, i)| **i == inode);
-        self.synced_files.push(name.map_or_else(String::new, |(name, _)| name.clone()));
+        self.synced_file_names.push(name.map_or_else(String::new, |(name, _)| name.clone()));
         Ok(OpOutput::Unit)
     }
 
@@ -448,7 +454,8 @@ impl TestMachineState {
                     let at = at as usize;
                     let data = data.to_bytes();
                     let durable = self.inode(file).durable_contents.len();
-                    self.overwritten_bytes += durable.saturating_sub(at).min(data.len()) as u64;
+                    self.durable_bytes_overwritten +=
+                        durable.saturating_sub(at).min(data.len()) as u64;
                     if at + data.len() > self.inode(file).contents.len() {
                         self.resize(file, at + data.len())?;
                     }
@@ -498,32 +505,32 @@ impl Backend for TestMachine {
             Op::Hold { work, .. } => {
                 let sum = state.cpu_work_by_kind.entry(work.kind).or_default();
                 *sum = (sum.0 + 1, sum.1 + work.bytes);
-                OpStatus::Ready(Ok(OpOutput::Unit))
+                BackendOpState::Completed(Ok(OpOutput::Unit))
             }
-            Op::Block { .. } => OpStatus::BlockedForever,
+            Op::Block { .. } => BackendOpState::BlockedForever,
             Op::Collect => {
                 state.gc_count += 1;
-                OpStatus::Ready(Ok(OpOutput::Unit))
+                BackendOpState::Completed(Ok(OpOutput::Unit))
             }
-            Op::Listen { .. } => OpStatus::Ready(Ok(OpOutput::Number(0))),
-            Op::Dial { .. } => OpStatus::Ready(Ok(OpOutput::Conn(0, "n2".to_string()))),
+            Op::Listen { .. } => BackendOpState::Completed(Ok(OpOutput::Number(0))),
+            Op::Dial { .. } => BackendOpState::Completed(Ok(OpOutput::Conn(0, "n2".to_string()))),
             Op::Recv { .. } => match state.incoming_messages.pop_front() {
-                Some(frame) => OpStatus::Ready(Ok(OpOutput::Frame(Some(frame)))),
-                None => OpStatus::BlockedForever,
+                Some(frame) => BackendOpState::Completed(Ok(OpOutput::Frame(Some(frame)))),
+                None => BackendOpState::BlockedForever,
             },
             Op::Sleep { until } if state.clock_frozen && until.0 > state.now_ns => {
-                OpStatus::BlockedForever
+                BackendOpState::BlockedForever
             }
             Op::Sleep { until } => {
                 state.now_ns = until.0.max(state.now_ns);
                 state.free_space = state.free_space.saturating_add(state.freed_per_sleep);
-                OpStatus::Ready(Ok(OpOutput::Unit))
+                BackendOpState::Completed(Ok(OpOutput::Unit))
             }
-            _ if state.disk_op_budget == 0 => OpStatus::BlockedForever,
-            op @ Op::Sync { .. } if state.holds_syncs => OpStatus::HeldSync(op),
+            _ if state.disk_op_budget == 0 => BackendOpState::BlockedForever,
+            op @ Op::Sync { .. } if state.blocks_fsyncs => BackendOpState::HeldFsync(op),
             op => {
                 state.disk_op_budget -= 1;
-                OpStatus::Ready(state.execute_disk_op(op))
+                BackendOpState::Completed(state.execute_disk_op(op))
             }
         };
         state.last_handle_id += 1;
@@ -534,10 +541,12 @@ impl Backend for TestMachine {
 
     fn poll(&self, ticket: Ticket, _: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
         let mut locked = self.lock();
-        let holds = locked.0.holds_syncs;
+        let holds = locked.0.blocks_fsyncs;
         match locked.1.remove(&ticket) {
-            Some(OpStatus::Ready(outcome)) => Poll::Ready(outcome),
-            Some(OpStatus::HeldSync(op)) if !holds => Poll::Ready(locked.0.execute_disk_op(op)),
+            Some(BackendOpState::Completed(outcome)) => Poll::Ready(outcome),
+            Some(BackendOpState::HeldFsync(op)) if !holds => {
+                Poll::Ready(locked.0.execute_disk_op(op))
+            }
             Some(pending) => {
                 locked.1.insert(ticket, pending);
                 Poll::Pending
@@ -605,12 +614,14 @@ impl Backend for TestMachine {
             MemoryOp::Claim { bytes, .. } => {
                 state.last_handle_id += 1;
                 state.reservations.insert(state.last_handle_id, bytes);
-                state.peak_reserved = state.peak_reserved.max(state.reservations.values().sum());
+                state.peak_reserved_memory =
+                    state.peak_reserved_memory.max(state.reservations.values().sum());
                 return Ok(state.last_handle_id);
             }
             MemoryOp::Resize { claim, bytes } => {
                 state.reservations.insert(claim, bytes);
-                state.peak_reserved = state.peak_reserved.max(state.reservations.values().sum());
+                state.peak_reserved_memory =
+                    state.peak_reserved_memory.max(state.reservations.values().sum());
             }
             MemoryOp::Release { claim } => drop(state.reservations.remove(&claim)),
             MemoryOp::Allocate { .. } | MemoryOp::Used => {}

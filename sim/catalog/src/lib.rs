@@ -23,7 +23,7 @@
 //! registry.profiles.push(("my_hardware", PROFILE));
 //! ```
 
-use seed::registry::{Boot, Definition, Registry, node};
+use seed::registry::{BootFn, Definition, Registry, define_node};
 
 /// Returns a registry of all built-in code, without scenarios, studies or profiles.
 pub fn registry() -> Registry {
@@ -33,7 +33,7 @@ pub fn registry() -> Registry {
         faults: faults::words(),
         checks: checks::definitions(),
         calibrations: broker::CALIBRATIONS.to_vec(),
-        measures: checks::measures(),
+        measures: checks::metric_descriptions(),
         ..Registry::default()
     }
 }
@@ -54,9 +54,9 @@ const BROKER_CHECKS: &[&str] = &[
     "leader_within(10s)",
 ];
 
-fn builtin_node_types() -> Vec<Definition<Boot>> {
+fn builtin_node_types() -> Vec<Definition<BootFn>> {
     vec![
-        node(
+        define_node(
             "broker",
             "A Kafka-compatible broker with partitioned, replicated logs.",
             broker::PLANTS,
@@ -65,7 +65,7 @@ fn builtin_node_types() -> Vec<Definition<Boot>> {
             broker::run,
         )
         .with_default_checks(BROKER_CHECKS),
-        node(
+        define_node(
             "elector",
             "A Raft node that only elects a leader; it has no state machine and no client port.",
             elector::INJECTED_BUGS,
@@ -78,7 +78,7 @@ fn builtin_node_types() -> Vec<Definition<Boot>> {
             "one_vote_per_term",
             "leader_within(10s)",
         ]),
-        node(
+        define_node(
             "grid",
             "A partitioned table with page memory, checkpoints and leases (simulation only).",
             grid::INJECTED_BUGS,
@@ -95,7 +95,7 @@ fn builtin_node_types() -> Vec<Definition<Boot>> {
         ])
         // Lease expiry is a wall-clock time.
         .with_wall_clock_events(),
-        node(
+        define_node(
             "program",
             "Any unmodified program: runs a command on each host.",
             &[],
@@ -107,7 +107,7 @@ fn builtin_node_types() -> Vec<Definition<Boot>> {
         .with_default_duration_jitter("25%")
         // A program may print or store the date.
         .with_wall_clock_events(),
-        node(
+        define_node(
             "store",
             "A configuration store replicated by one Raft group; it stores values of up to 2 MB.",
             store::INJECTED_BUGS,

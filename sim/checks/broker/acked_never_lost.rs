@@ -29,12 +29,12 @@ use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
-use crate::broker::candidates::LeaderCandidates;
+use crate::broker::candidates::CleanElectionCandidates;
 use crate::broker::offsets_unique_and_gapless::partition_of;
 use crate::broker::partition::{
     PerPartition, detect_history_reset, get_or_default, has_corrupted_disk,
 };
-use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
+use crate::broker::runs::{ConsecutiveEntries, RangeSet, RunLengthMap};
 use crate::common::entry::define_invariant;
 use crate::common::phase::starts_phase;
 
@@ -74,7 +74,7 @@ const CORRUPT_RECORD_CLIENT: u64 = u64::MAX;
 struct ClientRecords {
     sent: RangeSet,
     /// Maps the records acknowledged with acks=all to their offsets.
-    acked: RangeMap<()>,
+    acked: RunLengthMap<()>,
     failed: RangeSet,
 }
 
@@ -92,7 +92,7 @@ struct PartitionRecords {
     loss_excuse: Option<&'static str>,
     /// The largest number of missing records that was excused, and the reason.
     max_excused_loss: (u64, &'static str),
-    leader_candidates: LeaderCandidates,
+    electable_replicas: CleanElectionCandidates,
     /// The largest number of acknowledged records that a single reader found.
     max_acked_found: u64,
 }
@@ -190,7 +190,7 @@ impl PartitionRecords {
     }
 
     /// Treats the partition as unreadable. Fails if it has acknowledged records and no excuse.
-    fn check_unreadable(&mut self) -> Result<(), String> {
+    fn on_partition_unreadable(&mut self) -> Result<(), String> {
         self.check_for_loss(&BTreeMap::new(), self.max_log_start, "cannot be read")
     }
 
@@ -200,7 +200,7 @@ impl PartitionRecords {
                 self.records_by_client.entry(*client).or_default().sent.add_range(*first, *count);
             }
             RecordEvent::Told { client, first, count, offset, acks: -1, .. } => {
-                let run = RangeRun {
+                let run = ConsecutiveEntries {
                     first_key: *first,
                     len: *count,
                     first_value: *offset as u64,
@@ -218,7 +218,7 @@ impl PartitionRecords {
             RecordEvent::ReadAll { start, .. } => return self.on_read_finished(host, *start),
             RecordEvent::ReadAllFailed { .. } => {
                 self.is_read_finished = true;
-                return self.check_unreadable();
+                return self.on_partition_unreadable();
             }
             _ => {}
         }
@@ -255,7 +255,7 @@ impl AckedNeverLost {
             self.partitions.iter_mut().filter(|(_, partition)| !partition.is_read_finished);
         unread
             .into_iter()
-            .find_map(|(place, p)| p.check_unreadable().is_err().then(|| place.clone()))
+            .find_map(|(place, p)| p.on_partition_unreadable().is_err().then(|| place.clone()))
     }
 }
 
@@ -271,7 +271,7 @@ impl Check for AckedNeverLost {
                     return Ok(());
                 }
                 if partition
-                    .leader_candidates
+                    .electable_replicas
                     .may_whole_isr_refuse(|host| view.has_refused_to_serve(host))
                 {
                     partition
@@ -305,7 +305,7 @@ impl Check for AckedNeverLost {
             Some(BrokerEvent::Fenced { broker }) => {
                 let already_fenced = !self.fenced_brokers.insert(*broker);
                 for partition in self.partitions.values_mut() {
-                    partition.leader_candidates.on_fenced(*broker, already_fenced);
+                    partition.electable_replicas.on_fenced(*broker, already_fenced);
                 }
             }
             Some(BrokerEvent::Unfenced { broker }) => {
@@ -324,7 +324,7 @@ impl Check for AckedNeverLost {
         ) = fact.get()
         {
             get_or_default(&mut self.partitions, place)
-                .leader_candidates
+                .electable_replicas
                 .observe(event, &self.fenced_brokers);
         }
         Ok(())
@@ -400,7 +400,7 @@ mod tests {
         RecordEvent::Told { place, client, first, count, offset, acks, attempts }
     }
 
-    fn failed_event(client: u64, first: u64, unknown: bool) -> RecordEvent {
+    fn send_failed_event(client: u64, first: u64, unknown: bool) -> RecordEvent {
         let place = test_partition();
         let count = 1;
         let code = 0;
@@ -434,8 +434,8 @@ mod tests {
             ack_event(7, 0, 6, -1),
             ack_event(7, 6, 4, -1),
             ack_event(7, 10, 5, 1),
-            failed_event(7, 15, true),
-            failed_event(7, 16, false),
+            send_failed_event(7, 15, true),
+            send_failed_event(7, 16, false),
             sent_event(8, 3, 1),
             ack_event(8, 3, 1, -1),
         ];

@@ -31,7 +31,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 
 /// A broker process that has started but does not serve clients yet.
 #[derive(Clone, Copy)]
-struct PendingBoot {
+struct BootingBroker {
     started_at: Time,
     is_first_boot: bool,
     batches_read: u64,
@@ -44,9 +44,9 @@ struct BrokerMetrics {
     replica_wait_timeouts: u64,
     index_lock_busy_count: u64,
     watermark_wait_times: Vec<Time>,
-    pending_boots: BTreeMap<usize, PendingBoot>,
+    booting_brokers: BTreeMap<usize, BootingBroker>,
     max_recovery_time: Option<Time>,
-    max_recovery_batches: Option<u64>,
+    max_boot_batches_read: Option<u64>,
     /// The start time of the load phase, and each node's count of spawned tasks at that time.
     tasks_at_load_start: Option<(Time, Vec<u64>)>,
     /// The duration of the load phase, and the most tasks that one node spawned during it.
@@ -65,7 +65,7 @@ impl BrokerMetrics {
             BrokerEvent::IndexLockBusy { .. } => self.index_lock_busy_count += 1,
             BrokerEvent::WatermarkNoted { ns, .. } => self.watermark_wait_times.push(*ns),
             BrokerEvent::LogOpened { read, .. } => {
-                if let Some(boot) = self.pending_boots.get_mut(&host) {
+                if let Some(boot) = self.booting_brokers.get_mut(&host) {
                     boot.batches_read += read;
                 }
             }
@@ -75,14 +75,14 @@ impl BrokerMetrics {
     }
 
     fn on_boot(&mut self, host: usize, started_at: Time, boot: u32) {
-        self.pending_boots
-            .insert(host, PendingBoot { started_at, is_first_boot: boot == 1, batches_read: 0 });
+        self.booting_brokers
+            .insert(host, BootingBroker { started_at, is_first_boot: boot == 1, batches_read: 0 });
     }
 
     fn on_serving(&mut self, host: usize, at: Time) {
-        if let Some(boot) = self.pending_boots.remove(&host).filter(|boot| !boot.is_first_boot) {
+        if let Some(boot) = self.booting_brokers.remove(&host).filter(|boot| !boot.is_first_boot) {
             self.max_recovery_time = self.max_recovery_time.max(Some(at - boot.started_at));
-            self.max_recovery_batches = self.max_recovery_batches.max(Some(boot.batches_read));
+            self.max_boot_batches_read = self.max_boot_batches_read.max(Some(boot.batches_read));
         }
     }
 
@@ -118,7 +118,7 @@ impl BrokerMetrics {
             self.max_recovery_time.map(|value| metric("recovery_time", value, MetricUnit::Time)),
         );
         out.extend(
-            self.max_recovery_batches
+            self.max_boot_batches_read
                 .map(|value| metric("recovery_batches", value, MetricUnit::Count)),
         );
         out

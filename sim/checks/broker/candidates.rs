@@ -12,7 +12,7 @@ use crate::broker::partition::host_of_broker;
 
 /// The replicas of one partition that are eligible for a clean leader election.
 #[derive(Default)]
-pub(crate) struct LeaderCandidates {
+pub(crate) struct CleanElectionCandidates {
     /// Every ISR that the controller may hold: the last leader's, those that it proposed, and what
     /// remained of them as the controller fenced brokers while there was no leader.
     possible_isrs: Vec<Vec<i32>>,
@@ -21,7 +21,7 @@ pub(crate) struct LeaderCandidates {
     epoch: i32,
 }
 
-impl LeaderCandidates {
+impl CleanElectionCandidates {
     /// Updates the possible ISRs from a broker event. `fenced` holds the brokers that the
     /// controller has fenced, which the leader may not know yet.
     pub(crate) fn observe(&mut self, event: &BrokerEvent, fenced: &BTreeSet<i32>) {
@@ -82,10 +82,10 @@ mod tests {
     #[test]
     fn no_candidate_if_whole_isr_refuses_to_serve() {
         let none_fenced = BTreeSet::new();
-        let observe = |candidates: &mut LeaderCandidates, event: &BrokerEvent| {
+        let observe = |candidates: &mut CleanElectionCandidates, event: &BrokerEvent| {
             candidates.observe(event, &none_fenced);
         };
-        let mut candidates = LeaderCandidates::default();
+        let mut candidates = CleanElectionCandidates::default();
         assert!(!candidates.may_whole_isr_refuse(|_| true), "there has been no leader yet");
         observe(&mut candidates, &leader_begins_event(3, 0, &[1, 2]));
         assert!(!candidates.may_whole_isr_refuse(|host| host == 0));

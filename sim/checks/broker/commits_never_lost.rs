@@ -29,16 +29,16 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 type GroupPartition = (Arc<str>, PartitionId);
 
 /// An offset commit: (generation of the committing member, offset).
-type OffsetCommit = (i32, i64);
+type GenerationAndOffset = (i32, i64);
 
 #[derive(Default)]
 struct CommitsNeverLost {
-    acked_commits: BTreeMap<GroupPartition, OffsetCommit>,
+    acked_commits: BTreeMap<GroupPartition, GenerationAndOffset>,
     /// Each client's commits that have had no response yet.
-    in_flight_commits: BTreeMap<(usize, GroupPartition), OffsetCommit>,
+    in_flight_commits: BTreeMap<(usize, GroupPartition), GenerationAndOffset>,
     /// Commits that never got a response and may still be applied: their newest generation and
     /// lowest offset.
-    indeterminate_commits: BTreeMap<GroupPartition, OffsetCommit>,
+    indeterminate_commits: BTreeMap<GroupPartition, GenerationAndOffset>,
     /// For each client's pending offset fetch, the offset that had been acknowledged when it was
     /// sent.
     acked_at_fetch: BTreeMap<(usize, GroupPartition), i64>,

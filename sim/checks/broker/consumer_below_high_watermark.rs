@@ -54,7 +54,11 @@ impl ConsumerBelowHighWatermark {
                     get_or_default(&mut self.max_watermarks, place).entry(host).or_default();
                 *reached = (*reached).max(*end);
                 let lagging = if *leads {
-                    self.isr_tracker.find_lagging_replica((place, host, *epoch), *end, is_corrupted)
+                    self.isr_tracker.isr_member_not_durable_to(
+                        (place, host, *epoch),
+                        *end,
+                        is_corrupted,
+                    )
                 } else {
                     None
                 };
@@ -99,7 +103,7 @@ impl Check for ConsumerBelowHighWatermark {
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get() else { return Ok(()) };
         if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            self.isr_tracker.reset_history(place, epoch);
+            self.isr_tracker.forget_epochs_before(place, epoch);
         }
         self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
     }
@@ -113,7 +117,7 @@ mod tests {
         log_synced_event, watermark_event,
     };
 
-    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check_on_events(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = ConsumerBelowHighWatermark::default();
         let mut remaining = events.iter();
         remaining
@@ -134,7 +138,7 @@ mod tests {
     }
 
     fn run_check_after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        run_check(&[setup_events(), events.to_vec()].concat())
+        run_check_on_events(&[setup_events(), events.to_vec()].concat())
     }
 
     #[test]

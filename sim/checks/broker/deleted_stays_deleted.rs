@@ -116,7 +116,7 @@ mod tests {
         BrokerEvent::LogOpened { place: test_partition(), start, end, torn: 0, read: 0 }
     }
 
-    fn run_check(events: &[BrokerEvent]) -> Result<(), String> {
+    fn run_check_on_events(events: &[BrokerEvent]) -> Result<(), String> {
         let mut check = DeletedStaysDeleted::default();
         let result = events.iter().try_for_each(|event| check.check_event(0, event, false));
         result.map_err(|finding| finding.text)
@@ -124,14 +124,15 @@ mod tests {
 
     #[test]
     fn uncommitted_records_must_not_be_deleted() {
-        run_check(&[
+        run_check_on_events(&[
             log_opened_event(0, 0),
             watermark_event(1, 10),
             log_start_moved_event(5),
             log_start_moved_event(10),
         ])
         .unwrap();
-        let text = run_check(&[watermark_event(1, 10), log_start_moved_event(11)]).unwrap_err();
+        let text =
+            run_check_on_events(&[watermark_event(1, 10), log_start_moved_event(11)]).unwrap_err();
         assert_eq!(
             text,
             "t-0: n1 deleted records before offset 11, but the high watermark is only 10"
@@ -141,14 +142,14 @@ mod tests {
     #[test]
     fn restart_must_not_restore_deleted_records() {
         let after_deletion =
-            |last| run_check(&[watermark_event(1, 10), log_start_moved_event(8), last]);
+            |last| run_check_on_events(&[watermark_event(1, 10), log_start_moved_event(8), last]);
         after_deletion(log_opened_event(8, 20)).unwrap();
         after_deletion(log_opened_event(5, 5)).expect("the log lost its tail");
         assert_eq!(
             after_deletion(log_opened_event(0, 9)).unwrap_err(),
             "t-0: n1 reopened its log at start offset 0, but had deleted records before 8"
         );
-        run_check(&[
+        run_check_on_events(&[
             watermark_event(1, 10),
             log_start_moved_event(8),
             log_truncated_event(6, 2),

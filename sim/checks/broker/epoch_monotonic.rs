@@ -36,12 +36,12 @@ struct EpochMonotonic {
 struct PartitionEpochs {
     /// The host that started each epoch.
     leader_by_epoch: BTreeMap<i32, usize>,
-    replicas: BTreeMap<usize, ReplicaEpochs>,
+    replicas: BTreeMap<usize, ReplicaEpochState>,
 }
 
 /// The epoch state of one replica.
 #[derive(Default)]
-struct ReplicaEpochs {
+struct ReplicaEpochState {
     /// The boot to which `is_leader` and `current_epoch` apply.
     boot_number: u32,
     /// The last epoch in which the replica was leader, in any boot.
@@ -54,7 +54,7 @@ struct ReplicaEpochs {
     epoch_start_offsets: BTreeMap<i32, i64>,
 }
 
-impl ReplicaEpochs {
+impl ReplicaEpochState {
     /// Moves the replica to `epoch`. Fails if it has seen a later epoch in this boot.
     fn enter_epoch(&mut self, boot: u32, epoch: i32) -> Result<(), String> {
         if self.boot_number != boot {
@@ -171,7 +171,7 @@ mod tests {
         appended_event, leader_begins_event, log_opened_event, log_truncated_event, test_partition,
     };
 
-    fn run_check(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
+    fn run_check_on_events(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
         let mut check = EpochMonotonic::default();
         let mut remaining = events.iter();
         remaining
@@ -200,20 +200,20 @@ mod tests {
             (0, 2, leader_begins_event(4, 3, &[1])),
             (0, 2, appended_event(4, 3, 3, 7)),
         ];
-        run_check(&events).unwrap();
-        run_check(&[(0, 1, follower_begins_event(5)), (0, 2, follower_begins_event(4))])
+        run_check_on_events(&events).unwrap();
+        run_check_on_events(&[(0, 1, follower_begins_event(5)), (0, 2, follower_begins_event(4))])
             .expect("metadata may be stale after a restart");
     }
 
     #[test]
     fn epoch_is_started_only_once() {
-        let two = run_check(&[
+        let two = run_check_on_events(&[
             (0, 1, leader_begins_event(1, 0, &[1])),
             (1, 1, leader_begins_event(1, 0, &[2])),
         ])
         .unwrap_err();
         assert_eq!(two, "n2 leads t-0 in epoch 1, but n1 had already started that epoch");
-        let again = run_check(&[
+        let again = run_check_on_events(&[
             (0, 1, leader_begins_event(1, 0, &[1])),
             (0, 2, leader_begins_event(1, 0, &[1])),
         ]);
@@ -222,35 +222,43 @@ mod tests {
 
     #[test]
     fn epoch_must_not_decrease() {
-        let led = run_check(&[
+        let led = run_check_on_events(&[
             (0, 1, leader_begins_event(3, 0, &[1])),
             (0, 2, leader_begins_event(2, 0, &[1])),
         ])
         .unwrap_err();
         assert!(led.ends_with("it had already been leader in epoch 3"), "{led}");
-        let followed =
-            run_check(&[(0, 1, follower_begins_event(3)), (0, 1, leader_begins_event(2, 0, &[1]))])
-                .unwrap_err();
+        let followed = run_check_on_events(&[
+            (0, 1, follower_begins_event(3)),
+            (0, 1, leader_begins_event(2, 0, &[1])),
+        ])
+        .unwrap_err();
         assert!(followed.ends_with("it had already seen epoch 3"), "{followed}");
     }
 
     #[test]
     fn leader_appends_only_in_own_epoch_and_in_epoch_order() {
         let lead = leader_begins_event(1, 0, &[1]);
-        assert!(run_check(&[(0, 1, lead.clone()), (0, 1, appended_event(2, 0, 0, 7))]).is_err());
         assert!(
-            run_check(&[
+            run_check_on_events(&[(0, 1, lead.clone()), (0, 1, appended_event(2, 0, 0, 7))])
+                .is_err()
+        );
+        assert!(
+            run_check_on_events(&[
                 (0, 1, lead.clone()),
                 (0, 1, leader_ends_event(1)),
                 (0, 1, appended_event(1, 0, 0, 7))
             ])
             .is_err()
         );
-        assert!(run_check(&[(0, 1, lead.clone()), (0, 2, appended_event(1, 0, 0, 7))]).is_err());
+        assert!(
+            run_check_on_events(&[(0, 1, lead.clone()), (0, 2, appended_event(1, 0, 0, 7))])
+                .is_err()
+        );
         let events =
             [(0, 1, lead), (0, 1, appended_event(1, 0, 0, 7)), (0, 1, leader_ends_event(1))];
-        run_check(&events).unwrap();
-        let mut log = ReplicaEpochs::default();
+        run_check_on_events(&events).unwrap();
+        let mut log = ReplicaEpochState::default();
         log.on_batch_appended(4, 10).unwrap();
         assert_eq!(log.on_batch_appended(3, 11).unwrap_err(), "its log already contains epoch 4");
     }

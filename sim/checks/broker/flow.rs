@@ -78,17 +78,17 @@ impl InFlightTracker {
                 self.on_completed(fact.at, &(place.clone(), *client, *first), false);
             }
             Some(_) => {}
-            None if starts_phase(fact, "load") => self.start_load(fact.at),
-            None if ends_load(fact, view) => self.end_load(fact.at),
+            None if starts_phase(fact, "load") => self.start_load_phase(fact.at),
+            None if ends_load(fact, view) => self.end_load_phase(fact.at),
             None => {}
         }
     }
 
-    pub(crate) fn start_load(&mut self, at: Time) {
+    pub(crate) fn start_load_phase(&mut self, at: Time) {
         (self.load_started_at, self.integrated_until) = (Some(at), at);
     }
 
-    pub(crate) fn end_load(&mut self, at: Time) {
+    pub(crate) fn end_load_phase(&mut self, at: Time) {
         self.advance_integrals(at);
         self.load_ended_at = self.load_ended_at.or(Some(at));
     }
@@ -193,7 +193,7 @@ pub(crate) mod tests {
         duration: Time,
     ) -> InFlightTracker {
         let mut flow = InFlightTracker::default();
-        flow.start_load(0);
+        flow.start_load_phase(0);
         let mut events = Vec::new();
         for (number, (client, count, [submitted_at, sent, acked])) in batches.iter().enumerate() {
             events.push((*sent, 1, number, *client, *count, *submitted_at));
@@ -209,7 +209,7 @@ pub(crate) mod tests {
                 _ => flow.on_completed(at * MS, &key, true),
             }
         }
-        flow.end_load(duration * MS);
+        flow.end_load_phase(duration * MS);
         flow
     }
 

@@ -27,7 +27,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
 
 /// The members of one group, identified by their hosts.
 #[derive(Default)]
-struct GroupMembers {
+struct ConsumerGroupMembers {
     /// Each member's generation and assignment, or `None` while it waits for an assignment.
     assignments: BTreeMap<usize, Option<(i32, Vec<PartitionId>)>>,
     /// Every partition that was ever assigned.
@@ -35,13 +35,13 @@ struct GroupMembers {
     /// The members that have been active since the heal.
     hosts_active_since_heal: BTreeSet<usize>,
     /// Whether the group has been stable at some point since the heal.
-    has_stabilised: bool,
+    has_settled: bool,
 }
 
-impl GroupMembers {
+impl ConsumerGroupMembers {
     /// Whether the rebalance is complete and every member with partitions has been active since the
     /// heal.
-    fn is_stable(&self) -> bool {
+    fn is_settled(&self) -> bool {
         let has_partitions = |assignment: &Option<(i32, Vec<PartitionId>)>| {
             assignment.as_ref().is_some_and(|p| !p.1.is_empty())
         };
@@ -73,20 +73,20 @@ impl GroupMembers {
 
 #[derive(Default)]
 struct GroupSettles {
-    groups: BTreeMap<Arc<str>, GroupMembers>,
+    groups: BTreeMap<Arc<str>, ConsumerGroupMembers>,
     is_healed: bool,
     /// Whether there was any group event after the heal.
-    is_active_after_heal: bool,
+    saw_event_after_heal: bool,
 }
 
 impl GroupSettles {
     fn on_group_event(&mut self, host: usize, event: &GroupEvent) {
-        self.is_active_after_heal |= self.is_healed;
+        self.saw_event_after_heal |= self.is_healed;
         if let GroupEvent::Committed { group, .. } | GroupEvent::Found { group, .. } = event
             && let Some(members) = self.groups.get_mut(group)
         {
             members.hosts_active_since_heal.insert(host);
-            members.has_stabilised |= self.is_healed && members.is_stable();
+            members.has_settled |= self.is_healed && members.is_settled();
         }
         let (group, assignment) = match event {
             GroupEvent::Joins { group } => (group, Some(None)),
@@ -107,7 +107,7 @@ impl GroupSettles {
             }
             None => drop(members.assignments.remove(&host)),
         }
-        members.has_stabilised |= self.is_healed && members.is_stable();
+        members.has_settled |= self.is_healed && members.is_settled();
     }
 
     fn on_heal(&mut self) {
@@ -118,11 +118,11 @@ impl GroupSettles {
     }
 
     fn liveness_status(&self) -> LivenessStatus {
-        let describe_unstable = |(group, members): (&Arc<str>, &GroupMembers)| {
+        let describe_unstable = |(group, members): (&Arc<str>, &ConsumerGroupMembers)| {
             let why = members.rebalance_blocker().unwrap_or_else(|| "it has no members".into());
-            (!members.has_stabilised).then(|| format!("group {group} did not stabilise: {why}"))
+            (!members.has_settled).then(|| format!("group {group} did not stabilise: {why}"))
         };
-        match self.groups.iter().find_map(describe_unstable).filter(|_| self.is_active_after_heal) {
+        match self.groups.iter().find_map(describe_unstable).filter(|_| self.saw_event_after_heal) {
             Some(text) => LivenessStatus::Awaits(text),
             None => LivenessStatus::Holds,
         }

@@ -16,7 +16,9 @@ use broker::event::BrokerEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
+use crate::broker::partition::{
+    FirstCheckedEpoch, PerPartition, detect_history_reset, get_or_default,
+};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
@@ -37,27 +39,27 @@ struct WatermarkRange {
 
 #[derive(Default)]
 struct PartitionWatermarks {
-    epoch_floor: EpochFloor,
+    first_checked_epoch: FirstCheckedEpoch,
     range_by_epoch: BTreeMap<i32, WatermarkRange>,
 }
 
 impl PartitionWatermarks {
-    fn reset_history(&mut self, epoch: i32) {
-        self.epoch_floor.raise(epoch);
-        let floor = self.epoch_floor;
-        self.range_by_epoch.retain(|epoch, _| floor.includes(*epoch));
+    fn forget_epochs_before(&mut self, epoch: i32) {
+        self.first_checked_epoch.raise(epoch);
+        let floor = self.first_checked_epoch;
+        self.range_by_epoch.retain(|epoch, _| floor.is_checked(*epoch));
     }
 
     /// Checks a high watermark `end` that a leader exposes. Within an epoch it may decrease only if
     /// `is_response`, because fetch responses can be reordered but watermark updates cannot.
-    fn check_exposed(
+    fn check_exposed_watermark(
         &mut self,
         host: usize,
         epoch: i32,
         end: i64,
         is_response: bool,
     ) -> Result<(), String> {
-        if !self.epoch_floor.includes(epoch) {
+        if !self.first_checked_epoch.is_checked(epoch) {
             return Ok(());
         }
         let describe = |range: &WatermarkRange, epoch: i32| {
@@ -106,7 +108,7 @@ impl HighWatermarkMonotonic {
             }
             _ => return Ok(()),
         };
-        get_or_default(&mut self.partitions, place).check_exposed(host, epoch, end, is_response).map_err(|why| {
+        get_or_default(&mut self.partitions, place).check_exposed_watermark(host, epoch, end, is_response).map_err(|why| {
             let text = format!(
                 "{} exposed an out-of-order high watermark for {place}: {end} in epoch {epoch}; \
                  {why}",
@@ -122,7 +124,7 @@ impl Check for HighWatermarkMonotonic {
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).reset_history(epoch);
+            get_or_default(&mut self.partitions, place).forget_epochs_before(epoch);
         }
         fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
     }
@@ -133,7 +135,7 @@ mod tests {
     use super::*;
     use crate::broker::in_sync::tests::{fetch_served_event, watermark_event};
 
-    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check_on_events(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = HighWatermarkMonotonic::default();
         let result = events.iter().try_for_each(|(host, event)| check.check_event(*host, event));
         result.map_err(|finding| finding.text)
@@ -150,33 +152,34 @@ mod tests {
             (2, watermark_event(5, 12)),
             (2, fetch_served_event(5, 4, 12)),
         ];
-        run_check(&events).unwrap();
+        run_check_on_events(&events).unwrap();
     }
 
     #[test]
     fn decreasing_watermark_is_a_violation() {
-        let own =
-            run_check(&[(0, watermark_event(1, 10)), (0, watermark_event(1, 9))]).unwrap_err();
+        let own = run_check_on_events(&[(0, watermark_event(1, 10)), (0, watermark_event(1, 9))])
+            .unwrap_err();
         assert_eq!(
             own,
             "n1 exposed an out-of-order high watermark for t-0: 9 in epoch 1; it had already \
              exposed 10"
         );
-        let next =
-            run_check(&[(0, watermark_event(1, 10)), (1, watermark_event(3, 9))]).unwrap_err();
+        let next = run_check_on_events(&[(0, watermark_event(1, 10)), (1, watermark_event(3, 9))])
+            .unwrap_err();
         assert_eq!(
             next,
             "n2 exposed an out-of-order high watermark for t-0: 9 in epoch 3; n1 in epoch 1 had \
              already exposed 10"
         );
         assert!(
-            run_check(&[(0, watermark_event(1, 10)), (1, fetch_served_event(3, 2, 9))]).is_err()
+            run_check_on_events(&[(0, watermark_event(1, 10)), (1, fetch_served_event(3, 2, 9))])
+                .is_err()
         );
     }
 
     #[test]
     fn old_leader_passing_successors_first_watermark_is_a_violation() {
-        let old = run_check(&[
+        let old = run_check_on_events(&[
             (0, watermark_event(1, 10)),
             (1, watermark_event(3, 10)),
             (0, watermark_event(1, 11)),
@@ -192,10 +195,12 @@ mod tests {
     #[test]
     fn check_starts_over_after_history_reset() {
         let mut marks = PartitionWatermarks::default();
-        marks.check_exposed(0, 1, 10, false).unwrap();
-        marks.reset_history(2);
-        marks.check_exposed(1, 2, 3, false).unwrap();
-        marks.check_exposed(0, 1, 20, false).expect("epochs before the reset are ignored");
-        assert!(marks.check_exposed(2, 3, 2, false).is_err());
+        marks.check_exposed_watermark(0, 1, 10, false).unwrap();
+        marks.forget_epochs_before(2);
+        marks.check_exposed_watermark(1, 2, 3, false).unwrap();
+        marks
+            .check_exposed_watermark(0, 1, 20, false)
+            .expect("epochs before the reset are ignored");
+        assert!(marks.check_exposed_watermark(2, 3, 2, false).is_err());
     }
 }

@@ -19,7 +19,7 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::offsets_unique_and_gapless::partition_of;
 use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
-use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
+use crate::broker::runs::{ConsecutiveEntries, RangeSet, RunLengthMap};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
@@ -32,7 +32,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 #[derive(Default)]
 struct ProducerRecords {
     /// Maps record numbers to the offsets at which they were read.
-    offsets_by_record: RangeMap<()>,
+    offsets_by_record: RunLengthMap<()>,
     /// The records that the producer abandoned.
     abandoned: RangeSet,
 }
@@ -42,7 +42,7 @@ struct PartitionProducers {
     /// The records of each idempotent producer, by client.
     records_by_client: BTreeMap<u64, ProducerRecords>,
     /// Whether a leader may have lost committed records.
-    was_history_reset: bool,
+    may_have_lost_records: bool,
 }
 
 impl ProducerRecords {
@@ -52,7 +52,7 @@ impl ProducerRecords {
         len: u64,
         offset: u64,
     ) -> Result<(), String> {
-        let result = self.offsets_by_record.insert(RangeRun {
+        let result = self.offsets_by_record.insert(ConsecutiveEntries {
             first_key,
             len,
             first_value: offset,
@@ -90,9 +90,9 @@ struct IdempotentOnce {
     partitions: PerPartition<PartitionProducers>,
     producer_ids: BTreeSet<i64>,
     /// Whether a client has read a record of an idempotent producer.
-    any_read: bool,
+    any_idempotent_read: bool,
     /// Whether a record of an idempotent producer was acknowledged.
-    any_acked: bool,
+    any_idempotent_acked: bool,
 }
 
 impl IdempotentOnce {
@@ -101,8 +101,8 @@ impl IdempotentOnce {
         let partition = get_or_default(&mut self.partitions, place);
         let idempotent = |client| partition.records_by_client.contains_key(client);
         match event {
-            RecordEvent::Read { client, .. } => self.any_read |= idempotent(client),
-            RecordEvent::Told { client, .. } => self.any_acked |= idempotent(client),
+            RecordEvent::Read { client, .. } => self.any_idempotent_read |= idempotent(client),
+            RecordEvent::Told { client, .. } => self.any_idempotent_acked |= idempotent(client),
             _ => {}
         }
         match event {
@@ -115,7 +115,7 @@ impl IdempotentOnce {
                 }
             }
             RecordEvent::Read { client, first, count, offset, .. }
-                if !partition.was_history_reset =>
+                if !partition.may_have_lost_records =>
             {
                 let records = partition.records_by_client.get_mut(client);
                 let offset = u64::try_from(*offset);
@@ -145,7 +145,7 @@ impl Check for IdempotentOnce {
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if let Some((place, _)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).was_history_reset = true;
+            get_or_default(&mut self.partitions, place).may_have_lost_records = true;
         }
         let outcome = match (fact.get(), fact.get()) {
             (Some(event), _) => self.on_record_event(event),
@@ -161,7 +161,7 @@ impl Check for IdempotentOnce {
         let why =
             if self.partitions.values().all(|partition| partition.records_by_client.is_empty()) {
                 "no producer with `idempotent = \"on\"` sent a record"
-            } else if self.any_acked && !self.any_read {
+            } else if self.any_idempotent_acked && !self.any_idempotent_read {
                 "no record of an idempotent producer was read; add a consumer or `acked_never_lost`"
             } else {
                 return CheckEvidence::default();
@@ -185,7 +185,7 @@ mod tests {
         RecordEvent::Sent { place, client, first, count, acks, idempotent, since_ns }
     }
 
-    fn abandoned_event(first: u64, count: u64) -> RecordEvent {
+    fn unknown_outcome_event(first: u64, count: u64) -> RecordEvent {
         let place = test_partition();
         let client = 7;
         let unknown = true;
@@ -194,7 +194,7 @@ mod tests {
         RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
     }
 
-    fn read_event(client: u64, first: u64, count: u64, offset: i64) -> RecordEvent {
+    fn records_read_event(client: u64, first: u64, count: u64, offset: i64) -> RecordEvent {
         let place = test_partition();
         let watermark = 0;
         let back = false;
@@ -202,7 +202,7 @@ mod tests {
     }
 
     /// Client 7 is idempotent, client 8 is not.
-    fn run_check(events: &[RecordEvent]) -> Result<(), String> {
+    fn run_check_on_events(events: &[RecordEvent]) -> Result<(), String> {
         let mut check = IdempotentOnce::default();
         let all =
             [sent_event(7, true), sent_event(8, false)].into_iter().chain(events.iter().cloned());
@@ -211,20 +211,28 @@ mod tests {
 
     #[test]
     fn rereading_records_at_same_offsets_passes() {
-        run_check(&[
-            read_event(7, 0, 5, 10),
-            read_event(7, 9, 3, 20),
-            read_event(7, 0, 5, 10),
-            read_event(7, 5, 4, 16),
+        run_check_on_events(&[
+            records_read_event(7, 0, 5, 10),
+            records_read_event(7, 9, 3, 20),
+            records_read_event(7, 0, 5, 10),
+            records_read_event(7, 5, 4, 16),
         ])
         .unwrap();
-        run_check(&[read_event(8, 0, 5, 10), read_event(8, 0, 5, 20), read_event(8, 7, 1, 3)])
-            .expect("a non-idempotent producer has no guarantee");
+        run_check_on_events(&[
+            records_read_event(8, 0, 5, 10),
+            records_read_event(8, 0, 5, 20),
+            records_read_event(8, 7, 1, 3),
+        ])
+        .expect("a non-idempotent producer has no guarantee");
     }
 
     #[test]
     fn duplicate_record_is_a_violation() {
-        let text = run_check(&[read_event(7, 0, 5, 10), read_event(7, 3, 2, 15)]).unwrap_err();
+        let text = run_check_on_events(&[
+            records_read_event(7, 0, 5, 10),
+            records_read_event(7, 3, 2, 15),
+        ])
+        .unwrap_err();
         assert_eq!(
             text,
             "t-0: the records of client 7 contain a duplicate: record 3 is at offsets 13 and 15"
@@ -233,24 +241,46 @@ mod tests {
 
     #[test]
     fn reordering_is_detected_in_either_read_order() {
-        let text = run_check(&[read_event(7, 5, 2, 10), read_event(7, 0, 5, 12)]).unwrap_err();
+        let text = run_check_on_events(&[
+            records_read_event(7, 5, 2, 10),
+            records_read_event(7, 0, 5, 12),
+        ])
+        .unwrap_err();
         assert_eq!(
             text,
             "t-0: the records of client 7 are out of order: record 4 is at offset 16, record 5 \
              at offset 10"
         );
-        assert!(run_check(&[read_event(7, 0, 5, 12), read_event(7, 5, 2, 10)]).is_err());
+        assert!(
+            run_check_on_events(&[
+                records_read_event(7, 0, 5, 12),
+                records_read_event(7, 5, 2, 10)
+            ])
+            .is_err()
+        );
     }
 
     #[test]
     fn abandoned_batch_may_arrive_late_but_only_once() {
-        run_check(&[read_event(7, 5, 2, 10), abandoned_event(0, 5), read_event(7, 0, 5, 12)])
-            .unwrap();
-        let late = [read_event(7, 5, 2, 10), abandoned_event(0, 2), read_event(7, 0, 5, 12)];
-        assert!(run_check(&late).is_err(), "only part of the range was abandoned");
+        run_check_on_events(&[
+            records_read_event(7, 5, 2, 10),
+            unknown_outcome_event(0, 5),
+            records_read_event(7, 0, 5, 12),
+        ])
+        .unwrap();
+        let late = [
+            records_read_event(7, 5, 2, 10),
+            unknown_outcome_event(0, 2),
+            records_read_event(7, 0, 5, 12),
+        ];
+        assert!(run_check_on_events(&late).is_err(), "only part of the range was abandoned");
         assert!(
-            run_check(&[abandoned_event(0, 5), read_event(7, 0, 5, 12), read_event(7, 0, 5, 22)])
-                .is_err()
+            run_check_on_events(&[
+                unknown_outcome_event(0, 5),
+                records_read_event(7, 0, 5, 12),
+                records_read_event(7, 0, 5, 22)
+            ])
+            .is_err()
         );
     }
 

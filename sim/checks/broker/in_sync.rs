@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use broker::PartitionId;
 use broker::event::BrokerEvent;
 
-use crate::broker::partition::{EpochFloor, PerPartition, get_or_default, host_of_broker};
+use crate::broker::partition::{FirstCheckedEpoch, PerPartition, get_or_default, host_of_broker};
 
 /// The ISRs and durable log ends of all partitions.
 #[derive(Default)]
@@ -25,20 +25,20 @@ struct PartitionReplicas {
     /// The first offset that is not durable, by host.
     durable_end_by_host: BTreeMap<usize, i64>,
     /// The hosts that are leaders, or were when they died.
-    leader_views: BTreeMap<usize, LeaderView>,
-    epoch_floor: EpochFloor,
+    isr_views_by_leader: BTreeMap<usize, LeaderIsrView>,
+    first_checked_epoch: FirstCheckedEpoch,
 }
 
 /// The epoch and ISR according to one leader.
-struct LeaderView {
+struct LeaderIsrView {
     epoch: i32,
     isr: Vec<i32>,
 }
 
 impl IsrTracker {
     /// Ignores epochs before `epoch`, whose leader may lack previously committed records.
-    pub(crate) fn reset_history(&mut self, place: &PartitionId, epoch: i32) {
-        get_or_default(&mut self.partitions, place).epoch_floor.raise(epoch);
+    pub(crate) fn forget_epochs_before(&mut self, place: &PartitionId, epoch: i32) {
+        get_or_default(&mut self.partitions, place).first_checked_epoch.raise(epoch);
     }
 
     /// Updates the state from an event that the broker on `host` emitted.
@@ -47,7 +47,7 @@ impl IsrTracker {
             BrokerEvent::LogOpened { place, end, .. } => {
                 let replicas = get_or_default(&mut self.partitions, place);
                 replicas.durable_end_by_host.insert(host, *end);
-                replicas.leader_views.remove(&host);
+                replicas.isr_views_by_leader.remove(&host);
             }
             BrokerEvent::Synced { place, end, .. } | BrokerEvent::Unsynced { place, end } => {
                 get_or_default(&mut self.partitions, place).durable_end_by_host.insert(host, *end);
@@ -70,11 +70,11 @@ impl IsrTracker {
             }
             BrokerEvent::LeaderBegins { place, epoch, isr, .. }
             | BrokerEvent::IsrChanged { place, epoch, isr, .. } => {
-                let leads = LeaderView { epoch: *epoch, isr: isr.clone() };
-                get_or_default(&mut self.partitions, place).leader_views.insert(host, leads);
+                let leads = LeaderIsrView { epoch: *epoch, isr: isr.clone() };
+                get_or_default(&mut self.partitions, place).isr_views_by_leader.insert(host, leads);
             }
             BrokerEvent::LeaderEnds { place, epoch } => {
-                let leads = &mut get_or_default(&mut self.partitions, place).leader_views;
+                let leads = &mut get_or_default(&mut self.partitions, place).isr_views_by_leader;
                 if leads.get(&host).is_some_and(|leads| leads.epoch == *epoch) {
                     leads.remove(&host);
                 }
@@ -99,19 +99,19 @@ impl IsrTracker {
         host: usize,
         epoch: i32,
     ) -> Option<&[i32]> {
-        let leader = self.partitions.get(place)?.leader_views.get(&host)?;
+        let leader = self.partitions.get(place)?.isr_views_by_leader.get(&host)?;
         (leader.epoch == epoch).then_some(leader.isr.as_slice())
     }
 
     /// Returns a member of the leader's ISR whose log is not durable up to `end`, with its durable
     /// log end. Hosts with corrupted disks are ignored.
-    pub(crate) fn find_lagging_replica(
+    pub(crate) fn isr_member_not_durable_to(
         &self,
         (place, host, epoch): (&PartitionId, usize, i32),
         end: i64,
         is_corrupted: impl Fn(usize) -> bool,
     ) -> Option<(i32, i64)> {
-        if !self.partitions.get(place)?.epoch_floor.includes(epoch) {
+        if !self.partitions.get(place)?.first_checked_epoch.is_checked(epoch) {
             return None;
         }
         let isr = self.leader_isr(place, host, epoch)?;
@@ -219,16 +219,16 @@ pub(crate) mod tests {
     fn lagging_replica_is_found_within_isr() {
         let tracker = tracker_with_two_replicas();
         let t = test_partition();
-        assert_eq!(tracker.find_lagging_replica((&t, 0, 3), 10, |_| false), None);
-        assert_eq!(tracker.find_lagging_replica((&t, 0, 3), 11, |_| false), Some((2, 10)));
-        assert_eq!(tracker.find_lagging_replica((&t, 0, 3), 21, |_| false), Some((1, 20)));
+        assert_eq!(tracker.isr_member_not_durable_to((&t, 0, 3), 10, |_| false), None);
+        assert_eq!(tracker.isr_member_not_durable_to((&t, 0, 3), 11, |_| false), Some((2, 10)));
+        assert_eq!(tracker.isr_member_not_durable_to((&t, 0, 3), 21, |_| false), Some((1, 20)));
         assert_eq!(
-            tracker.find_lagging_replica((&t, 0, 3), 11, |host| host == 1),
+            tracker.isr_member_not_durable_to((&t, 0, 3), 11, |host| host == 1),
             None,
             "n2's disk is corrupted"
         );
         assert_eq!(
-            tracker.find_lagging_replica((&t, 0, 4), 11, |_| false),
+            tracker.isr_member_not_durable_to((&t, 0, 4), 11, |_| false),
             None,
             "n1 is not the leader in epoch 4"
         );
@@ -250,7 +250,7 @@ pub(crate) mod tests {
     fn epochs_before_history_reset_are_ignored() {
         let mut tracker = tracker_with_two_replicas();
         let t = test_partition();
-        tracker.reset_history(&t, 4);
-        assert_eq!(tracker.find_lagging_replica((&t, 0, 3), 11, |_| false), None);
+        tracker.forget_epochs_before(&t, 4);
+        assert_eq!(tracker.isr_member_not_durable_to((&t, 0, 3), 11, |_| false), None);
     }
 }

@@ -23,7 +23,7 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::in_sync::IsrTracker;
 use crate::broker::partition::{
-    EpochFloor, PerPartition, broker_id_of_host, detect_history_reset, format_broker_names,
+    FirstCheckedEpoch, PerPartition, broker_id_of_host, detect_history_reset, format_broker_names,
     get_or_default, has_corrupted_disk, host_of_broker,
 };
 use crate::common::entry::define_invariant;
@@ -48,8 +48,8 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
 
 /// The replicas that may be in a partition's ISR.
 #[derive(Default)]
-struct PartitionIsr {
-    epoch_floor: EpochFloor,
+struct PossibleIsr {
+    first_checked_epoch: FirstCheckedEpoch,
     /// The latest epoch that a leader has started.
     latest_epoch: i32,
     /// The ISR according to the latest leader. Empty until the first leader starts.
@@ -60,7 +60,7 @@ struct PartitionIsr {
     max_watermark: i64,
 }
 
-impl PartitionIsr {
+impl PossibleIsr {
     fn on_leader_begins(
         &mut self,
         host: usize,
@@ -113,14 +113,14 @@ struct IsrRules {
     /// Whether unclean leader elections are allowed.
     allows_unclean_election: bool,
     isr_tracker: IsrTracker,
-    partitions: PerPartition<PartitionIsr>,
+    partitions: PerPartition<PossibleIsr>,
 }
 
 impl IsrRules {
-    fn reset_history(&mut self, place: &broker::PartitionId, epoch: i32) {
-        self.isr_tracker.reset_history(place, epoch);
+    fn forget_epochs_before(&mut self, place: &broker::PartitionId, epoch: i32) {
+        self.isr_tracker.forget_epochs_before(place, epoch);
         let partition = get_or_default(&mut self.partitions, place);
-        partition.epoch_floor.raise(epoch);
+        partition.first_checked_epoch.raise(epoch);
         partition.max_watermark = 0;
     }
 
@@ -135,7 +135,7 @@ impl IsrRules {
             return None;
         };
         let partition = self.partitions.get(place)?;
-        if !partition.epoch_floor.includes(*epoch) {
+        if !partition.first_checked_epoch.is_checked(*epoch) {
             return None;
         }
         let old_isr = self.isr_tracker.leader_isr(place, host, *epoch).unwrap_or(&[]);
@@ -176,8 +176,11 @@ impl IsrRules {
                  {min_isr}"
             ));
         }
-        let (broker, durable) =
-            self.isr_tracker.find_lagging_replica((place, host, *epoch), last + 1, is_corrupted)?;
+        let (broker, durable) = self.isr_tracker.isr_member_not_durable_to(
+            (place, host, *epoch),
+            last + 1,
+            is_corrupted,
+        )?;
         Some(format!(
             "acknowledged offset {last}, but in-sync replica n{broker} is durable only before \
              offset {durable}"
@@ -216,7 +219,7 @@ impl IsrRules {
             }
             BrokerEvent::Watermark { place, epoch, end, leads: true } => {
                 let partition = get_or_default(&mut self.partitions, place);
-                if partition.epoch_floor.includes(*epoch) {
+                if partition.first_checked_epoch.is_checked(*epoch) {
                     partition.max_watermark = partition.max_watermark.max(*end);
                 }
                 (place, None)
@@ -240,7 +243,7 @@ impl Check for IsrRules {
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = fact.get() else { return Ok(()) };
         if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            self.reset_history(place, epoch);
+            self.forget_epochs_before(place, epoch);
         }
         self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
     }
@@ -258,7 +261,7 @@ mod tests {
         BrokerEvent::IsrAsked { place: test_partition(), epoch, isr: isr.to_vec() }
     }
 
-    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check_on_events(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = IsrRules::default();
         let mut remaining = events.iter();
         remaining
@@ -276,7 +279,7 @@ mod tests {
             (1, log_synced_event(10)),
             (2, log_synced_event(5)),
         ];
-        run_check(&[cluster, events.to_vec()].concat())
+        run_check_on_events(&[cluster, events.to_vec()].concat())
     }
 
     #[test]

@@ -15,7 +15,9 @@ use broker::event::BrokerEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
+use crate::broker::partition::{
+    FirstCheckedEpoch, PerPartition, detect_history_reset, get_or_default,
+};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
@@ -27,11 +29,11 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 
 #[derive(Default)]
 struct PartitionEpochs {
-    epoch_floor: EpochFloor,
+    first_checked_epoch: FirstCheckedEpoch,
     /// The boot and epoch of each host that considers itself leader.
-    current_leaders: BTreeMap<usize, (u32, i32)>,
+    self_declared_leaders: BTreeMap<usize, (u32, i32)>,
     /// For each epoch, the leader's log end offset when it started, and the leader's host.
-    initial_end_offsets: BTreeMap<i32, (i64, usize)>,
+    log_end_at_epoch_start: BTreeMap<i32, (i64, usize)>,
     /// For each epoch, the last offset acknowledged with acks=all, and the host that acknowledged
     /// it.
     last_acked_offsets: BTreeMap<i32, (i64, usize)>,
@@ -45,14 +47,14 @@ impl PartitionEpochs {
         epoch: i32,
         end: i64,
     ) -> Result<(), String> {
-        self.current_leaders.insert(host, (boot, epoch));
-        if !self.epoch_floor.includes(epoch) {
+        self.self_declared_leaders.insert(host, (boot, epoch));
+        if !self.first_checked_epoch.is_checked(epoch) {
             return Ok(());
         }
-        self.initial_end_offsets.insert(epoch, (end, host));
-        let floor = self.epoch_floor;
+        self.log_end_at_epoch_start.insert(epoch, (end, host));
+        let floor = self.first_checked_epoch;
         let older =
-            self.last_acked_offsets.range(..epoch).filter(|(epoch, _)| floor.includes(**epoch));
+            self.last_acked_offsets.range(..epoch).filter(|(epoch, _)| floor.is_checked(**epoch));
         for (old, (last, leader)) in older {
             if *last >= end {
                 let leader = node_name(*leader);
@@ -72,17 +74,17 @@ impl PartitionEpochs {
         last: i64,
         acks: i16,
     ) -> Result<(), String> {
-        if self.current_leaders.get(&host) != Some(&(boot, epoch)) {
+        if self.self_declared_leaders.get(&host) != Some(&(boot, epoch)) {
             return Err(format!(
                 "acknowledged offset {last} in epoch {epoch}, in which it is not the leader"
             ));
         }
-        if acks >= 0 || !self.epoch_floor.includes(epoch) {
+        if acks >= 0 || !self.first_checked_epoch.is_checked(epoch) {
             return Ok(());
         }
         let acked = self.last_acked_offsets.entry(epoch).or_insert((last, host));
         *acked = (*acked).max((last, host));
-        for (new, (end, leader)) in self.initial_end_offsets.range(epoch + 1..) {
+        for (new, (end, leader)) in self.log_end_at_epoch_start.range(epoch + 1..) {
             if last >= *end {
                 let leader = node_name(*leader);
                 return Err(format!(
@@ -109,7 +111,8 @@ impl NoAckAfterEpochEnd {
                     .on_leader_begins(host, boot, *epoch, *end),
             ),
             BrokerEvent::LeaderEnds { place, epoch } => {
-                let leaders = &mut get_or_default(&mut self.partitions, place).current_leaders;
+                let leaders =
+                    &mut get_or_default(&mut self.partitions, place).self_declared_leaders;
                 if leaders.get(&host) == Some(&(boot, *epoch)) {
                     leaders.remove(&host);
                 }
@@ -135,7 +138,7 @@ impl Check for NoAckAfterEpochEnd {
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).epoch_floor.raise(epoch);
+            get_or_default(&mut self.partitions, place).first_checked_epoch.raise(epoch);
         }
         fact.get().map_or(Ok(()), |event| self.check_event(fact.host, fact.boot, event))
     }
@@ -146,7 +149,7 @@ mod tests {
     use super::*;
     use crate::broker::in_sync::tests::{leader_begins_event, produce_acked_event, test_partition};
 
-    fn run_check(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
+    fn run_check_on_events(events: &[(usize, u32, BrokerEvent)]) -> Result<(), String> {
         let mut check = NoAckAfterEpochEnd::default();
         let mut remaining = events.iter();
         remaining
@@ -171,7 +174,7 @@ mod tests {
             (0, 1, leader_begins_event(3, 8, &[1, 2])),
             (0, 1, produce_acked_event(3, 9, -1)),
         ];
-        run_check(&events).unwrap();
+        run_check_on_events(&events).unwrap();
     }
 
     #[test]
@@ -182,17 +185,17 @@ mod tests {
             (0, 1, produce_acked_event(1, 4, 1)),
         ];
         let text = "t-0: n1 acknowledged offset 4 in epoch 1, in which it is not the leader";
-        assert_eq!(run_check(&ended).unwrap_err(), text);
+        assert_eq!(run_check_on_events(&ended).unwrap_err(), text);
         let restarted =
             [(0, 1, leader_begins_event(1, 0, &[1])), (0, 2, produce_acked_event(1, 4, 1))];
-        assert!(run_check(&restarted).is_err());
+        assert!(run_check_on_events(&restarted).is_err());
         let late = [
             (0, 1, leader_begins_event(1, 0, &[1])),
             (0, 1, leader_begins_event(2, 0, &[1])),
             (0, 1, produce_acked_event(1, 4, 1)),
         ];
-        assert!(run_check(&late).is_err());
-        assert!(run_check(&[(0, 1, produce_acked_event(1, 4, 1))]).is_err());
+        assert!(run_check_on_events(&late).is_err());
+        assert!(run_check_on_events(&[(0, 1, produce_acked_event(1, 4, 1))]).is_err());
     }
 
     #[test]
@@ -203,7 +206,7 @@ mod tests {
             (1, 1, leader_begins_event(3, 4, &[2])),
         ];
         assert_eq!(
-            run_check(&before).unwrap_err(),
+            run_check_on_events(&before).unwrap_err(),
             "t-0: n2 begins epoch 3 with a log that ends at 4; n1 acknowledged offset 4 in epoch 1"
         );
         let after = [
@@ -212,7 +215,7 @@ mod tests {
             (0, 1, produce_acked_event(1, 4, -1)),
         ];
         assert_eq!(
-            run_check(&after).unwrap_err(),
+            run_check_on_events(&after).unwrap_err(),
             "t-0: n1 acknowledged offset 4 in epoch 1, but a later leader lacks it; n2 began \
              epoch 3 with a log that ends at 4"
         );
@@ -223,7 +226,7 @@ mod tests {
         let mut epochs = PartitionEpochs::default();
         epochs.on_leader_begins(0, 1, 1, 0).unwrap();
         epochs.on_ack((0, 1), 1, 4, -1).unwrap();
-        epochs.epoch_floor.raise(3);
+        epochs.first_checked_epoch.raise(3);
         epochs.on_leader_begins(1, 1, 3, 2).unwrap();
         epochs.on_ack((0, 1), 1, 9, -1).unwrap();
         epochs.on_ack((1, 1), 3, 2, -1).unwrap();

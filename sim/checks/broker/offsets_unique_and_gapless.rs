@@ -19,7 +19,7 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
-use crate::broker::runs::{RangeMap, RangeRun, RangeSet};
+use crate::broker::runs::{ConsecutiveEntries, RangeSet, RunLengthMap};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
@@ -41,7 +41,7 @@ struct PartitionOffsets {
     /// The next offset to be assigned, by epoch.
     next_offset_by_epoch: BTreeMap<i32, i64>,
     /// Maps each committed offset to its record number. The tag is the producing client.
-    record_by_offset: RangeMap<u64>,
+    record_by_offset: RunLengthMap<u64>,
     /// The offsets read back so far, by the reader's host.
     read_back_by_host: BTreeMap<usize, RangeSet>,
     /// Whether a leader may have lost committed records.
@@ -83,7 +83,7 @@ impl PartitionOffsets {
 
     /// Records that `count` records of `client`, numbered from `first`, are at consecutive offsets
     /// from `offset`.
-    fn record_offsets(
+    fn note_assigned_offsets(
         &mut self,
         client: u64,
         first: u64,
@@ -94,7 +94,8 @@ impl PartitionOffsets {
         if self.may_have_lost_records {
             return Ok(());
         }
-        let run = RangeRun { first_key: offset, len: count, first_value: first, tag: client };
+        let run =
+            ConsecutiveEntries { first_key: offset, len: count, first_value: first, tag: client };
         self.record_by_offset.insert(run).map_err(|conflict| {
             let show = |(client, record): (u64, u64)| format!("record {record} of client {client}");
             let at = conflict.key;
@@ -104,16 +105,16 @@ impl PartitionOffsets {
         })
     }
 
-    fn on_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
+    fn on_client_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
         match event {
             RecordEvent::Told { client, first, count, offset, acks: -1, .. } => {
-                self.record_offsets(*client, *first, *count, *offset)
+                self.note_assigned_offsets(*client, *first, *count, *offset)
             }
             RecordEvent::Read { client, first, count, offset, back, .. } => {
                 if let (true, Ok(offset)) = (*back, u64::try_from(*offset)) {
                     self.read_back_by_host.entry(host).or_default().add_range(offset, *count);
                 }
-                self.record_offsets(*client, *first, *count, *offset)
+                self.note_assigned_offsets(*client, *first, *count, *offset)
             }
             RecordEvent::ReadAll { start, end, .. } => {
                 let read = self.read_back_by_host.remove(&host).unwrap_or_default();
@@ -145,8 +146,8 @@ impl OffsetsUniqueAndGapless {
     fn check_event(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get::<RecordEvent>() {
             let place = partition_of(event);
-            let result =
-                get_or_default(&mut self.partitions, place).on_record_event(fact.host, event);
+            let result = get_or_default(&mut self.partitions, place)
+                .on_client_record_event(fact.host, event);
             return result.map_err(|why| Finding::on_host(fact.host, format!("{place}: {why}")));
         }
         let Some(
@@ -186,7 +187,7 @@ mod tests {
         test_partition,
     };
 
-    fn run_check(events: &[(usize, &dyn Event)]) -> Result<(), String> {
+    fn run_check_on_events(events: &[(usize, &dyn Event)]) -> Result<(), String> {
         let mut check = OffsetsUniqueAndGapless::default();
         let mut remaining = events.iter();
         remaining
@@ -196,7 +197,13 @@ mod tests {
             .map_err(|finding| finding.text)
     }
 
-    fn acked_event(client: u64, first: u64, count: u64, offset: i64, acks: i16) -> RecordEvent {
+    fn records_acked_event(
+        client: u64,
+        first: u64,
+        count: u64,
+        offset: i64,
+        acks: i16,
+    ) -> RecordEvent {
         RecordEvent::Told {
             place: test_partition(),
             client,
@@ -208,7 +215,13 @@ mod tests {
         }
     }
 
-    fn read_event(client: u64, first: u64, count: u64, offset: i64, back: bool) -> RecordEvent {
+    fn records_read_event(
+        client: u64,
+        first: u64,
+        count: u64,
+        offset: i64,
+        back: bool,
+    ) -> RecordEvent {
         let place = test_partition();
         let watermark = 100;
         RecordEvent::Read { place, client, first, count, offset, watermark, back }
@@ -227,19 +240,21 @@ mod tests {
             &appended_event(2, 12, 12, 8),
             &log_opened_event(12),
         ];
-        run_check(&events.map(|f| (0, f))).unwrap();
-        let gap = run_check(&[(0, &log_opened_event(10)), (0, &appended_event(1, 11, 14, 7))])
-            .unwrap_err();
+        run_check_on_events(&events.map(|f| (0, f))).unwrap();
+        let gap =
+            run_check_on_events(&[(0, &log_opened_event(10)), (0, &appended_event(1, 11, 14, 7))])
+                .unwrap_err();
         assert_eq!(gap, "t-0: n1 appends 11..=14 to a log that ends at 10");
         assert!(
-            run_check(&[(0, &log_opened_event(10)), (0, &appended_event(1, 9, 14, 7))]).is_err()
+            run_check_on_events(&[(0, &log_opened_event(10)), (0, &appended_event(1, 9, 14, 7))])
+                .is_err()
         );
     }
 
     #[test]
     fn log_continues_at_start_offset_beyond_its_end() {
         let run = |start| {
-            run_check(&[
+            run_check_on_events(&[
                 (0, &log_opened_event(10)),
                 (0, &log_start_moved_event(start)),
                 (0, &appended_event(1, 20, 24, 7)),
@@ -255,7 +270,7 @@ mod tests {
     #[test]
     fn offset_is_assigned_once_per_epoch() {
         let run = |epoch| {
-            run_check(&[
+            run_check_on_events(&[
                 (0, &log_opened_event(0)),
                 (0, &appended_event(1, 0, 4, 7)),
                 (0, &log_opened_event(2)),
@@ -268,51 +283,68 @@ mod tests {
 
     #[test]
     fn offset_holds_only_one_record() {
-        run_check(&[(5, &acked_event(5, 0, 3, 10, -1)), (6, &read_event(5, 0, 3, 10, false))])
-            .unwrap();
-        run_check(&[(5, &acked_event(5, 0, 3, 10, 1)), (6, &read_event(5, 9, 1, 10, false))])
-            .expect("acks=1");
-        run_check(&[(5, &acked_event(5, 0, 3, -1, -1)), (6, &read_event(5, 1, 1, 10, false))])
-            .expect("the acknowledgement had no offset");
-        let two =
-            run_check(&[(5, &acked_event(5, 0, 3, 10, -1)), (6, &read_event(7, 4, 2, 12, false))]);
+        run_check_on_events(&[
+            (5, &records_acked_event(5, 0, 3, 10, -1)),
+            (6, &records_read_event(5, 0, 3, 10, false)),
+        ])
+        .unwrap();
+        run_check_on_events(&[
+            (5, &records_acked_event(5, 0, 3, 10, 1)),
+            (6, &records_read_event(5, 9, 1, 10, false)),
+        ])
+        .expect("acks=1");
+        run_check_on_events(&[
+            (5, &records_acked_event(5, 0, 3, -1, -1)),
+            (6, &records_read_event(5, 1, 1, 10, false)),
+        ])
+        .expect("the acknowledgement had no offset");
+        let two = run_check_on_events(&[
+            (5, &records_acked_event(5, 0, 3, 10, -1)),
+            (6, &records_read_event(7, 4, 2, 12, false)),
+        ]);
         assert_eq!(
             two.unwrap_err(),
             "t-0: offset 12 holds record 4 of client 7; it previously held record 2 of client 5"
         );
         assert!(
-            run_check(&[(6, &read_event(5, 0, 1, 3, false)), (8, &read_event(5, 1, 1, 3, false))])
-                .is_err()
+            run_check_on_events(&[
+                (6, &records_read_event(5, 0, 1, 3, false)),
+                (8, &records_read_event(5, 1, 1, 3, false))
+            ])
+            .is_err()
         );
     }
 
     #[test]
     fn read_back_must_have_no_gap() {
-        run_check(&[
-            (6, &read_event(5, 7, 2, 0, true)),
-            (6, &read_event(4, 0, 3, 2, true)),
+        run_check_on_events(&[
+            (6, &records_read_event(5, 7, 2, 0, true)),
+            (6, &records_read_event(4, 0, 3, 2, true)),
             (6, &read_back_done_event(5)),
         ])
         .unwrap();
-        let hole = run_check(&[
-            (6, &read_event(5, 7, 2, 0, true)),
-            (6, &read_event(4, 1, 2, 3, true)),
+        let hole = run_check_on_events(&[
+            (6, &records_read_event(5, 7, 2, 0, true)),
+            (6, &records_read_event(4, 1, 2, 3, true)),
             (6, &read_back_done_event(5)),
         ]);
         assert_eq!(hole.unwrap_err(), "t-0: offset 2 of 0..5 has no record");
         assert!(
-            run_check(&[(6, &read_event(5, 7, 2, 0, true)), (7, &read_back_done_event(2))])
-                .is_err(),
+            run_check_on_events(&[
+                (6, &records_read_event(5, 7, 2, 0, true)),
+                (7, &read_back_done_event(2))
+            ])
+            .is_err(),
             "a different host read the records"
         );
-        run_check(&[(6, &read_back_done_event(0))]).expect("the partition is empty");
+        run_check_on_events(&[(6, &read_back_done_event(0))]).expect("the partition is empty");
     }
 
     #[test]
     fn offsets_may_be_reused_after_history_reset() {
         let mut offsets = PartitionOffsets::default();
-        offsets.on_record_event(6, &read_event(5, 0, 1, 3, false)).unwrap();
+        offsets.on_client_record_event(6, &records_read_event(5, 0, 1, 3, false)).unwrap();
         offsets.may_have_lost_records = true;
-        offsets.on_record_event(6, &read_event(5, 1, 1, 3, false)).unwrap();
+        offsets.on_client_record_event(6, &records_read_event(5, 1, 1, 3, false)).unwrap();
     }
 }

@@ -69,16 +69,16 @@ pub(crate) fn detect_history_reset<'a>(
 
 /// The first epoch of a partition that is still checked. Earlier epochs precede a history reset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct EpochFloor(Option<i32>);
+pub(crate) struct FirstCheckedEpoch(Option<i32>);
 
-impl EpochFloor {
+impl FirstCheckedEpoch {
     /// Raises the floor to `epoch`, unless it is already higher.
     pub(crate) fn raise(&mut self, epoch: i32) {
         self.0 = self.0.max(Some(epoch));
     }
 
     /// Whether events of `epoch` are still checked.
-    pub(crate) fn includes(self, epoch: i32) -> bool {
+    pub(crate) fn is_checked(self, epoch: i32) -> bool {
         self.0.is_none_or(|floor| epoch >= floor)
     }
 }
@@ -89,11 +89,11 @@ mod tests {
 
     #[test]
     fn epoch_floor_never_decreases() {
-        let mut floor = EpochFloor::default();
-        assert!(floor.includes(0));
+        let mut floor = FirstCheckedEpoch::default();
+        assert!(floor.is_checked(0));
         floor.raise(4);
         floor.raise(2);
-        assert!(floor.includes(4) && floor.includes(7) && !floor.includes(3));
+        assert!(floor.is_checked(4) && floor.is_checked(7) && !floor.is_checked(3));
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures consumer groups: generations; records_consumed; records_doubled (records processed \
      more than once); commits_refused",
-    make_without_argument::<GroupMetrics>,
+    make_without_argument::<ConsumerGroupMetrics>,
 );
 
 /// A set of processed offsets, stored as disjoint, non-adjacent ranges: a map from start to
@@ -53,7 +53,7 @@ impl ProcessedOffsets {
 }
 
 #[derive(Default)]
-struct GroupMetrics {
+struct ConsumerGroupMetrics {
     generation_count: u64,
     records_consumed: u64,
     records_reprocessed: u64,
@@ -61,7 +61,7 @@ struct GroupMetrics {
     processed_offsets: PerPartition<Vec<(Arc<str>, ProcessedOffsets)>>,
 }
 
-impl GroupMetrics {
+impl ConsumerGroupMetrics {
     fn on_group_event(&mut self, event: &GroupEvent) {
         match event {
             GroupEvent::Generation { .. } => self.generation_count += 1,
@@ -82,7 +82,7 @@ impl GroupMetrics {
     }
 }
 
-impl Check for GroupMetrics {
+impl Check for ConsumerGroupMetrics {
     hears!(GroupEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {

@@ -7,7 +7,7 @@
 //! `brokers`, and batches as client operations are in `latency`. For consumers, only the number of
 //! records read is measured.
 
-use broker::event::{ProducerEvent, RecordEvent};
+use broker::event::{ProducerBacklogEvent, RecordEvent};
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::event::KernelEvent;
@@ -29,7 +29,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 
 #[derive(Default)]
 struct ProducerMetrics {
-    in_flight: InFlightTracker,
+    in_flight_tracker: InFlightTracker,
     /// Records that applications submitted during the load.
     records_submitted: u64,
     /// Records that consumers read, excluding the read-back.
@@ -104,16 +104,16 @@ fn producer_metrics(flow: &InFlightTracker, submitted: u64, now: Time) -> Vec<Me
 }
 
 impl Check for ProducerMetrics {
-    hears!(KernelEvent, RecordEvent, ProducerEvent);
+    hears!(KernelEvent, RecordEvent, ProducerBacklogEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.in_flight.observe(fact, view);
+        self.in_flight_tracker.observe(fact, view);
         if let Some(RecordEvent::Read { count, back: false, .. }) = fact.get() {
             self.records_read += count;
         }
-        match fact.get().filter(|_| self.in_flight.is_load_running()) {
-            Some(ProducerEvent::Submitted { count }) => self.records_submitted += count,
-            Some(ProducerEvent::OmittedByShrunkPlan { count }) => {
+        match fact.get().filter(|_| self.in_flight_tracker.is_load_running()) {
+            Some(ProducerBacklogEvent::Submitted { count }) => self.records_submitted += count,
+            Some(ProducerBacklogEvent::OmittedByShrunkPlan { count }) => {
                 self.records_submitted = self.records_submitted.saturating_sub(*count);
             }
             _ => {}
@@ -122,7 +122,7 @@ impl Check for ProducerMetrics {
     }
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
-        let mut out = producer_metrics(&self.in_flight, self.records_submitted, view.now());
+        let mut out = producer_metrics(&self.in_flight_tracker, self.records_submitted, view.now());
         let read =
             Measure { name: "records_read", value: self.records_read, unit: MetricUnit::Count };
         out.extend((self.records_read > 0).then_some(read));

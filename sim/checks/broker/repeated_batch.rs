@@ -9,12 +9,12 @@ use broker::event::BrokerEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::counter::event_counter;
+use crate::common::counter::event_count_check;
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
     "a resent batch was acknowledged without being written a second time",
-    |a| event_counter::<BrokerEvent>(a, is_duplicate_ack),
+    |a| event_count_check::<BrokerEvent>(a, is_duplicate_ack),
 );
 
 fn is_duplicate_ack(fact: &ObservedEvent<'_>) -> bool {

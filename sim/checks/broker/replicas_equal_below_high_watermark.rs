@@ -18,7 +18,9 @@ use broker::event::BrokerEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{EpochFloor, PerPartition, detect_history_reset, get_or_default};
+use crate::broker::partition::{
+    FirstCheckedEpoch, PerPartition, detect_history_reset, get_or_default,
+};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
 
@@ -29,7 +31,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 
 /// A batch in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ChainedBatch {
+struct LoggedBatch {
     first_offset: i64,
     last_offset: i64,
     epoch: i32,
@@ -40,7 +42,7 @@ struct ChainedBatch {
 
 /// A log, or its committed prefix, as a hash chain.
 #[derive(Clone, Debug, Default)]
-struct BatchHashChain(Vec<ChainedBatch>);
+struct BatchHashChain(Vec<LoggedBatch>);
 
 impl BatchHashChain {
     fn append(&mut self, epoch: i32, first_offset: i64, last_offset: i64, crc: u32) {
@@ -48,7 +50,7 @@ impl BatchHashChain {
         for number in [first_offset as u64, last_offset as u64, epoch as u64, u64::from(crc)] {
             chain = (chain.rotate_left(23) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         }
-        self.0.push(ChainedBatch { first_offset, last_offset, epoch, crc, chain_hash: chain });
+        self.0.push(LoggedBatch { first_offset, last_offset, epoch, crc, chain_hash: chain });
     }
 
     /// Counts the batches that end before offset `end`.
@@ -73,7 +75,7 @@ impl BatchHashChain {
 
 #[derive(Default)]
 struct ReplicaLogs {
-    epoch_floor: EpochFloor,
+    first_checked_epoch: FirstCheckedEpoch,
     by_host: BTreeMap<usize, BatchHashChain>,
     /// The committed prefix of the log.
     committed_prefix: BatchHashChain,
@@ -84,8 +86,8 @@ struct ReplicaLogs {
 }
 
 impl ReplicaLogs {
-    fn reset_history(&mut self, epoch: i32) {
-        self.epoch_floor.raise(epoch);
+    fn forget_epochs_before(&mut self, epoch: i32) {
+        self.first_checked_epoch.raise(epoch);
         self.committed_prefix = BatchHashChain::default();
         self.watermark_by_epoch.clear();
     }
@@ -93,7 +95,7 @@ impl ReplicaLogs {
     /// Checks a broker's log when its high watermark reaches `end`, and extends the committed
     /// prefix.
     fn on_watermark(&mut self, host: usize, epoch: i32, end: i64) -> Result<(), String> {
-        if !self.epoch_floor.includes(epoch) {
+        if !self.first_checked_epoch.is_checked(epoch) {
             return Ok(());
         }
         let watermark = self.watermark_by_epoch.entry(epoch).or_default();
@@ -108,7 +110,7 @@ impl ReplicaLogs {
                 .clone()
                 .find(|(a, b)| a.chain_hash != b.chain_hash)
                 .expect("the hashes differ, so some batch differs");
-            let show = |b: &ChainedBatch| {
+            let show = |b: &LoggedBatch| {
                 format!("{}..={} of epoch {}", b.first_offset, b.last_offset, b.epoch)
             };
             return Err(format!(
@@ -230,7 +232,7 @@ impl Check for ReplicasEqualBelowHighWatermark {
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).reset_history(epoch);
+            get_or_default(&mut self.partitions, place).forget_epochs_before(epoch);
         }
         fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
     }
@@ -244,7 +246,7 @@ mod tests {
         watermark_event,
     };
 
-    fn run_check(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
+    fn run_check_on_events(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
         let mut check = ReplicasEqualBelowHighWatermark::default();
         let result = events.iter().try_for_each(|(host, event)| check.check_event(*host, event));
         result.map_err(|finding| finding.text)
@@ -262,7 +264,7 @@ mod tests {
     }
 
     fn run_check_after_setup(events: &[(usize, BrokerEvent)]) -> Result<(), String> {
-        run_check(&[setup_events(), events.to_vec()].concat())
+        run_check_on_events(&[setup_events(), events.to_vec()].concat())
     }
 
     #[test]
@@ -363,7 +365,7 @@ mod tests {
         for (host, event) in setup_events() {
             logs.on_broker_event(host, &event).unwrap();
         }
-        logs.reset_history(3);
+        logs.forget_epochs_before(3);
         logs.on_broker_event(0, &log_truncated_event(0, 3)).unwrap();
         logs.on_broker_event(1, &watermark_event(1, 5))
             .expect("epochs before the reset are ignored");

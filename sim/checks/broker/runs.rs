@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 
 /// A run-length encoded map from integer keys to tagged integer values.
 #[derive(Clone, Debug)]
-pub(crate) struct RangeMap<T> {
+pub(crate) struct RunLengthMap<T> {
     /// The runs, by their first key.
-    runs: BTreeMap<u64, RangeRun<T>>,
+    runs: BTreeMap<u64, ConsecutiveEntries<T>>,
 }
 
 /// `len` consecutive keys that map to consecutive values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RangeRun<T> {
+pub(crate) struct ConsecutiveEntries<T> {
     /// The first key.
     pub(crate) first_key: u64,
     /// The number of keys.
@@ -39,7 +39,7 @@ pub(crate) struct InsertConflict<T> {
     pub(crate) rejected: (T, u64),
 }
 
-impl<T> RangeRun<T> {
+impl<T> ConsecutiveEntries<T> {
     /// Returns the key after the last one.
     pub(crate) fn end_key(&self) -> u64 {
         self.first_key + self.len
@@ -47,7 +47,7 @@ impl<T> RangeRun<T> {
 
     /// Returns the first key and the length of the part of the run whose values are at least
     /// `value`.
-    fn keys_with_value_at_least(&self, value: u64) -> (u64, u64) {
+    fn key_span_from_value(&self, value: u64) -> (u64, u64) {
         let before = value.saturating_sub(self.first_value).min(self.len);
         (self.first_key + before, self.len - before)
     }
@@ -58,15 +58,15 @@ impl<T> RangeRun<T> {
     }
 }
 
-impl<T> Default for RangeMap<T> {
-    fn default() -> RangeMap<T> {
-        RangeMap { runs: BTreeMap::new() }
+impl<T> Default for RunLengthMap<T> {
+    fn default() -> RunLengthMap<T> {
+        RunLengthMap { runs: BTreeMap::new() }
     }
 }
 
-impl<T: Copy + Eq> RangeMap<T> {
+impl<T: Copy + Eq> RunLengthMap<T> {
     /// Inserts a run. Fails if one of its keys already has a different value or tag.
-    pub(crate) fn insert(&mut self, run: RangeRun<T>) -> Result<(), InsertConflict<T>> {
+    pub(crate) fn insert(&mut self, run: ConsecutiveEntries<T>) -> Result<(), InsertConflict<T>> {
         if run.len == 0 {
             return Ok(());
         }
@@ -126,8 +126,9 @@ impl<T: Copy + Eq> RangeMap<T> {
     pub(crate) fn count_missing(&self, first: u64, len: u64) -> u64 {
         let end = first + len;
         let from = self.runs.range(..=first).next_back().map_or(first, |(first, _)| *first);
-        let overlap =
-            |run: &RangeRun<T>| run.end_key().min(end).saturating_sub(run.first_key.max(first));
+        let overlap = |run: &ConsecutiveEntries<T>| {
+            run.end_key().min(end).saturating_sub(run.first_key.max(first))
+        };
         len - self.runs.range(from..end).map(|(_, run)| overlap(run)).sum::<u64>()
     }
 
@@ -141,7 +142,7 @@ impl<T: Copy + Eq> RangeMap<T> {
     }
 
     /// Returns the run that contains `key`, the previous run and the next run.
-    pub(crate) fn run_and_neighbors(&self, key: u64) -> [Option<RangeRun<T>>; 3] {
+    pub(crate) fn run_and_neighbors(&self, key: u64) -> [Option<ConsecutiveEntries<T>>; 3] {
         let containing = self.runs.range(..=key).next_back().map(|(_, run)| *run);
         let Some(containing) = containing.filter(|run| key < run.end_key()) else {
             return [None; 3];
@@ -152,18 +153,18 @@ impl<T: Copy + Eq> RangeMap<T> {
     }
 
     /// Iterates over the runs in key order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &RangeRun<T>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &ConsecutiveEntries<T>> {
         self.runs.values()
     }
 }
 
 /// A set of integers: a map whose values are unused.
-pub(crate) type RangeSet = RangeMap<()>;
+pub(crate) type RangeSet = RunLengthMap<()>;
 
-impl RangeMap<()> {
+impl RunLengthMap<()> {
     /// Adds `first..first + len` to the set.
     pub(crate) fn add_range(&mut self, first_key: u64, len: u64) {
-        self.insert(RangeRun { first_key, len, first_value: first_key, tag: () })
+        self.insert(ConsecutiveEntries { first_key, len, first_value: first_key, tag: () })
             .expect("a set maps each key to itself, so it has no conflicts");
     }
 
@@ -176,7 +177,7 @@ impl RangeMap<()> {
     ) -> (Option<u64>, u64) {
         let empty = RangeSet::default();
         let set = set.unwrap_or(&empty);
-        let runs = || self.iter().map(|run| run.keys_with_value_at_least(min_value));
+        let runs = || self.iter().map(|run| run.key_span_from_value(min_value));
         let first = runs().find_map(|(first, len)| set.first_missing(first, len));
         (first, runs().map(|(first, len)| set.count_missing(first, len)).sum())
     }
@@ -190,46 +191,50 @@ mod tests {
 
     use super::*;
 
-    fn range_run(first_key: u64, len: u64, to: u64) -> RangeRun<u8> {
-        RangeRun { first_key, len, first_value: to, tag: 0 }
+    fn consecutive_entries(first_key: u64, len: u64, to: u64) -> ConsecutiveEntries<u8> {
+        ConsecutiveEntries { first_key, len, first_value: to, tag: 0 }
     }
 
     #[test]
     fn suffix_starts_at_any_value() {
         let suffixes = [0, 100, 103, 104, 200]
-            .map(|value| range_run(7, 4, 100).keys_with_value_at_least(value));
+            .map(|value| consecutive_entries(7, 4, 100).key_span_from_value(value));
         assert_eq!(suffixes, [(7, 4), (7, 4), (10, 1), (11, 0), (11, 0)]);
     }
 
     #[test]
     fn adjacent_runs_are_merged() {
-        let mut runs = RangeMap::default();
+        let mut runs = RunLengthMap::default();
         for batch in [3, 0, 1, 2, 1] {
-            runs.insert(range_run(10 * batch, 10, 100 + 10 * batch)).unwrap();
+            runs.insert(consecutive_entries(10 * batch, 10, 100 + 10 * batch)).unwrap();
         }
-        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [range_run(0, 40, 100)]);
+        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [consecutive_entries(0, 40, 100)]);
     }
 
     #[test]
     fn conflicting_value_is_rejected_and_changes_nothing() {
-        let mut runs = RangeMap::default();
-        runs.insert(range_run(10, 10, 110)).unwrap();
-        let conflict = runs.insert(range_run(15, 10, 116)).unwrap_err();
+        let mut runs = RunLengthMap::default();
+        runs.insert(consecutive_entries(10, 10, 110)).unwrap();
+        let conflict = runs.insert(consecutive_entries(15, 10, 116)).unwrap_err();
         assert_eq!(conflict, InsertConflict { key: 15, existing: (0, 115), rejected: (0, 116) });
-        let tagged = RangeRun { tag: 1, ..range_run(5, 6, 105) };
+        let tagged = ConsecutiveEntries { tag: 1, ..consecutive_entries(5, 6, 105) };
         assert_eq!(runs.insert(tagged).unwrap_err().key, 10);
-        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [range_run(10, 10, 110)]);
+        assert_eq!(runs.iter().copied().collect::<Vec<_>>(), [consecutive_entries(10, 10, 110)]);
     }
 
     #[test]
     fn around_returns_neighbouring_runs() {
-        let mut runs = RangeMap::default();
+        let mut runs = RunLengthMap::default();
         for (first, to) in [(0, 0), (5, 50), (9, 40)] {
-            runs.insert(range_run(first, 2, to)).unwrap();
+            runs.insert(consecutive_entries(first, 2, to)).unwrap();
         }
         assert_eq!(
             runs.run_and_neighbors(6),
-            [Some(range_run(5, 2, 50)), Some(range_run(0, 2, 0)), Some(range_run(9, 2, 40))]
+            [
+                Some(consecutive_entries(5, 2, 50)),
+                Some(consecutive_entries(0, 2, 0)),
+                Some(consecutive_entries(9, 2, 40))
+            ]
         );
         assert_eq!(runs.run_and_neighbors(7), [None; 3]);
     }
@@ -240,10 +245,10 @@ mod tests {
         fn range_map_matches_a_plain_map(
             puts in prop::collection::vec((0u64..40, 1u64..6, 0u64..3, 0u8..2), 1..60),
         ) {
-            let mut runs = RangeMap::default();
+            let mut runs = RunLengthMap::default();
             let mut plain: BTreeMap<u64, (u8, u64)> = BTreeMap::new();
             for (first_key, len, shift, tag) in puts {
-                let run = RangeRun { first_key, len, first_value: first_key + 100 * shift, tag };
+                let run = ConsecutiveEntries { first_key, len, first_value: first_key + 100 * shift, tag };
                 let image = |n: u64| (tag, n + 100 * shift);
                 let conflicts = |n: &u64| plain.get(n).is_some_and(|is| *is != image(*n));
                 let first_conflict = (first_key..first_key + len).find(conflicts);
@@ -254,8 +259,8 @@ mod tests {
                     }
                     Err(clash) => prop_assert_eq!(first_conflict, Some(clash.key)),
                 }
-                let each = |r: &RangeRun<u8>| {
-                    let RangeRun { first_key, len, first_value: to, tag } = *r;
+                let each = |r: &ConsecutiveEntries<u8>| {
+                    let ConsecutiveEntries { first_key, len, first_value: to, tag } = *r;
                     (0..len).map(move |i| (first_key + i, (tag, to + i)))
                 };
                 let all = runs.iter().flat_map(each);

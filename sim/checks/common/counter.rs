@@ -15,21 +15,21 @@ struct EventCounter<S> {
     predicate: S,
     /// Whether the final fault has begun. Later events result from neither a planned fault nor the
     /// workload.
-    is_after_final_fault: bool,
+    has_final_fault_begun: bool,
     count: u64,
 }
 
 /// Creates a check that counts the kernel events and events of type `E` that match `predicate`. The
 /// check takes no argument.
-pub(crate) fn event_counter<E: Event>(
+pub(crate) fn event_count_check<E: Event>(
     argument: Option<&str>,
     predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
 ) -> Result<Box<dyn Check>, String> {
-    event_counter_except::<E>(argument, |_| false, predicate)
+    event_count_check_except::<E>(argument, |_| false, predicate)
 }
 
-/// Like [`event_counter`], with `ignores` as the check's [`Check::ignores`].
-pub(crate) fn event_counter_except<E: Event>(
+/// Like [`event_count_check`], with `ignores` as the check's [`Check::ignores`].
+pub(crate) fn event_count_check_except<E: Event>(
     argument: Option<&str>,
     ignores: fn(&dyn Event) -> bool,
     predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
@@ -40,15 +40,15 @@ pub(crate) fn event_counter_except<E: Event>(
         event_types,
         is_ignored_fn: ignores,
         predicate,
-        is_after_final_fault: false,
+        has_final_fault_begun: false,
         count: 0,
     }))
 }
 
 impl<S: FnMut(&ObservedEvent<'_>) -> bool> EventCounter<S> {
     fn record(&mut self, fact: &ObservedEvent<'_>) {
-        self.is_after_final_fault |= starts_phase(fact, "blackout");
-        self.count += u64::from(!self.is_after_final_fault && (self.predicate)(fact));
+        self.has_final_fault_begun |= starts_phase(fact, "blackout");
+        self.count += u64::from(!self.has_final_fault_begun && (self.predicate)(fact));
     }
 }
 
@@ -84,7 +84,7 @@ pub(crate) mod tests {
             event_types: &[],
             is_ignored_fn: |_| false,
             predicate,
-            is_after_final_fault: false,
+            has_final_fault_begun: false,
             count: 0,
         };
         for (host, event) in events {

@@ -18,40 +18,40 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures health: 3 (excellent), 2 (good) or 1 (poor), by the rules of the report \
      `datastreamer`",
-    make_without_argument::<GridHealth>,
+    make_without_argument::<GridHealthMetrics>,
 );
 
 /// The grade is poor above this number of lease update failures, or of repeated appends.
 const GOOD_GRADE_FAILURES_MAX: u64 = 100;
-/// A checkpoint is slow below this speed in bytes per second, given `REFERENCE_MEMORY_BYTES` bytes
+/// A checkpoint is slow below this speed in bytes per second, given `SPEED_BASIS_MEMORY_BYTES` bytes
 /// of memory.
 const CHECKPOINT_BYTES_PER_SEC_MIN: u64 = 10_000_000;
-const REFERENCE_MEMORY_BYTES: u64 = 130_048 * 16 * 1024;
+const SPEED_BASIS_MEMORY_BYTES: u64 = 130_048 * 16 * 1024;
 
 #[derive(Default)]
-struct GridHealth {
+struct GridHealthMetrics {
     has_grid_events: bool,
     /// The size of a node's memory, in pages.
-    memory_page_count: u64,
+    memory_capacity_pages: u64,
     failed_lease_updates: u64,
     /// Whether any lease update had an unknown outcome.
     has_unknown_lease_update: bool,
-    repeated_appends: u64,
+    resent_raft_appends: u64,
     checkpoint_count: u64,
     slow_checkpoint_count: u64,
 }
 
-impl GridHealth {
-    fn record(&mut self, event: &GridEvent) {
+impl GridHealthMetrics {
+    fn record_event(&mut self, event: &GridEvent) {
         self.has_grid_events = true;
         match event {
             GridEvent::LeaseOutdated => self.failed_lease_updates += 1,
             GridEvent::LeaseFailed => self.has_unknown_lease_update = true,
-            GridEvent::CheckpointStarted { memory, .. } => self.memory_page_count = *memory,
+            GridEvent::CheckpointStarted { memory, .. } => self.memory_capacity_pages = *memory,
             GridEvent::CheckpointFinished { pages, total_ns, .. } => {
                 let threshold = u128::from(CHECKPOINT_BYTES_PER_SEC_MIN) * u128::from(*total_ns);
-                let bytes = u128::from(*pages) * u128::from(REFERENCE_MEMORY_BYTES)
-                    / u128::from(self.memory_page_count.max(1));
+                let bytes = u128::from(*pages) * u128::from(SPEED_BASIS_MEMORY_BYTES)
+                    / u128::from(self.memory_capacity_pages.max(1));
                 self.checkpoint_count += 1;
                 self.slow_checkpoint_count += u64::from(bytes * 1_000_000_000 < threshold);
             }
@@ -64,7 +64,7 @@ impl GridHealth {
         match self.failed_lease_updates {
             _ if slow
                 || self.has_unknown_lease_update
-                || self.repeated_appends > GOOD_GRADE_FAILURES_MAX =>
+                || self.resent_raft_appends > GOOD_GRADE_FAILURES_MAX =>
             {
                 1
             }
@@ -75,14 +75,14 @@ impl GridHealth {
     }
 }
 
-impl Check for GridHealth {
+impl Check for GridHealthMetrics {
     hears!(GridEvent, RaftEvent; no entries);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
-            self.record(event);
+            self.record_event(event);
         } else if let Some(RaftEvent::AppendRepeated { .. }) = fact.get() {
-            self.repeated_appends += 1;
+            self.resent_raft_appends += 1;
         }
         Ok(())
     }
@@ -98,12 +98,13 @@ mod tests {
     use super::*;
 
     fn health_grade_for(failures: u64, repeated: u64, seconds: u64) -> u64 {
-        let mut check = GridHealth { repeated_appends: repeated, ..GridHealth::default() };
-        (0..failures).for_each(|_| check.record(&GridEvent::LeaseOutdated));
+        let mut check =
+            GridHealthMetrics { resent_raft_appends: repeated, ..GridHealthMetrics::default() };
+        (0..failures).for_each(|_| check.record_event(&GridEvent::LeaseOutdated));
         let memory = 130_048;
         let reason = "timeout";
-        check.record(&GridEvent::CheckpointStarted { pages: 97_536, memory, reason });
-        check.record(&GridEvent::CheckpointFinished {
+        check.record_event(&GridEvent::CheckpointStarted { pages: 97_536, memory, reason });
+        check.record_event(&GridEvent::CheckpointFinished {
             pages: 97_536,
             mark_ns: 0,
             log_ns: 0,
@@ -132,8 +133,8 @@ mod tests {
             ],
             [1, 1, 1]
         );
-        let mut check = GridHealth::default();
-        check.record(&GridEvent::LeaseFailed);
+        let mut check = GridHealthMetrics::default();
+        check.record_event(&GridEvent::LeaseFailed);
         assert_eq!(check.grade(), 1);
     }
 }

@@ -24,11 +24,11 @@ struct GridLeaseMetrics {
     has_grid_events: bool,
     failed_updates: u64,
     slow_updates: u64,
-    longest_update: Time,
+    longest_update_ns: Time,
     expired_leases: u64,
     primary_changes: u64,
     peers_unavailable_warnings: u64,
-    repeated_appends: u64,
+    append_resend_warnings: u64,
     warnings: u64,
 }
 
@@ -38,7 +38,7 @@ impl GridLeaseMetrics {
             logger_and_severity(event).is_some_and(|(_, severity)| severity == Severity::Warn);
         let event: &dyn Any = event;
         let Some(event) = event.downcast_ref::<GridEvent>() else {
-            self.repeated_appends += u64::from(is_warning);
+            self.append_resend_warnings += u64::from(is_warning);
             self.warnings += u64::from(is_warning);
             return;
         };
@@ -48,7 +48,7 @@ impl GridLeaseMetrics {
         self.warnings += u64::from(is_warning && !is_startup);
         match event {
             GridEvent::LeaseAsked { took_ns, .. } => {
-                self.longest_update = self.longest_update.max(*took_ns)
+                self.longest_update_ns = self.longest_update_ns.max(*took_ns)
             }
             GridEvent::LeaseOutdated => self.failed_updates += 1,
             GridEvent::LeaseSlow { .. } => self.slow_updates += 1,
@@ -66,13 +66,13 @@ impl GridLeaseMetrics {
             count("lease_slow", self.slow_updates),
             Measure {
                 name: "lease_update_max",
-                value: self.longest_update,
+                value: self.longest_update_ns,
                 unit: MetricUnit::Time,
             },
             count("leases_expired", self.expired_leases),
             count("primary_changes", self.primary_changes),
             count("peers_unavailable", self.peers_unavailable_warnings),
-            count("appends_repeated", self.repeated_appends),
+            count("appends_repeated", self.append_resend_warnings),
             count("warnings", self.warnings),
         ]
     }

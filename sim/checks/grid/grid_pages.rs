@@ -32,15 +32,15 @@ struct NodePersistenceStats {
 /// A finished checkpoint.
 struct FinishedCheckpoint {
     pages: u64,
-    fsync_time: Time,
-    total_time: Time,
+    fsync_duration_ns: Time,
+    total_duration_ns: Time,
 }
 
 impl FinishedCheckpoint {
     /// The write speed in bytes per second.
     fn bytes_per_second(&self) -> u64 {
         let bytes = u128::from(self.pages * PAGE_BYTES) * 1_000_000_000;
-        u64::try_from(bytes / u128::from(self.total_time.max(1))).unwrap_or(u64::MAX)
+        u64::try_from(bytes / u128::from(self.total_duration_ns.max(1))).unwrap_or(u64::MAX)
     }
 }
 
@@ -61,8 +61,8 @@ impl PageMemoryMetrics {
                 node.longest_checkpoint = node.longest_checkpoint.max(*total_ns);
                 self.checkpoints.push(FinishedCheckpoint {
                     pages: *pages,
-                    fsync_time: *sync_ns,
-                    total_time: *total_ns,
+                    fsync_duration_ns: *sync_ns,
+                    total_duration_ns: *total_ns,
                 });
             }
             GridEvent::LogFlushed { .. } => node.log_flush_count += 1,
@@ -95,9 +95,10 @@ impl PageMemoryMetrics {
         range(["checkpoint_pages_min", "checkpoint_pages_max"], MetricUnit::Count, pages);
         let speeds = &mut done.clone().map(FinishedCheckpoint::bytes_per_second);
         range(["checkpoint_speed_min", "checkpoint_speed_max"], MetricUnit::Bytes, speeds);
-        let (sync, total) =
-            done.clone().fold((0, 0), |(s, t), d| (s + d.fsync_time, t + d.total_time));
-        if let Some(longest) = done.map(|d| d.total_time).max() {
+        let (sync, total) = done
+            .clone()
+            .fold((0, 0), |(s, t), d| (s + d.fsync_duration_ns, t + d.total_duration_ns));
+        if let Some(longest) = done.map(|d| d.total_duration_ns).max() {
             out.push(metric("checkpoint_max", longest, MetricUnit::Time));
             let slowest =
                 self.nodes.values().map(|n| n.longest_checkpoint).min().unwrap_or_default();

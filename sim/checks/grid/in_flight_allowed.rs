@@ -3,7 +3,7 @@
 //! seen. Rows in incomplete batches count too. Clients that do not stream are not checked. Source:
 //! the formula in the report `datastreamer`.
 
-use grid::stream::LoadClientEvent;
+use grid::stream::TableLoaderEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
@@ -17,9 +17,9 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 #[derive(Default)]
 struct RowsInFlightBounded;
 
-fn check_rows_in_flight(host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
+fn check_rows_in_flight(host: usize, event: &TableLoaderEvent) -> Result<(), Finding> {
     match event {
-        LoadClientEvent::Enlisted { in_flight, allowed, .. } if in_flight > allowed => {
+        TableLoaderEvent::Enlisted { in_flight, allowed, .. } if in_flight > allowed => {
             Err(Finding::on_host(
                 host,
                 format!("{in_flight} rows are in flight; the limit is {allowed}"),
@@ -30,7 +30,7 @@ fn check_rows_in_flight(host: usize, event: &LoadClientEvent) -> Result<(), Find
 }
 
 impl Check for RowsInFlightBounded {
-    hears!(LoadClientEvent);
+    hears!(TableLoaderEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         fact.get().map_or(Ok(()), |event| check_rows_in_flight(fact.host, event))
@@ -43,8 +43,12 @@ mod tests {
 
     #[test]
     fn rows_in_flight_may_reach_but_not_exceed_limit() {
-        let event =
-            |in_flight| LoadClientEvent::Enlisted { partition: 0, rows: 5, in_flight, allowed: 50 };
+        let event = |in_flight| TableLoaderEvent::Enlisted {
+            partition: 0,
+            rows: 5,
+            in_flight,
+            allowed: 50,
+        };
         check_rows_in_flight(5, &event(50)).unwrap();
         assert!(check_rows_in_flight(5, &event(51)).is_err());
     }

@@ -13,11 +13,11 @@ use crate::common::node::node_name;
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a partition's indexes contain each row of its table exactly once, and rows match what was \
      sent",
-    make_without_argument::<IndexConsistent>,
+    make_without_argument::<IndexConsistentCheck>,
 );
 
 #[derive(Default)]
-struct IndexConsistent {
+struct IndexConsistentCheck {
     /// Whether any partition was scanned.
     has_scanned_partition: bool,
 }
@@ -37,7 +37,7 @@ fn check_scan_mismatches(host: usize, event: &GridEvent) -> Result<(), Finding> 
     }
 }
 
-impl Check for IndexConsistent {
+impl Check for IndexConsistentCheck {
     hears!(GridEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {

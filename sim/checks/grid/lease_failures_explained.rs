@@ -23,7 +23,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_invariant;
 
 /// The default interval between runs of the lease updater.
-pub(crate) const DEFAULT_UPDATE_INTERVAL_NS: u64 = 500_000_000;
+pub(crate) const DEFAULT_UPDATER_PERIOD_NS: u64 = 500_000_000;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "one lease update fails for every 500 ms (or the interval in parentheses) that a successful \
@@ -32,12 +32,12 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 );
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let update_interval_ns =
-        argument.map_or(Ok(DEFAULT_UPDATE_INTERVAL_NS), |text| parse_duration(text).map(nanos))?;
-    if update_interval_ns == 0 {
+    let updater_period_ns =
+        argument.map_or(Ok(DEFAULT_UPDATER_PERIOD_NS), |text| parse_duration(text).map(nanos))?;
+    if updater_period_ns == 0 {
         return Err("the update interval must be greater than 0".into());
     }
-    Ok(Box::new(LeaseFailuresExplained { update_interval_ns, ..LeaseFailuresExplained::default() }))
+    Ok(Box::new(LeaseFailuresExplained { updater_period_ns, ..LeaseFailuresExplained::default() }))
 }
 
 /// One lease update request.
@@ -48,27 +48,27 @@ struct LeaseUpdate {
     /// When the response arrived or the update was known to have succeeded, whichever is later.
     ended_at: Time,
     /// The time until the node saw the updated leases, or `None` if the update failed.
-    visible_after_ns: Option<u64>,
+    visibility_delay_ns: Option<u64>,
     /// Whether the outcome is unknown.
     is_outcome_unknown: bool,
 }
 
 #[derive(Default)]
 struct LeaseFailuresExplained {
-    update_interval_ns: u64,
+    updater_period_ns: u64,
     updates: Vec<LeaseUpdate>,
     /// The times at which the metastorage elected a leader.
-    election_times: Vec<Time>,
+    meta_leader_elected_at: Vec<Time>,
 }
 
 /// Returns the interval from start to visibility of each successful update. Requests can be
 /// reordered in the network, so that a later one succeeds. Its interval then starts with the
 /// earliest request that was still pending.
-fn success_intervals(updates: &[LeaseUpdate]) -> Vec<[Time; 2]> {
+fn successful_update_spans(updates: &[LeaseUpdate]) -> Vec<[Time; 2]> {
     let mut last_visible = 0;
     let mut intervals = Vec::new();
     for (n, update) in updates.iter().enumerate() {
-        let Some(known_ns) = update.visible_after_ns else { continue };
+        let Some(known_ns) = update.visibility_delay_ns else { continue };
         let since = updates[..n].iter().rev().take_while(|other| other.started_at >= last_visible);
         let pending = since.filter(|other| other.ended_at >= update.started_at).last();
         intervals.push([pending.unwrap_or(update).started_at, update.started_at + known_ns]);
@@ -99,7 +99,7 @@ impl LeaseFailuresExplained {
             host,
             started_at: from,
             ended_at: to,
-            visible_after_ns: known_ns,
+            visibility_delay_ns: known_ns,
             is_outcome_unknown: false,
         });
     }
@@ -122,7 +122,8 @@ impl LeaseFailuresExplained {
             let stall = &updates[start..next];
             let is_checkable =
                 |update: &LeaseUpdate| !update.is_outcome_unknown && update.host == stall[0].host;
-            let had_election = self.election_times.iter().any(|at| (before..=end).contains(at));
+            let had_election =
+                self.meta_leader_elected_at.iter().any(|at| (before..=end).contains(at));
             if !had_election && stall.iter().all(is_checkable) {
                 checkable.extend_from_slice(stall);
             }
@@ -134,13 +135,13 @@ impl LeaseFailuresExplained {
     fn check_failure_count(&self) -> Result<(), Finding> {
         let updates = self.checkable_updates();
         let failed =
-            updates.iter().filter(|update| update.visible_after_ns.is_none()).count() as u64;
-        let stalls = merge_into_stalls(success_intervals(&updates).into_iter());
+            updates.iter().filter(|update| update.visibility_delay_ns.is_none()).count() as u64;
+        let stalls = merge_into_stalls(successful_update_spans(&updates).into_iter());
         let expected_failures = |interval: Time| -> u64 {
             stalls.iter().map(|(ns, count)| (ns / interval + 1).saturating_sub(*count)).sum()
         };
-        let min = expected_failures(self.update_interval_ns + self.update_interval_ns / 20);
-        let max = expected_failures(self.update_interval_ns);
+        let min = expected_failures(self.updater_period_ns + self.updater_period_ns / 20);
+        let max = expected_failures(self.updater_period_ns);
         if (min..=max).contains(&failed) {
             return Ok(());
         }
@@ -167,7 +168,7 @@ impl Check for LeaseFailuresExplained {
                 .expect("the update was recorded")
                 .is_outcome_unknown = true;
         } else if let Some(RaftEvent::Leader { group: META_GROUP_ID, .. }) = fact.get() {
-            self.election_times.push(fact.at);
+            self.meta_leader_elected_at.push(fact.at);
         }
         Ok(())
     }
@@ -185,7 +186,7 @@ mod tests {
 
     fn empty_fixture() -> LeaseFailuresExplained {
         LeaseFailuresExplained {
-            update_interval_ns: DEFAULT_UPDATE_INTERVAL_NS,
+            updater_period_ns: DEFAULT_UPDATER_PERIOD_NS,
             ..LeaseFailuresExplained::default()
         }
     }
@@ -241,13 +242,13 @@ mod tests {
         unknown.updates[0].is_outcome_unknown = true;
         assert!(unknown.check_failure_count().is_ok() && unknown.checkable_updates().len() == 2);
         let mut with_election = fixture_with_updates(&updates);
-        with_election.election_times.push(900 * MS);
+        with_election.meta_leader_elected_at.push(900 * MS);
         assert!(
             with_election.check_failure_count().is_ok()
                 && with_election.checkable_updates().len() == 2
         );
         let mut wrong = fixture_with_updates(&[(1_000, 20, false), (5_000, 20, false)]);
-        wrong.election_times.push(900 * MS);
+        wrong.meta_leader_elected_at.push(900 * MS);
         assert!(wrong.check_failure_count().is_err());
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use grid::stream::LoadClientEvent;
+use grid::stream::TableLoaderEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, TestMistakeKind};
@@ -37,17 +37,17 @@ struct PartitionRowCounts {
 }
 
 impl RowsReadable {
-    fn update_row_counts(&mut self, event: &LoadClientEvent) {
+    fn update_row_counts(&mut self, event: &TableLoaderEvent) {
         match event {
-            LoadClientEvent::Over { partition, rows, done: true, .. } => {
+            TableLoaderEvent::Over { partition, rows, done: true, .. } => {
                 self.partitions.entry(*partition).or_default().acked += rows;
             }
-            LoadClientEvent::Compared { partition, .. } => {
+            TableLoaderEvent::Compared { partition, .. } => {
                 let rows = self.partitions.entry(*partition).or_default();
                 rows.acked_at_last_read_attempt = rows.acked;
                 rows.acked_at_last_read = rows.acked;
             }
-            LoadClientEvent::Unread { partition } => {
+            TableLoaderEvent::Unread { partition } => {
                 let rows = self.partitions.entry(*partition).or_default();
                 rows.acked_at_last_read_attempt = rows.acked;
             }
@@ -84,11 +84,11 @@ impl RowsReadable {
         }
     }
 
-    fn check_event(&mut self, host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
+    fn check_event(&mut self, host: usize, event: &TableLoaderEvent) -> Result<(), Finding> {
         self.update_row_counts(event);
         match event {
-            LoadClientEvent::Loaded { .. } => self.is_load_complete = true,
-            LoadClientEvent::Unread { partition } if self.is_load_complete => {
+            TableLoaderEvent::Loaded { .. } => self.is_load_complete = true,
+            TableLoaderEvent::Unread { partition } if self.is_load_complete => {
                 return Err(Finding::on_host(
                     host,
                     format!("partition {partition} cannot be read"),
@@ -100,8 +100,8 @@ impl RowsReadable {
     }
 }
 
-fn check_row_comparison(host: usize, event: &LoadClientEvent) -> Result<(), Finding> {
-    let LoadClientEvent::Compared { partition, rows, missing, strange } = event else {
+fn check_row_comparison(host: usize, event: &TableLoaderEvent) -> Result<(), Finding> {
+    let TableLoaderEvent::Compared { partition, rows, missing, strange } = event else {
         return Ok(());
     };
     if missing + strange == 0 {
@@ -115,7 +115,7 @@ fn check_row_comparison(host: usize, event: &LoadClientEvent) -> Result<(), Find
 }
 
 impl Check for RowsReadable {
-    hears!(KernelEvent, LoadClientEvent);
+    hears!(KernelEvent, TableLoaderEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.had_fault |= matches!(fact.get(), Some(KernelEvent::Fault { .. }));
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn missing_and_unexpected_rows_fail() {
-        let compared = |missing, strange| LoadClientEvent::Compared {
+        let compared = |missing, strange| TableLoaderEvent::Compared {
             partition: 1,
             rows: 9,
             missing,
@@ -145,15 +145,15 @@ mod tests {
                 && check_row_comparison(5, &compared(0, 1)).is_err()
         );
         let mut check = RowsReadable::default();
-        check.check_event(5, &LoadClientEvent::Unread { partition: 1 }).unwrap();
-        check.check_event(5, &LoadClientEvent::Loaded { rows: 9 }).unwrap();
-        assert!(check.check_event(5, &LoadClientEvent::Unread { partition: 1 }).is_err());
+        check.check_event(5, &TableLoaderEvent::Unread { partition: 1 }).unwrap();
+        check.check_event(5, &TableLoaderEvent::Loaded { rows: 9 }).unwrap();
+        assert!(check.check_event(5, &TableLoaderEvent::Unread { partition: 1 }).is_err());
     }
 
     #[test]
     fn rows_that_are_not_read_back_make_the_run_vacuous() {
         let mut check = RowsReadable::default();
-        check.update_row_counts(&LoadClientEvent::Over {
+        check.update_row_counts(&TableLoaderEvent::Over {
             partition: 1,
             rows: 9,
             done: true,
@@ -168,9 +168,9 @@ mod tests {
             (check.build_evidence().test_mistake, check.build_evidence().vacuity_reasons.len()),
             (None, 1)
         );
-        check.update_row_counts(&LoadClientEvent::Unread { partition: 1 });
+        check.update_row_counts(&TableLoaderEvent::Unread { partition: 1 });
         assert!(check.build_evidence().vacuity_reasons[0].starts_with("none of the 9"));
-        check.update_row_counts(&LoadClientEvent::Compared {
+        check.update_row_counts(&TableLoaderEvent::Compared {
             partition: 1,
             rows: 9,
             missing: 0,

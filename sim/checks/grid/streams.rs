@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use grid::stream::LoadClientEvent;
+use grid::stream::TableLoaderEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::event::KernelEvent;
@@ -41,24 +41,24 @@ struct StreamerMetrics {
 }
 
 impl StreamerMetrics {
-    fn record(&mut self, at: Time, event: &LoadClientEvent) {
+    fn record(&mut self, at: Time, event: &TableLoaderEvent) {
         match event {
-            LoadClientEvent::Began { row_bytes } => self.bytes_per_row = *row_bytes,
-            LoadClientEvent::Enlisted { rows, in_flight, .. } => {
+            TableLoaderEvent::Began { row_bytes } => self.bytes_per_row = *row_bytes,
+            TableLoaderEvent::Enlisted { rows, in_flight, .. } => {
                 self.rows_batched += rows;
                 self.rows_in_flight_max = self.rows_in_flight_max.max(*in_flight)
             }
-            LoadClientEvent::Over { rows, done, attempts, .. } => {
+            TableLoaderEvent::Over { rows, done, attempts, .. } => {
                 *self.completed_rows_by_bucket.entry(at / COMPLETION_BUCKET_NS).or_default() +=
                     rows;
                 self.rows_acked += if *done { *rows } else { 0 };
                 self.batches_failed += u64::from(!done);
                 self.batch_retries += attempts.saturating_sub(1);
             }
-            LoadClientEvent::Streamed { .. } => self.stream_ended_at = Some(at),
-            LoadClientEvent::Loaded { rows } => self.load_end_and_rows = Some((at, *rows)),
-            LoadClientEvent::GaveUp { .. } => {}
-            LoadClientEvent::Compared { .. } | LoadClientEvent::Unread { .. } => {}
+            TableLoaderEvent::Streamed { .. } => self.stream_ended_at = Some(at),
+            TableLoaderEvent::Loaded { rows } => self.load_end_and_rows = Some((at, *rows)),
+            TableLoaderEvent::GaveUp { .. } => {}
+            TableLoaderEvent::Compared { .. } | TableLoaderEvent::Unread { .. } => {}
         }
     }
 
@@ -113,7 +113,7 @@ impl StreamerMetrics {
 }
 
 impl Check for StreamerMetrics {
-    hears!(KernelEvent, LoadClientEvent);
+    hears!(KernelEvent, TableLoaderEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
@@ -133,8 +133,8 @@ impl Check for StreamerMetrics {
 mod tests {
     use super::*;
 
-    fn batch_completed_event(rows: u64) -> LoadClientEvent {
-        LoadClientEvent::Over { partition: 0, rows, done: true, attempts: 1 }
+    fn batch_completed_event(rows: u64) -> TableLoaderEvent {
+        TableLoaderEvent::Over { partition: 0, rows, done: true, attempts: 1 }
     }
 
     #[test]
@@ -155,8 +155,8 @@ mod tests {
     fn description_lists_every_metric() {
         let mut check = StreamerMetrics::default();
         check.record(1, &batch_completed_event(5));
-        check.record(9, &LoadClientEvent::Streamed { rows: 5 });
-        check.record(2_000_000_000, &LoadClientEvent::Loaded { rows: 5 });
+        check.record(9, &TableLoaderEvent::Streamed { rows: 5 });
+        check.record(2_000_000_000, &TableLoaderEvent::Loaded { rows: 5 });
         let all = check.metrics();
         assert_eq!(all.len(), 10);
         assert!(all.iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use grid::event::GridEvent;
-use grid::stream::LoadClientEvent;
+use grid::stream::TableLoaderEvent;
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::registry::CheckDefinition;
@@ -15,11 +15,11 @@ use crate::common::node::node_name;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "a streaming client eventually loads all its rows into the table",
-    make_without_argument::<TableLoaded>,
+    make_without_argument::<TableLoadedCheck>,
 );
 
 #[derive(Default)]
-struct TableLoaded {
+struct TableLoadedCheck {
     is_load_complete: bool,
     acked_rows: u64,
     client_gave_up: bool,
@@ -29,16 +29,16 @@ struct TableLoaded {
     unreadable_partitions: BTreeSet<u32>,
 }
 
-impl TableLoaded {
-    fn record(&mut self, event: &LoadClientEvent) {
+impl TableLoadedCheck {
+    fn record(&mut self, event: &TableLoaderEvent) {
         match event {
-            LoadClientEvent::Over { rows, done: true, .. } => self.acked_rows += rows,
-            LoadClientEvent::GaveUp { .. } => self.client_gave_up = true,
-            LoadClientEvent::Loaded { .. } => self.is_load_complete = true,
-            LoadClientEvent::Unread { partition } => {
+            TableLoaderEvent::Over { rows, done: true, .. } => self.acked_rows += rows,
+            TableLoaderEvent::GaveUp { .. } => self.client_gave_up = true,
+            TableLoaderEvent::Loaded { .. } => self.is_load_complete = true,
+            TableLoaderEvent::Unread { partition } => {
                 self.unreadable_partitions.insert(*partition);
             }
-            LoadClientEvent::Compared { partition, .. } => {
+            TableLoaderEvent::Compared { partition, .. } => {
                 self.unreadable_partitions.remove(partition);
             }
             _ => {}
@@ -69,8 +69,8 @@ impl TableLoaded {
     }
 }
 
-impl Check for TableLoaded {
-    hears!(LoadClientEvent, GridEvent, RaftEvent);
+impl Check for TableLoadedCheck {
+    hears!(TableLoaderEvent, GridEvent, RaftEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = fact.get() {
@@ -103,16 +103,16 @@ mod tests {
 
     #[test]
     fn violation_gives_progress_and_cause() {
-        let mut check = TableLoaded::default();
-        check.record(&LoadClientEvent::Over { partition: 1, rows: 500, done: true, attempts: 1 });
-        check.record(&LoadClientEvent::Over { partition: 1, rows: 500, done: false, attempts: 9 });
-        check.record(&LoadClientEvent::GaveUp { rows: 500, of: 1_000 });
+        let mut check = TableLoadedCheck::default();
+        check.record(&TableLoaderEvent::Over { partition: 1, rows: 500, done: true, attempts: 1 });
+        check.record(&TableLoaderEvent::Over { partition: 1, rows: 500, done: false, attempts: 9 });
+        check.record(&TableLoaderEvent::GaveUp { rows: 500, of: 1_000 });
         check.hosts_with_full_disk.insert(2);
-        check.record(&LoadClientEvent::Unread { partition: 1 });
+        check.record(&TableLoaderEvent::Unread { partition: 1 });
         let text = check.describe_incomplete_load().expect("the table is not loaded");
         assert!(text.contains("500 rows were acknowledged, and its client gave up"), "{text}");
         assert!(text.ends_with("disk full on n3; unreadable partitions: 1"), "{text}");
-        check.record(&LoadClientEvent::Loaded { rows: 1_000 });
+        check.record(&TableLoaderEvent::Loaded { rows: 1_000 });
         assert_eq!(check.describe_incomplete_load(), None);
     }
 }

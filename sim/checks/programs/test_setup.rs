@@ -72,7 +72,7 @@ struct SetupMistakeDetector {
     clients_with_success: BTreeSet<usize>,
     /// Describes a client run that had a successful operation but still failed, before any fault
     /// had an effect.
-    failure_without_fault: Option<String>,
+    client_failure_before_fault: Option<String>,
     rejected_line_message: Option<String>,
     /// The client history, if the run has an observer.
     history: ClientHistory,
@@ -106,7 +106,7 @@ impl SetupMistakeDetector {
         }
     }
 
-    fn on_kernel_event(
+    fn on_simulator_event(
         &mut self,
         fact: &ObservedEvent<'_>,
         event: &KernelEvent,
@@ -172,7 +172,7 @@ impl SetupMistakeDetector {
                     let last = self.hosts.get(&host).and_then(|output| output.last_lines.back());
                     let name = view.host_name(host);
                     let quote = last.map_or(String::new(), |line| format!("\n{name} | {line}"));
-                    self.failure_without_fault.get_or_insert(format!(
+                    self.client_failure_before_fault.get_or_insert(format!(
                         "{name} exited with {code} without any fault{quote}"
                     ));
                 }
@@ -234,7 +234,7 @@ impl SetupMistakeDetector {
         if exited.is_none() {
             let attempts = format!(
                 "{} attempted, none succeeded",
-                host::human::format_count(
+                host::human::count_with_noun(
                     self.write_attempts.total + self.read_attempts.total,
                     "operations"
                 )
@@ -298,7 +298,7 @@ impl Check for SetupMistakeDetector {
         if fact.get::<ClientEvent>().is_some() {
             self.is_out_of_scope |= !self.is_reading_back_by_client.contains_key(&fact.host);
         } else if let Some(event) = fact.get() {
-            self.on_kernel_event(fact, event, view);
+            self.on_simulator_event(fact, event, view);
         } else if let Some(event) = fact.get() {
             self.on_program_event(fact.host, event);
         } else if let Some(event) = fact.get() {
@@ -324,7 +324,7 @@ impl Check for SetupMistakeDetector {
             return evidence;
         }
         if let Some(text) = self
-            .failure_without_fault
+            .client_failure_before_fault
             .as_ref()
             .filter(|_| self.load_command_attempts.succeeded == 0)
         {

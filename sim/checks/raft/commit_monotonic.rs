@@ -32,7 +32,7 @@ struct ReportedCommit {
 /// The committed entries of each group, and the commit index of each (group, host).
 #[derive(Default)]
 struct CommitMonotonic {
-    commits: BTreeMap<u32, LogIndexWindow<ReportedCommit>>,
+    committed_entries: BTreeMap<u32, LogIndexWindow<ReportedCommit>>,
     commit_indexes: BTreeMap<(u32, usize), u64>,
 }
 
@@ -51,16 +51,17 @@ impl CommitMonotonic {
                 format!("the commit index of {name}{group} went back from {before} to {index}");
             return Err(Finding::on_host(commit.host, text));
         }
-        self.check_agreement(group, index, commit)
+        self.check_same_entry(group, index, commit)
     }
 
-    fn check_agreement(
+    fn check_same_entry(
         &mut self,
         group: u32,
         index: u64,
         commit: ReportedCommit,
     ) -> Result<(), Finding> {
-        let Some(slot) = self.commits.entry(group).or_default().slide_to_slot(index) else {
+        let Some(slot) = self.committed_entries.entry(group).or_default().slide_and_get_slot(index)
+        else {
             return Ok(());
         };
         let first = *slot.get_or_insert(commit);
@@ -97,7 +98,7 @@ impl Check for CommitMonotonic {
                 self.on_commit(*group, *index, commit(term, chain))
             }
             Some(RaftEvent::SnapshotInstalled { group, index, term, chain, .. }) => {
-                self.check_agreement(*group, *index, commit(term, chain))
+                self.check_same_entry(*group, *index, commit(term, chain))
             }
             _ => Ok(()),
         }

@@ -14,7 +14,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
-use crate::raft::configs::MembershipConfig;
+use crate::raft::configs::RaftMembership;
 use crate::raft::group::format_group_suffix;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -27,7 +27,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 struct GroupConfigHistory {
     commit_index: u64,
     /// The configuration that starts at each log index, and the host that first reported it.
-    by_log_index: BTreeMap<u64, (usize, MembershipConfig)>,
+    by_log_index: BTreeMap<u64, (usize, RaftMembership)>,
 }
 
 /// The commit index and configurations of each group.
@@ -37,18 +37,18 @@ struct ConfigAgreed {
 }
 
 /// Whether two configurations have the same members in the same roles.
-fn has_same_members(a: &MembershipConfig, b: &MembershipConfig) -> bool {
+fn has_same_member_roles(a: &RaftMembership, b: &RaftMembership) -> bool {
     (a.voter_mask, a.outgoing_voter_mask, a.learner_mask)
         == (b.voter_mask, b.outgoing_voter_mask, b.learner_mask)
 }
 
 /// Whether `after` may directly follow `before`.
-fn is_valid_config_change(before: &MembershipConfig, after: &MembershipConfig) -> bool {
+fn is_valid_config_change(before: &RaftMembership, after: &RaftMembership) -> bool {
     let enters = !before.is_joint() && after.outgoing_voter_mask == before.voter_mask;
     let leaves = before.is_joint()
         && !after.is_joint()
         && (before.voter_mask, before.learner_mask) == (after.voter_mask, after.learner_mask);
-    has_same_members(before, after) || enters || leaves
+    has_same_member_roles(before, after) || enters || leaves
 }
 
 impl ConfigAgreed {
@@ -56,7 +56,7 @@ impl ConfigAgreed {
         self.groups.entry(group).or_default()
     }
 
-    fn on_config(&mut self, id: u32, host: usize, config: MembershipConfig) -> Result<(), Finding> {
+    fn on_config(&mut self, id: u32, host: usize, config: RaftMembership) -> Result<(), Finding> {
         let group = self.group_mut(id);
         let name = node_name(host);
         let of = format_group_suffix(id);
@@ -70,7 +70,7 @@ impl ConfigAgreed {
             return Err(Finding::on_host(host, text));
         }
         let known = group.by_log_index.get(&index).copied();
-        if known.is_some_and(|(_, first)| has_same_members(&first, &config)) {
+        if known.is_some_and(|(_, first)| has_same_member_roles(&first, &config)) {
             return Ok(());
         }
         if let Some((other, _)) = known {
@@ -85,7 +85,7 @@ impl ConfigAgreed {
         let is_newest = group.by_log_index.range(index + 1..).next().is_none();
         let is_valid = before.is_none_or(|before| match is_newest {
             true => is_valid_config_change(before, &config),
-            false => has_same_members(before, &config),
+            false => has_same_member_roles(before, &config),
         });
         if is_valid {
             group.by_log_index.insert(index, (host, config));
@@ -108,7 +108,7 @@ impl Check for ConfigAgreed {
             let known = &mut self.group_mut(*group).commit_index;
             *known = (*index).max(*known);
         }
-        match MembershipConfig::from_event(event) {
+        match RaftMembership::from_event(event) {
             Some(config) => self.on_config(event.group(), fact.host, config),
             None => Ok(()),
         }
@@ -124,8 +124,8 @@ mod tests {
         voter_mask: u64,
         outgoing_voter_mask: u64,
         learner_mask: u64,
-    ) -> MembershipConfig {
-        MembershipConfig { log_index, voter_mask, outgoing_voter_mask, learner_mask }
+    ) -> RaftMembership {
+        RaftMembership { log_index, voter_mask, outgoing_voter_mask, learner_mask }
     }
 
     /// Returns a check in which n1 has seen the voters change from n1, n2, n3 to n3, n4, n5.

@@ -13,7 +13,7 @@ use seed::check::ObservedEvent;
 
 /// A Raft membership configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MembershipConfig {
+pub(crate) struct RaftMembership {
     /// The log index of the entry or snapshot that introduced it.
     pub(crate) log_index: u64,
     pub(crate) voter_mask: u64,
@@ -37,12 +37,12 @@ fn is_majority(set: u64, is_included: &impl Fn(usize) -> bool) -> bool {
     counted > size / 2
 }
 
-impl MembershipConfig {
+impl RaftMembership {
     /// Returns the configuration that a `ConfigChanged` event reports.
-    pub(crate) fn from_event(event: &RaftEvent) -> Option<MembershipConfig> {
+    pub(crate) fn from_event(event: &RaftEvent) -> Option<RaftMembership> {
         match event {
             RaftEvent::ConfigChanged { index, voters, outgoing, learners, .. } => {
-                Some(MembershipConfig {
+                Some(RaftMembership {
                     log_index: *index,
                     voter_mask: *voters,
                     outgoing_voter_mask: *outgoing,
@@ -78,13 +78,13 @@ impl MembershipConfig {
 /// The configurations of one group.
 #[derive(Debug, Default)]
 pub(crate) struct MembershipTracker {
-    by_host: BTreeMap<usize, MembershipConfig>,
-    newest: Option<MembershipConfig>,
+    by_host: BTreeMap<usize, RaftMembership>,
+    newest: Option<RaftMembership>,
 }
 
 impl MembershipTracker {
     /// Records the configuration that `host` now uses.
-    pub(crate) fn record(&mut self, host: usize, config: MembershipConfig) {
+    pub(crate) fn record(&mut self, host: usize, config: RaftMembership) {
         self.by_host.insert(host, config);
         if self.newest.is_none_or(|newest| newest.log_index <= config.log_index) {
             self.newest = Some(config);
@@ -93,18 +93,18 @@ impl MembershipTracker {
 
     /// Records the configuration that `event` reports, if any. Returns whether there was one.
     pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>, event: &RaftEvent) -> bool {
-        let reported = MembershipConfig::from_event(event);
+        let reported = RaftMembership::from_event(event);
         reported.into_iter().for_each(|config| self.record(fact.host, config));
         reported.is_some()
     }
 
     /// The configuration that `host` uses.
-    pub(crate) fn for_host(&self, host: usize) -> Option<&MembershipConfig> {
+    pub(crate) fn for_host(&self, host: usize) -> Option<&RaftMembership> {
         self.by_host.get(&host)
     }
 
     /// The configuration with the highest log index.
-    pub(crate) fn newest(&self) -> Option<&MembershipConfig> {
+    pub(crate) fn newest(&self) -> Option<&RaftMembership> {
         self.newest.as_ref()
     }
 }
@@ -113,17 +113,17 @@ impl MembershipTracker {
 mod tests {
     use super::*;
 
-    fn membership_config(
+    fn config_from_voter_masks(
         log_index: u64,
         voter_mask: u64,
         outgoing_voter_mask: u64,
-    ) -> MembershipConfig {
-        MembershipConfig { log_index, voter_mask, outgoing_voter_mask, learner_mask: 0b10_0000 }
+    ) -> RaftMembership {
+        RaftMembership { log_index, voter_mask, outgoing_voter_mask, learner_mask: 0b10_0000 }
     }
 
     #[test]
     fn joint_configuration_needs_both_majorities() {
-        let joint = membership_config(5, 0b11100, 0b00111);
+        let joint = config_from_voter_masks(5, 0b11100, 0b00111);
         assert!(joint.has_quorum(|host| host == 0 || host == 2 || host == 3));
         assert!(!joint.has_quorum(|host| host >= 2), "only one of the three old voters");
         assert!(!joint.has_quorum(|host| host <= 2), "only one of the three new voters");
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn majority_is_more_than_half_and_excludes_learners() {
-        let four = membership_config(5, 0b1111, 0);
+        let four = config_from_voter_masks(5, 0b1111, 0);
         assert!(!four.has_quorum(|host| host < 2 || host == 5));
         assert!(four.has_quorum(|host| host < 3));
     }
@@ -140,9 +140,9 @@ mod tests {
     #[test]
     fn older_configuration_does_not_replace_newest() {
         let mut configs = MembershipTracker::default();
-        configs.record(0, membership_config(0, 0b111, 0));
-        configs.record(0, membership_config(9, 0b110, 0));
-        configs.record(1, membership_config(0, 0b111, 0));
+        configs.record(0, config_from_voter_masks(0, 0b111, 0));
+        configs.record(0, config_from_voter_masks(9, 0b110, 0));
+        configs.record(1, config_from_voter_masks(0, 0b111, 0));
         assert_eq!(configs.newest().map(|c| c.log_index), Some(9));
         assert_eq!(configs.for_host(1).map(|c| c.log_index), Some(0));
     }

@@ -21,14 +21,14 @@ use crate::raft::group::format_group_suffix;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, all members apply the same log up to the commit index",
-    make_without_argument::<Converged>,
+    make_without_argument::<ConvergedCheck>,
 );
 
 /// A node's last applied index, and the chain hash at that index if the node reported it.
 type AppliedPosition = (u64, Option<u64>);
 
 #[derive(Default)]
-struct GroupProgress {
+struct GroupApplyProgress {
     commit_index: u64,
     applied_by_host: BTreeMap<usize, AppliedPosition>,
     membership: MembershipTracker,
@@ -36,11 +36,11 @@ struct GroupProgress {
 
 /// The progress of each running node in each group.
 #[derive(Default)]
-struct Converged {
-    groups: BTreeMap<u32, GroupProgress>,
+struct ConvergedCheck {
+    groups: BTreeMap<u32, GroupApplyProgress>,
 }
 
-impl GroupProgress {
+impl GroupApplyProgress {
     /// Describes why `nodes` have not converged, or returns `None` if they have.
     fn describe_nonconvergence(&self, nodes: impl Iterator<Item = usize>) -> Option<String> {
         let furthest =
@@ -75,12 +75,12 @@ impl GroupProgress {
     }
 }
 
-impl Converged {
+impl ConvergedCheck {
     fn describe_nonconvergence(
         &self,
         nodes: impl Iterator<Item = usize> + Clone,
     ) -> Option<String> {
-        let describe = |(id, group): (&u32, &GroupProgress)| {
+        let describe = |(id, group): (&u32, &GroupApplyProgress)| {
             Some(format!(
                 "the logs{} have not converged: {}",
                 format_group_suffix(*id),
@@ -97,7 +97,7 @@ impl Converged {
     }
 }
 
-impl Check for Converged {
+impl Check for ConvergedCheck {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
@@ -137,11 +137,15 @@ impl Check for Converged {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::configs::MembershipConfig;
+    use crate::raft::configs::RaftMembership;
 
-    fn group_progress(commit_index: u64, applied: &[AppliedPosition]) -> GroupProgress {
+    fn group_progress(commit_index: u64, applied: &[AppliedPosition]) -> GroupApplyProgress {
         let applied_by_host = applied.iter().copied().enumerate().collect();
-        GroupProgress { commit_index, applied_by_host, membership: MembershipTracker::default() }
+        GroupApplyProgress {
+            commit_index,
+            applied_by_host,
+            membership: MembershipTracker::default(),
+        }
     }
 
     #[test]
@@ -151,7 +155,7 @@ mod tests {
                 .describe_nonconvergence(0..3),
             None
         );
-        assert_eq!(Converged::default().describe_nonconvergence(0..3), None);
+        assert_eq!(ConvergedCheck::default().describe_nonconvergence(0..3), None);
     }
 
     #[test]
@@ -178,7 +182,7 @@ mod tests {
         let at = |index| Some((index, Some(index)));
         let mut group = group_progress(9, &[]);
         group.applied_by_host.extend([at(9), at(4), at(9)].into_iter().flatten().enumerate());
-        let config = |log_index, outgoing_voter_mask| MembershipConfig {
+        let config = |log_index, outgoing_voter_mask| RaftMembership {
             log_index,
             voter_mask: 0b101,
             outgoing_voter_mask,
@@ -193,7 +197,7 @@ mod tests {
 
     #[test]
     fn node_that_is_down_has_not_converged() {
-        let mut check = Converged::default();
+        let mut check = ConvergedCheck::default();
         check.groups.insert(0, group_progress(9, &[(9, Some(90)), (9, Some(90))]));
         check.on_exit(1);
         assert_eq!(

@@ -6,7 +6,7 @@ use host::Event;
 use raft_driver::event::RaftEvent::{self, AppendAcked, Appended, Applied, Committed};
 use seed::check::{Check, ObservedEvent};
 
-use crate::common::counter::event_counter_except;
+use crate::common::counter::event_count_check_except;
 
 /// Creates a check that counts the events for which `is_match` is true. It skips the events that
 /// are emitted for every log entry.
@@ -14,7 +14,7 @@ pub(super) fn raft_event_counter(
     argument: Option<&str>,
     is_match: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
 ) -> Result<Box<dyn Check>, String> {
-    event_counter_except::<RaftEvent>(argument, is_per_log_entry_event, is_match)
+    event_count_check_except::<RaftEvent>(argument, is_per_log_entry_event, is_match)
 }
 
 fn is_per_log_entry_event(event: &dyn Event) -> bool {

@@ -40,7 +40,7 @@ struct TermWinner {
 
 /// The result of the election: times since its start, and the number of terms without a winner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ElectionResult {
+struct ElectionMeasurement {
     time_to_win: Time,
     time_to_first_follower: Option<Time>,
     terms_without_winner: u64,
@@ -53,10 +53,10 @@ struct ElectionTimes {
     /// Whether a leader has failed.
     has_leader_failed: bool,
     /// The most recent stable leader.
-    stable_leader: Option<usize>,
+    last_stable_leader: Option<usize>,
     /// The terms since `started_at` that had a candidate, each with its winner if any.
     winner_by_term: BTreeMap<u64, Option<TermWinner>>,
-    result: Option<ElectionResult>,
+    result: Option<ElectionMeasurement>,
 }
 
 impl ElectionTimes {
@@ -66,14 +66,14 @@ impl ElectionTimes {
         self.result = None;
     }
 
-    fn on_recovery(&mut self, at: Time) {
-        if self.stable_leader.is_none() && !self.has_leader_failed {
+    fn on_node_recovered(&mut self, at: Time) {
+        if self.last_stable_leader.is_none() && !self.has_leader_failed {
             self.restart_measurement(at);
         }
     }
 
     fn on_exit(&mut self, host: usize, at: Time) {
-        if self.stable_leader == Some(host) && !self.has_leader_failed {
+        if self.last_stable_leader == Some(host) && !self.has_leader_failed {
             self.has_leader_failed = true;
             self.restart_measurement(at);
         }
@@ -105,11 +105,11 @@ impl ElectionTimes {
         if won.host != host || self.result.is_some() {
             return;
         }
-        self.stable_leader = Some(host);
+        self.last_stable_leader = Some(host);
         let earlier = self.winner_by_term.range(..term);
         let terms_without_winner = earlier.filter(|(_, won)| won.is_none()).count() as u64;
         let since = |at: Time| at - self.started_at;
-        self.result = Some(ElectionResult {
+        self.result = Some(ElectionMeasurement {
             time_to_win: since(won.elected_at),
             time_to_first_follower: won.first_followed_at.map(since),
             terms_without_winner,
@@ -124,7 +124,7 @@ impl Check for ElectionTimes {
         let host = fact.host;
         let at = fact.at;
         match fact.get() {
-            Some(RaftEvent::Recovered { .. }) => self.on_recovery(at),
+            Some(RaftEvent::Recovered { .. }) => self.on_node_recovered(at),
             Some(RaftEvent::Candidate { term, .. }) => {
                 self.winner_by_term.entry(*term).or_default();
             }
@@ -143,7 +143,7 @@ impl Check for ElectionTimes {
     }
 
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
-        let Some(ElectionResult {
+        let Some(ElectionMeasurement {
             time_to_win: won,
             time_to_first_follower: heard,
             terms_without_winner: split,
@@ -164,8 +164,8 @@ mod tests {
 
     fn fixture_after_election() -> ElectionTimes {
         let mut times = ElectionTimes::default();
-        times.on_recovery(10);
-        times.on_recovery(30);
+        times.on_node_recovered(10);
+        times.on_node_recovered(30);
         times.winner_by_term.insert(2, None);
         times.on_elected(1, 3, 130);
         times.on_follower(2, (0, 3), 140, 5);
@@ -182,13 +182,13 @@ mod tests {
         times.mark_stable_leader(2, 3);
         assert_eq!(times.result, None, "a follower's commit does not make it a stable leader");
         times.on_follower(3, (2, 3), 160, 5);
-        let result = ElectionResult {
+        let result = ElectionMeasurement {
             time_to_win: 100,
             time_to_first_follower: Some(120),
             terms_without_winner: 1,
         };
         assert_eq!(times.result, Some(result));
-        times.on_recovery(500);
+        times.on_node_recovered(500);
         assert_eq!(times.result, Some(result), "a later boot is ignored");
     }
 
@@ -200,12 +200,12 @@ mod tests {
         assert!(times.result.is_some(), "a follower died");
         times.on_exit(1, 1000);
         assert_eq!(times.result, None);
-        times.on_recovery(1100);
+        times.on_node_recovered(1100);
         times.on_elected(2, 4, 1200);
         times.mark_stable_leader(2, 4);
         assert_eq!(
             times.result,
-            Some(ElectionResult {
+            Some(ElectionMeasurement {
                 time_to_win: 200,
                 time_to_first_follower: None,
                 terms_without_winner: 0
@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn leader_deposed_before_reaching_majority_does_not_count() {
         let mut times = ElectionTimes::default();
-        times.on_recovery(0);
+        times.on_node_recovered(0);
         times.on_elected(1, 2, 100);
         times.on_follower(3, (2, 2), 150, 5);
         times.on_elected(2, 3, 200);
@@ -235,7 +235,7 @@ mod tests {
         times.mark_stable_leader(2, 3);
         assert_eq!(
             times.result,
-            Some(ElectionResult {
+            Some(ElectionMeasurement {
                 time_to_win: 200,
                 time_to_first_follower: None,
                 terms_without_winner: 0

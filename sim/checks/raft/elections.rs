@@ -175,7 +175,7 @@ impl LeadershipTracker {
 
 /// Whether both hosts are running and can reach each other.
 fn are_connected(view: &CheckView<'_>, a: usize, b: usize) -> bool {
-    let runs = |h: usize| view.live(h) && !view.paused(h);
+    let runs = |h: usize| view.is_live(h) && !view.is_paused(h);
     let is_reachable = a == b || (view.reaches(a, b) && view.reaches(b, a));
     runs(a) && runs(b) && is_reachable
 }
@@ -186,13 +186,13 @@ fn has_majority(nodes: usize, is_included: impl Fn(usize) -> bool) -> bool {
 
 /// Accumulates the periods in which something, such as a leader or a lease, is absent.
 #[derive(Debug, Default)]
-pub(crate) struct GapTracker {
+pub(crate) struct AbsenceTracker {
     open_since: Option<Time>,
     total: Time,
     longest: Time,
 }
 
-impl GapTracker {
+impl AbsenceTracker {
     /// Records whether the tracked thing is present from time `at` on.
     pub(crate) fn update(&mut self, at: Time, is_present: bool) {
         match (is_present, self.open_since) {
@@ -276,7 +276,7 @@ struct ElectionMetrics {
     terms_after_first_leader: u64,
     needless_elections: u64,
     leader_changes: u64,
-    leaderless_gaps: GapTracker,
+    leaderless_gaps: AbsenceTracker,
     grace_period: ElectionGracePeriod,
     /// Whether there is no leader and the last one was lost during a failure.
     lost_leader_to_failure: bool,
@@ -290,7 +290,7 @@ impl Default for ElectionMetrics {
             terms_after_first_leader: 0,
             needless_elections: 0,
             leader_changes: 0,
-            leaderless_gaps: GapTracker::default(),
+            leaderless_gaps: AbsenceTracker::default(),
             grace_period: ElectionGracePeriod::new(ElectionGracePeriod::DEFAULT_DURATION),
             lost_leader_to_failure: false,
         }
@@ -350,7 +350,7 @@ impl Check for ElectionMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::configs::MembershipConfig;
+    use crate::raft::configs::RaftMembership;
 
     /// Whether a group of three nodes has a leader while the `isolated` nodes are partitioned off.
     fn has_leader_with_isolated(group: &GroupLeadership, isolated: &[usize]) -> bool {
@@ -378,7 +378,7 @@ mod tests {
     fn leader_needs_quorum_of_both_halves_and_no_learners() {
         let mut group = GroupLeadership::default();
         group.set_role(0, "leader", 3);
-        let config = |log_index, voter_mask, outgoing_voter_mask| MembershipConfig {
+        let config = |log_index, voter_mask, outgoing_voter_mask| RaftMembership {
             log_index,
             voter_mask,
             outgoing_voter_mask,
@@ -498,7 +498,7 @@ mod tests {
 
     #[test]
     fn gaps_include_the_one_in_progress() {
-        let mut gaps = GapTracker::default();
+        let mut gaps = AbsenceTracker::default();
         for (at, is_present) in [(5, true), (10, false), (12, false), (17, true), (30, false)] {
             gaps.update(at, is_present);
         }

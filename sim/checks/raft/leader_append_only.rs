@@ -24,14 +24,14 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 );
 
 /// A current leader's term and last log index.
-struct LeaderLog {
+struct LeaderLogEnd {
     term: u64,
     last_index: u64,
 }
 
 #[derive(Default)]
 struct LeaderAppendOnly {
-    leaders: BTreeMap<(usize, u32), LeaderLog>,
+    leaders: BTreeMap<(usize, u32), LeaderLogEnd>,
 }
 
 impl LeaderAppendOnly {
@@ -39,7 +39,7 @@ impl LeaderAppendOnly {
         let key = (host, event.group());
         match *event {
             RaftEvent::Leader { term, last_index: last, .. } => {
-                self.leaders.insert(key, LeaderLog { term, last_index: last });
+                self.leaders.insert(key, LeaderLogEnd { term, last_index: last });
             }
             RaftEvent::Follower { .. }
             | RaftEvent::Candidate { .. }
@@ -48,7 +48,7 @@ impl LeaderAppendOnly {
             }
             RaftEvent::Appended { group, first, last, .. } => {
                 let Some(log) = self.leaders.get_mut(&key) else { return Ok(()) };
-                let LeaderLog { term, last_index: previous_last } = *log;
+                let LeaderLogEnd { term, last_index: previous_last } = *log;
                 if first != previous_last + 1 {
                     let n = node_name(host);
                     let group = format_group_suffix(group);
@@ -62,7 +62,7 @@ impl LeaderAppendOnly {
             }
             RaftEvent::SnapshotInstalled { group, index, .. } => {
                 let beyond = self.leaders.get(&key).filter(|log| index > log.last_index);
-                let Some(LeaderLog { term, .. }) = beyond else { return Ok(()) };
+                let Some(LeaderLogEnd { term, .. }) = beyond else { return Ok(()) };
                 let n = node_name(host);
                 let group = format_group_suffix(group);
                 let text = format!(

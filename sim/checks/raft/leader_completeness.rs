@@ -25,7 +25,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 
 /// A log entry's index, term and chain hash.
 #[derive(Clone, Copy, Debug)]
-struct LogPosition {
+struct HashedLogPosition {
     index: u64,
     term: u64,
     chain_hash: u64,
@@ -36,12 +36,12 @@ struct GroupCommitHistory {
     /// Each node's current term.
     term_by_host: BTreeMap<usize, u64>,
     /// The highest commit that was learned in each term.
-    highest_commit_by_term: BTreeMap<u64, LogPosition>,
+    highest_commit_by_term: BTreeMap<u64, HashedLogPosition>,
     /// For each committed index, the earliest term in which it was known to be committed, and its
     /// chain hash.
     term_and_hash_by_index: LogIndexWindow<(u64, u64)>,
     /// For each term, its leader and the end of the leader's log when it was elected.
-    leader_by_term: BTreeMap<u64, (usize, LogPosition)>,
+    leader_by_term: BTreeMap<u64, (usize, HashedLogPosition)>,
 }
 
 /// The commits and leaders of each group.
@@ -69,8 +69,8 @@ fn missing_entry_finding(
 fn check_leader_has_commit(
     group: u32,
     leader: (usize, u64),
-    log: LogPosition,
-    commit: LogPosition,
+    log: HashedLogPosition,
+    commit: HashedLogPosition,
 ) -> Result<(), Finding> {
     if log.index < commit.index {
         let what = format!("has last index {} and lacks", log.index);
@@ -93,10 +93,15 @@ impl LeaderCompleteness {
         self.groups.entry(group).or_default()
     }
 
-    fn on_commit(&mut self, group: u32, host: usize, commit: LogPosition) -> Result<(), Finding> {
+    fn on_commit(
+        &mut self,
+        group: u32,
+        host: usize,
+        commit: HashedLogPosition,
+    ) -> Result<(), Finding> {
         let state = self.group_mut(group);
         let learned = state.term_by_host.get(&host).copied().unwrap_or(u64::MAX);
-        if let Some(slot) = state.term_and_hash_by_index.slide_to_slot(commit.index) {
+        if let Some(slot) = state.term_and_hash_by_index.slide_and_get_slot(commit.index) {
             let (at, _) = slot.get_or_insert((learned, commit.chain_hash));
             *at = learned.min(*at);
         }
@@ -114,7 +119,7 @@ impl LeaderCompleteness {
         &mut self,
         group: u32,
         leader: (usize, u64),
-        log: LogPosition,
+        log: HashedLogPosition,
     ) -> Result<(), Finding> {
         let (host, term) = leader;
         let state = self.group_mut(group);
@@ -151,11 +156,12 @@ impl Check for LeaderCompleteness {
                 Ok(())
             }
             Some(RaftEvent::Leader { group, term, last_index, last_term, chain }) => {
-                let log = LogPosition { index: *last_index, term: *last_term, chain_hash: *chain };
+                let log =
+                    HashedLogPosition { index: *last_index, term: *last_term, chain_hash: *chain };
                 self.on_elected(*group, (fact.host, *term), log)
             }
             Some(RaftEvent::Committed { group, index, term, chain }) => {
-                let commit = LogPosition { index: *index, term: *term, chain_hash: *chain };
+                let commit = HashedLogPosition { index: *index, term: *term, chain_hash: *chain };
                 self.on_commit(*group, fact.host, commit)
             }
             _ => Ok(()),
@@ -167,8 +173,8 @@ impl Check for LeaderCompleteness {
 mod tests {
     use super::*;
 
-    fn log_position(index: u64, term: u64, chain_hash: u64) -> LogPosition {
-        LogPosition { index, term, chain_hash }
+    fn log_position(index: u64, term: u64, chain_hash: u64) -> HashedLogPosition {
+        HashedLogPosition { index, term, chain_hash }
     }
 
     /// Returns a check in which n1 was leader of term 2 and committed index 10.

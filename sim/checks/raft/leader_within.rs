@@ -32,20 +32,20 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     }
     Ok(Box::new(LeaderWithin {
         leadership: LeadershipTracker::default(),
-        wait: LeaderWait::new(within),
+        wait_tracker: TimeToLeader::new(within),
     }))
 }
 
 /// Tracks the time from the heal until there is a leader.
-struct LeaderWait {
+struct TimeToLeader {
     time_limit: Time,
     healed_at: Option<Time>,
     leader_found_at: Option<Time>,
 }
 
-impl LeaderWait {
-    fn new(within: Duration) -> LeaderWait {
-        LeaderWait { time_limit: nanos(within), healed_at: None, leader_found_at: None }
+impl TimeToLeader {
+    fn new(within: Duration) -> TimeToLeader {
+        TimeToLeader { time_limit: nanos(within), healed_at: None, leader_found_at: None }
     }
 
     fn update(&mut self, at: Time, has_leader: bool) {
@@ -76,7 +76,7 @@ impl LeaderWait {
 
 struct LeaderWithin {
     leadership: LeadershipTracker,
-    wait: LeaderWait,
+    wait_tracker: TimeToLeader,
 }
 
 /// Describes a node's role and term.
@@ -91,9 +91,9 @@ impl LeaderWithin {
     fn no_leader_message(&self, view: &CheckView<'_>) -> String {
         let group = self.leadership.groups.values().next();
         let describe_node = |host: usize| {
-            let what = if !view.live(host) {
+            let what = if !view.is_live(host) {
                 "down".to_string()
-            } else if view.paused(host) {
+            } else if view.is_paused(host) {
                 "paused".to_string()
             } else {
                 describe_role_and_term(group, host)
@@ -101,7 +101,11 @@ impl LeaderWithin {
             format!("{} {what}", view.host_name(host))
         };
         let nodes: Vec<String> = (0..view.node_count()).map(describe_node).collect();
-        format!("no leader; {}{}", nodes.join(", "), self.wait.raise_settle_hint(view.now()))
+        format!(
+            "no leader; {}{}",
+            nodes.join(", "),
+            self.wait_tracker.raise_settle_hint(view.now())
+        )
     }
 }
 
@@ -110,17 +114,20 @@ impl Check for LeaderWithin {
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         if starts_phase(fact, "heal") {
-            self.wait.healed_at = Some(fact.at);
+            self.wait_tracker.healed_at = Some(fact.at);
         }
         let matters = self.leadership.record(fact).is_some();
-        if matters && self.wait.healed_at.is_some() && self.wait.leader_found_at.is_none() {
-            self.wait.update(fact.at, self.leadership.all_groups_have_leader(view));
+        if matters
+            && self.wait_tracker.healed_at.is_some()
+            && self.wait_tracker.leader_found_at.is_none()
+        {
+            self.wait_tracker.update(fact.at, self.leadership.all_groups_have_leader(view));
         }
         Ok(())
     }
 
     fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
-        match self.wait.late_election_message() {
+        match self.wait_tracker.late_election_message() {
             Some(late) => LivenessStatus::Awaits(late),
             None if self.leadership.all_groups_have_leader(view) => LivenessStatus::Holds,
             None => LivenessStatus::Awaits(self.no_leader_message(view)),
@@ -147,7 +154,7 @@ mod tests {
 
     #[test]
     fn leader_elected_in_time_passes() {
-        let mut wait = LeaderWait::new(Duration::from_nanos(100));
+        let mut wait = TimeToLeader::new(Duration::from_nanos(100));
         wait.update(5, true);
         assert_eq!(wait.leader_found_at, None, "a leader before the heal is ignored");
         wait.healed_at = Some(1000);
@@ -159,7 +166,7 @@ mod tests {
 
     #[test]
     fn leader_elected_too_late_fails() {
-        let mut wait = LeaderWait::new(Duration::from_millis(1));
+        let mut wait = TimeToLeader::new(Duration::from_millis(1));
         wait.healed_at = Some(0);
         wait.update(7_200_000, true);
         assert_eq!(
@@ -176,7 +183,7 @@ mod tests {
     #[test]
     fn wait_that_ends_before_deadline_suggests_raising_settle() {
         let wait =
-            LeaderWait { healed_at: Some(1000), ..LeaderWait::new(Duration::from_nanos(100)) };
+            TimeToLeader { healed_at: Some(1000), ..TimeToLeader::new(Duration::from_nanos(100)) };
         assert!(wait.raise_settle_hint(1099).contains("`settle`"));
         assert_eq!(wait.raise_settle_hint(1100), "");
     }

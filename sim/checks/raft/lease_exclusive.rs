@@ -27,7 +27,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::{node_name, termination_cause};
 use crate::optional::partition_lease::{self, GridEvent};
-use crate::raft::group::{PARTITION_GROUP_ID_BASE, format_group_suffix};
+use crate::raft::group::{GRID_GROUP_ID_BASE, format_group_suffix};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "in true time, at most one node holds a lease, no other node is elected while it is valid, \
@@ -58,7 +58,7 @@ pub(crate) fn expiry_in_virtual_time(
     host: usize,
     lease: &ReportedLease,
 ) -> Time {
-    if view.live(host) && view.boot_number(host) == lease.holder_boot {
+    if view.is_live(host) && view.boot_number(host) == lease.holder_boot {
         view.virtual_time_at_mono(host, lease.expiry_ns)
     } else {
         view.now()
@@ -74,7 +74,7 @@ impl LeaseTracker {
             return None;
         }
         if let Some((partition, token, expiry_ns)) = partition_lease::lease_from_event(fact) {
-            let group = PARTITION_GROUP_ID_BASE + partition;
+            let group = GRID_GROUP_ID_BASE + partition;
             let holder_boot = fact.boot;
             let lease = ReportedLease { term: token, holder_boot, expiry_ns };
             self.reported.insert((group, fact.host), lease);

@@ -17,8 +17,8 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::starts_phase;
-use crate::raft::elections::GapTracker;
-use crate::raft::group::PARTITION_GROUP_ID_BASE;
+use crate::raft::elections::AbsenceTracker;
+use crate::raft::group::GRID_GROUP_ID_BASE;
 use crate::raft::lease_exclusive::{LeaseTracker, ReportedLease, expiry_in_virtual_time};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
@@ -32,10 +32,10 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 #[derive(Default)]
 struct LeaseGapMetrics {
     leases: LeaseTracker,
-    gaps: BTreeMap<u32, GapTracker>,
+    gaps: BTreeMap<u32, AbsenceTracker>,
     lease_reads: u64,
     /// The longest and total gap, fixed at the start of the heal phase.
-    final_longest_and_total: Option<(Time, Time)>,
+    longest_and_total_at_heal: Option<(Time, Time)>,
 }
 
 impl LeaseGapMetrics {
@@ -66,7 +66,7 @@ impl LeaseGapMetrics {
         end: impl Fn(usize, &ReportedLease) -> Time,
     ) {
         // The leases of the grid's partitions are measured by `grid_leases`.
-        let Some(group) = self.leases.record(fact).filter(|group| *group < PARTITION_GROUP_ID_BASE)
+        let Some(group) = self.leases.record(fact).filter(|group| *group < GRID_GROUP_ID_BASE)
         else {
             return;
         };
@@ -90,7 +90,7 @@ impl LeaseGapMetrics {
             return Vec::new();
         }
         let (longest, total) =
-            self.final_longest_and_total.unwrap_or_else(|| self.longest_and_total(now));
+            self.longest_and_total_at_heal.unwrap_or_else(|| self.longest_and_total(now));
         let metric = |name, value, unit| Measure { name, value, unit };
         vec![
             metric("lease_gap_max", longest, MetricUnit::Time),
@@ -105,14 +105,14 @@ impl Check for LeaseGapMetrics {
         if let Some(RaftEvent::LeaseRead { reads, .. }) = fact.get() {
             self.lease_reads += *reads;
         }
-        if self.final_longest_and_total.is_some() {
+        if self.longest_and_total_at_heal.is_some() {
             return Ok(());
         }
         let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
         self.open_gaps_if_expired(fact.at, end);
         self.record(fact.at, fact, end);
         if starts_phase(fact, "heal") {
-            self.final_longest_and_total = Some(self.longest_and_total(fact.at));
+            self.longest_and_total_at_heal = Some(self.longest_and_total(fact.at));
         }
         Ok(())
     }
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     /// Runs the check on events, with host clocks that equal virtual time.
-    fn run_check(facts: &[(Time, usize, RaftEvent)]) -> LeaseGapMetrics {
+    fn run_check_on_events(facts: &[(Time, usize, RaftEvent)]) -> LeaseGapMetrics {
         let mut check = LeaseGapMetrics::default();
         for (at, host, event) in facts {
             let end = |_: usize, lease: &ReportedLease| lease.expiry_ns;
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn gaps_start_at_lease_expiry_in_true_time() {
-        let check = run_check(&[
+        let check = run_check_on_events(&[
             (10, 0, lease_held_event(1, 50)),
             (40, 0, lease_held_event(1, 90)),
             (120, 2, lease_held_event(2, 160)),
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn lease_ends_with_its_process() {
-        let mut check = run_check(&[(10, 0, lease_held_event(1, 500))]);
+        let mut check = run_check_on_events(&[(10, 0, lease_held_event(1, 500))]);
         let event = KernelEvent::Crashed { tasks: 1 };
         check.leases.record(&ObservedEvent { at: 60, host: 0, boot: 1, event: &event });
         check.open_gaps_if_expired(60, |_, lease| lease.expiry_ns);
@@ -168,14 +168,17 @@ mod tests {
 
     #[test]
     fn no_gap_or_metric_before_first_lease() {
-        let check = run_check(&[(10, 0, RaftEvent::Candidate { group: 1, term: 1 })]);
+        let check = run_check_on_events(&[(10, 0, RaftEvent::Candidate { group: 1, term: 1 })]);
         assert!(check.metrics(99).is_empty());
-        assert_eq!(run_check(&[(50, 0, lease_held_event(1, 90))]).longest_and_total(80), (0, 0));
+        assert_eq!(
+            run_check_on_events(&[(50, 0, lease_held_event(1, 90))]).longest_and_total(80),
+            (0, 0)
+        );
     }
 
     #[test]
     fn description_lists_every_metric() {
-        let check = run_check(&[(50, 0, lease_held_event(1, 90))]);
+        let check = run_check_on_events(&[(50, 0, lease_held_event(1, 90))]);
         assert!(check.metrics(60).iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 }

@@ -40,7 +40,7 @@ impl<T> Default for LogIndexWindow<T> {
 impl<T> LogIndexWindow<T> {
     /// Returns the slot for `index`, sliding the window forward if needed, or `None` if `index` is
     /// too old.
-    pub(crate) fn slide_to_slot(&mut self, index: u64) -> Option<&mut Option<T>> {
+    pub(crate) fn slide_and_get_slot(&mut self, index: u64) -> Option<&mut Option<T>> {
         let end = self.first_index + self.slots.len() as u64;
         if self.slots.is_empty() || index >= end + LOG_WINDOW_LEN as u64 {
             self.slots.clear();
@@ -87,7 +87,7 @@ struct LogMatching {
 
 impl LogMatching {
     fn check_entry(&mut self, group: u32, index: u64, entry: ReportedEntry) -> Result<(), Finding> {
-        let Some(slot) = self.entries_by_group.entry(group).or_default().slide_to_slot(index)
+        let Some(slot) = self.entries_by_group.entry(group).or_default().slide_and_get_slot(index)
         else {
             return Ok(());
         };
@@ -146,26 +146,26 @@ impl Check for LogMatching {
 mod tests {
     use super::*;
 
-    fn reported_entry(term: u64, chain_hash: u64, host: usize) -> ReportedEntry {
+    fn test_reported_entry(term: u64, chain_hash: u64, host: usize) -> ReportedEntry {
         ReportedEntry { term, chain_hash, host }
     }
 
     #[test]
     fn entries_of_different_terms_may_share_an_index() {
         let mut check = LogMatching::default();
-        check.check_entry(0, 7, reported_entry(2, 100, 0)).unwrap();
-        check.check_entry(0, 7, reported_entry(3, 200, 1)).unwrap();
-        check.check_entry(0, 7, reported_entry(2, 100, 2)).unwrap();
-        check.check_entry(1, 7, reported_entry(2, 999, 2)).unwrap();
-        check.check_entry(0, 7, reported_entry(3, 200, 0)).unwrap();
+        check.check_entry(0, 7, test_reported_entry(2, 100, 0)).unwrap();
+        check.check_entry(0, 7, test_reported_entry(3, 200, 1)).unwrap();
+        check.check_entry(0, 7, test_reported_entry(2, 100, 2)).unwrap();
+        check.check_entry(1, 7, test_reported_entry(2, 999, 2)).unwrap();
+        check.check_entry(0, 7, test_reported_entry(3, 200, 0)).unwrap();
     }
 
     #[test]
     fn same_index_and_term_with_different_prefix_fails() {
         let mut check = LogMatching::default();
-        check.check_entry(0, 7, reported_entry(2, 100, 0)).unwrap();
-        check.check_entry(0, 7, reported_entry(3, 200, 1)).unwrap();
-        let finding = check.check_entry(0, 7, reported_entry(3, 201, 2)).unwrap_err();
+        check.check_entry(0, 7, test_reported_entry(2, 100, 0)).unwrap();
+        check.check_entry(0, 7, test_reported_entry(3, 200, 1)).unwrap();
+        let finding = check.check_entry(0, 7, test_reported_entry(3, 201, 2)).unwrap_err();
         assert_eq!(
             finding.text,
             "the logs of n2 and n3 differ up to index 7, although both entries have term 3"
@@ -176,12 +176,12 @@ mod tests {
     fn window_slides_and_drops_old_indexes() {
         let mut window = LogIndexWindow::default();
         for index in [5, 3, 4, 10, LOG_WINDOW_LEN as u64 + 4] {
-            *window.slide_to_slot(index).expect("the index is in the window") = Some(index);
+            *window.slide_and_get_slot(index).expect("the index is in the window") = Some(index);
         }
         assert_eq!(window.get(5), Some(&5));
         assert_eq!(window.get(4), None, "slid out");
-        assert!(window.slide_to_slot(3).is_none());
-        *window.slide_to_slot(10 * LOG_WINDOW_LEN as u64).expect("far ahead") = Some(1);
+        assert!(window.slide_and_get_slot(3).is_none());
+        *window.slide_and_get_slot(10 * LOG_WINDOW_LEN as u64).expect("far ahead") = Some(1);
         assert_eq!((window.get(10), window.slots.len()), (None, 1));
     }
 }

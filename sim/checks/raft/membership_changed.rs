@@ -11,7 +11,7 @@ use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_coverage_check;
-use crate::raft::configs::MembershipConfig;
+use crate::raft::configs::RaftMembership;
 use crate::raft::counter::raft_event_counter;
 
 pub const CHECK_DEFINITION: CheckDefinition =
@@ -24,7 +24,7 @@ fn leave_joint_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     let mut joint = BTreeSet::new();
     move |fact| {
         let Some(event) = fact.get::<RaftEvent>() else { return false };
-        let Some(config) = MembershipConfig::from_event(event) else { return false };
+        let Some(config) = RaftMembership::from_event(event) else { return false };
         let key = (event.group(), fact.host);
         if config.is_joint() {
             joint.insert(key);

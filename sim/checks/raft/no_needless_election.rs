@@ -89,7 +89,10 @@ mod tests {
     const CANDIDATE_EVENT: RaftEvent = RaftEvent::Candidate { group: 1, term: 2 };
 
     /// Runs the check on events given as (time in ms, host, event).
-    fn run_check(facts: &[(u64, usize, &dyn Event)], disturbed: bool) -> Result<(), Finding> {
+    fn run_check_on_events(
+        facts: &[(u64, usize, &dyn Event)],
+        disturbed: bool,
+    ) -> Result<(), Finding> {
         let leadership = LeadershipTracker::default();
         let is_after_final_fault = false;
         let grace_period = ElectionGracePeriod::new(1_000_000_000);
@@ -108,8 +111,9 @@ mod tests {
 
     #[test]
     fn election_without_failure_fails() {
-        let finding = run_check(&[(200, 0, &ELECTED_EVENT), (3_000, 1, &CANDIDATE_EVENT)], false)
-            .unwrap_err();
+        let finding =
+            run_check_on_events(&[(200, 0, &ELECTED_EVENT), (3_000, 1, &CANDIDATE_EVENT)], false)
+                .unwrap_err();
         assert_eq!(
             finding.text,
             "n2 started an election, although for 3000.000 ms no node had been down or paused \
@@ -119,8 +123,9 @@ mod tests {
 
     #[test]
     fn first_election_and_elections_after_failures_pass() {
-        run_check(&[(3_000, 1, &CANDIDATE_EVENT)], false).unwrap();
-        run_check(&[(200, 0, &ELECTED_EVENT), (3_000, 1, &CANDIDATE_EVENT)], true).unwrap();
+        run_check_on_events(&[(3_000, 1, &CANDIDATE_EVENT)], false).unwrap();
+        run_check_on_events(&[(200, 0, &ELECTED_EVENT), (3_000, 1, &CANDIDATE_EVENT)], true)
+            .unwrap();
         let pause = KernelEvent::Paused;
         let resume = KernelEvent::Resumed { ns: 1 };
         let soon: [(u64, usize, &dyn Event); 4] = [
@@ -129,22 +134,22 @@ mod tests {
             (2_500, 2, &resume),
             (3_500, 1, &CANDIDATE_EVENT),
         ];
-        run_check(&soon, false).unwrap();
+        run_check_on_events(&soon, false).unwrap();
         let mut late = soon;
         late[3].0 = 3_501;
-        assert!(run_check(&late, false).is_err());
+        assert!(run_check_on_events(&late, false).is_err());
     }
 
     #[test]
     fn elections_after_transfer_or_final_fault_pass() {
         let transfer = RaftEvent::TransferStarted { group: 1, term: 1, to: 2 };
-        run_check(
+        run_check_on_events(
             &[(200, 0, &ELECTED_EVENT), (4_000, 0, &transfer), (4_010, 1, &CANDIDATE_EVENT)],
             false,
         )
         .unwrap();
         let final_fault = KernelEvent::Phase { name: "blackout" };
-        run_check(
+        run_check_on_events(
             &[(200, 0, &ELECTED_EVENT), (4_000, 0, &final_fault), (9_000, 1, &CANDIDATE_EVENT)],
             false,
         )
@@ -155,7 +160,7 @@ mod tests {
     fn oom_kill_excuses_election_but_slow_disk_or_gc_does_not() {
         let collected = KernelEvent::Collected { full: true, live: 1, garbage: 9, ns: 800_000_000 };
         let run_with = |event: &KernelEvent| {
-            run_check(
+            run_check_on_events(
                 &[(200, 0, &ELECTED_EVENT), (2_900, 0, event), (3_000, 1, &CANDIDATE_EVENT)],
                 false,
             )

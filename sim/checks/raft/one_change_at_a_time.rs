@@ -47,7 +47,7 @@ impl OneConfigChangeAtATime {
         }
     }
 
-    fn on_change(&mut self, id: u32, host: usize, index: u64) -> Result<(), Finding> {
+    fn on_config_change(&mut self, id: u32, host: usize, index: u64) -> Result<(), Finding> {
         let group = self.group_mut(id);
         let changes = group.log_indexes_by_host.entry(host).or_default();
         let before = changes.last().copied();
@@ -71,7 +71,7 @@ impl Check for OneConfigChangeAtATime {
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
             Some(RaftEvent::ConfigAppended { group, index, .. }) => {
-                self.on_change(*group, fact.host, *index)
+                self.on_config_change(*group, fact.host, *index)
             }
             Some(RaftEvent::Appended { group, first, .. }) => {
                 self.forget_overwritten(*group, fact.host, *first);
@@ -94,20 +94,20 @@ mod tests {
     #[test]
     fn next_change_may_follow_a_committed_one() {
         let mut check = OneConfigChangeAtATime::default();
-        check.on_change(1, 0, 10).unwrap();
+        check.on_config_change(1, 0, 10).unwrap();
         check.group_mut(1).commit_index = 10;
-        check.on_change(1, 0, 11).unwrap();
-        check.on_change(1, 2, 10).unwrap();
-        check.on_change(1, 2, 11).unwrap();
-        check.on_change(2, 0, 12).unwrap();
+        check.on_config_change(1, 0, 11).unwrap();
+        check.on_config_change(1, 2, 10).unwrap();
+        check.on_config_change(1, 2, 11).unwrap();
+        check.on_config_change(2, 0, 12).unwrap();
     }
 
     #[test]
     fn second_change_while_first_is_uncommitted_fails() {
         let mut check = OneConfigChangeAtATime::default();
         check.group_mut(1).commit_index = 9;
-        check.on_change(1, 3, 10).unwrap();
-        let finding = check.on_change(1, 3, 12).unwrap_err();
+        check.on_config_change(1, 3, 10).unwrap();
+        let finding = check.on_config_change(1, 3, 12).unwrap_err();
         let text = "n4 appended a change of members at 12 while the one at 10 was not committed";
         assert_eq!((finding.text.as_str(), finding.hosts), (text, vec![3]));
     }
@@ -115,10 +115,10 @@ mod tests {
     #[test]
     fn overwritten_change_is_not_pending() {
         let mut check = OneConfigChangeAtATime::default();
-        check.on_change(1, 3, 10).unwrap();
+        check.on_config_change(1, 3, 10).unwrap();
         check.forget_overwritten(1, 3, 10);
-        check.on_change(1, 3, 12).unwrap();
+        check.on_config_change(1, 3, 12).unwrap();
         check.forget_overwritten(1, 3, 13);
-        assert!(check.on_change(1, 3, 13).is_err());
+        assert!(check.on_config_change(1, 3, 13).is_err());
     }
 }

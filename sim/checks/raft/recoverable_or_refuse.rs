@@ -31,7 +31,7 @@ use crate::raft::group::format_group_suffix;
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node with a damaged disk either stops or recovers every entry, term and vote that it \
      promised",
-    make_without_argument::<RecoverableOrRefuse>,
+    make_without_argument::<RecoverableOrRefuseCheck>,
 );
 
 /// The state that a node has promised to keep in one group.
@@ -98,11 +98,11 @@ impl PromisedState {
 
 /// The promises of each (group, host).
 #[derive(Default)]
-struct RecoverableOrRefuse {
+struct RecoverableOrRefuseCheck {
     promised: BTreeMap<(u32, usize), PromisedState>,
 }
 
-impl RecoverableOrRefuse {
+impl RecoverableOrRefuseCheck {
     fn check_recovery(
         &self,
         group: u32,
@@ -119,7 +119,7 @@ impl RecoverableOrRefuse {
     }
 }
 
-impl Check for RecoverableOrRefuse {
+impl Check for RecoverableOrRefuseCheck {
     hears!(RaftEvent; no Committed, Applied);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
@@ -151,8 +151,8 @@ impl Check for RecoverableOrRefuse {
 mod tests {
     use super::*;
 
-    fn fixture_with_promises() -> RecoverableOrRefuse {
-        let mut check = RecoverableOrRefuse::default();
+    fn fixture_with_promises() -> RecoverableOrRefuseCheck {
+        let mut check = RecoverableOrRefuseCheck::default();
         let promised = check.promised.entry((1, 2)).or_default();
         promised.on_vote(4, 5);
         promised.on_ack(4, 90);
@@ -161,12 +161,12 @@ mod tests {
         check
     }
 
-    const RECOVERED_AS_PROMISED: RecoveredState =
+    const FULLY_RECOVERED_STATE: RecoveredState =
         RecoveredState { last_index: 92, term: 4, voted_for: 5 };
 
     #[test]
     fn recovering_everything_passes() {
-        fixture_with_promises().check_recovery(1, 2, RECOVERED_AS_PROMISED).unwrap();
+        fixture_with_promises().check_recovery(1, 2, FULLY_RECOVERED_STATE).unwrap();
         fixture_with_promises()
             .check_recovery(1, 2, RecoveredState { last_index: 99, term: 6, voted_for: 0 })
             .unwrap();
@@ -180,16 +180,16 @@ mod tests {
         let text =
             |recovered| fixture_with_promises().check_recovery(1, 2, recovered).unwrap_err().text;
         assert_eq!(
-            text(RecoveredState { last_index: 91, ..RECOVERED_AS_PROMISED }),
+            text(RecoveredState { last_index: 91, ..FULLY_RECOVERED_STATE }),
             "n3 started from a damaged disk as if it were intact: its log ends at 91, but it \
              acknowledged 92"
         );
         assert!(
-            text(RecoveredState { term: 3, ..RECOVERED_AS_PROMISED })
+            text(RecoveredState { term: 3, ..FULLY_RECOVERED_STATE })
                 .contains("acknowledged entries in term 4")
         );
         assert!(
-            text(RecoveredState { voted_for: 0, ..RECOVERED_AS_PROMISED })
+            text(RecoveredState { voted_for: 0, ..FULLY_RECOVERED_STATE })
                 .contains("forgotten its vote for n5 in term 4")
         );
     }

@@ -13,17 +13,17 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
      snapshots_failed (local snapshots that failed), restores_failed (snapshots not restored for \
      lack of memory)",
-    make_without_argument::<FailedWorkMetrics>,
+    make_without_argument::<RaftFailureMetrics>,
 );
 
 #[derive(Default)]
-struct FailedWorkMetrics {
+struct RaftFailureMetrics {
     oversized_requests: u64,
     snapshots_failed: u64,
     restores_failed: u64,
 }
 
-impl FailedWorkMetrics {
+impl RaftFailureMetrics {
     fn record(&mut self, event: &RaftEvent) {
         match event {
             RaftEvent::BodyRefused { .. } => self.oversized_requests += 1,
@@ -34,7 +34,7 @@ impl FailedWorkMetrics {
     }
 }
 
-impl Check for FailedWorkMetrics {
+impl Check for RaftFailureMetrics {
     hears!(RaftEvent; no entries);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn each_attempt_counts() {
-        let mut check = FailedWorkMetrics::default();
+        let mut check = RaftFailureMetrics::default();
         for _ in 0..2 {
             check.record(&RaftEvent::BodyRefused { group: 0, from: 1, bytes: 1 });
         }

@@ -43,7 +43,7 @@ impl SnapshotAndResumeTimes {
 #[derive(Default)]
 struct LoopStarvedBySnapshot {
     times_by_host: BTreeMap<usize, SnapshotAndResumeTimes>,
-    count: u64,
+    starvation_count: u64,
 }
 
 impl Check for LoopStarvedBySnapshot {
@@ -68,7 +68,8 @@ impl Check for LoopStarvedBySnapshot {
             }
             RaftEvent::ThreadLate { late_ns, .. } => {
                 let recent = self.times_by_host.entry(fact.host).or_default();
-                self.count += u64::from(recent.is_delayed_by_snapshot(fact.at, *late_ns));
+                self.starvation_count +=
+                    u64::from(recent.is_delayed_by_snapshot(fact.at, *late_ns));
             }
             _ => {}
         }
@@ -76,7 +77,7 @@ impl Check for LoopStarvedBySnapshot {
     }
 
     fn count(&self) -> u64 {
-        self.count
+        self.starvation_count
     }
 }
 

@@ -67,7 +67,7 @@ impl StateMachineSafety {
     }
 
     fn check_state(&mut self, group: u32, index: u64, state: AppliedState) -> Result<(), Finding> {
-        let Some(slot) = self.states.entry(group).or_default().slide_to_slot(index) else {
+        let Some(slot) = self.states.entry(group).or_default().slide_and_get_slot(index) else {
             return Ok(());
         };
         let first = *slot.get_or_insert(state);

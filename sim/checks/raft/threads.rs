@@ -18,13 +18,13 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 #[derive(Default)]
 struct LoopDelayMetrics {
     max_delay: Time,
-    late_count: u64,
+    long_delay_count: u64,
 }
 
 impl LoopDelayMetrics {
     fn record_delay(&mut self, delay: Time) {
         self.max_delay = self.max_delay.max(delay);
-        self.late_count += 1;
+        self.long_delay_count += 1;
     }
 }
 
@@ -41,7 +41,11 @@ impl Check for LoopDelayMetrics {
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         vec![
             Measure { name: "thread_late_max", value: self.max_delay, unit: MetricUnit::Time },
-            Measure { name: "thread_late_count", value: self.late_count, unit: MetricUnit::Count },
+            Measure {
+                name: "thread_late_count",
+                value: self.long_delay_count,
+                unit: MetricUnit::Count,
+            },
         ]
     }
 }
@@ -55,6 +59,6 @@ mod tests {
         let mut check = LoopDelayMetrics::default();
         check.record_delay(700);
         check.record_delay(80);
-        assert_eq!((check.max_delay, check.late_count), (700, 2));
+        assert_eq!((check.max_delay, check.long_delay_count), (700, 2));
     }
 }

@@ -8,12 +8,12 @@ use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::counter::event_counter;
+use crate::common::counter::event_count_check;
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a client's duplicate command was answered from its session", |a| {
-        event_counter::<StoreEvent>(a, is_duplicate_command)
+        event_count_check::<StoreEvent>(a, is_duplicate_command)
     });
 
 fn is_duplicate_command(fact: &ObservedEvent<'_>) -> bool {

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     /// Runs the check on events given as (host, session, op, index).
-    fn run_check(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
+    fn run_check_on_events(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
         let mut check = ExactlyOnce::default();
         facts.iter().try_for_each(|(host, session, op, index)| {
             check.on_apply(*session, *op, AppliedIndexAndHost { index: *index, host: *host })
@@ -144,25 +144,31 @@ mod tests {
 
     #[test]
     fn same_index_on_all_nodes_and_in_replays_passes() {
-        run_check(&[(0, 7, 1, 20), (1, 7, 1, 20), (0, 7, 2, 22), (0, 7, 1, 20), (2, 9, 1, 21)])
-            .unwrap();
+        run_check_on_events(&[
+            (0, 7, 1, 20),
+            (1, 7, 1, 20),
+            (0, 7, 2, 22),
+            (0, 7, 1, 20),
+            (2, 9, 1, 21),
+        ])
+        .unwrap();
     }
 
     #[test]
     fn different_index_fails() {
-        let finding = run_check(&[(0, 7, 1, 20), (1, 7, 1, 31)]).unwrap_err();
+        let finding = run_check_on_events(&[(0, 7, 1, 20), (1, 7, 1, 31)]).unwrap_err();
         assert_eq!(
             finding.text,
             "n2 applied op 1 of session 7 at index 31, which n1 had already applied at index 20"
         );
-        assert!(run_check(&[(0, 7, 1, 20), (0, 7, 2, 21), (0, 7, 1, 22)]).is_err());
+        assert!(run_check_on_events(&[(0, 7, 1, 20), (0, 7, 2, 21), (0, 7, 1, 22)]).is_err());
     }
 
     #[test]
     fn old_operation_may_be_replayed_but_not_repeated() {
         let ops: Vec<(usize, u64, u64, u64)> = (1..=200).map(|op| (0, 7, op, 10 * op)).collect();
-        run_check(&[&ops[..], &ops[..]].concat()).expect("a replay from the beginning");
-        let finding = run_check(&[&ops[..], &[(3, 7, 2, 2_001)]].concat()).unwrap_err();
+        run_check_on_events(&[&ops[..], &ops[..]].concat()).expect("a replay from the beginning");
+        let finding = run_check_on_events(&[&ops[..], &[(3, 7, 2, 2_001)]].concat()).unwrap_err();
         assert!(finding.text.ends_with("up to 136 were applied by index 1360"), "{finding:?}");
         let mut check = ExactlyOnce::default();
         for (host, session, op, index) in ops {

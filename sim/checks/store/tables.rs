@@ -35,11 +35,11 @@ struct StoreTableMetrics {
     peak_table_bytes: u64,
     /// The peak size of all files of one node.
     peak_disk_bytes: u64,
-    batches: u64,
+    batch_count: u64,
     batched_commands: u64,
     batches_timed_out: u64,
     /// The size of the encoded values before encoding.
-    raw_value_bytes: u64,
+    unencoded_value_bytes: u64,
     /// The number of boots in which a command was applied to a closed table.
     boots_applying_after_close: u64,
 }
@@ -60,11 +60,11 @@ impl StoreTableMetrics {
     fn record(&mut self, event: &StoreEvent) {
         match event {
             StoreEvent::Batched { commands, .. } => {
-                self.batches += 1;
+                self.batch_count += 1;
                 self.batched_commands += commands;
             }
             StoreEvent::BatchGivenUp { .. } => self.batches_timed_out += 1,
-            StoreEvent::Encoded { raw, .. } => self.raw_value_bytes += raw,
+            StoreEvent::Encoded { raw, .. } => self.unencoded_value_bytes += raw,
             StoreEvent::AppliedAfterClose { .. } => self.boots_applying_after_close += 1,
             _ => {}
         }
@@ -81,20 +81,20 @@ impl StoreTableMetrics {
         }
         out.push(metric("disk_used_max", self.peak_disk_bytes, MetricUnit::Bytes));
         out.push(metric("applied_after_close", self.boots_applying_after_close, MetricUnit::Count));
-        let batch = (self.batched_commands * 1000).checked_div(self.batches);
+        let batch = (self.batched_commands * 1000).checked_div(self.batch_count);
         if let Some(value) = batch {
             out.push(metric("batch_mean", value, MetricUnit::Ratio));
             out.push(metric("batches_given_up", self.batches_timed_out, MetricUnit::Count));
         }
         out.push(metric("written_bytes", written, MetricUnit::Bytes));
-        if self.raw_value_bytes > 0 {
+        if self.unencoded_value_bytes > 0 {
             let ratio = |of: u64, to: u64| {
                 let thousandths = (u128::from(of) * 1000).checked_div(u128::from(to));
                 thousandths.map(|value| u64::try_from(value).unwrap_or(u64::MAX))
             };
-            let of_log = ratio(self.raw_value_bytes, log_written);
+            let of_log = ratio(self.unencoded_value_bytes, log_written);
             out.extend(of_log.map(|value| metric("log_ratio", value, MetricUnit::Ratio)));
-            let of_all = ratio(written, self.raw_value_bytes);
+            let of_all = ratio(written, self.unencoded_value_bytes);
             out.extend(of_all.map(|value| metric("write_amplification", value, MetricUnit::Ratio)));
         }
         out

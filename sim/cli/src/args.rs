@@ -9,7 +9,7 @@ mod values;
 use clap::ValueEnum;
 
 pub use changes::{CheckFlags, RunOverrideArgs};
-pub use findings::FindingsArgs;
+pub use findings::CiReportArgs;
 pub use runner::{InconclusiveLimitArgs, SweepRunnerArgs};
 pub use values::{parse_memory_limit, parse_seed, parse_seed_range, setting};
 

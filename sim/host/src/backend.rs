@@ -290,7 +290,7 @@ impl OpState {
     }
 
     #[inline]
-    fn release_ticket(&self, backend: &dyn Backend) {
+    fn forget_if_submitted(&self, backend: &dyn Backend) {
         if let OpState::Submitted(ticket) = self {
             backend.forget(*ticket);
         }
@@ -317,12 +317,12 @@ impl OpFuture {
 }
 
 /// Like [`OpFuture`], but borrows the backend, which saves two atomic operations.
-pub(crate) struct BorrowedOpFuture<'a>(&'a Arc<dyn Backend>, OpState);
+pub(crate) struct BackendRefOpFuture<'a>(&'a Arc<dyn Backend>, OpState);
 
 /// Returns a future that submits `op` on its first poll.
 #[inline]
-pub(crate) fn submit_on_poll(backend: &Arc<dyn Backend>, op: Op) -> BorrowedOpFuture<'_> {
-    BorrowedOpFuture(backend, OpState::NotSubmitted(op))
+pub(crate) fn submit_on_poll(backend: &Arc<dyn Backend>, op: Op) -> BackendRefOpFuture<'_> {
+    BackendRefOpFuture(backend, OpState::NotSubmitted(op))
 }
 
 /// Submits a read that bypasses the page cache.
@@ -331,8 +331,8 @@ pub(crate) fn submit_direct_read(
     file: FileId,
     offset: u64,
     len: u64,
-) -> BorrowedOpFuture<'_> {
-    BorrowedOpFuture(backend, OpState::Submitted(backend.submit_direct_read(file, offset, len)))
+) -> BackendRefOpFuture<'_> {
+    BackendRefOpFuture(backend, OpState::Submitted(backend.submit_direct_read(file, offset, len)))
 }
 
 macro_rules! impl_op_future {
@@ -350,13 +350,13 @@ macro_rules! impl_op_future {
         impl Drop for $future {
             #[inline]
             fn drop(&mut self) {
-                self.1.release_ticket(self.0.as_ref());
+                self.1.forget_if_submitted(self.0.as_ref());
             }
         }
     )*};
 }
 
-impl_op_future!(OpFuture, BorrowedOpFuture<'_>);
+impl_op_future!(OpFuture, BackendRefOpFuture<'_>);
 
 // Released names.
 #[doc(hidden)]

@@ -16,7 +16,7 @@ pub type BenchmarkFn = Box<dyn FnMut(u64) -> Pin<Box<dyn Future<Output = u64> + 
 
 /// A microbenchmark for one kind of work.
 #[derive(Clone, Copy)]
-pub struct Calibration {
+pub struct Microbenchmark {
     /// The name under which a profile lists the cost of this work.
     pub kind: &'static str,
     /// A description of the work and its input.

@@ -49,11 +49,17 @@ impl Chunks {
 
     /// Returns the slice at index `at`.
     #[inline]
-    pub fn part(&self, at: usize) -> Option<&Bytes> {
+    pub fn part_at_index(&self, at: usize) -> Option<&Bytes> {
         match at.checked_sub(1) {
             None => Some(&self.first_part).filter(|head| !head.is_empty()),
             Some(at) => self.other_parts.get(at),
         }
+    }
+
+    /// The released name of [`Self::part_at_index`].
+    #[doc(hidden)]
+    pub fn part(&self, at: usize) -> Option<&Bytes> {
+        self.part_at_index(at)
     }
 
     /// Length in bytes.
@@ -149,7 +155,7 @@ mod tests {
                 rope.push(part.into());
             }
             prop_assert_eq!(rope.len() as usize, flat.len());
-            prop_assert!((0..).map_while(|at| rope.part(at)).eq(rope.parts()));
+            prop_assert!((0..).map_while(|at| rope.part_at_index(at)).eq(rope.parts()));
             let a = a.min(flat.len());
             let b = b.min(flat.len());
             let (a, b) = (a.min(b), a.max(b));

@@ -5,7 +5,7 @@
 //!
 //! A test runner must create a new bench for each case, and poll the case's future in a task on
 //! host `n1`. Work for `n2` runs in tasks on `n2`. In simulation, the profile must give the work
-//! kind [`EXCLUSIVE_WORK_KIND`] a cost of [`EXCLUSIVE_WORK_COST`], the links must be healthy, and a
+//! kind [`EXCLUSIVITY_TEST_WORK_KIND`] a cost of [`EXCLUSIVITY_TEST_WORK_COST`], the links must be healthy, and a
 //! round trip must take at most a few milliseconds. The cases tolerate a slow backend, but never
 //! one that completes a wait early.
 //!
@@ -64,9 +64,9 @@ pub trait PartitionableLink: Send + Sync + 'static {
 }
 
 /// The kind of work that the thread-exclusivity cases run.
-pub const EXCLUSIVE_WORK_KIND: &str = "conformance_hold";
-/// The cost of [`EXCLUSIVE_WORK_KIND`] work. Running it takes at least this long.
-pub const EXCLUSIVE_WORK_COST: Duration = Duration::from_millis(20);
+pub const EXCLUSIVITY_TEST_WORK_KIND: &str = "conformance_hold";
+/// The cost of [`EXCLUSIVITY_TEST_WORK_KIND`] work. Running it takes at least this long.
+pub const EXCLUSIVITY_TEST_WORK_COST: Duration = Duration::from_millis(20);
 
 /// How long a case waits for an expected event.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -179,7 +179,7 @@ struct PendingTaskResult<T> {
 }
 
 /// Spawns a task on the host's `main` thread.
-fn spawn_on<T: Send + 'static>(
+fn spawn_on_main_thread<T: Send + 'static>(
     host: &Host,
     task_name: &'static str,
     work: impl Future<Output = Result<T, String>> + Send + 'static,
@@ -210,8 +210,8 @@ pub use self::ConformanceCase as Case;
 #[doc(hidden)]
 pub use self::ConformanceEnv as Bench;
 #[doc(hidden)]
-pub use self::EXCLUSIVE_WORK_COST as HOLD;
+pub use self::EXCLUSIVITY_TEST_WORK_COST as HOLD;
 #[doc(hidden)]
-pub use self::EXCLUSIVE_WORK_KIND as HOLD_KIND;
+pub use self::EXCLUSIVITY_TEST_WORK_KIND as HOLD_KIND;
 #[doc(hidden)]
 pub use self::PartitionableLink as Way;

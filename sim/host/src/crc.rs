@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 
 /// Shorter buffers are faster to checksum than to look up.
-const MIN_CACHED_LEN: usize = 8 << 10;
+const MIN_CACHED_BUFFER_LEN: usize = 8 << 10;
 /// The maximum total length of the cached buffers. A cached slice keeps its whole parent buffer
 /// alive until it is evicted.
 const MAX_CACHED_BYTES: usize = 32 << 20;
@@ -28,21 +28,21 @@ thread_local! {
     static CHECKSUM_CACHE: RefCell<Option<ChecksumCache>> = const { RefCell::new(None) };
 }
 
-fn cache_key(bytes: &Bytes) -> (usize, usize) {
+fn checksum_cache_key(bytes: &Bytes) -> (usize, usize) {
     (bytes.as_ptr().addr(), bytes.len())
 }
 
 impl ChecksumCache {
     fn checksum(&mut self, bytes: &Bytes) -> u32 {
-        if let Some(sum) = self.checksums.get(&cache_key(bytes)) {
+        if let Some(sum) = self.checksums.get(&checksum_cache_key(bytes)) {
             return *sum;
         }
         let sum = crc32fast::hash(bytes);
-        self.checksums.insert(cache_key(bytes), sum);
+        self.checksums.insert(checksum_cache_key(bytes), sum);
         self.buffers.push_back(bytes.clone());
         self.total_bytes += bytes.len();
         while let Some(old) = self.buffers.pop_front_if(|_| self.total_bytes > MAX_CACHED_BYTES) {
-            self.checksums.remove(&cache_key(&old));
+            self.checksums.remove(&checksum_cache_key(&old));
             self.total_bytes -= old.len();
         }
         sum
@@ -55,7 +55,7 @@ pub fn enable_checksum_cache() {
 }
 
 fn cached_checksum(bytes: &Bytes) -> Option<u32> {
-    if bytes.len() < MIN_CACHED_LEN {
+    if bytes.len() < MIN_CACHED_BUFFER_LEN {
         return None;
     }
     CHECKSUM_CACHE.with_borrow_mut(|cache| Some(cache.as_mut()?.checksum(bytes)))
@@ -91,7 +91,9 @@ mod tests {
         enable_checksum_cache();
         for round in 0..100 {
             let whole = Bytes::from(vec![round; 1 << 20]);
-            for bytes in [whole.clone(), whole.slice(..MIN_CACHED_LEN), whole.slice(1..9), whole] {
+            for bytes in
+                [whole.clone(), whole.slice(..MIN_CACHED_BUFFER_LEN), whole.slice(1..9), whole]
+            {
                 let mut sum = Hasher::new();
                 sum.update(b"head");
                 update_checksum(&mut sum, &bytes);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crate::Chunks;
 use crate::backend::{
-    Backend, BorrowedOpFuture, FileId, IoClass, Op, OpOutput, OpenMode, expect_done,
+    Backend, BackendRefOpFuture, FileId, IoClass, Op, OpOutput, OpenMode, expect_done,
     submit_direct_read, submit_on_poll,
 };
 
@@ -31,7 +31,7 @@ impl Disk {
         if path.is_empty() { String::new() } else { format!("{}{path}", self.dir_prefix) }
     }
 
-    fn op_future(&self, op: Op) -> BorrowedOpFuture<'_> {
+    fn op_future(&self, op: Op) -> BackendRefOpFuture<'_> {
         submit_on_poll(&self.backend, op)
     }
 
@@ -74,7 +74,7 @@ impl Disk {
 
     /// Returns the free disk space in bytes.
     pub async fn free_bytes(&self) -> io::Result<u64> {
-        expect_number(self.op_future(Op::Space).await?)
+        expect_number_output(self.op_future(Op::Space).await?)
     }
 
     /// The released name of [`Self::free_bytes`].
@@ -102,13 +102,15 @@ pub struct File {
 }
 
 impl File {
-    fn op_future(&self, op: Op) -> BorrowedOpFuture<'_> {
+    fn op_future(&self, op: Op) -> BackendRefOpFuture<'_> {
         submit_on_poll(&self.handle.backend, op)
     }
 
     /// Appends and returns the offset at which `data` begins.
     pub async fn append(&self, class: IoClass, data: Chunks) -> io::Result<u64> {
-        expect_number(self.op_future(Op::Append { file: self.handle.id, data, class }).await?)
+        expect_number_output(
+            self.op_future(Op::Append { file: self.handle.id, data, class }).await?,
+        )
     }
 
     /// Writes several extents (offset, data) as one operation.
@@ -158,7 +160,7 @@ impl File {
 
     /// Length in bytes.
     pub async fn len(&self) -> io::Result<u64> {
-        expect_number(self.op_future(Op::Len { file: self.handle.id }).await?)
+        expect_number_output(self.op_future(Op::Len { file: self.handle.id }).await?)
     }
 
     /// Returns whether the file is empty.
@@ -182,6 +184,6 @@ fn common_prefix_len(a: &Chunks, b: &Chunks) -> u64 {
     a.iter().zip(&b).take_while(|(a, b)| a == b).count() as u64
 }
 
-fn expect_number(done: OpOutput) -> io::Result<u64> {
+fn expect_number_output(done: OpOutput) -> io::Result<u64> {
     expect_done!(done, Number(n) => n)
 }

@@ -38,7 +38,7 @@ pub trait Event: Any + Debug {
     fn text(&self) -> String;
     /// Writes the fields that are hashed into the digest. They must not include addresses or
     /// wall-clock time.
-    fn facts(&self, facts: &mut DigestWriter<'_>);
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>);
     /// The event's importance to a reader.
     fn weight(&self) -> EventWeight {
         EventWeight::Detail
@@ -54,13 +54,13 @@ pub trait Event: Any + Debug {
 }
 
 /// The buffer to which an event writes the fields that are hashed into the digest.
-pub struct DigestWriter<'a>(&'a mut Vec<u8>);
+pub struct DigestInputBuffer<'a>(&'a mut Vec<u8>);
 
-impl<'a> DigestWriter<'a> {
+impl<'a> DigestInputBuffer<'a> {
     /// Creates a writer that appends to `buffer`.
     #[inline]
-    pub fn new(buffer: &'a mut Vec<u8>) -> DigestWriter<'a> {
-        DigestWriter(buffer)
+    pub fn new(buffer: &'a mut Vec<u8>) -> DigestInputBuffer<'a> {
+        DigestInputBuffer(buffer)
     }
 
     /// Appends a number.
@@ -88,14 +88,14 @@ impl<'a> DigestWriter<'a> {
 /// A type of event field that can be hashed into the digest.
 pub trait DigestField {
     /// Appends the value to the digest input.
-    fn note(&self, facts: &mut DigestWriter<'_>);
+    fn note(&self, facts: &mut DigestInputBuffer<'_>);
 }
 
 macro_rules! impl_digest_field {
     ($($kind:ty),* => |$facts:ident, $it:ident| $how:expr) => {
         $(impl DigestField for $kind {
             #[inline]
-            fn note(&self, $facts: &mut DigestWriter<'_>) {
+            fn note(&self, $facts: &mut DigestInputBuffer<'_>) {
                 let $it = self;
                 $how;
             }
@@ -109,13 +109,13 @@ impl_digest_field!(&'static str, String, Arc<str> => |facts, it| facts.text(it))
 
 /// `None` is encoded as `u64::MAX`, which no actual value is expected to equal.
 impl DigestField for Option<u64> {
-    fn note(&self, facts: &mut DigestWriter<'_>) {
+    fn note(&self, facts: &mut DigestInputBuffer<'_>) {
         self.unwrap_or(u64::MAX).note(facts);
     }
 }
 
 impl<T: DigestField> DigestField for Vec<T> {
-    fn note(&self, facts: &mut DigestWriter<'_>) {
+    fn note(&self, facts: &mut DigestInputBuffer<'_>) {
         self.iter().for_each(|one| one.note(facts));
     }
 }
@@ -183,7 +183,7 @@ macro_rules! events {
                 }
             }
 
-            fn facts(&self, facts: &mut $crate::DigestWriter<'_>) {
+            fn facts(&self, facts: &mut $crate::DigestInputBuffer<'_>) {
                 match self {
                     $( $event::$name $({ $($field),* })? => {
                         $($( $crate::events!(@note facts $field $($untold)?); )*)?

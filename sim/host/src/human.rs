@@ -19,8 +19,8 @@ pub fn format_thousands(count: impl Display) -> String {
 }
 
 /// A count followed by a plural phrase. For a count of 1, the phrase's first plural noun becomes
-/// singular: `format_count(1, "entries lost")` is `1 entry lost`.
-pub fn format_count(count: impl Display, plural: &str) -> String {
+/// singular: `count_with_noun(1, "entries lost")` is `1 entry lost`.
+pub fn count_with_noun(count: impl Display, plural: &str) -> String {
     let count = format_thousands(count);
     let mut words: Vec<String> = plural.split(' ').map(str::to_string).collect();
     if count == "1"
@@ -100,9 +100,9 @@ mod tests {
             ("vacuous seeds", "vacuous seed"),
             ("read back", "read back"),
         ] {
-            assert_eq!(format_count(1, plural), format!("1 {singular}"));
-            assert_eq!(format_count(0, plural), format!("0 {plural}"));
-            assert_eq!(format_count(1_000, plural), format!("1,000 {plural}"));
+            assert_eq!(count_with_noun(1, plural), format!("1 {singular}"));
+            assert_eq!(count_with_noun(0, plural), format!("0 {plural}"));
+            assert_eq!(count_with_noun(1_000, plural), format!("1,000 {plural}"));
         }
     }
 

@@ -68,11 +68,11 @@ use std::future::Future;
 use std::sync::Arc;
 
 pub use backend::{DeliveryMode, IoClass, OpenMode, TrySendError};
-pub use calibration::{BenchmarkFn, Calibration};
+pub use calibration::{BenchmarkFn, Microbenchmark};
 pub use chunks::Chunks;
 pub use clock::{Alarm, Clock, Mono, Wall};
 pub use disk::{Disk, File, is_disk_full};
-pub use event::{DigestField, DigestWriter, Event, EventWeight, Role};
+pub use event::{DigestField, DigestInputBuffer, Event, EventWeight, Role};
 pub use lock::Mutex;
 pub use members::{Member, Members};
 #[doc(hidden)]
@@ -221,13 +221,15 @@ pub use self::DeliveryMode as Style;
 #[doc(hidden)]
 pub use self::DigestField as Fact;
 #[doc(hidden)]
-pub use self::DigestWriter as Facts;
+pub use self::DigestInputBuffer as Facts;
 #[doc(hidden)]
 pub use self::EventWeight as Weight;
 #[doc(hidden)]
 pub use self::InjectedBug as Plant;
 #[doc(hidden)]
 pub use self::IoClass as Class;
+#[doc(hidden)]
+pub use self::Microbenchmark as Calibration;
 #[doc(hidden)]
 pub use self::concat_bug_lists as joined;
 #[doc(hidden)]

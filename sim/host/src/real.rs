@@ -50,7 +50,7 @@ use crate::{Addr, Chunks, Event, EventWeight, Host, Mono, Wall};
 
 use builder::NetLimits;
 pub use builder::{ListenerLimits, MachineBuilder};
-use clock::BootClocks;
+use clock::SinceBootClocks;
 use disk::DiskBackend;
 #[doc(hidden)]
 pub use file_lock::FileLock;
@@ -71,7 +71,7 @@ enum OpStatus {
     Ready(io::Result<OpOutput>),
     Running(RunningOp),
     /// A task is blocking its thread. It only has to be woken when the boot ends.
-    BlockingThread,
+    TaskBlocksThread,
 }
 
 /// One boot of a real machine.
@@ -95,9 +95,9 @@ impl Machine {
         let io_runtime = runtime.handle().clone();
         let (stop_requested_tx, _) = watch::channel(false);
         let backend = Arc::new(RealBackend {
-            clocks: BootClocks::start(),
+            clocks: SinceBootClocks::start(),
             boot_ended: RwLock::new(false),
-            tickets: Mutex::default(),
+            submitted_ops: Mutex::default(),
             reservations: Mutex::default(),
             threads: ExecutorThreads::new(builder.name.clone(), stop_requested_tx.clone()),
             event_listener: builder.event_listener,
@@ -107,7 +107,7 @@ impl Machine {
                 .transpose()?,
             net: NetBackend::new(builder.limits, builder.listener_limits, io_runtime.clone()),
             name: builder.name,
-            last_logged: Mutex::default(),
+            last_logged_event: Mutex::default(),
             stop_requested_tx,
             io_runtime,
         });
@@ -208,15 +208,18 @@ impl Machine {
         // Taking the write lock also waits for polls in progress. A timer must not be polled after
         // its runtime has shut down.
         *self.backend.boot_ended.write().unwrap_or_else(PoisonError::into_inner) = true;
-        self.backend.disk.iter().for_each(DiskBackend::stop_jobs);
-        let slots = std::mem::take(&mut lock_ignoring_poison(&self.backend.tickets).slots);
-        let (blocked, others): (HashMap<Ticket, TicketSlot>, HashMap<Ticket, TicketSlot>) = slots
+        self.backend.disk.iter().for_each(DiskBackend::block_queued_jobs);
+        let slots = std::mem::take(&mut lock_ignoring_poison(&self.backend.submitted_ops).slots);
+        let (blocked, others): (
+            HashMap<Ticket, SubmittedOpSlot>,
+            HashMap<Ticket, SubmittedOpSlot>,
+        ) = slots
             .into_iter()
-            .partition(|(_, slot)| matches!(slot.status, OpStatus::BlockingThread));
+            .partition(|(_, slot)| matches!(slot.status, OpStatus::TaskBlocksThread));
         // A parked thread cannot drop its tasks. Wake it, so that it polls again and sees that the
         // boot has ended.
         let parked: Vec<Waker> = blocked.values().filter_map(|slot| slot.waker.clone()).collect();
-        lock_ignoring_poison(&self.backend.tickets).slots.extend(blocked);
+        lock_ignoring_poison(&self.backend.submitted_ops).slots.extend(blocked);
         parked.into_iter().for_each(Waker::wake);
         let wakers: Vec<Waker> = others.into_values().filter_map(|slot| slot.waker).collect();
         self.backend.threads.shutdown(timeout);
@@ -239,27 +242,27 @@ impl Drop for Machine {
 }
 
 #[derive(Default)]
-struct TicketTable {
+struct SubmittedOpTable {
     last_ticket: Ticket,
-    slots: HashMap<Ticket, TicketSlot>,
+    slots: HashMap<Ticket, SubmittedOpSlot>,
 }
 
-struct TicketSlot {
+struct SubmittedOpSlot {
     status: OpStatus,
     waker: Option<Waker>,
 }
 
 struct RealBackend {
     name: String,
-    clocks: BootClocks,
+    clocks: SinceBootClocks,
     boot_ended: RwLock<bool>,
-    tickets: Mutex<TicketTable>,
+    submitted_ops: Mutex<SubmittedOpTable>,
     reservations: Mutex<MemoryReservations>,
     threads: ExecutorThreads,
     disk: Option<DiskBackend>,
     net: Arc<NetBackend>,
     /// The last timeline event that was logged, and when.
-    last_logged: Mutex<Option<(String, Instant)>>,
+    last_logged_event: Mutex<Option<(String, Instant)>>,
     event_listener: Option<fn(&dyn Event)>,
     stop_requested_tx: watch::Sender<bool>,
     io_runtime: Handle,
@@ -269,7 +272,7 @@ impl RealBackend {
     /// Returns whether to log a timeline event. Suppresses a line that repeats the previous one
     /// within `LOG_REPEAT_INTERVAL`.
     fn should_log(&self, line: &str) -> bool {
-        let mut last_logged = lock_ignoring_poison(&self.last_logged);
+        let mut last_logged = lock_ignoring_poison(&self.last_logged_event);
         let now = Instant::now();
         let repeats =
             |(last, at): &(String, Instant)| last == line && now - *at < LOG_REPEAT_INTERVAL;
@@ -280,15 +283,15 @@ impl RealBackend {
         is_new
     }
 
-    fn boot_ended_guard(&self) -> RwLockReadGuard<'_, bool> {
+    fn read_lock_boot_ended(&self) -> RwLockReadGuard<'_, bool> {
         self.boot_ended.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn issue_ticket(&self, status: OpStatus) -> Ticket {
-        let mut tickets = lock_ignoring_poison(&self.tickets);
+        let mut tickets = lock_ignoring_poison(&self.submitted_ops);
         tickets.last_ticket += 1;
         let ticket = tickets.last_ticket;
-        tickets.slots.insert(ticket, TicketSlot { status, waker: None });
+        tickets.slots.insert(ticket, SubmittedOpSlot { status, waker: None });
         ticket
     }
 
@@ -304,7 +307,7 @@ impl RealBackend {
             }
             // On a real machine the job itself takes the time, and there is no garbage collector.
             Op::Hold { .. } | Op::Collect => OpStatus::Ready(Ok(OpOutput::Unit)),
-            Op::Block { .. } => OpStatus::BlockingThread,
+            Op::Block { .. } => OpStatus::TaskBlocksThread,
             Op::Join { task } => self.threads.join_task(task),
             Op::Listen { .. } | Op::Accept { .. } | Op::Dial { .. } => self.net.start_op(op),
             Op::Send { .. } | Op::Recv { .. } => self.net.start_op(op),
@@ -325,7 +328,7 @@ impl Backend for RealBackend {
     }
 
     fn submit(&self, op: Op) -> Ticket {
-        let ended = self.boot_ended_guard();
+        let ended = self.read_lock_boot_ended();
         let status = if *ended && !matches!(op, Op::Block { .. }) {
             OpStatus::Ready(Err(boot_ended_error()))
         } else {
@@ -343,13 +346,13 @@ impl Backend for RealBackend {
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
-        let ended = self.boot_ended_guard();
+        let ended = self.read_lock_boot_ended();
         // Remove the slot while polling it, so that other tickets do not wait for the lock.
-        let slot = lock_ignoring_poison(&self.tickets).slots.remove(&ticket);
+        let slot = lock_ignoring_poison(&self.submitted_ops).slots.remove(&ticket);
         if *ended {
             // This boot's tasks are about to be dropped. Keep them pending until then, because a
             // task that continued might never yield its thread. Only a parked task needs the error.
-            let parks = slot.is_some_and(|slot| matches!(slot.status, OpStatus::BlockingThread));
+            let parks = slot.is_some_and(|slot| matches!(slot.status, OpStatus::TaskBlocksThread));
             if self.threads.is_worker_thread() && !parks {
                 return Poll::Pending;
             }
@@ -359,12 +362,12 @@ impl Backend for RealBackend {
         let mut running = match slot.status {
             OpStatus::Ready(outcome) => return Poll::Ready(outcome),
             OpStatus::Running(running) => running,
-            OpStatus::BlockingThread => {
-                let slot = TicketSlot {
-                    status: OpStatus::BlockingThread,
+            OpStatus::TaskBlocksThread => {
+                let slot = SubmittedOpSlot {
+                    status: OpStatus::TaskBlocksThread,
                     waker: Some(cx.waker().clone()),
                 };
-                lock_ignoring_poison(&self.tickets).slots.insert(ticket, slot);
+                lock_ignoring_poison(&self.submitted_ops).slots.insert(ticket, slot);
                 return Poll::Pending;
             }
         };
@@ -373,18 +376,18 @@ impl Backend for RealBackend {
         match running.as_mut().poll(cx) {
             Poll::Ready(outcome) => Poll::Ready(outcome),
             Poll::Pending => {
-                let slot = TicketSlot {
+                let slot = SubmittedOpSlot {
                     status: OpStatus::Running(running),
                     waker: Some(cx.waker().clone()),
                 };
-                lock_ignoring_poison(&self.tickets).slots.insert(ticket, slot);
+                lock_ignoring_poison(&self.submitted_ops).slots.insert(ticket, slot);
                 Poll::Pending
             }
         }
     }
 
     fn forget(&self, ticket: Ticket) {
-        let slot = lock_ignoring_poison(&self.tickets).slots.remove(&ticket);
+        let slot = lock_ignoring_poison(&self.submitted_ops).slots.remove(&ticket);
         // Drop the slot outside the lock, because dropping a future may wake other tasks.
         drop(slot);
     }
@@ -419,7 +422,7 @@ impl Backend for RealBackend {
     }
 
     fn try_send(&self, conn: ConnId, _: IoClass, frame: Chunks) -> Result<(), TrySendError> {
-        if *self.boot_ended_guard() {
+        if *self.read_lock_boot_ended() {
             return Err(TrySendError::Closed);
         }
         self.net.try_send(conn, frame)
@@ -451,7 +454,7 @@ impl Backend for RealBackend {
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        if *self.boot_ended_guard() {
+        if *self.read_lock_boot_ended() {
             return Err(boot_ended_error());
         }
         lock_ignoring_poison(&self.reservations).handle_op(op)
@@ -492,7 +495,7 @@ impl Backend for RealBackend {
 
 /// Sleeps until `until`, in steps of at most a day, because a deadline may be centuries away.
 /// Checks the clock after each step, so it never returns early.
-async fn sleep_until(clocks: BootClocks, until: Mono) -> io::Result<OpOutput> {
+async fn sleep_until(clocks: SinceBootClocks, until: Mono) -> io::Result<OpOutput> {
     loop {
         let now = clocks.now();
         if now >= until {

@@ -407,7 +407,7 @@ mod tests {
 
     settings! {
         /// A thread.
-        pub enum TestThreadName { Raft = "raft", Wal = "wal", Apply = "apply" }
+        pub enum ThreadKeywordFixture { Raft = "raft", Wal = "wal", Apply = "apply" }
 
         /// Settings for these tests.
         pub struct TestSettings {
@@ -415,9 +415,9 @@ mod tests {
             /// two heartbeats.
             heartbeat: Duration = "75ms", "1ms..1h";
             /// An enum field that allows every keyword.
-            thread: TestThreadName = "wal";
+            thread: ThreadKeywordFixture = "wal";
             /// An enum field that allows only some keywords.
-            other: TestThreadName = "raft", "raft|apply";
+            other: ThreadKeywordFixture = "raft", "raft|apply";
             /// An untyped keyword, for programs that compare strings.
             word: Keyword = "raft", "raft|wal|apply";
             /// A boolean field.
@@ -441,13 +441,13 @@ mod tests {
     fn enum_is_parsed_and_described_by_its_keywords() {
         let mut s = TestSettings::default();
         assert_eq!(
-            (s.thread, s.other, TestThreadName::default()),
-            (TestThreadName::Wal, TestThreadName::Raft, TestThreadName::Raft)
+            (s.thread, s.other, ThreadKeywordFixture::default()),
+            (ThreadKeywordFixture::Wal, ThreadKeywordFixture::Raft, ThreadKeywordFixture::Raft)
         );
         s.set("thread", " apply ").unwrap();
         assert_eq!(
             (s.thread, s.get("thread").unwrap()),
-            (TestThreadName::Apply, "apply".to_string())
+            (ThreadKeywordFixture::Apply, "apply".to_string())
         );
         let why = "`raf` is not one of raft, wal, apply; did you mean `raft`?";
         assert_eq!(

@@ -42,7 +42,7 @@ pub fn strip_toml_extension(name: &str) -> Option<&str> {
 ///
 /// # Errors
 /// If the file cannot be read, is larger than `FILE_MAX`, or is not valid text.
-pub fn read(path: &Path) -> Result<String, ReadError> {
+pub fn read_text_file(path: &Path) -> Result<String, ReadError> {
     let name = path.display().to_string();
     let error_at = |place, text| ReadError::Data(Problem { place, key: String::new(), text });
     let data_error = |text| error_at(name.clone(), text);
@@ -54,19 +54,19 @@ pub fn read(path: &Path) -> Result<String, ReadError> {
     let mut bytes = Vec::new();
     // Reading one byte past the limit is enough to detect an oversized file.
     let mut limited =
-        utf8_reader(BufReader::new(file)).map_err(io_error)?.take(FILE_MAX as u64 + 1);
+        transcode_to_utf8(BufReader::new(file)).map_err(io_error)?.take(FILE_MAX as u64 + 1);
     limited.read_to_end(&mut bytes).map_err(io_error)?;
     if bytes.len() > FILE_MAX {
         return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
     }
     let text =
-        validate_text(bytes).map_err(|(place, why)| error_at(format!("{name}:{place}"), why))?;
+        bytes_to_text(bytes).map_err(|(place, why)| error_at(format!("{name}:{place}"), why))?;
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text })
 }
 
 /// Validates `bytes` as text. The error contains the `line:column` of the first invalid byte, and a
 /// message.
-fn validate_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
+fn bytes_to_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
     let location = |before: &[u8]| {
         let line = before.iter().filter(|b| **b == b'\n').count() + 1;
         let last = before.rsplit(|b| *b == b'\n').next().unwrap_or_default();
@@ -111,7 +111,7 @@ impl<'a> LineIndex<'a> {
 ///
 /// # Errors
 /// Any error from the underlying reader.
-pub fn utf8_reader<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+pub fn transcode_to_utf8<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let mut head = Vec::new();
     from.by_ref().take(3).read_to_end(&mut head)?;
     let (bom_len, big_endian) = match head[..] {
@@ -185,11 +185,13 @@ pub fn shell_quote(word: &str) -> String {
 #[doc(hidden)]
 pub use self::ReadError as Unread;
 #[doc(hidden)]
+pub use self::read_text_file as read;
+#[doc(hidden)]
 pub use self::shell_quote as quoted;
 #[doc(hidden)]
 pub use self::strip_toml_extension as stem;
 #[doc(hidden)]
-pub use self::utf8_reader as decoded;
+pub use self::transcode_to_utf8 as decoded;
 
 #[cfg(test)]
 mod tests {
@@ -218,12 +220,12 @@ mod tests {
         let n = NEXT_TEMP_FILE_ID.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("wavetank-text-{}-{n}", std::process::id()));
         std::fs::write(&path, bytes).unwrap();
-        let read = read(&path);
+        let read = read_text_file(&path);
         std::fs::remove_file(&path).unwrap();
         read
     }
 
-    fn error_message_for(bytes: &[u8]) -> String {
+    fn read_error_for(bytes: &[u8]) -> String {
         match read_via_temp_file(bytes) {
             Err(ReadError::Data(why)) => why.to_string(),
             other => panic!("{other:?}"),
@@ -233,20 +235,17 @@ mod tests {
     #[test]
     fn invalid_text_is_rejected_with_location_and_cause() {
         assert!(
-            error_message_for(b"a = 1\nb = \"\xe9\"\n")
+            read_error_for(b"a = 1\nb = \"\xe9\"\n")
                 .contains(":2:6: not UTF-8 after byte 11; save")
         );
-        assert!(error_message_for(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
+        assert!(read_error_for(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
         assert!(
-            error_message_for(b"\xff\xfea")
-                .contains(": invalid UTF-16: the file ends in the middle")
+            read_error_for(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle")
         );
-        assert!(error_message_for(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
-        assert!(
-            error_message_for(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes")
-        );
+        assert!(read_error_for(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
+        assert!(read_error_for(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes"));
         assert_eq!(read_via_temp_file(&vec![b'#'; FILE_MAX]).map(|text| text.len()), Ok(FILE_MAX));
-        assert!(matches!(read(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if
+        assert!(matches!(read_text_file(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if
             why.starts_with("/nowhere/x.toml: ")));
     }
 
@@ -270,7 +269,7 @@ mod tests {
             let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(UTF16_CHUNK_BYTES as usize / 4 + extra));
             for (encoding, bytes) in in_all_encodings(&text) {
                 let mut out = String::new();
-                utf8_reader(&bytes[..]).unwrap().read_to_string(&mut out).unwrap();
+                transcode_to_utf8(&bytes[..]).unwrap().read_to_string(&mut out).unwrap();
                 prop_assert!(out == text, "{}", encoding);
             }
         }

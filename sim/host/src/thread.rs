@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio_real::task::unconstrained;
 
-use crate::backend::{Backend, BorrowedOpFuture, Op, TaskId, ThreadId, submit_on_poll};
+use crate::backend::{Backend, BackendRefOpFuture, Op, TaskId, ThreadId, submit_on_poll};
 
 /// An amount of CPU work of a named kind. In simulation, the profile's costs
 /// (`[cost.snapshot_serialize] base, per_mb`) convert it into time on a thread and a core. A kind
@@ -130,7 +130,7 @@ impl Wake for ThreadWaker {
 /// Parks this OS thread until `work` completes. Returns `Pending` only if the boot ends first, to
 /// free the thread so that it can drop the task.
 fn park_until_complete<T>(
-    mut hold: Pin<&mut BorrowedOpFuture<'_>>,
+    mut hold: Pin<&mut BackendRefOpFuture<'_>>,
     mut work: Pin<&mut impl Future<Output = T>>,
 ) -> Poll<T> {
     let parked =

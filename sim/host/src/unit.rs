@@ -284,7 +284,7 @@ pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
     Ok(Quantiles(points.into()))
 }
 
-fn format_exact(n: u64, units: &[(&'static str, u64)]) -> String {
+fn format_in_exact_unit(n: u64, units: &[(&'static str, u64)]) -> String {
     let fitting = units.iter().filter(|u| n >= u.1 && n.is_multiple_of(u.1)).max_by_key(|u| u.1);
     let (unit, scale) = fitting.copied().unwrap_or(units[0]);
     format!("{}{unit}", n / scale)
@@ -292,12 +292,12 @@ fn format_exact(n: u64, units: &[(&'static str, u64)]) -> String {
 
 /// Formats a duration in its shortest exact form (`1500us`, `2s`).
 pub fn show_duration(d: Duration) -> String {
-    format_exact(nanos(d), &TIME_UNITS[..4])
+    format_in_exact_unit(nanos(d), &TIME_UNITS[..4])
 }
 
 /// Formats a size in its shortest exact form.
 pub fn show_size(size: Size) -> String {
-    format_exact(size.0, &SIZE_UNITS)
+    format_in_exact_unit(size.0, &SIZE_UNITS)
 }
 
 /// Formats a rate exactly.

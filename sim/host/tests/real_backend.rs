@@ -394,7 +394,7 @@ fn failed_append_is_rolled_back() {
         assert_eq!(run_on_host(&machine.host(), exceed_file_size_limit(disk, path)), Some(()));
         return;
     }
-    let _no_cases = bench::pause_cases();
+    let _no_cases = bench::lock_out_cases();
     let child = std::process::Command::new("sh")
         .args(["-c", "trap '' XFSZ; ulimit -f 100; exec \"$0\" --exact \"$1\""])
         .arg(std::env::current_exe().unwrap())

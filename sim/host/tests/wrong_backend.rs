@@ -16,19 +16,19 @@ use host::backend::{
     Backend, BoxFuture, CloseMode, ConnId, DeliveryMode, FileId, ListenerId, MemoryOp, Op,
     OpOutput, OpenMode, TaskId, ThreadId, Ticket, TrySendError,
 };
-use host::conformance::{CASES, CaseResult, ConformanceCase, EXCLUSIVE_WORK_COST};
+use host::conformance::{CASES, CaseResult, ConformanceCase, EXCLUSIVITY_TEST_WORK_COST};
 use host::{Chunks, Event, IoClass, Mono, Wall};
 
-/// Declares the mutations as variants of `Wrong`, with the cases that must detect each one.
+/// Declares the mutations as variants of `BackendMutation`, with the cases that must detect each one.
 macro_rules! mutations {
     ($($wrong:ident: $($case:ident),+;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        enum Wrong {
+        enum BackendMutation {
             Nothing,
             $($wrong,)*
         }
 
-        const CAUGHT_BY: &[(Wrong, &str)] = &[$($((Wrong::$wrong, stringify!($case)),)+)*];
+        const CAUGHT_BY: &[(BackendMutation, &str)] = &[$($((BackendMutation::$wrong, stringify!($case)),)+)*];
     };
 }
 
@@ -83,12 +83,12 @@ mutations! {
     GcDropsReservations: collection_preserves_reservations;
 }
 
-use Wrong::*;
+use BackendMutation::*;
 
-use crate::bench::{self, RebootMode};
+use crate::bench::{self, RebootSupport};
 
 /// The kind of operation behind a ticket, for mutations that alter its result.
-enum TrackedOp {
+enum MutatedOpKind {
     Append,
     Read(u64),
     Len,
@@ -101,8 +101,8 @@ enum TrackedOp {
 
 struct MutatedBackend {
     inner: Arc<dyn Backend>,
-    mutation: Wrong,
-    tracked_ops: Mutex<HashMap<Ticket, TrackedOp>>,
+    mutation: BackendMutation,
+    tracked_ops: Mutex<HashMap<Ticket, MutatedOpKind>>,
     /// The frame that the wrapper is withholding, per connection.
     withheld_frames: Mutex<HashMap<ConnId, (IoClass, Chunks)>>,
     datagram_conns: Mutex<HashSet<ConnId>>,
@@ -164,7 +164,7 @@ impl MutatedBackend {
                 Op::Sleep { until: now + mirror.saturating_sub(until.since(now)) }
             }
             (CpuWorkLetsOthersRun, Op::Hold { .. }) => {
-                Op::Sleep { until: self.inner.now() + EXCLUSIVE_WORK_COST }
+                Op::Sleep { until: self.inner.now() + EXCLUSIVITY_TEST_WORK_COST }
             }
             (JoinIsEarly, Op::Join { .. }) | (StopIsSignalledEarly, Op::Stopping) => Op::Space,
             (StopIsNeverSignalled, Op::Stopping) => Op::Sleep { until: Mono::NEVER },
@@ -206,19 +206,19 @@ impl MutatedBackend {
     }
 
     /// Returns the kind of `op` if the current mutation alters its result.
-    fn op_to_track(&self, op: &Op) -> Option<TrackedOp> {
+    fn op_to_track(&self, op: &Op) -> Option<MutatedOpKind> {
         Some(match (self.mutation, op) {
-            (AppendReturnsOffsetZero, Op::Append { .. }) => TrackedOp::Append,
-            (ReadPadsTheEnd, Op::ReadAt { len, .. }) => TrackedOp::Read((*len).min(200)),
-            (LenIsOneByteShort, Op::Len { .. }) => TrackedOp::Len,
-            (ListIsReversed, Op::List { .. }) => TrackedOp::List,
+            (AppendReturnsOffsetZero, Op::Append { .. }) => MutatedOpKind::Append,
+            (ReadPadsTheEnd, Op::ReadAt { len, .. }) => MutatedOpKind::Read((*len).min(200)),
+            (LenIsOneByteShort, Op::Len { .. }) => MutatedOpKind::Len,
+            (ListIsReversed, Op::List { .. }) => MutatedOpKind::List,
             (DatagramsAreCorrupted, Op::Dial { style: DeliveryMode::Datagram, .. }) => {
-                TrackedOp::Dial
+                MutatedOpKind::Dial
             }
-            (DialReturnsWrongError, Op::Dial { .. }) => TrackedOp::Dial,
-            (DuplicateListenSucceeds, Op::Listen { .. }) => TrackedOp::Listen,
-            (AcceptAlwaysFails, Op::Accept { .. }) => TrackedOp::Accept,
-            (RecvDroppedLosesAFrame, Op::Recv { .. }) => TrackedOp::Recv,
+            (DialReturnsWrongError, Op::Dial { .. }) => MutatedOpKind::Dial,
+            (DuplicateListenSucceeds, Op::Listen { .. }) => MutatedOpKind::Listen,
+            (AcceptAlwaysFails, Op::Accept { .. }) => MutatedOpKind::Accept,
+            (RecvDroppedLosesAFrame, Op::Recv { .. }) => MutatedOpKind::Recv,
             _ => return None,
         })
     }
@@ -226,30 +226,30 @@ impl MutatedBackend {
     /// Mutates the inner backend's result.
     fn mutate_result(
         &self,
-        tracked: &TrackedOp,
+        tracked: &MutatedOpKind,
         outcome: io::Result<OpOutput>,
     ) -> io::Result<OpOutput> {
         match (tracked, outcome) {
-            (TrackedOp::Append, Ok(_)) => Ok(OpOutput::Number(0)),
-            (TrackedOp::Read(len), Ok(OpOutput::Data(data))) => {
+            (MutatedOpKind::Append, Ok(_)) => Ok(OpOutput::Number(0)),
+            (MutatedOpKind::Read(len), Ok(OpOutput::Data(data))) => {
                 let mut bytes = data.to_bytes().to_vec();
                 bytes.resize(bytes.len().max(*len as usize), 0);
                 Ok(OpOutput::Data(bytes.into()))
             }
-            (TrackedOp::Len, Ok(OpOutput::Number(len))) => {
+            (MutatedOpKind::Len, Ok(OpOutput::Number(len))) => {
                 Ok(OpOutput::Number(len.saturating_sub(1)))
             }
-            (TrackedOp::List, Ok(OpOutput::Names(mut names))) => {
+            (MutatedOpKind::List, Ok(OpOutput::Names(mut names))) => {
                 names.reverse();
                 Ok(OpOutput::Names(names))
             }
-            (TrackedOp::Dial, Ok(OpOutput::Conn(conn, peer))) => {
+            (MutatedOpKind::Dial, Ok(OpOutput::Conn(conn, peer))) => {
                 self.datagram_conns.lock().unwrap().insert(conn);
                 Ok(OpOutput::Conn(conn, peer))
             }
-            (TrackedOp::Dial, Err(_)) => Err(io::ErrorKind::OutOfMemory.into()),
-            (TrackedOp::Listen, Err(_)) => Ok(OpOutput::Number(u64::MAX)),
-            (TrackedOp::Accept, Ok(_)) => Err(io::ErrorKind::NotConnected.into()),
+            (MutatedOpKind::Dial, Err(_)) => Err(io::ErrorKind::OutOfMemory.into()),
+            (MutatedOpKind::Listen, Err(_)) => Ok(OpOutput::Number(u64::MAX)),
+            (MutatedOpKind::Accept, Ok(_)) => Err(io::ErrorKind::NotConnected.into()),
             (_, outcome) => outcome,
         }
     }
@@ -294,7 +294,7 @@ impl Backend for MutatedBackend {
         let Poll::Ready(outcome) = self.inner.poll(ticket, cx) else { return Poll::Pending };
         let tracked = self.tracked_ops.lock().unwrap().remove(&ticket);
         Poll::Ready(match tracked {
-            Some(TrackedOp::Recv) => {
+            Some(MutatedOpKind::Recv) => {
                 // Withhold the received frame until the next poll, so that a dropped `recv` loses
                 // it.
                 self.delayed_results.lock().unwrap().insert(ticket, outcome);
@@ -370,7 +370,7 @@ impl Backend for MutatedBackend {
     }
 }
 
-fn run_mutated_case(case: &ConformanceCase, mutation: Wrong) -> CaseResult {
+fn run_mutated_case(case: &ConformanceCase, mutation: BackendMutation) -> CaseResult {
     let wrapper: bench::BackendWrapper = Arc::new(move |inner| {
         Arc::new(MutatedBackend {
             inner,
@@ -383,7 +383,7 @@ fn run_mutated_case(case: &ConformanceCase, mutation: Wrong) -> CaseResult {
         })
     });
     let reboot_mode =
-        if mutation == RebootIsIgnored { RebootMode::Ignored } else { RebootMode::Real };
+        if mutation == RebootIsIgnored { RebootSupport::Ignored } else { RebootSupport::Real };
     bench::run_case(case, wrapper, reboot_mode)
 }
 

@@ -13,7 +13,7 @@ use crate::ways::{SearchResult, search_linearization};
 /// The maximum number of candidate results to try.
 const MAX_CANDIDATE_RESULTS: usize = 64;
 /// The search budget for each candidate result, in steps.
-const CANDIDATE_BUDGET: u64 = 2_000_000;
+const STEPS_PER_CANDIDATE: u64 = 2_000_000;
 /// The maximum number of operations shown that completed before the failing one was invoked.
 const MAX_PRECEDING_SHOWN: usize = 4;
 /// The maximum number of operations shown that are concurrent with the failing one.
@@ -68,7 +68,7 @@ pub(crate) fn legal_results(
     };
     let is_legal = |action: &Action| {
         matches!(
-            search_linearization(&with(action.clone()), order, &mut CANDIDATE_BUDGET.clone()),
+            search_linearization(&with(action.clone()), order, &mut STEPS_PER_CANDIDATE.clone()),
             SearchResult::Linearizable(_)
         )
     };
@@ -97,7 +97,7 @@ fn candidate_read_values(
 ) -> Vec<Datum> {
     let mut values = vec![truncated.init.clone()];
     if let SearchResult::Linearizable(order) =
-        search_linearization(unconstrained, program, &mut CANDIDATE_BUDGET.clone())
+        search_linearization(unconstrained, program, &mut STEPS_PER_CANDIDATE.clone())
     {
         let lists = uses_lists(truncated);
         let last = order

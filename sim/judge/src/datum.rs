@@ -89,7 +89,7 @@ impl std::fmt::Display for Datum {
 
 /// The type of the value behind a state, which determines how appends apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ValueShape {
+pub(crate) enum ValueType {
     Absent,
     Text,
     List,
@@ -102,7 +102,7 @@ pub(crate) struct HashedValue {
     pub hash: u128,
     /// The number of items in a list or bytes in a string, otherwise 0.
     pub len: u64,
-    pub shape: ValueShape,
+    pub value_type: ValueType,
 }
 
 /// Mixes a 64-bit word into a hash.
@@ -130,16 +130,16 @@ const EMPTY_LIST_HASH: u128 = 0x6c69_7374_0000_0002;
 
 impl HashedValue {
     pub(crate) const ABSENT: HashedValue =
-        HashedValue { hash: 0xab5e_0000, len: 0, shape: ValueShape::Absent };
+        HashedValue { hash: 0xab5e_0000, len: 0, value_type: ValueType::Absent };
     const EMPTY_LIST: HashedValue =
-        HashedValue { hash: EMPTY_LIST_HASH, len: 0, shape: ValueShape::List };
+        HashedValue { hash: EMPTY_LIST_HASH, len: 0, value_type: ValueType::List };
     const EMPTY_TEXT: HashedValue =
-        HashedValue { hash: EMPTY_TEXT_HASH, len: 0, shape: ValueShape::Text };
+        HashedValue { hash: EMPTY_TEXT_HASH, len: 0, value_type: ValueType::Text };
 
     pub(crate) fn of(datum: &Datum) -> HashedValue {
         let scalar = |tag: u64, word: u64| {
             let hash = mix_hash(mix_hash(0x5ca1_a700, tag), word);
-            HashedValue { hash, len: 0, shape: ValueShape::Scalar }
+            HashedValue { hash, len: 0, value_type: ValueType::Scalar }
         };
         match datum {
             Datum::Absent => HashedValue::ABSENT,
@@ -152,28 +152,28 @@ impl HashedValue {
             Datum::Other(text) => {
                 let hash =
                     text.bytes().fold(mix_hash(0x5ca1_a700, 3), |h, b| mix_hash(h, u64::from(b)));
-                HashedValue { hash, len: 0, shape: ValueShape::Scalar }
+                HashedValue { hash, len: 0, value_type: ValueType::Scalar }
             }
         }
     }
 
     fn with_item_appended(self, item: HashedValue) -> HashedValue {
         let hash = mix_hash(mix_hash(self.hash, item.hash as u64), (item.hash >> 64) as u64);
-        HashedValue { hash, len: self.len + 1, shape: ValueShape::List }
+        HashedValue { hash, len: self.len + 1, value_type: ValueType::List }
     }
 
     fn with_str_appended(self, more: &str) -> HashedValue {
         let hash = more.bytes().fold(self.hash, |h, b| mix_hash(h, u64::from(b)));
-        HashedValue { hash, len: self.len + more.len() as u64, shape: ValueShape::Text }
+        HashedValue { hash, len: self.len + more.len() as u64, value_type: ValueType::Text }
     }
 
     /// The equivalent of `Datum::appended` for states. `state` is the state of `item`.
     pub(crate) fn appended(self, item: &Datum, state: HashedValue, lists: bool) -> HashedValue {
-        match (self.shape, item) {
-            (ValueShape::Text, Datum::Text(more)) => self.with_str_appended(more),
-            (ValueShape::Absent, Datum::Text(_)) if !lists => state,
-            (ValueShape::Absent, _) => HashedValue::EMPTY_LIST.with_item_appended(state),
-            (ValueShape::List, _) => self.with_item_appended(state),
+        match (self.value_type, item) {
+            (ValueType::Text, Datum::Text(more)) => self.with_str_appended(more),
+            (ValueType::Absent, Datum::Text(_)) if !lists => state,
+            (ValueType::Absent, _) => HashedValue::EMPTY_LIST.with_item_appended(state),
+            (ValueType::List, _) => self.with_item_appended(state),
             _ => HashedValue::EMPTY_LIST.with_item_appended(self).with_item_appended(state),
         }
     }

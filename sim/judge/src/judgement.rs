@@ -96,12 +96,12 @@ pub fn decide_all(parts: &[Subhistory], budget: u64) -> Decision {
                     verdict = Ruling::Unknown;
                 }
             }
-            SearchResult::NotLinearizable { furthest_position } => {
+            SearchResult::NotLinearizable { linearizable_until } => {
                 verdict = Ruling::Violated;
-                let (op, at) = first_failure(
+                let (op, at) = first_non_linearizable_op(
                     &parts[i],
                     &ProgramOrder::new(),
-                    furthest_position,
+                    linearizable_until,
                     &mut bisection_budget,
                 );
                 if failure.as_ref().is_none_or(|known| at < known.at) {
@@ -115,7 +115,7 @@ pub fn decide_all(parts: &[Subhistory], budget: u64) -> Decision {
 
 /// Returns the index of the operation whose completion first makes `part` non-linearizable, and the
 /// position of that completion.
-pub(crate) fn first_failure(
+pub(crate) fn first_non_linearizable_op(
     part: &Subhistory,
     order: &ProgramOrder,
     reached: i64,
@@ -181,7 +181,7 @@ pub struct Judgement {
 }
 
 /// Returns the id of the operation whose completion confirms an anomaly.
-fn confirming_op_id(ops: &[crate::kafka::KafkaOp], anomaly: &crate::kafka::Anomaly) -> Value {
+fn anomaly_witness_op_id(ops: &[crate::kafka::KafkaOp], anomaly: &crate::kafka::Anomaly) -> Value {
     let confirms =
         |op: &&crate::kafka::KafkaOp| op.status == Status::Ok && op.ret == Some(anomaly.at);
     ops.iter().find(confirms).map_or_else(|| anomaly.op.clone(), |op| op.id.clone())
@@ -205,7 +205,7 @@ impl History {
                 Judgement {
                     verdict,
                     prefix_events: first.map(|a| events_up_to(a.at)),
-                    op: first.map(|a| confirming_op_id(ops, a)),
+                    op: first.map(|a| anomaly_witness_op_id(ops, a)),
                     anomalies,
                     failure: None,
                 }

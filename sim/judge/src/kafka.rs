@@ -135,7 +135,7 @@ pub fn anomalies(ops: &[KafkaOp]) -> Vec<Anomaly> {
     for partition in partitions.values_mut() {
         partition.offset_ranks = partition.first_observations.keys().copied().zip(0..).collect();
     }
-    let progress = poll_progress(&done);
+    let progress = poll_progress_by_partition(&done);
     report_never_polled(&done, &partitions, &progress, &mut found);
     let first_sends = first_send_positions(ops);
     report_never_sent(&first_sends, &done, &mut found);
@@ -195,7 +195,7 @@ impl<'a> ObservedPartition<'a> {
 fn report_never_polled(
     done: &[&KafkaOp],
     partitions: &BTreeMap<&str, ObservedPartition<'_>>,
-    progress: &PollProgress<'_>,
+    progress: &AdvancingPollsByPartition<'_>,
     found: &mut Vec<Anomaly>,
 ) {
     let end = done.last().and_then(|op| op.ret).unwrap_or(i64::MAX);
@@ -224,10 +224,10 @@ fn report_never_polled(
 
 /// For each partition, the polls that reached a new highest offset: (offset, completion position,
 /// operation id).
-type PollProgress<'a> = BTreeMap<&'a str, Vec<(i64, i64, &'a Value)>>;
+type AdvancingPollsByPartition<'a> = BTreeMap<&'a str, Vec<(i64, i64, &'a Value)>>;
 
-fn poll_progress<'a>(done: &[&'a KafkaOp]) -> PollProgress<'a> {
-    let mut progress: PollProgress<'a> = BTreeMap::new();
+fn poll_progress_by_partition<'a>(done: &[&'a KafkaOp]) -> AdvancingPollsByPartition<'a> {
+    let mut progress: AdvancingPollsByPartition<'a> = BTreeMap::new();
     for op in done {
         let Action::Poll(records) = &op.action else { continue };
         for (name, offset, _) in records {
@@ -280,7 +280,7 @@ fn report_never_sent(
 fn report_polls_beyond_end(
     first_sends: &FirstSendPositions<'_>,
     done: &[&KafkaOp],
-    progress: &PollProgress<'_>,
+    progress: &AdvancingPollsByPartition<'_>,
     found: &mut Vec<Anomaly>,
 ) {
     for op in done {
@@ -382,7 +382,11 @@ pub const ANOMALIES: [&str; 9] = [
 ];
 
 /// Returns the distinct types among `anomalies`.
-pub fn names(anomalies: &[Anomaly]) -> Vec<&'static str> {
+pub fn anomaly_types(anomalies: &[Anomaly]) -> Vec<&'static str> {
     let present = |name: &&&str| anomalies.iter().any(|a| a.name == **name);
     ANOMALIES.iter().filter(present).copied().collect()
 }
+
+// Released names.
+#[doc(hidden)]
+pub use self::anomaly_types as names;

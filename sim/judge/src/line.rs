@@ -33,7 +33,7 @@ const MAX_HISTORY_OPS: usize = 1_000_000;
 const FORMAT_VERSION: u64 = 1;
 
 /// The fields allowed in a history and in an operation.
-const HISTORY_FIELDS: [&str; 6] = ["id", "model", "init", "nil_read", "ops", "format"];
+const TOP_LEVEL_FIELDS: [&str; 6] = ["id", "model", "init", "nil_read", "ops", "format"];
 const OP_FIELDS: [&str; 9] = ["id", "client", "key", "f", "in", "out", "call", "ret", "status"];
 
 /// The data type that defines the semantics of the operations.
@@ -73,22 +73,22 @@ impl JsonlModel {
 pub fn parse(line: &str) -> Result<History, String> {
     let value: Value = serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
     let Value::Object(line) = value else { return Err("not a JSON object".to_string()) };
-    check_format(&line)?;
+    check_version_and_fields(&line)?;
     let id = parse_history_id(&line)?;
-    let model = parse_model(&line)?;
+    let data_model = parse_model(&line)?;
     let nil_is_absent = parse_nil_is_absent(&line)?;
-    let ops = ops_array(&line)?;
-    let reader = OpInterpreter { model, nil_is_absent };
+    let ops = get_ops_array(&line)?;
+    let reader = OpInterpreter { data_model, nil_is_absent };
     let mut events = Vec::new();
     let mut read = Vec::new();
     for (i, op) in ops.iter().enumerate() {
         let raw = parse_raw_op(op).map_err(|why| format!("op {}: {why}", i + 1))?;
-        events.push(raw.call);
-        events.extend(raw.ret);
+        events.push(raw.call_position);
+        events.extend(raw.return_position);
         read.push(raw);
     }
-    let keyed = model == JsonlModel::Kv || read.iter().any(|op| op.key.is_some());
-    let keyed = keyed && model != JsonlModel::Kafka;
+    let keyed = data_model == JsonlModel::Kv || read.iter().any(|op| op.key.is_some());
+    let keyed = keyed && data_model != JsonlModel::Kafka;
     if let Some(at) = read.iter().position(|op| keyed && op.key.is_none()) {
         return Err(format!(
             "op {}: `key` is missing, but this model or the other operations use keys",
@@ -120,7 +120,7 @@ pub(crate) fn parse_nil_is_absent(line: &Map<String, Value>) -> Result<bool, Str
     })
 }
 
-pub(crate) fn ops_array(line: &Map<String, Value>) -> Result<&[Value], String> {
+pub(crate) fn get_ops_array(line: &Map<String, Value>) -> Result<&[Value], String> {
     Ok(match line.get("ops") {
         Some(Value::Array(ops)) if ops.len() <= MAX_HISTORY_OPS => ops,
         Some(Value::Array(ops)) => {
@@ -132,7 +132,7 @@ pub(crate) fn ops_array(line: &Map<String, Value>) -> Result<&[Value], String> {
 }
 
 /// Checks that the line has the supported format version and no unknown fields.
-pub(crate) fn check_format(line: &Map<String, Value>) -> Result<(), String> {
+pub(crate) fn check_version_and_fields(line: &Map<String, Value>) -> Result<(), String> {
     match line.get("format") {
         None => {}
         Some(format) if format.as_u64() == Some(FORMAT_VERSION) => {}
@@ -143,7 +143,7 @@ pub(crate) fn check_format(line: &Map<String, Value>) -> Result<(), String> {
             ));
         }
     }
-    reject_unknown_fields(line, &HISTORY_FIELDS)
+    reject_unknown_fields(line, &TOP_LEVEL_FIELDS)
 }
 
 fn reject_unknown_fields(object: &Map<String, Value>, fields: &[&str]) -> Result<(), String> {
@@ -173,8 +173,8 @@ pub(crate) struct RawOp<'a> {
     pub f: &'a str,
     pub input: &'a [Value],
     pub output: &'a Value,
-    pub call: i64,
-    pub ret: Option<i64>,
+    pub call_position: i64,
+    pub return_position: Option<i64>,
     pub status: Status,
 }
 
@@ -188,7 +188,14 @@ impl RawOp<'_> {
     fn as_op<A>(&self, action: A) -> Op<A> {
         let id = self.id.clone();
         let client = self.client.clone();
-        Op { id, client, action, call: self.call, ret: self.ret, status: self.status }
+        Op {
+            id,
+            client,
+            action,
+            call: self.call_position,
+            ret: self.return_position,
+            status: self.status,
+        }
     }
 }
 
@@ -238,17 +245,27 @@ pub(crate) fn parse_raw_op(op: &Value) -> Result<RawOp<'_>, String> {
     let output = op.get("out").unwrap_or(&Value::Null);
     let client = string_field("client")?;
     let key = string_field("key")?;
-    Ok(RawOp { id, client, key, f, input, output, call, ret, status })
+    Ok(RawOp {
+        id,
+        client,
+        key,
+        f,
+        input,
+        output,
+        call_position: call,
+        return_position: ret,
+        status,
+    })
 }
 
 struct OpInterpreter {
-    model: JsonlModel,
+    data_model: JsonlModel,
     nil_is_absent: bool,
 }
 
 impl OpInterpreter {
     fn build_history_ops(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<HistoryOps, String> {
-        if self.model == JsonlModel::Kafka {
+        if self.data_model == JsonlModel::Kafka {
             return Ok(HistoryOps::Kafka(self.parse_kafka_ops(ops)?));
         }
         let at = |i: usize| move |why| format!("op {}: {why}", i + 1);
@@ -272,7 +289,7 @@ impl OpInterpreter {
             (Value::Object(keys), Some(key)) => keys.get(key).unwrap_or(&Value::Null),
             (init, _) => init,
         };
-        match (self.model, init) {
+        match (self.data_model, init) {
             (JsonlModel::Log, Value::Null) => Ok(Datum::List(Vec::new())),
             (JsonlModel::Log, Value::Array(_)) => Ok(Datum::of(init)),
             (JsonlModel::Log, other) => {
@@ -292,12 +309,12 @@ impl OpInterpreter {
     }
 
     fn unknown_op_error<T>(&self, f: &str) -> Result<T, String> {
-        let all = self.model.op_names().join(", ");
+        let all = self.data_model.op_names().join(", ");
         Err(format!("unknown operation `{f}` for this model; expected one of {all}"))
     }
 
     fn parse_action(&self, op: &RawOp<'_>) -> Result<Action, String> {
-        if !self.model.op_names().contains(&op.f) {
+        if !self.data_model.op_names().contains(&op.f) {
             return self.unknown_op_error(op.f);
         }
         match op.f {
@@ -327,7 +344,7 @@ impl OpInterpreter {
     }
 
     fn parse_read(&self, op: &RawOp<'_>) -> Result<Action, String> {
-        let found = match (self.model, op.output) {
+        let found = match (self.data_model, op.output) {
             _ if !op.is_ok() => None,
             (_, Value::Null) if !self.nil_is_absent => None,
             (JsonlModel::Log, Value::Null) => Some(Datum::List(Vec::new())),
@@ -341,7 +358,7 @@ impl OpInterpreter {
     }
 
     fn parse_append_position(&self, op: &RawOp<'_>) -> Result<Option<u64>, String> {
-        if self.model != JsonlModel::Log || !op.is_ok() || op.output.is_null() {
+        if self.data_model != JsonlModel::Log || !op.is_ok() || op.output.is_null() {
             return Ok(None);
         }
         let position = op.output.as_u64().map(Some);
@@ -373,7 +390,7 @@ impl OpInterpreter {
                     op.output.is_null() || op.output.as_i64().is_some_and(|offset| offset < 0);
                 let has_offset = op.is_ok() && !none;
                 let offset = has_offset.then(|| parse_offset(op.output)).transpose()?;
-                kafka::Action::Send(parse_partition_name(partition)?, Datum::of(value), offset)
+                kafka::Action::Send(parse_kafka_partition(partition)?, Datum::of(value), offset)
             }
             "poll" => {
                 self.exact_arguments::<0>(op)?;
@@ -385,7 +402,7 @@ impl OpInterpreter {
     }
 }
 
-fn parse_partition_name(value: &Value) -> Result<String, String> {
+fn parse_kafka_partition(value: &Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(n) => Ok(n.to_string()),
@@ -409,7 +426,7 @@ fn parse_polled_records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, Str
                 let Some([partition, at, value]) = record.as_array().map(Vec::as_slice) else {
                     return Err(wrong());
                 };
-                Ok((parse_partition_name(partition)?, parse_offset(at)?, Datum::of(value)))
+                Ok((parse_kafka_partition(partition)?, parse_offset(at)?, Datum::of(value)))
             };
             records.iter().map(record).collect()
         }

@@ -26,9 +26,9 @@ mod view;
 
 pub use counts::CheckedOpCounts;
 pub use dialect::{Dialect, Sniffer};
-pub use edn::{abbreviated_edn, value};
+pub use edn::{abbreviated_edn, parse_value};
 pub use entry::{JepsenEvent, JepsenEventType};
-pub use jsonl::{Line, line};
+pub use jsonl::{Line, parse_line};
 pub use options::{Consistency, Model, Options};
 pub use picture::{Bar, anomaly_bars, escape_and_truncate, render_diagram};
 pub use recording::Recording;
@@ -39,5 +39,9 @@ pub use report::{Report, Violation};
 pub use self::anomaly_bars as round;
 #[doc(hidden)]
 pub use self::escape_and_truncate as tame;
+#[doc(hidden)]
+pub use self::parse_line as line;
+#[doc(hidden)]
+pub use self::parse_value as value;
 #[doc(hidden)]
 pub use self::render_diagram as picture;

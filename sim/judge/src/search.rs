@@ -26,8 +26,8 @@
 mod growth;
 mod waiting;
 
-use crate::datum::{HashedValue, ValueShape, mix_hash};
-use crate::plan::{SearchPlan, TaskKind};
+use crate::datum::{HashedValue, ValueType, mix_hash};
+use crate::plan::{SearchPlan, SearchTaskKind};
 use crate::tried::VisitedSet;
 
 /// How the search orders and prunes candidates.
@@ -43,7 +43,7 @@ pub(crate) enum SearchStrategy {
 }
 
 /// The fixed cost of a node, on top of list visits. It bounds the size of the visited set.
-const NODE_COST: u64 = 16;
+const SEARCH_NODE_COST: u64 = 16;
 
 /// The sentinel entry of the circular list.
 const SENTINEL_ENTRY: u32 = 0;
@@ -63,7 +63,7 @@ struct SearchFrame {
     candidates_start: usize,
 }
 
-enum NodeOutcome {
+enum SearchNodeOutcome {
     Solved,
     DeadEnd,
     Expanded,
@@ -74,38 +74,38 @@ pub(crate) struct LinearizationSearch<'a> {
     next_entry: Vec<u32>,
     prev_entry: Vec<u32>,
     /// Per entry: its task, and whether it is a call.
-    event_list_entries: Vec<(u32, bool)>,
-    call_entry: Vec<u32>,
-    return_entry: Vec<u32>,
+    call_return_entries: Vec<(u32, bool)>,
+    call_entry_by_task: Vec<u32>,
+    return_entry_by_task: Vec<u32>,
     /// Per task: the call entries that join the list once it is done. Empty without program order.
     waiting_successors: Vec<Vec<u32>>,
     is_linearized: Vec<bool>,
     linearized_trail: Vec<u32>,
     linearized_hash: u128,
-    needed_by_counts: Vec<u32>,
-    wanted_by_counts: Vec<u32>,
-    produced_by_counts: Vec<u32>,
-    excluded_by_counts: Vec<u32>,
+    needing_tasks_per_value: Vec<u32>,
+    usable_by_counts: Vec<u32>,
+    producing_tasks_per_value: Vec<u32>,
+    excluding_tasks_per_value: Vec<u32>,
     /// The number of remaining tasks that exclude a value.
-    excluding_task_count: usize,
+    tasks_excluding_a_value: usize,
     strategy: SearchStrategy,
     /// Per path (a read's result): the number of remaining writes that produce a prefix of it.
-    prefix_writes_per_path: Vec<u32>,
+    prefix_writes_per_result: Vec<u32>,
     /// Per path: the number of remaining reads that returned it.
-    reads_per_append_path: Vec<u32>,
+    reads_per_result: Vec<u32>,
     /// Per effect: the number of remaining tasks that have it.
     tasks_per_effect: Vec<u32>,
     /// Scratch space: which lengths of a value are reachable.
     reachable_lengths: Vec<bool>,
     /// The number of remaining required tasks whose response must be checked.
-    remaining_response_count: usize,
+    responses_left_to_check: usize,
     /// The number of remaining reads and compare-and-sets.
-    remaining_observers: usize,
+    remaining_reads_and_cas: usize,
     /// All reads before this index are linearized.
     first_remaining_read: usize,
     candidates: Vec<u32>,
     /// Per effect: the last node that saw it, and its candidate index there.
-    candidate_by_effect: Vec<(u64, usize)>,
+    last_candidate_by_effect: Vec<(u64, usize)>,
     node_count: u64,
     /// List visits not yet charged to the budget.
     uncharged_cost: u64,
@@ -119,83 +119,86 @@ impl<'a> LinearizationSearch<'a> {
         let n = plan.tasks.len();
         let mut events: Vec<(i64, bool, u32)> = Vec::with_capacity(2 * n);
         for (i, task) in plan.tasks.iter().enumerate() {
-            events.push((task.call, false, i as u32));
-            if task.is_required {
-                events.push((task.ret, true, i as u32));
+            events.push((task.invoked_at, false, i as u32));
+            if task.must_take_effect {
+                events.push((task.returned_at, true, i as u32));
             }
         }
         events.sort_unstable();
         let count = events.len() as u32;
-        let mut event_list_entries = vec![(u32::MAX, false)];
-        let mut call_entry = vec![SENTINEL_ENTRY; n];
-        let mut return_entry = vec![SENTINEL_ENTRY; n];
+        let mut call_return_entries = vec![(u32::MAX, false)];
+        let mut call_entry_by_task = vec![SENTINEL_ENTRY; n];
+        let mut return_entry_by_task = vec![SENTINEL_ENTRY; n];
         for (at, (_, returns, task)) in (1..).zip(&events) {
-            event_list_entries.push((*task, !returns));
-            let place = if *returns { &mut return_entry } else { &mut call_entry };
+            call_return_entries.push((*task, !returns));
+            let place = if *returns { &mut return_entry_by_task } else { &mut call_entry_by_task };
             place[*task as usize] = at;
         }
         let mut search = LinearizationSearch {
             plan,
             next_entry: (1..=count).chain([SENTINEL_ENTRY]).collect(),
             prev_entry: [count].into_iter().chain(0..count).collect(),
-            event_list_entries,
-            call_entry,
-            return_entry,
+            call_return_entries,
+            call_entry_by_task,
+            return_entry_by_task,
             waiting_successors: Vec::new(),
             is_linearized: vec![false; n],
             linearized_trail: Vec::with_capacity(n),
             linearized_hash: 0,
-            needed_by_counts: vec![0; plan.value_class_count],
-            wanted_by_counts: vec![0; plan.value_class_count],
-            produced_by_counts: vec![0; plan.value_class_count],
-            excluded_by_counts: vec![0; plan.value_class_count],
-            excluding_task_count: 0,
+            needing_tasks_per_value: vec![0; plan.value_class_count],
+            usable_by_counts: vec![0; plan.value_class_count],
+            producing_tasks_per_value: vec![0; plan.value_class_count],
+            excluding_tasks_per_value: vec![0; plan.value_class_count],
+            tasks_excluding_a_value: 0,
             strategy,
-            prefix_writes_per_path: vec![0; plan.append_paths.len()],
-            reads_per_append_path: vec![0; plan.append_paths.len()],
-            tasks_per_effect: vec![0; plan.effect_count],
+            prefix_writes_per_result: vec![0; plan.read_result_paths.len()],
+            reads_per_result: vec![0; plan.read_result_paths.len()],
+            tasks_per_effect: vec![0; plan.distinct_effect_count],
             reachable_lengths: Vec::new(),
-            remaining_response_count: 0,
-            remaining_observers: 0,
+            responses_left_to_check: 0,
+            remaining_reads_and_cas: 0,
             first_remaining_read: 0,
             candidates: Vec::new(),
-            candidate_by_effect: vec![(0, 0); plan.effect_count + 1],
+            last_candidate_by_effect: vec![(0, 0); plan.distinct_effect_count + 1],
             node_count: 0,
             uncharged_cost: 0,
             visited: VisitedSet::default(),
             furthest_position: i64::MIN,
         };
-        (0..n).for_each(|task| search.update_counters(task, 1));
-        search.unlink_waiting_tasks();
+        (0..n).for_each(|task| search.adjust_remaining_counts(task, 1));
+        search.unlink_waiting_successors();
         search
     }
 
     /// Adds a task to the counters (`by` = 1) or removes it (`by` = -1).
-    fn update_counters(&mut self, task: usize, by: i32) {
+    fn adjust_remaining_counts(&mut self, task: usize, by: i32) {
         let task = &self.plan.tasks[task];
         let add = |n: &mut u32| *n = n.wrapping_add_signed(by);
-        task.needed_value_class.iter().for_each(|c| add(&mut self.needed_by_counts[*c as usize]));
-        task.wanted_value_class.iter().for_each(|c| add(&mut self.wanted_by_counts[*c as usize]));
+        task.needed_value_class
+            .iter()
+            .for_each(|c| add(&mut self.needing_tasks_per_value[*c as usize]));
+        task.usable_value_class.iter().for_each(|c| add(&mut self.usable_by_counts[*c as usize]));
         task.produced_value_class
             .iter()
-            .for_each(|c| add(&mut self.produced_by_counts[*c as usize]));
-        if let Some(c) = task.excluded_value_class {
-            add(&mut self.excluded_by_counts[c as usize]);
-            self.excluding_task_count = self.excluding_task_count.wrapping_add_signed(by as isize);
+            .for_each(|c| add(&mut self.producing_tasks_per_value[*c as usize]));
+        if let Some(c) = task.cas_expected_class {
+            add(&mut self.excluding_tasks_per_value[c as usize]);
+            self.tasks_excluding_a_value =
+                self.tasks_excluding_a_value.wrapping_add_signed(by as isize);
         }
-        task.prefix_of_paths
+        task.prefix_of_read_paths
             .iter()
-            .for_each(|p| add(&mut self.prefix_writes_per_path[*p as usize]));
-        if self.plan.has_appends && matches!(task.kind, TaskKind::Read(_)) {
-            add(&mut self.reads_per_append_path[task.path_index as usize]);
+            .for_each(|p| add(&mut self.prefix_writes_per_result[*p as usize]));
+        if self.plan.has_appends && matches!(task.kind, SearchTaskKind::Read(_)) {
+            add(&mut self.reads_per_result[task.path_index as usize]);
         }
-        add(&mut self.tasks_per_effect[task.effect_id as usize]);
+        add(&mut self.tasks_per_effect[task.effect_class as usize]);
         let one = by as isize;
         if task.has_result {
-            self.remaining_response_count = self.remaining_response_count.wrapping_add_signed(one);
+            self.responses_left_to_check = self.responses_left_to_check.wrapping_add_signed(one);
         }
-        if matches!(task.kind, TaskKind::Read(_) | TaskKind::Cas { .. }) {
-            self.remaining_observers = self.remaining_observers.wrapping_add_signed(one);
+        if matches!(task.kind, SearchTaskKind::Read(_) | SearchTaskKind::Cas { .. }) {
+            self.remaining_reads_and_cas = self.remaining_reads_and_cas.wrapping_add_signed(one);
         }
     }
 
@@ -214,17 +217,17 @@ impl<'a> LinearizationSearch<'a> {
     }
 
     /// Linearizes `task` next and removes it from the list.
-    fn linearize_task(&mut self, task: u32) {
+    fn linearize_next(&mut self, task: u32) {
         let i = task as usize;
         self.release_successors(i);
-        self.unlink_entry(self.call_entry[i]);
-        if self.return_entry[i] != SENTINEL_ENTRY {
-            self.unlink_entry(self.return_entry[i]);
+        self.unlink_entry(self.call_entry_by_task[i]);
+        if self.return_entry_by_task[i] != SENTINEL_ENTRY {
+            self.unlink_entry(self.return_entry_by_task[i]);
         }
         self.is_linearized[i] = true;
         self.linearized_hash ^= self.plan.tasks[i].zobrist_key;
         self.linearized_trail.push(task);
-        self.update_counters(i, -1);
+        self.adjust_remaining_counts(i, -1);
     }
 
     /// Backtracks until only the first `len` tasks are linearized.
@@ -232,14 +235,14 @@ impl<'a> LinearizationSearch<'a> {
         while self.linearized_trail.len() > len {
             let task = self.linearized_trail.pop().expect("the trail is longer than `len`");
             let i = task as usize;
-            if self.return_entry[i] != SENTINEL_ENTRY {
-                self.relink_entry(self.return_entry[i]);
+            if self.return_entry_by_task[i] != SENTINEL_ENTRY {
+                self.relink_entry(self.return_entry_by_task[i]);
             }
-            self.relink_entry(self.call_entry[i]);
+            self.relink_entry(self.call_entry_by_task[i]);
             self.unrelease_successors(i);
             self.is_linearized[i] = false;
             self.linearized_hash ^= self.plan.tasks[i].zobrist_key;
-            self.update_counters(i, 1);
+            self.adjust_remaining_counts(i, 1);
         }
     }
 
@@ -252,9 +255,9 @@ impl<'a> LinearizationSearch<'a> {
             (self.plan.init_state, self.plan.init_value_class),
             budget,
         )? {
-            NodeOutcome::Solved => return Some(true),
-            NodeOutcome::DeadEnd => return Some(false),
-            NodeOutcome::Expanded => {}
+            SearchNodeOutcome::Solved => return Some(true),
+            SearchNodeOutcome::DeadEnd => return Some(false),
+            SearchNodeOutcome::Expanded => {}
         }
         loop {
             let Some(frame) = frames.last_mut() else { return Some(false) };
@@ -272,8 +275,10 @@ impl<'a> LinearizationSearch<'a> {
             let class = frame.value_class;
             self.backtrack_to(after);
             let next_state = self.state_after_task(task, state, class);
-            self.linearize_task(task);
-            if let NodeOutcome::Solved = self.enter_node(&mut frames, after, next_state, budget)? {
+            self.linearize_next(task);
+            if let SearchNodeOutcome::Solved =
+                self.enter_node(&mut frames, after, next_state, budget)?
+            {
                 return Some(true);
             }
         }
@@ -284,16 +289,16 @@ impl<'a> LinearizationSearch<'a> {
         let task = &self.plan.tasks[task as usize];
         let made = task.produced_value_class.unwrap_or(class);
         match &task.kind {
-            TaskKind::Write(value) => (*value, made),
-            TaskKind::Append { item, item_state: own, .. } => {
-                (state.appended(item, *own, self.plan.uses_lists), class)
+            SearchTaskKind::Write(value) => (*value, made),
+            SearchTaskKind::Append { item, hashed_item: own, .. } => {
+                (state.appended(item, *own, self.plan.append_creates_list), class)
             }
-            TaskKind::Cas { old, new, succeeded: done }
+            SearchTaskKind::Cas { old, new, succeeded: done }
                 if *old == state && *done != Some(false) =>
             {
                 (*new, made)
             }
-            TaskKind::Cas { .. } | TaskKind::Read(_) => (state, class),
+            SearchTaskKind::Cas { .. } | SearchTaskKind::Read(_) => (state, class),
         }
     }
 
@@ -304,32 +309,33 @@ impl<'a> LinearizationSearch<'a> {
         trail_len_before: usize,
         (state, value_class): (HashedValue, u32),
         budget: &mut u64,
-    ) -> Option<NodeOutcome> {
+    ) -> Option<SearchNodeOutcome> {
         let first_return = self.linearize_read_only(state);
-        *budget = budget.checked_sub(NODE_COST + std::mem::take(&mut self.uncharged_cost))?;
+        *budget =
+            budget.checked_sub(SEARCH_NODE_COST + std::mem::take(&mut self.uncharged_cost))?;
         self.furthest_position = self.furthest_position.max(first_return);
-        if self.remaining_response_count == 0 {
-            return Some(NodeOutcome::Solved);
+        if self.responses_left_to_check == 0 {
+            return Some(SearchNodeOutcome::Solved);
         }
         let wanted = self.is_value_wanted(state, value_class);
         // While a value is excluded, an unread write may still be needed to overwrite it later.
         if !wanted
             && (self.plan.has_appends
-                || self.excluding_task_count == 0
+                || self.tasks_excluding_a_value == 0
                 || self.strategy == SearchStrategy::AggressivePruning)
         {
             self.prune_alternatives(frames);
         }
         if self.plan.has_appends && !self.reads_are_satisfiable(state) {
-            return Some(NodeOutcome::DeadEnd);
+            return Some(SearchNodeOutcome::DeadEnd);
         }
         if !self.visited.insert(self.linearized_hash ^ self.visited_key(state, wanted)) {
-            return Some(NodeOutcome::DeadEnd);
+            return Some(SearchNodeOutcome::DeadEnd);
         }
         let candidates_start = self.candidates.len();
         self.collect_candidates(state, value_class);
         if self.candidates.len() == candidates_start {
-            return Some(NodeOutcome::DeadEnd);
+            return Some(SearchNodeOutcome::DeadEnd);
         }
         let tasks = &self.plan.tasks;
         let mut candidates = std::mem::take(&mut self.candidates);
@@ -338,10 +344,14 @@ impl<'a> LinearizationSearch<'a> {
             self.uncharged_cost += (pending.len() * (candidates.len() - candidates_start)) as u64;
             candidates[candidates_start..].sort_by_cached_key(|t| {
                 let next_state = self.state_after_task(*t, state, value_class).0;
-                (self.rank_by_pending_reads(&pending, next_state), tasks[*t as usize].ret, *t)
+                (
+                    self.rank_by_pending_reads(&pending, next_state),
+                    tasks[*t as usize].returned_at,
+                    *t,
+                )
             });
         } else {
-            candidates[candidates_start..].sort_by_key(|t| (tasks[*t as usize].ret, *t));
+            candidates[candidates_start..].sort_by_key(|t| (tasks[*t as usize].returned_at, *t));
         }
         self.candidates = candidates;
         let trail_len_after = self.linearized_trail.len();
@@ -357,7 +367,7 @@ impl<'a> LinearizationSearch<'a> {
             first_remaining_read: first,
             candidates_start,
         });
-        Some(NodeOutcome::Expanded)
+        Some(SearchNodeOutcome::Expanded)
     }
 
     /// Returns the state's key for the visited set. All unwanted states share one key. If no
@@ -365,7 +375,7 @@ impl<'a> LinearizationSearch<'a> {
     fn visited_key(&self, state: HashedValue, wanted: bool) -> u128 {
         match wanted {
             false => 0,
-            true if self.plan.has_appends && self.remaining_observers == 0 => {
+            true if self.plan.has_appends && self.remaining_reads_and_cas == 0 => {
                 mix_hash(0, state.len)
             }
             true => mix_hash(mix_hash(state.hash, state.len), 7),
@@ -375,19 +385,20 @@ impl<'a> LinearizationSearch<'a> {
     /// Whether a remaining task could use this value or an extension of it. Returns true if unsure.
     fn is_value_wanted(&mut self, state: HashedValue, class: u32) -> bool {
         if !self.plan.has_appends {
-            return !self.is_unobserved(class);
+            return !self.is_value_class_unused(class);
         }
-        if !self.plan.has_observing_paths {
+        if !self.plan.observing_paths_computed {
             return true;
         }
-        self.uncharged_cost += 1 + self.plan.append_paths.len() as u64 / 2;
-        let paths = self.plan.append_paths.iter().zip(&self.reads_per_append_path);
+        self.uncharged_cost += 1 + self.plan.read_result_paths.len() as u64 / 2;
+        let paths = self.plan.read_result_paths.iter().zip(&self.reads_per_result);
         paths.into_iter().any(|(path, readers)| *readers > 0 && path.is_reachable_from(state))
     }
 
     /// Whether no remaining task wants or excludes this value class.
-    fn is_unobserved(&self, class: u32) -> bool {
-        self.wanted_by_counts[class as usize] == 0 && self.excluded_by_counts[class as usize] == 0
+    fn is_value_class_unused(&self, class: u32) -> bool {
+        self.usable_by_counts[class as usize] == 0
+            && self.excluding_tasks_per_value[class as usize] == 0
     }
 
     /// Whether no remaining task could use the value that `task` wrote.
@@ -396,11 +407,11 @@ impl<'a> LinearizationSearch<'a> {
         match self.plan.has_appends {
             false => task
                 .produced_value_class
-                .is_none_or(|made| self.wanted_by_counts[made as usize] == 0),
+                .is_none_or(|made| self.usable_by_counts[made as usize] == 0),
             true => task
-                .observing_paths
+                .observing_read_paths
                 .iter()
-                .all(|path| self.reads_per_append_path[*path as usize] == 0),
+                .all(|path| self.reads_per_result[*path as usize] == 0),
         }
     }
 
@@ -439,28 +450,28 @@ impl<'a> LinearizationSearch<'a> {
             let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
             let before = self.linearized_trail.len();
             while entry != SENTINEL_ENTRY {
-                let (task, calls) = self.event_list_entries[entry as usize];
+                let (task, calls) = self.call_return_entries[entry as usize];
                 if !calls {
                     break;
                 }
                 let fits = match &self.plan.tasks[task as usize].kind {
-                    TaskKind::Read(found) => *found == state,
-                    TaskKind::Cas { old, new, succeeded: Some(true) } => {
+                    SearchTaskKind::Read(found) => *found == state,
+                    SearchTaskKind::Cas { old, new, succeeded: Some(true) } => {
                         *old == state && *new == state
                     }
-                    TaskKind::Cas { old, succeeded: Some(false), .. } => *old != state,
+                    SearchTaskKind::Cas { old, succeeded: Some(false), .. } => *old != state,
                     _ => false,
                 };
                 self.uncharged_cost += 1;
                 // A lifted entry keeps its `next_entry` link.
                 if fits && self.is_predecessor_done(task) {
-                    self.linearize_task(task);
+                    self.linearize_next(task);
                 }
                 entry = self.next_entry[entry as usize];
             }
             if self.linearized_trail.len() == before {
-                let (task, _) = self.event_list_entries[entry as usize];
-                return self.plan.tasks.get(task as usize).map_or(i64::MAX, |t| t.ret);
+                let (task, _) = self.call_return_entries[entry as usize];
+                return self.plan.tasks.get(task as usize).map_or(i64::MAX, |t| t.returned_at);
             }
         }
     }
@@ -471,7 +482,7 @@ impl<'a> LinearizationSearch<'a> {
         let mut entry = self.next_entry[SENTINEL_ENTRY as usize];
         let mut spare = false;
         while entry != SENTINEL_ENTRY {
-            let (task, calls) = self.event_list_entries[entry as usize];
+            let (task, calls) = self.call_return_entries[entry as usize];
             if !calls {
                 break;
             }
@@ -487,23 +498,25 @@ impl<'a> LinearizationSearch<'a> {
                 continue;
             }
             // Once no observers remain, indeterminate appends are interchangeable.
-            let first = self.remaining_observers == 0 && !t.is_required;
+            let first = self.remaining_reads_and_cas == 0 && !t.must_take_effect;
             if first
-                && matches!(t.kind, TaskKind::Append { .. })
+                && matches!(t.kind, SearchTaskKind::Append { .. })
                 && std::mem::replace(&mut spare, true)
             {
                 continue;
             }
             // Writes of values that no task distinguishes count as one effect.
             let unobserved = !self.plan.has_appends
-                && matches!(t.kind, TaskKind::Write(_))
-                && t.produced_value_class.is_some_and(|made| self.is_unobserved(made));
-            let effect = if unobserved { self.plan.effect_count } else { t.effect_id as usize };
-            let seen = &mut self.candidate_by_effect[effect];
+                && matches!(t.kind, SearchTaskKind::Write(_))
+                && t.produced_value_class.is_some_and(|made| self.is_value_class_unused(made));
+            let effect =
+                if unobserved { self.plan.distinct_effect_count } else { t.effect_class as usize };
+            let seen = &mut self.last_candidate_by_effect[effect];
             if seen.0 != self.node_count {
                 *seen = (self.node_count, self.candidates.len());
                 self.candidates.push(task);
-            } else if t.ret < self.plan.tasks[self.candidates[seen.1] as usize].ret {
+            } else if t.returned_at < self.plan.tasks[self.candidates[seen.1] as usize].returned_at
+            {
                 self.candidates[seen.1] = task;
             }
         }
@@ -512,9 +525,9 @@ impl<'a> LinearizationSearch<'a> {
     fn is_candidate(&self, task: u32, state: HashedValue, class: u32) -> bool {
         let t = &self.plan.tasks[task as usize];
         let changes_value = match &t.kind {
-            TaskKind::Read(_) => return false,
-            TaskKind::Write(value) => *value != state,
-            TaskKind::Append { returned_position, .. } => {
+            SearchTaskKind::Read(_) => return false,
+            SearchTaskKind::Write(value) => *value != state,
+            SearchTaskKind::Append { returned_position, .. } => {
                 let position_matches = match self.plan.appends_per_position.get(&state.len) {
                     Some(_) if *returned_position == Some(state.len) => true,
                     Some(_) => {
@@ -523,31 +536,33 @@ impl<'a> LinearizationSearch<'a> {
                     None => returned_position.is_none(),
                 };
                 return position_matches
-                    && (state.shape != ValueShape::Scalar || returned_position.is_none());
+                    && (state.value_type != ValueType::Scalar || returned_position.is_none());
             }
-            TaskKind::Cas { old, succeeded: Some(true), .. } if *old != state => return false,
-            TaskKind::Cas { succeeded: Some(false), .. } => return false,
-            TaskKind::Cas { old, new, .. } => *old == state && *new != state,
+            SearchTaskKind::Cas { old, succeeded: Some(true), .. } if *old != state => {
+                return false;
+            }
+            SearchTaskKind::Cas { succeeded: Some(false), .. } => return false,
+            SearchTaskKind::Cas { old, new, .. } => *old == state && *new != state,
         };
         if !changes_value {
-            return t.is_required;
+            return t.must_take_effect;
         }
         if self.plan.has_appends {
             return true;
         }
-        let useless = !t.is_required
-            && self.excluded_by_counts[class as usize] == 0
-            && t.produced_value_class.is_some_and(|made| self.wanted_by_counts[made as usize] == 0);
+        let useless = !t.must_take_effect
+            && self.excluding_tasks_per_value[class as usize] == 0
+            && t.produced_value_class.is_some_and(|made| self.usable_by_counts[made as usize] == 0);
         let class = class as usize;
         let own = |of: Option<u32>| u32::from(of == Some(class as u32));
-        let needed = self.needed_by_counts[class] - own(t.needed_value_class);
-        let made = self.produced_by_counts[class] - own(t.produced_value_class);
+        let needed = self.needing_tasks_per_value[class] - own(t.needed_value_class);
+        let made = self.producing_tasks_per_value[class] - own(t.produced_value_class);
         !useless && (needed == 0 || made > 0)
     }
 
     /// Whether a remaining append returned this position.
     fn is_append_position_reserved(&self, position: u64) -> bool {
-        let position_matches = |kind: &TaskKind| matches!(kind, TaskKind::Append { returned_position: Some(at), .. } if *at == position);
+        let position_matches = |kind: &SearchTaskKind| matches!(kind, SearchTaskKind::Append { returned_position: Some(at), .. } if *at == position);
         let tasks = self.plan.tasks.iter().zip(&self.is_linearized);
         tasks.into_iter().any(|(t, done)| !done && position_matches(&t.kind))
     }
@@ -556,8 +571,8 @@ impl<'a> LinearizationSearch<'a> {
     pub(crate) fn full_linearization(&self) -> Vec<usize> {
         let tasks = &self.plan.tasks;
         let left =
-            tasks.iter().zip(&self.is_linearized).filter(|(t, done)| t.is_required && !*done);
-        let mut left: Vec<(i64, usize)> = left.map(|(t, _)| (t.call, t.op_index)).collect();
+            tasks.iter().zip(&self.is_linearized).filter(|(t, done)| t.must_take_effect && !*done);
+        let mut left: Vec<(i64, usize)> = left.map(|(t, _)| (t.invoked_at, t.op_index)).collect();
         left.sort_unstable();
         let done = self.linearized_trail.iter().map(|t| tasks[*t as usize].op_index);
         done.chain(left.into_iter().map(|(_, source)| source)).collect()

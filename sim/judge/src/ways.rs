@@ -17,9 +17,9 @@ use crate::search::{LinearizationSearch, SearchStrategy};
 pub(crate) enum SearchResult {
     /// A linearization, as the tasks' operation indices.
     Linearizable(Vec<usize>),
-    /// No linearization exists. All operations that returned before `furthest_position` can be
+    /// No linearization exists. All operations that returned before `linearizable_until` can be
     /// linearized.
-    NotLinearizable { furthest_position: i64 },
+    NotLinearizable { linearizable_until: i64 },
     /// The budget ran out before a verdict.
     BudgetExhausted,
 }
@@ -34,10 +34,10 @@ pub(crate) fn search_linearization(
     budget: &mut u64,
 ) -> SearchResult {
     let plan = SearchPlan::of(part, order);
-    if let Some(furthest_position) = plan.trivial_violation() {
-        return SearchResult::NotLinearizable { furthest_position };
+    if let Some(linearizable_until) = plan.trivial_violation() {
+        return SearchResult::NotLinearizable { linearizable_until };
     }
-    if plan.has_observing_paths {
+    if plan.observing_paths_computed {
         return match run_strategy_limited(*budget / 2, &plan, SearchStrategy::ReadGuided, budget) {
             SearchResult::BudgetExhausted => {
                 run_strategy(&plan, SearchStrategy::EarliestReturn, budget)
@@ -45,7 +45,7 @@ pub(crate) fn search_linearization(
             found => found,
         };
     }
-    if plan.has_appends || plan.tasks.iter().all(|task| task.excluded_value_class.is_none()) {
+    if plan.has_appends || plan.tasks.iter().all(|task| task.cas_expected_class.is_none()) {
         return run_strategy(&plan, SearchStrategy::EarliestReturn, budget);
     }
     let each = *budget / CHEAP_BUDGET_DIVISOR;
@@ -58,7 +58,7 @@ pub(crate) fn search_linearization(
         ),
     };
     if impossible {
-        return SearchResult::NotLinearizable { furthest_position: i64::MIN };
+        return SearchResult::NotLinearizable { linearizable_until: i64::MIN };
     }
     match run_strategy_limited(each, &plan, SearchStrategy::AggressivePruning, budget) {
         SearchResult::Linearizable(order) => SearchResult::Linearizable(order),
@@ -84,7 +84,7 @@ fn run_strategy(plan: &SearchPlan, strategy: SearchStrategy, budget: &mut u64) -
     match search.run(budget) {
         Some(true) => SearchResult::Linearizable(search.full_linearization()),
         Some(false) => {
-            SearchResult::NotLinearizable { furthest_position: search.furthest_position }
+            SearchResult::NotLinearizable { linearizable_until: search.furthest_position }
         }
         None => {
             *budget = 0;

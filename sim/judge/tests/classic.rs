@@ -86,18 +86,18 @@ fn logs() {
 /// Names of anomalies, and the first operation that shows one.
 fn anomaly_summary(text: &str) -> String {
     let judged = judge_history("kafka", Value::Null, text);
-    let names = judge::kafka::names(&judged.anomalies).join(" ");
+    let names = judge::kafka::anomaly_types(&judged.anomalies).join(" ");
     let op = judged.op.map_or(String::new(), |op| format!(" by {}", op.as_str().unwrap()));
     let events = judged.prefix_events.map_or(String::new(), |n| format!(" at {n}"));
     names + &op + &events
 }
 
-const THREE_SENDS: &str =
+const THREE_SENDS_HISTORY: &str =
     "a p send [0,10] 0 0..1\nb p send [0,11] 1 2..3\nc p send [0,12] 3 4..5\n";
 
 #[test]
 fn kafka_anomalies() {
-    let polls = |text: &str| anomaly_summary(&format!("{THREE_SENDS}{text}"));
+    let polls = |text: &str| anomaly_summary(&format!("{THREE_SENDS_HISTORY}{text}"));
     assert_eq!(polls("x q poll [] [[0,0,10],[0,1,11],[0,3,12]] 6..7"), "");
     assert_eq!(polls("x q poll [] [[0,0,10],[0,1,11]] 6..7"), "unseen by x at 8");
     assert_eq!(polls("x q poll [] [[0,1,11],[0,3,12]] 6..7"), "lost-write by x at 8");
@@ -144,7 +144,7 @@ fn indeterminate_polls_and_late_evidence_of_skips() {
 /// A log holds only records that were sent to it, and ends after the last of them.
 #[test]
 fn polling_unsent_or_beyond_end_records_is_an_anomaly() {
-    let polls = |text: &str| anomaly_summary(&format!("{THREE_SENDS}{text}"));
+    let polls = |text: &str| anomaly_summary(&format!("{THREE_SENDS_HISTORY}{text}"));
     let all = "x q poll [] [[0,0,10],[0,1,11],[0,3,12]";
     assert_eq!(polls(&format!("{all},[0,4,13]] 6..7")), "unsent by x at 8");
     // Sent to another partition, sent later, or the send failed.
@@ -153,12 +153,12 @@ fn polling_unsent_or_beyond_end_records_is_an_anomaly() {
     assert_eq!(polls(&later), "unsent beyond-end by x at 8");
     let overlaps = format!("{all},[0,4,13]] 6..9\nd p send [0,13] 4 8..10");
     assert_eq!(polls(&overlaps), "");
-    let sent_ops = parse_ops(&format!("{THREE_SENDS}{all}] 6..7"));
+    let sent_ops = parse_ops(&format!("{THREE_SENDS_HISTORY}{all}] 6..7"));
     let mut failed = sent_ops.as_array().unwrap().clone();
     failed[1]["status"] = json!("fail");
     let line = json!({"id": 1, "model": "kafka", "ops": failed}).to_string();
     let judged = parse(&line).unwrap().judge(judge::BUDGET);
-    assert_eq!(judge::kafka::names(&judged.anomalies), ["unsent"]);
+    assert_eq!(judge::kafka::anomaly_types(&judged.anomalies), ["unsent"]);
     // The log ended below the polled offset, because the next send got that offset or a lower one.
     let cut = format!("{all}] 6..7\nd p send [0,13] 2 8..9\ny r poll [] [[0,2,13]] 10..11");
     assert!(polls(&cut).contains("beyond-end"), "{}", polls(&cut));
@@ -205,7 +205,7 @@ fn polls_name_several_topics_and_records_may_have_keys() {
         }
         let line = json!({"id": 1, "model": "kafka", "ops": ops}).to_string();
         let judged = parse(&line).unwrap().judge(judge::BUDGET);
-        judge::kafka::names(&judged.anomalies).join(" ")
+        judge::kafka::anomaly_types(&judged.anomalies).join(" ")
     };
     let sent = "a p send [0,10] 0 0..1\nb p send [0,11] 0 2..3\n";
     let both = format!("{sent}x q poll [] [[\"t/0\",0,10],[\"u/0\",0,11]] 4..5");

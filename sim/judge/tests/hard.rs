@@ -17,7 +17,7 @@ const BASE_SHAPE: HistoryShape = HistoryShape {
     fail_percent: 2,
     responses_to_corrupt: 0,
     appends_strings: true,
-    start_percent: 85,
+    start_op_percent: 85,
 };
 
 /// Counts the verdicts on `seeds` histories of one shape.

@@ -13,7 +13,7 @@ fn judge_history(line: &Value) -> Judgement {
 }
 
 /// Returns the history with `change` applied to every operation.
-fn map_ops(line: &Value, change: impl Fn(&mut Value)) -> Value {
+fn with_each_op_changed(line: &Value, change: impl Fn(&mut Value)) -> Value {
     let mut line = line.clone();
     line["ops"].as_array_mut().unwrap().iter_mut().for_each(change);
     line
@@ -38,7 +38,7 @@ fn sample_histories() -> impl Iterator<Item = Value> {
 #[test]
 fn renaming_values_clients_and_keys_preserves_the_verdict() {
     for line in sample_histories() {
-        let mut other = map_ops(&line, |op| {
+        let mut other = with_each_op_changed(&line, |op| {
             op["in"] = rename_value(&op["in"]);
             if op["f"] != "append" {
                 op["out"] = rename_value(&op["out"]);
@@ -61,7 +61,7 @@ fn only_the_order_of_positions_counts() {
     for line in sample_histories() {
         let stretch =
             |at: &Value| at.as_i64().map_or(Value::Null, |at| json!(at * at * 3 + at - 40));
-        let mut other = map_ops(&line, |op| {
+        let mut other = with_each_op_changed(&line, |op| {
             op["call"] = stretch(&op["call"]);
             op["ret"] = stretch(&op["ret"]);
         });
@@ -100,18 +100,18 @@ fn keys_are_independent() {
         fail_percent: 5,
         responses_to_corrupt: 1,
         appends_strings,
-        start_percent: 60,
+        start_op_percent: 60,
     };
     let mut seen = [0; 3];
     for seed in 0..1_500 {
         let shape = shape(seed % 2 == 0);
         let a = generate_history(&shape, &mut Rng(seed));
         let b = generate_history(&shape, &mut Rng(seed + 70_000));
-        let mut both = map_ops(&a, |op| {
+        let mut both = with_each_op_changed(&a, |op| {
             op["call"] = json!(op["call"].as_i64().unwrap() * 2);
             op["ret"] = op["ret"].as_i64().map_or(Value::Null, |at| json!(at * 2));
         });
-        let other = map_ops(&b, |op| {
+        let other = with_each_op_changed(&b, |op| {
             op["key"] = json!("another");
             op["call"] = json!(op["call"].as_i64().unwrap() * 2 + 1);
             op["ret"] = op["ret"].as_i64().map_or(Value::Null, |at| json!(at * 2 + 1));

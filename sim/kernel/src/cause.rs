@@ -1,6 +1,6 @@
 //! Finds the instant after which a failing seed was bound to fail.
 //!
-//! [`find`] is the entry point. It calls [`search_instants`], which reruns the seed with fresh
+//! [`find`] is the entry point. It calls [`search_for_knee`], which reruns the seed with fresh
 //! randomness from each of a series of instants (the *ladder*). [`knee`] then picks the interval in
 //! which the fraction of failing runs rises.
 
@@ -9,9 +9,14 @@ mod ladder;
 
 pub use find::{CauseSearchConfig, CauseSearchResult, EarlyStopReason, find_cause};
 pub use ladder::{
-    Case, InstantSearchResult, Rung, knee, measure_instants, search_instants, wilson,
+    BranchPoint, FailureToExplain, KneeSearchResult, knee, measure_failure_rates, search_for_knee,
+    wilson,
 };
 
 // Released names.
 #[doc(hidden)]
-pub use self::measure_instants as climb;
+pub use self::BranchPoint as Rung;
+#[doc(hidden)]
+pub use self::FailureToExplain as Case;
+#[doc(hidden)]
+pub use self::measure_failure_rates as climb;

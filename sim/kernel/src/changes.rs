@@ -49,7 +49,7 @@ impl RunOverrides {
         else {
             return;
         };
-        let Ok(text) = host::text::read(path) else { return };
+        let Ok(text) = host::text::read_text_file(path) else { return };
         let Ok(doc) = TomlDoc::parse(&path.display().to_string(), &text, "") else { return };
         let mut reader = SettingsReader::new(&doc);
         for (name, given) in [("plants", &mut self.injected_bugs), ("mute", &mut self.muted_checks)]

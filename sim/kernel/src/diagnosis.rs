@@ -20,9 +20,9 @@ pub struct FinalFaultDiagnosis {
     /// The final fault of the original run: a power loss or a crash.
     pub final_fault: FinalFault,
     /// The verdict of the replay.
-    pub replay_verdict: Verdict,
+    pub verdict_without_fault: Verdict,
     /// The replay's violation of the check that the original run violated first, if any.
-    pub replay_violation: Option<Violation>,
+    pub violation_without_fault: Option<Violation>,
 }
 
 /// A function that runs a seed. The caller supplies it so that it can show progress.
@@ -30,7 +30,7 @@ pub type RunSeedFn<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<OutcomeW
 
 /// Replays `run`, a run of `scenario_name` with `changes`, without its final fault. Returns `None`
 /// without replaying unless the failure was detected by a read after a final power loss or crash.
-pub fn diagnose_final_fault(
+pub fn replay_without_final_fault(
     session: &Session,
     scenario_name: &str,
     changes: &RunOverrides,
@@ -42,7 +42,7 @@ pub fn diagnose_final_fault(
         return Ok(None);
     }
     let final_fault =
-        session.load_scenario(scenario_name, &changes.settings)?.check_settings().final_fault;
+        session.load_scenario(scenario_name, &changes.settings)?.settings_for_checks().final_fault;
     if !matches!(final_fault, FinalFault::PowerLoss | FinalFault::Crash) {
         return Ok(None);
     }
@@ -52,6 +52,10 @@ pub fn diagnose_final_fault(
     let options = session.run_options(&scenario, Some(run.outcome.seed), changes, Trace::Off)?;
     let replay = examine(&scenario, &options)?.outcome;
     let check = run.outcome.violations.first().map(|violation| &violation.check);
-    let replay_violation = replay.violations.into_iter().find(|v| Some(&v.check) == check);
-    Ok(Some(FinalFaultDiagnosis { final_fault, replay_verdict: replay.verdict, replay_violation }))
+    let violation_without_fault = replay.violations.into_iter().find(|v| Some(&v.check) == check);
+    Ok(Some(FinalFaultDiagnosis {
+        final_fault,
+        verdict_without_fault: replay.verdict,
+        violation_without_fault,
+    }))
 }

@@ -53,8 +53,8 @@ pub fn diff_runs(session: &Session, a: DiffSide, b: DiffSide) -> Result<DiffResu
         },
         _ => 0..u64::MAX,
     };
-    let (a, total_a) = a.trace_entries(session, window.clone())?;
-    let (b, total_b) = b.trace_entries(session, window)?;
+    let (a, total_a) = a.digest_entries(session, window.clone())?;
+    let (b, total_b) = b.digest_entries(session, window)?;
     Ok(DiffResult { entry_counts: [total_a, total_b], divergence: find_divergence(&a, &b) })
 }
 
@@ -68,7 +68,7 @@ impl DiffSide {
 
     /// Returns the entries in `window` (all entries, for a recorded run) and the run's total number
     /// of entries.
-    fn trace_entries(
+    fn digest_entries(
         self,
         session: &Session,
         window: Range<u64>,

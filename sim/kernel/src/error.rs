@@ -37,7 +37,7 @@ impl Error {
 
     /// An error for a run that produced no outcome, because its input is invalid or the simulator
     /// itself failed.
-    pub fn run_failed(context: &str, why: String) -> Error {
+    pub fn no_outcome(context: &str, why: String) -> Error {
         let is_internal = why.starts_with(seed::run::SIMULATOR_PANIC_PREFIX)
             || why.starts_with(seed::run::THREAD_SPAWN_ERROR_PREFIX);
         let exit_code = if is_internal { exit::IO } else { exit::DATA };

@@ -14,15 +14,15 @@ use judge::recorded::Options;
 
 use crate::error::Error;
 use reading::HistoryReader;
-pub use tally::{HistoryCheckEvent, HistoryTally};
+pub use tally::{HistoryCheckOutcome, HistoryVerdictTally};
 
 /// Checks the histories of a file. Each verdict is added to `tally` and passed to `on_event`
 /// immediately.
 pub fn check_history_file(
     path: &Path,
     options: &Options,
-    tally: &mut HistoryTally,
-    on_event: &mut dyn FnMut(HistoryCheckEvent<'_>),
+    tally: &mut HistoryVerdictTally,
+    on_event: &mut dyn FnMut(HistoryCheckOutcome<'_>),
 ) -> Result<(), Error> {
     let mut reading = HistoryReader::new(path, options, tally, on_event);
     for line in source::read_lines(path, None)? {
@@ -38,8 +38,8 @@ pub fn follow_history_file(
     path: &Path,
     idle: Duration,
     options: &Options,
-    tally: &mut HistoryTally,
-    on_event: &mut dyn FnMut(HistoryCheckEvent<'_>),
+    tally: &mut HistoryVerdictTally,
+    on_event: &mut dyn FnMut(HistoryCheckOutcome<'_>),
 ) -> Result<(), Error> {
     watch::check_while_reading(path, idle, HistoryReader::new(path, options, tally, on_event))
 }

@@ -23,7 +23,7 @@ use host::text::{self, ReadError, is_toml, shell_quote};
 pub use incidents::IncidentEntry;
 use seed::doc::{LocatedValue, Problem, RawValue, TomlDoc};
 use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
-use seed::scenario::{FULL_SCALE_TABLE, OPTIONAL_KEYS, Scenario, canonical_key};
+use seed::scenario::{FULL_SCALE_TABLE, OPTIONAL_KEYS, Scenario, translate_legacy_key};
 
 /// Why a scenario could not be loaded.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Library {
         dir: &str,
         builtin: &[EmbeddedFile],
     ) -> BTreeMap<String, Option<PathBuf>> {
-        let is_reports = dir == self.reports_dir();
+        let is_reports = dir == self.reports_dir_name();
         let Some(dir) = self.subdirectory(dir) else {
             return builtin_files(builtin, dir).map(|(name, _)| (name.to_string(), None)).collect();
         };
@@ -124,20 +124,20 @@ impl Library {
     }
 
     /// Returns the names of all published reports that have a layout.
-    pub fn report_names(&self) -> Vec<String> {
-        self.names_in(self.reports_dir(), &self.registry.documents)
+    pub fn published_report_names(&self) -> Vec<String> {
+        self.names_in(self.reports_dir_name(), &self.registry.documents)
     }
 
-    /// The released name of [`Self::report_names`].
+    /// The released name of [`Self::published_report_names`].
     #[doc(hidden)]
     pub fn document_names(&self) -> Vec<String> {
-        self.report_names()
+        self.published_report_names()
     }
 
     /// Returns the file name and text of a report's layout.
     pub fn report_layout_text(&self, name: &str) -> Result<(String, String), LoadError> {
         self.read_named(
-            self.reports_dir(),
+            self.reports_dir_name(),
             &self.registry.documents,
             self.registry.lookup_published_report(name).0,
         )
@@ -151,8 +151,8 @@ impl Library {
 
     /// The title of a report; `None` if its file cannot be read.
     pub fn report_title(&self, name: &str) -> Option<String> {
-        self.title_in(
-            self.reports_dir(),
+        self.read_title(
+            self.reports_dir_name(),
             &self.registry.documents,
             self.registry.lookup_published_report(name).0,
         )
@@ -165,13 +165,13 @@ impl Library {
     }
 
     /// The name of the reports directory, which may still be the legacy `documents`.
-    fn reports_dir(&self) -> &'static str {
+    fn reports_dir_name(&self) -> &'static str {
         if self.subdirectory("documents").is_some() { "documents" } else { "reports" }
     }
 
     /// The title of a scenario; `None` if its file cannot be read.
     pub fn scenario_title(&self, name: &str) -> Option<String> {
-        self.title_in("scenarios", &self.registry.scenarios, name)
+        self.read_title("scenarios", &self.registry.scenarios, name)
     }
 
     /// The released name of [`Self::scenario_title`].
@@ -200,7 +200,7 @@ impl Library {
 
     /// The title of a study; `None` if its file cannot be read.
     pub fn study_title(&self, name: &str) -> Option<String> {
-        self.title_in("studies", &self.registry.studies, name)
+        self.read_title("studies", &self.registry.studies, name)
     }
 
     /// The text of a study's file.
@@ -222,7 +222,7 @@ impl Library {
         Ok((name_or_path.to_string(), file, text))
     }
 
-    fn title_in(&self, dir: &str, builtin: &[EmbeddedFile], name: &str) -> Option<String> {
+    fn read_title(&self, dir: &str, builtin: &[EmbeddedFile], name: &str) -> Option<String> {
         let (file, text) = self.read_named(dir, builtin, name).ok()?;
         let doc = TomlDoc::parse(&file, &text, "").ok()?;
         match &doc.get("title")?.value {
@@ -302,7 +302,7 @@ impl Library {
                 _ => {}
             }
         }
-        self.add_profile(&mut doc)?;
+        self.add_profile_to_doc(&mut doc)?;
         let mut full = doc.clone();
         full.overlay_table_on_root(FULL_SCALE_TABLE);
         full.set("scale", "1");
@@ -327,7 +327,7 @@ impl Library {
             let mut scenario =
                 Scenario::read(&name, doc, self.registry).map_err(LoadError::Data)?;
             if let Some(fix) = scenario.shows.as_mut().and_then(|shows| shows.cure.as_mut()) {
-                resolve_sibling_file(name_or_path, fix);
+                prefer_sibling_file(name_or_path, fix);
             }
             Ok(scenario)
         };
@@ -383,7 +383,7 @@ fn expand_program_shorthand(doc: &mut TomlDoc) {
 
 /// If `path` is a TOML file and a file for `name` exists next to it, replaces `name` with that
 /// file's path.
-pub(crate) fn resolve_sibling_file(path: &str, name: &mut String) {
+pub(crate) fn prefer_sibling_file(path: &str, name: &mut String) {
     let other = if is_toml(name) { name.clone() } else { format!("{name}.toml") };
     let file = Path::new(path).with_file_name(other);
     if is_toml(path) && file.is_file() {
@@ -412,7 +412,7 @@ fn unknown_name_hint(name: &str, names: &[String]) -> String {
 }
 
 fn read_text_file(path: &Path) -> Result<String, LoadError> {
-    text::read(path).map_err(|why| match why {
+    text::read_text_file(path).map_err(|why| match why {
         ReadError::Io(text) => LoadError::Io(text),
         ReadError::Data(problem) => LoadError::Data(vec![problem]),
     })
@@ -424,7 +424,7 @@ const LISTED_KEYS_MAX: usize = 8;
 /// Resolves a `--set` key to a full key: an exact match, the `value` of a profile constant, or the
 /// only key with that suffix.
 fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
-    let current_name = canonical_key(key);
+    let current_name = translate_legacy_key(key);
     let key = current_name.as_str();
     let constant = format!("{key}.value");
     if let Some(exact) = known.iter().find(|k| **k == key || **k == constant) {

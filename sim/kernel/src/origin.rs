@@ -23,7 +23,7 @@ const SIDECAR_HEADER: &str = "origin 1";
 /// The version, build and scenario values that a run depends on, besides its seed and options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
-pub struct RunOrigin {
+pub struct RunProvenance {
     /// The version of Wavetank.
     pub version: String,
     /// A hash of the executable and of any programs under test. The version alone does not change
@@ -34,7 +34,7 @@ pub struct RunOrigin {
 }
 
 /// Shortens the hash of the executable, which may be followed by that of the programs under test,
-/// to the 16 digits of [`RunOrigin::build`].
+/// to the 16 digits of [`RunProvenance::build`].
 pub(crate) fn build_id(hashes: &str) -> String {
     const EXECUTABLE_HASH_DIGITS: usize = 32;
     if hashes.len() > EXECUTABLE_HASH_DIGITS {
@@ -44,22 +44,22 @@ pub(crate) fn build_id(hashes: &str) -> String {
     }
 }
 
-impl RunOrigin {
+impl RunProvenance {
     /// Returns the origin of a run of `scenario` by this executable.
-    pub fn current(scenario: &Scenario) -> RunOrigin {
+    pub fn current(scenario: &Scenario) -> RunProvenance {
         let values = scenario_digest(scenario, |_| true);
         let version = env!("CARGO_PKG_VERSION").to_string();
         let programs = external_programs_hash(scenario).unwrap_or_default();
         let build =
             executable_hash().map_or("unknown".to_string(), |hash| build_id(&(hash + &programs)));
-        RunOrigin { version, build, scenario: values.hex()[..16].to_string() }
+        RunProvenance { version, build, scenario: values.hex()[..16].to_string() }
     }
 
     /// Reads the origin from the `[envelope]` of a plan. Plans from earlier versions do not record
     /// a build.
-    pub fn from_plan_envelope(envelope: &BTreeMap<String, String>) -> RunOrigin {
+    pub fn from_plan_envelope(envelope: &BTreeMap<String, String>) -> RunProvenance {
         let part = |name| envelope.get(name).map_or("unknown", String::as_str).to_string();
-        RunOrigin { version: part("tool"), build: part("build"), scenario: part("scenario") }
+        RunProvenance { version: part("tool"), build: part("build"), scenario: part("scenario") }
     }
 
     /// Formats the origin as the argument of `--recorded-by`.
@@ -67,18 +67,18 @@ impl RunOrigin {
         format!("{}:{}:{}", self.version, self.build, self.scenario)
     }
 
-    /// Parses a [`to_recorded_by_arg`](RunOrigin::to_recorded_by_arg).
-    pub fn parse(token: &str) -> Result<RunOrigin, String> {
+    /// Parses a [`to_recorded_by_arg`](RunProvenance::to_recorded_by_arg).
+    pub fn parse(token: &str) -> Result<RunProvenance, String> {
         let parts: Vec<String> = token.split(':').map(str::to_string).collect();
         let [version, build, scenario] = parts
             .try_into()
             .map_err(|_| format!("expected VERSION:BUILD:SCENARIO_HASH, found `{token}`"))?;
-        Ok(RunOrigin { version, build, scenario })
+        Ok(RunProvenance { version, build, scenario })
     }
 
     /// Formats the warning for a `failure` that was recorded under this origin, and did not recur
     /// under `current`.
-    pub fn not_reproduced_warning(&self, failure: &str, current: &RunOrigin) -> String {
+    pub fn not_reproduced_warning(&self, failure: &str, current: &RunProvenance) -> String {
         let other_build = (&self.version, &self.build) != (&current.version, &current.build);
         let changed = match (other_build, self.scenario != current.scenario) {
             (true, false) => "another build",
@@ -101,7 +101,7 @@ impl RunOrigin {
     }
 }
 
-impl fmt::Display for RunOrigin {
+impl fmt::Display for RunProvenance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "version {}, build {}, scenario {}", self.version, self.build, self.scenario)
     }
@@ -117,27 +117,28 @@ fn origin_sidecar_path(seeds: &Path) -> PathBuf {
 /// is a pipe or a device.
 pub fn write_origin_sidecar<'a>(
     seeds: &Path,
-    origins: impl Iterator<Item = (&'a str, &'a RunOrigin)>,
+    origins: impl Iterator<Item = (&'a str, &'a RunProvenance)>,
 ) -> Result<(), Error> {
     if !seeds.symlink_metadata().is_ok_and(|file| file.is_file()) {
         return Ok(());
     }
-    let line =
-        |(name, origin): (&str, &RunOrigin)| format!("{} {name}\n", origin.to_recorded_by_arg());
+    let line = |(name, origin): (&str, &RunProvenance)| {
+        format!("{} {name}\n", origin.to_recorded_by_arg())
+    };
     let lines: String = origins.map(line).collect();
     write_atomically(&origin_sidecar_path(seeds), &format!("{SIDECAR_HEADER}\n{lines}"))
 }
 
 /// Reads the origins of a seed list, by scenario. The map is empty if there is no `.origin` file,
 /// as for a hand-written list.
-pub(crate) fn read_origin_sidecar(seeds: &Path) -> Result<BTreeMap<String, RunOrigin>, Error> {
+pub(crate) fn read_origin_sidecar(seeds: &Path) -> Result<BTreeMap<String, RunProvenance>, Error> {
     let path = origin_sidecar_path(seeds);
     if !path.is_file() {
         return Ok(BTreeMap::new());
     }
     let invalid =
         |number: u64, why: &str| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
-    let text = host::text::read(&path)?;
+    let text = host::text::read_text_file(&path)?;
     let mut lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     if lines.next().is_none_or(|(_, header)| header != SIDECAR_HEADER) {
         let why = format!(
@@ -147,7 +148,7 @@ pub(crate) fn read_origin_sidecar(seeds: &Path) -> Result<BTreeMap<String, RunOr
     }
     let entry = |(number, line): (u64, &str)| {
         let (token, name) = line.split_once(' ').unwrap_or((line, ""));
-        Ok((name.to_string(), RunOrigin::parse(token).map_err(|why| invalid(number, &why))?))
+        Ok((name.to_string(), RunProvenance::parse(token).map_err(|why| invalid(number, &why))?))
     };
     lines.map(entry).collect()
 }

@@ -12,10 +12,10 @@ use serde::Serialize;
 use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::files::write_atomically;
-use crate::origin::RunOrigin;
+use crate::origin::RunProvenance;
 use crate::saved_plans;
 use crate::session::Session;
-use crate::shrink::{Failure as Kind, ShrinkResult};
+use crate::shrink::{FailureIdentity as Kind, ShrinkResult};
 
 /// Returns the plan that replays a run exactly: the faults that fired, and an `[expect]` table if
 /// the run failed.
@@ -89,9 +89,9 @@ pub struct ReplayComparison {
     /// A description of the failure, used as the subject of the warning.
     #[serde(skip)]
     what: String,
-    recorded: RunOrigin,
+    recorded: RunProvenance,
     #[serde(skip)]
-    here: RunOrigin,
+    here: RunProvenance,
     same_origin: bool,
     reproduced: bool,
 }
@@ -100,7 +100,7 @@ impl ReplayComparison {
     /// Compares `outcome` with the failure recorded by the plan or `--recorded-by`. Returns `None`
     /// if there is no such record.
     pub fn of(
-        recorded_by: Option<&RunOrigin>,
+        recorded_by: Option<&RunProvenance>,
         expect: Option<&ExpectedOutcome>,
         scenario: &Scenario,
         outcome: &Outcome,
@@ -114,12 +114,12 @@ impl ReplayComparison {
             ),
             (None, Some(expect)) => (
                 format!("this plan's failure ({}, {})", expect.check, expect.class),
-                RunOrigin::from_plan_envelope(&expect.envelope),
+                RunProvenance::from_plan_envelope(&expect.envelope),
                 failure.is_some_and(|f| f.check == expect.check && f.class.word() == expect.class),
             ),
             (None, None) => return None,
         };
-        let here = RunOrigin::current(scenario);
+        let here = RunProvenance::current(scenario);
         let same_origin = recorded == here;
         Some(ReplayComparison { what, recorded, here, same_origin, reproduced })
     }

@@ -38,11 +38,11 @@ pub type LinesBySeed = BTreeMap<u64, String>;
 /// What to do if a directory already has results with a different envelope, that is, from other
 /// inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnEnvelopeMismatch {
+pub enum OnResultsMismatch {
     /// Fail, because the user may still need the results.
     Refuse,
     /// Discard the results and start again.
-    Replace,
+    DiscardResults,
     /// Fail, and also fail if there is no sweep to resume. The same sweep from another build is
     /// opened unchanged.
     RequireExisting,
@@ -101,7 +101,7 @@ impl ResultFile {
     pub fn compact(&mut self) -> Result<(), Error> {
         let to_error = |e| Error::io(&self.path, &e);
         let file = File::open(&self.path).map_err(to_error)?;
-        let (spans, is_compact) = index_lines(&file).map_err(to_error)?;
+        let (spans, is_compact) = index_lines_by_seed(&file).map_err(to_error)?;
         if is_compact {
             return Ok(());
         }
@@ -125,7 +125,7 @@ type LineSpan = (u64, usize);
 
 /// Returns the span of each seed's last valid line, and whether the file consists of exactly these
 /// lines in seed order.
-fn index_lines(file: &File) -> io::Result<(BTreeMap<u64, LineSpan>, bool)> {
+fn index_lines_by_seed(file: &File) -> io::Result<(BTreeMap<u64, LineSpan>, bool)> {
     let mut reader = BufReader::new(file);
     let mut line = Vec::new();
     let mut spans = BTreeMap::new();
@@ -170,7 +170,7 @@ pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, Error> {
 }
 
 /// Parses `envelope.json`. An invalid file yields the default envelope, which matches no other.
-pub(crate) fn parse_envelope<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
+pub(crate) fn parse_sweep_envelope<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
     serde_json::from_slice(bytes).unwrap_or_default()
 }
 
@@ -182,7 +182,7 @@ pub fn check_schema_version(dir: &Path, envelope: &[u8], latest: u64) -> Result<
         schema: Option<u64>,
         tool: Option<String>,
     }
-    let header: EnvelopeHeader = parse_envelope(envelope);
+    let header: EnvelopeHeader = parse_sweep_envelope(envelope);
     let schema = header.schema.unwrap_or(1);
     if schema <= latest {
         return Ok(());
@@ -220,7 +220,7 @@ pub fn verify_and_strip_checksum(line: &str) -> Option<(u64, String)> {
 
 /// Returns the valid lines by seed, and the number of corrupt lines. A line without a newline
 /// counts as truncated.
-pub(crate) fn parse_lines_by_seed(bytes: &[u8]) -> (LinesBySeed, usize) {
+pub(crate) fn parse_results_by_seed(bytes: &[u8]) -> (LinesBySeed, usize) {
     let (lines, damaged) = parse_checksummed_lines(bytes, Some);
     (lines.into_iter().collect(), damaged)
 }
@@ -282,7 +282,7 @@ mod tests {
     fn crlf_line_endings_are_accepted() {
         let text = format_checksummed_lines(&passing_result_lines(3));
         assert_eq!(
-            parse_lines_by_seed(text.replace('\n', "\r\n").as_bytes()),
+            parse_results_by_seed(text.replace('\n', "\r\n").as_bytes()),
             (passing_result_lines(3), 0)
         );
     }
@@ -293,7 +293,7 @@ mod tests {
             let lines = passing_result_lines(seeds);
             let text = format_checksummed_lines(&lines);
             let bytes = &text.as_bytes()[..cut.index(text.len())];
-            let (kept, damaged) = parse_lines_by_seed(bytes);
+            let (kept, damaged) = parse_results_by_seed(bytes);
             prop_assert_eq!(kept.len(), bytes.iter().filter(|b| **b == b'\n').count());
             prop_assert!(damaged <= 1);
             prop_assert!(kept.iter().all(|(seed, line)| lines[seed] == *line));
@@ -305,14 +305,14 @@ mod tests {
             let mut bytes = format_checksummed_lines(&lines).into_bytes();
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
-            let (kept, damaged) = parse_lines_by_seed(&bytes);
+            let (kept, damaged) = parse_results_by_seed(&bytes);
             prop_assert!(damaged >= 1 && kept.len() >= 3);
             prop_assert!(kept.iter().all(|(seed, line)| lines[seed] == *line));
         }
 
         #[test]
         fn parsing_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = parse_lines_by_seed(&bytes);
+            let _ = parse_results_by_seed(&bytes);
         }
     }
 }

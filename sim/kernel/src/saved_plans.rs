@@ -45,12 +45,12 @@ use crate::changes::{RunOverrides, split_setting};
 use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
 use crate::files::write_atomically;
-use crate::origin::RunOrigin;
+use crate::origin::RunProvenance;
 use crate::session::Session;
-use crate::shrink::Failure as Kind;
+use crate::shrink::FailureIdentity as Kind;
 
 /// The directory of saved plans, relative to the project root.
-const PLANS_DIR: &str = "faults/plans";
+const SAVED_PLANS_DIR: &str = "faults/plans";
 /// The source directories that can affect a run.
 #[rustfmt::skip]
 const HASHED_SOURCE_DIRS: [&str; 10] = [
@@ -78,12 +78,12 @@ host::settings! {
         BugCaught = "caught",
         /// The plan's injected bug no longer causes the recorded failure, although the code and
         /// scenario are unchanged.
-        BugEscaped = "escaped",
+        BugNoLongerCaught = "escaped",
         /// The plan no longer triggers its injected bug, after a change to the code or scenario.
         BugNotTriggered = "missed",
         /// The plan cannot be run, because it was saved with different code or a different
         /// scenario.
-        Unreadable = "unreadable",
+        TooStaleToRun = "unreadable",
     }
 }
 
@@ -128,30 +128,30 @@ pub fn replay_saved_plans(
     let root = session.project_root();
     let prefix = format!("{}-", sanitise_file_name(&scenario.name));
     let mut files = Vec::new();
-    for entry in fs::read_dir(root.join(PLANS_DIR)).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(root.join(SAVED_PLANS_DIR)).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.starts_with(&prefix) && text::is_toml(&name) {
-            files.push(Path::new(PLANS_DIR).join(name));
+            files.push(Path::new(SAVED_PLANS_DIR).join(name));
         }
     }
     files.sort();
     let plans: Vec<_> = files.iter().map(|f| session.load_plan(&root.join(f), scenario)).collect();
     let failures = plans.iter().flatten().filter_map(|plan| plan.expect.as_ref());
     let real_failure_plan_count = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
-    let policy = ReplayPolicy { renew_envelopes: renew, real_failure_plan_count };
+    let policy = PlanReplaySettings { renew_envelopes: renew, real_failure_plan_count };
     let mut replayed = Vec::new();
     for (file, plan) in files.into_iter().zip(plans) {
         let run = plan.and_then(|plan| {
             let expect = plan.expect.clone();
             expect
                 .map(|expect| {
-                    replay_plan(session, scenario_name, file.clone(), plan, &expect, policy)
+                    replay_saved_plan(session, scenario_name, file.clone(), plan, &expect, policy)
                 })
                 .transpose()
         });
         match run {
             Ok(run) => replayed.extend(run),
-            Err(error) => replayed.push(report_unreadable_if_stale(
+            Err(error) => replayed.push(stale_plan_result_or_error(
                 session,
                 scenario_name,
                 scenario,
@@ -166,14 +166,14 @@ pub fn replay_saved_plans(
 /// The settings shared by all replays of a sweep: whether to update stale envelopes, and the number
 /// of plans without an injected bug.
 #[derive(Clone, Copy)]
-struct ReplayPolicy {
+struct PlanReplaySettings {
     renew_envelopes: bool,
     real_failure_plan_count: u64,
 }
 
 /// Reports a plan that cannot be run as `unreadable` if its envelope is stale. Otherwise the plan
 /// is simply invalid, and `error` is returned.
-fn report_unreadable_if_stale(
+fn stale_plan_result_or_error(
     session: &Session,
     scenario_name: &str,
     scenario: &Scenario,
@@ -181,7 +181,7 @@ fn report_unreadable_if_stale(
     error: Error,
 ) -> Result<PlanReplayReport, Error> {
     let root = session.project_root();
-    let text = text::read(&root.join(&file)).unwrap_or_default();
+    let text = text::read_text_file(&root.join(&file)).unwrap_or_default();
     let Ok(doc) = TomlDoc::parse(&file.display().to_string(), &text, "") else { return Err(error) };
     let mut reader = SettingsReader::new(&doc);
     let mut recorded = BTreeMap::new();
@@ -206,7 +206,7 @@ fn report_unreadable_if_stale(
         shell_quote(scenario_name),
         { shell_quote(&file.display().to_string()) }
     );
-    let status = PlanReplayStatus::Unreadable;
+    let status = PlanReplayStatus::TooStaleToRun;
     let why = Some(error.message);
     Ok(PlanReplayReport { file, status, stale, renewed: false, check, why, code: exit::OK, again })
 }
@@ -277,7 +277,7 @@ fn first_reproducing_run<T>(
 
 /// Returns the number of other interleavings to try for a plan, which is 0 if nothing has changed.
 /// Plans without an injected bug, of which there are `real_failures`, split a shared budget.
-fn retries_to_attempt(expect: &ExpectedOutcome, changed: bool, real_failures: u64) -> u64 {
+fn extra_interleaving_count(expect: &ExpectedOutcome, changed: bool, real_failures: u64) -> u64 {
     match (changed, expect.plants.is_empty()) {
         (false, _) => 0,
         (true, false) => INTERLEAVING_RETRIES_MAX,
@@ -292,13 +292,13 @@ fn error_with_plan_path(file: &Path, error: Error) -> Error {
 }
 
 /// Replays one saved plan and classifies the result.
-fn replay_plan(
+fn replay_saved_plan(
     session: &Session,
     scenario_name: &str,
     file: PathBuf,
     plan: Plan,
     expected_failure: &ExpectedOutcome,
-    policy: ReplayPolicy,
+    policy: PlanReplaySettings,
 ) -> Result<PlanReplayReport, Error> {
     let mut changes = RunOverrides {
         settings: expected_failure.sets.iter().filter_map(|set| split_setting(set)).collect(),
@@ -319,7 +319,7 @@ fn replay_plan(
     let current = current_dependency_hashes(&session.project_root(), &scenario)?;
     let stale = changed_dependencies(&expected_failure.envelope, &current);
     let trial = PlanReplayer { session, plan_path: &file, scenario, options, expected_failure };
-    let (outcome, weave) = trial.try_reproduce(retries_to_attempt(
+    let (outcome, weave) = trial.try_reproduce(extra_interleaving_count(
         expected_failure,
         !stale.is_empty(),
         policy.real_failure_plan_count,
@@ -331,14 +331,14 @@ fn replay_plan(
         (true, false, _) => PlanReplayStatus::BugCaught,
         (false, true, Some(_)) => PlanReplayStatus::FailsOtherwise,
         (false, true, None) => PlanReplayStatus::Passes,
-        (false, false, _) if stale.is_empty() => PlanReplayStatus::BugEscaped,
+        (false, false, _) if stale.is_empty() => PlanReplayStatus::BugNoLongerCaught,
         (false, false, _) => PlanReplayStatus::BugNotTriggered,
     };
     let code = match status {
         PlanReplayStatus::Fails | PlanReplayStatus::FailsOtherwise => outcome.exit_code(),
         // The envelope does not cover the libraries and modules that a program loads.
         PlanReplayStatus::Passes if has_external_programs(&trial.scenario) => exit::OK,
-        PlanReplayStatus::Passes | PlanReplayStatus::BugEscaped if stale.is_empty() => {
+        PlanReplayStatus::Passes | PlanReplayStatus::BugNoLongerCaught if stale.is_empty() => {
             exit::NONDETERMINISM
         }
         _ => exit::OK,
@@ -384,7 +384,7 @@ pub fn choose_plan_path(
     plan: &Plan,
     scratch: Option<&Path>,
 ) -> Result<PathBuf, Error> {
-    let dir = scratch.unwrap_or(Path::new(PLANS_DIR));
+    let dir = scratch.unwrap_or(Path::new(SAVED_PLANS_DIR));
     let dir = dir.strip_prefix(root).unwrap_or(dir);
     let full_dir = root.join(dir);
     fs::create_dir_all(&full_dir).map_err(|e| Error::io(&full_dir, &e))?;
@@ -393,7 +393,7 @@ pub fn choose_plan_path(
     let stem =
         format!("{scenario}-{}-{}", sanitise_file_name(&expect.check), plan.seed.unwrap_or(0));
     let is_usable = |path: &Path| {
-        let Ok(text) = text::read(&root.join(path)) else {
+        let Ok(text) = text::read_text_file(&root.join(path)) else {
             return !root.join(path).exists();
         };
         let list_matches = |name: &str, values: &[String]| {
@@ -444,7 +444,7 @@ pub fn current_dependency_hashes(
     let lock = root.join("Cargo.lock");
     let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
     let programs = external_programs_hash(scenario).unwrap_or_default();
-    let RunOrigin { version, build, scenario } = RunOrigin::current(scenario);
+    let RunProvenance { version, build, scenario } = RunProvenance::current(scenario);
     let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? + &programs };
     let parts = [
         ("tool", version),
@@ -501,12 +501,12 @@ mod tests {
         };
         let failure = expect(&[]);
         let plant = expect(&["a"]);
-        assert_eq!([&failure, &plant].map(|e| retries_to_attempt(e, false, 1)), [0, 0]);
+        assert_eq!([&failure, &plant].map(|e| extra_interleaving_count(e, false, 1)), [0, 0]);
         assert_eq!(
-            [1, 4, 16, 1000].map(|found| retries_to_attempt(&failure, true, found)),
+            [1, 4, 16, 1000].map(|found| extra_interleaving_count(&failure, true, found)),
             [16, 16, 4, 1]
         );
-        assert_eq!(retries_to_attempt(&plant, true, 1000), 16);
+        assert_eq!(extra_interleaving_count(&plant, true, 1000), 16);
 
         let tried = |recorded: u64, others: u64, fails: u64| {
             let mut runs = Vec::new();

@@ -126,7 +126,7 @@ impl SeedSet {
 /// It is an error if the list names a scenario that does not exist, and has no seed for a swept
 /// one. Otherwise skipped lines cause at most a warning, because one list is often shared by a job
 /// per scenario. Errors and warnings start with a line number.
-pub(crate) fn check_scenario_names(
+pub(crate) fn check_seed_list_scenarios(
     text: &str,
     swept: &[String],
     known: &[String],
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn unknown_scenario_in_seed_list_is_reported() {
-        let check = |text| check_scenario_names(text, &["tiny".into()], &["swarm".into()]);
+        let check = |text| check_seed_list_scenarios(text, &["tiny".into()], &["swarm".into()]);
         assert_eq!(check("# none failed\n"), Ok(None));
         assert_eq!(check("3 swarm\n4 tiny\n"), Ok(None));
         assert_eq!(check("3 swarm\n4\n"), Ok(None));

@@ -4,18 +4,18 @@ use host::unit::Size;
 
 use crate::error::Error;
 use crate::session::Session;
-use crate::worker::{WORKER_NAME, child};
+use crate::worker::{WORKER_ARGV0, child};
 use crate::{study, sweep};
 
 /// Runs seeds if this process was started as a worker. Otherwise returns `None` immediately.
 ///
 /// A program that runs a study, or a sweep with
-/// [`Isolation::Processes`](sweep::Isolation::Processes), spawns its own executable as the workers.
+/// [`SeedIsolation::Processes`](sweep::SeedIsolation::Processes), spawns its own executable as the workers.
 /// Its `main` must therefore call this function first, and exit if it returns `Some`.
 pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
     let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
     let [name, command, subject, memory, rest @ ..] = args.as_slice() else { return None };
-    if name != WORKER_NAME {
+    if name != WORKER_ARGV0 {
         return None;
     }
     let serve = match command.as_str() {

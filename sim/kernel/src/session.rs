@@ -142,7 +142,7 @@ impl Session {
     /// Reads a plan file. It is an error if the plan names a different scenario.
     pub fn load_plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Error> {
         let name = path.display().to_string();
-        let text = text::read(path)?;
+        let text = text::read_text_file(path)?;
         let plan = Plan::parse(&name, &text, self.registry, scenario.cluster.hosts);
         let plan = plan.map_err(|p| Error::invalid_data(join_problems(&p)))?;
         match &plan.scenario {

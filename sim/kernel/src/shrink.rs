@@ -7,12 +7,18 @@ mod search;
 mod strategy;
 mod trial;
 
-pub use search::{FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrunk_size};
-pub use strategy::{FailingCase, Failure, ShrinkCase, ShrinkJudge, infer_event_trigger, shrink};
+pub use search::{
+    FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrink_and_count,
+};
+pub use strategy::{
+    FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, infer_event_trigger, shrink,
+};
 
 // Released names.
 #[doc(hidden)]
 pub use self::FailingCase as Seen;
+#[doc(hidden)]
+pub use self::FailureIdentity as Failure;
 #[doc(hidden)]
 pub use self::ShrinkCase as Case;
 #[doc(hidden)]

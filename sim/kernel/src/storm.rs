@@ -16,7 +16,7 @@ use crate::text::quote_toml_string;
 
 const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
 /// The comment in `default.toml` that marks the start of all faults.
-const ALL_FAULTS_MARKER: &str = "# Faults on any number of hosts.";
+const FAULTS_START_MARKER: &str = "# Faults on any number of hosts.";
 /// The comment in `default.toml` that marks the start of the faults that need several hosts.
 const CLUSTER_FAULTS_MARKER: &str = "# Faults between two or more hosts.";
 /// The time from boot to the first request. `default.toml` assumes this value.
@@ -184,7 +184,7 @@ impl StormConfig {
     fn scenario_toml(&self) -> Result<String, Error> {
         let duration = host::unit::show_duration(CLIENT_START_DELAY + self.load_duration);
         let end = if self.final_fault_only {
-            Some(ALL_FAULTS_MARKER)
+            Some(FAULTS_START_MARKER)
         } else {
             (self.host_count == 1).then_some(CLUSTER_FAULTS_MARKER)
         };

@@ -14,7 +14,7 @@
 //! - `[turns]` finds the parameters that decide whether a bound is met (`turns`).
 //! - `[map]` defines a heat map.
 //!
-//! [`StudyRunner`] runs the cells in worker processes. Each finished run is stored immediately, so
+//! [`ValidatedStudy`] runs the cells in worker processes. Each finished run is stored immediately, so
 //! rerunning an interrupted study resumes it, with the same result as an uninterrupted one. Runs
 //! that end early through a safety violation, a panic, a limit or a worker crash are excluded from
 //! the statistics, and determine the exit code. A run that lacks its symptoms, does not recover in
@@ -45,7 +45,7 @@ pub use cells::LoadedStudy;
 pub use config::StudyConfig;
 pub use definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
 pub use outcome::{FailedRunGroup, StudyResult};
-pub use run::{StudyProgress, StudyRunner};
+pub use run::{StudyProgress, ValidatedStudy};
 pub use spec::StudySpec;
 
 // Released names.

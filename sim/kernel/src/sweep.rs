@@ -70,12 +70,12 @@ mod state;
 pub mod tally;
 pub(crate) mod worker;
 
-pub use config::{FailurePolicy, ResultsDirectory, ResumeMode, SeedList, SweepConfig};
+pub use config::{FailurePolicy, ResultsDirectory, ResumeMode, SeedListFile, SweepConfig};
 pub use merge::merge_sweeps;
 pub use other_build::BuildMismatch;
-pub use outcome::{MergeGap, SweepResult};
-pub use run::{OpenSweep, Sweep, SweepHandle};
-pub use runner::{Isolation, PeakUsage, WorkerConfig};
-pub use spec::RunSpec;
+pub use outcome::{MissingSweepPart, SweepResult};
+pub use run::{LockedSweep, Sweep, SweepHandle};
+pub use runner::{PeakUsage, SeedIsolation, WorkerConfig};
+pub use spec::ScenarioRunSpec;
 pub use state::SweepEvent;
 pub use tally::{InconclusiveTolerance, SweepTally};

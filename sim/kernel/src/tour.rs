@@ -13,7 +13,7 @@ use crate::parallel::{self, ShouldStopFn};
 use crate::session::Session;
 
 /// The scenarios of the tour, each with its fix. There is at least one.
-pub struct ScenarioTour {
+pub struct TourScenarios {
     scenario_fix_pairs: Vec<(Arc<Scenario>, Option<Arc<Scenario>>)>,
 }
 
@@ -44,9 +44,9 @@ pub struct TourRun {
     pub outcome: Outcome,
 }
 
-impl ScenarioTour {
+impl TourScenarios {
     /// Loads the tour. Fails if no scenario belongs to it.
-    pub fn load(session: &Session) -> Result<ScenarioTour, Error> {
+    pub fn load(session: &Session) -> Result<TourScenarios, Error> {
         let mut scenario_fix_pairs = Vec::new();
         for name in session.library.scenario_names() {
             let failure = session.load_scenario(&name, &[])?;
@@ -66,7 +66,7 @@ impl ScenarioTour {
             );
             return Err(Error::usage(text));
         }
-        Ok(ScenarioTour { scenario_fix_pairs })
+        Ok(TourScenarios { scenario_fix_pairs })
     }
 
     /// The number of runs.

@@ -59,7 +59,7 @@ pub fn write_trace_file(path: &Path, entries: &[DigestEntry]) -> Result<(), Erro
 /// Reads a trace file, which must not be empty.
 pub fn read_trace_file(path: &Path) -> Result<Vec<DigestEntry>, Error> {
     let file = File::open(path).map_err(|e| Error::io(path, &e))?;
-    let lines = text::utf8_reader(BufReader::new(file))
+    let lines = text::transcode_to_utf8(BufReader::new(file))
         .map_err(|e| Error::unreadable_input(path, &e))?
         .lines();
     let mut entries = Vec::new();

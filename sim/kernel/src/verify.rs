@@ -1,6 +1,6 @@
 //! Checks that a seed always produces the same run.
 //!
-//! [`verify`] runs a seed twice in this process and once in a perturbed child process, which calls
+//! [`verify_determinism`] runs a seed twice in this process and once in a perturbed child process, which calls
 //! [`witness`]. [`compare`] and [`find_divergence`] compare any two runs.
 
 mod compare;
@@ -10,8 +10,8 @@ mod witness;
 pub use compare::{
     Difference, DivergencePoint, HostDivergence, RunFingerprint, compare, find_divergence,
 };
-pub use run::{Divergence, RunMismatch, VerifyResult, verify};
-pub use witness::run_perturbed_child;
+pub use run::{Divergence, RerunMismatch, VerifyResult, verify_determinism};
+pub use witness::run_as_perturbed_child;
 
 // Released names.
 #[doc(hidden)]

@@ -9,5 +9,5 @@ mod pool;
 mod process;
 
 pub use pool::{SeedResponse, TaskSource, WorkerMessage, WorkerPool};
-pub(crate) use process::WORKER_NAME;
+pub(crate) use process::WORKER_ARGV0;
 pub use process::{WorkerLaunchConfig, WorkerProcess};

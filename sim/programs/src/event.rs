@@ -2,7 +2,7 @@
 //! in the timeline with their virtual time and are hashed into the digest. Internal events are not
 //! included, because the program itself would have to emit them.
 
-use host::{DigestWriter, Event, EventWeight};
+use host::{DigestInputBuffer, Event, EventWeight};
 
 /// An event observed in a program or its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl Event for ProgramEvent {
         }
     }
 
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
         match self {
             ProgramEvent::Printed { text } => facts.text(text),
             ProgramEvent::Unanswered { call, program } => facts.num(*call).text(program),

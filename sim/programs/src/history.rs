@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use host::{DigestWriter, Event, EventWeight};
+use host::{DigestInputBuffer, Event, EventWeight};
 use judge::Datum;
 use judge::recorded::{JepsenEventType, abbreviated_edn};
 
@@ -167,8 +167,8 @@ impl Event for HistoryEvent {
         }
     }
 
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
-        let note = |facts: &mut DigestWriter<'_>, request: &Request| {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
+        let note = |facts: &mut DigestInputBuffer<'_>, request: &Request| {
             let key = request.key.as_ref().map(Datum::to_string).unwrap_or_default();
             facts.text(&request.process).text(&request.f).text(&key);
             facts.text(&request.input.to_string());

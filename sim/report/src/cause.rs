@@ -3,7 +3,7 @@
 //! fraction rises most are listed below.
 
 use host::unit::show_duration;
-use kernel::cause::{CauseSearchResult, EarlyStopReason, Rung, knee};
+use kernel::cause::{BranchPoint, CauseSearchResult, EarlyStopReason, knee};
 use kernel::changes::RunOverrides;
 use kernel::outcome::Outcome;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::run::timeline;
 use crate::table::{render_table, table_row};
 use crate::terminal::ColourMode;
-use crate::text::format_timestamp;
+use crate::text::format_virtual_time;
 
 /// The width of a full bar, in characters.
 const BAR_WIDTH: usize = 40;
@@ -53,7 +53,7 @@ fn render_failure_rates(
         "  {} is violated at {} s. Each row reruns the seed with different random choices\n  \
          from that time on, and counts the branches that fail in the same way:\n\n",
         result.violated_check,
-        format_timestamp(result.violated_at)
+        format_virtual_time(result.violated_at)
     );
     let knee = knee(&result.measured_instants);
     let mut rows = vec![table_row(["branch at", "failed", "95% CI", &render_bar_scale()])];
@@ -67,7 +67,7 @@ fn render_failure_rates(
         };
         let fails = format!("{} of {}", rung.failed, rung.runs);
         rows.push(table_row([
-            &format_timestamp(rung.at),
+            &format_virtual_time(rung.at),
             &fails,
             &interval,
             &(render_rate_bar(fraction, low, high) + mark),
@@ -84,8 +84,8 @@ fn render_failure_rates(
             }
         }),
         Some((from, to)) => {
-            let a = format_timestamp(from);
-            let b = format_timestamp(to);
+            let a = format_virtual_time(from);
+            let b = format_virtual_time(to);
             text.push_str(&format!("\n  Events between {a} and {b} s\n"));
             text.push_str(&render_events_between(outcome, from, to, paint));
             text.extend(
@@ -140,7 +140,7 @@ fn render_events_between(outcome: &Outcome, from: u64, to: u64, paint: ColourMod
     }
     let omitted = events.len().saturating_sub(LISTED_EVENTS_MAX);
     let omitted_note = if omitted > 0 {
-        format!("    ... {}\n", host::human::format_count(omitted, "earlier events"))
+        format!("    ... {}\n", host::human::count_with_noun(omitted, "earlier events"))
     } else {
         String::new()
     };
@@ -148,7 +148,7 @@ fn render_events_between(outcome: &Outcome, from: u64, to: u64, paint: ColourMod
 }
 
 #[derive(Serialize)]
-struct CauseJson<'a> {
+struct CauseReportJson<'a> {
     scenario: &'a str,
     seed: u64,
     check: &'a str,
@@ -169,7 +169,7 @@ struct BranchPointJson {
 
 /// The result as one line of JSON.
 pub fn render_json(result: &CauseSearchResult, outcome: &Outcome) -> String {
-    let rung = |rung: &Rung| {
+    let rung = |rung: &BranchPoint| {
         let (fraction, low, high) = rung.failure_rate();
         BranchPointJson {
             at_ns: rung.at,
@@ -180,7 +180,7 @@ pub fn render_json(result: &CauseSearchResult, outcome: &Outcome) -> String {
         }
     };
     let ladder = &result.measured_instants;
-    kernel::json::to_json_line(&CauseJson {
+    kernel::json::to_json_line(&CauseReportJson {
         scenario: &outcome.scenario,
         seed: outcome.seed,
         check: &result.violated_check,

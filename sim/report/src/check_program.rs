@@ -9,13 +9,13 @@ use serde::Serialize;
 use crate::table::render_table;
 
 /// The findings about the program at `path`, as text.
-pub fn render_text(path: &Path, report: &Report) -> String {
+pub fn render_findings_text(path: &Path, report: &Report) -> String {
     let shown = path.display();
     let libraries = report.files.len() - 1;
     let mut text = format!(
         "{shown}: {}, {}\n",
-        host::human::format_count(report.functions, "imported functions"),
-        host::human::format_count(libraries, "libraries")
+        host::human::count_with_noun(report.functions, "imported functions"),
+        host::human::count_with_noun(libraries, "libraries")
     );
     if report.gaps.is_empty() {
         text += "  no unsupported syscalls found\n";
@@ -32,7 +32,7 @@ pub fn render_text(path: &Path, report: &Report) -> String {
 }
 
 #[derive(Serialize)]
-struct ProgramCheckJson<'a> {
+struct CheckProgramJson<'a> {
     program: String,
     functions: usize,
     gaps: Vec<UnsupportedSyscall<'a>>,
@@ -46,13 +46,13 @@ struct UnsupportedSyscall<'a> {
 }
 
 /// The findings about the program at `path`, as one line of JSON.
-pub fn render_json(path: &Path, report: &Report) -> String {
+pub fn render_findings_json(path: &Path, report: &Report) -> String {
     let gaps = report.gaps.iter().map(|gap| UnsupportedSyscall {
         call: gap.call,
         by: gap.by.as_deref(),
         file: &gap.file,
     });
-    kernel::json::to_json_line(&ProgramCheckJson {
+    kernel::json::to_json_line(&CheckProgramJson {
         program: path.display().to_string(),
         functions: report.functions,
         gaps: gaps.collect(),

@@ -8,7 +8,7 @@ use kernel::verify::{DivergencePoint, HostDivergence};
 use serde::Serialize;
 
 use crate::table::{render_table, table_row};
-use crate::text::{format_thousands, format_timestamp};
+use crate::text::{format_thousands, format_virtual_time};
 
 /// The result as text. `a` and `b` name the two runs.
 pub fn render_text([a, b]: [&str; 2], result: &DiffResult) -> String {
@@ -57,7 +57,7 @@ pub(crate) fn render_divergence(divergence_point: &DivergencePoint) -> String {
 /// Formats a time in seconds with nanosecond precision, because runs may differ by less than a
 /// microsecond.
 fn format_instant_ns(ns: u64) -> String {
-    format!("{} {:03}", format_timestamp(ns), ns % 1_000)
+    format!("{} {:03}", format_virtual_time(ns), ns % 1_000)
 }
 
 #[derive(Serialize)]

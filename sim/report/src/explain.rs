@@ -13,14 +13,14 @@ use kernel::claims::{ClaimRole, Provenance};
 use kernel::doc::{RawValue, TomlDoc};
 use kernel::error::Error;
 use kernel::event::ClientEvent;
-use kernel::registry::{self, Boot, Registry};
+use kernel::registry::{self, BootFn, Registry};
 use kernel::scenario::Scenario;
-use kernel::scenario::keys::tables;
+use kernel::scenario::keys::table_schemas;
 use kernel::session::Session;
 use kernel::study::Study;
 use kernel::study::column::RateUnit;
 
-use crate::glossary::{GLOSSARY_CATEGORIES, GlossaryEntry};
+use crate::glossary::{GLOSSARY_BY_CATEGORY, GlossaryEntry};
 use crate::table::{render_table, table_row, truncate_line, wrap_text};
 use crate::terminal::ColourMode;
 
@@ -74,7 +74,8 @@ pub fn render_explanation(session: &Session, query: &str) -> Result<String, Erro
     let word = if is_upper_case { lower.as_str() } else { unqualified };
     let names = session.library.scenario_names();
     let paint = ColourMode::for_stdout();
-    let all = [registry_entries(session.registry), non_registry_entries(session.registry)].concat();
+    let all =
+        [registry_entries(session.registry), other_explain_entries(session.registry)].concat();
     let mut rendered: Vec<String> =
         all.iter().filter(|entry| entry.name == word).map(|entry| entry.render(paint)).collect();
     rendered.extend(render_settings_named(session.registry, word, paint));
@@ -130,12 +131,12 @@ fn setting_owners(registry: &Registry) -> Vec<(String, Vec<SettingField>)> {
     let workloads = workloads.map(|(word, fields)| (format!("workload `{word}`"), fields.clone()));
     let faults = registry.faults.iter().map(|w| (w.word, &w.fields));
     let faults = faults.map(|(word, fields)| (format!("fault `{word}`"), fields.clone()));
-    let tables = tables().into_iter().map(|(name, keys)| (table_label(name), keys));
+    let tables = table_schemas().into_iter().map(|(name, keys)| (scenario_table_label(name), keys));
     nodes.chain(workloads).chain(faults).chain(tables).collect()
 }
 
 /// Returns the label of a scenario table, for use after "a setting of".
-fn table_label(table: &str) -> String {
+fn scenario_table_label(table: &str) -> String {
     match table {
         "" => "every scenario".to_string(),
         "fault" => "every fault".to_string(),
@@ -177,25 +178,25 @@ fn registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
         all.push(ExplainEntry {
             parameters: fields,
             footer: more,
-            ..simple_entry("node", node.word, node.about)
+            ..description_only_entry("node", node.word, node.about)
         });
         all.extend(node.plants.iter().map(|(plant, about)| {
             let about = format!(
                 "{about}. A deliberate defect in node `{}`; enable it with --plant.",
                 node.word
             );
-            simple_entry("injected bug", plant, &about)
+            description_only_entry("injected bug", plant, &about)
         }));
     }
     for workload in &registry.workloads {
         let fields = workload.fields.clone();
         all.push(ExplainEntry {
             parameters: fields,
-            ..simple_entry("workload", workload.word, workload.about)
+            ..description_only_entry("workload", workload.word, workload.about)
         });
     }
     for fault in &registry.faults {
-        let common = tables()
+        let common = table_schemas()
             .into_iter()
             .find(|(name, _)| *name == "fault")
             .expect("scenarios have a `fault` table")
@@ -206,7 +207,7 @@ fn registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
         all.push(ExplainEntry {
             parameters: fields,
             footer: more,
-            ..simple_entry("fault", fault.word, fault.about)
+            ..description_only_entry("fault", fault.word, fault.about)
         });
     }
     for check in &registry.checks {
@@ -214,18 +215,21 @@ fn registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
         // A check that requires an argument fails without one, and its error includes an example.
         let why = (check.make)(None).err();
         let more = why.map_or(String::new(), |why| format!("\n  argument: {why}\n"));
-        all.push(ExplainEntry { footer: more, ..simple_entry(&kind, check.word, check.about) });
+        all.push(ExplainEntry {
+            footer: more,
+            ..description_only_entry(&kind, check.word, check.about)
+        });
     }
     all.extend(registry.measures.iter().map(|(name, meaning)| {
         let usage = "List it under [measure] columns to print it first, or compare it with a value under \
              [shows] symptoms.";
-        simple_entry("metric", name, &format!("{meaning} {usage}"))
+        description_only_entry("metric", name, &format!("{meaning} {usage}"))
     }));
     all
 }
 
 /// Creates an entry that has only a description.
-fn simple_entry(kind: &str, name: &'static str, about: &str) -> ExplainEntry {
+fn description_only_entry(kind: &str, name: &'static str, about: &str) -> ExplainEntry {
     let kind = kind.to_string();
     let description = about.to_string();
     ExplainEntry { kind, name, description, ..ExplainEntry::default() }
@@ -233,7 +237,7 @@ fn simple_entry(kind: &str, name: &'static str, about: &str) -> ExplainEntry {
 
 /// Returns the entries for events, kinds of CPU work, selectors, glossary terms and scenario
 /// tables.
-fn non_registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
+fn other_explain_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
     let mut all = Vec::new();
     for (emitters, words) in trigger_event_groups(registry) {
         let emitters = emitters.join(", ");
@@ -242,7 +246,7 @@ fn non_registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
                 "An event emitted by {emitters}. To trigger a fault on it, write when = \
                  {{ event = \"{word}\", nth = 1, after = \"1ms\" }}."
             );
-            simple_entry("event", word, &about)
+            description_only_entry("event", word, &about)
         }));
     }
     all.extend(registry.calibrations.iter().map(|work| {
@@ -251,25 +255,29 @@ fn non_registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
         let about = format!(
             "{about} A profile sets its cost under [cost.{kind}]; `calibrate` measures it."
         );
-        simple_entry("kind of work", kind, &about)
+        description_only_entry("kind of work", kind, &about)
     }));
     all.extend(HOST_SELECTORS.iter().map(|(word, about)| {
-        simple_entry("selector", word, &format!("{about} In a fault, write on = \"{word}\"."))
+        description_only_entry(
+            "selector",
+            word,
+            &format!("{about} In a fault, write on = \"{word}\"."),
+        )
     }));
-    for (kind, words) in PUBLISHED_CLAIM_TERMS.iter().chain(GLOSSARY_CATEGORIES) {
-        all.extend(words.iter().map(|(word, about)| simple_entry(kind, word, about)));
+    for (kind, words) in PUBLISHED_CLAIM_TERMS.iter().chain(GLOSSARY_BY_CATEGORY) {
+        all.extend(words.iter().map(|(word, about)| description_only_entry(kind, word, about)));
     }
-    for (name, parameters) in tables().into_iter().filter(|(name, _)| !name.is_empty()) {
+    for (name, parameters) in table_schemas().into_iter().filter(|(name, _)| !name.is_empty()) {
         all.push(ExplainEntry {
             parameters,
-            ..simple_entry("scenario table", name, "The table accepts these keys.")
+            ..description_only_entry("scenario table", name, "The table accepts these keys.")
         });
     }
     all
 }
 
 /// Renders a node's injected bugs and default checks.
-fn render_bugs_and_checks(node: &registry::Definition<Boot>) -> String {
+fn render_bugs_and_checks(node: &registry::Definition<BootFn>) -> String {
     let mut text = String::new();
     if !node.plants.is_empty() {
         let rows = node.plants.iter().map(|(p, about)| table_row([p, about])).collect();
@@ -343,7 +351,7 @@ fn explain_scenario(s: &Scenario, paint: ColourMode) -> String {
             format!(
                 "{}, {}",
                 s.cluster.node.0,
-                host::human::format_count(s.cluster.hosts, "hosts")
+                host::human::count_with_noun(s.cluster.hosts, "hosts")
             ),
         ],
         table_row(["profile", &s.head.profile.0]),

@@ -1,5 +1,5 @@
 //! Definitions of the verdicts, reasons, headings and column names in the output, which `explain`
-//! prints. Reports pass their headings through [`glossary_heading`] or [`glossary_headings`], so a
+//! prints. Reports pass their headings through [`checked_glossary_term`] or [`require_defined_headings`], so a
 //! heading without a definition is a compile error.
 //!
 //! Metrics and checks are described where they are declared.
@@ -8,7 +8,7 @@
 pub(crate) type GlossaryEntry = (&'static str, &'static str);
 
 /// The whole glossary, as category names with their terms.
-pub(crate) const GLOSSARY_CATEGORIES: &[(&str, &[GlossaryEntry])] = &[
+pub(crate) const GLOSSARY_BY_CATEGORY: &[(&str, &[GlossaryEntry])] = &[
     ("verdict of a run", VERDICT_TERMS),
     ("failure class", FAILURE_CLASS_TERMS),
     ("reason why a fault had no effect", NO_EFFECT_REASON_TERMS),
@@ -218,7 +218,7 @@ const HEADING_TERMS: &[GlossaryEntry] = &[
 ];
 
 /// Returns `word`. Panics if it has no definition, which is a compile error in a `const` block.
-pub const fn glossary_heading(word: &'static str) -> &'static str {
+pub const fn checked_glossary_term(word: &'static str) -> &'static str {
     let mut i = 0;
     while i < HEADING_TERMS.len() {
         if bytes_eq(HEADING_TERMS[i].0.as_bytes(), word.as_bytes()) {
@@ -229,12 +229,14 @@ pub const fn glossary_heading(word: &'static str) -> &'static str {
     panic!("this heading has no definition; add it to HEADINGS in glossary.rs")
 }
 
-/// Applies [`glossary_heading`] to each non-empty column name, and returns the names.
-pub const fn glossary_headings<const N: usize>(words: [&'static str; N]) -> [&'static str; N] {
+/// Applies [`checked_glossary_term`] to each non-empty column name, and returns the names.
+pub const fn require_defined_headings<const N: usize>(
+    words: [&'static str; N],
+) -> [&'static str; N] {
     let mut i = 0;
     while i < N {
         if !words[i].is_empty() {
-            glossary_heading(words[i]);
+            checked_glossary_term(words[i]);
         }
         i += 1;
     }

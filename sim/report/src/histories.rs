@@ -5,5 +5,5 @@ mod details;
 mod json;
 mod table;
 
-pub use json::render_json;
+pub use json::render_verdict_json;
 pub use table::HistoryVerdictTable;

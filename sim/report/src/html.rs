@@ -14,4 +14,4 @@ pub use chart::{render_heat_map, render_scatter_plot};
 pub use markup::{Html, preformatted};
 pub(crate) use markup::{copyable_command, escaped_text, sortable_number, sortable_table};
 pub use page::VerdictSeverity;
-pub(crate) use page::{HtmlPage, embedded_json};
+pub(crate) use page::{HtmlPage, script_safe_json};

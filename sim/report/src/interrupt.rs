@@ -15,10 +15,10 @@ use kernel::error::Error;
 use kernel::parallel::lock_ignoring_poison;
 
 /// How long running seeds get to finish after a signal.
-const SIGNAL_GRACE_PERIOD: Duration = Duration::from_millis(1_400);
+const SEED_GRACE_AFTER_SIGNAL: Duration = Duration::from_millis(1_400);
 /// How long the fallback may run before the process exits anyway, for example because its output is
 /// blocked.
-const FALLBACK_TIMEOUT: Duration = Duration::from_millis(400);
+const FINAL_OUTPUT_TIMEOUT: Duration = Duration::from_millis(400);
 
 type FinalOutputFallback = Box<dyn FnOnce() + Send>;
 
@@ -27,7 +27,7 @@ type FinalOutputFallback = Box<dyn FnOnce() + Send>;
 pub struct InterruptHandler {
     stop_flag: Arc<AtomicBool>,
     output_claimed: Arc<AtomicBool>,
-    fallback: Arc<Mutex<Option<FinalOutputFallback>>>,
+    final_output_fallback: Arc<Mutex<Option<FinalOutputFallback>>>,
 }
 
 impl InterruptHandler {
@@ -44,14 +44,14 @@ impl InterruptHandler {
 
     fn handle_signal(&self) {
         self.stop_flag.store(true, Ordering::SeqCst);
-        thread::sleep(SIGNAL_GRACE_PERIOD);
-        let fallback = lock_ignoring_poison(&self.fallback).take();
+        thread::sleep(SEED_GRACE_AFTER_SIGNAL);
+        let fallback = lock_ignoring_poison(&self.final_output_fallback).take();
         if self.claim_output()
             && let Some(fallback) = fallback
         {
             thread::spawn(fallback);
         }
-        thread::sleep(FALLBACK_TIMEOUT);
+        thread::sleep(FINAL_OUTPUT_TIMEOUT);
         std::process::exit(exit::INTERRUPTED);
     }
 
@@ -68,7 +68,7 @@ impl InterruptHandler {
     /// Sets the function that prints the final output if the caller does not finish within the
     /// grace period. The function must exit the process.
     pub fn set_fallback(&self, fallback: impl FnOnce() + Send + 'static) {
-        *lock_ignoring_poison(&self.fallback) = Some(Box::new(fallback));
+        *lock_ignoring_poison(&self.final_output_fallback) = Some(Box::new(fallback));
     }
 
     /// Sets a fallback that only prints `text` to stderr, for use before there are any results.

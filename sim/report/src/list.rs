@@ -30,7 +30,7 @@ fn list_sections(session: &Session) -> [ListSection; 9] {
     [
         ("scenarios", titled(library.scenario_names(), &|name| library.scenario_title(name))),
         ("studies", titled(library.study_names(), &|name| library.study_title(name))),
-        ("reports", titled(library.report_names(), &|name| library.report_title(name))),
+        ("reports", titled(library.published_report_names(), &|name| library.report_title(name))),
         ("nodes", to_owned(&mut registry.nodes.iter().map(|w| (w.word, w.about)))),
         ("workloads", to_owned(&mut registry.workloads.iter().map(|w| (w.word, w.about)))),
         ("faults", to_owned(&mut registry.faults.iter().map(|w| (w.word, w.about)))),
@@ -41,12 +41,12 @@ fn list_sections(session: &Session) -> [ListSection; 9] {
 }
 
 #[derive(Serialize)]
-struct ListJson<'a> {
-    scenarios: Vec<TitledNameJson<'a>>,
-    studies: Vec<TitledNameJson<'a>>,
-    reports: Vec<TitledNameJson<'a>>,
+struct ListCommandJson<'a> {
+    scenarios: Vec<NameAndTitleJson<'a>>,
+    studies: Vec<NameAndTitleJson<'a>>,
+    reports: Vec<NameAndTitleJson<'a>>,
     /// The same reports as `reports`, named by number.
-    documents: Vec<TitledNameJson<'a>>,
+    documents: Vec<NameAndTitleJson<'a>>,
     nodes: Vec<&'a str>,
     workloads: Vec<&'a str>,
     faults: Vec<&'a str>,
@@ -58,13 +58,13 @@ struct ListJson<'a> {
 }
 
 #[derive(Serialize)]
-struct TitledNameJson<'a> {
+struct NameAndTitleJson<'a> {
     name: &'a str,
     title: &'a str,
 }
 
-fn titled_names((_, entries): &ListSection) -> Vec<TitledNameJson<'_>> {
-    entries.iter().map(|(name, title)| TitledNameJson { name, title }).collect()
+fn section_entries_json((_, entries): &ListSection) -> Vec<NameAndTitleJson<'_>> {
+    entries.iter().map(|(name, title)| NameAndTitleJson { name, title }).collect()
 }
 
 fn entry_names((_, entries): &ListSection) -> Vec<&str> {
@@ -76,7 +76,7 @@ pub fn render_json(session: &Session) -> String {
     let registry = session.registry;
     let [scenarios, studies, reports, nodes, workloads, faults, checks, plants, measures] =
         &list_sections(session);
-    let documents = reports.1.iter().map(|(name, title)| TitledNameJson {
+    let documents = reports.1.iter().map(|(name, title)| NameAndTitleJson {
         name: registry.lookup_published_report(name).1,
         title,
     });
@@ -86,10 +86,10 @@ pub fn render_json(session: &Session) -> String {
             by_emitter.entry(emitter).or_default().extend(&words);
         }
     }
-    kernel::json::to_json_line(&ListJson {
-        scenarios: titled_names(scenarios),
-        studies: titled_names(studies),
-        reports: titled_names(reports),
+    kernel::json::to_json_line(&ListCommandJson {
+        scenarios: section_entries_json(scenarios),
+        studies: section_entries_json(studies),
+        reports: section_entries_json(reports),
         documents: documents.collect(),
         nodes: entry_names(nodes),
         workloads: entry_names(workloads),

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use crate::terminal::{print_stderr, print_stderr_raw};
+use crate::terminal::{print_stderr, print_stderr_unescaped};
 use crate::text::{format_seconds, format_thousands};
 
 /// Whether a progress line is currently on the terminal.
@@ -130,10 +130,10 @@ impl ProgressLine {
         self.last_drawn = Instant::now();
         let line = line(self);
         if self.is_terminal {
-            print_stderr_raw(&format!("\r\x1b[2K{line}"));
+            print_stderr_unescaped(&format!("\r\x1b[2K{line}"));
             IS_PROGRESS_VISIBLE.store(true, Ordering::SeqCst);
         } else {
-            print_stderr_raw(&format!("{line}\n"));
+            print_stderr_unescaped(&format!("{line}\n"));
         }
     }
 
@@ -146,7 +146,7 @@ impl ProgressLine {
 /// Removes the progress line from the terminal, if there is one.
 pub fn clear_progress_line() {
     if IS_PROGRESS_VISIBLE.swap(false, Ordering::SeqCst) {
-        print_stderr_raw("\r\x1b[2K");
+        print_stderr_unescaped("\r\x1b[2K");
     }
 }
 

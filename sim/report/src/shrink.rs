@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::text::shell_quote;
 use kernel::error::Error;
 use kernel::outcome::{FailureClass, Outcome};
-use kernel::plan::{FiredFault, JitterMode, When};
+use kernel::plan::{FiredFault, LatencyJitterMode, When};
 use kernel::replay::SavedPlan;
 use kernel::shrink::{FailingRunSize, ShrinkResult};
 use serde::Serialize;
@@ -27,7 +27,7 @@ pub fn no_failure_error(outcome: &Outcome) -> Error {
 }
 
 /// Renders the table's header, and the row of the original failing run.
-pub fn render_table_header(result: &ShrinkResult, elapsed: Duration) -> String {
+pub fn render_header_and_first_row(result: &ShrinkResult, elapsed: Duration) -> String {
     let header = format!(
         "\n  {:<18}{:>8}{:>12}{:>14}{:>8}{:>11}\n",
         "", "faults", "operations", "virtual time", "runs", "elapsed"
@@ -36,7 +36,7 @@ pub fn render_table_header(result: &ShrinkResult, elapsed: Duration) -> String {
 }
 
 /// The row of the latest step.
-pub fn render_last_step(result: &ShrinkResult, elapsed: Duration) -> String {
+pub fn render_latest_step_row(result: &ShrinkResult, elapsed: Duration) -> String {
     let step = result.steps.last();
     step.map_or_else(String::new, |step| {
         format_step_row(step.name, step.size_after, step.runs_so_far, elapsed)
@@ -72,8 +72,8 @@ pub fn render_smallest_plan(result: &ShrinkResult, command: &str) -> String {
     let faults = count(faults, "fault");
     let ops = count(ops, "operation");
     let jitter = match plan.sky {
-        JitterMode::Calm => ", without latency jitter",
-        JitterMode::Drawn => "",
+        LatencyJitterMode::Calm => ", without latency jitter",
+        LatencyJitterMode::Drawn => "",
     };
     text.push_str(&format!("  smallest   {faults}, {ops}{jitter}\n"));
     let boot = host::unit::nanos(result.scenario.head.boot);
@@ -114,7 +114,7 @@ struct ShrinkJson<'a> {
     seed: u64,
     check: &'a str,
     class: FailureClass,
-    original: OriginalRunJson,
+    original: UnshrunkRunJson,
     smallest: SmallestRunJson<'a>,
     steps: Vec<ShrinkStepJson>,
     runs: u64,
@@ -125,7 +125,7 @@ struct ShrinkJson<'a> {
 }
 
 #[derive(Serialize)]
-struct OriginalRunJson {
+struct UnshrunkRunJson {
     faults: usize,
     ops: usize,
     virtual_ns: u64,
@@ -156,7 +156,7 @@ pub fn render_json(
     elapsed: Duration,
 ) -> String {
     let FailingRunSize { faults, ops, virtual_ns, .. } = result.original_size;
-    let original = OriginalRunJson { faults, ops, virtual_ns };
+    let original = UnshrunkRunJson { faults, ops, virtual_ns };
     let best = &result.smallest_case;
     let FailingRunSize { faults, ops, virtual_ns, .. } = FailingRunSize::of(best);
     let smallest =

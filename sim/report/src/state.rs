@@ -2,21 +2,21 @@
 //! they wait for, durable and dirty bytes per file, connections and memory. It then lists the
 //! latest value of each field in the events that the node emitted.
 
-use kernel::world::{HostSnapshot, WorldSnapshot};
+use kernel::world::{HostStateSnapshot, WorldSnapshot};
 use serde::Serialize;
 
 use crate::table::{render_table, table_row};
-use crate::text::{format_thousands, format_timestamp};
+use crate::text::{format_thousands, format_virtual_time};
 
 /// The state as text.
 pub fn render_text(scenario: &str, seed: u64, sight: &WorldSnapshot) -> String {
     let mut text = format!(
         "{scenario}   seed {seed}   at {} s, in phase {}\n",
-        format_timestamp(sight.at),
+        format_virtual_time(sight.at),
         sight.phase
     );
     for host in &sight.hosts {
-        text.push_str(&render_host(host));
+        text.push_str(&render_host_state(host));
     }
     if !sight.links.is_empty() {
         let rows = sight
@@ -28,7 +28,7 @@ pub fn render_text(scenario: &str, seed: u64, sight: &WorldSnapshot) -> String {
     text
 }
 
-fn render_host(host: &HostSnapshot) -> String {
+fn render_host_state(host: &HostStateSnapshot) -> String {
     let off = host.clock.1;
     let sign = if off < 0 { "-" } else { "+" };
     let mut text = format!(
@@ -73,14 +73,14 @@ fn render_host(host: &HostSnapshot) -> String {
     part("memory", memory_table_rows(host), Some(1));
     let latest = latest_event_fields(host)
         .into_iter()
-        .map(|f| table_row([&f.source, &f.name, &f.value, &format_timestamp(f.at), &f.event]));
+        .map(|f| table_row([&f.source, &f.name, &f.value, &format_virtual_time(f.at), &f.event]));
     part("latest event fields (source, field, value, time, event)", latest.collect(), None);
     text
 }
 
 /// Returns the rows of a host's memory table: the node's reservations, and the totals of its
 /// process. Client hosts have no reservations.
-fn memory_table_rows(host: &HostSnapshot) -> Vec<Vec<String>> {
+fn memory_table_rows(host: &HostStateSnapshot) -> Vec<Vec<String>> {
     let (live, garbage, max) = host.memory;
     let mut rows = vec![table_row(["", "bytes", "reservations"])];
     let claims = host.claims.iter();
@@ -107,7 +107,7 @@ struct LatestEventField {
 
 /// Returns the latest value of each field, across all events of a source. An event without fields
 /// is listed under its own name.
-fn latest_event_fields(host: &HostSnapshot) -> Vec<LatestEventField> {
+fn latest_event_fields(host: &HostStateSnapshot) -> Vec<LatestEventField> {
     let mut out: Vec<LatestEventField> = Vec::new();
     let mut by_time: Vec<_> = host.said.iter().collect();
     by_time.sort_by_key(|(source, word, at, _)| (source.clone(), *at, word.clone()));
@@ -160,24 +160,24 @@ fn parse_debug_fields(text: &str, word: &str) -> Vec<(String, String)> {
 }
 
 #[derive(Serialize)]
-struct SnapshotJson<'a> {
+struct ClusterStateJson<'a> {
     scenario: &'a str,
     seed: u64,
     at_ns: u64,
     phase: &'a str,
-    hosts: Vec<HostJson<'a>>,
-    links: Vec<LinkJson<'a>>,
+    hosts: Vec<HostStateJson<'a>>,
+    links: Vec<LinkStateJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct HostJson<'a> {
+struct HostStateJson<'a> {
     host: &'a str,
     boots: u32,
     state: &'a str,
     mono_ns: u64,
     wall_off_ns: i64,
     tasks: Vec<TaskJson<'a>>,
-    files: Vec<FileJson<'a>>,
+    files: Vec<FileStateJson<'a>>,
     connections: Vec<ConnectionJson<'a>>,
     memory: HostMemoryJson<'a>,
     said: Vec<LatestEventField>,
@@ -192,7 +192,7 @@ struct TaskJson<'a> {
 }
 
 #[derive(Serialize)]
-struct FileJson<'a> {
+struct FileStateJson<'a> {
     path: &'a str,
     bytes: u64,
     durable_bytes: u64,
@@ -223,7 +223,7 @@ struct MemoryReservationJson<'a> {
 }
 
 #[derive(Serialize)]
-struct LinkJson<'a> {
+struct LinkStateJson<'a> {
     from: &'a str,
     to: &'a str,
     wrong: &'a str,
@@ -231,24 +231,28 @@ struct LinkJson<'a> {
 
 /// The state as one line of JSON.
 pub fn render_json(scenario: &str, seed: u64, sight: &WorldSnapshot) -> String {
-    kernel::json::to_json_line(&SnapshotJson {
+    kernel::json::to_json_line(&ClusterStateJson {
         scenario,
         seed,
         at_ns: sight.at,
         phase: &sight.phase,
         hosts: sight.hosts.iter().map(host_json).collect(),
-        links: sight.links.iter().map(|(from, to, wrong)| LinkJson { from, to, wrong }).collect(),
+        links: sight
+            .links
+            .iter()
+            .map(|(from, to, wrong)| LinkStateJson { from, to, wrong })
+            .collect(),
     })
 }
 
-fn host_json(host: &HostSnapshot) -> HostJson<'_> {
+fn host_json(host: &HostStateSnapshot) -> HostStateJson<'_> {
     let tasks = host.tasks.iter().map(|(thread, task, waits_for, count)| TaskJson {
         thread,
         task,
         waits_for,
         count: *count,
     });
-    let files = host.files.iter().map(|(path, bytes, durable, dirty)| FileJson {
+    let files = host.files.iter().map(|(path, bytes, durable, dirty)| FileStateJson {
         path,
         bytes: *bytes,
         durable_bytes: *durable,
@@ -266,7 +270,7 @@ fn host_json(host: &HostSnapshot) -> HostJson<'_> {
         count: *count,
     });
     let (live_bytes, garbage_bytes, held_max_bytes) = host.memory;
-    HostJson {
+    HostStateJson {
         host: &host.name,
         boots: host.boots,
         state: host.state,

@@ -29,12 +29,12 @@ pub fn print_stdout(text: &str) {
 /// Writes errors and progress to stderr. Write errors are ignored, because there is nowhere to
 /// report them.
 pub fn print_stderr(text: &str) {
-    print_stderr_raw(&escape_controls(text, ColourMode::Off));
+    print_stderr_unescaped(&escape_controls(text, ColourMode::Off));
 }
 
 /// Writes to stderr without escaping, for the program's own terminal controls and workflow
 /// commands.
-pub(crate) fn print_stderr_raw(text: &str) {
+pub(crate) fn print_stderr_unescaped(text: &str) {
     let mut stderr = io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush());
 }

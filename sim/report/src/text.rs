@@ -1,6 +1,6 @@
 //! Formats numbers, quantities and times for display.
 
-pub use host::human::{format_count, format_thousands};
+pub use host::human::{count_with_noun, format_thousands};
 pub use kernel::text::truncate_with_ellipsis;
 
 /// Rewrites exact quantities in `text`, such as `67101609ns`, in larger units with three decimals:
@@ -33,7 +33,7 @@ pub fn format_seconds(ns: u64) -> String {
 }
 
 /// Formats nanoseconds as `20.301 305`: seconds, milliseconds and microseconds.
-pub fn format_timestamp(ns: u64) -> String {
+pub fn format_virtual_time(ns: u64) -> String {
     let us = ns / 1_000;
     format!("{}.{:03} {:03}", us / 1_000_000, us / 1_000 % 1_000, us % 1_000)
 }
@@ -71,6 +71,6 @@ mod tests {
         assert_eq!(format_quantity(1_234.4, "1/s"), "1,234/s");
         assert_eq!(format_quantity(27.94, "1/s"), "27.9/s");
         assert_eq!(format_seconds(61_234_567_890), "61.234 s");
-        assert_eq!(format_timestamp(20_301_305_999), "20.301 305");
+        assert_eq!(format_virtual_time(20_301_305_999), "20.301 305");
     }
 }

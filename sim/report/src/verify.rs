@@ -2,7 +2,7 @@
 
 use host::text::shell_quote;
 use kernel::changes::RunOverrides;
-use kernel::verify::{Divergence, RunMismatch, VerifyResult};
+use kernel::verify::{Divergence, RerunMismatch, VerifyResult};
 use serde::Serialize;
 
 use crate::diff;
@@ -64,18 +64,19 @@ pub fn render_json(result: &VerifyResult) -> String {
     })
 }
 
-fn describe_mismatch(mismatch: &RunMismatch) -> String {
+fn describe_mismatch(mismatch: &RerunMismatch) -> String {
     let text = match mismatch {
-        RunMismatch::HashOrder { differed_at_start } => {
-            let when = if *differed_at_start { "before the run" } else { "during the run" };
+        RerunMismatch::HashOrder { canaries_differed_at_start } => {
+            let when =
+                if *canaries_differed_at_start { "before the run" } else { "during the run" };
             format!(
                 "hash state: two runs in one process had different hash iteration orders {when}\n"
             )
         }
-        RunMismatch::SameProcess(runs) => {
+        RerunMismatch::InSameProcess(runs) => {
             describe_divergence("two runs (A and B) in the same process", runs)
         }
-        RunMismatch::PerturbedProcess(runs) => describe_divergence(
+        RerunMismatch::InPerturbedProcess(runs) => describe_divergence(
             "a run in this process (A) and one in a perturbed process (B)",
             runs,
         ),

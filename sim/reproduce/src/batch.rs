@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use kernel::error::Error;
 use kernel::session::Session;
-use kernel::sweep::batch::{self, BatchEntry, BatchProgress, ScenarioRuns};
+use kernel::sweep::batch::{self, BatchProgress, ScenarioRuns, ScenarioSeeds};
 use report::interrupt::InterruptHandler;
 use report::progress::{ProgressLine, run_with_progress_updates};
 
@@ -13,7 +13,7 @@ use report::progress::{ProgressLine, run_with_progress_updates};
 pub(crate) fn run_scenario_batch(
     session: &Session,
     name: &str,
-    orders: &[BatchEntry],
+    orders: &[ScenarioSeeds],
     jobs: usize,
     interrupt: &InterruptHandler,
 ) -> Result<Option<Vec<ScenarioRuns>>, Error> {
@@ -28,7 +28,7 @@ pub(crate) fn run_scenario_batch(
                 counters.failed_seeds.load(Ordering::Relaxed),
             )
         },
-        || batch::run_batch(session, orders, jobs, &|| interrupt.is_stopped(), &counters),
+        || batch::run_sweep_batch(session, orders, jobs, &|| interrupt.is_stopped(), &counters),
     );
     progress.clear();
     // An error also stops any other batches in this process.

@@ -15,5 +15,5 @@ mod text;
 
 pub use cost::MeasuredCosts;
 pub use measure::{CalibrationConfig, run_calibration};
-pub use profile::{check_profile_name, render_profile_toml};
-pub use text::render_text;
+pub use profile::{check_output_file_name, render_profile_toml};
+pub use text::render_calibration;

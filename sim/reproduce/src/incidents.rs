@@ -1,6 +1,6 @@
 //! Finds published outages by symptom, and runs the scenarios that reproduce them.
 //!
-//! Listing incidents runs nothing unless [`IncidentQuery::should_run`] is set: the listed symptoms
+//! Listing incidents runs nothing unless [`IncidentQuery::run_matches`] is set: the listed symptoms
 //! are those that the scenario must show in a sweep. An incident that is selected by name is always
 //! run, with and without its fix.
 //!
@@ -15,4 +15,4 @@ mod text;
 
 pub use json::render_json;
 pub use query::{IncidentMatches, IncidentQuery, find_incidents};
-pub use text::render_text;
+pub use text::render_incidents;

@@ -20,5 +20,5 @@ pub(crate) mod summary;
 mod text;
 
 pub use json::render_json;
-pub use run::{ReproductionConfig, ReproductionResult, run_reproduction};
+pub use run::{ClaimReproductionResult, ReproductionConfig, run_reproduction};
 pub use text::{render_diagnostics, render_text};

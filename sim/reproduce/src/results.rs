@@ -15,7 +15,7 @@ mod stamp;
 mod study_page;
 mod update;
 
-pub use directory::ResultFileChange;
+pub use directory::OutdatedResultFile;
 pub use scenario_page::EXAMPLE_SEED;
 pub use study_page::update_study;
 pub use update::{UpdateResultsConfig, UpdateResultsTotals, update_results};

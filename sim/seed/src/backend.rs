@@ -96,8 +96,8 @@ fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
         }
         Op::Recv { conn } => return network.submit_recv(env, host, conn as usize),
         Op::Hold { thread, work } => return cpus.submit_work(env, host, thread, work),
-        Op::Block { thread } => return cpus.submit_thread_block(env, host, thread),
-        Op::Stopping => return env.hosts.submit_stop_wait(&mut env.scheduler, host),
+        Op::Block { thread } => return cpus.block_thread(env, host, thread),
+        Op::Stopping => return env.hosts.submit_stop_signal_wait(&mut env.scheduler, host),
         Op::Join { task } => return env.scheduler.submit_join(host, task),
         Op::Collect => return memory.submit_full_gc(env, cpus, host),
     };
@@ -239,7 +239,7 @@ impl Arm for SimBackend {
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {
-        let result = self.with_world(|world| world.request_memory(self.host_index, op));
+        let result = self.with_world(|world| world.handle_memory_op(self.host_index, op));
         result.unwrap_or_else(|| Err(io::Error::other("this boot of the host has ended")))
     }
 
@@ -253,12 +253,12 @@ impl Arm for SimBackend {
     fn leave(&self, remains: RetainedState) {
         // A boot calls this while it shuts down, so it may already have ended.
         self.with_world_in_any_boot(|world| {
-            world.env.hosts[self.host_index].retain_memory(self.boot_number, remains)
+            world.env.hosts[self.host_index].retain_for_next_boot(self.boot_number, remains)
         });
     }
 
     fn inherit(&self) -> Option<RetainedState> {
-        self.world_in_this_boot()?.env.hosts[self.host_index].take_retained_memory()
+        self.world_in_this_boot()?.env.hosts[self.host_index].take_retained_state()
     }
 
     fn emit(&self, event: &dyn Event) {

@@ -69,7 +69,7 @@ impl CheckView<'_> {
 
     /// The times of the run's phase changes so far.
     pub fn phase_times(&self) -> PhaseTimes {
-        self.world.progress.phase_times()
+        self.world.run_status.phase_times()
     }
 
     /// The released name of [`Self::phase_times`].
@@ -112,13 +112,25 @@ impl CheckView<'_> {
     }
 
     /// Whether the host's process exists (it may be paused).
-    pub fn live(&self, host: usize) -> bool {
+    pub fn is_live(&self, host: usize) -> bool {
         self.world.env.hosts[host].has_process()
     }
 
+    /// The released name of [`Self::is_live`].
+    #[doc(hidden)]
+    pub fn live(&self, host: usize) -> bool {
+        self.is_live(host)
+    }
+
     /// Whether the host's process is paused.
-    pub fn paused(&self, host: usize) -> bool {
+    pub fn is_paused(&self, host: usize) -> bool {
         self.world.env.hosts[host].is_paused()
+    }
+
+    /// The released name of [`Self::is_paused`].
+    #[doc(hidden)]
+    pub fn paused(&self, host: usize) -> bool {
+        self.is_paused(host)
     }
 
     /// Whether messages that `a` sends now can reach `b` without waiting for a fault to end.
@@ -129,7 +141,7 @@ impl CheckView<'_> {
     /// Whether any node is down, paused or unreachable from another node.
     pub fn is_any_node_unavailable(&self) -> bool {
         let env = &self.world.env;
-        env.hosts.node_indices().any(|h| !self.live(h) || self.paused(h))
+        env.hosts.node_indices().any(|h| !self.is_live(h) || self.is_paused(h))
             || self.world.network.any_node_is_unreachable(env)
     }
 
@@ -177,7 +189,7 @@ impl CheckView<'_> {
     /// Whether the cluster had not yet recovered from the final fault when read-back began. In that
     /// case an unreadable key may still exist, but a key that reads as missing is still lost.
     pub fn is_recovery_overdue(&self) -> bool {
-        self.world.progress.is_recovery_overdue()
+        self.world.run_status.is_recovery_overdue()
     }
 
     /// The released name of [`Self::is_recovery_overdue`].
@@ -241,7 +253,7 @@ impl CheckView<'_> {
 
     /// The current memory use of the host's process, in bytes.
     pub fn memory_bytes(&self, host: usize) -> u64 {
-        if self.live(host) { self.world.memory.heap(host).held() } else { 0 }
+        if self.is_live(host) { self.world.memory.heap(host).held() } else { 0 }
     }
 
     /// The released name of [`Self::memory_bytes`].

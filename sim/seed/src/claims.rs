@@ -253,7 +253,7 @@ fn read_claim_row(
         r.add_problem(&format!("{section}.sized"), "expected true or false");
     }
     let sized = sized.as_deref() == Some("true");
-    let simulated = read_simulated_quantity(r, registry, section, &value, known_keys);
+    let simulated = read_claim_quantity(r, registry, section, &value, known_keys);
     let place = r.doc.get(&format!("{section}.row")).map(|item| item.place.clone());
     let role = role?;
     let provenance = provenance?;
@@ -308,7 +308,7 @@ fn parse_keyword<T: Copy>(
 
 /// Reads exactly one of `measure`, `order` and `setting`. For the first two, also parses the
 /// published figures.
-fn read_simulated_quantity(
+fn read_claim_quantity(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
     section: &str,

@@ -12,14 +12,14 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::Time;
 
 /// Entries between two checkpoints.
-pub const ENTRIES_PER_CHECKPOINT: u64 = 1024;
+pub const DIGEST_CHECKPOINT_INTERVAL: u64 = 1024;
 
 /// A digest under construction.
 #[derive(Debug, Default)]
 pub struct Digest {
     running_hash: u128,
     entry_count: u64,
-    checkpoints: Vec<u128>,
+    checkpoint_hashes: Vec<u128>,
     hash_input: Vec<u8>,
     recorded_range: Range<u64>,
     recorded_entries: Vec<DigestEntry>,
@@ -60,14 +60,14 @@ impl Digest {
         fill(&mut self.hash_input);
         self.running_hash = xxh3_128(&self.hash_input);
         self.entry_count += 1;
-        if self.entry_count.is_multiple_of(ENTRIES_PER_CHECKPOINT) {
-            self.checkpoints.push(self.running_hash);
+        if self.entry_count.is_multiple_of(DIGEST_CHECKPOINT_INTERVAL) {
+            self.checkpoint_hashes.push(self.running_hash);
         }
         self.recorded_range.contains(&(self.entry_count - 1))
     }
 
     /// Records the text of the most recently added entry.
-    pub fn record_text(&mut self, at: Time, host: &str, text: String) {
+    pub fn set_last_entry_text(&mut self, at: Time, host: &str, text: String) {
         let number = self.entry_count - 1;
         let host = host.to_string();
         self.recorded_entries.push(DigestEntry {
@@ -79,10 +79,10 @@ impl Digest {
         });
     }
 
-    /// The released name of [`Self::record_text`].
+    /// The released name of [`Self::set_last_entry_text`].
     #[doc(hidden)]
     pub fn tell(&mut self, at: Time, host: &str, text: String) {
-        self.record_text(at, host, text)
+        self.set_last_entry_text(at, host, text)
     }
 
     /// Removes and returns the entries whose text was recorded.
@@ -108,7 +108,7 @@ impl Digest {
 
     /// The states after every 1,024th entry.
     pub fn checkpoints(&self) -> &[u128] {
-        &self.checkpoints
+        &self.checkpoint_hashes
     }
 }
 
@@ -116,14 +116,14 @@ impl Digest {
 /// which they differ.
 pub fn first_difference(a: &[u128], b: &[u128]) -> (u64, u64) {
     let same = a.iter().zip(b).take_while(|(x, y)| x == y).count() as u64;
-    (same * ENTRIES_PER_CHECKPOINT, (same + 1) * ENTRIES_PER_CHECKPOINT)
+    (same * DIGEST_CHECKPOINT_INTERVAL, (same + 1) * DIGEST_CHECKPOINT_INTERVAL)
 }
 
 // Released names.
 #[doc(hidden)]
-pub use self::DigestEntry as Entry;
+pub use self::DIGEST_CHECKPOINT_INTERVAL as STRIDE;
 #[doc(hidden)]
-pub use self::ENTRIES_PER_CHECKPOINT as STRIDE;
+pub use self::DigestEntry as Entry;
 
 #[cfg(test)]
 mod tests {

@@ -26,8 +26,8 @@ use crate::fault::Fault;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, Violation};
 use crate::panics::catch_node_panic;
-use crate::plan::{FiredFault, Mask, PlannedFault};
-use crate::registry::{Boot, Params};
+use crate::plan::{FiredFault, PlannedFault, SkippedOps};
+use crate::registry::{BootFn, Params};
 use crate::shared::RunHandle;
 use crate::task::spawn_task;
 use crate::unsupported;
@@ -41,7 +41,7 @@ const LIVENESS_POLL_NS: Time = 50_000_000;
 /// elapsed load phase, because an evaluation's cost is proportional to the data collected.
 const CONDITION_POLL_NS: Time = 50_000_000;
 /// The time limit for workloads with `before`.
-const PREPARE_TIMEOUT_NS: Time = 3_600_000_000_000;
+const SETUP_WORKLOAD_TIMEOUT_NS: Time = 3_600_000_000_000;
 /// How long all nodes stay down after the final fault.
 const FINAL_FAULT_DOWNTIME_NS: Time = 500_000_000;
 /// How long the run must be idle to count as stalled. A woken task runs within this time, but the
@@ -51,22 +51,22 @@ const STALL_GRACE_NS: Time = 1_000_000;
 const EVENTS_PER_MEMORY_CHECK: u64 = 256;
 
 /// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
-pub(crate) enum PlanEntry {
+pub(crate) enum FaultPlanEntry {
     Sampled(PlannedFault),
     Replayed(FiredFault),
 }
 
 /// Builds the node again with some of its settings overridden.
-pub(crate) type ReconfigureNodeFn = Box<dyn Fn(&Params) -> Result<Boot, String> + Send>;
+pub(crate) type ReconfigureNodeFn = Box<dyn Fn(&Params) -> Result<BootFn, String> + Send>;
 
 /// The engine's configuration for one run.
 pub(crate) struct EngineConfig {
-    pub boot_node: Boot,
-    pub reconfigure_node: ReconfigureNodeFn,
+    pub boot_node: BootFn,
+    pub boot_fn_for_settings: ReconfigureNodeFn,
     pub client_workloads: Vec<(Arc<dyn WorkloadRun>, u64)>,
     /// The numbers of the clients whose workload has `before` and runs in the prepare phase.
     pub prepare_phase_clients: BTreeSet<usize>,
-    pub fault_plan: Vec<(PlanEntry, Arc<dyn Fault>)>,
+    pub fault_plan: Vec<(FaultPlanEntry, Arc<dyn Fault>)>,
     pub boot_phase_ns: Time,
     pub load_phase_ns: Time,
     /// How long clients keep running after the heal.
@@ -75,7 +75,7 @@ pub(crate) struct EngineConfig {
     /// The name of the check that needs a read-back after the final fault. `None` skips both.
     pub read_back_check_name: Option<String>,
     pub final_fault: FinalFault,
-    pub operation_mask: Arc<Mask>,
+    pub operation_mask: Arc<SkippedOps>,
     /// The scenario's `limits.polls`.
     pub polls_max: u64,
     /// The scenario's `limits.memory`.
@@ -87,7 +87,7 @@ pub(crate) struct EngineConfig {
     pub first_branch_entry: usize,
     /// When to take a snapshot of the world's state and end the run. `Time::MAX` means at the run's
     /// natural end.
-    pub snapshot_at: Option<Time>,
+    pub world_snapshot_at: Option<Time>,
     pub observers: RunObservers,
 }
 
@@ -98,11 +98,11 @@ pub(crate) struct EngineReport {
     /// The plan entries whose target hosts were all down when they fired.
     pub entries_fired_on_down_hosts: BTreeSet<usize>,
     pub failure_class: Option<FailureClass>,
-    pub snapshot: Option<WorldSnapshot>,
+    pub world_snapshot: Option<WorldSnapshot>,
     /// An error in the scenario that was found during the run. If set, the run has no verdict.
     pub scenario_error: Option<String>,
     /// The first time that clients waited and nothing was scheduled.
-    pub stall: Option<SuspectedDeadlock>,
+    pub suspected_deadlock: Option<SuspectedDeadlock>,
     /// Whether the run went through all of its phases.
     pub completed_all_phases: bool,
     /// The reasons why workloads of a completed run tested nothing.
@@ -126,7 +126,7 @@ enum RunPhase {
         started_at: Time,
         deadline: Time,
     },
-    Downtime {
+    FinalFaultDowntime {
         deadline: Time,
     },
     Reboot {
@@ -156,7 +156,7 @@ pub(crate) struct Engine {
     idle_since_and_polls: Option<(Time, u64)>,
     /// The earliest time of the next evaluation of metric conditions. No timer is set for it,
     /// because a replay has no conditions.
-    next_condition_check: Time,
+    next_condition_check_at: Time,
 }
 
 impl Engine {
@@ -171,14 +171,14 @@ impl Engine {
             if let Some(branch) = config.branch {
                 world.env.scheduler.schedule(branch.at, EngineEvent::BranchRng);
             }
-            if let Some(at) = config.snapshot_at.filter(|at| *at < Time::MAX) {
+            if let Some(at) = config.world_snapshot_at.filter(|at| *at < Time::MAX) {
                 world.env.scheduler.schedule(at, EngineEvent::SnapshotAndFinish);
             }
             world.env.scheduler.schedule(0, EngineEvent::AdvancePhase);
             if let Some(at) = config.stop_at {
                 world.env.scheduler.schedule(at, EngineEvent::AdvancePhase);
             }
-            world.env.scheduler.enable_alarms();
+            world.env.scheduler.enable_engine_alarms();
         }
         let armed_plan_entries = 0..config.first_branch_entry;
         let planned = config.fault_plan.len();
@@ -195,7 +195,7 @@ impl Engine {
             report: EngineReport::default(),
             events_handled: 0,
             idle_since_and_polls: None,
-            next_condition_check: Time::MAX,
+            next_condition_check_at: Time::MAX,
         }
     }
 
@@ -222,19 +222,19 @@ impl Engine {
             EngineEvent::AdvancePhase => self.advance_phase_if_done(),
             EngineEvent::BranchRng => self.switch_to_branch(),
             EngineEvent::SnapshotAndFinish => {
-                self.take_snapshot();
+                self.record_world_snapshot();
                 self.phase = RunPhase::Finished;
             }
         }
     }
 
     /// Takes a snapshot of the world's state for the report.
-    fn take_snapshot(&mut self) {
+    fn record_world_snapshot(&mut self) {
         let world = self.run_handle.world();
         let history = self.run_handle.history();
         let last_events = history.last_events_by_host.as_ref();
         let snapshot = world.snapshot(self.phase_name, last_events.unwrap_or(&Default::default()));
-        self.report.snapshot = Some(snapshot);
+        self.report.world_snapshot = Some(snapshot);
     }
 
     /// Emits the simulator's pending events and drops the futures of discarded tasks.
@@ -268,7 +268,7 @@ impl Engine {
         };
         let start = match changes.is_empty() {
             true => self.config.boot_node.clone(),
-            false => match (self.config.reconfigure_node)(&changes) {
+            false => match (self.config.boot_fn_for_settings)(&changes) {
                 Ok(start) => start,
                 Err(why) => return self.abort_with_scenario_error(format!("{name}: {why}")),
             },
@@ -304,7 +304,7 @@ impl Engine {
         let any_waiting =
             self.run_handle.history().fire_conditional_faults(&mut self.run_handle.world());
         let interval = CONDITION_POLL_NS.max((now - self.load_started_at) / 100);
-        self.next_condition_check =
+        self.next_condition_check_at =
             if any_waiting == Ok(true) { now + interval } else { Time::MAX };
         if let Err(why) = any_waiting {
             self.abort_with_scenario_error(why);
@@ -343,9 +343,9 @@ impl Engine {
                 world.memory_usage_bytes()
             );
             failure = Some((FailureClass::Memory, text));
-        } else if world.env.scheduler.is_idle()
+        } else if world.env.scheduler.has_only_bookkeeping()
             && self.active_faults.is_empty()
-            && world.progress.unfinished_clients() > 0
+            && world.run_status.unfinished_clients() > 0
         {
             match self.idle_since_and_polls {
                 Some((since, polls_before))
@@ -358,7 +358,7 @@ impl Engine {
                             self.report.failure_class,
                         )
                     };
-                    self.report.stall.get_or_insert_with(record);
+                    self.report.suspected_deadlock.get_or_insert_with(record);
                 }
                 Some((_, polls_before)) if polls_before == polls => {}
                 _ => {
@@ -391,15 +391,15 @@ impl Engine {
                     reached_ns.store(at, Ordering::Relaxed);
                 }
                 self.handle_event(at, due);
-                if at >= self.next_condition_check {
+                if at >= self.next_condition_check_at {
                     self.poll_conditional_faults(at);
                 }
             }
             self.flush_events_and_drop_tasks();
             self.run_watchdog();
             if self.phase == RunPhase::Finished {
-                if self.config.snapshot_at == Some(Time::MAX) {
-                    self.take_snapshot();
+                if self.config.world_snapshot_at == Some(Time::MAX) {
+                    self.record_world_snapshot();
                 }
                 return Some(Box::new(std::mem::take(&mut self.report)));
             }

@@ -2,7 +2,7 @@
 //! requests and responses. Checks see these alongside the nodes' own events. A trigger can wait for
 //! any of them by name.
 
-use host::{DigestWriter, Event, EventWeight, Role};
+use host::{DigestInputBuffer, Event, EventWeight, Role};
 
 use crate::Time;
 
@@ -130,15 +130,15 @@ impl Event for KernelEvent {
             KernelEvent::Phase { name } => name.to_string(),
             KernelEvent::Booted { boot } => format!("boot {boot}"),
             KernelEvent::Crashed { tasks } => {
-                format!("process died, {} killed", host::human::format_count(*tasks, "tasks"))
+                format!("process died, {} killed", host::human::count_with_noun(*tasks, "tasks"))
             }
             KernelEvent::PowerLost { unsynced: 0, names: 0, .. } => {
                 "power lost, no unsynced data".into()
             }
             KernelEvent::PowerLost { unsynced, lost, names } => {
-                let total = host::human::format_count(*unsynced, "unsynced bytes");
+                let total = host::human::count_with_noun(*unsynced, "unsynced bytes");
                 let bytes = format!("{} of {total}", host::human::format_thousands(*lost));
-                let changes = host::human::format_count(*names, "directory changes");
+                let changes = host::human::count_with_noun(*names, "directory changes");
                 let changes = format!("{changes} (directory not fsynced)");
                 let dropped = match (unsynced, names) {
                     (0, _) => changes,
@@ -181,7 +181,7 @@ impl Event for KernelEvent {
             }
             KernelEvent::DiskHarmed { ranges, damaged } => {
                 let how = if *damaged { "corruption" } else { "loss" };
-                let ranges = host::human::format_count(*ranges, "file ranges");
+                let ranges = host::human::count_with_noun(*ranges, "file ranges");
                 format!("{how} of durable data becomes visible, in {ranges}")
             }
             KernelEvent::Fault { kind, text } => format!("{kind} {text}"),
@@ -189,7 +189,7 @@ impl Event for KernelEvent {
         }
     }
 
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
         match self {
             KernelEvent::Booted { boot } => facts.num(u64::from(*boot)),
             KernelEvent::Crashed { tasks } => facts.num(*tasks),
@@ -321,7 +321,7 @@ impl Event for ClientEvent {
         }
     }
 
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
         match self {
             ClientEvent::Invoked { client, op, kind, key, value } => {
                 facts.num(*client).num(*op).text(kind).text(key).num(*value)

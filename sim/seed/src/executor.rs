@@ -23,7 +23,7 @@ use crate::engine::{Engine, EngineReport};
 use crate::history::History;
 use crate::madsim_clock::FOREVER;
 use crate::panics::catch_node_panic;
-use crate::ready::{RUN_QUEUE, RunQueue};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 use crate::shared::RunHandle;
 use crate::world::World;
 use nodes::{create_madsim_node, disable_net_and_fs, kill_node_tasks};
@@ -36,17 +36,17 @@ pub(crate) fn run_to_completion(
     engine: Engine,
     seed: u64,
 ) -> (World, History, EngineReport) {
-    RUN_QUEUE.with_borrow_mut(|ready| ready.reset_for_run(seed));
+    CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.reset_for_run(seed));
     let first = create_madsim_node(runtime);
     disable_net_and_fs(runtime, shared);
     let (mut report, nodes) = match direct::run_direct_mode(runtime, &first, shared, engine) {
         direct::DirectModeExit::RunFinished(report) => (report, vec![first.id()]),
-        direct::DirectModeExit::TaskSpawned(spawned) => {
-            per_host::run_per_host_mode(runtime, first, shared, spawned)
+        direct::DirectModeExit::MadsimTaskSpawned(spawned) => {
+            per_host::run_in_per_host_mode(runtime, first, shared, spawned)
         }
     };
     let has_madsim_tasks = nodes.len() > 1;
-    if let Some(stall) = report.stall.take()
+    if let Some(stall) = report.suspected_deadlock.take()
         && !has_madsim_tasks
         && !any_task_used_madsim_timer(runtime)
     {
@@ -67,7 +67,7 @@ pub(crate) fn run_to_completion(
 /// this fires them, which is only possible after the run.
 fn any_task_used_madsim_timer(runtime: &Runtime) -> bool {
     fire_all_timers(runtime);
-    RUN_QUEUE.with_borrow(RunQueue::woken_by_madsim)
+    CURRENT_RUN_QUEUE.with_borrow(RunQueue::was_ever_woken_by_madsim)
 }
 
 fn fire_all_timers(runtime: &Runtime) {

@@ -12,7 +12,7 @@ mod messages;
 
 pub use changes::NodeSettingOverrides;
 pub use control::FaultControl;
-pub use disks::{CorruptionSpec, DamageVisibility, IoFaultKind};
+pub use disks::{CorruptionSpec, DamageOnset, IoFaultKind};
 
 /// A kind of fault that a plan can inject.
 pub trait Fault: Send + Sync {
@@ -33,7 +33,7 @@ pub trait Fault: Send + Sync {
 #[doc(hidden)]
 pub use self::CorruptionSpec as Damage;
 #[doc(hidden)]
-pub use self::DamageVisibility as Shows;
+pub use self::DamageOnset as Shows;
 #[doc(hidden)]
 pub use self::FaultControl as Control;
 #[doc(hidden)]

@@ -6,7 +6,7 @@ use std::any::{Any, TypeId};
 use std::collections::BTreeSet;
 use std::task::{Context, Poll, Waker};
 
-use host::{DigestWriter, Event, EventWeight, Role};
+use host::{DigestInputBuffer, Event, EventWeight, Role};
 
 use crate::Time;
 use crate::check::{
@@ -16,18 +16,18 @@ use crate::check::{
 use crate::condition::MetricCondition;
 use crate::event::{ClientEvent, KernelEvent, OpOutcome};
 use crate::evidence::CheckEvidence;
-use crate::mask::Op;
-use crate::observe::RunActivity;
+use crate::mask::ClientOpId;
+use crate::observe::ObservedActivity;
 use crate::verdict::{Excuse, RunTraceLine, Violation};
 pub use crate::world::Trigger;
-use crate::world::{EngineEvent, LastEvents, World};
+use crate::world::{EngineEvent, LastEventByKind, World};
 
 /// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
 /// are not part of the timeline.
 const TRACE_LINES_MAX: usize = 200_000;
 /// A subscriber list found at this index or later is moved halfway to the front, so that frequent
 /// events are found quickly.
-const SUBSCRIBERS_PROMOTE_INDEX: usize = 4;
+const MOVE_FORWARD_MIN_INDEX: usize = 4;
 /// The memory overhead of a trace line in bytes, excluding its text.
 const TRACE_LINE_OVERHEAD_BYTES: u64 = 128;
 
@@ -153,9 +153,9 @@ pub struct History {
     pub(crate) had_leader: bool,
     pub(crate) violations: Vec<Violation>,
     /// The index in `violations` of the first unexpected violation.
-    pub(crate) first_unexpected_index: Option<usize>,
+    pub(crate) first_unexpected_violation: Option<usize>,
     /// The operations that clients invoked. Recorded only with `Trace::Ops`.
-    pub(crate) invoked_op_ids: Vec<Op>,
+    pub(crate) invoked_op_ids: Vec<ClientOpId>,
     pub(crate) trace: Vec<RunTraceLine>,
     trace_level: Trace,
     /// Whether the plan's triggers are active, which they are during the load phase.
@@ -168,11 +168,11 @@ pub struct History {
     pub(crate) acked_op_count: u64,
     pub(crate) metrics: Vec<Measure>,
     paused_or_disk_stalled_hosts: BTreeSet<usize>,
-    /// The name of the `sometimes` check whose first occurrence is recorded in `target_reached_at`.
+    /// The name of the `sometimes` check whose first occurrence is recorded in `sometimes_reached_at`.
     pub(crate) target_sometimes_check: Option<String>,
-    pub(crate) target_reached_at: Option<Time>,
+    pub(crate) sometimes_reached_at: Option<Time>,
     /// Each host's last event of each name. Recorded only if a snapshot was requested.
-    pub(crate) last_events_by_host: Option<LastEvents>,
+    pub(crate) last_events_by_host: Option<LastEventByKind>,
 }
 
 impl History {
@@ -194,13 +194,13 @@ impl History {
         let boot = world.env.hosts[host].boot_number();
         let event_name = event.word();
         let keep_text = world.env.digest.add(|buffer| {
-            let mut fields = DigestWriter::new(buffer);
+            let mut fields = DigestInputBuffer::new(buffer);
             fields.num(now).num(host as u64).num(u64::from(boot)).text(event_name);
             event.facts(&mut fields);
         });
         if keep_text {
             let text = format!("{}  {}", event.source(), event.text());
-            world.env.digest.record_text(now, world.env.hosts[host].name(), text);
+            world.env.digest.set_last_entry_text(now, world.env.hosts[host].name(), text);
         }
         if let Some(last_events) = &mut self.last_events_by_host {
             let key = (host, event.source(), event_name);
@@ -212,17 +212,18 @@ impl History {
             self.had_leader |= role.word == "leader";
         }
         self.track_builtin_event(host, event);
-        self.match_triggers(host, event_name);
+        self.fire_matching_triggers(host, event_name);
         self.event_waiters.notify(event_name);
         self.write_trace_line(world, host, now, event);
-        world
-            .env
-            .notify_observer(|| RunActivity::Event { by: world.env.current_actor(host), event });
+        world.env.notify_observer(|| ObservedActivity::Event {
+            by: world.env.current_actor(host),
+            event,
+        });
         let fact = ObservedEvent { at: now, host, boot, event };
         let view = CheckView { world, host_roles: &self.host_roles };
         let mut findings: Vec<(String, Finding, bool)> = Vec::new();
         let seeks_target =
-            self.target_sometimes_check.is_some() && self.target_reached_at.is_none();
+            self.target_sometimes_check.is_some() && self.sometimes_reached_at.is_none();
         let subscribed =
             subscribers_of(&mut self.subscribers, &self.active_checks, (event, event_name));
         let is_measured =
@@ -234,14 +235,14 @@ impl History {
             }
             let observed = watch.check.observe(&fact, &view);
             if seeks_target
-                && self.target_reached_at.is_none()
+                && self.sometimes_reached_at.is_none()
                 && self
                     .target_sometimes_check
                     .as_ref()
                     .is_some_and(|event_name| *event_name == watch.word)
                 && watch.check.count() > 0
             {
-                self.target_reached_at = Some(now);
+                self.sometimes_reached_at = Some(now);
             }
             if let Err(finding) = observed {
                 watch.has_failed = true;
@@ -252,7 +253,7 @@ impl History {
             return;
         }
         for (check, finding, expected) in findings {
-            world.env.notify_observer(|| RunActivity::Violated);
+            world.env.notify_observer(|| ObservedActivity::Violated);
             if !expected {
                 world.env.termination.request_stop();
             }
@@ -289,7 +290,7 @@ impl History {
         }
     }
 
-    fn match_triggers(&mut self, host: usize, event_name: &str) {
+    fn fire_matching_triggers(&mut self, host: usize, event_name: &str) {
         if !self.triggers_armed {
             return;
         }
@@ -352,7 +353,7 @@ impl History {
     /// decide.
     pub fn conclude(&mut self, world: &World) -> Vec<String> {
         let mut undecided = Vec::new();
-        if self.first_unexpected_index.is_some() {
+        if self.first_unexpected_violation.is_some() {
             return undecided;
         }
         let view = CheckView { world, host_roles: &self.host_roles };
@@ -416,7 +417,7 @@ impl History {
 
     fn add_violation(&mut self, violation: Violation, expected: bool) {
         if !expected {
-            self.first_unexpected_index.get_or_insert(self.violations.len());
+            self.first_unexpected_violation.get_or_insert(self.violations.len());
         }
         self.violations.push(violation);
     }
@@ -425,7 +426,7 @@ impl History {
     /// moved to the front.
     pub fn take_violations(&mut self) -> Vec<Violation> {
         let mut all = std::mem::take(&mut self.violations);
-        if let Some(at) = self.first_unexpected_index {
+        if let Some(at) = self.first_unexpected_violation {
             all[..=at].rotate_right(1);
         }
         all
@@ -518,7 +519,7 @@ fn subscribers_of<'a>(
         cache.push(EventSubscribers { event_name, event_type, check_indices });
         cache.len() - 1
     });
-    if at < SUBSCRIBERS_PROMOTE_INDEX {
+    if at < MOVE_FORWARD_MIN_INDEX {
         return &cache[at].check_indices;
     }
     cache.swap(at / 2, at);

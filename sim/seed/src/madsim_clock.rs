@@ -24,7 +24,7 @@ pub(crate) struct MadsimClock {
 
 impl MadsimClock {
     /// Makes the present instant the world's time 0.
-    pub(crate) fn start() -> MadsimClock {
+    pub(crate) fn starting_now() -> MadsimClock {
         let time_handle = TimeHandle::current();
         let start_instant = time_handle.now_instant();
         MadsimClock { time_handle, start_instant }

@@ -13,33 +13,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::doc::SettingsReader;
 
 /// An operation: (client, op).
-pub type Op = (u64, u64);
+pub type ClientOpId = (u64, u64);
 
 /// Inclusive ranges of operation numbers, by client.
 pub type OpRangesByClient = BTreeMap<u64, Vec<(u64, u64)>>;
 
 /// The workload operations that a plan skips.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Mask {
+pub enum SkippedOps {
     /// Skips only the listed operations.
     Skips(OpRangesByClient),
     /// Skips all operations except the listed ones.
     Keeps(OpRangesByClient),
 }
 
-impl Default for Mask {
+impl Default for SkippedOps {
     /// A mask that skips nothing.
-    fn default() -> Mask {
-        Mask::Skips(OpRangesByClient::new())
+    fn default() -> SkippedOps {
+        SkippedOps::Skips(OpRangesByClient::new())
     }
 }
 
-impl Mask {
+impl SkippedOps {
     /// Creates a mask that keeps only the operations that are in both `kept` and `known`.
     /// Operations that are adjacent in `known` are merged into a range.
-    pub fn keeping(kept: &BTreeSet<Op>, known: &BTreeSet<Op>) -> Mask {
+    pub fn keeping(kept: &BTreeSet<ClientOpId>, known: &BTreeSet<ClientOpId>) -> SkippedOps {
         let mut ranges = OpRangesByClient::new();
-        let mut last: Option<Op> = None;
+        let mut last: Option<ClientOpId> = None;
         for op @ (client, number) in known.iter().copied() {
             if !kept.contains(&op) {
                 last = None;
@@ -54,7 +54,7 @@ impl Mask {
             }
             last = Some(op);
         }
-        Mask::Keeps(ranges)
+        SkippedOps::Keeps(ranges)
     }
 
     /// Whether the mask skips this operation.
@@ -65,16 +65,16 @@ impl Mask {
                 .is_some_and(|list| list.iter().any(|(a, b)| (*a..=*b).contains(&op)))
         };
         match self {
-            Mask::Skips(ranges) => is_listed(ranges),
-            Mask::Keeps(ranges) => !is_listed(ranges),
+            SkippedOps::Skips(ranges) => is_listed(ranges),
+            SkippedOps::Keeps(ranges) => !is_listed(ranges),
         }
     }
 
     /// Formats the mask as the TOML tables of an artifact, with a newline before each table.
-    pub(crate) fn to_toml(&self) -> String {
+    pub(crate) fn to_skip_or_keep_toml(&self) -> String {
         let (table_name, ranges) = match self {
-            Mask::Skips(ranges) => ("skip", ranges),
-            Mask::Keeps(ranges) => ("keep", ranges),
+            SkippedOps::Skips(ranges) => ("skip", ranges),
+            SkippedOps::Keeps(ranges) => ("keep", ranges),
         };
         let format_range = |(a, b): &(u64, u64)| match a == b {
             true => format!("\"{a}\""),
@@ -87,18 +87,20 @@ impl Mask {
         match self {
             // A mask that keeps nothing still needs a table, or it would be read as skipping
             // nothing.
-            Mask::Keeps(ranges) if ranges.is_empty() => "\n[[keep]]\nclient = 0\nops = []\n".into(),
+            SkippedOps::Keeps(ranges) if ranges.is_empty() => {
+                "\n[[keep]]\nclient = 0\nops = []\n".into()
+            }
             _ => ranges.iter().map(table).collect(),
         }
     }
 
     /// Reads the tables `[[skip]]` or `[[keep]]` of an artifact.
-    pub(crate) fn read_tables(reader: &mut SettingsReader<'_>) -> Mask {
+    pub(crate) fn read_tables(reader: &mut SettingsReader<'_>) -> SkippedOps {
         let [skips, keeps] = ["skip", "keep"].map(|table_name| {
             let mut ranges = OpRangesByClient::new();
             let count = reader.doc.count_tables(table_name);
             for i in 0..count {
-                read_mask_table(reader, table_name, i, &mut ranges);
+                read_skip_or_keep_table(reader, table_name, i, &mut ranges);
             }
             if count == 0 {
                 reader.declare_key("", table_name);
@@ -111,11 +113,11 @@ impl Mask {
                 "a plan may have `[[skip]]` or `[[keep]]` tables, but not both",
             );
         }
-        if keeps.0 > 0 { Mask::Keeps(keeps.1) } else { Mask::Skips(skips.1) }
+        if keeps.0 > 0 { SkippedOps::Keeps(keeps.1) } else { SkippedOps::Skips(skips.1) }
     }
 }
 
-fn read_mask_table(
+fn read_skip_or_keep_table(
     reader: &mut SettingsReader<'_>,
     table_name: &str,
     i: usize,
@@ -165,11 +167,11 @@ mod tests {
 
     #[test]
     fn adjacent_operations_of_a_client_merge_into_a_range() {
-        let known: BTreeSet<Op> = [(0, 0), (0, 5), (0, 10), (0, 15), (1, 1), (1, 6)].into();
+        let known: BTreeSet<ClientOpId> = [(0, 0), (0, 5), (0, 10), (0, 15), (1, 1), (1, 6)].into();
         let kept = [(0, 5), (0, 10), (1, 1), (1, 6)].into();
-        let mask = Mask::keeping(&kept, &known);
+        let mask = SkippedOps::keeping(&kept, &known);
         assert_eq!(
-            mask.to_toml(),
+            mask.to_skip_or_keep_toml(),
             "\n[[keep]]\nclient = 0\nops = [\"5..10\"]\n\n[[keep]]\nclient = 1\nops = [\"1..6\"]\n"
         );
         assert!(mask.skips(0, 15) && mask.skips(7, 5) && !mask.skips(0, 10));
@@ -181,9 +183,9 @@ mod tests {
             known in prop::collection::btree_set((0u64..4, 0u64..40), 0..60),
             chosen in prop::collection::vec(any::<bool>(), 60),
         ) {
-            let kept: BTreeSet<Op> =
+            let kept: BTreeSet<ClientOpId> =
                 known.iter().zip(chosen).filter(|(_, keep)| *keep).map(|(op, _)| *op).collect();
-            let mask = Mask::keeping(&kept, &known);
+            let mask = SkippedOps::keeping(&kept, &known);
             for (client, op) in &known {
                 prop_assert_eq!(!mask.skips(*client, *op), kept.contains(&(*client, *op)));
             }

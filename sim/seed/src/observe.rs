@@ -29,7 +29,7 @@ pub trait Observer: Send {
     /// are clients.
     fn begin(&mut self, hosts: &[&str], nodes: usize);
     /// Called for each activity. `at_ns` never decreases.
-    fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>);
+    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>);
 }
 
 /// The reason why a task is running. A task passes its cause to the tasks that it wakes or spawns
@@ -85,7 +85,7 @@ pub enum BusyReason {
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
 #[non_exhaustive]
-pub enum RunActivity<'a> {
+pub enum ObservedActivity<'a> {
     /// An event was recorded.
     Event { by: Actor, event: &'a dyn Event },
     /// The most recently reported event violates a check.
@@ -108,7 +108,7 @@ pub use self::BusyReason as Busy;
 #[doc(hidden)]
 pub use self::DeliveryStep as Step;
 #[doc(hidden)]
-pub use self::RunActivity as Seen;
+pub use self::ObservedActivity as Seen;
 #[doc(hidden)]
 pub use self::RunObservers as Audience;
 #[doc(hidden)]

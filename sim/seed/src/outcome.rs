@@ -10,7 +10,7 @@ use crate::Time;
 use crate::check::Measure;
 use crate::digest::DigestEntry;
 use crate::evidence::CheckEvidence;
-use crate::plan::{FiredFault, Op, Plan, PlannedFault};
+use crate::plan::{ClientOpId, FiredFault, Plan, PlannedFault};
 pub use crate::verdict::{
     Excuse, FailureClass, NoEffectReason, RunTraceLine, Verdict, Violation, exit,
 };
@@ -110,7 +110,7 @@ pub struct Outcome {
     /// The faults as they fired. A fault whose selector matched no host has an empty `hosts`.
     pub fired: Vec<FiredFault>,
     /// The operations that clients issued, in order, if the run was set to record them.
-    pub asked: Vec<Op>,
+    pub asked: Vec<ClientOpId>,
     /// The kinds of work for which the profile charged CPU time.
     pub charged: Vec<&'static str>,
     /// The trace, if one was requested.

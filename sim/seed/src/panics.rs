@@ -13,7 +13,7 @@ use crate::unsupported;
 
 /// The kind of code that this thread is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum RunningCodeKind {
+enum ExecutionContext {
     Simulator,
     HostTask,
     MadsimTask,
@@ -30,7 +30,7 @@ pub(crate) struct CaughtPanic {
 
 thread_local! {
     static LAST_PANIC: RefCell<Option<CaughtPanic>> = const { RefCell::new(None) };
-    static RUNNING_CODE_KIND: Cell<RunningCodeKind> = const { Cell::new(RunningCodeKind::Simulator) };
+    static EXECUTION_CONTEXT: Cell<ExecutionContext> = const { Cell::new(ExecutionContext::Simulator) };
 }
 
 /// Installs the panic hook, once per process.
@@ -38,14 +38,14 @@ pub(crate) fn install_panic_hook() {
     static INSTALL_HOOK_ONCE: Once = Once::new();
     INSTALL_HOOK_ONCE.call_once(|| {
         let previous_hook = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| match RUNNING_CODE_KIND.get() {
-            RunningCodeKind::Simulator => previous_hook(info),
+        std::panic::set_hook(Box::new(move |info| match EXECUTION_CONTEXT.get() {
+            ExecutionContext::Simulator => previous_hook(info),
             _ if info.location().is_some_and(|at| at.file().contains("async-task")) => {
                 print_panic_before_abort()
             }
             running => {
                 let madsim_node =
-                    (running == RunningCodeKind::MadsimTask).then(madsim::plugin::node);
+                    (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
                 LAST_PANIC.set(Some(CaughtPanic { message: format_panic(info), madsim_node }));
             }
         }));
@@ -72,27 +72,27 @@ fn format_panic(info: &PanicHookInfo<'_>) -> String {
 /// Runs node code and catches a panic. The error is the panic's message and location.
 #[inline]
 pub(crate) fn catch_node_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
-    let before = RUNNING_CODE_KIND.replace(RunningCodeKind::HostTask);
+    let before = EXECUTION_CONTEXT.replace(ExecutionContext::HostTask);
     let result = catch_unwind(AssertUnwindSafe(work));
-    RUNNING_CODE_KIND.set(before);
+    EXECUTION_CONTEXT.set(before);
     result.map_err(|_| LAST_PANIC.take().unwrap_or_default().message)
 }
 
 /// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside
 /// [`run_as_simulator_code`] continues to unwind.
 pub(crate) fn catch_madsim_task_panic<T>(block_on: impl FnOnce() -> T) -> Result<T, CaughtPanic> {
-    RUNNING_CODE_KIND.set(RunningCodeKind::MadsimTask);
+    EXECUTION_CONTEXT.set(ExecutionContext::MadsimTask);
     let result = catch_unwind(AssertUnwindSafe(block_on));
-    let running = RUNNING_CODE_KIND.replace(RunningCodeKind::Simulator);
+    let running = EXECUTION_CONTEXT.replace(ExecutionContext::Simulator);
     result.map_err(|payload| match running {
-        RunningCodeKind::Simulator => resume_unwind(payload),
+        ExecutionContext::Simulator => resume_unwind(payload),
         _ => LAST_PANIC.take().unwrap_or_default(),
     })
 }
 
 /// Runs the simulator's own code from within a madsim task.
 pub(crate) fn run_as_simulator_code(work: impl FnOnce()) {
-    let before = RUNNING_CODE_KIND.replace(RunningCodeKind::Simulator);
+    let before = EXECUTION_CONTEXT.replace(ExecutionContext::Simulator);
     work();
-    RUNNING_CODE_KIND.set(before);
+    EXECUTION_CONTEXT.set(before);
 }

@@ -33,7 +33,7 @@ use crate::branch::Branch;
 use crate::condition::MetricCondition;
 use crate::doc::SettingsReader;
 use crate::draw::RandomStreams;
-pub use crate::mask::{Mask, Op};
+pub use crate::mask::{ClientOpId, SkippedOps};
 use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
 pub use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
@@ -392,7 +392,7 @@ pub struct FiredFault {
 
 /// Whether link and disk latencies are random or constant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum JitterMode {
+pub enum LatencyJitterMode {
     /// Each latency is sampled from the profile's distribution.
     #[default]
     Drawn,
@@ -408,9 +408,9 @@ pub struct Plan {
     /// Faults to replay exactly.
     pub exact: Vec<FiredFault>,
     /// The client operations to skip.
-    pub mask: Mask,
+    pub mask: SkippedOps,
     /// Whether link and disk latencies are random or constant.
-    pub sky: JitterMode,
+    pub sky: LatencyJitterMode,
     /// The maximum duration of the load phase, in nanoseconds. The scenario may end it sooner.
     pub load: Option<Time>,
     /// The scenario that a plan file belongs to.
@@ -442,7 +442,7 @@ impl Plan {
     /// Whether the plan runs the scenario's full workload, without skipping operations or ending
     /// early.
     pub fn runs_full_workload(&self) -> bool {
-        self.load.is_none() && self.mask == Mask::default()
+        self.load.is_none() && self.mask == SkippedOps::default()
     }
 
     /// The released name of [`Self::runs_full_workload`].
@@ -453,6 +453,8 @@ impl Plan {
 }
 
 // Released names.
+#[doc(hidden)]
+pub use self::ClientOpId as Op;
 #[doc(hidden)]
 pub use self::EACH_OCCURRENCE as EACH;
 #[doc(hidden)]
@@ -466,8 +468,10 @@ pub use self::FiredFault as Fired;
 #[doc(hidden)]
 pub use self::HostGroups as Between;
 #[doc(hidden)]
-pub use self::JitterMode as Sky;
+pub use self::LatencyJitterMode as Sky;
 #[doc(hidden)]
 pub use self::PlannedFault as Drawn;
+#[doc(hidden)]
+pub use self::SkippedOps as Mask;
 #[doc(hidden)]
 pub use self::shrink_candidates as simpler;

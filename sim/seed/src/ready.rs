@@ -17,13 +17,13 @@ const POLL_DURATION_RANGE_NS: std::ops::Range<Time> = 50..100;
 
 /// The id of something that the executor polls: the engine or a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RunnerId(usize);
+pub(crate) struct RunnableId(usize);
 
-impl RunnerId {
-    pub const ENGINE: RunnerId = RunnerId(0);
+impl RunnableId {
+    pub const ENGINE: RunnableId = RunnableId(0);
 
-    pub fn for_task(task: u64) -> RunnerId {
-        RunnerId(task as usize + 1)
+    pub fn for_task(task: u64) -> RunnableId {
+        RunnableId(task as usize + 1)
     }
 
     /// The task id, or `None` for the engine.
@@ -32,21 +32,21 @@ impl RunnerId {
     }
 
     pub fn wake(self) {
-        RUN_QUEUE.with_borrow_mut(|ready| ready.wake(self));
+        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.wake(self));
     }
 
     /// Wakes this runner through its `Waker`. madsim's timers and tasks may call this between two
     /// polls.
     pub fn wake_from_waker(self) {
-        RUN_QUEUE.with_borrow_mut(|ready| {
-            ready.woken_by_madsim |= !ready.is_polling;
+        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| {
+            ready.was_ever_woken_by_madsim |= !ready.is_polling;
             ready.wake(self);
         });
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RunnerState {
+enum PollState {
     Waiting,
     Ready,
     Running,
@@ -56,8 +56,8 @@ enum RunnerState {
 
 /// The run queue and the state of every runner.
 pub(crate) struct RunQueue {
-    ready_runners: Vec<RunnerId>,
-    runner_states: Vec<RunnerState>,
+    ready_runnables: Vec<RunnableId>,
+    poll_states: Vec<PollState>,
     /// Decides the schedule. It is separate from madsim's generator, which node code also uses.
     schedule_rng: Option<Xoshiro256PlusPlus>,
     /// Set while the executor has yielded to madsim.
@@ -65,22 +65,22 @@ pub(crate) struct RunQueue {
     is_polling: bool,
     /// Whether a task was ever woken between two polls, which only madsim's timers and tasks can
     /// do.
-    woken_by_madsim: bool,
+    was_ever_woken_by_madsim: bool,
 }
 
 thread_local! {
-    pub(crate) static RUN_QUEUE: RefCell<RunQueue> = const { RefCell::new(RunQueue::new()) };
+    pub(crate) static CURRENT_RUN_QUEUE: RefCell<RunQueue> = const { RefCell::new(RunQueue::new()) };
 }
 
 impl RunQueue {
     const fn new() -> RunQueue {
         RunQueue {
-            ready_runners: Vec::new(),
-            runner_states: Vec::new(),
+            ready_runnables: Vec::new(),
+            poll_states: Vec::new(),
             schedule_rng: None,
             executor_waker: None,
             is_polling: false,
-            woken_by_madsim: false,
+            was_ever_woken_by_madsim: false,
         }
     }
 
@@ -92,7 +92,7 @@ impl RunQueue {
         rng.gen_range(0..365 * 24 * 3600_u64);
         rng.gen_range(0..1_usize);
         *self = RunQueue {
-            runner_states: vec![RunnerState::Running],
+            poll_states: vec![PollState::Running],
             schedule_rng: Some(rng),
             ..RunQueue::new()
         };
@@ -131,42 +131,42 @@ impl RunQueue {
         }
     }
 
-    pub fn woken_by_madsim(&self) -> bool {
-        self.woken_by_madsim
+    pub fn was_ever_woken_by_madsim(&self) -> bool {
+        self.was_ever_woken_by_madsim
     }
 
     /// Registers a new task and queues it.
-    pub fn add_task(&mut self, runner: RunnerId) {
-        assert_eq!(runner.0, self.runner_states.len(), "task ids must be consecutive");
-        self.runner_states.push(RunnerState::Waiting);
+    pub fn add_task(&mut self, runner: RunnableId) {
+        assert_eq!(runner.0, self.poll_states.len(), "task ids must be consecutive");
+        self.poll_states.push(PollState::Waiting);
         self.wake(runner);
     }
 
-    fn wake(&mut self, runner: RunnerId) {
-        let state = &mut self.runner_states[runner.0];
+    fn wake(&mut self, runner: RunnableId) {
+        let state = &mut self.poll_states[runner.0];
         match *state {
-            RunnerState::Waiting => {
-                *state = RunnerState::Ready;
-                self.ready_runners.push(runner);
+            PollState::Waiting => {
+                *state = PollState::Ready;
+                self.ready_runnables.push(runner);
                 self.wake_executor();
             }
-            RunnerState::Running => *state = RunnerState::RunningAndWoken,
-            RunnerState::Ready | RunnerState::RunningAndWoken | RunnerState::Finished => {}
+            PollState::Running => *state = PollState::RunningAndWoken,
+            PollState::Ready | PollState::RunningAndWoken | PollState::Finished => {}
         }
     }
 
     /// Whether no runner is ready.
     pub fn is_empty(&self) -> bool {
-        self.ready_runners.is_empty()
+        self.ready_runnables.is_empty()
     }
 
     /// Removes a random runner from the queue and marks it as running.
     #[inline(always)]
-    pub fn pop_random(&mut self) -> RunnerId {
-        let count = self.ready_runners.len();
+    pub fn pop_random(&mut self) -> RunnableId {
+        let count = self.ready_runnables.len();
         let index = self.schedule_rng().gen_range(0..count);
-        let runner = self.ready_runners.swap_remove(index);
-        self.runner_states[runner.0] = RunnerState::Running;
+        let runner = self.ready_runnables.swap_remove(index);
+        self.poll_states[runner.0] = PollState::Running;
         runner
     }
 
@@ -176,11 +176,11 @@ impl RunQueue {
     }
 
     /// Records the end of a poll. `finished` means that the runner will not be polled again.
-    pub fn end_poll(&mut self, runner: RunnerId, finished: bool) {
+    pub fn end_poll(&mut self, runner: RunnableId, finished: bool) {
         self.is_polling = false;
-        let next_state = if finished { RunnerState::Finished } else { RunnerState::Waiting };
-        if std::mem::replace(&mut self.runner_states[runner.0], next_state)
-            == RunnerState::RunningAndWoken
+        let next_state = if finished { PollState::Finished } else { PollState::Waiting };
+        if std::mem::replace(&mut self.poll_states[runner.0], next_state)
+            == PollState::RunningAndWoken
         {
             self.wake(runner);
         }
@@ -194,16 +194,16 @@ mod tests {
     #[test]
     fn wakeups_coalesce_and_finished_task_is_not_queued() {
         let mut ready = RunQueue::new();
-        let task = RunnerId::for_task(0);
+        let task = RunnableId::for_task(0);
         ready.reset_for_run(0);
         ready.add_task(task);
         ready.wake(task);
-        ready.end_poll(RunnerId::ENGINE, false);
-        assert_eq!((ready.ready_runners.len(), ready.pop_random()), (1, task));
+        ready.end_poll(RunnableId::ENGINE, false);
+        assert_eq!((ready.ready_runnables.len(), ready.pop_random()), (1, task));
         ready.wake(task);
         assert!(ready.is_empty(), "a running task must not be queued");
         ready.end_poll(task, false);
-        assert_eq!((ready.ready_runners.len(), ready.pop_random()), (1, task));
+        assert_eq!((ready.ready_runnables.len(), ready.pop_random()), (1, task));
         ready.wake(task);
         ready.end_poll(task, true);
         ready.wake(task);

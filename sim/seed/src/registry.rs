@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use host::settings::{SettingField, Settings, suggest_spelling};
-use host::{Calibration, Host, Members};
+use host::{Host, Members, Microbenchmark};
 
 use crate::check::Check;
 pub use crate::check::PropertyKind;
@@ -27,10 +27,10 @@ pub type Params = BTreeMap<String, String>;
 /// The future that runs a node from one boot until it exits.
 pub type NodeFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 /// Boots a node on a host.
-pub type Boot = Arc<dyn Fn(Host, Members) -> NodeFuture + Send + Sync>;
+pub type BootFn = Arc<dyn Fn(Host, Members) -> NodeFuture + Send + Sync>;
 
-type FactoryResult<T> = Result<T, (String, String)>;
-type Factory<T> = Box<dyn Fn(&Params) -> FactoryResult<T> + Send + Sync>;
+type ResultOrParamError<T> = Result<T, (String, String)>;
+type Factory<T> = Box<dyn Fn(&Params) -> ResultOrParamError<T> + Send + Sync>;
 type HostCountValidator = Box<dyn Fn(&Params, u64) -> Result<(), String> + Send + Sync>;
 
 /// The definition of a node, workload or fault: its name, its parameters and its constructor.
@@ -60,7 +60,7 @@ impl<T> Definition<T> {
     fn new<C: Settings>(
         word: &'static str,
         about: &'static str,
-        make: impl Fn(&Params) -> FactoryResult<T> + Send + Sync + 'static,
+        make: impl Fn(&Params) -> ResultOrParamError<T> + Send + Sync + 'static,
     ) -> Definition<T> {
         let fields = C::fields();
         let factory = Box::new(make);
@@ -86,7 +86,7 @@ impl<T> Definition<T> {
 
     /// Constructs an instance. The error is (parameter, message), where the parameter is empty if
     /// the combination of values is invalid.
-    pub fn make(&self, params: &Params) -> FactoryResult<T> {
+    pub fn make(&self, params: &Params) -> ResultOrParamError<T> {
         (self.factory)(params)
     }
 
@@ -202,7 +202,7 @@ pub fn unknown_name_error<'a>(
     format!("unknown {what} `{word}`{}", did_you_mean(word, words))
 }
 
-fn parse_settings<S: Settings>(params: &Params) -> FactoryResult<S> {
+fn parse_settings<S: Settings>(params: &Params) -> ResultOrParamError<S> {
     let mut settings = S::default();
     for (key, text) in params {
         settings.set(key, text).map_err(|why| (key.clone(), why))?;
@@ -211,14 +211,14 @@ fn parse_settings<S: Settings>(params: &Params) -> FactoryResult<S> {
 }
 
 /// Defines a node: production code that runs on a host.
-pub fn node<C, F, R>(
+pub fn define_node<C, F, R>(
     word: &'static str,
     about: &'static str,
     plants: &'static [(&'static str, &'static str)],
     events: &'static [&'static [&'static str]],
     validate: fn(&C) -> Result<(), String>,
     run: R,
-) -> Definition<Boot>
+) -> Definition<BootFn>
 where
     C: Settings,
     F: Future<Output = io::Result<()>> + Send + 'static,
@@ -228,7 +228,7 @@ where
         let config: C = parse_settings(params)?;
         validate(&config).map_err(|why| (String::new(), why))?;
         let run = run.clone();
-        let boot: Boot =
+        let boot: BootFn =
             Arc::new(move |host, members| Box::pin(run(host, config.clone(), members)));
         Ok(boot)
     };
@@ -236,7 +236,7 @@ where
 }
 
 /// Defines a workload.
-pub fn workload<C, W>(
+pub fn define_workload<C, W>(
     word: &'static str,
     about: &'static str,
     make: fn(C) -> Result<W, String>,
@@ -253,7 +253,7 @@ where
 }
 
 /// Defines a fault.
-pub fn fault<C, F>(
+pub fn define_fault<C, F>(
     word: &'static str,
     about: &'static str,
     make: fn(C) -> F,
@@ -294,7 +294,7 @@ pub type EmbeddedFile = (&'static str, &'static str);
 #[derive(Default)]
 pub struct Registry {
     /// The systems under test.
-    pub nodes: Vec<Definition<Boot>>,
+    pub nodes: Vec<Definition<BootFn>>,
     /// The client workloads.
     pub workloads: Vec<Definition<Arc<dyn Workload>>>,
     /// The faults that can be injected.
@@ -310,7 +310,7 @@ pub struct Registry {
     /// The built-in layouts of published reports.
     pub documents: Vec<EmbeddedFile>,
     /// Pieces of node code whose CPU cost can be measured.
-    pub calibrations: Vec<Calibration>,
+    pub calibrations: Vec<Microbenchmark>,
     /// The metrics, as (name, description).
     pub measures: Vec<(&'static str, &'static str)>,
     /// The directory that contains `scenarios/`, `studies/` and `profiles/`, relative to the
@@ -356,7 +356,7 @@ impl Registry {
     }
 
     /// Looks up a node by name.
-    pub fn node(&self, name: &str) -> Option<&Definition<Boot>> {
+    pub fn node(&self, name: &str) -> Option<&Definition<BootFn>> {
         self.nodes.iter().find(|w| w.word == name)
     }
 
@@ -384,6 +384,8 @@ impl Registry {
 
 // Released names.
 #[doc(hidden)]
+pub use self::BootFn as Boot;
+#[doc(hidden)]
 pub use self::CheckDefinition as CheckWord;
 #[doc(hidden)]
 pub use self::Definition as Word;
@@ -391,6 +393,12 @@ pub use self::Definition as Word;
 pub use self::EmbeddedFile as Builtin;
 #[doc(hidden)]
 pub use self::PropertyKind as Property;
+#[doc(hidden)]
+pub use self::define_fault as fault;
+#[doc(hidden)]
+pub use self::define_node as node;
+#[doc(hidden)]
+pub use self::define_workload as workload;
 #[doc(hidden)]
 pub use self::did_you_mean as near;
 #[doc(hidden)]

@@ -24,7 +24,7 @@ use madsim::runtime::Runtime;
 
 use crate::Time;
 use crate::draw::RandomStreams;
-use crate::engine::{Engine, EngineConfig, PlanEntry};
+use crate::engine::{Engine, EngineConfig, FaultPlanEntry};
 use crate::evidence::{TestMistake, TestMistakeKind};
 use crate::executor;
 use crate::history::{ActiveCheck, History};
@@ -105,7 +105,7 @@ fn run_once(
     observers: RunObservers,
 ) -> Result<OutcomeWithEvidence, String> {
     let draws = RandomStreams::new(options.seed);
-    let boot = scenario.boot(registry, &draws)?;
+    let boot = scenario.node_boot_fn(registry, &draws)?;
     let mut plan = match &options.plan {
         Some(plan) => plan.clone(),
         None => Plan::draw(&scenario.faults, &scenario.swarm, &draws),
@@ -163,7 +163,7 @@ fn build_active_checks(
     let named = scenario.checks.iter().map(|c| (c.word.as_str(), c.argument.as_deref(), &*c.text));
     let metric_checks = registry.checks.iter().filter(|c| c.claim == PropertyKind::Measures);
     let all = named.chain(metric_checks.map(|c| (c.word, None, c.word)));
-    let settings = scenario.check_settings();
+    let settings = scenario.settings_for_checks();
     let watch = |(name, argument, text): (&str, Option<&str>, &str)| {
         let definition = registry.check(name).expect("the check was validated with the scenario");
         let mut check = (definition.make)(argument)?;
@@ -181,7 +181,7 @@ fn build_active_checks(
 fn build_run_setup(
     scenario: &Scenario,
     registry: &'static Registry,
-    boot_node: crate::registry::Boot,
+    boot_node: crate::registry::BootFn,
     (plan, first_branch_entry): (&Plan, usize),
     options: &Options,
     observers: RunObservers,
@@ -189,11 +189,11 @@ fn build_run_setup(
     let mut faults = Vec::new();
     for drawn in &plan.drawn {
         let fault = make_fault(registry, &drawn.kind, &drawn.params)?;
-        faults.push((PlanEntry::Sampled(drawn.clone()), fault));
+        faults.push((FaultPlanEntry::Sampled(drawn.clone()), fault));
     }
     for fired in &plan.exact {
         let fault = make_fault(registry, &fired.kind, &fired.params)?;
-        faults.push((PlanEntry::Replayed(fired.clone()), fault));
+        faults.push((FaultPlanEntry::Replayed(fired.clone()), fault));
     }
     let mut loads = Vec::new();
     let mut preload_clients = BTreeSet::new();
@@ -211,7 +211,7 @@ fn build_run_setup(
     config.extend(scenario.drawn_config(&RandomStreams::new(options.seed)));
     Ok(EngineConfig {
         boot_node,
-        reconfigure_node: Box::new(move |changes| node.make_with_overrides(&config, changes)),
+        boot_fn_for_settings: Box::new(move |changes| node.make_with_overrides(&config, changes)),
         client_workloads: loads,
         prepare_phase_clients: preload_clients,
         fault_plan: faults,
@@ -219,15 +219,15 @@ fn build_run_setup(
         load_phase_ns: load_phase_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
         recovery_phase_ns: nanos(scenario.head.recovery),
         settle_phase_ns: nanos(scenario.head.settle),
-        read_back_check_name: check_needing_read_back(scenario, registry)?,
-        final_fault: scenario.check_settings().final_fault,
+        read_back_check_name: find_read_back_check(scenario, registry)?,
+        final_fault: scenario.settings_for_checks().final_fault,
         operation_mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
         memory_bytes_max: scenario.limits.memory.0,
         stop_at: options.until,
         branch: options.branch,
         first_branch_entry,
-        snapshot_at: options.look_at,
+        world_snapshot_at: options.look_at,
         observers,
     })
 }
@@ -242,7 +242,7 @@ fn load_phase_ns(scenario: &Scenario, seed: u64) -> Time {
 
 /// Returns the first check of the scenario that needs the final fault and the read-back phase, if
 /// any. Muting the check does not remove those phases.
-fn check_needing_read_back(
+fn find_read_back_check(
     scenario: &Scenario,
     registry: &Registry,
 ) -> Result<Option<String>, String> {

@@ -13,8 +13,8 @@ mod triggers;
 mod workloads;
 
 pub use checks::CheckUse;
-pub use fault_limits::canonical_key;
-pub use incident::Incident;
+pub use fault_limits::translate_legacy_key;
+pub use incident::PublishedIncident;
 pub use settings::OPTIONAL_KEYS;
 
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ use crate::fault::NodeSettingOverrides;
 use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::{FaultSpec, Swarm};
 use crate::profile::Profile;
-use crate::registry::{Boot, Params, Registry, did_you_mean, unknown_name_error};
+use crate::registry::{BootFn, Params, Registry, did_you_mean, unknown_name_error};
 use crate::workload::Workload;
 
 host::settings! {
@@ -80,7 +80,7 @@ host::settings! {
     }
 
     /// The keys of `[shows]` other than `symptoms`.
-    pub struct ShowsTable {
+    pub struct ShowsSection {
         /// The scenario with the fix, in which the symptoms must not occur.
         cure: Text = "";
         /// The percentage of a sweep's seeds that must show the symptoms.
@@ -179,7 +179,7 @@ impl Symptom {
 
 /// The `[shows]` table: the failure that a scenario is meant to reproduce.
 #[derive(Clone, Debug)]
-pub struct Shows {
+pub struct ExpectedSymptoms {
     /// The symptoms, as written and parsed. A run must show all of them.
     pub symptoms: Vec<(String, Symptom)>,
     /// The name of the scenario with the fix.
@@ -219,7 +219,7 @@ pub struct Scenario {
     /// A run with fewer acknowledged operations is vacuous.
     pub min_acks: u64,
     /// The failure that the scenario is meant to reproduce, if any.
-    pub shows: Option<Shows>,
+    pub shows: Option<ExpectedSymptoms>,
     /// The metrics to print first.
     pub columns: Vec<String>,
     /// The `[tolerates]` limits on how many hosts may be corrupted permanently.
@@ -236,7 +236,7 @@ pub struct Scenario {
 
 impl Scenario {
     /// Returns the settings that configure the checks.
-    pub fn check_settings(&self) -> CheckSettings {
+    pub fn settings_for_checks(&self) -> CheckSettings {
         settings::parse_check_settings(&self.effective)
     }
 
@@ -286,14 +286,14 @@ impl Scenario {
         let shows = read_shows_table(r, registry, &checks);
         let columns = r.read_list("measure", "columns");
         let tolerance: fault_limits::ToleratesTable = r.read_settings("tolerates", "");
-        let atlas = tolerance.to_budgets(cluster.hosts).unwrap_or_else(|why| {
+        let atlas = tolerance.to_corruption_budgets(cluster.hosts).unwrap_or_else(|why| {
             r.add_problem("tolerates.damages", why);
             CorruptionBudgets::default()
         });
         let ci = r.read_settings("ci", "");
         let limits = r.read_settings("limits", "");
         let claims = Claims::read(r, registry);
-        Incident::read(r);
+        PublishedIncident::read(r);
         r.finish();
         if !reader.problems.is_empty() {
             return Err(reader.problems);
@@ -331,12 +331,22 @@ impl Scenario {
     }
 
     /// Returns the function that boots the node with this seed's configuration.
-    pub fn boot(&self, registry: &Registry, draws: &RandomStreams) -> Result<Boot, String> {
+    pub fn node_boot_fn(
+        &self,
+        registry: &Registry,
+        draws: &RandomStreams,
+    ) -> Result<BootFn, String> {
         let definition =
             registry.node(&self.cluster.node.0).expect("the node was validated with the scenario");
         let mut config = self.config.clone();
         config.extend(self.drawn_config(draws));
         definition.make(&config).map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
+    }
+
+    /// The released name of [`Self::node_boot_fn`].
+    #[doc(hidden)]
+    pub fn boot(&self, registry: &Registry, draws: &RandomStreams) -> Result<BootFn, String> {
+        self.node_boot_fn(registry, draws)
     }
 }
 
@@ -435,8 +445,8 @@ fn read_shows_table(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
     listed: &[CheckUse],
-) -> Option<Shows> {
-    let head: ShowsTable = r.read_settings("shows", "");
+) -> Option<ExpectedSymptoms> {
+    let head: ShowsSection = r.read_settings("shows", "");
     let mut symptoms = Vec::new();
     let texts = r.read_list("shows", "symptoms");
     let is_empty = texts.is_empty();
@@ -464,7 +474,7 @@ fn read_shows_table(
         return None;
     }
     let cure = Some(head.cure.0).filter(|c| !c.is_empty());
-    Some(Shows { symptoms, cure, share: head.share, tour: head.tour })
+    Some(ExpectedSymptoms { symptoms, cure, share: head.share, tour: head.tour })
 }
 
 // Released names.
@@ -473,10 +483,14 @@ pub use self::CheckTable as CheckHead;
 #[doc(hidden)]
 pub use self::CiBudget as Budget;
 #[doc(hidden)]
+pub use self::ExpectedSymptoms as Shows;
+#[doc(hidden)]
 pub use self::FULL_SCALE_TABLE as FULL;
 #[doc(hidden)]
-pub use self::ShowsTable as ShowsHead;
+pub use self::PublishedIncident as Incident;
+#[doc(hidden)]
+pub use self::ShowsSection as ShowsHead;
 #[doc(hidden)]
 pub use self::TopLevelKeys as Head;
 #[doc(hidden)]
-pub use self::canonical_key as today;
+pub use self::translate_legacy_key as today;

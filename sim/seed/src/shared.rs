@@ -30,8 +30,8 @@ type RunStateSlot<T> = Cell<ManuallyDrop<Option<Box<T>>>>;
 thread_local! {
     /// The id of the run on this thread, or 0 before and after the run.
     static CURRENT_RUN_ID: Cell<u64> = const { Cell::new(0) };
-    static WORLD: RunStateSlot<World> = const { Cell::new(ManuallyDrop::new(None)) };
-    static HISTORY: RunStateSlot<History> = const { Cell::new(ManuallyDrop::new(None)) };
+    static CURRENT_WORLD: RunStateSlot<World> = const { Cell::new(ManuallyDrop::new(None)) };
+    static CURRENT_HISTORY: RunStateSlot<History> = const { Cell::new(ManuallyDrop::new(None)) };
 }
 
 /// A handle to the world and history of one run, used by its backends, tasks and engine.
@@ -50,8 +50,8 @@ impl RunHandle {
 
     pub(crate) fn install_state(self, world: World, history: History) {
         CURRENT_RUN_ID.set(self.run_id);
-        WORLD.set(ManuallyDrop::new(Some(Box::new(world))));
-        HISTORY.set(ManuallyDrop::new(Some(Box::new(history))));
+        CURRENT_WORLD.set(ManuallyDrop::new(Some(Box::new(world))));
+        CURRENT_HISTORY.set(ManuallyDrop::new(Some(Box::new(history))));
     }
 
     /// Ends the run and returns its world and history.
@@ -109,11 +109,11 @@ pub(crate) trait RunState: Sized + 'static {
 }
 
 impl RunState for World {
-    const SLOT: LocalKey<RunStateSlot<World>> = WORLD;
+    const SLOT: LocalKey<RunStateSlot<World>> = CURRENT_WORLD;
 }
 
 impl RunState for History {
-    const SLOT: LocalKey<RunStateSlot<History>> = HISTORY;
+    const SLOT: LocalKey<RunStateSlot<History>> = CURRENT_HISTORY;
 }
 
 /// An exclusive borrow of the world or the history, returned to its slot on drop. It is not `Send`.

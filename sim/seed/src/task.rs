@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use host::arm::BoxFuture;
 
 use crate::panics::catch_node_panic;
-use crate::ready::RunnerId;
+use crate::ready::RunnableId;
 use crate::shared::RunHandle;
 use crate::world::{EngineEvent, Env, TaskFuture, TracingWaker, World};
 
@@ -20,7 +20,7 @@ const POLLS_PER_SECOND_MAX: u64 = 1_000_000;
 /// Wakes a task, unless its run has ended.
 struct TaskWaker {
     run_handle: RunHandle,
-    runner: RunnerId,
+    runner_id: RunnableId,
 }
 
 impl Wake for TaskWaker {
@@ -30,7 +30,7 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<TaskWaker>) {
         if self.run_handle.is_current() {
-            self.runner.wake_from_waker();
+            self.runner_id.wake_from_waker();
         }
     }
 }
@@ -46,9 +46,9 @@ pub(crate) fn spawn_task(
 ) -> u64 {
     let tap = world.env.observer.is_enabled().then(|| TracingWaker::new(host));
     let thread = (thread, world.cpus.thread_name(host, thread));
-    world.env.scheduler.spawn(host, thread, name, |runner| TaskFuture {
+    world.env.scheduler.spawn(host, thread, name, |runner_id| TaskFuture {
         future,
-        waker: Waker::from(Arc::new(TaskWaker { run_handle, runner })),
+        waker: Waker::from(Arc::new(TaskWaker { run_handle, runner_id })),
         tracing_waker: tap,
     })
 }

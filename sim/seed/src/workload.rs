@@ -14,9 +14,9 @@ use host::settings::Setting;
 use host::{Host, Members};
 
 use crate::event::{ClientEvent, OpOutcome};
-use crate::mask::Mask;
+use crate::mask::SkippedOps;
 use crate::shared::RunHandle;
-pub use crate::world::{RetryHint, RetryHints};
+pub use crate::world::{RetryOverride, RetryOverrides};
 
 /// A boxed future of a client.
 pub type ClientFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -54,16 +54,16 @@ impl Workload for SetupPhaseWorkload {
 /// A setting that names a node's host: `n3` is 3, and the empty string is 0. A scenario is rejected
 /// if it names a host that is not in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HostNameSetting(pub u64);
+pub struct NodeHostSetting(pub u64);
 
-impl Setting for HostNameSetting {
+impl Setting for NodeHostSetting {
     const KIND: &'static str = "host";
 
-    fn parse(text: &str, _: &'static str) -> Result<HostNameSetting, String> {
+    fn parse(text: &str, _: &'static str) -> Result<NodeHostSetting, String> {
         let number = text.trim().strip_prefix('n').and_then(|n| n.parse().ok()).filter(|n| *n > 0);
         let number = number.or(text.is_empty().then_some(0));
         number
-            .map(HostNameSetting)
+            .map(NodeHostSetting)
             .ok_or_else(|| format!("`{text}` is not a host name; use a name such as n3"))
     }
 
@@ -101,7 +101,7 @@ pub struct Client {
     /// The nodes of the cluster.
     pub members: Members,
     /// The operations that the plan skips.
-    pub(crate) skipped_ops: Arc<Mask>,
+    pub(crate) skipped_ops: Arc<SkippedOps>,
     pub(crate) run_handle: RunHandle,
     /// The index of the client's host among all hosts of the run.
     pub(crate) host_index: usize,
@@ -113,9 +113,9 @@ pub struct Client {
 pub struct RunInspector(RunHandle);
 
 impl RunInspector {
-    /// The topics that clients have passed to [`Client::declare_topic`], sorted.
+    /// The topics that clients have passed to [`Client::declare_produce_topic`], sorted.
     pub fn declared_topics(self) -> Vec<String> {
-        self.0.try_world().map_or(Vec::new(), |world| world.progress.declared_topics())
+        self.0.try_world().map_or(Vec::new(), |world| world.run_status.declared_topics())
     }
 
     /// Whether any injected fault has had an effect so far.
@@ -135,22 +135,28 @@ impl Client {
     }
 
     /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.
-    pub fn skips(&self, op: u64) -> bool {
+    pub fn skips_op(&self, op: u64) -> bool {
         self.skipped_ops.skips(self.number, op)
+    }
+
+    /// The released name of [`Self::skips_op`].
+    #[doc(hidden)]
+    pub fn skips(&self, op: u64) -> bool {
+        self.skips_op(op)
     }
 
     /// Returns the retry behaviour that active faults currently request from this client. The
     /// caller is expected to apply it, so the call counts as an effect of the most recent of these
     /// faults.
-    pub fn read_retry_hints(&self) -> RetryHints {
-        let Some(mut world) = self.run_handle.try_world() else { return RetryHints::default() };
-        world.env.faults.read_retry_hints(self.host_index)
+    pub fn read_retry_overrides(&self) -> RetryOverrides {
+        let Some(mut world) = self.run_handle.try_world() else { return RetryOverrides::default() };
+        world.env.faults.observe_retry_hints(self.host_index)
     }
 
-    /// The released name of [`Self::read_retry_hints`].
+    /// The released name of [`Self::read_retry_overrides`].
     #[doc(hidden)]
-    pub fn urges(&self) -> RetryHints {
-        self.read_retry_hints()
+    pub fn urges(&self) -> RetryOverrides {
+        self.read_retry_overrides()
     }
 
     /// Returns a handle for use in [`WorkloadRun::untested`]. A client's behaviour must not depend
@@ -160,9 +166,9 @@ impl Client {
     }
 
     /// Declares that this client is going to write to `topic`, whether or not it will succeed.
-    pub fn declare_topic(&self, topic: &str) {
+    pub fn declare_produce_topic(&self, topic: &str) {
         if let Some(mut world) = self.run_handle.try_world() {
-            world.progress.declare_topic(topic);
+            world.run_status.declare_topic(topic);
         }
     }
 
@@ -258,10 +264,10 @@ impl Client {
 
 // Released names.
 #[doc(hidden)]
-pub use self::HostNameSetting as Named;
+pub use self::NodeHostSetting as Named;
 #[doc(hidden)]
-pub use self::RetryHint as Urge;
+pub use self::RetryOverride as Urge;
 #[doc(hidden)]
-pub use self::RetryHints as Urges;
+pub use self::RetryOverrides as Urges;
 #[doc(hidden)]
 pub use self::WorkloadRun as Load;

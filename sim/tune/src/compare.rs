@@ -24,7 +24,7 @@ mod script;
 mod serve;
 
 pub use config::CompareConfig;
-pub use network::LinkMode;
+pub use network::NetworkMode;
 pub use outcome::CompareResult;
 pub use run::RealVsSimComparison;
 pub use serve::run_if_child_process;

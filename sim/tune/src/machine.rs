@@ -8,6 +8,8 @@ pub(crate) mod load;
 pub(crate) mod shape;
 mod spec;
 
-pub(crate) use latency::{describe_latencies, format_ns, fsync_latency, round_trip_time};
-pub use load::{ClusterLoad, VALUE_BYTES_MAX, parse_duration_in_range};
-pub use spec::MachineSpec;
+pub(crate) use latency::{
+    describe_latencies, format_ns, fsync_latency_at_quantile, round_trip_at_quantile,
+};
+pub use load::{ClusterAndWriteLoad, VALUE_BYTES_MAX, parse_duration_in_range};
+pub use spec::MachineProfileSpec;

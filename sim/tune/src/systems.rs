@@ -12,12 +12,18 @@ mod store;
 mod system;
 mod tikv;
 
-pub(crate) use store::STORE;
+pub(crate) use store::WAVETANK_STORE;
 pub use system::TunableSystem;
 pub(crate) use system::{RaftTiming, VendorAdvice};
 
-const ALL_SYSTEMS: [&TunableSystem; 6] =
-    [&STORE, &etcd::ETCD, &hashicorp::CONSUL, &hashicorp::NOMAD, &kraft::KRAFT, &tikv::TIKV];
+const ALL_SYSTEMS: [&TunableSystem; 6] = [
+    &WAVETANK_STORE,
+    &etcd::ETCD,
+    &hashicorp::CONSUL,
+    &hashicorp::NOMAD,
+    &kraft::KRAFT,
+    &tikv::TIKV,
+];
 
 /// Looks up a system by its `--for` name, ignoring case.
 pub fn system_by_name(name: &str) -> Result<&'static TunableSystem, String> {
@@ -36,7 +42,7 @@ mod tests {
 
     use super::*;
 
-    fn parse_now_flag(system: &str, now: &str) -> Result<RaftTiming, String> {
+    fn parse_current_timing(system: &str, now: &str) -> Result<RaftTiming, String> {
         let now: Vec<_> =
             now.split_terminator(',').map(|one| parse_setting(one).unwrap()).collect();
         system_by_name(system)?.parse_current_timing(&now).map_err(|why| why.message)
@@ -45,13 +51,13 @@ mod tests {
     #[test]
     fn every_candidate_is_valid_and_parses_from_its_displayed_form() {
         for system in ALL_SYSTEMS {
-            assert_eq!(parse_now_flag(system.name, ""), Ok(system.default_timing));
-            for timing in (system.candidate_timings)() {
+            assert_eq!(parse_current_timing(system.name, ""), Ok(system.default_timing));
+            for timing in (system.timings_to_try)() {
                 let now: String = (system.setting_columns)(timing)
                     .iter()
                     .map(|(k, v)| format!("{k}={v},"))
                     .collect();
-                assert_eq!(parse_now_flag(system.name, &now), Ok(timing), "{now}");
+                assert_eq!(parse_current_timing(system.name, &now), Ok(timing), "{now}");
                 let store_timing = (system.to_store_timing)(timing);
                 assert!(
                     store_timing.tick <= store_timing.heartbeat
@@ -74,7 +80,7 @@ mod tests {
             ("tikv", "raft-heartbeat-ticks=10", "fewer"),
             ("store", "heartbeat=1s,election=1s", "shorter"),
         ] {
-            let error = parse_now_flag(system, now).unwrap_err();
+            let error = parse_current_timing(system, now).unwrap_err();
             assert!(error.contains(why), "{error}");
         }
     }
@@ -82,7 +88,9 @@ mod tests {
     #[test]
     fn settings_are_formatted_in_each_systems_syntax() {
         let written = |system, now| {
-            (system_by_name(system).unwrap().format_settings)(parse_now_flag(system, now).unwrap())
+            (system_by_name(system).unwrap().format_settings)(
+                parse_current_timing(system, now).unwrap(),
+            )
         };
         assert_eq!(written("etcd", ""), "--heartbeat-interval=100 --election-timeout=1000");
         assert_eq!(written("consul", ""), "performance { raft_multiplier = 5 }");
@@ -93,7 +101,8 @@ mod tests {
         );
         let pasted = "--heartbeat-interval=200 --election-timeout=2000";
         assert_eq!(written("etcd", pasted), pasted);
-        let ticked = (etcd::ETCD.to_store_timing)(parse_now_flag("etcd", "election=1050").unwrap());
+        let ticked =
+            (etcd::ETCD.to_store_timing)(parse_current_timing("etcd", "election=1050").unwrap());
         assert_eq!(ticked, RaftTiming::from_ms(100, 100, [1_000, 1_900]));
     }
 }

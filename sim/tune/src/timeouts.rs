@@ -1,6 +1,6 @@
 //! Finds a heartbeat interval and an election timeout for the user's hosts. Settings are *stable*
 //! if no seed has an election, either from the hosts' own tail latencies or from any
-//! [`Disruption`]. Among the stable settings, those with the shortest time without a leader after a
+//! [`TolerableFault`]. Among the stable settings, those with the shortest time without a leader after a
 //! crash are recommended, in the syntax of one of the [`systems`](crate::systems).
 //!
 //! The inputs are turned into ordinary scenarios and studies in a directory (`case`, `trial`), and
@@ -19,6 +19,6 @@ mod run;
 mod search;
 mod trial;
 
-pub use disruption::Disruption;
-pub use outcome::TuneResult;
+pub use disruption::TolerableFault;
+pub use outcome::TimeoutTuningResult;
 pub use run::{TimeoutTuner, TuneConfig};

@@ -55,7 +55,7 @@ pub(super) fn parse_operation_line(
     }
     // stderr has tracebacks and shell traces, which quote the code that prints operations.
     if (line.starts_with('{') && has_function_field(line))
-        || (is_stdout && is_misformatted_operation(line))
+        || (is_stdout && is_wrapped_or_split_op(line))
     {
         return Err(format!("the line is not valid JSON; {EXPECTED_FORMAT_HINT}"));
     }
@@ -91,7 +91,7 @@ fn has_function_field(text: &str) -> bool {
 
 /// Whether a line is part of a pretty-printed operation, or contains an operation after a prefix or
 /// in an array.
-fn is_misformatted_operation(line: &str) -> bool {
+fn is_wrapped_or_split_op(line: &str) -> bool {
     let is_field =
         ["\"f\":", "\"f\" :", "'f':", "f: '"].iter().any(|field| line.starts_with(field));
     let rest = line.find('{').map_or("", |start| &line[start..]);
@@ -107,7 +107,7 @@ fn parse_json_operation(
 ) -> Result<Option<PrintedOperation>, String> {
     let is_short = object.contains_key("in") || object.contains_key("out");
     if event_type(object).is_none() && (is_short || !object.contains_key("type")) {
-        return parse_short_form(object).map(Some);
+        return parse_short_form_op(object).map(Some);
     }
     // If a misspelt `key` were ignored, all operations would be checked against the same register.
     let is_like_key = |name: &&String| suggest_spelling(name, ["key"]).is_some();
@@ -124,7 +124,7 @@ fn parse_event_line(line: &str) -> Result<Option<PrintedOperation>, String> {
     Ok(Some(PrintedOperation::Event(entry)))
 }
 
-fn parse_short_form(object: &Map<String, Value>) -> Result<PrintedOperation, String> {
+fn parse_short_form_op(object: &Map<String, Value>) -> Result<PrintedOperation, String> {
     let field =
         |name: &str| object.get(name).filter(|value| !value.is_null()).map(short_form_datum);
     let f = object.get("f").and_then(Value::as_str);
@@ -220,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    fn describe_short_form(line: &str) -> (String, JepsenEventType) {
+    fn parse_and_describe_op(line: &str) -> (String, JepsenEventType) {
         match parse_operation_line(line, true) {
             Ok(Some(PrintedOperation::ShortForm { request, status, output })) => {
                 (request.describe_result(status, &output), status)
@@ -232,19 +232,19 @@ mod tests {
     #[test]
     fn the_short_form_is_a_whole_operation() {
         assert_eq!(
-            describe_short_form(r#"{"f": "put", "key": "a", "in": 1}"#),
+            parse_and_describe_op(r#"{"f": "put", "key": "a", "in": 1}"#),
             (r#"write "a" = 1"#.into(), JepsenEventType::Ok)
         );
         assert_eq!(
-            describe_short_form("\u{feff}{\"f\":\"read\",\"key\":7,\"ts\":1}\r").0,
+            parse_and_describe_op("\u{feff}{\"f\":\"read\",\"key\":7,\"ts\":1}\r").0,
             "read 7 -> null"
         );
         assert_eq!(
-            describe_short_form(r#"{"f":"write","key":"a","in":1,"status":"indeterminate"}"#).1,
+            parse_and_describe_op(r#"{"f":"write","key":"a","in":1,"status":"indeterminate"}"#).1,
             JepsenEventType::Info
         );
         assert!(
-            describe_short_form(r#"{"f":"cas","key":"a","in":[1,2],"out":false}"#)
+            parse_and_describe_op(r#"{"f":"cas","key":"a","in":[1,2],"out":false}"#)
                 .0
                 .ends_with("-> false")
         );

@@ -16,7 +16,7 @@ use super::unpack::ChunkSink;
 
 const MAGIC: u32 = 0x184d_2204;
 /// The maximum back-reference distance, in bytes.
-const WINDOW_BYTES: usize = 64 << 10;
+const MAX_MATCH_DISTANCE: usize = 64 << 10;
 /// The maximum number of output bytes per input byte of a block.
 const MAX_EXPANSION_RATIO: usize = 255;
 const MALFORMED_FRAME: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
@@ -67,7 +67,7 @@ pub(super) fn decompress(bytes: &[u8], sink: ChunkSink<'_>) -> Result<(), BatchE
         rest = tail;
         let linked = flags & FLAG_INDEPENDENT_BLOCKS == 0;
         // Keep only the output that the next block may refer back to.
-        let window = if linked { out.len().min(WINDOW_BYTES) } else { 0 };
+        let window = if linked { out.len().min(MAX_MATCH_DISTANCE) } else { 0 };
         out.drain(..out.len() - window);
         if size & BLOCK_UNCOMPRESSED_BIT != 0 {
             out.extend_from_slice(block);

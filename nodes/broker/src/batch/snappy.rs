@@ -7,7 +7,7 @@
 use snap::raw::{Decoder, Encoder, decompress_len};
 
 use super::BatchError;
-use super::unpack::{ChunkSink, lock_large_buffer};
+use super::unpack::{ChunkSink, acquire_large_buffer_permit};
 
 const XERIAL_MAGIC: &[u8; 8] = b"\x82SNAPPY\0";
 /// The length of the xerial header: magic, version and minimum compatible version.
@@ -74,7 +74,7 @@ fn decompress_block(
         return Err(BatchError::TooLarge);
     }
     if declared_len > max_buffered {
-        let _guard = lock_large_buffer();
+        let _guard = acquire_large_buffer_permit();
         let mut out = vec![0; declared_len];
         return decompress_into(compressed, &mut out, sink);
     }

@@ -13,6 +13,6 @@ pub(super) type ChunkSink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), BatchErro
 pub(super) static LARGE_BUFFER_LOCK: Mutex<()> = Mutex::new(());
 
 /// Acquires the lock that permits a large decompression buffer.
-pub(super) fn lock_large_buffer() -> MutexGuard<'static, ()> {
+pub(super) fn acquire_large_buffer_permit() -> MutexGuard<'static, ()> {
     LARGE_BUFFER_LOCK.lock().unwrap_or_else(PoisonError::into_inner)
 }

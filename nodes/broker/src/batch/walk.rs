@@ -12,7 +12,7 @@ use super::{BatchError, RecordBatch, SizeLimits};
 
 /// The record field that the parser expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RecordField {
+enum NextRecordField {
     Length,
     TimestampDelta,
     OffsetDelta,
@@ -47,7 +47,7 @@ struct RecordParser<F> {
     current_record: ParsedRecord,
     /// The number of bytes consumed so far.
     consumed_bytes: usize,
-    next_field: RecordField,
+    next_field: NextRecordField,
     /// The bytes that remain in the current record, not counting `bytes_to_skip`.
     record_bytes_left: usize,
     /// The bytes to skip before the next field.
@@ -59,10 +59,10 @@ struct RecordParser<F> {
     on_record: F,
 }
 
-const MALFORMED_RECORD: BatchError = BatchError::InvalidRecord("a record is malformed");
-const TOO_MANY_RECORDS: BatchError =
+const MALFORMED_RECORD_ERROR: BatchError = BatchError::InvalidRecord("a record is malformed");
+const MORE_RECORDS_THAN_DECLARED: BatchError =
     BatchError::InvalidRecord("a batch has more records than its header declares");
-const TOO_FEW_RECORDS: BatchError =
+const FEWER_RECORDS_THAN_DECLARED: BatchError =
     BatchError::InvalidRecord("a batch has fewer records than its header declares");
 
 /// Decompresses and validates the records of a batch, calling `on_record` for each.
@@ -113,7 +113,7 @@ pub(crate) fn find_record_by_timestamp(
 }
 
 /// Reads a varint of at most four bytes. Returns `None` if it is longer or incomplete.
-fn read_short_varint(bytes: &[u8], at: &mut usize) -> Option<i64> {
+fn read_varint_max_4_bytes(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let mut raw = 0;
     let mut shift = 0;
     for byte in bytes.get(*at..)?.iter().take(4) {
@@ -129,7 +129,7 @@ fn read_short_varint(bytes: &[u8], at: &mut usize) -> Option<i64> {
 
 impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
     fn new(declared_count: i32, on_record: F) -> RecordParser<F> {
-        let next_field = RecordField::Length;
+        let next_field = NextRecordField::Length;
         let partial_varint = (0, 0);
         let current_record = ParsedRecord::default();
         let allows_offset_gaps = false;
@@ -153,11 +153,11 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
 
     /// Checks that the input ended after the declared number of records.
     fn finish(&self) -> Result<(), BatchError> {
-        let between = self.next_field == RecordField::Length && self.partial_varint.1 == 0;
+        let between = self.next_field == NextRecordField::Length && self.partial_varint.1 == 0;
         if between && self.current_record.index == self.declared_count {
             Ok(())
         } else {
-            Err(TOO_FEW_RECORDS)
+            Err(FEWER_RECORDS_THAN_DECLARED)
         }
     }
 
@@ -172,7 +172,7 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
                 self.finish_record_if_complete()?;
                 continue;
             }
-            if self.next_field == RecordField::Length
+            if self.next_field == NextRecordField::Length
                 && self.partial_varint.1 == 0
                 && let Some(length) = self.try_parse_record(rest)
             {
@@ -182,18 +182,18 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
             let byte = rest[0];
             rest = &rest[1..];
             self.consumed_bytes += 1;
-            if self.next_field != RecordField::Length {
+            if self.next_field != NextRecordField::Length {
                 self.record_bytes_left =
-                    self.record_bytes_left.checked_sub(1).ok_or(MALFORMED_RECORD)?;
+                    self.record_bytes_left.checked_sub(1).ok_or(MALFORMED_RECORD_ERROR)?;
             }
             let (bits, shift) = self.partial_varint;
             let more = u64::from(byte & 0x7f);
             // A varint has at most five bytes for 32 bits and ten for 64. The last byte must not
             // overflow.
             let (last_shift, max_last_byte) =
-                if self.next_field == RecordField::TimestampDelta { (63, 1) } else { (28, 15) };
+                if self.next_field == NextRecordField::TimestampDelta { (63, 1) } else { (28, 15) };
             if shift > last_shift || (shift == last_shift && more > max_last_byte) {
-                return Err(MALFORMED_RECORD);
+                return Err(MALFORMED_RECORD_ERROR);
             }
             self.partial_varint = (bits | more << shift, shift + 7);
             if byte < 0x80 {
@@ -209,23 +209,23 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
     /// Returns the record's length, or `None` if it must be parsed field by field.
     fn try_parse_record(&mut self, bytes: &[u8]) -> Option<usize> {
         let mut at = 0;
-        let length = usize::try_from(read_short_varint(bytes, &mut at)?).ok()?;
+        let length = usize::try_from(read_varint_max_4_bytes(bytes, &mut at)?).ok()?;
         let begin = self.consumed_bytes;
         let end = at + length;
         let bytes = bytes.get(..end)?;
         // Skip the attributes byte, which Kafka does not use yet.
         at += 1;
-        let time = read_short_varint(bytes, &mut at)?;
-        let offset = read_short_varint(bytes, &mut at)?;
+        let time = read_varint_max_4_bytes(bytes, &mut at)?;
+        let offset = read_varint_max_4_bytes(bytes, &mut at)?;
         let mut field = || {
-            let length = read_short_varint(bytes, &mut at)?;
+            let length = read_varint_max_4_bytes(bytes, &mut at)?;
             let from = at;
             at += usize::try_from(length.max(0)).ok()?;
             (length >= -1).then(|| (length >= 0).then(|| begin + from..begin + at))
         };
         let key_range = field()?;
         let value_range = field()?;
-        let is_usual = read_short_varint(bytes, &mut at)? == 0 && at == end;
+        let is_usual = read_varint_max_4_bytes(bytes, &mut at)? == 0 && at == end;
         let is_next = self.current_record.index < self.declared_count
             && (self.allows_offset_gaps || offset == i64::from(self.current_record.index));
         if !is_usual || !is_next {
@@ -247,53 +247,54 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
     /// Handles a complete varint as the value of the expected field.
     fn on_varint(&mut self, number: i64) -> Result<(), BatchError> {
         self.next_field = match self.next_field {
-            RecordField::Length if self.current_record.index == self.declared_count => {
-                return Err(TOO_MANY_RECORDS);
+            NextRecordField::Length if self.current_record.index == self.declared_count => {
+                return Err(MORE_RECORDS_THAN_DECLARED);
             }
-            RecordField::Length => {
-                self.record_bytes_left = usize::try_from(number).map_err(|_| MALFORMED_RECORD)?;
+            NextRecordField::Length => {
+                self.record_bytes_left =
+                    usize::try_from(number).map_err(|_| MALFORMED_RECORD_ERROR)?;
                 // Skip the attributes byte, which Kafka does not use yet.
                 self.skip_bytes(1)?;
-                RecordField::TimestampDelta
+                NextRecordField::TimestampDelta
             }
-            RecordField::TimestampDelta => {
+            NextRecordField::TimestampDelta => {
                 self.current_record.timestamp_delta = number;
-                RecordField::OffsetDelta
+                NextRecordField::OffsetDelta
             }
-            RecordField::OffsetDelta
+            NextRecordField::OffsetDelta
                 if number != i64::from(self.current_record.index) && !self.allows_offset_gaps =>
             {
                 return Err(BatchError::InvalidRecord("a batch's offsets are not consecutive"));
             }
-            RecordField::OffsetDelta => {
+            NextRecordField::OffsetDelta => {
                 self.current_record.offset_delta = number;
-                RecordField::KeyLength
+                NextRecordField::KeyLength
             }
-            RecordField::KeyLength => {
+            NextRecordField::KeyLength => {
                 self.current_record.key_range = self.skip_field(number)?;
-                RecordField::ValueLength
+                NextRecordField::ValueLength
             }
-            RecordField::ValueLength => {
+            NextRecordField::ValueLength => {
                 self.current_record.value_range = self.skip_field(number)?;
-                RecordField::HeaderCount
+                NextRecordField::HeaderCount
             }
-            RecordField::HeaderCount => {
+            NextRecordField::HeaderCount => {
                 self.headers_left = number;
                 // A record header takes at least two bytes.
                 if number < 0 || number as usize > self.record_bytes_left / 2 {
-                    return Err(MALFORMED_RECORD);
+                    return Err(MALFORMED_RECORD_ERROR);
                 }
-                RecordField::HeaderKeyLength
+                NextRecordField::HeaderKeyLength
             }
-            RecordField::HeaderKeyLength if number < 0 => return Err(MALFORMED_RECORD),
-            RecordField::HeaderKeyLength => {
+            NextRecordField::HeaderKeyLength if number < 0 => return Err(MALFORMED_RECORD_ERROR),
+            NextRecordField::HeaderKeyLength => {
                 self.skip_field(number)?;
-                RecordField::HeaderValueLength
+                NextRecordField::HeaderValueLength
             }
-            RecordField::HeaderValueLength => {
+            NextRecordField::HeaderValueLength => {
                 self.skip_field(number)?;
                 self.headers_left -= 1;
-                RecordField::HeaderKeyLength
+                NextRecordField::HeaderKeyLength
             }
         };
         Ok(())
@@ -304,32 +305,32 @@ impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
         if length == -1 {
             return Ok(None);
         }
-        let length = usize::try_from(length).map_err(|_| MALFORMED_RECORD)?;
+        let length = usize::try_from(length).map_err(|_| MALFORMED_RECORD_ERROR)?;
         self.skip_bytes(length)?;
         Ok(Some(self.consumed_bytes..self.consumed_bytes + length))
     }
 
     fn skip_bytes(&mut self, bytes: usize) -> Result<(), BatchError> {
         self.record_bytes_left =
-            self.record_bytes_left.checked_sub(bytes).ok_or(MALFORMED_RECORD)?;
+            self.record_bytes_left.checked_sub(bytes).ok_or(MALFORMED_RECORD_ERROR)?;
         self.bytes_to_skip = bytes;
         Ok(())
     }
 
     /// Finishes the current record if its last header has been consumed.
     fn finish_record_if_complete(&mut self) -> Result<(), BatchError> {
-        if self.next_field != RecordField::HeaderKeyLength
+        if self.next_field != NextRecordField::HeaderKeyLength
             || self.headers_left > 0
             || self.bytes_to_skip > 0
         {
             return Ok(());
         }
         if self.record_bytes_left > 0 {
-            return Err(MALFORMED_RECORD);
+            return Err(MALFORMED_RECORD_ERROR);
         }
         (self.on_record)(&self.current_record);
         (self.current_record.index, self.next_field) =
-            (self.current_record.index + 1, RecordField::Length);
+            (self.current_record.index + 1, NextRecordField::Length);
         Ok(())
     }
 }
@@ -371,8 +372,8 @@ mod tests {
             let count = made.len() as i32;
             let times: Vec<_> = (0..).zip(records.iter().map(|r| r.0 - records[0].0)).collect();
             prop_assert_eq!(parse_chunks(count, &[&bytes]), Ok(times));
-            prop_assert_eq!(parse_chunks(count + 1, &[&bytes]), Err(TOO_FEW_RECORDS));
-            prop_assert_eq!(parse_chunks(count - 1, &[&bytes]), Err(TOO_MANY_RECORDS));
+            prop_assert_eq!(parse_chunks(count + 1, &[&bytes]), Err(FEWER_RECORDS_THAN_DECLARED));
+            prop_assert_eq!(parse_chunks(count - 1, &[&bytes]), Err(MORE_RECORDS_THAN_DECLARED));
 
             let at = change.0.index(bytes.len());
             bytes[at] = change.1;
@@ -391,10 +392,10 @@ mod tests {
         };
         let all_ones = [0xff; 9];
         assert_eq!(with(&[&all_ones[..], &[1]].concat(), &[0]), Ok(vec![(0, i64::MIN)]));
-        assert_eq!(with(&[&all_ones[..], &[2]].concat(), &[0]), Err(MALFORMED_RECORD));
-        assert_eq!(with(&[&[0x80; 10][..], &[0]].concat(), &[0]), Err(MALFORMED_RECORD));
+        assert_eq!(with(&[&all_ones[..], &[2]].concat(), &[0]), Err(MALFORMED_RECORD_ERROR));
+        assert_eq!(with(&[&[0x80; 10][..], &[0]].concat(), &[0]), Err(MALFORMED_RECORD_ERROR));
         assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0]), Ok(vec![(0, 0)]));
-        assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0x80, 0]), Err(MALFORMED_RECORD));
-        assert_eq!(with(&[0], &[0xff, 0xff, 0xff, 0xff, 0x1f]), Err(MALFORMED_RECORD));
+        assert_eq!(with(&[0], &[0x80, 0x80, 0x80, 0x80, 0x80, 0]), Err(MALFORMED_RECORD_ERROR));
+        assert_eq!(with(&[0], &[0xff, 0xff, 0xff, 0xff, 0x1f]), Err(MALFORMED_RECORD_ERROR));
     }
 }

@@ -15,9 +15,9 @@ use std::io::Read;
 use ::zstd::stream::read::Decoder;
 
 use super::BatchError;
-use super::unpack::{ChunkSink, lock_large_buffer};
+use super::unpack::{ChunkSink, acquire_large_buffer_permit};
 
-const MAGIC: u32 = 0xfd2f_b528;
+const ZSTD_FRAME_MAGIC: u32 = 0xfd2f_b528;
 const WINDOW_LOG_MAX: u8 = 27;
 /// The maximum decompressed size of a block.
 const BLOCK_LEN_MAX: usize = 128 << 10;
@@ -36,7 +36,7 @@ pub(super) fn decompress(
     max_buffered: usize,
     sink: ChunkSink<'_>,
 ) -> Result<(), BatchError> {
-    let bound = scan_size_bounds(bytes)?;
+    let bound = read_frame_size_bounds(bytes)?;
     if bound.declared_output > cap {
         return Err(BatchError::TooLarge);
     }
@@ -45,7 +45,7 @@ pub(super) fn decompress(
         Err(_) if bound.output_max <= max_buffered => return Err(MALFORMED_FRAME),
         Err(_) => {}
     }
-    let _guard = (bound.window_max > max_buffered).then(lock_large_buffer);
+    let _guard = (bound.window_max > max_buffered).then(acquire_large_buffer_permit);
     let mut decoder = Decoder::with_buffer(bytes).map_err(|_| MALFORMED_FRAME)?;
     let mut chunk = vec![0; BLOCK_LEN_MAX];
     loop {
@@ -59,15 +59,15 @@ pub(super) fn decompress(
 /// Sizes from the frame and block headers: the declared output size, an upper bound on the output
 /// size, and the largest window.
 #[derive(Default)]
-struct FrameSizeBounds {
+struct DecompressionBounds {
     declared_output: usize,
     output_max: usize,
     window_max: usize,
 }
 
-fn scan_size_bounds(bytes: &[u8]) -> Result<FrameSizeBounds, BatchError> {
+fn read_frame_size_bounds(bytes: &[u8]) -> Result<DecompressionBounds, BatchError> {
     let mut rest = bytes;
-    let mut bound = FrameSizeBounds::default();
+    let mut bound = DecompressionBounds::default();
     loop {
         let (window, declared, checksum) = parse_frame_header(&mut rest)?;
         let max_len = skip_blocks(&mut rest)?;
@@ -90,7 +90,7 @@ fn scan_size_bounds(bytes: &[u8]) -> Result<FrameSizeBounds, BatchError> {
 /// Parses a frame header. Returns the window size, the declared content size, and whether a
 /// checksum follows the blocks.
 fn parse_frame_header(rest: &mut &[u8]) -> Result<(usize, Option<usize>, bool), BatchError> {
-    if u32::from_le_bytes(take_array(rest)?) != MAGIC {
+    if u32::from_le_bytes(take_array(rest)?) != ZSTD_FRAME_MAGIC {
         return Err(MALFORMED_FRAME);
     }
     let [descriptor] = take_array::<1>(rest)?;

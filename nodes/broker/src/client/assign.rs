@@ -93,7 +93,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn subscription(id: usize, owned_partitions: Vec<PartitionId>) -> Subscription {
+    fn make_subscription(id: usize, owned_partitions: Vec<PartitionId>) -> Subscription {
         Subscription {
             member_id: format!("m{id}").into(),
             topics: vec!["t".into()],
@@ -111,7 +111,7 @@ mod tests {
             let owns = |member: usize| {
                 places.iter().filter(|p| owners[p.partition as usize] == member).cloned().collect()
             };
-            let mut subscriptions: Vec<Subscription> = (0..members).map(|at| subscription(at, owns(at))).collect();
+            let mut subscriptions: Vec<Subscription> = (0..members).map(|at| make_subscription(at, owns(at))).collect();
             for round in 0..2 {
                 let assignments = assign_partitions(&subscriptions, &places, cooperative);
                 let all: Vec<&PartitionId> = assignments.values().flatten().collect();

@@ -49,13 +49,13 @@ struct ClusterShared {
     thread: Thread,
     /// The bootstrap brokers.
     bootstrap_addrs: Vec<Addr>,
-    cache: Mutex<MetadataCache>,
+    cache: Mutex<ClientMetadataCache>,
     /// Wakes the refresh task.
     refresh_wakeup: Notify,
 }
 
 #[derive(Default)]
-struct MetadataCache {
+struct ClientMetadataCache {
     /// The topics to request metadata for.
     tracked_topics: BTreeSet<Arc<str>>,
     brokers: BTreeMap<i32, Addr>,
@@ -67,7 +67,7 @@ struct MetadataCache {
     needs_refresh: bool,
     channels: BTreeMap<Addr, BrokerChannel>,
     /// A request counter, used to pick brokers round-robin.
-    round_robin_counter: usize,
+    broker_round_robin: usize,
 }
 
 impl Cluster {
@@ -81,8 +81,11 @@ impl Cluster {
         let bootstrap_addrs: Vec<Addr> =
             members.all.iter().map(|m| m.client_addr.clone()).collect();
         assert!(!bootstrap_addrs.is_empty(), "a client needs at least one bootstrap broker");
-        let round_robin_counter = (turn % bootstrap_addrs.len() as u64) as usize;
-        let cache = Mutex::new(MetadataCache { round_robin_counter, ..MetadataCache::default() });
+        let broker_round_robin = (turn % bootstrap_addrs.len() as u64) as usize;
+        let cache = Mutex::new(ClientMetadataCache {
+            broker_round_robin,
+            ..ClientMetadataCache::default()
+        });
         let host = host.clone();
         let thread = thread.clone();
         let shared = Arc::new(ClusterShared {
@@ -104,29 +107,35 @@ impl Cluster {
     }
 
     /// Returns a topic's partition count, or `None` if it is unknown.
-    pub fn partitions(&self, topic: &str) -> Option<u32> {
+    pub fn partition_count(&self, topic: &str) -> Option<u32> {
         self.0.cache.lock().leaders.get(topic).map(|all| all.len() as u32)
     }
 
+    /// The released name of [`Self::partition_count`].
+    #[doc(hidden)]
+    pub fn partitions(&self, topic: &str) -> Option<u32> {
+        self.partition_count(topic)
+    }
+
     /// Starts tracking a topic, waits for its metadata and returns its partition count.
-    pub async fn wait_for_topic(&self, topic: &str) -> u32 {
+    pub async fn wait_for_partition_count(&self, topic: &str) -> u32 {
         let refreshed = Arc::new(Notify::new());
-        self.add_listener(&refreshed);
+        self.add_refresh_listener(&refreshed);
         self.track_topic(&topic.into());
         let partitions = loop {
-            match self.partitions(topic) {
+            match self.partition_count(topic) {
                 Some(partitions) if partitions > 0 => break partitions,
                 _ => refreshed.notified().await,
             }
         };
-        self.remove_listener(&refreshed);
+        self.remove_refresh_listener(&refreshed);
         partitions
     }
 
-    /// The released name of [`Self::wait_for_topic`].
+    /// The released name of [`Self::wait_for_partition_count`].
     #[doc(hidden)]
     pub async fn topic(&self, topic: &str) -> u32 {
-        self.wait_for_topic(topic).await
+        self.wait_for_partition_count(topic).await
     }
 
     /// Creates a topic unless it exists. The error is Kafka's error code, or 0 if no broker
@@ -194,7 +203,7 @@ impl Cluster {
             .ok()
     }
 
-    pub(super) fn host(&self) -> &Host {
+    pub(super) fn client_host(&self) -> &Host {
         &self.0.host
     }
 
@@ -203,7 +212,11 @@ impl Cluster {
     }
 
     /// Connects to a broker. Responses are read on `thread`.
-    pub(crate) async fn connect(&self, thread: &Thread, node: i32) -> io::Result<BrokerChannel> {
+    pub(crate) async fn connect_to_broker(
+        &self,
+        thread: &Thread,
+        node: i32,
+    ) -> io::Result<BrokerChannel> {
         let addr =
             self.0.cache.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
         BrokerChannel::connect(&self.0.host, thread, &addr, self.0.host.name(), CONNECT_TIMEOUT)
@@ -224,12 +237,12 @@ impl Cluster {
     }
 
     /// Registers `listener` to be notified after every refresh attempt, successful or not.
-    pub(crate) fn add_listener(&self, listener: &Arc<Notify>) {
+    pub(crate) fn add_refresh_listener(&self, listener: &Arc<Notify>) {
         self.0.cache.lock().refresh_listeners.push(listener.clone());
     }
 
     /// Unregisters `listener`.
-    pub(crate) fn remove_listener(&self, listener: &Arc<Notify>) {
+    pub(crate) fn remove_refresh_listener(&self, listener: &Arc<Notify>) {
         self.0.cache.lock().refresh_listeners.retain(|l| !Arc::ptr_eq(l, listener));
     }
 }
@@ -264,7 +277,7 @@ impl ClusterShared {
     }
 
     async fn back_off(&self, limit: Duration) {
-        let request_count = self.cache.lock().round_robin_counter as u64;
+        let request_count = self.cache.lock().broker_round_robin as u64;
         let mut rng = self.host.rng("client_pause", request_count);
         let shortest = MEAN_BACKOFF / 2;
         let longest = MEAN_BACKOFF * 3 / 2;
@@ -280,12 +293,12 @@ impl ClusterShared {
     ) -> io::Result<T> {
         let addr = {
             let mut state = self.cache.lock();
-            state.round_robin_counter += 1;
+            state.broker_round_robin += 1;
             // Bootstrap addresses are always kept, because they outlive discovered ones.
             let discovered =
                 state.brokers.values().filter(|addr| !self.bootstrap_addrs.contains(addr));
             let known: Vec<&Addr> = self.bootstrap_addrs.iter().chain(discovered).collect();
-            known[state.round_robin_counter % known.len()].clone()
+            known[state.broker_round_robin % known.len()].clone()
         };
         let request = async { send(self.get_or_connect(&addr).await?).await };
         let timed_out = || io::Error::from(io::ErrorKind::TimedOut);

@@ -58,7 +58,7 @@ pub(crate) fn proves_nothing_appended(code: i16) -> bool {
 }
 
 /// Returns whether `code` indicates that the cached leader may be stale.
-pub(crate) fn is_stale_metadata(code: i16) -> bool {
+pub(crate) fn indicates_stale_metadata(code: i16) -> bool {
     STALE_METADATA_CODES.contains(&code)
 }
 

@@ -68,7 +68,7 @@ pub struct Fetched<'a> {
 
 /// Why a partition was not read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadError {
+pub enum PartitionReadError {
     /// The read timed out. Holds the last error code, or 0 if there was no response.
     Late(i16),
     /// The broker sent corrupt data.
@@ -92,7 +92,7 @@ struct FetchPosition {
     next_offset: Result<i64, i64>,
 }
 
-/// The state shared by the tasks of `Consumer::follow`.
+/// The state shared by the tasks of `Consumer::consume_continuously`.
 struct FetchTasksShared<S> {
     consumer: Consumer,
     positions: Mutex<BTreeMap<PartitionId, FetchPosition>>,
@@ -100,7 +100,7 @@ struct FetchTasksShared<S> {
     record_sink: S,
 }
 
-/// Cancels the tasks of `Consumer::follow` on drop.
+/// Cancels the tasks of `Consumer::consume_continuously` on drop.
 struct FetchTasksGuard<S>(Arc<FetchTasksShared<S>>);
 
 impl<S> Drop for FetchTasksGuard<S> {
@@ -123,13 +123,13 @@ impl Consumer {
 
     /// Reads each partition from its start position and passes the records to `sink`, for as long
     /// as the returned future is polled.
-    pub async fn follow(
+    pub async fn consume_continuously(
         self,
         places: Vec<(PartitionId, StartPosition)>,
         sink: impl Fn(Fetched<'_>) + Send + Sync + 'static,
     ) {
         let metadata_changed = Arc::new(Notify::new());
-        self.cluster.add_listener(&metadata_changed);
+        self.cluster.add_refresh_listener(&metadata_changed);
         let mut positions = BTreeMap::new();
         for (place, begin) in places {
             self.cluster.track_topic(&place.topic);
@@ -154,6 +154,16 @@ impl Consumer {
         }
     }
 
+    /// The released name of [`Self::consume_continuously`].
+    #[doc(hidden)]
+    pub async fn follow(
+        self,
+        places: Vec<(PartitionId, StartPosition)>,
+        sink: impl Fn(Fetched<'_>) + Send + Sync + 'static,
+    ) {
+        self.consume_continuously(places, sink).await
+    }
+
     /// Reads a partition from its first record to its current end, and returns the start and end
     /// offsets. Fails after `idle_timeout` without progress.
     pub async fn read_all(
@@ -161,7 +171,7 @@ impl Consumer {
         place: &PartitionId,
         idle_timeout: Duration,
         sink: impl Fn(Fetched<'_>),
-    ) -> Result<(i64, i64), ReadError> {
+    ) -> Result<(i64, i64), PartitionReadError> {
         let clock = self.host.clock();
         let mut deadline = clock.now() + idle_timeout;
         self.cluster.track_topic(&place.topic);
@@ -188,7 +198,7 @@ impl Consumer {
                 Ok(Some((_, part))) if part.error_code == 0 => {
                     let next_offset = self
                         .deliver_records(place, &part, next, &sink)
-                        .ok_or(ReadError::Damaged)?;
+                        .ok_or(PartitionReadError::Damaged)?;
                     match next_offset > next {
                         true => deadline = clock.now() + idle_timeout,
                         false => {
@@ -216,14 +226,14 @@ impl Consumer {
         channel: &mut Option<(i32, BrokerChannel)>,
         code: i16,
         deadline: Mono,
-    ) -> Result<i16, ReadError> {
-        if code == 0 || codes::is_stale_metadata(code) {
+    ) -> Result<i16, PartitionReadError> {
+        if code == 0 || codes::indicates_stale_metadata(code) {
             *channel = None;
             self.cluster.request_refresh();
         }
         let clock = self.host.clock();
         clock.sleep_until(deadline.min(clock.now() + RETRY_BACKOFF)).await;
-        if clock.now() >= deadline { Err(ReadError::Late(code)) } else { Ok(code) }
+        if clock.now() >= deadline { Err(PartitionReadError::Late(code)) } else { Ok(code) }
     }
 
     /// Returns the log start offset and the end offset. The error is Kafka's error code, or 0 if
@@ -263,7 +273,7 @@ impl Consumer {
         if channel.as_ref().is_none_or(|(node, c)| *node != leader || c.is_closed()) {
             *channel = Some((
                 leader,
-                self.cluster.connect(&self.thread, leader).await.map_err(|_| 0_i16)?,
+                self.cluster.connect_to_broker(&self.thread, leader).await.map_err(|_| 0_i16)?,
             ));
         }
         let Some((_, open)) = channel else { return Err(0) };
@@ -342,7 +352,8 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FetchTasksShared<S> {
                 continue;
             }
             if channel.as_ref().is_none_or(BrokerChannel::is_closed) {
-                channel = self.consumer.cluster.connect(&self.consumer.thread, node).await.ok();
+                channel =
+                    self.consumer.cluster.connect_to_broker(&self.consumer.thread, node).await.ok();
             }
             let succeeded = match &channel {
                 Some(open) => self.fetch_once(node, open).await.is_some(),

@@ -73,7 +73,7 @@ fn invalid_data(why: &str) -> io::Error {
 }
 
 /// Encodes `message` after a two-byte version.
-fn encode_versioned<T: Encodable>(version: i16, message: &T) -> Bytes {
+fn encode_with_version_prefix<T: Encodable>(version: i16, message: &T) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
     message
@@ -82,7 +82,7 @@ fn encode_versioned<T: Encodable>(version: i16, message: &T) -> Bytes {
     out.freeze()
 }
 
-fn decode_versioned<T: Decodable>(newest: i16, mut bytes: Bytes) -> io::Result<T> {
+fn decode_with_version_prefix<T: Decodable>(newest: i16, mut bytes: Bytes) -> io::Result<T> {
     let version = bytes
         .try_get_i16()
         .map_err(|_| invalid_data("a group member's subscription or assignment has no version"))?;
@@ -121,7 +121,7 @@ pub(super) async fn join_group(
         .with_owned_partitions(owned.collect());
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(StrBytes::from_static_str(config.assignor_name()))
-        .with_metadata(encode_versioned(SUBSCRIPTION_VERSION, &subscription));
+        .with_metadata(encode_with_version_prefix(SUBSCRIPTION_VERSION, &subscription));
     let request = JoinGroupRequest::default()
         .with_group_id(group_id(config))
         .with_session_timeout_ms(to_millis_i32(config.session))
@@ -139,7 +139,7 @@ pub(super) async fn join_group(
     let decode_subscription =
         |member: kafka_protocol::messages::join_group_response::JoinGroupResponseMember| {
             let decoded: ConsumerProtocolSubscription =
-                decode_versioned(SUBSCRIPTION_VERSION, member.metadata)?;
+                decode_with_version_prefix(SUBSCRIPTION_VERSION, member.metadata)?;
             let owned = decoded.owned_partitions.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|at| PartitionId::new(&topic.topic, *at as u32))
             });
@@ -179,7 +179,7 @@ pub(super) async fn sync_group(
             ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect());
         SyncGroupRequestAssignment::default()
             .with_member_id(str_bytes(&id))
-            .with_assignment(encode_versioned(ASSIGNMENT_VERSION, &assignment))
+            .with_assignment(encode_with_version_prefix(ASSIGNMENT_VERSION, &assignment))
     };
     let request = SyncGroupRequest::default()
         .with_group_id(group_id(config))
@@ -195,7 +195,7 @@ pub(super) async fn sync_group(
         return Ok(Ok(Vec::new()));
     }
     let assignment: ConsumerProtocolAssignment =
-        decode_versioned(ASSIGNMENT_VERSION, response.assignment)?;
+        decode_with_version_prefix(ASSIGNMENT_VERSION, response.assignment)?;
     let places = assignment.assigned_partitions.iter().flat_map(|topic| {
         topic.partitions.iter().map(|at| PartitionId::new(&topic.topic, *at as u32))
     });
@@ -299,7 +299,7 @@ impl Cluster {
         places: &[PartitionId],
         within: Duration,
     ) -> Option<Vec<(PartitionId, i64)>> {
-        let clock = self.host().clock();
+        let clock = self.client_host().clock();
         let deadline = clock.now() + within;
         while clock.now() < deadline {
             let left = deadline.since(clock.now());
@@ -319,7 +319,7 @@ impl Cluster {
         places: &[PartitionId],
     ) -> Option<Vec<(PartitionId, i64)>> {
         let addr = self.find_coordinator(group).await?;
-        let host = self.host();
+        let host = self.client_host();
         let channel =
             BrokerChannel::connect(host, self.thread(), &addr, host.name(), CONNECT_TIMEOUT)
                 .await

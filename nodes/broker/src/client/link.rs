@@ -112,11 +112,11 @@ impl ProducerLink {
             let inner = self.producer.clone();
             let skips = |number| inner.observer.skips(number);
             let taken = inner.lock_queues().take_ready(self.broker_id, now, skips);
-            let nothing_ready = taken.skipped.is_empty() && taken.batches.is_empty();
+            let nothing_ready = taken.skipped_by_plan.is_empty() && taken.batches.is_empty();
             if nothing_ready && inner.lock_queues().needs_producer_id() {
                 inner.wake_metadata_task();
             }
-            for pending_batch in taken.skipped {
+            for pending_batch in taken.skipped_by_plan {
                 inner.complete_batch(pending_batch, super::BatchOutcome::LeftOut);
             }
             if !taken.batches.is_empty() {
@@ -131,7 +131,7 @@ impl ProducerLink {
 
     async fn connect(&mut self) -> Result<(), Mono> {
         let inner = &self.producer;
-        match inner.cluster.connect(&inner.thread, self.broker_id).await {
+        match inner.cluster.connect_to_broker(&inner.thread, self.broker_id).await {
             Ok(channel) => {
                 self.channel = Some(channel);
                 Ok(())
@@ -148,7 +148,7 @@ impl ProducerLink {
         let inner = self.producer.clone();
         let mut batches: Vec<(PartitionId, Bytes)> = Vec::with_capacity(pending.len());
         for pending_batch in &mut pending {
-            if pending_batch.is_sealed() {
+            if pending_batch.is_encoded() {
                 batches.push((
                     inner.lock_queues().partition_id(pending_batch.queue_index).clone(),
                     pending_batch.seal(),
@@ -250,7 +250,7 @@ impl ProducerLink {
                 Some((_, code, _)) => SendAttemptResult::Rejected { code: *code },
                 None => SendAttemptResult::NoResponse,
             };
-            stale |= matches!(result, SendAttemptResult::Rejected { code } if codes::is_stale_metadata(code));
+            stale |= matches!(result, SendAttemptResult::Rejected { code } if codes::indicates_stale_metadata(code));
             inner.finish_attempt(pending_batch, result);
         }
         if stale {

@@ -51,10 +51,10 @@ pub struct Member {
     positions: BTreeMap<PartitionId, Option<i64>>,
     /// Offsets that are processed but not yet committed.
     uncommitted_offsets: BTreeMap<PartitionId, i64>,
-    next_heartbeat: Mono,
-    next_commit: Mono,
+    next_heartbeat_at: Mono,
+    next_commit_at: Mono,
     /// A counter for fetching from the leaders round-robin.
-    round_robin_counter: usize,
+    fetch_rotation: usize,
 }
 
 impl Member {
@@ -80,15 +80,15 @@ impl Member {
             leader_channels: BTreeMap::new(),
             positions: BTreeMap::new(),
             uncommitted_offsets: BTreeMap::new(),
-            next_heartbeat: Mono(0),
-            next_commit: Mono(0),
-            round_robin_counter: 0,
+            next_heartbeat_at: Mono(0),
+            next_commit_at: Mono(0),
+            fetch_rotation: 0,
         }
     }
 
     /// The name that identifies this member in events: its instance id if it has one, otherwise its
     /// member id.
-    fn name(&self) -> Arc<str> {
+    fn instance_or_member_id(&self) -> Arc<str> {
         self.config.instance.as_deref().map_or_else(|| self.identity.member_id.clone(), Arc::from)
     }
 
@@ -221,7 +221,7 @@ impl Member {
         self.identity = joined.identity;
         let group = config.group.clone();
         let generation = self.identity.generation;
-        self.host.emit(Event::Joined { group, generation, member: self.name() });
+        self.host.emit(Event::Joined { group, generation, member: self.instance_or_member_id() });
         let assignments = match joined.subscriptions {
             Some(subscriptions) => super::assign::assign_partitions(
                 &subscriptions,
@@ -253,7 +253,7 @@ impl Member {
         let topics: BTreeSet<&Arc<str>> =
             subscriptions.iter().flat_map(|subscription| &subscription.topics).collect();
         let all = topics.into_iter().flat_map(|topic| {
-            let count = self.cluster.partitions(topic).unwrap_or(0);
+            let count = self.cluster.partition_count(topic).unwrap_or(0);
             (0..count).map(|partition| PartitionId { topic: topic.clone(), partition })
         });
         all.collect()
@@ -263,7 +263,7 @@ impl Member {
     /// reassigned.
     async fn apply_assignment(&mut self, assignment: Vec<PartitionId>) -> Option<()> {
         let now = self.now();
-        (self.needs_join, self.next_heartbeat) = (false, now + self.config.heartbeat);
+        (self.needs_join, self.next_heartbeat_at) = (false, now + self.config.heartbeat);
         let revoked: Vec<PartitionId> =
             self.positions.keys().filter(|p| !assignment.contains(p)).cloned().collect();
         if !revoked.is_empty() {
@@ -277,7 +277,7 @@ impl Member {
         self.host.emit(Event::Assigned {
             group: self.config.group.clone(),
             generation: self.identity.generation,
-            member: self.name(),
+            member: self.instance_or_member_id(),
             places: assignment.clone(),
         });
         // Other members may have advanced past offsets that were processed in an earlier
@@ -345,7 +345,7 @@ impl Member {
         {
             return Some(channel.clone());
         }
-        let channel = self.cluster.connect(&self.thread, node).await.ok();
+        let channel = self.cluster.connect_to_broker(&self.thread, node).await.ok();
         match &channel {
             Some(channel) => drop(self.leader_channels.insert(node, channel.clone())),
             None => self.cluster.request_refresh(),
@@ -371,8 +371,8 @@ impl Member {
                 _ => self.cluster.request_refresh(),
             }
         }
-        self.round_robin_counter += 1;
-        let at = self.round_robin_counter % by_leader.len().max(1);
+        self.fetch_rotation += 1;
+        let at = self.fetch_rotation % by_leader.len().max(1);
         let Some((node, from)) = by_leader.into_iter().nth(at) else { return false };
         let Some(channel) = self.leader_channel(node).await else { return false };
         let options = self.config.patience;
@@ -447,25 +447,25 @@ impl Member {
     /// Sleeps until `until` while sending heartbeats.
     async fn sleep_with_heartbeats(&mut self, until: Mono) {
         while self.now() < until {
-            self.host.clock().sleep_until(until.min(self.next_heartbeat)).await;
+            self.host.clock().sleep_until(until.min(self.next_heartbeat_at)).await;
             self.heartbeat_if_due().await;
         }
     }
 
     async fn run_due_timers(&mut self) {
         self.heartbeat_if_due().await;
-        if !self.config.commit_every.is_zero() && self.now() >= self.next_commit {
-            self.next_commit = self.now() + self.config.commit_every;
+        if !self.config.commit_every.is_zero() && self.now() >= self.next_commit_at {
+            self.next_commit_at = self.now() + self.config.commit_every;
             self.commit().await;
         }
     }
 
     /// Sends a heartbeat if one is due.
     async fn heartbeat_if_due(&mut self) {
-        if self.now() < self.next_heartbeat {
+        if self.now() < self.next_heartbeat_at {
             return;
         }
-        self.next_heartbeat = self.now() + self.config.heartbeat;
+        self.next_heartbeat_at = self.now() + self.config.heartbeat;
         if self.identity.member_id.is_empty() {
             return;
         }

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use super::queue::{
     NewRecord, PendingBatch, ProducerQueues, SendAttemptResult, TaskToWake, VALUE_PREFIX_LEN,
 };
-use super::{BatchInfo, BatchOutcome, Cluster, ProducerObserver, ProducerOptions, link};
+use super::{BatchInfo, BatchOutcome, Cluster, ProducerHooks, ProducerOptions, link};
 use crate::PartitionId;
 
 /// The backoff after a failed request for a producer id.
@@ -36,14 +36,14 @@ pub(crate) struct ProducerShared {
     pub(crate) thread: Thread,
     pub(crate) cluster: Cluster,
     pub(crate) options: ProducerOptions,
-    pub(crate) observer: Arc<dyn ProducerObserver>,
+    pub(crate) observer: Arc<dyn ProducerHooks>,
     queues: Mutex<ProducerQueues>,
     /// The free buffer space, in bytes.
     free_buffer_bytes: Semaphore,
     /// Wakes the link task of each broker.
     link_wakeups: Mutex<BTreeMap<i32, Arc<Notify>>>,
     /// Wakes the metadata task.
-    metadata_wakeup: Arc<Notify>,
+    metadata_task_wakeup: Arc<Notify>,
     /// Notified when a batch completes, to wake `flush`.
     batch_completed: Notify,
     tasks: Mutex<Vec<Task>>,
@@ -57,10 +57,10 @@ impl Producer {
         thread: Thread,
         cluster: &Cluster,
         options: ProducerOptions,
-        observer: Arc<dyn ProducerObserver>,
+        observer: Arc<dyn ProducerHooks>,
     ) -> Producer {
-        let metadata_wakeup = Arc::new(Notify::new());
-        cluster.add_listener(&metadata_wakeup);
+        let metadata_task_wakeup = Arc::new(Notify::new());
+        cluster.add_refresh_listener(&metadata_task_wakeup);
         let buffer = usize::try_from(options.buffer_memory).unwrap_or(Semaphore::MAX_PERMITS);
         let inner = Arc::new(ProducerShared {
             host: host.clone(),
@@ -71,7 +71,7 @@ impl Producer {
             options,
             observer,
             link_wakeups: Mutex::default(),
-            metadata_wakeup,
+            metadata_task_wakeup,
             batch_completed: Notify::new(),
             tasks: Mutex::default(),
         });
@@ -82,8 +82,8 @@ impl Producer {
     /// Returns the index that identifies a partition in calls to this producer.
     pub fn partition_index(&self, place: &PartitionId) -> usize {
         self.0.cluster.track_topic(&place.topic);
-        let lane = self.0.lock_queues().partition_index(place);
-        self.0.metadata_wakeup.notify_one();
+        let lane = self.0.lock_queues().ensure_queue_index(place);
+        self.0.metadata_task_wakeup.notify_one();
         lane
     }
 
@@ -172,7 +172,7 @@ impl Producer {
 
 impl Drop for Producer {
     fn drop(&mut self) {
-        self.0.cluster.remove_listener(&self.0.metadata_wakeup);
+        self.0.cluster.remove_refresh_listener(&self.0.metadata_task_wakeup);
         let tasks = std::mem::take(&mut *self.0.tasks.lock());
         tasks.into_iter().for_each(Task::cancel);
     }
@@ -219,7 +219,7 @@ impl ProducerShared {
 
     /// Wakes the task that tracks leaders and obtains producer ids.
     pub(crate) fn wake_metadata_task(&self) {
-        self.metadata_wakeup.notify_one();
+        self.metadata_task_wakeup.notify_one();
     }
 
     fn wake_all_links(&self) {
@@ -261,7 +261,7 @@ impl ProducerShared {
         self.batch_completed.notify_waiters();
     }
 
-    /// Calls `f` with the description of a batch that a `ProducerObserver` receives.
+    /// Calls `f` with the description of a batch that a `ProducerHooks` receives.
     pub(crate) fn with_batch_info(
         &self,
         pending_batch: &PendingBatch,
@@ -303,7 +303,7 @@ impl ProducerShared {
                 self.clone().init_producer_id().await;
                 continue;
             }
-            self.metadata_wakeup.notified().await;
+            self.metadata_task_wakeup.notified().await;
         }
     }
 

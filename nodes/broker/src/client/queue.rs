@@ -69,7 +69,7 @@ pub(crate) struct PendingBatch {
 pub(crate) struct ReadyBatches {
     pub(crate) batches: Vec<PendingBatch>,
     /// Batches that are skipped and never sent.
-    pub(crate) skipped: Vec<PendingBatch>,
+    pub(crate) skipped_by_plan: Vec<PendingBatch>,
 }
 
 impl PendingBatch {
@@ -89,7 +89,7 @@ impl PendingBatch {
     }
 
     /// Whether the batch has already been encoded.
-    pub(crate) fn is_sealed(&self) -> bool {
+    pub(crate) fn is_encoded(&self) -> bool {
         self.builder.is_none()
     }
 }
@@ -172,7 +172,7 @@ impl ProducerQueues {
     }
 
     /// Returns the index of a partition's queue, creating the queue if necessary.
-    pub(crate) fn partition_index(&mut self, place: &PartitionId) -> usize {
+    pub(crate) fn ensure_queue_index(&mut self, place: &PartitionId) -> usize {
         if let Some(at) = self.partitions.iter().position(|l| l.partition == *place) {
             return at;
         }
@@ -316,7 +316,7 @@ impl ProducerQueues {
                 && lane.batches.front().is_some_and(is_skipped)
             {
                 self.incomplete_batches -= 1;
-                taken.skipped.extend(lane.batches.pop_front());
+                taken.skipped_by_plan.extend(lane.batches.pop_front());
             }
             let Some(head) = lane.batches.front() else { continue };
             let fits = taken.batches.is_empty()

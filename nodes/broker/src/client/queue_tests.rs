@@ -23,7 +23,7 @@ fn instant_at_ms(ms: u64) -> Mono {
 
 fn one_partition_queues(options: &ProducerOptions) -> ProducerQueues {
     let mut queues = ProducerQueues::new(options);
-    queues.partition_index(&PartitionId::new("t", 0));
+    queues.ensure_queue_index(&PartitionId::new("t", 0));
     queues.set_producer_id(7, 0);
     queues.update_leaders(|_| Some(1));
     queues
@@ -99,7 +99,7 @@ fn skipped_batch_uses_no_sequence_number() {
         push_record(&mut queues, 0);
     }
     let taken = queues.take_ready(1, instant_at_ms(0), |number| number == 0);
-    assert_eq!(taken.skipped.len(), 1);
+    assert_eq!(taken.skipped_by_plan.len(), 1);
     assert_eq!(taken.batches[0].producer_sequence.map(|n| n.base_sequence), Some(0));
     assert_eq!(taken.batches[0].first_record_index, 1);
     assert_eq!(queues.incomplete_batches, 2);
@@ -236,14 +236,14 @@ struct PartitionModel {
 
 /// A produce request with one batch.
 #[derive(Clone)]
-struct SentBatch {
+struct SentProduceRequest {
     producer_sequence: Option<ProducerSequence>,
     first_record_index: u64,
     record_count: u64,
 }
 
 impl PartitionModel {
-    fn append(&mut self, sent: &SentBatch) -> Result<i64, i16> {
+    fn append(&mut self, sent: &SentProduceRequest) -> Result<i64, i16> {
         let offset = self.log.len() as i64;
         if let Some(identity) = sent.producer_sequence {
             if self.producer_epoch.is_some_and(|epoch| identity.epoch < epoch) {
@@ -292,15 +292,15 @@ struct ProducerHarness {
     /// responded.
     in_flight: VecDeque<(PendingBatch, Option<SendAttemptResult>)>,
     /// Requests on closed connections, which may still reach the broker.
-    orphaned_requests: Vec<SentBatch>,
+    closed_conn_requests: Vec<SentProduceRequest>,
     outcomes: Vec<(u64, u64, BatchOutcome)>,
     /// The number of records submitted.
     submitted_records: u64,
 }
 
 impl ProducerHarness {
-    fn to_sent_batch(batch: &PendingBatch) -> SentBatch {
-        SentBatch {
+    fn to_sent_batch(batch: &PendingBatch) -> SentProduceRequest {
+        SentProduceRequest {
             producer_sequence: batch.producer_sequence,
             first_record_index: batch.first_record_index,
             record_count: batch.record_count,
@@ -339,7 +339,7 @@ impl ProducerHarness {
             13 => {
                 for (batch, result) in std::mem::take(&mut self.in_flight) {
                     if result.is_none() {
-                        self.orphaned_requests.push(ProducerHarness::to_sent_batch(&batch));
+                        self.closed_conn_requests.push(ProducerHarness::to_sent_batch(&batch));
                     }
                     let completion = self.queues.finish_attempt(
                         batch,
@@ -349,10 +349,10 @@ impl ProducerHarness {
                     self.record_outcome(completion);
                 }
             }
-            14 if !self.orphaned_requests.is_empty() => {
+            14 if !self.closed_conn_requests.is_empty() => {
                 let orphan = self
-                    .orphaned_requests
-                    .remove(usize::from(choice / 16) % self.orphaned_requests.len());
+                    .closed_conn_requests
+                    .remove(usize::from(choice / 16) % self.closed_conn_requests.len());
                 let _ = self.broker_model.append(&orphan);
             }
             _ => self.advance_time(u64::from(choice / 16) * 40),
@@ -389,7 +389,7 @@ impl ProducerHarness {
         while let Some(index) = self.in_flight.iter().position(|(p, _)| late(p)) {
             let (batch, result) = self.in_flight.remove(index).unwrap();
             if result.is_none() {
-                self.orphaned_requests.push(ProducerHarness::to_sent_batch(&batch));
+                self.closed_conn_requests.push(ProducerHarness::to_sent_batch(&batch));
             }
             let completion = self.queues.finish_attempt(
                 batch,
@@ -400,7 +400,7 @@ impl ProducerHarness {
         }
     }
 
-    fn drain(&mut self) {
+    fn run_until_drained(&mut self) {
         for _ in 0..2_000 {
             self.advance_time(20);
             self.step(4);
@@ -425,17 +425,17 @@ proptest! {
             broker_model: PartitionModel::default(),
             now_ms: 0,
             in_flight: VecDeque::new(),
-            orphaned_requests: Vec::new(),
+            closed_conn_requests: Vec::new(),
             outcomes: Vec::new(),
             submitted_records: 0,
         };
         choices.iter().for_each(|choice| harness.step(*choice));
-        harness.drain();
+        harness.run_until_drained();
         prop_assert_eq!(harness.queues.incomplete_batches, 0, "every batch must complete");
         let reported: u64 = harness.outcomes.iter().map(|(_, count, _)| count).sum();
         prop_assert_eq!(reported, harness.submitted_records);
         // Requests on closed connections finally arrive.
-        for ghost in std::mem::take(&mut harness.orphaned_requests) {
+        for ghost in std::mem::take(&mut harness.closed_conn_requests) {
             let _ = harness.broker_model.append(&ghost);
         }
         let log = &harness.broker_model.log;

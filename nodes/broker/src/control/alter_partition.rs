@@ -23,7 +23,7 @@ pub(crate) struct AlterPartitionError(pub(crate) i16);
 impl ControlPlane {
     /// Requests a new ISR for a partition that this broker leads. Returns the resulting ISR and
     /// partition epoch. Waits indefinitely if there is no controller.
-    pub(crate) async fn alter_partition(
+    pub(crate) async fn request_isr_change(
         &self,
         place: &PartitionId,
         leader_epoch: i32,

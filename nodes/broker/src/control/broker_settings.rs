@@ -28,7 +28,7 @@ impl ConfigType {
 }
 
 /// A broker setting as reported by DescribeConfigs.
-pub(crate) struct ReportedSetting {
+pub(crate) struct DescribedSetting {
     pub(crate) name: &'static str,
     pub(crate) config_type: ConfigType,
     pub(crate) value: String,
@@ -71,15 +71,15 @@ impl KafkaConfigValue for Size {
     }
 }
 
-fn reported_setting<T: KafkaConfigValue>(
+fn described_setting<T: KafkaConfigValue>(
     name: &'static str,
     field_name: &str,
     value: &T,
     default: &T,
-) -> ReportedSetting {
+) -> DescribedSetting {
     let doc = BrokerSettings::fields().into_iter().find(|field| field.name == field_name);
     let doc = doc.map_or("", |field| field.about);
-    ReportedSetting {
+    DescribedSetting {
         name,
         config_type: T::CONFIG_TYPE,
         value: value.to_config_string(),
@@ -90,12 +90,12 @@ fn reported_setting<T: KafkaConfigValue>(
 
 macro_rules! kafka_settings {
     ($config:ident $default:ident: $($name:literal $field:ident;)+) => {
-        vec![$(reported_setting($name, stringify!($field), &$config.$field, &$default.$field)),+]
+        vec![$(described_setting($name, stringify!($field), &$config.$field, &$default.$field)),+]
     };
 }
 
 /// Returns all reported broker settings, sorted by name.
-pub(crate) fn reported_settings(config: &BrokerSettings) -> Vec<ReportedSetting> {
+pub(crate) fn described_settings(config: &BrokerSettings) -> Vec<DescribedSetting> {
     let default = BrokerSettings::default();
     let mut all = kafka_settings! { config default:
         "auto.create.topics.enable" auto_create;
@@ -113,7 +113,7 @@ pub(crate) fn reported_settings(config: &BrokerSettings) -> Vec<ReportedSetting>
         "socket.request.max.bytes" request_max;
         "unclean.leader.election.enable" unclean_election;
     };
-    all.extend(TOPIC_SETTINGS.iter().map(|spec| ReportedSetting {
+    all.extend(TOPIC_SETTINGS.iter().map(|spec| DescribedSetting {
         name: spec.broker_setting_name,
         config_type: ConfigType::integer_for_max(spec.max),
         value: (spec.broker_value)(config).to_string(),
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn values_are_reported_in_kafka_units() {
-        let all = reported_settings(&settings_with(&[
+        let all = described_settings(&settings_with(&[
             ("session_timeout", "12s"),
             ("message_max", "2KiB"),
         ]));

@@ -159,7 +159,7 @@ impl TestCluster {
         self.machines.remove(&id).unwrap().shutdown();
     }
 
-    fn two_producer_ids(&self, id: u64) -> [i64; 2] {
+    fn allocate_two_producer_ids(&self, id: u64) -> [i64; 2] {
         self.with_control_plane(id, |control| async move {
             [control.allocate_producer_id().await, control.allocate_producer_id().await]
         })
@@ -243,11 +243,11 @@ fn any_broker_serves_controller_requests() {
         let first = if id == 1 { 0 } else { exists };
         assert_eq!(codes, [first, exists, 37, 38, 38, 40, first]);
         let visible =
-            cluster.control_plane(id).metadata().unfiltered_image().topics.contains_key("y");
+            cluster.control_plane(id).metadata().image_for_clients().topics.contains_key("y");
         assert!(visible || id > 1, "a new topic is visible on the broker that served the request");
     }
 
-    let mut ids: Vec<i64> = (1..=3).flat_map(|id| cluster.two_producer_ids(id)).collect();
+    let mut ids: Vec<i64> = (1..=3).flat_map(|id| cluster.allocate_two_producer_ids(id)).collect();
     ids.sort_unstable();
     ids.dedup();
     assert_eq!(ids.len(), 6, "{ids:?}");
@@ -293,7 +293,7 @@ fn topic_changes_through_any_broker_reach_all_brokers() {
     for id in 1..=3 {
         let image = cluster
             .wait_for_image(id, |image| image.topics.is_empty() && image.initial_leader_epoch >= 3);
-        assert_eq!(image.partition_count(), 0);
+        assert_eq!(image.total_partition_count(), 0);
     }
 }
 
@@ -329,10 +329,10 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
         cluster.wait_for_image(leader, |image| image.topics.contains_key("t"));
         let shrunk = cluster.with_control_plane(leader, |c| async move {
             let old = (state.leader_epoch, state.partition_epoch);
-            let done = c.alter_partition(&place, old.0, old.1, &[state.leader]).await;
-            let stale = c.alter_partition(&place, old.0, old.1, &state.replicas).await;
+            let done = c.request_isr_change(&place, old.0, old.1, &[state.leader]).await;
+            let stale = c.request_isr_change(&place, old.0, old.1, &state.replicas).await;
             assert_eq!(stale.unwrap_err().0, ResponseError::InvalidUpdateVersion.code());
-            let other = c.alter_partition(&place, old.0 + 1, old.1, &state.replicas).await;
+            let other = c.request_isr_change(&place, old.0 + 1, old.1, &state.replicas).await;
             assert_eq!(other.unwrap_err().0, ResponseError::FencedLeaderEpoch.code());
             let end = 70 + i64::from(place.partition);
             c.persist_watermarks(&[(place.clone(), end), (place, end - 9)]).await.unwrap();
@@ -354,7 +354,8 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
 fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
     let mut cluster = boot_three_brokers("controller");
     cluster.with_control_plane(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
-    let mut ids: BTreeSet<i64> = (1..=3).flat_map(|id| cluster.two_producer_ids(id)).collect();
+    let mut ids: BTreeSet<i64> =
+        (1..=3).flat_map(|id| cluster.allocate_two_producer_ids(id)).collect();
     let dead = cluster.control_plane(1).controller_id();
     assert!((1..=3).contains(&dead));
     let old = cluster.control_plane(dead as u64).broker_epoch();
@@ -367,12 +368,12 @@ fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
         }
         let response = cluster.topic_metadata(id, "t", false);
         assert!(response.partitions.iter().all(|p| p.offline_replicas == [BrokerId(dead)]));
-        ids.extend(cluster.two_producer_ids(id));
+        ids.extend(cluster.allocate_two_producer_ids(id));
     }
     cluster.boot(dead as u64);
     assert!(cluster.register_broker(dead as u64) > old);
     assert!(cluster.control_plane(dead as u64).metadata().image().is_alive(dead));
-    ids.extend(cluster.two_producer_ids(dead as u64));
+    ids.extend(cluster.allocate_two_producer_ids(dead as u64));
     assert_eq!(ids.len(), 12, "{ids:?}");
 
     // A broker that requests shutdown is fenced immediately and stays fenced, even though it is

@@ -13,7 +13,7 @@ use crate::coding::{BinaryCodec, coded};
 use crate::groups::entry::GroupLogEntry;
 
 /// The maximum number of hosts in a cluster, and therefore of replicas of a partition.
-pub(crate) const MAX_HOSTS: usize = 64;
+pub(crate) const MAX_BROKERS: usize = 64;
 /// The maximum length of a topic name, in bytes.
 pub(crate) const MAX_TOPIC_NAME_LEN: usize = 249;
 
@@ -53,13 +53,13 @@ coded! {
         /// duplicates can be detected. With `keep_leader_epochs` (an injected bug), the broker
         /// keeps leading its partitions in their old leader epochs. `disk_empty` means that it
         /// found no log on its disk.
-        1 RegisterBroker { broker: i32, incarnation: u128, election: ElectionPolicy, keep_leader_epochs: bool, disk_empty: bool }
+        1 RegisterBroker { broker: i32, incarnation: u128, election_policy: ElectionPolicy, keep_leader_epochs: bool, disk_empty: bool }
         /// Fences a broker.
-        2 FenceBroker { broker: i32, broker_epoch: i64, election: ElectionPolicy }
+        2 FenceBroker { broker: i32, broker_epoch: i64, election_policy: ElectionPolicy }
         /// Unfences a broker.
-        3 UnfenceBroker { broker: i32, broker_epoch: i64, election: ElectionPolicy }
+        3 UnfenceBroker { broker: i32, broker_epoch: i64, election_policy: ElectionPolicy }
         /// Creates a topic, with replicas placed on hosts 1 to `placement_host_count`.
-        4 CreateTopic { placement_host_count: u8, partitions: u32, replication: u8, name: Arc<str> }
+        4 CreateTopic { placement_host_count: u8, partition_count: u32, replication_factor: u8, name: Arc<str> }
         /// Changes a partition's ISR at its leader's request. The epochs are the leader's view.
         5 AlterIsr {
             topic_id: u64, partition: u32, broker: i32, broker_epoch: i64, leader_epoch: i32,
@@ -78,7 +78,7 @@ coded! {
         9 DeleteTopic { topic_id: u64 }
         /// Creates a topic that has setting overrides, or more partitions than `CreateTopic`
         /// allows.
-        10 CreateTopicV2 { placement_host_count: u8, partitions: u32, replication: u8, settings: TopicOverrides, name: Arc<str> }
+        10 CreateTopicV2 { placement_host_count: u8, partition_count: u32, replication_factor: u8, settings: TopicOverrides, name: Arc<str> }
         /// Grows a topic to `total_partitions` partitions, with new replicas placed on hosts 1 to
         /// `placement_host_count`.
         11 CreatePartitions { topic_id: u64, placement_host_count: u8, total_partitions: u32 }
@@ -96,7 +96,7 @@ coded! {
         /// The command succeeded. `changed` is false if the state was already as requested.
         1 Done { changed: bool }
         /// The broker is registered with this broker epoch.
-        2 Registered { broker_epoch: i64 }
+        2 BrokerRegistered { broker_epoch: i64 }
         /// The topic was created with this id.
         3 TopicCreated { topic_id: u64 }
         /// The partition's state after the ISR change.
@@ -109,8 +109,8 @@ coded! {
 }
 
 /// Whether `id` is a valid host id.
-pub(super) fn is_valid_host_id(id: i32) -> bool {
-    (1..=MAX_HOSTS as i32).contains(&id)
+pub(super) fn is_valid_broker_id(id: i32) -> bool {
+    (1..=MAX_BROKERS as i32).contains(&id)
 }
 
 impl MetadataCommand {
@@ -125,13 +125,13 @@ impl MetadataCommand {
             MetadataCommand::RegisterBroker { broker, .. }
             | MetadataCommand::FenceBroker { broker, .. }
             | MetadataCommand::UnfenceBroker { broker, .. }
-            | MetadataCommand::AllocateProducerIds { broker, .. } => is_valid_host_id(*broker),
+            | MetadataCommand::AllocateProducerIds { broker, .. } => is_valid_broker_id(*broker),
             MetadataCommand::CreateTopic { name, .. }
             | MetadataCommand::CreateTopicV2 { name, .. } => name.len() <= MAX_TOPIC_NAME_LEN,
             MetadataCommand::AlterIsr { broker, isr, .. } => {
-                is_valid_host_id(*broker)
-                    && isr.len() <= MAX_HOSTS
-                    && isr.iter().all(|id| is_valid_host_id(*id))
+                is_valid_broker_id(*broker)
+                    && isr.len() <= MAX_BROKERS
+                    && isr.iter().all(|id| is_valid_broker_id(*id))
             }
             MetadataCommand::RaiseWatermarks { watermarks: ends } => {
                 ends.len() <= MAX_WATERMARKS_PER_COMMAND
@@ -153,7 +153,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::Index;
 
-    fn retention_settings() -> TopicOverrides {
+    fn sample_retention_overrides() -> TopicOverrides {
         let mut settings = TopicOverrides::default();
         settings.apply(&[(4, true, u64::MAX)]);
         settings
@@ -161,7 +161,7 @@ mod tests {
 
     /// One command of each kind, with the encoding that released versions wrote.
     fn golden_commands() -> Vec<(MetadataCommand, Vec<u8>)> {
-        let election = ElectionPolicy::Unclean;
+        let election_policy = ElectionPolicy::Unclean;
         let epoch = 1 << 40;
         let isr = vec![64, 2];
         let keep_leader_epochs = false;
@@ -178,13 +178,13 @@ mod tests {
         let broker = 3;
         vec![
             (
-                MetadataCommand::RegisterBroker { broker, incarnation, election, keep_leader_epochs, disk_empty },
+                MetadataCommand::RegisterBroker { broker, incarnation, election_policy, keep_leader_epochs, disk_empty },
                 [&[1, 3, 0, 0, 0, 8][..], &[0; 14], &[7, 1, 0, 1]].concat(),
             ),
-            (MetadataCommand::FenceBroker { broker, broker_epoch: epoch, election }, [&[2][..], &fenced].concat()),
-            (MetadataCommand::UnfenceBroker { broker, broker_epoch: epoch, election }, [&[3][..], &fenced].concat()),
+            (MetadataCommand::FenceBroker { broker, broker_epoch: epoch, election_policy }, [&[2][..], &fenced].concat()),
+            (MetadataCommand::UnfenceBroker { broker, broker_epoch: epoch, election_policy }, [&[3][..], &fenced].concat()),
             (
-                MetadataCommand::CreateTopic { placement_host_count: 4, partitions: 258, replication: 3, name: "a.b".into() },
+                MetadataCommand::CreateTopic { placement_host_count: 4, partition_count: 258, replication_factor: 3, name: "a.b".into() },
                 b"\x04\x04\x02\x01\0\0\x03a.b".to_vec(),
             ),
             (
@@ -217,9 +217,9 @@ mod tests {
             (
                 MetadataCommand::CreateTopicV2 {
                     placement_host_count: 4,
-                    partitions: 258,
-                    replication: 3,
-                    settings: retention_settings(),
+                    partition_count: 258,
+                    replication_factor: 3,
+                    settings: sample_retention_overrides(),
                     name: "a.b".into(),
                 },
                 b"\x0a\x04\x02\x01\0\0\x03\x01\x04\xff\xff\xff\xff\xff\xff\xff\xffa.b".to_vec(),
@@ -241,7 +241,7 @@ mod tests {
         let partition_epoch = 4;
         [
             (CommandResult::Done { changed: true }, b"\x01\x01"),
-            (CommandResult::Registered { broker_epoch: 258 }, b"\x02\x02\x01\0\0\0\0\0\0"),
+            (CommandResult::BrokerRegistered { broker_epoch: 258 }, b"\x02\x02\x01\0\0\0\0\0\0"),
             (
                 CommandResult::TopicCreated { topic_id: u64::MAX },
                 b"\x03\xff\xff\xff\xff\xff\xff\xff\xff",
@@ -302,8 +302,8 @@ mod tests {
         let name = "x".repeat(MAX_TOPIC_NAME_LEN + 1).into();
         let long = MetadataCommand::CreateTopic {
             placement_host_count: 3,
-            partitions: 1,
-            replication: 1,
+            partition_count: 1,
+            replication_factor: 1,
             name,
         };
         let many = MetadataCommand::RaiseWatermarks {
@@ -312,7 +312,7 @@ mod tests {
         let bad_broker = MetadataCommand::FenceBroker {
             broker: 65,
             broker_epoch: 1,
-            election: ElectionPolicy::Clean,
+            election_policy: ElectionPolicy::Clean,
         };
         let changes = vec![(1, false, 0); settings::MAX_SETTING_CHANGES + 1];
         let too_many_changes = MetadataCommand::ConfigureTopic { topic_id: 1, changes };

@@ -36,12 +36,12 @@ use super::settings::{
 };
 
 /// Kafka's resource types.
-const RESOURCE_TOPIC: i8 = 2;
-const RESOURCE_BROKER: i8 = 4;
+const RESOURCE_TYPE_TOPIC: i8 = 2;
+const RESOURCE_TYPE_BROKER: i8 = 4;
 /// Kafka's config sources: a topic override, the broker's configuration, or the default.
-const SOURCE_TOPIC: i8 = 1;
-const SOURCE_BROKER: i8 = 4;
-const SOURCE_DEFAULT: i8 = 5;
+const CONFIG_SOURCE_TOPIC: i8 = 1;
+const CONFIG_SOURCE_BROKER: i8 = 4;
+const CONFIG_SOURCE_DEFAULT: i8 = 5;
 /// The operations of IncrementalAlterConfigs.
 const CONFIG_OP_SET: i8 = 0;
 const CONFIG_OP_DELETE: i8 = 1;
@@ -123,7 +123,7 @@ impl ControlPlane {
 
     fn config_entries(&self, resource_type: i8, name: &str) -> Result<Vec<Entry>, ConfigError> {
         match resource_type {
-            RESOURCE_TOPIC => {
+            RESOURCE_TYPE_TOPIC => {
                 let topic =
                     self.metadata.with_applied_image(|image| image.topics.get(name).cloned());
                 Ok(self.topic_config_entries(
@@ -131,11 +131,11 @@ impl ControlPlane {
                 ))
             }
             // An empty name selects the cluster-wide dynamic settings, and there are none.
-            RESOURCE_BROKER if name.is_empty() => Ok(Vec::new()),
-            RESOURCE_BROKER if name == self.broker_id.to_string() => {
+            RESOURCE_TYPE_BROKER if name.is_empty() => Ok(Vec::new()),
+            RESOURCE_TYPE_BROKER if name == self.broker_id.to_string() => {
                 Ok(self.broker_config_entries())
             }
-            RESOURCE_BROKER => Err(config_error(
+            RESOURCE_TYPE_BROKER => Err(config_error(
                 ResponseError::InvalidRequest,
                 format!(
                     "this is broker {}, which describes only its own settings; send the request \
@@ -158,13 +158,14 @@ impl ControlPlane {
             let mut sources = Vec::new();
             sources.extend(
                 spec.override_in(settings)
-                    .map(|value| (SOURCE_TOPIC, spec.name, value.to_string())),
+                    .map(|value| (CONFIG_SOURCE_TOPIC, spec.name, value.to_string())),
             );
             sources.extend(
-                (configured != default)
-                    .then(|| (SOURCE_BROKER, spec.broker_setting_name, configured.to_string())),
+                (configured != default).then(|| {
+                    (CONFIG_SOURCE_BROKER, spec.broker_setting_name, configured.to_string())
+                }),
             );
-            sources.push((SOURCE_DEFAULT, spec.broker_setting_name, default.to_string()));
+            sources.push((CONFIG_SOURCE_DEFAULT, spec.broker_setting_name, default.to_string()));
             let doc = Some(StrBytes::from_static_str(spec.doc));
             build_config_entry(spec.name, ConfigType::integer_for_max(spec.max), sources)
                 .with_documentation(doc)
@@ -172,7 +173,7 @@ impl ControlPlane {
         let fixed = FIXED_TOPIC_SETTINGS.iter().map(|fixed| {
             let config_type = if fixed.is_list { ConfigType::List } else { ConfigType::String };
             let sources =
-                vec![(SOURCE_DEFAULT, fixed.name, (fixed.value)(&self.config).to_string())];
+                vec![(CONFIG_SOURCE_DEFAULT, fixed.name, (fixed.value)(&self.config).to_string())];
             let doc = Some(StrBytes::from_static_str(fixed.doc));
             build_config_entry(fixed.name, config_type, sources)
                 .with_read_only(true)
@@ -184,18 +185,21 @@ impl ControlPlane {
     }
 
     fn broker_config_entries(&self) -> Vec<Entry> {
-        let setting = broker_settings::reported_settings(&self.config).into_iter().map(|setting| {
-            let mut sources = vec![(SOURCE_DEFAULT, setting.name, setting.default.clone())];
-            if setting.value != setting.default {
-                sources.insert(0, (SOURCE_BROKER, setting.name, setting.value));
-            }
-            let doc = Some(StrBytes::from_static_str(setting.doc));
-            build_config_entry(setting.name, setting.config_type, sources).with_documentation(doc)
-        });
+        let setting =
+            broker_settings::described_settings(&self.config).into_iter().map(|setting| {
+                let mut sources =
+                    vec![(CONFIG_SOURCE_DEFAULT, setting.name, setting.default.clone())];
+                if setting.value != setting.default {
+                    sources.insert(0, (CONFIG_SOURCE_BROKER, setting.name, setting.value));
+                }
+                let doc = Some(StrBytes::from_static_str(setting.doc));
+                build_config_entry(setting.name, setting.config_type, sources)
+                    .with_documentation(doc)
+            });
         let id = build_config_entry(
             "broker.id",
             ConfigType::Int,
-            vec![(SOURCE_BROKER, "broker.id", self.broker_id.to_string())],
+            vec![(CONFIG_SOURCE_BROKER, "broker.id", self.broker_id.to_string())],
         );
         std::iter::once(id).chain(setting).map(|entry| entry.with_read_only(true)).collect()
     }
@@ -330,9 +334,9 @@ impl ControlPlane {
         &self,
         resource: &AlterConfigsResource,
     ) -> Result<Vec<settings::SettingChange>, ConfigError> {
-        if resource.resource_type != RESOURCE_TOPIC {
+        if resource.resource_type != RESOURCE_TYPE_TOPIC {
             let why = match resource.resource_type {
-                RESOURCE_BROKER => {
+                RESOURCE_TYPE_BROKER => {
                     "broker settings cannot be changed at runtime; edit the broker's \
                      configuration and restart it"
                 }
@@ -359,7 +363,7 @@ impl ControlPlane {
                     return Err(config_error(ResponseError::InvalidRequest, why));
                 }
             };
-            let change = settings::parse_setting_change(name, op, &self.config);
+            let change = settings::config_op_to_change(name, op, &self.config);
             changes.extend(change.map_err(|why| config_error(ResponseError::InvalidConfig, why))?);
         }
         Ok(changes)

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::command::{MAX_HOSTS, MAX_V1_PARTITIONS, is_valid_host_id};
+use super::command::{MAX_BROKERS, MAX_V1_PARTITIONS, is_valid_broker_id};
 use super::image::{BrokerRegistration, MetadataImage, PartitionState, TopicImage};
 use super::settings::TopicOverrides;
 use super::topics::{MAX_CLUSTER_PARTITIONS, MAX_TOPIC_PARTITIONS, is_valid_topic_name};
@@ -101,7 +101,7 @@ pub(crate) fn encode_snapshot(image: &MetadataImage, groups: Option<Vec<u8>>) ->
 pub(crate) fn estimate_snapshot_size(image: &MetadataImage) -> u64 {
     let brokers = image.brokers.len() as u64;
     let topics = image.topics.len() as u64;
-    25 + brokers * 37 + topics * 40 + u64::from(image.partition_count()) * 50
+    25 + brokers * 37 + topics * 40 + u64::from(image.total_partition_count()) * 50
 }
 
 /// Decodes the image and the consumer groups. Returns `None` if the bytes are invalid or in an
@@ -120,7 +120,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Option<(MetadataImage, GroupStore
     let mut last = 0;
     for _ in 0..brokers {
         let (id, epoch, fenced, incarnation, last_change_index) = BinaryCodec::decode_from(from)?;
-        if id <= last || !is_valid_host_id(id) {
+        if id <= last || !is_valid_broker_id(id) {
             return None;
         }
         image.set_broker(id, BrokerRegistration { epoch, fenced, incarnation, last_change_index });
@@ -133,7 +133,7 @@ pub(crate) fn decode_snapshot(bytes: &[u8]) -> Option<(MetadataImage, GroupStore
             return None;
         }
         image.add_topic(name, topic);
-        if image.partition_count() > MAX_CLUSTER_PARTITIONS {
+        if image.total_partition_count() > MAX_CLUSTER_PARTITIONS {
             return None;
         }
     }
@@ -188,13 +188,13 @@ fn decode_partition(from: &mut &[u8], format: u8) -> Option<PartitionState> {
 /// Decodes a list of at least `min` distinct host ids.
 fn decode_host_ids(from: &mut &[u8], min: usize) -> Option<Vec<i32>> {
     let count = usize::from(u8::decode_from(from)?);
-    if !(min..=MAX_HOSTS).contains(&count) {
+    if !(min..=MAX_BROKERS).contains(&count) {
         return None;
     }
     let mut hosts = Vec::with_capacity(count);
     for _ in 0..count {
         hosts.push(
-            i32::decode_from(from).filter(|id| is_valid_host_id(*id) && !hosts.contains(id))?,
+            i32::decode_from(from).filter(|id| is_valid_broker_id(*id) && !hosts.contains(id))?,
         );
     }
     Some(hosts)

@@ -18,7 +18,7 @@ use crate::groups::store::GroupStore;
 use crate::rules::InjectedBugs;
 
 /// The maximum interval between updates of the idle time of empty groups.
-const MAX_IDLE_UPDATE_INTERVAL: Duration = Duration::from_secs(600);
+const GROUP_AGING_INTERVAL_MAX: Duration = Duration::from_secs(600);
 
 /// A handle to the group store. Clones share the same store.
 #[derive(Clone, Default)]
@@ -105,7 +105,7 @@ impl ControlPlane {
     pub(super) async fn age_empty_groups(&self, age: &mut GroupIdleTimer) {
         let retention = self.config.offsets_retention;
         let has_empty_groups = self.group_store.with(GroupStore::has_empty_groups);
-        let step = (retention / 100).min(MAX_IDLE_UPDATE_INTERVAL);
+        let step = (retention / 100).min(GROUP_AGING_INTERVAL_MAX);
         if let Some(elapsed) = age.take_elapsed(self.host.now(), has_empty_groups, step) {
             let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
             // Errors are ignored: the next controller continues from the idle times in the log.

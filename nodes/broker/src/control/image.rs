@@ -99,17 +99,17 @@ pub(crate) struct MetadataImage {
     pub(crate) strict_min_isr: u8,
     topic_names_by_id: BTreeMap<u64, Arc<str>>,
     /// The total number of partitions across all topics.
-    partition_count: u32,
+    total_partition_count: u32,
     hash: u64,
 }
 
 /// The effect of a log entry on the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ImageChange {
-    Nothing,
+    Unchanged,
     /// Only watermarks changed, so waiters are not woken.
     WatermarksOnly,
-    Structure,
+    Metadata,
 }
 
 pub(super) fn rejected_result(error: ResponseError) -> CommandResult {
@@ -240,8 +240,8 @@ impl MetadataImage {
     }
 
     /// The total number of partitions across all topics.
-    pub(crate) fn partition_count(&self) -> u32 {
-        self.partition_count
+    pub(crate) fn total_partition_count(&self) -> u32 {
+        self.total_partition_count
     }
 
     pub(super) fn set_broker(&mut self, id: i32, broker: BrokerRegistration) {
@@ -254,7 +254,7 @@ impl MetadataImage {
     pub(super) fn add_topic(&mut self, name: Arc<str>, topic: impl Into<Arc<TopicImage>>) {
         let topic = topic.into();
         self.hash = self.hash.wrapping_add(topic.hash(&name));
-        self.partition_count += topic.partitions.len() as u32;
+        self.total_partition_count += topic.partitions.len() as u32;
         self.topic_names_by_id.insert(topic.id, name.clone());
         self.topics.insert(name, topic);
     }
@@ -269,7 +269,7 @@ impl MetadataImage {
         let unknown = || rejected_result(ResponseError::UnknownTopicOrPartition);
         let (name, topic) = removed.ok_or_else(unknown)?;
         self.hash = self.hash.wrapping_sub(topic.hash(&name));
-        self.partition_count -= topic.partitions.len() as u32;
+        self.total_partition_count -= topic.partitions.len() as u32;
         Ok((name, topic))
     }
 
@@ -328,7 +328,7 @@ impl MetadataImage {
             MetadataCommand::RegisterBroker {
                 broker,
                 incarnation,
-                election,
+                election_policy: election,
                 keep_leader_epochs: keep_epoch,
                 disk_empty,
             } => Ok(self.register_broker(
@@ -337,19 +337,25 @@ impl MetadataImage {
                 *election,
                 (*keep_epoch, *disk_empty),
             )),
-            MetadataCommand::FenceBroker { broker, broker_epoch: epoch, election } => {
-                self.fence_broker(index, (*broker, *epoch), *election)
-            }
-            MetadataCommand::UnfenceBroker { broker, broker_epoch: epoch, election } => {
-                self.unfence_broker(index, (*broker, *epoch), *election)
-            }
-            MetadataCommand::CreateTopic { partitions, .. } if *partitions > MAX_V1_PARTITIONS => {
+            MetadataCommand::FenceBroker {
+                broker,
+                broker_epoch: epoch,
+                election_policy: election,
+            } => self.fence_broker(index, (*broker, *epoch), *election),
+            MetadataCommand::UnfenceBroker {
+                broker,
+                broker_epoch: epoch,
+                election_policy: election,
+            } => self.unfence_broker(index, (*broker, *epoch), *election),
+            MetadataCommand::CreateTopic { partition_count: partitions, .. }
+                if *partitions > MAX_V1_PARTITIONS =>
+            {
                 Err(rejected_result(ResponseError::InvalidPartitions))
             }
             MetadataCommand::CreateTopic {
                 placement_host_count: hosts,
-                partitions,
-                replication,
+                partition_count: partitions,
+                replication_factor: replication,
                 name,
             } => {
                 let settings = TopicOverrides::default();
@@ -357,8 +363,8 @@ impl MetadataImage {
             }
             MetadataCommand::CreateTopicV2 {
                 placement_host_count: hosts,
-                partitions,
-                replication,
+                partition_count: partitions,
+                replication_factor: replication,
                 settings,
                 name,
             } => self.create_topic(
@@ -401,7 +407,7 @@ impl MetadataImage {
                 restart_from_zero: afresh,
             } => {
                 let outcome = self.allocate_producer_ids((*broker, *epoch), *count, *afresh);
-                return (outcome.unwrap_or_else(|rejection| rejection), ImageChange::Nothing);
+                return (outcome.unwrap_or_else(|rejection| rejection), ImageChange::Unchanged);
             }
         };
         let outcome = outcome.unwrap_or_else(|rejection| rejection);
@@ -409,12 +415,12 @@ impl MetadataImage {
             CommandResult::Rejected { error_code: code }
                 if code == ResponseError::IneligibleReplica.code() =>
             {
-                ImageChange::Structure
+                ImageChange::Metadata
             }
             CommandResult::Done { changed: false } | CommandResult::Rejected { .. } => {
-                ImageChange::Nothing
+                ImageChange::Unchanged
             }
-            _ => ImageChange::Structure,
+            _ => ImageChange::Metadata,
         };
         (outcome, change)
     }
@@ -430,7 +436,7 @@ impl MetadataImage {
         (keep_epoch, disk_empty): (bool, bool),
     ) -> CommandResult {
         if let Some(registered) = self.brokers.get(&id).filter(|b| b.incarnation == incarnation) {
-            return CommandResult::Registered { broker_epoch: registered.epoch };
+            return CommandResult::BrokerRegistered { broker_epoch: registered.epoch };
         }
         let epoch = index as i64;
         self.set_broker(
@@ -459,11 +465,15 @@ impl MetadataImage {
             }
             (new != *state).then_some(new)
         });
-        CommandResult::Registered { broker_epoch: epoch }
+        CommandResult::BrokerRegistered { broker_epoch: epoch }
     }
 
     /// Returns the broker's registration, or an error if `epoch` is not its current broker epoch.
-    fn registered_broker(&self, id: i32, epoch: i64) -> Result<&BrokerRegistration, CommandResult> {
+    fn registration_at_epoch(
+        &self,
+        id: i32,
+        epoch: i64,
+    ) -> Result<&BrokerRegistration, CommandResult> {
         let registered = self.brokers.get(&id).filter(|broker| broker.epoch == epoch);
         registered.ok_or_else(|| rejected_result(ResponseError::StaleBrokerEpoch))
     }
@@ -476,7 +486,7 @@ impl MetadataImage {
         (id, epoch): (i32, i64),
         fenced: bool,
     ) -> Result<(), CommandResult> {
-        let registered = self.registered_broker(id, epoch)?;
+        let registered = self.registration_at_epoch(id, epoch)?;
         if registered.fenced == fenced {
             return Err(CommandResult::Done { changed: false });
         }
@@ -544,7 +554,7 @@ impl MetadataImage {
         else {
             return Err(rejected_result(ResponseError::InvalidRequest));
         };
-        self.registered_broker(*broker, *broker_epoch)?;
+        self.registration_at_epoch(*broker, *broker_epoch)?;
         let name = self.topic_names_by_id.get(topic_id).cloned();
         let name = name.ok_or_else(|| rejected_result(ResponseError::UnknownTopicId))?;
         let unknown = || rejected_result(ResponseError::UnknownTopicOrPartition);
@@ -602,7 +612,7 @@ impl MetadataImage {
                 changed = true;
             }
         }
-        let change = if changed { ImageChange::WatermarksOnly } else { ImageChange::Nothing };
+        let change = if changed { ImageChange::WatermarksOnly } else { ImageChange::Unchanged };
         (CommandResult::Done { changed }, change)
     }
 
@@ -612,7 +622,7 @@ impl MetadataImage {
         count: u32,
         from_zero: bool,
     ) -> Result<CommandResult, CommandResult> {
-        self.registered_broker(id, epoch)?;
+        self.registration_at_epoch(id, epoch)?;
         let first_id = if from_zero { 0 } else { self.next_producer_id };
         let next = first_id.checked_add(i64::from(count));
         self.next_producer_id =

@@ -16,16 +16,17 @@ const HOST_COUNT: i32 = 4;
 const TOPIC_NAMES: [&str; 3] = ["a", "b", "c.d-e_F"];
 
 /// Random bytes that select a command and its arguments.
-type CommandEntropy = [u8; 10];
+type CommandChoices = [u8; 10];
 
 /// Builds a command whose ids and epochs are likely to be valid for `image`.
-fn command_from_entropy(image: &MetadataImage, step: &CommandEntropy) -> MetadataCommand {
+fn command_from_choices(image: &MetadataImage, step: &CommandChoices) -> MetadataCommand {
     let [kind, broker, name, partition, election, number, extra @ ..] = *step;
     let broker = i32::from(broker) % HOST_COUNT + 1;
     let name = TOPIC_NAMES[usize::from(name) % 3];
     let partition = u32::from(partition) % 4;
     let topic_id = image.topics.get(name).map_or(0, |topic| topic.id);
-    let election = if election % 5 > 0 { ElectionPolicy::Clean } else { ElectionPolicy::Unclean };
+    let election_policy =
+        if election % 5 > 0 { ElectionPolicy::Clean } else { ElectionPolicy::Unclean };
     let one_in = |chance: u8, number: u8| number.is_multiple_of(chance);
     let epoch_of =
         |broker: i32| image.brokers.get(&broker).map_or(1, |registered| registered.epoch);
@@ -37,21 +38,21 @@ fn command_from_entropy(image: &MetadataImage, step: &CommandEntropy) -> Metadat
             MetadataCommand::RegisterBroker {
                 broker,
                 incarnation,
-                election,
+                election_policy,
                 keep_leader_epochs: false,
                 disk_empty,
             }
         }
-        3..7 => MetadataCommand::FenceBroker { broker, broker_epoch, election },
-        7..11 => MetadataCommand::UnfenceBroker { broker, broker_epoch, election },
+        3..7 => MetadataCommand::FenceBroker { broker, broker_epoch, election_policy },
+        7..11 => MetadataCommand::UnfenceBroker { broker, broker_epoch, election_policy },
         11..13 => {
             let placement_host_count = HOST_COUNT as u8;
-            let replication = number % 6;
+            let replication_factor = number % 6;
             let name = name.into();
             MetadataCommand::CreateTopic {
                 placement_host_count,
-                partitions: u32::from(extra[0] % 5),
-                replication,
+                partition_count: u32::from(extra[0] % 5),
+                replication_factor,
                 name,
             }
         }
@@ -86,13 +87,13 @@ fn command_from_entropy(image: &MetadataImage, step: &CommandEntropy) -> Metadat
             let mut settings = TopicOverrides::default();
             settings.apply(&[(extra[1] % 3, true, u64::from(extra[2]))]);
             let placement_host_count = HOST_COUNT as u8;
-            let replication = number % 6;
+            let replication_factor = number % 6;
             let name = name.into();
-            let partitions = u32::from(extra[0] % 5);
+            let partition_count = u32::from(extra[0] % 5);
             MetadataCommand::CreateTopicV2 {
                 placement_host_count,
-                partitions,
-                replication,
+                partition_count,
+                replication_factor,
                 settings,
                 name,
             }
@@ -144,9 +145,9 @@ fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: 
         );
         let clean = matches!(
             command,
-            MetadataCommand::RegisterBroker { election: ElectionPolicy::Clean, .. }
-                | MetadataCommand::FenceBroker { election: ElectionPolicy::Clean, .. }
-                | MetadataCommand::UnfenceBroker { election: ElectionPolicy::Clean, .. }
+            MetadataCommand::RegisterBroker { election_policy: ElectionPolicy::Clean, .. }
+                | MetadataCommand::FenceBroker { election_policy: ElectionPolicy::Clean, .. }
+                | MetadataCommand::UnfenceBroker { election_policy: ElectionPolicy::Clean, .. }
         );
         assert!(!clean || !new.elected_unclean, "{old:?} {new:?} {command:?}");
     }
@@ -155,7 +156,7 @@ fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: 
 proptest! {
     #[test]
     fn image_keeps_invariants_and_replays_deterministically(
-        steps in prop::collection::vec(any::<CommandEntropy>(), 0..120), snapshot_at in 0usize..120,
+        steps in prop::collection::vec(any::<CommandChoices>(), 0..120), snapshot_at in 0usize..120,
     ) {
         let mut image = MetadataImage::default();
         let mut allocated = Vec::new();
@@ -166,7 +167,7 @@ proptest! {
                 snapshot = Some(encoding::encode_snapshot(&image, None));
             }
             let index = number as u64 + 1;
-            let command = command_from_entropy(&image, step);
+            let command = command_from_choices(&image, step);
             let before = image.clone();
             let (outcome, _) = image.apply(index, &command);
             assert_invariants(&image);
@@ -183,7 +184,7 @@ proptest! {
                 }
             }
             let count = image.topics.values().map(|topic| topic.partitions.len() as u32).sum();
-            prop_assert_eq!(image.partition_count(), count);
+            prop_assert_eq!(image.total_partition_count(), count);
             let ineligible = ResponseError::IneligibleReplica.code();
             if matches!(outcome, CommandResult::Rejected { error_code } if error_code != ineligible) {
                 let mut same = before;
@@ -212,12 +213,12 @@ proptest! {
 
     #[test]
     fn corrupt_snapshot_is_rejected_or_round_trips(
-        steps in prop::collection::vec(any::<CommandEntropy>(), 0..60),
+        steps in prop::collection::vec(any::<CommandChoices>(), 0..60),
         at in any::<prop::sample::Index>(), flip in 1u8..=255,
     ) {
         let mut image = MetadataImage::default();
         for (number, step) in steps.iter().enumerate() {
-            let command = command_from_entropy(&image, step);
+            let command = command_from_choices(&image, step);
             image.apply(number as u64 + 1, &command);
         }
         let mut bytes = encoding::encode_snapshot(&image, None).to_vec();
@@ -242,8 +243,8 @@ pub(super) fn three_broker_image() -> MetadataImage {
     let name: Arc<str> = "t".into();
     let create = MetadataCommand::CreateTopic {
         placement_host_count: 3,
-        partitions: 1,
-        replication: 3,
+        partition_count: 1,
+        replication_factor: 3,
         name,
     };
     assert_eq!(image.apply(4, &create).0, CommandResult::TopicCreated { topic_id: 4 });
@@ -253,12 +254,12 @@ pub(super) fn three_broker_image() -> MetadataImage {
 pub(super) fn register_command(
     broker: i32,
     incarnation: u128,
-    election: ElectionPolicy,
+    election_policy: ElectionPolicy,
 ) -> MetadataCommand {
     MetadataCommand::RegisterBroker {
         broker,
         incarnation,
-        election,
+        election_policy,
         keep_leader_epochs: false,
         disk_empty: false,
     }
@@ -266,18 +267,18 @@ pub(super) fn register_command(
 
 /// Like `register_command`, but for a broker whose disk was wiped.
 fn register_wiped_command(broker: i32, incarnation: u128) -> MetadataCommand {
-    let election = ElectionPolicy::Clean;
+    let election_policy = ElectionPolicy::Clean;
     MetadataCommand::RegisterBroker {
         broker,
         incarnation,
-        election,
+        election_policy,
         keep_leader_epochs: false,
         disk_empty: true,
     }
 }
 
-fn fence_command(broker: i32, election: ElectionPolicy) -> MetadataCommand {
-    MetadataCommand::FenceBroker { broker, broker_epoch: i64::from(broker), election }
+fn fence_command(broker: i32, election_policy: ElectionPolicy) -> MetadataCommand {
+    MetadataCommand::FenceBroker { broker, broker_epoch: i64::from(broker), election_policy }
 }
 
 fn partition_summary(image: &MetadataImage) -> (i32, i32, Vec<i32>, bool) {
@@ -326,11 +327,11 @@ fn recreated_topic_gets_new_id_and_leader_epoch() {
         CommandResult::Done { changed: true }
     );
     assert_eq!(image.apply(7, &MetadataCommand::DeleteTopic { topic_id: 4 }).0, unknown_topic);
-    assert!(image.topics.is_empty() && image.partition_count() == 0);
+    assert!(image.topics.is_empty() && image.total_partition_count() == 0);
     let create = MetadataCommand::CreateTopic {
         placement_host_count: 3,
-        partitions: 1,
-        replication: 3,
+        partition_count: 1,
+        replication_factor: 3,
         name: "t".into(),
     };
     assert_eq!(image.apply(8, &create).0, CommandResult::TopicCreated { topic_id: 8 });
@@ -395,10 +396,10 @@ fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
         (-1, 2, vec![2], false),
         "the last ISR member stays in the ISR"
     );
-    let unfence = |broker: i32, election| MetadataCommand::UnfenceBroker {
+    let unfence = |broker: i32, election_policy| MetadataCommand::UnfenceBroker {
         broker,
         broker_epoch: i64::from(broker),
-        election,
+        election_policy,
     };
     let mut unclean = image.clone();
     image.apply(8, &unfence(1, ElectionPolicy::Clean));
@@ -417,7 +418,7 @@ fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
 fn restarted_leader_gets_new_epoch_or_is_replaced() {
     let mut image = three_broker_image();
     let (answer, _) = image.apply(5, &register_command(1, 9, ElectionPolicy::Clean));
-    assert_eq!(answer, CommandResult::Registered { broker_epoch: 5 });
+    assert_eq!(answer, CommandResult::BrokerRegistered { broker_epoch: 5 });
     assert_eq!(partition_summary(&image), (2, 1, vec![1, 2, 3], false));
     let mut same = image.clone();
     same.applied_index = 6;
@@ -433,17 +434,17 @@ fn restarted_leader_gets_new_epoch_or_is_replaced() {
         &MetadataCommand::FenceBroker {
             broker: 1,
             broker_epoch: 5,
-            election: ElectionPolicy::Clean,
+            election_policy: ElectionPolicy::Clean,
         },
     );
     image.apply(9, &register_command(2, 10, ElectionPolicy::Clean));
     assert_eq!(partition_summary(&image), (2, 2, vec![2], false), "no other replica can lead");
     let incarnation = 11;
-    let election = ElectionPolicy::Clean;
+    let election_policy = ElectionPolicy::Clean;
     let keep_epoch = MetadataCommand::RegisterBroker {
         broker: 2,
         incarnation,
-        election,
+        election_policy,
         keep_leader_epochs: true,
         disk_empty: false,
     };
@@ -550,14 +551,14 @@ fn isr_change_requires_current_epochs() {
 #[test]
 fn topics_are_validated_and_placed_round_robin() {
     let mut image = three_broker_image();
-    let mut create = |index: u64, name: &str, partitions, replication| {
+    let mut create = |index: u64, name: &str, partition_count, replication_factor| {
         let name: Arc<str> = name.into();
         let (answer, _) = image.apply(
             index,
             &MetadataCommand::CreateTopic {
                 placement_host_count: 3,
-                partitions,
-                replication,
+                partition_count,
+                replication_factor,
                 name,
             },
         );
@@ -586,8 +587,8 @@ fn topics_are_validated_and_placed_round_robin() {
         create(10 + number, &format!("n{number}"), 64, 1);
     }
     let (_, full) = create(200, "rest", 75, 1);
-    assert_eq!(full.partition_count(), 5 + 155 * 64);
-    assert_eq!(create(201, "x", 64, 1).1.partition_count(), 5 + 155 * 64 + 64);
+    assert_eq!(full.total_partition_count(), 5 + 155 * 64);
+    assert_eq!(create(201, "x", 64, 1).1.total_partition_count(), 5 + 155 * 64 + 64);
     assert_eq!(
         create(202, "y", 64, 1).0,
         rejected_result(ResponseError::InvalidPartitions),
@@ -601,8 +602,8 @@ fn offline_broker_gets_a_replica_but_is_not_in_isr() {
     let name: Arc<str> = "t".into();
     let create = MetadataCommand::CreateTopic {
         placement_host_count: 3,
-        partitions: 3,
-        replication: 3,
+        partition_count: 3,
+        replication_factor: 3,
         name,
     };
     let no_leader = rejected_result(ResponseError::LeaderNotAvailable);

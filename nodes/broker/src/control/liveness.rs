@@ -74,7 +74,7 @@ impl BrokerSessions {
 }
 
 /// Fences brokers with expired sessions and ages empty groups, until the broker exits.
-pub(super) async fn run_liveness_checks(control: ControlPlane) {
+pub(super) async fn run_session_expiry_task(control: ControlPlane) {
     let session = control.config.session_timeout;
     let interval = (session / CHECKS_PER_SESSION_TIMEOUT).max(Duration::from_millis(1));
     let mut age = GroupIdleTimer::default();
@@ -104,16 +104,17 @@ impl ControlPlane {
     /// Fences a broker. The event is emitted first, because the proposal's outcome may never be
     /// known.
     pub(super) async fn fence_broker(&self, broker: i32, broker_epoch: i64) -> CommandResult {
-        let election = self.election_policy();
+        let election_policy = self.election_policy();
         self.host.emit(BrokerEvent::Fenced { broker });
-        self.propose(&MetadataCommand::FenceBroker { broker, broker_epoch, election }).await
+        self.propose(&MetadataCommand::FenceBroker { broker, broker_epoch, election_policy }).await
     }
 
     /// Unfences a broker.
     pub(super) async fn unfence_broker(&self, broker: i32, broker_epoch: i64) -> CommandResult {
-        let election = self.election_policy();
-        let outcome =
-            self.propose(&MetadataCommand::UnfenceBroker { broker, broker_epoch, election }).await;
+        let election_policy = self.election_policy();
+        let outcome = self
+            .propose(&MetadataCommand::UnfenceBroker { broker, broker_epoch, election_policy })
+            .await;
         if outcome == (CommandResult::Done { changed: true }) {
             self.host.emit(BrokerEvent::Unfenced { broker });
         }
@@ -127,7 +128,7 @@ mod tests {
     use crate::control::command::ElectionPolicy;
     use crate::control::image_tests::three_broker_image;
 
-    const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
+    const BROKER_SESSION_TIMEOUT: Duration = Duration::from_secs(9);
     const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
     fn time_at_secs(seconds: u64) -> Mono {
@@ -136,7 +137,7 @@ mod tests {
 
     /// Runs one check per second from `from` to `end_second`, with only n1 sending heartbeats.
     /// Returns the second and broker id of each expiry.
-    fn collect_expiries(
+    fn run_session_expiry_checks(
         sessions: &mut BrokerSessions,
         image: &MetadataImage,
         from: u64,
@@ -145,8 +146,12 @@ mod tests {
         let mut expired = Vec::new();
         for second in from..=end_second {
             sessions.record_heartbeat(1, time_at_secs(second));
-            let found =
-                sessions.find_expired(time_at_secs(second), image, SESSION_TIMEOUT, CHECK_INTERVAL);
+            let found = sessions.find_expired(
+                time_at_secs(second),
+                image,
+                BROKER_SESSION_TIMEOUT,
+                CHECK_INTERVAL,
+            );
             expired.extend(found.into_iter().map(|(broker, _)| (second, broker)));
         }
         expired
@@ -157,23 +162,26 @@ mod tests {
         let mut sessions = BrokerSessions::default();
         let mut image = three_broker_image();
         sessions.set_is_controller(true);
-        assert_eq!(collect_expiries(&mut sessions, &image, 100, 108), []);
-        assert_eq!(collect_expiries(&mut sessions, &image, 109, 109), [(109, 2), (109, 3)]);
+        assert_eq!(run_session_expiry_checks(&mut sessions, &image, 100, 108), []);
+        assert_eq!(
+            run_session_expiry_checks(&mut sessions, &image, 109, 109),
+            [(109, 2), (109, 3)]
+        );
         let fence = MetadataCommand::FenceBroker {
             broker: 2,
             broker_epoch: 2,
-            election: ElectionPolicy::Clean,
+            election_policy: ElectionPolicy::Clean,
         };
         image.apply(9, &fence);
         assert_eq!(
-            collect_expiries(&mut sessions, &image, 110, 110),
+            run_session_expiry_checks(&mut sessions, &image, 110, 110),
             [(110, 3)],
             "n2 is already fenced"
         );
         sessions.set_is_controller(false);
         sessions.set_is_controller(true);
-        assert_eq!(collect_expiries(&mut sessions, &image, 111, 119), []);
-        assert_eq!(collect_expiries(&mut sessions, &image, 120, 120), [(120, 3)]);
+        assert_eq!(run_session_expiry_checks(&mut sessions, &image, 111, 119), []);
+        assert_eq!(run_session_expiry_checks(&mut sessions, &image, 120, 120), [(120, 3)]);
     }
 
     #[test]
@@ -181,8 +189,11 @@ mod tests {
         let mut sessions = BrokerSessions::default();
         let image = three_broker_image();
         sessions.set_is_controller(true);
-        assert_eq!(collect_expiries(&mut sessions, &image, 100, 105), []);
-        assert_eq!(collect_expiries(&mut sessions, &image, 120, 128), []);
-        assert_eq!(collect_expiries(&mut sessions, &image, 129, 129), [(129, 2), (129, 3)]);
+        assert_eq!(run_session_expiry_checks(&mut sessions, &image, 100, 105), []);
+        assert_eq!(run_session_expiry_checks(&mut sessions, &image, 120, 128), []);
+        assert_eq!(
+            run_session_expiry_checks(&mut sessions, &image, 129, 129),
+            [(129, 2), (129, 3)]
+        );
     }
 }

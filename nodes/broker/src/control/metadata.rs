@@ -34,7 +34,7 @@ struct MetadataCacheShared {
     state: Mutex<MetadataCacheState>,
     change_notify: Notify,
     /// This broker's id, if the partitions that it should follow are hidden from it.
-    hide_followed_for_broker: Option<i32>,
+    hide_follower_roles_of: Option<i32>,
 }
 
 #[derive(Default)]
@@ -44,17 +44,17 @@ struct MetadataCacheState {
     /// High watermarks that were set locally and are not in the log.
     local_watermarks: BTreeMap<PartitionId, i64>,
     /// The cached snapshot of the current image, built on first use.
-    snapshot: Option<Arc<MetadataImage>>,
+    cached_image: Option<Arc<MetadataImage>>,
     /// The cached snapshot with this broker's followed partitions hidden.
-    filtered_snapshot: Option<Arc<MetadataImage>>,
+    cached_filtered_image: Option<Arc<MetadataImage>>,
 }
 
 impl MetadataCacheState {
-    fn invalidate_snapshots(&mut self) {
-        (self.snapshot, self.filtered_snapshot) = (None, None);
+    fn drop_cached_snapshots(&mut self) {
+        (self.cached_image, self.cached_filtered_image) = (None, None);
     }
 
-    fn snapshot(&mut self) -> Arc<MetadataImage> {
+    fn cached_image(&mut self) -> Arc<MetadataImage> {
         let build = || {
             let mut image = self.applied_image.clone();
             self.local_watermarks
@@ -62,7 +62,7 @@ impl MetadataCacheState {
                 .for_each(|(place, end)| image.raise_watermark_locally(place, *end));
             Arc::new(image)
         };
-        self.snapshot.get_or_insert_with(build).clone()
+        self.cached_image.get_or_insert_with(build).clone()
     }
 }
 
@@ -73,7 +73,7 @@ impl MetadataCache {
         let shared = MetadataCacheShared {
             state: Mutex::default(),
             change_notify: Notify::new(),
-            hide_followed_for_broker: hide_followed_from,
+            hide_follower_roles_of: hide_followed_from,
         };
         MetadataCache { shared: Arc::new(shared) }
     }
@@ -82,17 +82,17 @@ impl MetadataCache {
     /// is off.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         let mut state = self.shared.state.lock();
-        let snapshot = state.snapshot();
-        let Some(me) = self.shared.hide_followed_for_broker else { return snapshot };
+        let snapshot = state.cached_image();
+        let Some(me) = self.shared.hide_follower_roles_of else { return snapshot };
         let filtered = state
-            .filtered_snapshot
-            .get_or_insert_with(|| Arc::new(hide_followed_partitions(&snapshot, me)));
+            .cached_filtered_image
+            .get_or_insert_with(|| Arc::new(clear_followed_leaders(&snapshot, me)));
         filtered.clone()
     }
 
     /// Returns an unfiltered snapshot of the metadata, for responses to clients.
-    pub(crate) fn unfiltered_image(&self) -> Arc<MetadataImage> {
-        self.shared.state.lock().snapshot()
+    pub(crate) fn image_for_clients(&self) -> Arc<MetadataImage> {
+        self.shared.state.lock().cached_image()
     }
 
     /// The version of the snapshot that `image` returns.
@@ -118,7 +118,7 @@ impl MetadataCache {
     pub(crate) async fn wait_for<T>(&self, f: impl Fn(&MetadataImage) -> Option<T>) -> T {
         loop {
             let seen = self.version();
-            if let Some(found) = f(&self.unfiltered_image()) {
+            if let Some(found) = f(&self.image_for_clients()) {
                 return found;
             }
             self.wait_for_change(seen).await;
@@ -130,7 +130,7 @@ impl MetadataCache {
         let mut state = self.shared.state.lock();
         let watermark = state.local_watermarks.entry(place.clone()).or_insert(end);
         *watermark = end.max(*watermark);
-        state.invalidate_snapshots();
+        state.drop_cached_snapshots();
     }
 
     /// Calls `f` with the image built from the log, which excludes local watermarks.
@@ -149,8 +149,8 @@ impl MetadataCache {
         {
             local_watermarks.retain(|place, _| applied_image.topics.contains_key(&place.topic));
         }
-        state.invalidate_snapshots();
-        if change == ImageChange::Structure {
+        state.drop_cached_snapshots();
+        if change == ImageChange::Metadata {
             state.version += 1;
             drop(state);
             self.shared.change_notify.notify_waiters();
@@ -167,14 +167,14 @@ impl MetadataCache {
         }
         state.applied_image = image;
         state.version += 1;
-        state.invalidate_snapshots();
+        state.drop_cached_snapshots();
         drop(state);
         self.shared.change_notify.notify_waiters();
     }
 }
 
 /// Returns a copy of `image` in which every partition that broker `me` should follow has no leader.
-fn hide_followed_partitions(image: &MetadataImage, me: i32) -> MetadataImage {
+fn clear_followed_leaders(image: &MetadataImage, me: i32) -> MetadataImage {
     let mut filtered = image.clone();
     for topic in filtered.topics.values_mut() {
         let follows = |leader: i32, replicas: &[i32]| leader != me && replicas.contains(&me);
@@ -209,8 +209,8 @@ mod tests {
         let name: Arc<str> = "t".into();
         let create = MetadataCommand::CreateTopic {
             placement_host_count: 3,
-            partitions: 3,
-            replication: 3,
+            partition_count: 3,
+            replication_factor: 3,
             name,
         };
         assert_eq!(metadata.apply(4, &create), CommandResult::TopicCreated { topic_id: 4 });
@@ -251,7 +251,7 @@ mod tests {
         let leaders = |image: Arc<MetadataImage>| -> Vec<i32> {
             image.topics["t"].partitions.iter().map(|state| state.leader).collect()
         };
-        assert_eq!(leaders(metadata.unfiltered_image()), [1, 2, 3]);
+        assert_eq!(leaders(metadata.image_for_clients()), [1, 2, 3]);
         assert_eq!(leaders(metadata.image()), [1, -1, -1]);
     }
 

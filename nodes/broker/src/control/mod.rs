@@ -107,7 +107,7 @@ pub(crate) struct ControlPlaneShared {
     metadata: MetadataCache,
     /// The consumer group state replicated through the log.
     group_store: SharedGroupStore,
-    transport: Box<dyn ControllerTransport>,
+    controller_transport: Box<dyn ControllerTransport>,
     bugs: InjectedBugs,
     /// A random id that identifies this boot.
     incarnation: u128,
@@ -116,7 +116,7 @@ pub(crate) struct ControlPlaneShared {
     /// Whether this broker is shutting down.
     shutting_down: AtomicBool,
     sessions: Mutex<BrokerSessions>,
-    producer_ids: tokio::sync::Mutex<ProducerIdBlock>,
+    producer_id_block: tokio::sync::Mutex<ProducerIdBlock>,
 }
 
 /// Starts the metadata Raft group. The broker is not registered yet: call
@@ -125,7 +125,7 @@ pub(crate) async fn start_control_plane(
     host: &Host,
     config: &Config,
     members: &Members,
-    transport: Box<dyn ControllerTransport>,
+    controller_transport: Box<dyn ControllerTransport>,
 ) -> io::Result<ControlPlane> {
     let broker_id = i32::try_from(members.me).unwrap_or(-1);
     let hide_followed_from = (!config.own.metadata_replication).then_some(broker_id);
@@ -152,13 +152,13 @@ pub(crate) async fn start_control_plane(
         raft,
         metadata,
         group_store,
-        transport,
+        controller_transport,
         bugs,
         incarnation,
         broker_epoch: AtomicI64::new(-1),
         shutting_down: AtomicBool::new(false),
         sessions: Mutex::default(),
-        producer_ids: tokio::sync::Mutex::default(),
+        producer_id_block: tokio::sync::Mutex::default(),
         host: host.clone(),
     };
     Ok(ControlPlane { inner: Arc::new(inner) })
@@ -299,7 +299,7 @@ impl ControlPlane {
             self.serve_as_controller(request).await
         } else {
             let addr = &self.cluster_members.get(leader)?.client_addr;
-            self.transport.send(addr, request, self.request_timeout()).await.ok()?
+            self.controller_transport.send(addr, request, self.request_timeout()).await.ok()?
         };
         (!response.should_retry()).then_some(response)
     }
@@ -334,7 +334,7 @@ impl ControlPlane {
     pub(crate) fn spawn_tasks(&self, disk_empty: bool) -> Vec<Task> {
         vec![
             self.thread.spawn("broker_heartbeats", send_heartbeats(self.clone(), disk_empty)),
-            self.thread.spawn("controller_duty", liveness::run_liveness_checks(self.clone())),
+            self.thread.spawn("controller_duty", liveness::run_session_expiry_task(self.clone())),
         ]
     }
 

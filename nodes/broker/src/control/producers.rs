@@ -30,7 +30,7 @@ impl ControlPlane {
     /// Returns a producer id that has never been issued. Waits indefinitely if there is no
     /// controller.
     pub(crate) async fn allocate_producer_id(&self) -> i64 {
-        let mut ids = self.producer_ids.lock().await;
+        let mut ids = self.producer_id_block.lock().await;
         while ids.next >= ids.end {
             let request = AllocateProducerIdsRequest::default()
                 .with_broker_id(self.broker_id.into())

@@ -19,7 +19,7 @@ use super::ControlPlane;
 use super::command::{CommandResult, MAX_WATERMARKS_PER_COMMAND, MetadataCommand};
 use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
 use super::producers::PRODUCER_ID_BLOCK_SIZE;
-use crate::config::UncleanStop;
+use crate::config::UncleanStopPolicy;
 
 /// Returns the Kafka error code for a rejected command or an unexpected result.
 pub(super) fn rejection_code(outcome: &CommandResult) -> i16 {
@@ -81,8 +81,10 @@ impl ControlPlane {
             return out.with_error_code(ResponseError::InvalidRequest.code());
         }
         let min_isr = match self.config.unclean_stop {
-            UncleanStop::Distrusted => u8::try_from(self.config.min_insync_replicas).unwrap_or(1),
-            UncleanStop::Trusted => 0,
+            UncleanStopPolicy::Distrusted => {
+                u8::try_from(self.config.min_insync_replicas).unwrap_or(1)
+            }
+            UncleanStopPolicy::Trusted => 0,
         };
         if self.metadata.with_applied_image(|image| image.strict_min_isr != min_isr) {
             match self.propose(&MetadataCommand::SetStrictMinIsr { min_isr }).await {
@@ -93,12 +95,12 @@ impl ControlPlane {
         let command = MetadataCommand::RegisterBroker {
             broker,
             incarnation: request.incarnation_id.as_u128(),
-            election: self.election_policy(),
+            election_policy: self.election_policy(),
             keep_leader_epochs: self.bugs.restart_keeps_epoch,
             disk_empty: request.log_dirs.is_empty() && !self.bugs.emptied_in_sync,
         };
         match self.propose(&command).await {
-            CommandResult::Registered { broker_epoch } => {
+            CommandResult::BrokerRegistered { broker_epoch } => {
                 self.sessions.lock().record_heartbeat(broker, self.host.now());
                 out.with_broker_epoch(broker_epoch)
             }

@@ -194,7 +194,7 @@ pub(crate) enum ConfigOp<'a> {
 
 /// Validates an operation and converts it to a change. Returns `None` if a fixed setting already
 /// has the requested value, and an error message if the operation is invalid.
-pub(crate) fn parse_setting_change(
+pub(crate) fn config_op_to_change(
     name: &str,
     op: ConfigOp<'_>,
     config: &BrokerSettings,
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     fn parse_set_op(name: &str, value: &str) -> Result<Option<SettingChange>, String> {
-        parse_setting_change(name, ConfigOp::Set(value), &BrokerSettings::default())
+        config_op_to_change(name, ConfigOp::Set(value), &BrokerSettings::default())
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
                 Ok(None)
             );
             assert_eq!(
-                parse_setting_change(fixed.name, ConfigOp::Reset, &BrokerSettings::default()),
+                config_op_to_change(fixed.name, ConfigOp::Reset, &BrokerSettings::default()),
                 Ok(None)
             );
         }
@@ -284,20 +284,20 @@ mod tests {
         }
         let config = BrokerSettings::default();
         assert_eq!(
-            parse_setting_change("cleanup.policy", ConfigOp::Append("delete"), &config),
+            config_op_to_change("cleanup.policy", ConfigOp::Append("delete"), &config),
             Ok(None)
         );
         assert!(
-            parse_setting_change("cleanup.policy", ConfigOp::Subtract("delete"), &config).is_err()
+            config_op_to_change("cleanup.policy", ConfigOp::Subtract("delete"), &config).is_err()
         );
         for op in [ConfigOp::Append("1"), ConfigOp::Subtract("1")] {
             assert!(
-                parse_setting_change("retention.ms", op, &config)
+                config_op_to_change("retention.ms", op, &config)
                     .unwrap_err()
                     .ends_with("no list to change")
             );
             assert!(
-                parse_setting_change("preallocate", op, &config)
+                config_op_to_change("preallocate", op, &config)
                     .unwrap_err()
                     .ends_with("no list to change")
             );

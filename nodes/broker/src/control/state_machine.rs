@@ -51,7 +51,7 @@ impl MetadataStateMachine {
     }
 
     /// Applies an encoded consumer group entry.
-    fn apply_group_entry(&self, payload: &[u8]) -> CommandResult {
+    fn apply_consumer_group_entry(&self, payload: &[u8]) -> CommandResult {
         let Some(mut entry) = GroupLogEntry::decode(payload) else {
             return rejected_result(ResponseError::InvalidRequest);
         };
@@ -89,7 +89,7 @@ impl StateMachine for MetadataStateMachine {
         let command = MetadataCommand::decode(context)
             .expect("Raft only applies commands that `knows` accepted");
         let outcome = match command {
-            MetadataCommand::ApplyGroupEntry { .. } => self.apply_group_entry(payload),
+            MetadataCommand::ApplyGroupEntry { .. } => self.apply_consumer_group_entry(payload),
             MetadataCommand::DeleteTopic { topic_id } => self.delete_topic(index, topic_id),
             _ if command.is_valid() => self.metadata.apply(index, &command),
             _ => rejected_result(ResponseError::InvalidRequest),

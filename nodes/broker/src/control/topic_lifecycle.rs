@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::command::{CommandResult, MAX_HOSTS};
+use super::command::{CommandResult, MAX_BROKERS};
 use super::image::{MetadataImage, PartitionState, TopicImage, rejected_result};
 use super::settings::{self, TopicOverrides};
 use super::topics::{MAX_CLUSTER_PARTITIONS, MAX_TOPIC_PARTITIONS, is_valid_topic_name};
@@ -25,11 +25,11 @@ impl MetadataImage {
         if self.topics.contains_key(name) {
             return Err(ResponseError::TopicAlreadyExists);
         }
-        let total = self.partition_count().saturating_add(partitions);
+        let total = self.total_partition_count().saturating_add(partitions);
         if !(1..=MAX_TOPIC_PARTITIONS).contains(&partitions) || total > MAX_CLUSTER_PARTITIONS {
             return Err(ResponseError::InvalidPartitions);
         }
-        if !(1..=hosts.min(MAX_HOSTS as u8)).contains(&replication) {
+        if !(1..=hosts.min(MAX_BROKERS as u8)).contains(&replication) {
             return Err(ResponseError::InvalidReplicationFactor);
         }
         self.check_any_host_alive(hosts)
@@ -38,7 +38,7 @@ impl MetadataImage {
     /// Checks that at least one of hosts 1 to `hosts` is alive. Returns a retriable error, because
     /// clients do not retry after an invalid partition or replica count.
     fn check_any_host_alive(&self, hosts: u8) -> Result<(), ResponseError> {
-        let hosts = hosts.min(MAX_HOSTS as u8);
+        let hosts = hosts.min(MAX_BROKERS as u8);
         match (1..=i32::from(hosts)).any(|host| self.is_alive(host)) {
             true => Ok(()),
             false => Err(ResponseError::LeaderNotAvailable),
@@ -53,8 +53,8 @@ impl MetadataImage {
         hosts: u8,
         replication: usize,
     ) -> Vec<Arc<PartitionState>> {
-        let hosts = i32::from(hosts.min(MAX_HOSTS as u8));
-        let start = self.partition_count() as i32;
+        let hosts = i32::from(hosts.min(MAX_BROKERS as u8));
+        let start = self.total_partition_count() as i32;
         let state = |index: i32| {
             let first = (start + index) % hosts;
             let mut candidates: Vec<i32> = (0..hosts).map(|i| (first + i) % hosts + 1).collect();
@@ -105,7 +105,7 @@ impl MetadataImage {
         partitions: u32,
     ) -> Result<(), ResponseError> {
         let current = topic.partitions.len() as u32;
-        let total = self.partition_count().saturating_add(partitions.saturating_sub(current));
+        let total = self.total_partition_count().saturating_add(partitions.saturating_sub(current));
         if partitions <= current
             || partitions > MAX_TOPIC_PARTITIONS
             || total > MAX_CLUSTER_PARTITIONS

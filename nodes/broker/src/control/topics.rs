@@ -90,7 +90,7 @@ impl ControlPlane {
         let auto_create = self.config.auto_create && request.allow_auto_topic_creation;
         let topics = match requested {
             None => {
-                let image = self.metadata.unfiltered_image();
+                let image = self.metadata.image_for_clients();
                 image
                     .topics
                     .iter()
@@ -121,7 +121,7 @@ impl ControlPlane {
 
     /// Returns the id, host and client port of each live broker. Always includes this broker.
     fn live_brokers(&self) -> Vec<(BrokerId, StrBytes, i32)> {
-        let image = self.metadata.unfiltered_image();
+        let image = self.metadata.image_for_clients();
         let all =
             self.cluster_members.all.iter().map(|member| (member.id as i32, &member.client_addr.0));
         let live = all.filter(|(id, _)| image.is_alive(*id) || *id == self.broker_id);
@@ -175,7 +175,7 @@ impl ControlPlane {
                 .with_topic_id(requested.topic_id)
                 .with_topic_authorized_operations(AUTHORIZED_OPS_OMITTED)
         };
-        let image = self.metadata.unfiltered_image();
+        let image = self.metadata.image_for_clients();
         let Some(name) = requested.name.as_deref() else {
             let name = image.topic_name(requested.topic_id.as_u128() as u64);
             let existing = name.and_then(|name| image.topics.get_key_value(name));
@@ -293,7 +293,7 @@ impl ControlPlane {
         let mut settings = TopicOverrides::default();
         for config in &requested.configs {
             let op = config.value.as_deref().map_or(ConfigOp::Reset, ConfigOp::Set);
-            let change = settings::parse_setting_change(&config.name, op, &self.config)?;
+            let change = settings::config_op_to_change(&config.name, op, &self.config)?;
             settings.apply(change.as_slice());
         }
         Ok(settings)
@@ -310,18 +310,22 @@ impl ControlPlane {
             let why = StrBytes::from_string(create_error_message(code, &requested, hosts));
             out.clone().with_error_code(code).with_error_message(Some(why))
         };
-        let partitions = match requested.num_partitions {
+        let partition_count = match requested.num_partitions {
             -1 => self.config.num_partitions as u32,
             n => n.max(0) as u32,
         };
-        let replication = match requested.replication_factor {
+        let replication_factor = match requested.replication_factor {
             -1 => self.config.replication_factor.min(hosts) as u8,
             n => u8::try_from(n).unwrap_or(0),
         };
         let name: Arc<str> = (&**requested.name).into();
         let placement_host_count: u8 = hosts as u8;
         let check = |image: &MetadataImage| {
-            image.check_create_topic(&name, placement_host_count, (partitions, replication))
+            image.check_create_topic(
+                &name,
+                placement_host_count,
+                (partition_count, replication_factor),
+            )
         };
         if let Err(error) = self.metadata.with_applied_image(check) {
             return reject(error.code());
@@ -337,19 +341,22 @@ impl ControlPlane {
                 return out.with_error_code(code).with_error_message(why);
             }
         };
-        let out = out.clone().with_num_partitions(partitions as i32);
-        let out = out.with_replication_factor(i16::from(replication));
+        let out = out.clone().with_num_partitions(partition_count as i32);
+        let out = out.with_replication_factor(i16::from(replication_factor));
         if validate_only {
             return out;
         }
-        let command = match settings.is_empty() && partitions <= MAX_V1_PARTITIONS {
-            true => {
-                MetadataCommand::CreateTopic { placement_host_count, partitions, replication, name }
-            }
+        let command = match settings.is_empty() && partition_count <= MAX_V1_PARTITIONS {
+            true => MetadataCommand::CreateTopic {
+                placement_host_count,
+                partition_count,
+                replication_factor,
+                name,
+            },
             false => MetadataCommand::CreateTopicV2 {
                 placement_host_count,
-                partitions,
-                replication,
+                partition_count,
+                replication_factor,
                 settings,
                 name,
             },

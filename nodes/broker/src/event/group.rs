@@ -20,7 +20,7 @@ host::events! {
             generation: i32,
             /// The number of members.
             members: u64,
-        } => Story, "generation {generation} of {group}, {}", host::human::format_count(*members, "members");
+        } => Story, "generation {generation} of {group}, {}", host::human::count_with_noun(*members, "members");
         /// A member sent a request to join the next generation.
         Joins = "group_join_sent" {
             /// The group.

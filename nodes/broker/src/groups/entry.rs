@@ -126,38 +126,38 @@ impl GroupLogEntry {
 mod tests {
     use super::*;
 
-    fn prefixed_string(text: &str) -> PrefixedString {
+    fn to_prefixed_string(text: &str) -> PrefixedString {
         text.into()
     }
 
     /// One entry of each kind, with the encoding that released versions wrote.
     fn golden_entries() -> Vec<(GroupLogEntry, &'static [u8])> {
-        let group = prefixed_string("g");
-        let metadata = prefixed_string("");
+        let group = to_prefixed_string("g");
+        let metadata = to_prefixed_string("");
         let seat = MemberMetadata {
-            id: prefixed_string("m"),
-            instance_id: Some(prefixed_string("i")),
+            id: to_prefixed_string("m"),
+            instance_id: Some(to_prefixed_string("i")),
             session_timeout_ms: 258,
             rebalance_timeout_ms: 1,
-            protocols: CountedList(vec![(prefixed_string("p"), Bytes::from_static(b"xy"))]),
+            protocols: CountedList(vec![(to_prefixed_string("p"), Bytes::from_static(b"xy"))]),
             ..MemberMetadata::default()
         };
         let roster = GenerationMetadata {
             generation: 3,
-            protocol_type: prefixed_string("c"),
-            protocol: prefixed_string("p"),
-            leader: prefixed_string("m"),
+            protocol_type: to_prefixed_string("c"),
+            protocol: to_prefixed_string("p"),
+            leader: to_prefixed_string("m"),
             members: CountedList(vec![seat.clone()]),
         };
         let offset = OffsetCommitRecord {
-            topic: prefixed_string("t"),
+            topic: to_prefixed_string("t"),
             partition: 2,
             offset: 258,
             leader_epoch_plus_one: 0,
             metadata,
         };
         let offsets = CountedList(vec![offset]);
-        let committer = Some((prefixed_string("m"), 3));
+        let committer = Some((to_prefixed_string("m"), 3));
         vec![
             (
                 GroupLogEntry::StartGeneration { group: group.clone(), metadata: roster },
@@ -168,7 +168,7 @@ mod tests {
                 GroupLogEntry::StoreAssignments {
                     group: group.clone(),
                     generation: 3,
-                    assignments: CountedList(vec![(prefixed_string("m"), Bytes::from_static(b"z"))]),
+                    assignments: CountedList(vec![(to_prefixed_string("m"), Bytes::from_static(b"z"))]),
                 },
                 b"\x02\x01\0g\x03\0\0\0\x01\0\0\0\x01\0m\x01\0\0\0z",
             ),
@@ -181,14 +181,14 @@ mod tests {
                 GroupLogEntry::ReplaceMember {
                     group: group.clone(),
                     generation: 3,
-                    old_member_id: prefixed_string("o"),
+                    old_member_id: to_prefixed_string("o"),
                     new_member: MemberMetadata { instance_id: None, protocols: CountedList::default(), ..seat },
                 },
                 b"\x04\x01\0g\x03\0\0\0\x01\0o\x01\0m\0\0\0\0\0\x02\x01\0\0\x01\0\0\0\0\0\0\0\0\0\0\0",
             ),
             (GroupLogEntry::DeleteGroup { group: group.clone() }, b"\x05\x01\0g"),
             (
-                GroupLogEntry::DeleteOffsets { group, partitions: CountedList(vec![(prefixed_string("t"), 1)]) },
+                GroupLogEntry::DeleteOffsets { group, partitions: CountedList(vec![(to_prefixed_string("t"), 1)]) },
                 b"\x06\x01\0g\x01\0\0\0\x01\0t\x01\0\0\0",
             ),
             (GroupLogEntry::AgeEmptyGroups { elapsed_ms: 1, max_idle_ms: 2 }, b"\x07\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"),

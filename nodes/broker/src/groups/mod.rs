@@ -113,7 +113,7 @@ impl GroupCoordinator {
             let mut coordinator = state.lock();
             coordinator.activate(now, stored);
             if coordinator.claim_timer_task() {
-                drop(self.0.thread.spawn("groups", self.clone().run_timers()));
+                drop(self.0.thread.spawn("groups", self.clone().run_timer_loop()));
             }
         }
         Ok(())
@@ -154,7 +154,7 @@ impl GroupCoordinator {
             (log, result, coordinator.claim_timer_task())
         };
         if needs_timer_task {
-            drop(thread.spawn("groups", self.clone().run_timers()));
+            drop(thread.spawn("groups", self.clone().run_timer_loop()));
         }
         if let Some(entry) = log {
             drop(thread.spawn("group_log", self.clone().persist_entry(group.clone(), entry)));
@@ -202,7 +202,7 @@ impl GroupCoordinator {
 
     /// The timer task. Handles expired deadlines for as long as this broker is the coordinator and
     /// has groups.
-    async fn run_timers(self) {
+    async fn run_timer_loop(self) {
         let GroupCoordinatorShared { host, control_plane, state, timer_wakeup, .. } = &*self.0;
         let mut wake_at = host.now();
         loop {

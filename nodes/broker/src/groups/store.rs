@@ -52,7 +52,7 @@ impl StoredGroup {
     }
 
     /// Returns the fingerprint of the group's state, excluding its offsets.
-    fn hash_and_size(&self, group: &PrefixedString) -> HashAndSize {
+    fn metadata_hash_and_size(&self, group: &PrefixedString) -> HashAndSize {
         let mut out = Vec::new();
         (group.clone(), self.has_assignments, self.idle_ms).encode_into(&mut out);
         self.metadata.encode_into(&mut out);
@@ -70,7 +70,7 @@ impl HashAndSize {
         HashAndSize(half(1) << 32 | half(2 << 20), bytes.len() as u64)
     }
 
-    fn of_offset(
+    fn of_committed_offset(
         group: &PrefixedString,
         (topic, partition): &(PrefixedString, u32),
         committed: &CommittedOffset,
@@ -140,13 +140,13 @@ impl GroupStore {
 
     /// Applies `change` to a group, creating the group if it does not exist.
     fn update_group(&mut self, group: &PrefixedString, change: impl FnOnce(&mut StoredGroup)) {
-        let previous = self.groups.get(group).map(|stored| stored.hash_and_size(group));
+        let previous = self.groups.get(group).map(|stored| stored.metadata_hash_and_size(group));
         if let Some(fingerprint) = previous {
             self.update_hash_and_size(fingerprint, false);
         }
         let stored = self.groups.entry(group.clone()).or_default();
         change(stored);
-        let fingerprint = stored.hash_and_size(group);
+        let fingerprint = stored.metadata_hash_and_size(group);
         self.update_hash_and_size(fingerprint, true);
     }
 
@@ -158,14 +158,17 @@ impl GroupStore {
     ) {
         let new = committed
             .as_ref()
-            .map(|committed| HashAndSize::of_offset(group, &topic_partition, committed));
+            .map(|committed| HashAndSize::of_committed_offset(group, &topic_partition, committed));
         let Some(stored) = self.groups.get_mut(group) else { return };
         let old = match committed {
             Some(committed) => stored.offsets.insert(topic_partition.clone(), committed),
             None => stored.offsets.remove(&topic_partition),
         };
         if let Some(old) = old {
-            self.update_hash_and_size(HashAndSize::of_offset(group, &topic_partition, &old), false);
+            self.update_hash_and_size(
+                HashAndSize::of_committed_offset(group, &topic_partition, &old),
+                false,
+            );
         }
         if let Some(new) = new {
             self.update_hash_and_size(new, true);
@@ -180,7 +183,7 @@ impl GroupStore {
             .into_iter()
             .for_each(|topic_partition| self.set_offset(group, topic_partition, None));
         if let Some(stored) = self.groups.remove(group) {
-            self.update_hash_and_size(stored.hash_and_size(group), false);
+            self.update_hash_and_size(stored.metadata_hash_and_size(group), false);
         }
     }
 

@@ -61,7 +61,7 @@ pub(crate) struct GroupCommitLimits {
     /// The number of written records that triggers an fsync, or 0 for no limit.
     pub(crate) fsync_after_records: u64,
     /// The maximum time that a written record waits for an fsync.
-    pub(crate) fsync_interval: Option<Duration>,
+    pub(crate) max_fsync_delay: Option<Duration>,
 }
 
 /// Tracks records that are written but not yet fsynced.
@@ -94,7 +94,7 @@ impl GroupCommitLimits {
             max_commit_bytes: megabytes * 1_000_000,
             linger: window.then_some(wait),
             fsync_after_records: settings.log_flush_messages,
-            fsync_interval: flush_wait,
+            max_fsync_delay: flush_wait,
         }
     }
 
@@ -112,7 +112,7 @@ impl GroupCommitLimits {
 
 /// The commit task's next action.
 enum CommitTaskAction {
-    Commit,
+    CommitQueued,
     Truncate,
     /// Waits for a wake-up, or until the given timeout.
     Wait(Option<Duration>),
@@ -145,7 +145,7 @@ impl LogShared {
                 CommitTaskAction::Wait(None)
             };
         }
-        let Some(wait) = self.commit_limits.linger else { return CommitTaskAction::Commit };
+        let Some(wait) = self.commit_limits.linger else { return CommitTaskAction::CommitQueued };
         let waited = self.host.now().since(state.queued_since);
         match wait.checked_sub(waited) {
             Some(left)
@@ -155,21 +155,23 @@ impl LogShared {
             {
                 CommitTaskAction::Wait(Some(left))
             }
-            _ => CommitTaskAction::Commit,
+            _ => CommitTaskAction::CommitQueued,
         }
     }
 
     /// Performs the commit task's next action, or waits for work. Returns `None` when the task
     /// should exit.
     pub(crate) async fn step_commit_task(&self, writer: &mut LogWriter) -> Option<io::Result<()>> {
-        let needs_marker = writer.needs_marker() && !self.injected_bugs.rests_unmarked;
+        let needs_marker = writer.needs_durability_marker() && !self.injected_bugs.rests_unmarked;
         match self.next_commit_action() {
             CommitTaskAction::Exit if self.unsynced.lock().count > 0 => {
                 Some(self.run_deferred_fsync(writer).await)
             }
-            CommitTaskAction::Exit if needs_marker => Some(self.write_marker(writer).await),
+            CommitTaskAction::Exit if needs_marker => {
+                Some(self.write_durability_marker(writer).await)
+            }
             CommitTaskAction::Exit => None,
-            CommitTaskAction::Commit => Some(self.commit_queued(writer).await),
+            CommitTaskAction::CommitQueued => Some(self.persist_queued_batches(writer).await),
             CommitTaskAction::Truncate => Some(self.run_truncation(writer).await),
             CommitTaskAction::Wait(None) if self.time_until_fsync().is_some() => {
                 let left = self.time_until_fsync().unwrap_or_default();
@@ -186,7 +188,7 @@ impl LogShared {
                     .await
                 {
                     Some(()) => Some(Ok(())),
-                    None => Some(self.write_marker(writer).await),
+                    None => Some(self.write_durability_marker(writer).await),
                 }
             }
             CommitTaskAction::Wait(None) => {
@@ -229,27 +231,27 @@ impl LogShared {
     }
 
     /// Appends a marker that records how much of the segment is durable.
-    pub(super) async fn write_marker(&self, writer: &mut LogWriter) -> io::Result<()> {
+    pub(super) async fn write_durability_marker(&self, writer: &mut LogWriter) -> io::Result<()> {
         let end = self.lock_state().written_offset;
-        match writer.append_marker(end).await {
+        match writer.append_durability_marker(end).await {
             Err(error) if is_disk_full(&error) => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
                 let mut state = self.lock_state();
                 let segment = state.segments.last_mut().expect("a segment is open");
-                segment.add_marker(self.index_interval_bytes);
+                segment.record_durability_marker(self.index_interval_bytes);
                 Ok(())
             }
         }
     }
 
     /// Takes one commit's batches from the queue and persists them.
-    async fn commit_queued(&self, writer: &mut LogWriter) -> io::Result<()> {
+    async fn persist_queued_batches(&self, writer: &mut LogWriter) -> io::Result<()> {
         let guard = self.queue_lock.lock().await;
         let waiting = (self.lock_state().queued_batch_count as u64)
             .min(self.commit_limits.max_commit_batches);
         self.thread.run_job(Work { kind: "queue_drain", bytes: waiting }, || ()).await;
-        let batches = self.lock_state().dequeue_for_commit(
+        let batches = self.lock_state().dequeue_write_group(
             self.commit_limits.max_commit_batches,
             self.commit_limits.max_commit_bytes,
         );
@@ -298,7 +300,7 @@ impl LogShared {
 
     /// Counts `records` newly written records and returns whether an fsync is due.
     fn record_write_and_check_fsync(&self, records: u64) -> bool {
-        let GroupCommitLimits { fsync_after_records: flush, fsync_interval: flush_wait, .. } =
+        let GroupCommitLimits { fsync_after_records: flush, max_fsync_delay: flush_wait, .. } =
             self.commit_limits;
         if flush == 1 {
             return true;
@@ -312,7 +314,7 @@ impl LogShared {
 
     /// Returns the time until the next interval-based fsync, or `None` if none is pending.
     fn time_until_fsync(&self) -> Option<Duration> {
-        let interval = self.commit_limits.fsync_interval?;
+        let interval = self.commit_limits.max_fsync_delay?;
         let since = self.unsynced.lock().first_written_at?;
         Some(interval.saturating_sub(self.host.now().since(since)))
     }
@@ -411,7 +413,7 @@ impl LogShared {
         let segment = state.segments.last_mut().expect("a segment is open");
         for (i, batch) in batches.iter().enumerate() {
             if markers.next_if_eq(&&i).is_some() {
-                segment.add_marker(self.index_interval_bytes);
+                segment.record_durability_marker(self.index_interval_bytes);
             }
             segment.add_batch(batch);
         }

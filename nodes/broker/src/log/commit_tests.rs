@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use super::tests::{
-    LogFixture, open_empty_log, open_empty_log_with_bug, sample_batch, settings,
+    LogFixture, make_batch, open_empty_log, open_empty_log_with_bug, settings,
     small_segment_settings,
 };
 use super::*;
 use test_machine::{TestMachine, poll_once};
 
 fn small_batch() -> RecordBatch {
-    sample_batch(1, 100, None)
+    make_batch(1, 100, None)
 }
 
 fn append_small_batches(fixture: &LogFixture, count: usize) {
@@ -32,7 +32,7 @@ fn format_fsync_event(end: i64, batches: u64) -> String {
 #[test]
 fn appends_during_an_fsync_form_the_next_commit() {
     let machine = TestMachine::new();
-    let LogFixture { log, thread, mut writer, reported_progress, .. } =
+    let LogFixture { log, thread, mut writer, notifications, .. } =
         LogFixture::open(&machine, &BrokerSettings::default()).unwrap();
     let push = |count: usize| {
         for _ in 0..count {
@@ -54,7 +54,7 @@ fn appends_during_an_fsync_form_the_next_commit() {
     while log.durable_end_offset() < 7 {
         poll_once(log.inner.step_commit_task(&mut writer)).unwrap().unwrap().unwrap();
     }
-    let progress = reported_progress.lock().clone();
+    let progress = notifications.lock().clone();
     assert_eq!(progress, [LogNotification::DurableBefore(3), LogNotification::DurableBefore(7)]);
 }
 
@@ -154,7 +154,7 @@ fn full_disk_keeps_queued_batches_and_rejects_new_ones() {
     full.with_free_space(0, 0);
     append_small_batches(&blocked, 1);
     // The commit task retries forever, so stop the disk after five operations.
-    full.with_disk_op_budget(5);
+    full.with_disk_hang_after(5);
     blocked.commit_until_idle();
     assert_eq!(blocked.append(0, &small_batch()), Err(AppendError::DiskFull));
     assert_eq!((blocked.log.end_offset(), blocked.log.durable_end_offset()), (8, 7));
@@ -198,7 +198,7 @@ fn failed_fsync_fails_the_log_and_stops_progress() {
     let mut failed = 0;
     for good in 0..30 {
         let (machine, mut fixture) = open_empty_log(&config);
-        machine.with_good_syncs(good);
+        machine.with_fsync_failure_after(good);
         let log = fixture.log.clone();
         let mut waits = Box::pin(log.wait_durable(40));
         assert!(poll_once(waits.as_mut()).is_none());
@@ -208,7 +208,7 @@ fn failed_fsync_fails_the_log_and_stops_progress() {
             }
             fixture.commit_until_idle();
         }
-        let progress = fixture.reported_progress.lock().clone();
+        let progress = fixture.notifications.lock().clone();
         if let Some(LogNotification::Failed(_)) = progress.last() {
             failed += 1;
             assert!(matches!(fixture.append(0, &small_batch()), Err(AppendError::LogStopped(_))));
@@ -252,7 +252,7 @@ fn durability_waiters_complete_on_commit_or_truncation() {
 #[test]
 fn cache_keeps_unwritten_batches_and_evicts_written_ones() {
     let (_, mut fixture) = open_empty_log(&BrokerSettings::default());
-    let large = sample_batch(1, 900_000, None);
+    let large = make_batch(1, 900_000, None);
     for _ in 0..12 {
         fixture.append(0, &large).unwrap();
     }
@@ -285,7 +285,7 @@ fn acked_at_write_bug_reports_unsynced_data_as_durable() {
     let mut waits = Box::pin(fixture.log.inner.step_commit_task(&mut fixture.writer));
     assert!(poll_once(waits.as_mut()).is_none());
     assert_eq!(
-        *fixture.reported_progress.lock(),
+        *fixture.notifications.lock(),
         [LogNotification::DurableBefore(1), LogNotification::DurableBefore(2)]
     );
     assert_eq!(

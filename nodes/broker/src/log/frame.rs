@@ -19,7 +19,7 @@
 use crate::batch::{RecordBatch, array_at};
 
 /// The length of a segment header or marker, in bytes.
-pub(crate) const SEGMENT_FRAME_LEN: usize = 48;
+pub(crate) const HEADER_OR_MARKER_LEN: usize = 48;
 /// The length of the prefix that batches and frames share, up to and including the magic byte.
 pub(crate) const LEN_THROUGH_MAGIC: usize = 17;
 /// The magic byte of segment headers and markers. No Kafka batch format uses this value.
@@ -50,7 +50,7 @@ pub(crate) struct DurabilityMarker {
     pub(crate) durable_bytes: u64,
     /// The checksum of the batch stamps (offset and leader epoch) since the previous marker or the
     /// segment header.
-    pub(crate) batch_headers_crc: u32,
+    pub(crate) batch_prefixes_crc: u32,
 }
 
 /// Extends the running stamp checksum with a batch's base offset, leader epoch and CRC.
@@ -71,10 +71,10 @@ struct SegmentFrameFields {
     marker_position: u64,
 }
 
-fn encode_frame(salt: u32, fields: &SegmentFrameFields) -> [u8; SEGMENT_FRAME_LEN] {
-    let mut out = [0; SEGMENT_FRAME_LEN];
+fn encode_segment_frame(salt: u32, fields: &SegmentFrameFields) -> [u8; HEADER_OR_MARKER_LEN] {
+    let mut out = [0; HEADER_OR_MARKER_LEN];
     out[..8].copy_from_slice(&fields.next_offset.to_be_bytes());
-    out[8..12].copy_from_slice(&(SEGMENT_FRAME_LEN as u32 - 12).to_be_bytes());
+    out[8..12].copy_from_slice(&(HEADER_OR_MARKER_LEN as u32 - 12).to_be_bytes());
     (out[16], out[17]) = (SEGMENT_FRAME_MAGIC, fields.kind);
     out[20..24].copy_from_slice(&fields.headers_or_partition_crc.to_be_bytes());
     out[24..32].copy_from_slice(&fields.durable_bytes_or_salt.to_be_bytes());
@@ -84,12 +84,12 @@ fn encode_frame(salt: u32, fields: &SegmentFrameFields) -> [u8; SEGMENT_FRAME_LE
     out
 }
 
-fn frame_checksum(salt: u32, frame: &[u8; SEGMENT_FRAME_LEN]) -> u32 {
+fn frame_checksum(salt: u32, frame: &[u8; HEADER_OR_MARKER_LEN]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(salt, &frame[..12]), &frame[16..])
 }
 
-fn decode_frame(salt: u32, bytes: &[u8]) -> Option<SegmentFrameFields> {
-    let frame = bytes.first_chunk::<SEGMENT_FRAME_LEN>()?;
+fn decode_segment_frame(salt: u32, bytes: &[u8]) -> Option<SegmentFrameFields> {
+    let frame = bytes.first_chunk::<HEADER_OR_MARKER_LEN>()?;
     if frame[16] != SEGMENT_FRAME_MAGIC
         || u32::from_be_bytes(array_at(frame, 12)) != frame_checksum(salt, frame)
     {
@@ -107,15 +107,15 @@ fn decode_frame(salt: u32, bytes: &[u8]) -> Option<SegmentFrameFields> {
 /// Whether `bytes` is an intact frame for this salt, of a kind that this version does not
 /// recognise.
 pub(crate) fn is_unknown_frame_kind(salt: u32, bytes: &[u8]) -> bool {
-    decode_frame(salt, bytes)
+    decode_segment_frame(salt, bytes)
         .is_some_and(|fields| ![FRAME_KIND_HEADER, FRAME_KIND_MARKER].contains(&fields.kind))
 }
 
 impl SegmentHeader {
     /// Encodes the segment header.
-    pub(crate) fn encode(&self) -> [u8; SEGMENT_FRAME_LEN] {
+    pub(crate) fn encode(&self) -> [u8; HEADER_OR_MARKER_LEN] {
         let durable_bytes_or_salt = u64::from(self.salt);
-        encode_frame(
+        encode_segment_frame(
             0,
             &SegmentFrameFields {
                 next_offset: self.base_offset,
@@ -129,7 +129,8 @@ impl SegmentHeader {
 
     /// Decodes the header from the first bytes of a segment file.
     pub(crate) fn decode(bytes: &[u8]) -> Option<SegmentHeader> {
-        let fields = decode_frame(0, bytes).filter(|fields| fields.kind == FRAME_KIND_HEADER)?;
+        let fields =
+            decode_segment_frame(0, bytes).filter(|fields| fields.kind == FRAME_KIND_HEADER)?;
         Some(SegmentHeader {
             base_offset: fields.next_offset,
             salt: u32::try_from(fields.durable_bytes_or_salt).ok()?,
@@ -140,10 +141,10 @@ impl SegmentHeader {
 
 impl DurabilityMarker {
     /// Encodes the marker for a segment with the given salt.
-    pub(crate) fn encode(&self, salt: u32) -> [u8; SEGMENT_FRAME_LEN] {
+    pub(crate) fn encode(&self, salt: u32) -> [u8; HEADER_OR_MARKER_LEN] {
         let next_offset = self.next_offset;
-        let headers_or_partition_crc = self.batch_headers_crc;
-        encode_frame(
+        let headers_or_partition_crc = self.batch_prefixes_crc;
+        encode_segment_frame(
             salt,
             &SegmentFrameFields {
                 next_offset,
@@ -157,13 +158,13 @@ impl DurabilityMarker {
 
     /// Decodes a marker that was read at position `at` of a segment with the given salt.
     pub(crate) fn decode(salt: u32, at: u64, bytes: &[u8]) -> Option<DurabilityMarker> {
-        let fields = decode_frame(salt, bytes)
+        let fields = decode_segment_frame(salt, bytes)
             .filter(|fields| fields.kind == FRAME_KIND_MARKER && fields.marker_position == at)?;
         Some(DurabilityMarker {
             next_offset: fields.next_offset,
             file_position: at,
             durable_bytes: fields.durable_bytes_or_salt,
-            batch_headers_crc: fields.headers_or_partition_crc,
+            batch_prefixes_crc: fields.headers_or_partition_crc,
         })
     }
 }
@@ -177,11 +178,11 @@ mod tests {
         #[test]
         fn headers_and_markers_round_trip(
             next_offset in any::<i64>(), salt in 1u32.., stamps in any::<u32>(), at in any::<u64>(),
-            durable_bytes in any::<u64>(), flip in 0..SEGMENT_FRAME_LEN * 8,
+            durable_bytes in any::<u64>(), flip in 0..HEADER_OR_MARKER_LEN * 8,
         ) {
             let head = SegmentHeader { base_offset: next_offset, salt, partition_crc: stamps };
             prop_assert_eq!(SegmentHeader::decode(&head.encode()), Some(head));
-            let mark = DurabilityMarker { next_offset, file_position: at, durable_bytes, batch_headers_crc: stamps };
+            let mark = DurabilityMarker { next_offset, file_position: at, durable_bytes, batch_prefixes_crc: stamps };
             let bytes = mark.encode(salt);
             prop_assert_eq!(DurabilityMarker::decode(salt, at, &bytes), Some(mark));
             prop_assert_eq!(DurabilityMarker::decode(salt ^ 1, at, &bytes), None);
@@ -190,9 +191,9 @@ mod tests {
             let mut corrupted = bytes;
             corrupted[flip / 8] ^= 1 << (flip % 8);
             prop_assert_eq!(DurabilityMarker::decode(salt, at, &corrupted), None);
-            prop_assert_eq!(DurabilityMarker::decode(salt, at, &bytes[..SEGMENT_FRAME_LEN - 1]), None);
+            prop_assert_eq!(DurabilityMarker::decode(salt, at, &bytes[..HEADER_OR_MARKER_LEN - 1]), None);
             prop_assert!(![&head.encode()[..], &bytes, &corrupted].iter().any(|b| is_unknown_frame_kind(salt, b)));
-            let unknown_kind = encode_frame(salt, &SegmentFrameFields { next_offset, kind: 3, headers_or_partition_crc: stamps, durable_bytes_or_salt: 0, marker_position: at });
+            let unknown_kind = encode_segment_frame(salt, &SegmentFrameFields { next_offset, kind: 3, headers_or_partition_crc: stamps, durable_bytes_or_salt: 0, marker_position: at });
             prop_assert!(is_unknown_frame_kind(salt, &unknown_kind) && !is_unknown_frame_kind(salt ^ 1, &unknown_kind));
         }
     }

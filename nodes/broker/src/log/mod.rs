@@ -37,13 +37,13 @@ use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, oneshot};
 
 use crate::batch::{RecordBatch, SizeLimits};
-use crate::config::{Backpressure, BrokerSettings};
+use crate::config::{BrokerSettings, QueueLockPolicy};
 use crate::event::BrokerEvent;
 use crate::hot_log::HotPathLogger;
 use crate::place::PartitionId;
 use crate::rules::InjectedBugs;
 use commit::{GroupCommitLimits, UnsyncedRecords};
-pub(crate) use policy::{ClosedSegment, LogPolicy};
+pub(crate) use policy::{ClosedSegment, LogRetentionPolicy};
 use producers::{ProducerTable, SequenceCheck};
 pub(crate) use recent::CacheBudget;
 use recent::Evictable;
@@ -149,7 +149,7 @@ struct LogShared {
     /// Held while deleting or truncating segments.
     segment_removal_lock: tokio::sync::Mutex<()>,
     state: Mutex<LogState>,
-    commit_task: Mutex<Option<Task>>,
+    group_commit_task: Mutex<Option<Task>>,
 }
 
 impl LogShared {
@@ -176,20 +176,31 @@ impl LogShared {
             writer,
             mut start_checkpoint,
             segments,
-            replay,
+            replayed_state,
             torn_bytes: torn,
         } = found;
         let claim = host.memory().reserve("log_recent", 0).ok();
         if injected_bugs.deleted_comes_back {
             start_checkpoint.start_offset = start_checkpoint.first_segment_base;
         }
-        let state = LogState::new(start_checkpoint, segments, replay.epochs, replay.producers);
-        let mut state = state.with_reservation(claim);
-        state.policy = LogPolicy::from_settings(settings);
+        let state = LogState::new(
+            start_checkpoint,
+            segments,
+            replayed_state.epochs,
+            replayed_state.producers,
+        );
+        let mut state = state.with_memory_reservation(claim);
+        state.policy = LogRetentionPolicy::from_broker_settings(settings);
         let place = place.clone();
         let start = state.start_offset;
         let end = state.end_offset;
-        host.emit(BrokerEvent::LogOpened { place, start, end, torn, read: replay.batches_read });
+        host.emit(BrokerEvent::LogOpened {
+            place,
+            start,
+            end,
+            torn,
+            read: replayed_state.batches_read,
+        });
         let inner = LogShared {
             host: host.clone(),
             thread,
@@ -200,14 +211,14 @@ impl LogShared {
             unsynced: Mutex::default(),
             index_interval_bytes: settings.index_interval.0,
             batch_size_limits: SizeLimits::from_settings(settings),
-            rejects_if_queue_locked: settings.backpressure == Backpressure::TryLock,
+            rejects_if_queue_locked: settings.backpressure == QueueLockPolicy::TryLock,
             injected_bugs,
             queue_lock: tokio::sync::Mutex::new(()),
             commit_wakeup: Notify::new(),
             queue_drain_notify: Notify::new(),
             segment_removal_lock: tokio::sync::Mutex::new(()),
             state: Mutex::new(state),
-            commit_task: Mutex::new(None),
+            group_commit_task: Mutex::new(None),
         };
         Ok((inner, writer))
     }
@@ -215,7 +226,7 @@ impl LogShared {
     /// Releases the state lock after an append. If the batch cache is over budget, evicts from the
     /// logs that cache the most.
     fn unlock_and_evict(&self, mut state: MutexGuard<'_, LogState>) {
-        let full_cache = state.take_exceeded_budget();
+        let full_cache = state.take_overfull_cache_budget();
         drop(state);
         if let Some(recent) = full_cache {
             recent.evict_excess();
@@ -344,12 +355,12 @@ impl PartitionLog {
         let holder = Arc::downgrade(&inner);
         inner.lock_state().set_cache_usage(recent.register_log(holder));
         let task = thread.spawn("log_commit", commit::run_commit_task(inner.clone(), writer));
-        *inner.commit_task.lock() = Some(task);
+        *inner.group_commit_task.lock() = Some(task);
         Ok(PartitionLog { inner })
     }
 
     /// Sets the log's retention and segment policy.
-    pub(crate) fn set_policy(&self, policy: LogPolicy) {
+    pub(crate) fn set_policy(&self, policy: LogRetentionPolicy) {
         self.inner.lock_state().policy = policy;
         if policy.has_retention_limit() {
             (self.inner.on_notification)(LogNotification::RetentionEnabled);
@@ -357,7 +368,7 @@ impl PartitionLog {
     }
 
     /// The log's retention and segment policy.
-    pub(crate) fn policy(&self) -> LogPolicy {
+    pub(crate) fn policy(&self) -> LogRetentionPolicy {
         self.inner.lock_state().policy
     }
 
@@ -399,7 +410,7 @@ impl PartitionLog {
     }
 
     /// Waits until the queue can accept more bytes.
-    pub(crate) async fn wait_for_capacity(&self) {
+    pub(crate) async fn wait_for_queue_space(&self) {
         self.inner.wait_for_queue_room().await;
     }
 
@@ -524,7 +535,7 @@ impl PartitionLog {
     pub(crate) async fn close(&self) {
         self.inner.lock_state().closed = true;
         self.inner.commit_wakeup.notify_one();
-        let task = self.inner.commit_task.lock().take();
+        let task = self.inner.group_commit_task.lock().take();
         if let Some(task) = task {
             task.join().await;
         }

@@ -14,7 +14,7 @@ use crate::config::BrokerSettings;
 
 /// The retention and segment settings for a topic's logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LogPolicy {
+pub(crate) struct LogRetentionPolicy {
     /// The age at which a closed segment is deleted, or `None` for no age limit.
     pub(crate) retention_age: Option<Duration>,
     /// The oldest segments are deleted as long as at least this many bytes remain. `None` means no
@@ -38,10 +38,10 @@ pub(crate) struct ClosedSegment {
     pub(crate) salt: u32,
 }
 
-impl LogPolicy {
+impl LogRetentionPolicy {
     /// Returns the broker's default policy, for topics without overrides.
-    pub(crate) fn from_settings(own: &BrokerSettings) -> LogPolicy {
-        LogPolicy {
+    pub(crate) fn from_broker_settings(own: &BrokerSettings) -> LogRetentionPolicy {
+        LogRetentionPolicy {
             retention_age: Some(own.retention).filter(|age| !age.is_zero()),
             retention_bytes: Some(own.retention_bytes.0).filter(|bytes| *bytes > 0),
             segment_bytes: own.segment.0,
@@ -82,10 +82,10 @@ mod tests {
 
     const NO_DELETE_LIMIT: i64 = i64::MAX;
 
-    fn retention_policy(seconds: u64, bytes: u64) -> LogPolicy {
+    fn retention_policy(seconds: u64, bytes: u64) -> LogRetentionPolicy {
         let age = format!("{seconds}s");
         let bytes = format!("{bytes}B");
-        LogPolicy::from_settings(&settings_with(&[
+        LogRetentionPolicy::from_broker_settings(&settings_with(&[
             ("retention", &age),
             ("retention_bytes", &bytes),
         ]))
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn default_policy_deletes_nothing() {
-        let policy = LogPolicy::from_settings(&BrokerSettings::default());
+        let policy = LogRetentionPolicy::from_broker_settings(&BrokerSettings::default());
         assert!(!policy.has_retention_limit());
         assert_eq!(
             policy.new_start_offset(

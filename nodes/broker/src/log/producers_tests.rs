@@ -8,11 +8,11 @@ use crate::log::tests;
 use proptest::prelude::*;
 
 fn idempotent_batch(id: i64, epoch: i16, sequence: i32, count: usize) -> RecordBatch {
-    tests::sample_batch(count, 0, Some((id, epoch, sequence)))
+    tests::make_batch(count, 0, Some((id, epoch, sequence)))
 }
 
 /// Runs the sequence check on a batch and records the batch if it is new.
-fn check_and_record(
+fn check_and_record_sequence(
     producers: &mut ProducerTable,
     end: &mut i64,
     batch: &RecordBatch,
@@ -30,7 +30,8 @@ fn check_and_record(
 fn only_the_last_five_batches_are_detected_as_duplicates() {
     let mut producers = ProducerTable::new(10, InjectedBugs::default());
     let mut end = 0;
-    let mut offer = |batch: &RecordBatch| check_and_record(&mut producers, &mut end, batch);
+    let mut offer =
+        |batch: &RecordBatch| check_and_record_sequence(&mut producers, &mut end, batch);
     let nth = |i: i32| idempotent_batch(1, 0, 2 * i, 2);
     assert_eq!(offer(&nth(3)), Err(OutOfOrderSequence), "no producer was evicted");
     for i in 0..7 {
@@ -62,15 +63,18 @@ fn evicted_producer_gets_unknown_producer() {
     let mut end = 0;
     for id in [1, 2, 3] {
         assert_eq!(
-            check_and_record(&mut producers, &mut end, &idempotent_batch(id, 0, 0, 1)),
+            check_and_record_sequence(&mut producers, &mut end, &idempotent_batch(id, 0, 0, 1)),
             Ok(New)
         );
     }
     assert_eq!(
-        check_and_record(&mut producers, &mut end, &idempotent_batch(1, 0, 1, 1)),
+        check_and_record_sequence(&mut producers, &mut end, &idempotent_batch(1, 0, 1, 1)),
         Err(UnknownProducer)
     );
-    assert_eq!(check_and_record(&mut producers, &mut end, &idempotent_batch(3, 0, 1, 1)), Ok(New));
+    assert_eq!(
+        check_and_record_sequence(&mut producers, &mut end, &idempotent_batch(3, 0, 1, 1)),
+        Ok(New)
+    );
 }
 
 #[test]
@@ -80,12 +84,18 @@ fn sequence_numbers_wrap() {
     let last = idempotent_batch(1, 0, i32::MAX - 1, 2).with_offset_and_epoch(0, 0);
     producers.track_appended_batch(&last);
     end += 2;
-    assert_eq!(check_and_record(&mut producers, &mut end, &idempotent_batch(1, 0, 0, 1)), Ok(New));
     assert_eq!(
-        check_and_record(&mut producers, &mut end, &idempotent_batch(1, 0, i32::MAX, 1)),
+        check_and_record_sequence(&mut producers, &mut end, &idempotent_batch(1, 0, 0, 1)),
+        Ok(New)
+    );
+    assert_eq!(
+        check_and_record_sequence(&mut producers, &mut end, &idempotent_batch(1, 0, i32::MAX, 1)),
         Err(OutOfOrderSequence)
     );
-    assert_eq!(check_and_record(&mut producers, &mut end, &idempotent_batch(1, 0, 1, 1)), Ok(New));
+    assert_eq!(
+        check_and_record_sequence(&mut producers, &mut end, &idempotent_batch(1, 0, 1, 1)),
+        Ok(New)
+    );
 }
 
 #[test]
@@ -95,18 +105,18 @@ fn injected_bugs_weaken_the_sequence_check() {
     let mut producers = ProducerTable::new(10, plants);
     let mut end = 0;
     for i in 0..3 {
-        assert_eq!(check_and_record(&mut producers, &mut end, &nth(i)), Ok(New));
+        assert_eq!(check_and_record_sequence(&mut producers, &mut end, &nth(i)), Ok(New));
     }
-    assert_eq!(check_and_record(&mut producers, &mut end, &nth(2)), Ok(Duplicate(2, 2)));
+    assert_eq!(check_and_record_sequence(&mut producers, &mut end, &nth(2)), Ok(Duplicate(2, 2)));
     assert_eq!(
-        check_and_record(&mut producers, &mut end, &nth(1)),
+        check_and_record_sequence(&mut producers, &mut end, &nth(1)),
         Ok(New),
         "the duplicate is appended again"
     );
     let plants = InjectedBugs { producers_not_rebuilt: true, ..InjectedBugs::default() };
     let mut producers = ProducerTable::new(10, plants);
     let mut end = 0;
-    assert_eq!(check_and_record(&mut producers, &mut end, &nth(5)), Ok(New));
+    assert_eq!(check_and_record_sequence(&mut producers, &mut end, &nth(5)), Ok(New));
 }
 
 proptest! {
@@ -119,7 +129,7 @@ proptest! {
         let mut written: BTreeMap<i64, Vec<(i32, usize, i64)>> = BTreeMap::new();
         for (id, sequence, count) in offers {
             let before = end;
-            let admitted = check_and_record(&mut producers, &mut end, &idempotent_batch(id, 0, sequence, count));
+            let admitted = check_and_record_sequence(&mut producers, &mut end, &idempotent_batch(id, 0, sequence, count));
             let known = written.entry(id).or_default();
             let next = known.last().map_or(0, |(s, n, _)| s + *n as i32);
             match admitted {

@@ -19,12 +19,12 @@ use crate::batch::{RecordBatch, find_record_by_timestamp};
 
 /// Extra bytes to read beyond the requested size, because a batch may start this far after its
 /// marker.
-const EXTRA_READ_BYTES: u64 = 64 << 10;
+const MARKER_SLACK_BYTES: u64 = 64 << 10;
 
 /// The location of the requested batches.
 enum ReadSource {
     /// The requested offset was deleted.
-    Deleted,
+    OffsetDeleted,
     Memory(Vec<RecordBatch>),
     File(SegmentReadPosition),
 }
@@ -47,7 +47,7 @@ impl LogShared {
     fn locate_batches(&self, from: i64, before: i64, max: u64) -> ReadSource {
         let state = self.lock_state();
         if from < state.first_segment_base {
-            return ReadSource::Deleted;
+            return ReadSource::OffsetDeleted;
         }
         let before = before.min(state.end_offset);
         if from >= before || from >= state.first_cached_offset() {
@@ -80,7 +80,7 @@ impl LogShared {
     ) -> io::Result<Vec<RecordBatch>> {
         let mut scan =
             SegmentScanner::new(file, position.salt, position.file_position, position.file_len)
-                .with_chunk_size(max.saturating_add(EXTRA_READ_BYTES));
+                .with_chunk_size(max.saturating_add(MARKER_SLACK_BYTES));
         let mut collector = BatchCollector::new(before, max);
         let mut next = position.record_offset;
         loop {
@@ -109,7 +109,7 @@ impl LogShared {
                     ));
                 }
                 SegmentScanItem::End => break,
-                SegmentScanItem::Marker(_) => {}
+                SegmentScanItem::DurabilityMarker(_) => {}
                 SegmentScanItem::Batch(batch) => {
                     let epoch = self.lock_state().epochs.epoch_at(batch.first_offset());
                     if batch.first_offset() != next || batch.header().leader_epoch != epoch {
@@ -178,7 +178,7 @@ impl PartitionLog {
     ) -> io::Result<Vec<RecordBatch>> {
         loop {
             let position = match self.inner.locate_batches(from, before, max) {
-                ReadSource::Deleted => {
+                ReadSource::OffsetDeleted => {
                     let text = format!("{from} of {} was deleted", self.inner.partition_id);
                     return Err(io::Error::new(io::ErrorKind::NotFound, text));
                 }
@@ -225,7 +225,7 @@ impl PartitionLog {
             let state = self.inner.lock_state();
             let segment = state.segments.iter().find(|segment| segment.max_timestamp >= ms);
             let from =
-                segment.map_or(state.written_offset, |segment| segment.scan_offset_for_time(ms));
+                segment.map_or(state.written_offset, |segment| segment.scan_start_for_time(ms));
             (state.start_offset, from.max(state.start_offset))
         };
         loop {

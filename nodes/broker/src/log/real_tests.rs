@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use host::real::Machine;
 
-use super::tests::{sample_batch, settings, test_partition_id};
+use super::tests::{make_batch, settings, test_partition_id};
 use super::*;
 
-const BATCHES_PER_PRODUCER: i32 = 300;
+const APPENDS_PER_PRODUCER: i32 = 300;
 
 /// Spawns `work` on the named thread. The returned receiver yields its result.
 fn spawn_on_thread<T: Send + 'static>(
@@ -62,9 +62,9 @@ fn with_log<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 
 async fn append_producer_batches(log: PartitionLog, thread: Thread, id: i64) -> Vec<i64> {
     let mut offsets = Vec::new();
-    for i in 0..BATCHES_PER_PRODUCER {
+    for i in 0..APPENDS_PER_PRODUCER {
         let appended =
-            log.append_as_leader(&thread, 1, sample_batch(1, 700, Some((id, 0, i)))).await.unwrap();
+            log.append_as_leader(&thread, 1, make_batch(1, 700, Some((id, 0, i)))).await.unwrap();
         offsets.push(appended.first);
     }
     log.wait_durable(offsets.last().unwrap() + 1).await.unwrap();
@@ -84,12 +84,12 @@ fn concurrent_appends_survive_a_restart() {
         for one in producing {
             offsets.push(one.await.unwrap());
         }
-        assert_eq!(log.durable_end_offset(), 2 * i64::from(BATCHES_PER_PRODUCER));
+        assert_eq!(log.durable_end_offset(), 2 * i64::from(APPENDS_PER_PRODUCER));
         offsets
     });
-    assert!(commits < 2 * BATCHES_PER_PRODUCER as u64, "{commits} commits");
+    assert!(commits < 2 * APPENDS_PER_PRODUCER as u64, "{commits} commits");
     let all: std::collections::BTreeSet<i64> = offsets.iter().flatten().copied().collect();
-    assert!(all.into_iter().eq(0..2 * i64::from(BATCHES_PER_PRODUCER)));
+    assert!(all.into_iter().eq(0..2 * i64::from(APPENDS_PER_PRODUCER)));
     let (found, _) = with_log(&dir, |host, log| async move {
         let reading = async move {
             let mut from = 0;

@@ -15,7 +15,7 @@ use crate::config::BrokerSettings;
 
 /// The maximum number of logs to evict from per pass. The largest caches may hold only unwritten
 /// batches.
-const MAX_EVICTION_ATTEMPTS: usize = 8;
+const MAX_LOGS_PER_EVICTION: usize = 8;
 
 /// A log whose cached batches can be evicted.
 pub(super) trait Evictable: Send + Sync {
@@ -40,7 +40,7 @@ pub(crate) struct CacheBudget {
 }
 
 /// One log's usage of the cache budget. It is released on drop.
-pub(super) struct CacheUsage {
+pub(super) struct LogCacheUsage {
     log_id: u64,
     cached_bytes: u64,
     budget: CacheBudget,
@@ -53,19 +53,19 @@ impl CacheBudget {
     }
 
     /// Registers a log, initially with no cached bytes.
-    pub(super) fn register_log(&self, holder: Weak<dyn Evictable>) -> CacheUsage {
+    pub(super) fn register_log(&self, holder: Weak<dyn Evictable>) -> LogCacheUsage {
         let mut state = self.state.lock();
         state.last_log_id += 1;
         let log_id = state.last_log_id;
         state.logs_by_id.insert(log_id, holder);
-        CacheUsage { log_id, cached_bytes: 0, budget: self.clone() }
+        LogCacheUsage { log_id, cached_bytes: 0, budget: self.clone() }
     }
 
     /// Evicts the excess from the logs that cache the most. The caller must not hold any log's
     /// lock.
     pub(super) fn evict_excess(&self) {
         let mut below = (u64::MAX, u64::MAX);
-        for _ in 0..MAX_EVICTION_ATTEMPTS {
+        for _ in 0..MAX_LOGS_PER_EVICTION {
             let (holder, excess) = {
                 let state = self.state.lock();
                 let excess = state.cached_bytes.saturating_sub(self.max_bytes);
@@ -81,7 +81,7 @@ impl CacheBudget {
     }
 }
 
-impl CacheUsage {
+impl LogCacheUsage {
     /// The budget that this usage counts towards.
     pub(super) fn budget(&self) -> &CacheBudget {
         &self.budget
@@ -100,7 +100,7 @@ impl CacheUsage {
     }
 }
 
-impl Drop for CacheUsage {
+impl Drop for LogCacheUsage {
     fn drop(&mut self) {
         self.set_cached_bytes(0);
         self.budget.state.lock().logs_by_id.remove(&self.log_id);
@@ -113,7 +113,7 @@ mod tests {
 
     /// A mock log that evicts on request, except for its unwritten bytes.
     struct MockCachingLog {
-        bytes_and_usage: Mutex<(u64, Option<CacheUsage>)>,
+        bytes_and_usage: Mutex<(u64, Option<LogCacheUsage>)>,
         unwritten_bytes: u64,
     }
 

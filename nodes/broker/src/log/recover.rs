@@ -13,16 +13,16 @@ use host::{Disk, File, OpenMode, Rng, Thread, Work};
 use raft_driver::unknown_format_error;
 
 use super::epochs::LeaderEpochCache;
-use super::frame::{SEGMENT_FRAME_LEN, SegmentHeader, is_unknown_frame_kind};
+use super::frame::{HEADER_OR_MARKER_LEN, SegmentHeader, is_unknown_frame_kind};
 use super::producers::ProducerTable;
 use super::scan::{READ_CHUNK_BYTES, SegmentScanItem, SegmentScanner, is_confirmed_durable};
-use super::segment::{Segment, index_path, log_dir, partition_name_crc, segment_path};
+use super::segment::{Segment, index_path, partition_log_dir, partition_name_crc, segment_path};
 use super::start::{LogStartCheckpoint, delete_segments, start_file_path};
 use super::writer::{ActiveSegment, LOG_IO_CLASS, LogWriter, write_index};
 use crate::place::PartitionId;
 
 /// The leader epochs and producer state rebuilt by reading a log.
-pub(crate) struct LogReplay {
+pub(crate) struct ReplayedLogState {
     partition_id: PartitionId,
     pub(crate) epochs: LeaderEpochCache,
     pub(crate) producers: ProducerTable,
@@ -37,7 +37,7 @@ pub(crate) struct RecoveredLog {
     pub(crate) writer: LogWriter,
     pub(crate) start_checkpoint: LogStartCheckpoint,
     pub(crate) segments: Vec<Segment>,
-    pub(crate) replay: LogReplay,
+    pub(crate) replayed_state: ReplayedLogState,
     /// The number of bytes truncated as a torn write.
     pub(crate) torn_bytes: u64,
 }
@@ -46,7 +46,7 @@ pub(crate) struct RecoveredLog {
 pub(crate) struct ReplayedSegment {
     pub(crate) segment: Segment,
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
-    pub(crate) batch_headers_crc: u32,
+    pub(crate) batch_prefixes_crc: u32,
     /// The number of bytes known to be durable.
     durable_bytes: u64,
     /// The reason that the rest of the file is invalid, if replay stopped at invalid data.
@@ -80,9 +80,9 @@ pub(crate) fn headers_crc_mismatch_error(place: &PartitionId, base: i64, at: u64
     )
 }
 
-impl LogReplay {
-    pub(crate) fn new(place: &PartitionId, producers: ProducerTable) -> LogReplay {
-        LogReplay {
+impl ReplayedLogState {
+    pub(crate) fn new(place: &PartitionId, producers: ProducerTable) -> ReplayedLogState {
+        ReplayedLogState {
             partition_id: place.clone(),
             epochs: LeaderEpochCache::default(),
             producers,
@@ -136,13 +136,15 @@ impl LogReplay {
                         before,
                     ));
                 }
-                SegmentScanItem::Marker(mark) if mark.next_offset != segment.end_offset => {
+                SegmentScanItem::DurabilityMarker(mark)
+                    if mark.next_offset != segment.end_offset =>
+                {
                     bad = Some("a mark names another offset");
                     break;
                 }
-                SegmentScanItem::Marker(mark) => {
+                SegmentScanItem::DurabilityMarker(mark) => {
                     durable_bytes = durable_bytes.max(mark.durable_bytes);
-                    segment.add_marker(interval);
+                    segment.record_durability_marker(interval);
                 }
                 SegmentScanItem::Batch(batch) if batch.first_offset() != segment.end_offset => {
                     bad = Some("a batch has another offset");
@@ -159,13 +161,13 @@ impl LogReplay {
                     self.batches_read += 1;
                 }
             }
-            stamps = scan.batch_headers_crc();
+            stamps = scan.batch_stamps_crc();
             self.charge_cpu(thread, scan.position() - before, READ_CHUNK_BYTES).await;
         }
         self.charge_cpu(thread, 0, 1).await;
         Ok(ReplayedSegment {
             segment,
-            batch_headers_crc: stamps,
+            batch_prefixes_crc: stamps,
             durable_bytes,
             invalid_tail_reason: bad,
         })
@@ -180,7 +182,7 @@ pub(crate) async fn open_segment(
 ) -> io::Result<(File, Segment, u64)> {
     let file = disk.open(&segment_path(place, base), OpenMode::Existing).await?;
     let len = file.len().await?;
-    let head = file.read_at(0, SEGMENT_FRAME_LEN as u64).await?.to_bytes();
+    let head = file.read_at(0, HEADER_OR_MARKER_LEN as u64).await?.to_bytes();
     if is_unknown_frame_kind(0, &head) {
         return Err(unknown_frame_format_error(place, base, 0));
     }
@@ -205,7 +207,7 @@ async fn list_segments(
     place: &PartitionId,
     names: Vec<String>,
 ) -> io::Result<(LogStartCheckpoint, Vec<i64>)> {
-    let directory = log_dir(place);
+    let directory = partition_log_dir(place);
     let mut start = LogStartCheckpoint::default();
     let mut bases = Vec::new();
     for name in names {
@@ -232,7 +234,7 @@ async fn load_from_index(
     disk: &Disk,
     place: &PartitionId,
     (head, len): (&Segment, u64),
-    replay: &mut LogReplay,
+    replay: &mut ReplayedLogState,
 ) -> io::Result<Option<Segment>> {
     let file = match disk.open(&index_path(place, head.base_offset), OpenMode::Existing).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -255,7 +257,7 @@ pub(crate) async fn load_closed_segment(
     thread: &Thread,
     place: &PartitionId,
     (base, interval): (i64, u64),
-    replay: &mut LogReplay,
+    replay: &mut ReplayedLogState,
 ) -> io::Result<Segment> {
     let (file, head, len) = open_segment(disk, place, base).await?;
     if let Some(segment) = load_from_index(disk, place, (&head, len), replay).await? {
@@ -289,7 +291,7 @@ async fn make_last_segment_durable(
     let mut scan = SegmentScanner::new(file.clone(), segment.salt, known, segment.file_len);
     loop {
         match scan.next_item().await? {
-            SegmentScanItem::Batch(_) | SegmentScanItem::Marker(_) => {}
+            SegmentScanItem::Batch(_) | SegmentScanItem::DurabilityMarker(_) => {}
             SegmentScanItem::End => return Ok(()),
             _ => {
                 let name = segment_path(place, segment.base_offset);
@@ -309,10 +311,10 @@ pub(crate) async fn recover_log(
     (marker_interval_bytes, salt_rng): (u64, Rng),
     producers: ProducerTable,
 ) -> io::Result<RecoveredLog> {
-    let names = disk.list(&log_dir(place)).await?;
+    let names = disk.list(&partition_log_dir(place)).await?;
     let has_start_file = names.iter().any(|name| name.starts_with(&start_file_path(place)));
     let (start, bases) = list_segments(disk, place, names).await?;
-    let mut replay = start.to_replay(place, producers)?;
+    let mut replayed_state = start.initial_replay_state(place, producers)?;
     let mut writer = LogWriter {
         disk: disk.clone(),
         partition_id: place.clone(),
@@ -330,7 +332,7 @@ pub(crate) async fn recover_log(
             disk.sync_dir().await?;
         }
         let start_checkpoint = start.clamp_and_save(base, disk, place).await?;
-        return Ok(RecoveredLog { writer, start_checkpoint, segments, replay, torn_bytes });
+        return Ok(RecoveredLog { writer, start_checkpoint, segments, replayed_state, torn_bytes });
     };
     let mut expected = start.first_segment_base;
     for base in closed.iter().chain([last]) {
@@ -346,18 +348,19 @@ pub(crate) async fn recover_log(
             break;
         }
         let at = (*base, marker_interval_bytes);
-        let segment = load_closed_segment(disk, thread, place, at, &mut replay).await?;
+        let segment = load_closed_segment(disk, thread, place, at, &mut replayed_state).await?;
         expected = segment.end_offset;
         segments.push(segment);
     }
     let (file, head, len) = open_segment(disk, place, *last).await?;
     let salt = head.salt;
     let all = (len, i64::MAX);
-    let replayed =
-        replay.replay_segment(thread, file.clone(), head, all, marker_interval_bytes).await?;
+    let replayed = replayed_state
+        .replay_segment(thread, file.clone(), head, all, marker_interval_bytes)
+        .await?;
     let ReplayedSegment {
         segment,
-        batch_headers_crc: stamps,
+        batch_prefixes_crc: stamps,
         durable_bytes,
         invalid_tail_reason: bad,
     } = replayed;
@@ -375,16 +378,17 @@ pub(crate) async fn recover_log(
     let known = durable_bytes.min(segment.file_len);
     make_last_segment_durable(&file, place, &segment, known).await?;
     disk.sync_dir().await?;
-    let marker_confirmed_bytes = if known + SEGMENT_FRAME_LEN as u64 == end { end } else { known };
+    let marker_confirmed_bytes =
+        if known + HEADER_OR_MARKER_LEN as u64 == end { end } else { known };
     writer.active_segment = Some(ActiveSegment {
         file,
         salt,
         file_len: end,
         durable_bytes: end,
         marker_confirmed_bytes,
-        batch_headers_crc: stamps,
+        batch_prefixes_crc: stamps,
     });
     let start_checkpoint = start.clamp_and_save(segment.end_offset, disk, place).await?;
     segments.push(segment);
-    Ok(RecoveredLog { writer, start_checkpoint, segments, replay, torn_bytes })
+    Ok(RecoveredLog { writer, start_checkpoint, segments, replayed_state, torn_bytes })
 }

@@ -5,7 +5,7 @@ use super::segment::{index_path, segment_path};
 use proptest::prelude::*;
 
 use super::tests::{
-    LogFixture, batch_from_records, open_empty_log, sample_batch, settings, small_segment_settings,
+    LogFixture, batch_from_records, make_batch, open_empty_log, settings, small_segment_settings,
     test_partition_id,
 };
 use super::*;
@@ -17,7 +17,7 @@ fn write_sample_segment(config: &BrokerSettings) -> (TestMachine, String, Vec<Re
     let (machine, mut fixture) = open_empty_log(config);
     for i in 0..4 {
         for j in 0..2 {
-            fixture.append(i, &sample_batch(1 + j, 20, Some((7, 0, 3 * i + j as i32)))).unwrap();
+            fixture.append(i, &make_batch(1 + j, 20, Some((7, 0, 3 * i + j as i32)))).unwrap();
         }
         fixture.commit_until_idle();
     }
@@ -155,14 +155,16 @@ fn flipped_bits_in_confirmed_data_are_detected() {
 #[test]
 fn idle_marker_distinguishes_corruption_from_a_torn_tail() {
     let (machine, mut fixture) = open_empty_log(&large_segment_settings());
-    assert!(!fixture.writer.needs_marker());
+    assert!(!fixture.writer.needs_durability_marker());
     for i in 0..3 {
-        fixture.append(0, &sample_batch(1, 20, None)).unwrap();
+        fixture.append(0, &make_batch(1, 20, None)).unwrap();
         fixture.commit_until_idle();
-        assert!(fixture.writer.needs_marker());
+        assert!(fixture.writer.needs_durability_marker());
         if i != 1 {
-            poll_once(fixture.log.inner.write_marker(&mut fixture.writer)).unwrap().unwrap();
-            assert!(!fixture.writer.needs_marker());
+            poll_once(fixture.log.inner.write_durability_marker(&mut fixture.writer))
+                .unwrap()
+                .unwrap();
+            assert!(!fixture.writer.needs_durability_marker());
         }
     }
     let all = fixture.read_all(1).unwrap();
@@ -180,7 +182,7 @@ fn idle_marker_distinguishes_corruption_from_a_torn_tail() {
         }
     }
     let again = LogFixture::open(&machine.after_crash(false), &large_segment_settings()).unwrap();
-    assert!(!again.writer.needs_marker(), "a restart must not add another marker");
+    assert!(!again.writer.needs_durability_marker(), "a restart must not add another marker");
     assert_eq!(again.read_all(1).unwrap(), all);
 }
 
@@ -188,7 +190,7 @@ fn idle_marker_distinguishes_corruption_from_a_torn_tail() {
 fn missing_or_mismatched_index_is_rebuilt() {
     let (machine, mut fixture) = open_empty_log(&small_segment_settings());
     for i in 0..40 {
-        fixture.append(i / 9, &sample_batch(1, 300, Some((i64::from(i) % 3, 0, i / 3)))).unwrap();
+        fixture.append(i / 9, &make_batch(1, 300, Some((i64::from(i) % 3, 0, i / 3)))).unwrap();
         fixture.commit_until_idle();
     }
     let all = fixture.read_all(1).unwrap();
@@ -227,7 +229,7 @@ fn missing_or_mismatched_index_is_rebuilt() {
 fn corrupt_closed_segment_is_detected_on_read_and_at_later_starts() {
     let (machine, mut fixture) = open_empty_log(&small_segment_settings());
     for i in 0..24 {
-        fixture.append(0, &sample_batch(1, 400, Some((1, 0, i)))).unwrap();
+        fixture.append(0, &make_batch(1, 400, Some((1, 0, i)))).unwrap();
         fixture.commit_until_idle();
     }
     let all = fixture.read_all(1).unwrap();
@@ -254,7 +256,7 @@ fn corrupt_closed_segment_is_detected_on_read_and_at_later_starts() {
             }
         }
         let failed = LogNotification::Failed(ErrorKind::InvalidData);
-        assert_eq!(fixture.reported_progress.lock().contains(&failed), detected, "{at}");
+        assert_eq!(fixture.notifications.lock().contains(&failed), detected, "{at}");
         assert_eq!(
             LogFixture::open(&corrupted.after_crash(false), &small_segment_settings()).is_err(),
             detected,
@@ -269,7 +271,7 @@ fn corrupt_closed_segment_is_detected_on_read_and_at_later_starts() {
 fn missing_or_foreign_segment_is_rejected() {
     let (machine, mut fixture) = open_empty_log(&small_segment_settings());
     for _ in 0..30 {
-        fixture.append(0, &sample_batch(1, 400, None)).unwrap();
+        fixture.append(0, &make_batch(1, 400, None)).unwrap();
     }
     fixture.commit_until_idle();
     let bases: Vec<i64> =
@@ -314,7 +316,7 @@ fn remove_file(machine: &TestMachine, name: &str) {
 #[test]
 fn client_payload_cannot_forge_a_marker() {
     let (machine, mut fixture) = open_empty_log(&BrokerSettings::default());
-    fixture.append(0, &sample_batch(1, 10, None)).unwrap();
+    fixture.append(0, &make_batch(1, 10, None)).unwrap();
     fixture.commit_until_idle();
     let (at, salt) = {
         let state = fixture.log.inner.lock_state();
@@ -329,7 +331,7 @@ fn client_payload_cannot_forge_a_marker() {
                 next_offset: 5,
                 file_position: at + 48 + 61 + 8 + 48 * i,
                 durable_bytes: at + 100,
-                batch_headers_crc: 0,
+                batch_prefixes_crc: 0,
             };
             value.extend_from_slice(&mark.encode(salt));
         }
@@ -354,7 +356,7 @@ fn client_payload_cannot_forge_a_marker() {
 fn only_the_last_segment_is_scanned_and_charged() {
     let (machine, mut fixture) = open_empty_log(&small_segment_settings());
     for _ in 0..60 {
-        fixture.append(0, &sample_batch(1, 300, None)).unwrap();
+        fixture.append(0, &make_batch(1, 300, None)).unwrap();
     }
     fixture.commit_until_idle();
     let last = fixture.log.inner.lock_state().segments.last().unwrap().clone();

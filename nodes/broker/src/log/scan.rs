@@ -9,7 +9,7 @@ use bytes::Bytes;
 use host::File;
 
 use super::frame::{
-    DurabilityMarker, LEN_THROUGH_MAGIC, SEGMENT_FRAME_LEN, SEGMENT_FRAME_MAGIC,
+    DurabilityMarker, HEADER_OR_MARKER_LEN, LEN_THROUGH_MAGIC, SEGMENT_FRAME_MAGIC,
     extend_batch_headers_crc, is_unknown_frame_kind,
 };
 use crate::batch::{self, RecordBatch};
@@ -22,7 +22,7 @@ pub(crate) enum SegmentScanItem {
     /// A valid batch.
     Batch(RecordBatch),
     /// A valid marker.
-    Marker(DurabilityMarker),
+    DurabilityMarker(DurabilityMarker),
     /// The end of the file.
     End,
     /// Neither a valid batch nor a valid marker, with the reason.
@@ -47,7 +47,7 @@ pub(crate) struct SegmentScanner {
     buffer: Bytes,
     /// The stamp checksum since the last marker, or `None` if the scan did not see all of those
     /// batches.
-    batch_headers_crc: Option<u32>,
+    batch_prefixes_crc: Option<u32>,
 }
 
 /// Returns the total length of the batch at the start of `bytes`.
@@ -59,7 +59,7 @@ impl SegmentScanner {
     /// Creates a scanner from position `at`, which is at a marker or after the segment header, up
     /// to `to`.
     pub(crate) fn new(file: File, salt: u32, at: u64, to: u64) -> SegmentScanner {
-        let stamps = (at == SEGMENT_FRAME_LEN as u64).then_some(0);
+        let stamps = (at == HEADER_OR_MARKER_LEN as u64).then_some(0);
         SegmentScanner {
             file,
             salt,
@@ -67,14 +67,14 @@ impl SegmentScanner {
             end_position: to,
             chunk_bytes: READ_CHUNK_BYTES,
             buffer: Bytes::new(),
-            batch_headers_crc: stamps,
+            batch_prefixes_crc: stamps,
         }
     }
 
     /// Sets the number of bytes per read.
     pub(crate) fn with_chunk_size(self, chunk_bytes: u64) -> SegmentScanner {
         SegmentScanner {
-            chunk_bytes: chunk_bytes.clamp(SEGMENT_FRAME_LEN as u64, READ_CHUNK_BYTES),
+            chunk_bytes: chunk_bytes.clamp(HEADER_OR_MARKER_LEN as u64, READ_CHUNK_BYTES),
             ..self
         }
     }
@@ -85,8 +85,8 @@ impl SegmentScanner {
     }
 
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
-    pub(crate) fn batch_headers_crc(&self) -> u32 {
-        self.batch_headers_crc.unwrap_or(0)
+    pub(crate) fn batch_stamps_crc(&self) -> u32 {
+        self.batch_prefixes_crc.unwrap_or(0)
     }
 
     /// Returns the length of the next batch, if its prefix is already buffered.
@@ -126,7 +126,7 @@ impl SegmentScanner {
             return Ok(SegmentScanItem::Invalid("the file ends too early"));
         }
         if self.buffer[LEN_THROUGH_MAGIC - 1] == SEGMENT_FRAME_MAGIC {
-            if !self.fill_buffer(SEGMENT_FRAME_LEN as u64).await? {
+            if !self.fill_buffer(HEADER_OR_MARKER_LEN as u64).await? {
                 return Ok(SegmentScanItem::Invalid("a mark is cut off"));
             }
             return Ok(match DurabilityMarker::decode(self.salt, self.position, &self.buffer) {
@@ -135,14 +135,16 @@ impl SegmentScanner {
                 }
                 None => SegmentScanItem::Invalid("a mark's checksum is wrong"),
                 Some(mark)
-                    if self.batch_headers_crc.is_some_and(|sum| sum != mark.batch_headers_crc) =>
+                    if self
+                        .batch_prefixes_crc
+                        .is_some_and(|sum| sum != mark.batch_prefixes_crc) =>
                 {
                     SegmentScanItem::HeadersCrcMismatch
                 }
                 Some(mark) => {
-                    self.batch_headers_crc = Some(0);
-                    self.advance(SEGMENT_FRAME_LEN as u64);
-                    SegmentScanItem::Marker(mark)
+                    self.batch_prefixes_crc = Some(0);
+                    self.advance(HEADER_OR_MARKER_LEN as u64);
+                    SegmentScanItem::DurabilityMarker(mark)
                 }
             });
         }
@@ -152,8 +154,8 @@ impl SegmentScanner {
         }
         Ok(match batch::parse_first_batch(&self.buffer, usize::MAX) {
             Ok(Some(batch)) => {
-                self.batch_headers_crc =
-                    self.batch_headers_crc.map(|sum| extend_batch_headers_crc(sum, &batch));
+                self.batch_prefixes_crc =
+                    self.batch_prefixes_crc.map(|sum| extend_batch_headers_crc(sum, &batch));
                 self.advance(length);
                 SegmentScanItem::Batch(batch)
             }
@@ -171,9 +173,9 @@ pub(crate) async fn is_confirmed_durable(
     len: u64,
 ) -> io::Result<bool> {
     let mut at = from;
-    while at + SEGMENT_FRAME_LEN as u64 <= len {
+    while at + HEADER_OR_MARKER_LEN as u64 <= len {
         let bytes = file.read_at(at, READ_CHUNK_BYTES.min(len - at)).await?.to_bytes();
-        if bytes.len() < SEGMENT_FRAME_LEN {
+        if bytes.len() < HEADER_OR_MARKER_LEN {
             break;
         }
         let confirms = |i: usize| {
@@ -181,10 +183,10 @@ pub(crate) async fn is_confirmed_durable(
                 && DurabilityMarker::decode(salt, at + i as u64, &bytes[i..])
                     .is_some_and(|mark| mark.durable_bytes > from)
         };
-        if (0..=bytes.len() - SEGMENT_FRAME_LEN).any(confirms) {
+        if (0..=bytes.len() - HEADER_OR_MARKER_LEN).any(confirms) {
             return Ok(true);
         }
-        at += (bytes.len() - SEGMENT_FRAME_LEN) as u64 + 1;
+        at += (bytes.len() - HEADER_OR_MARKER_LEN) as u64 + 1;
     }
     Ok(false)
 }

@@ -39,7 +39,7 @@ pub(crate) struct Segment {
 }
 
 /// Returns the directory of a partition's log.
-pub(crate) fn log_dir(place: &PartitionId) -> String {
+pub(crate) fn partition_log_dir(place: &PartitionId) -> String {
     format!("log/{place}/")
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn partition_name_crc(place: &PartitionId) -> u32 {
 impl Segment {
     /// Creates an empty segment, which holds only its header.
     pub(crate) fn new(base_offset: i64, salt: u32) -> Segment {
-        let file_len = super::frame::SEGMENT_FRAME_LEN as u64;
+        let file_len = super::frame::HEADER_OR_MARKER_LEN as u64;
         let max_timestamp = i64::MIN;
         Segment {
             base_offset,
@@ -80,11 +80,11 @@ impl Segment {
 
     /// Accounts for an appended marker, and indexes it if `interval` bytes have passed since the
     /// last entry.
-    pub(crate) fn add_marker(&mut self, interval: u64) {
+    pub(crate) fn record_durability_marker(&mut self, interval: u64) {
         let offset = self.end_offset;
         let at = self.file_len;
         let max_timestamp = self.max_timestamp;
-        self.file_len += super::frame::SEGMENT_FRAME_LEN as u64;
+        self.file_len += super::frame::HEADER_OR_MARKER_LEN as u64;
         if self.index_entries.last().is_none_or(|entry| at - entry.position >= interval) {
             self.index_entries.push(SegmentIndexEntry { offset, position: at, max_timestamp });
         }
@@ -102,14 +102,14 @@ impl Segment {
     pub(crate) fn scan_start_for_offset(&self, offset: i64) -> (i64, u64) {
         let after = self.index_entries.partition_point(|entry| entry.offset <= offset);
         let entry = after.checked_sub(1).map(|i| self.index_entries[i]);
-        entry.map_or((self.base_offset, super::frame::SEGMENT_FRAME_LEN as u64), |entry| {
+        entry.map_or((self.base_offset, super::frame::HEADER_OR_MARKER_LEN as u64), |entry| {
             (entry.offset, entry.position)
         })
     }
 
     /// Returns the offset from which to search for the first record with a timestamp of at least
     /// `ms`.
-    pub(crate) fn scan_offset_for_time(&self, ms: i64) -> i64 {
+    pub(crate) fn scan_start_for_time(&self, ms: i64) -> i64 {
         let after = self.index_entries.partition_point(|entry| entry.max_timestamp < ms);
         after.checked_sub(1).map_or(self.base_offset, |i| self.index_entries[i].offset)
     }

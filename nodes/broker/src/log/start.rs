@@ -16,8 +16,8 @@ use raft_driver::unknown_format_error;
 
 use super::policy::ClosedSegment;
 use super::producers::{ProducerTable, take_array};
-use super::recover::{LogReplay, load_closed_segment};
-use super::segment::{index_path, log_dir, segment_path};
+use super::recover::{ReplayedLogState, load_closed_segment};
+use super::segment::{index_path, partition_log_dir, segment_path};
 use super::truncate::TruncationRequest;
 use super::writer::{LOG_IO_CLASS, LogWriter, remove_if_exists};
 use super::{LogShared, PartitionLog};
@@ -44,7 +44,7 @@ pub(crate) struct LogStartCheckpoint {
 
 /// Returns the path of the `start` file.
 pub(super) fn start_file_path(place: &PartitionId) -> String {
-    log_dir(place) + "start"
+    partition_log_dir(place) + "start"
 }
 
 /// Returns the temporary path of the `start` file while it is written.
@@ -58,7 +58,7 @@ fn corrupt_start_file_error(place: &PartitionId) -> io::Error {
 
 impl LogStartCheckpoint {
     /// Captures the state of a replay that has reached `base`.
-    fn from_replay(replay: &LogReplay, start_offset: i64, base: i64) -> LogStartCheckpoint {
+    fn from_replay(replay: &ReplayedLogState, start_offset: i64, base: i64) -> LogStartCheckpoint {
         let preceding_epoch = replay.epochs.latest_entry();
         let incomplete = replay.producers.may_be_incomplete;
         LogStartCheckpoint {
@@ -99,17 +99,17 @@ impl LogStartCheckpoint {
     }
 
     /// Returns the initial state for replaying the segments.
-    pub(super) fn to_replay(
+    pub(super) fn initial_replay_state(
         &self,
         place: &PartitionId,
         mut producers: ProducerTable,
-    ) -> io::Result<LogReplay> {
+    ) -> io::Result<ReplayedLogState> {
         let known = &mut &self.encoded_producers[..];
         if !known.is_empty() && producers.decode_in_place(known).is_none() {
             return Err(corrupt_start_file_error(place));
         }
         producers.may_be_incomplete = self.producers_incomplete;
-        let mut replay = LogReplay::new(place, producers);
+        let mut replay = ReplayedLogState::new(place, producers);
         if let Some((epoch, epoch_start)) = self.preceding_epoch {
             replay.epochs.assign(epoch, epoch_start);
         }
@@ -181,7 +181,7 @@ impl LogStartCheckpoint {
 
 impl LogShared {
     /// Loads the leader epoch and producer state at the first segment's base offset.
-    pub(super) async fn load_initial_replay(&self) -> io::Result<LogReplay> {
+    pub(super) async fn load_start_state(&self) -> io::Result<ReplayedLogState> {
         let (producers, base) = {
             let state = self.lock_state();
             (state.producers.empty_copy(), state.first_segment_base)
@@ -190,7 +190,7 @@ impl LogShared {
             0 => LogStartCheckpoint::default(),
             _ => LogStartCheckpoint::read(&self.host.disk(), &self.partition_id).await?,
         };
-        start.to_replay(&self.partition_id, producers)
+        start.initial_replay_state(&self.partition_id, producers)
     }
 
     /// Advances the log start offset to `first`, but not beyond the durable offset, and deletes the
@@ -216,7 +216,7 @@ impl LogShared {
         };
         let disk = self.host.disk();
         let place = &self.partition_id;
-        let mut replay = self.load_initial_replay().await?;
+        let mut replay = self.load_start_state().await?;
         for base in &obsolete {
             load_closed_segment(
                 &disk,

@@ -10,7 +10,7 @@ use super::producers::ProducerTable;
 use super::segment::segment_path;
 use super::start::start_file_path;
 use super::tests::{
-    LogFixture, open_empty_log, open_empty_log_with_bug, sample_batch, small_segment_settings,
+    LogFixture, make_batch, open_empty_log, open_empty_log_with_bug, small_segment_settings,
     test_partition_id,
 };
 use super::*;
@@ -80,7 +80,7 @@ impl LogStartModel {
         let epoch = self.batches.last().map_or(0, |batch| batch.header().leader_epoch) + epoch_step;
         let producers = self.producers();
         let admits = |id, number| {
-            producers.check_sequence(sample_batch(count, 0, Some((id, 0, number))).header())
+            producers.check_sequence(make_batch(count, 0, Some((id, 0, number))).header())
         };
         let last = |id| {
             let mut headers = self.batches.iter().rev().map(RecordBatch::header);
@@ -89,7 +89,7 @@ impl LogStartModel {
                 .map_or(0, |h| h.base_sequence + h.record_count)
         };
         let number = |id| if admits(id, last(id)).is_ok() { last(id) } else { 0 };
-        (epoch, sample_batch(count, bytes, producer.map(|id| (id, 0, number(id)))))
+        (epoch, make_batch(count, bytes, producer.map(|id| (id, 0, number(id)))))
     }
 
     /// Returns the expected state after `step`.
@@ -262,7 +262,7 @@ fn run_steps(steps: &[LogStartTestStep]) {
             model = after;
             continue;
         };
-        machine.with_disk_op_budget(budget);
+        machine.with_disk_hang_after(budget);
         let durable = fixture.log.durable_end_offset();
         let done = apply_step(&mut fixture, &model, &after, one).is_some();
         machine = machine.after_loss(loss);
@@ -290,7 +290,7 @@ fn log_recovered_as_empty_stays_empty_after_power_loss() {
         (0..10).flat_map(move |budget| (0..10).map(move |names| (ahead, budget, names)))
     }) {
         let (machine, mut fixture) = log_with_batches(1);
-        machine.with_disk_op_budget(budget);
+        machine.with_disk_hang_after(budget);
         let log = fixture.log.clone();
         let mut work = Box::pin(log.reset_to(2 + ahead));
         assert!(poll_once(work.as_mut()).is_none());
@@ -310,7 +310,7 @@ fn log_recovered_as_empty_stays_empty_after_power_loss() {
 fn log_with_batches(batches: i32) -> (TestMachine, LogFixture) {
     let (machine, mut fixture) = open_empty_log(&small_segment_settings());
     for i in 0..batches {
-        fixture.append(i / 8, &sample_batch(2, 600, Some((7, 0, 2 * i)))).unwrap();
+        fixture.append(i / 8, &make_batch(2, 600, Some((7, 0, 2 * i)))).unwrap();
         fixture.commit_until_idle();
     }
     (machine, fixture)
@@ -336,7 +336,7 @@ fn deleting_closed_segments_keeps_their_producer_state() {
     assert_eq!(fixture.log.closed_segments().0, [], "only the active segment remains");
     assert!(machine.event_texts().contains(&"t-0 now starts at offset 40".to_string()));
     // All of a producer's batches may be in deleted segments.
-    fixture.append(3, &sample_batch(2, 4000, None)).unwrap();
+    fixture.append(3, &make_batch(2, 4000, None)).unwrap();
     fixture.commit_until_idle();
     delete_records_before(&fixture, 42);
     let again = LogFixture::open(&machine.after_crash(true), &small_segment_settings()).unwrap();
@@ -344,9 +344,9 @@ fn deleting_closed_segments_keeps_their_producer_state() {
         again.machine.event_texts()[0],
         "opens t-0 with offsets 42..42, 1 batches read, 0 bytes dropped"
     );
-    let next = again.append(3, &sample_batch(2, 10, Some((7, 0, 40)))).unwrap();
+    let next = again.append(3, &make_batch(2, 10, Some((7, 0, 40)))).unwrap();
     assert_eq!((next.first, next.is_duplicate), (42, false));
-    let repeated = again.append(3, &sample_batch(2, 600, Some((7, 0, 38)))).unwrap();
+    let repeated = again.append(3, &make_batch(2, 600, Some((7, 0, 38)))).unwrap();
     assert_eq!((repeated.first, repeated.is_duplicate), (38, true));
 }
 
@@ -371,7 +371,7 @@ fn reset_log_reports_earlier_producers_as_unknown() {
             ),
             (100, 100, 100)
         );
-        let unknown = fixture.append(3, &sample_batch(1, 10, Some((7, 0, 6))));
+        let unknown = fixture.append(3, &make_batch(1, 10, Some((7, 0, 6))));
         assert_eq!(unknown, Err(AppendError::UnknownProducer));
     }
 }
@@ -414,7 +414,7 @@ fn corrupt_or_missing_start_file_is_detected() {
 fn deleted_comes_back_bug_restores_deleted_records() {
     for (plant, start) in [("", 1), ("deleted_comes_back", 0)] {
         let (machine, mut fixture) = open_empty_log_with_bug(plant);
-        fixture.append(0, &sample_batch(2, 10, None)).unwrap();
+        fixture.append(0, &make_batch(2, 10, None)).unwrap();
         fixture.commit_until_idle();
         delete_records_before(&fixture, 1);
         let again = LogFixture::open(

@@ -12,10 +12,10 @@ use host::{Mono, Reservation};
 use tokio::sync::oneshot;
 
 use super::epochs::LeaderEpochCache;
-use super::frame::SEGMENT_FRAME_LEN;
-use super::policy::{ClosedSegment, LogPolicy};
+use super::frame::HEADER_OR_MARKER_LEN;
+use super::policy::{ClosedSegment, LogRetentionPolicy};
 use super::producers::ProducerTable;
-use super::recent::{CacheBudget, CacheUsage};
+use super::recent::{CacheBudget, LogCacheUsage};
 use super::segment::Segment;
 use super::start::LogStartCheckpoint;
 use super::truncate::TruncationRequest;
@@ -35,7 +35,7 @@ const BATCH_COPY_THRESHOLD: u64 = 2 << 10;
 #[derive(Default)]
 pub(crate) struct LogState {
     /// The retention and segment policy.
-    pub(crate) policy: LogPolicy,
+    pub(crate) policy: LogRetentionPolicy,
     /// The log start offset.
     pub(crate) start_offset: i64,
     /// The base offset of the first segment.
@@ -75,7 +75,7 @@ pub(crate) struct LogState {
     pub(crate) durability_waiters: Vec<(i64, oneshot::Sender<()>)>,
     memory_reservation: Option<Reservation>,
     /// This log's usage of the broker's batch cache budget.
-    cache_usage: Option<CacheUsage>,
+    cache_usage: Option<LogCacheUsage>,
     /// Whether this log has pushed the broker's batch cache budget over its limit.
     cache_over_budget: bool,
 }
@@ -105,18 +105,21 @@ impl LogState {
     }
 
     /// Attaches the reservation through which cached batches count towards the host's memory.
-    pub(crate) fn with_reservation(self, memory_reservation: Option<Reservation>) -> LogState {
+    pub(crate) fn with_memory_reservation(
+        self,
+        memory_reservation: Option<Reservation>,
+    ) -> LogState {
         LogState { memory_reservation, ..self }
     }
 
     /// Attaches the log to the broker's batch cache budget.
-    pub(crate) fn set_cache_usage(&mut self, usage: CacheUsage) {
+    pub(crate) fn set_cache_usage(&mut self, usage: LogCacheUsage) {
         self.cache_usage = Some(usage);
     }
 
     /// Returns the batch cache budget if this log pushed it over its limit, and clears the flag.
     /// Call once after each change.
-    pub(crate) fn take_exceeded_budget(&mut self) -> Option<CacheBudget> {
+    pub(crate) fn take_overfull_cache_budget(&mut self) -> Option<CacheBudget> {
         let over_budget = std::mem::take(&mut self.cache_over_budget);
         self.cache_usage.as_ref().filter(|_| over_budget).map(|share| share.budget().clone())
     }
@@ -147,12 +150,12 @@ impl LogState {
             self.epochs.latest_epoch()
         );
         // A marker may precede each batch.
-        let bytes = batch.len() + SEGMENT_FRAME_LEN as u64;
+        let bytes = batch.len() + HEADER_OR_MARKER_LEN as u64;
         if self.projected_segment_len.saturating_add(bytes) > self.policy.segment_bytes
-            && self.projected_segment_len > SEGMENT_FRAME_LEN as u64
+            && self.projected_segment_len > HEADER_OR_MARKER_LEN as u64
         {
             self.pending_rolls.push_back((batch.first_offset(), self.producers.encode()));
-            self.projected_segment_len = SEGMENT_FRAME_LEN as u64;
+            self.projected_segment_len = HEADER_OR_MARKER_LEN as u64;
         }
         self.projected_segment_len += bytes;
         if self.queued_batch_count == 0 {
@@ -168,7 +171,7 @@ impl LogState {
     }
 
     /// Dequeues the next commit's batches: up to `max_batches` and `max_bytes`, but at least one.
-    pub(crate) fn dequeue_for_commit(
+    pub(crate) fn dequeue_write_group(
         &mut self,
         max_batches: u64,
         max_bytes: u64,

@@ -21,7 +21,7 @@ pub(super) struct LogFixture {
     pub(super) log: PartitionLog,
     pub(super) thread: Thread,
     pub(super) writer: LogWriter,
-    pub(super) reported_progress: Arc<Mutex<Vec<LogNotification>>>,
+    pub(super) notifications: Arc<Mutex<Vec<LogNotification>>>,
 }
 
 /// Returns settings with small segments and frequent markers.
@@ -35,7 +35,7 @@ pub(super) fn test_partition_id() -> PartitionId {
 
 /// Builds a batch of `count` records of `bytes` bytes each. `producer` holds an idempotent
 /// producer's id, epoch and sequence number.
-pub(super) fn sample_batch(
+pub(super) fn make_batch(
     count: usize,
     bytes: usize,
     producer: Option<(i64, i16, i32)>,
@@ -89,7 +89,7 @@ impl LogFixture {
             log,
             thread: host.thread("worker-0"),
             writer,
-            reported_progress: reports,
+            notifications: reports,
         })
     }
 
@@ -133,7 +133,7 @@ impl LogFixture {
         self.commit_until_idle();
         let outcome = poll_once(work);
         if outcome.is_some() {
-            self.reported_progress.lock().clear();
+            self.notifications.lock().clear();
         }
         outcome
     }
@@ -156,7 +156,7 @@ impl LogFixture {
 
     /// The last offset reported as durable.
     pub(super) fn reported_durable_offset(&self) -> i64 {
-        let reports = self.reported_progress.lock();
+        let reports = self.notifications.lock();
         let durable = reports.iter().rev().find_map(|progress| match progress {
             LogNotification::DurableBefore(end) => Some(*end),
             LogNotification::Failed(_) | LogNotification::RetentionEnabled => None,
@@ -173,7 +173,7 @@ enum LogTestStep {
     Replicate(i32, usize, Option<i64>),
     RunCommitTask,
     /// Truncates the log to this many thousandths of its length.
-    Truncate(i64),
+    TruncateToPermille(i64),
     /// Crashes the process or cuts the power after this many disk operations, optionally during a
     /// truncation.
     Crash(u64, bool, Option<PowerLoss>),
@@ -188,7 +188,7 @@ fn arbitrary_step() -> impl Strategy<Value = LogTestStep> {
         6 => (epoch_step(), 1usize..4, 0usize..900, producer()).prop_map(|(e, n, b, p)| LogTestStep::Append(e, n, b, p)),
         2 => (epoch_step(), 0usize..900, producer()).prop_map(|(e, b, p)| LogTestStep::Replicate(e, b, p)),
         4 => Just(LogTestStep::RunCommitTask),
-        1 => (0i64..1001).prop_map(LogTestStep::Truncate),
+        1 => (0i64..1001).prop_map(LogTestStep::TruncateToPermille),
         2 => (0u64..40, any::<bool>(), prop::option::of(loss))
             .prop_map(|(n, cut, loss)| LogTestStep::Crash(n, cut, loss)),
     ]
@@ -260,7 +260,7 @@ impl LogModel {
     fn allocate_sequence(&mut self, id: Option<i64>, count: usize) -> Option<(i64, i16, i32)> {
         let id = id?;
         let known = !matches!(
-            self.producers().check_sequence(sample_batch(1, 0, Some((id, 0, 7))).header()),
+            self.producers().check_sequence(make_batch(1, 0, Some((id, 0, 7))).header()),
             Err(AppendError::UnknownProducer)
         );
         let next = self.next_sequences.entry(id).or_insert(0);
@@ -307,7 +307,7 @@ fn run_steps(steps: &[LogTestStep]) {
             LogTestStep::Append(epoch_step, count, bytes, producer) => {
                 let epoch = model.last_leader_epoch() + epoch_step;
                 let producer = model.allocate_sequence(*producer, *count);
-                let batch = sample_batch(*count, *bytes, producer);
+                let batch = make_batch(*count, *bytes, producer);
                 let appended = fixture.append(epoch, &batch).unwrap();
                 assert_eq!((appended.first, appended.is_duplicate), (model.end_offset(), false));
                 model.batches.push(batch.with_offset_and_epoch(appended.first, epoch));
@@ -317,13 +317,13 @@ fn run_steps(steps: &[LogTestStep]) {
                 let end = model.end_offset();
                 let both = [0, 1].map(|i| {
                     let producer = model.allocate_sequence(*producer, 2);
-                    sample_batch(2, *bytes, producer).with_offset_and_epoch(end + 2 * i, epoch)
+                    make_batch(2, *bytes, producer).with_offset_and_epoch(end + 2 * i, epoch)
                 });
                 fixture.replicate(both.to_vec()).unwrap();
                 model.batches.extend(both);
             }
             LogTestStep::RunCommitTask => fixture.commit_until_idle(),
-            LogTestStep::Truncate(thousandths) => {
+            LogTestStep::TruncateToPermille(thousandths) => {
                 let end = model.end_offset() * thousandths / 1000;
                 let new = fixture.truncate(end).expect("the host is running").unwrap();
                 model.truncate_durably(end);
@@ -331,7 +331,7 @@ fn run_steps(steps: &[LogTestStep]) {
                 assert_matches_model(&fixture, &model, false);
             }
             LogTestStep::Crash(budget, truncates, loss) => {
-                machine.with_disk_op_budget(*budget);
+                machine.with_disk_hang_after(*budget);
                 let mut truncation_floor = i64::MAX;
                 if *truncates {
                     let end = model.end_offset() * 2 / 3;
@@ -380,10 +380,10 @@ fn durable_records_survive_a_crash_after_any_operation() {
     let mut finished = false;
     for budget in 0..200 {
         let (machine, mut fixture) = open_empty_log(&config);
-        machine.with_disk_op_budget(budget);
+        machine.with_disk_hang_after(budget);
         let mut appended = Vec::new();
         for i in 0..12 {
-            let one = sample_batch(2, 600, Some((1, 0, 2 * i)));
+            let one = make_batch(2, 600, Some((1, 0, 2 * i)));
             let at = fixture.append(0, &one).unwrap();
             appended.push(one.with_offset_and_epoch(at.first, 0));
             fixture.commit_until_idle();
@@ -439,7 +439,7 @@ fn timestamp_lookup_works_from_index_and_cache() {
 fn follower_rebuilds_producer_state_unless_a_bug_is_injected() {
     for (plant, repeated) in [("", true), ("producers_not_rebuilt", false)] {
         let (_, mut fixture) = open_empty_log_with_bug(plant);
-        let nth = |i: i32| sample_batch(1, 10, Some((4, 0, i)));
+        let nth = |i: i32| make_batch(1, 10, Some((4, 0, i)));
         fixture
             .replicate((0..3).map(|i| nth(i).with_offset_and_epoch(i.into(), 0)).collect())
             .unwrap();
@@ -449,23 +449,23 @@ fn follower_rebuilds_producer_state_unless_a_bug_is_injected() {
     }
     let (_, fixture) = open_empty_log_with_bug("window_of_one");
     for i in 0..3 {
-        fixture.append(0, &sample_batch(1, 10, Some((4, 0, i)))).unwrap();
+        fixture.append(0, &make_batch(1, 10, Some((4, 0, i)))).unwrap();
     }
-    let again = fixture.append(0, &sample_batch(1, 10, Some((4, 0, 1)))).unwrap();
+    let again = fixture.append(0, &make_batch(1, 10, Some((4, 0, 1)))).unwrap();
     assert_eq!((again.is_duplicate, again.first), (false, 3));
 }
 
 #[test]
 fn replica_append_rejects_wrong_offset_or_epoch() {
     let (_, fixture) = open_empty_log(&small_segment_settings());
-    fixture.replicate(vec![sample_batch(2, 10, None).with_offset_and_epoch(0, 3)]).unwrap();
+    fixture.replicate(vec![make_batch(2, 10, None).with_offset_and_epoch(0, 3)]).unwrap();
     let wrong = [(1, 3), (3, 3), (2, 2)];
     for (offset, epoch) in wrong {
         let copied =
-            fixture.replicate(vec![sample_batch(1, 10, None).with_offset_and_epoch(offset, epoch)]);
+            fixture.replicate(vec![make_batch(1, 10, None).with_offset_and_epoch(offset, epoch)]);
         assert_eq!(copied.unwrap_err().kind(), io::ErrorKind::InvalidInput);
     }
-    assert_eq!(fixture.append(2, &sample_batch(1, 10, None)), Err(AppendError::StaleLeaderEpoch));
+    assert_eq!(fixture.append(2, &make_batch(1, 10, None)), Err(AppendError::StaleLeaderEpoch));
     assert_eq!(
         (fixture.log.end_offset(), fixture.log.epoch_at(1), fixture.log.epoch_at(2)),
         (2, 3, -1)
@@ -476,10 +476,10 @@ fn replica_append_rejects_wrong_offset_or_epoch() {
 #[test]
 fn truncating_only_unwritten_batches_leaves_an_empty_log() {
     let (_, mut fixture) = open_empty_log(&small_segment_settings());
-    fixture.append(0, &sample_batch(2, 10, Some((1, 0, 0)))).unwrap();
+    fixture.append(0, &make_batch(2, 10, Some((1, 0, 0)))).unwrap();
     assert_eq!(fixture.truncate(1).unwrap().unwrap(), 0);
     assert_matches_model(&fixture, &LogModel::default(), false);
-    fixture.append(0, &sample_batch(1, 10, Some((1, 0, 0)))).unwrap();
+    fixture.append(0, &make_batch(1, 10, Some((1, 0, 0)))).unwrap();
     fixture.commit_until_idle();
     assert_eq!((fixture.log.end_offset(), fixture.log.durable_end_offset()), (1, 1));
 }

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::LogShared;
 use super::recover::{
-    LogReplay, ReplayedSegment, corrupt_segment_error, load_closed_segment, open_segment,
+    ReplayedLogState, ReplayedSegment, corrupt_segment_error, load_closed_segment, open_segment,
 };
 use super::segment::{Segment, index_path, segment_path};
 use super::start::LogStartCheckpoint;
@@ -68,7 +68,7 @@ impl LogShared {
                 let end = state.end_offset;
                 state.pending_rolls.retain(|(base, _)| *base < end);
             }
-            (state.dequeue_for_commit(u64::MAX, u64::MAX), shortened)
+            (state.dequeue_write_group(u64::MAX, u64::MAX), shortened)
         };
         if !self.persist_batches(writer, &waiting).await? {
             return Err(io::Error::new(
@@ -101,7 +101,7 @@ impl LogShared {
             return Ok(());
         }
         let (replayed, replay) =
-            self.replay_up_to(writer, &segments, target, (end, rebuild_producers)).await?;
+            self.replay_segment_up_to(writer, &segments, target, (end, rebuild_producers)).await?;
         if truncates_files {
             self.delete_truncated_files(writer, &later, replayed.segment.base_offset).await?;
         }
@@ -127,19 +127,19 @@ impl LogShared {
 
     /// Replays the segment that contains `end`, up to `end`. If `rebuild_producers` is set, also
     /// loads the state of all earlier segments.
-    async fn replay_up_to(
+    async fn replay_segment_up_to(
         &self,
         writer: &LogWriter,
         before: &[Segment],
         mut target: Segment,
         (end, rebuild_producers): (i64, bool),
-    ) -> io::Result<(ReplayedSegment, LogReplay)> {
+    ) -> io::Result<(ReplayedSegment, ReplayedLogState)> {
         let disk = &writer.disk;
         let place = &writer.partition_id;
         let to = target.file_len;
         let mut replay = match rebuild_producers {
-            true => self.load_initial_replay().await?,
-            false => LogReplay::new(place, self.lock_state().producers.empty_copy()),
+            true => self.load_start_state().await?,
+            false => ReplayedLogState::new(place, self.lock_state().producers.empty_copy()),
         };
         if rebuild_producers {
             for segment in before {
@@ -189,7 +189,7 @@ impl LogShared {
         replayed: &ReplayedSegment,
         truncates_files: bool,
     ) -> io::Result<()> {
-        let ReplayedSegment { segment, batch_headers_crc: stamps, .. } = replayed;
+        let ReplayedSegment { segment, batch_prefixes_crc: stamps, .. } = replayed;
         let name = segment_path(&writer.partition_id, segment.base_offset);
         let file = writer.disk.open(&name, host::OpenMode::Existing).await?;
         if truncates_files {
@@ -205,7 +205,7 @@ impl LogShared {
             file_len,
             durable_bytes: file_len,
             marker_confirmed_bytes: 0,
-            batch_headers_crc: stamps,
+            batch_prefixes_crc: stamps,
         });
         Ok(())
     }

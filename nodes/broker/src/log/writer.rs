@@ -12,7 +12,9 @@ use std::io;
 use bytes::Bytes;
 use host::{Chunks, Disk, File, IoClass, OpenMode, Rng};
 
-use super::frame::{DurabilityMarker, SEGMENT_FRAME_LEN, SegmentHeader, extend_batch_headers_crc};
+use super::frame::{
+    DurabilityMarker, HEADER_OR_MARKER_LEN, SegmentHeader, extend_batch_headers_crc,
+};
 use super::segment::{Segment, index_path, partition_name_crc, segment_path, temp_segment_path};
 use crate::batch::RecordBatch;
 use crate::place::PartitionId;
@@ -33,7 +35,7 @@ pub(crate) struct ActiveSegment {
     /// The number of bytes that a marker in the file confirms as durable, not counting that marker.
     pub(crate) marker_confirmed_bytes: u64,
     /// The checksum of the batch stamps (offset and leader epoch) since the last marker.
-    pub(crate) batch_headers_crc: u32,
+    pub(crate) batch_prefixes_crc: u32,
 }
 
 /// The writer of one log.
@@ -69,7 +71,7 @@ impl LogWriter {
         let mut markers = Vec::new();
         let mut len = open.file_len;
         let mut last_marker = None;
-        let mut batch_headers_crc = open.batch_headers_crc;
+        let mut batch_prefixes_crc = open.batch_prefixes_crc;
         for (i, batch) in batches.iter().enumerate() {
             if last_marker.is_none_or(|at| len - at >= interval) {
                 let next_offset = batch.first_offset();
@@ -77,15 +79,15 @@ impl LogWriter {
                     next_offset,
                     file_position: len,
                     durable_bytes: open.durable_bytes,
-                    batch_headers_crc,
+                    batch_prefixes_crc,
                 };
                 rope.push(Bytes::copy_from_slice(&mark.encode(open.salt)));
                 markers.push(i);
-                (last_marker, batch_headers_crc) = (Some(len), 0);
-                len += SEGMENT_FRAME_LEN as u64;
+                (last_marker, batch_prefixes_crc) = (Some(len), 0);
+                len += HEADER_OR_MARKER_LEN as u64;
             }
             rope.extend(&batch.to_chunks());
-            batch_headers_crc = extend_batch_headers_crc(batch_headers_crc, batch);
+            batch_prefixes_crc = extend_batch_headers_crc(batch_prefixes_crc, batch);
             len += batch.len();
         }
         let at = open.file.append(LOG_IO_CLASS, rope).await.map_err(wrap_write_error)?;
@@ -94,13 +96,13 @@ impl LogWriter {
             "the log of {} was modified by another writer",
             self.partition_id
         );
-        (open.file_len, open.batch_headers_crc, open.marker_confirmed_bytes) =
-            (len, batch_headers_crc, open.durable_bytes);
+        (open.file_len, open.batch_prefixes_crc, open.marker_confirmed_bytes) =
+            (len, batch_prefixes_crc, open.durable_bytes);
         Ok(markers)
     }
 
     /// Whether there are durable bytes that no marker confirms yet.
-    pub(crate) fn needs_marker(&self) -> bool {
+    pub(crate) fn needs_durability_marker(&self) -> bool {
         self.active_segment
             .as_ref()
             .is_some_and(|open| open.marker_confirmed_bytes < open.durable_bytes)
@@ -108,7 +110,7 @@ impl LogWriter {
 
     /// Appends a marker on its own, without an fsync. It survives a process exit, and the OS writes
     /// it back soon.
-    pub(crate) async fn append_marker(&mut self, next_offset: i64) -> io::Result<()> {
+    pub(crate) async fn append_durability_marker(&mut self, next_offset: i64) -> io::Result<()> {
         let Some(open) = &mut self.active_segment else { return Ok(()) };
         // If this write fails, the next commit includes a marker anyway.
         open.marker_confirmed_bytes = open.durable_bytes;
@@ -116,12 +118,12 @@ impl LogWriter {
             next_offset,
             file_position: open.file_len,
             durable_bytes: open.durable_bytes,
-            batch_headers_crc: open.batch_headers_crc,
+            batch_prefixes_crc: open.batch_prefixes_crc,
         };
         let mark = Bytes::copy_from_slice(&mark.encode(open.salt));
         open.file.append(LOG_IO_CLASS, mark.into()).await.map_err(wrap_write_error)?;
-        open.file_len += SEGMENT_FRAME_LEN as u64;
-        open.batch_headers_crc = 0;
+        open.file_len += HEADER_OR_MARKER_LEN as u64;
+        open.batch_prefixes_crc = 0;
         Ok(())
     }
 
@@ -160,14 +162,14 @@ impl LogWriter {
         let name = segment_path(&self.partition_id, base);
         self.disk.rename(&temp, &name).await.map_err(wrap_write_error)?;
         self.disk.sync_dir().await.map_err(wrap_fsync_error)?;
-        let file_len = SEGMENT_FRAME_LEN as u64;
+        let file_len = HEADER_OR_MARKER_LEN as u64;
         self.active_segment = Some(ActiveSegment {
             file,
             salt,
             file_len,
             durable_bytes: file_len,
             marker_confirmed_bytes: file_len,
-            batch_headers_crc: 0,
+            batch_prefixes_crc: 0,
         });
         Ok(Segment::new(base, salt))
     }

@@ -28,7 +28,7 @@ pub(crate) struct PartitionEffects {
     pub(crate) isr_proposal: Option<IsrProposal>,
     /// A follower's acknowledgement: its old end offset, its new end offset, and whether it is in
     /// the ISR.
-    pub(crate) follower_ack: Option<(i64, i64, bool)>,
+    pub(crate) received_follower_ack: Option<(i64, i64, bool)>,
     /// Whether this broker's leader epoch ended, even if it also leads the next one.
     pub(crate) leader_epoch_ended: bool,
 }

@@ -36,7 +36,7 @@ pub(super) async fn commit_offsets(
     broker: &Broker,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let image = broker.control_plane.metadata().unfiltered_image();
+    let image = broker.control_plane.metadata().image_for_clients();
     let mut offsets = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -73,7 +73,7 @@ pub(super) async fn commit_offsets(
         true => Ok(()),
         false => {
             broker
-                .groups
+                .group_coordinator
                 .commit_offsets(&to_prefixed_string(&request.group_id), committer, offsets)
                 .await
         }
@@ -128,7 +128,8 @@ pub(super) async fn fetch_committed_offsets(
     request: OffsetFetchRequest,
     version: i16,
 ) -> OffsetFetchResponse {
-    let found = broker.groups.read_stored_group(&to_prefixed_string(&request.group_id)).await;
+    let found =
+        broker.group_coordinator.read_stored_group(&to_prefixed_string(&request.group_id)).await;
     let ahead = broker.control_plane.bugs().offset_one_ahead;
     let (stored, error) = match found {
         Ok(stored) => {
@@ -163,7 +164,7 @@ pub(super) async fn delete_committed_offsets(
 ) -> OffsetDeleteResponse {
     let out = OffsetDeleteResponse::default();
     let group = to_prefixed_string(&request.group_id);
-    let subscribed = match broker.groups.subscribed_topics(&group).await {
+    let subscribed = match broker.group_coordinator.subscribed_topics(&group).await {
         Ok(subscribed) => subscribed,
         Err(why) => return out.with_error_code(why.code()),
     };
@@ -177,7 +178,7 @@ pub(super) async fn delete_committed_offsets(
             .iter()
             .map(move |part| (to_prefixed_string(&topic.name), number(part.partition_index)))
     });
-    let deleted = broker.groups.delete_offsets(&group, places.collect()).await;
+    let deleted = broker.group_coordinator.delete_offsets(&group, places.collect()).await;
     let topics = topics.map(|topic| {
         let subscribed_error =
             is_subscribed(&topic.name).then_some(ResponseError::GroupSubscribedToTopic);

@@ -118,7 +118,10 @@ pub(super) async fn join_group(
     } else {
         let group = to_prefixed_string(&request.group_id);
         let kind = to_prefixed_string(&request.protocol_type);
-        broker.groups.join_group(&group, &kind, member, version >= MEMBER_ID_REQUIRED_VERSION).await
+        broker
+            .group_coordinator
+            .join_group(&group, &kind, member, version >= MEMBER_ID_REQUIRED_VERSION)
+            .await
     };
     let none = JoinGroupResponse::default()
         .with_generation_id(-1)
@@ -159,7 +162,7 @@ pub(super) async fn sync_group(broker: &Broker, request: SyncGroupRequest) -> Sy
         .map(|one| (to_prefixed_string(&one.member_id), one.assignment.clone()));
     let sender = (&member, request.generation_id);
     let response = broker
-        .groups
+        .group_coordinator
         .sync_group(&to_prefixed_string(&request.group_id), sender, assignments.collect())
         .await;
     let out = SyncGroupResponse::default();
@@ -177,7 +180,7 @@ pub(super) async fn group_heartbeat(
 ) -> HeartbeatResponse {
     let member = member_identity(&request.member_id, &request.group_instance_id);
     let result = broker
-        .groups
+        .group_coordinator
         .heartbeat(&to_prefixed_string(&request.group_id), &member, request.generation_id)
         .await;
     HeartbeatResponse::default().with_error_code(error_code(result))
@@ -192,14 +195,16 @@ pub(super) async fn leave_group(
     let group = to_prefixed_string(&request.group_id);
     let out = LeaveGroupResponse::default();
     if version < 3 {
-        let left =
-            broker.groups.leave_group(&group, &member_identity(&request.member_id, &None)).await;
+        let left = broker
+            .group_coordinator
+            .leave_group(&group, &member_identity(&request.member_id, &None))
+            .await;
         return out.with_error_code(error_code(left));
     }
     let mut members = Vec::with_capacity(request.members.len());
     for MemberIdentity { member_id, group_instance_id, .. } in request.members {
         let left = broker
-            .groups
+            .group_coordinator
             .leave_group(&group, &member_identity(&member_id, &group_instance_id))
             .await;
         if left == Err(ResponseError::NotCoordinator) {
@@ -229,7 +234,7 @@ pub(super) async fn describe_groups(
 
 async fn describe_one_group(broker: &Broker, id: GroupId, version: i16) -> DescribedGroup {
     let out = DescribedGroup::default().with_authorized_operations(AUTHORIZED_OPS_OMITTED);
-    let described = broker.groups.describe_group(&to_prefixed_string(&id)).await;
+    let described = broker.group_coordinator.describe_group(&to_prefixed_string(&id)).await;
     let out = out.with_group_id(id);
     match described {
         Err(why) => out.with_error_code(why.code()),
@@ -262,7 +267,7 @@ pub(super) async fn list_groups(
     version: i16,
 ) -> ListGroupsResponse {
     let out = ListGroupsResponse::default();
-    let all = match broker.groups.list_groups().await {
+    let all = match broker.group_coordinator.list_groups().await {
         Ok(all) => all,
         // Not an error: clients send ListGroups to every broker.
         Err(ResponseError::NotCoordinator) => return out,
@@ -291,7 +296,7 @@ pub(super) async fn delete_groups(
 ) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group in request.groups_names {
-        let deleted = broker.groups.delete_group(&to_prefixed_string(&group)).await;
+        let deleted = broker.group_coordinator.delete_group(&to_prefixed_string(&group)).await;
         let response = DeletableGroupResult::default().with_group_id(group);
         results.push(response.with_error_code(error_code(deleted)));
     }

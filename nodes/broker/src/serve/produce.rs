@@ -135,7 +135,7 @@ pub(super) async fn append_produce_request(
         _ => {
             let produce =
                 AppendedProduce { version, correlation_id, acks, deadline, pending, topics };
-            RequestAction::Queue(Box::new(QueuedRequest::Produce(produce)))
+            RequestAction::Queue(Box::new(QueuedRequest::ProduceAwaitingAck(produce)))
         }
     }
 }
@@ -152,7 +152,7 @@ async fn append_to_partition(
     let replica = super::wait_for_leader_replica(broker, topic, data.index, open_deadline).await?;
     let sent = data.records.unwrap_or_default();
     let bytes = sent.len() as u64;
-    let limits = replica.size_limits();
+    let limits = replica.batch_size_limits();
     let check = || batch::parse_batches(sent, BatchOrigin::Producer, &limits);
     let checked = thread.run_job(Work { kind: "crc32c", bytes }, check).await;
     let batch = match checked {

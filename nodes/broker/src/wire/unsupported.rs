@@ -55,7 +55,7 @@ pub(crate) fn unsupported_version_response(request: &UnsupportedVersionRequest) 
         return None;
     }
     let entries =
-        read_echoed_entries(&mut body, api.request_schema.body.field_types(request.version))
+        read_entries_to_echo(&mut body, api.request_schema.body.field_types(request.version))
             .ok()?;
     let mut out = BytesMut::with_capacity(64 + 2 * body.remaining_bytes());
     write_response_header(&mut out, false, request.correlation_id);
@@ -73,7 +73,7 @@ pub(crate) fn unsupported_version_response(request: &UnsupportedVersionRequest) 
 struct EchoedTopicOrPartition(Vec<u8>, Vec<EchoedTopicOrPartition>);
 
 /// Reads the entries of the first array of structs among `fields`.
-fn read_echoed_entries(
+fn read_entries_to_echo(
     body: &mut WireReader<'_>,
     fields: impl Iterator<Item = &'static WireType>,
 ) -> Result<Vec<EchoedTopicOrPartition>, ParseError> {
@@ -92,7 +92,7 @@ fn read_echoed_entries(
                 }
                 _ => body.read_byte_array::<4>()?.to_vec(),
             };
-            Ok(EchoedTopicOrPartition(name, read_echoed_entries(body, fields)?))
+            Ok(EchoedTopicOrPartition(name, read_entries_to_echo(body, fields)?))
         };
         let all = (0..body.read_i32()?)
             .map(|_| read_entry(body))

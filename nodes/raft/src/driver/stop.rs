@@ -47,7 +47,7 @@ impl Driver {
     }
 
     /// Returns whether a graceful shutdown has finished draining or has reached its deadline.
-    pub(super) fn is_drained(&self) -> bool {
+    pub(super) fn is_shutdown_drain_over(&self) -> bool {
         let Some(deadline) = self.shutdown_deadline else { return false };
         let is_busy = |g: &super::RaftGroup| g.is_transferring() || g.has_commit_waiters();
         self.now >= deadline || !self.groups.iter().any(is_busy)
@@ -58,13 +58,13 @@ impl Driver {
         for idx in 0..self.groups.len() {
             self.write_commit_index(idx);
         }
-        self.wal_mailbox.push_all(&mut self.wal_layout.pending_jobs);
+        self.wal_mailbox.push_all(&mut self.wal_layout.unsubmitted_jobs);
         self.wal_mailbox.close();
         if let Some(writer) = self.wal_writer_task.take() {
             writer.join().await;
         }
         if outcome.is_ok() {
-            outcome = self.finish_applying().await;
+            outcome = self.apply_remaining_entries().await;
         }
         self.apply_mailbox.close_and_clear();
         self.snapshot_jobs.close_and_clear();
@@ -79,7 +79,7 @@ impl Driver {
 
     /// Applies all entries known to be committed, including those that the final WAL writes made
     /// durable. Other inputs in the inbox are ignored.
-    async fn finish_applying(&mut self) -> io::Result<()> {
+    async fn apply_remaining_entries(&mut self) -> io::Result<()> {
         for input in self.inbox.try_recv_all() {
             match input {
                 DriverInput::WalPersisted(seq) => self.on_wal_persisted(seq),

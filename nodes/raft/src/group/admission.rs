@@ -40,7 +40,7 @@ impl RaftGroup {
     }
 
     /// Returns how many more requests can be admitted.
-    pub(super) fn remaining_capacity(&self) -> usize {
+    pub(super) fn remaining_request_slots(&self) -> usize {
         (self.config.max_waiters as usize).saturating_sub(self.pending_request_count())
     }
 
@@ -54,7 +54,11 @@ impl RaftGroup {
             bytes += proposal_size(entry);
             before < limit
         };
-        self.unappended_proposals.iter().take(self.remaining_capacity()).take_while(fits).count()
+        self.unappended_proposals
+            .iter()
+            .take(self.remaining_request_slots())
+            .take_while(fits)
+            .count()
     }
 
     /// Fails every uncommitted proposal with `Stopped` (outcome unknown).
@@ -64,7 +68,7 @@ impl RaftGroup {
     }
 
     /// Stops counting the proposals that the state machine has applied and responded to.
-    pub(super) fn release_applied_batches(&mut self) {
+    pub(super) fn uncount_applied_proposals(&mut self) {
         while let Some(batch) =
             self.applying_batches.pop_front_if(|batch| batch.last_index <= self.applied_index)
         {

@@ -31,7 +31,7 @@ pub(super) struct ElectionDeferral {
 }
 
 impl RaftGroup {
-    fn active_deferral(&self, now: Mono) -> Option<ElectionDeferral> {
+    fn active_election_deferral(&self, now: Mono) -> Option<ElectionDeferral> {
         let raft = &self.raw_node.raft;
         self.election_deferral
             .filter(|d| d.term == raft.term && now < d.expires_at && raft.leader_id == 0)
@@ -39,15 +39,15 @@ impl RaftGroup {
 
     /// Whether the election timer is stopped for another candidate.
     pub(super) fn is_deferring_election(&self, now: Mono) -> bool {
-        self.active_deferral(now).is_some()
+        self.active_election_deferral(now).is_some()
     }
 
     /// Returns whether the message requests the vote that this node is reserving for a candidate
     /// with a longer log.
-    pub(super) fn is_rival_vote_request(&self, now: Mono, message: &Message) -> bool {
+    pub(super) fn requests_reserved_vote(&self, now: Mono, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgRequestVote
             && self
-                .active_deferral(now)
+                .active_election_deferral(now)
                 .is_some_and(|d| (message.log_term, message.index) < d.candidate_last_entry)
     }
 

@@ -23,43 +23,48 @@ use crate::responder::Responder;
 /// Detects that a leader's disk is stalled behind the commit index.
 pub(super) struct DiskStallDetector {
     timeout: Duration,
-    lag: Option<DiskLag>,
+    ongoing_stall: Option<OngoingStall>,
 }
 
 #[derive(Clone, Copy)]
-struct DiskLag {
+struct OngoingStall {
     /// The last persisted index.
     persisted_index: u64,
     stalled_since: Mono,
     /// The time of the last check.
     last_checked: Mono,
     /// Whether a leadership transfer was started because of this stall.
-    transfer_started: bool,
+    leader_transfer_started: bool,
 }
 
 impl DiskStallDetector {
     /// Creates a detector that reports a stall after `timeout` without progress.
     pub(super) fn new(timeout: Duration) -> DiskStallDetector {
-        DiskStallDetector { timeout, lag: None }
+        DiskStallDetector { timeout, ongoing_stall: None }
     }
 
     /// Returns the lag if the disk has been stuck at index `persisted` for at least the timeout.
-    fn detect_stall(&mut self, persisted: u64, now: Mono, heartbeat: Duration) -> Option<DiskLag> {
-        let fresh = DiskLag {
+    fn detect_stall(
+        &mut self,
+        persisted: u64,
+        now: Mono,
+        heartbeat: Duration,
+    ) -> Option<OngoingStall> {
+        let fresh = OngoingStall {
             persisted_index: persisted,
             stalled_since: now,
             last_checked: now,
-            transfer_started: false,
+            leader_transfer_started: false,
         };
-        let lag = self.lag.get_or_insert(fresh);
+        let lag = self.ongoing_stall.get_or_insert(fresh);
         // A running leader checks at least once per heartbeat interval.
         let was_paused = now.since(lag.last_checked) > heartbeat * 2;
         if lag.persisted_index != persisted || was_paused {
-            *lag = DiskLag {
+            *lag = OngoingStall {
                 persisted_index: persisted,
                 stalled_since: now,
                 last_checked: now,
-                transfer_started: false,
+                leader_transfer_started: false,
             };
         }
         lag.last_checked = now;
@@ -75,7 +80,7 @@ impl RaftGroup {
         let persisted = log.persisted;
         let committed = log.committed;
         if !self.is_leader() || committed <= persisted {
-            self.disk_stall_detector.lag = None;
+            self.disk_stall_detector.ongoing_stall = None;
             return false;
         }
         let Some(lag) =
@@ -86,13 +91,14 @@ impl RaftGroup {
         if self.leader_transfer.is_some() {
             return false;
         }
-        if lag.transfer_started {
+        if lag.leader_transfer_started {
             self.step_down(host);
             return true;
         }
         // Right after a quorum check, no peer is marked active until its next response.
         let Some(to) = self.best_successor() else { return false };
-        self.disk_stall_detector.lag = Some(DiskLag { transfer_started: true, ..lag });
+        self.disk_stall_detector.ongoing_stall =
+            Some(OngoingStall { leader_transfer_started: true, ..lag });
         let hangs_ns = host::unit::nanos(now.since(lag.stalled_since));
         host.emit(RaftEvent::DiskHangs { group: self.id, persisted, committed, hangs_ns });
         self.transfer_leadership(host, to, Responder::new(|_| {}));
@@ -107,8 +113,8 @@ impl RaftGroup {
         let persisted = self.raw_node.raft.raft_log.persisted;
         if self
             .disk_stall_detector
-            .lag
-            .is_some_and(|lag| lag.transfer_started && lag.persisted_index == persisted)
+            .ongoing_stall
+            .is_some_and(|lag| lag.leader_transfer_started && lag.persisted_index == persisted)
         {
             self.fail_pending_requests();
         }

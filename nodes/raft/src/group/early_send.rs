@@ -26,14 +26,14 @@ use crate::event::RaftEvent;
 
 /// The state of a vote request that was sent before the candidate's own vote was durable.
 #[derive(Default)]
-pub(super) struct EarlyVoteRequest {
+pub(super) struct PreFsyncVoteRequest {
     /// The number of the Ready that carries the candidate's own vote, and the vote's term.
     self_vote_ready_and_term: Option<(u64, u64)>,
     /// Responses that arrived before the candidate's own vote was durable.
     buffered_responses: Vec<Message>,
 }
 
-impl EarlyVoteRequest {
+impl PreFsyncVoteRequest {
     pub(super) fn is_pending(&self) -> bool {
         self.self_vote_ready_and_term.is_some()
     }
@@ -42,14 +42,14 @@ impl EarlyVoteRequest {
 impl RaftGroup {
     /// Returns whether the vote requests among the `messages` of Ready `number` are sent before it
     /// is durable. If so, starts buffering their responses.
-    pub(crate) fn begin_early_vote_request(&mut self, number: u64, messages: &[Message]) -> bool {
+    pub(crate) fn try_begin_early_vote(&mut self, number: u64, messages: &[Message]) -> bool {
         if self.config.vote_request == VoteRequestTiming::Durable {
             return false;
         }
         let is_request = |m: &&Message| m.get_msg_type() == MessageType::MsgRequestVote;
         let Some(request) = messages.iter().find(is_request) else { return false };
         // Responses to an earlier request belong to an earlier term, so discard them.
-        self.early_vote_request = EarlyVoteRequest {
+        self.pre_fsync_vote_request = PreFsyncVoteRequest {
             self_vote_ready_and_term: Some((number, request.term)),
             buffered_responses: Vec::new(),
         };
@@ -74,24 +74,26 @@ impl RaftGroup {
     pub(super) fn buffer_vote_response(&mut self, message: &Message) -> bool {
         let is_response = message.get_msg_type() == MessageType::MsgRequestVoteResponse
             && self
-                .early_vote_request
+                .pre_fsync_vote_request
                 .self_vote_ready_and_term
                 .is_some_and(|(_, term)| term == message.term);
         if is_response {
-            self.early_vote_request.buffered_responses.push(message.clone());
+            self.pre_fsync_vote_request.buffered_responses.push(message.clone());
         }
         is_response
     }
 
     /// Called when Ready `number` is durable. If it carried this node's own vote, processes the
     /// buffered responses.
-    pub(crate) fn release_vote_responses(&mut self, host: &Host, now: Mono, number: u64) {
-        let Some((_, term)) =
-            self.early_vote_request.self_vote_ready_and_term.filter(|(ready, _)| *ready == number)
+    pub(crate) fn step_held_vote_responses(&mut self, host: &Host, now: Mono, number: u64) {
+        let Some((_, term)) = self
+            .pre_fsync_vote_request
+            .self_vote_ready_and_term
+            .filter(|(ready, _)| *ready == number)
         else {
             return;
         };
-        let buffered = std::mem::take(&mut self.early_vote_request).buffered_responses;
+        let buffered = std::mem::take(&mut self.pre_fsync_vote_request).buffered_responses;
         if self.reported_self_vote_term < term {
             self.reported_self_vote_term = term;
             let group = self.id;

@@ -116,7 +116,7 @@ impl RaftGroup {
         }
         if self.injected_bugs.quorum_too_small {
             // n / 2 copies are a majority only if the leader is counted in addition to them.
-            let voters = self.raw_node.store().snapshot_conf().voters.clone();
+            let voters = self.raw_node.store().snapshot_conf_state().voters.clone();
             self.commit_if_replicated_on(&voters, voters.len() / 2);
         }
     }
@@ -177,7 +177,7 @@ impl RaftGroup {
     /// Injected bug `request_renews_promise`: resets the lease promise timer on any vote request. A
     /// node that resets its timer on every request, and not only when it grants a vote, can prevent
     /// all elections.
-    pub(super) fn renew_promise_on_request(&mut self, now: Mono, message: &Message) {
+    pub(super) fn renew_promise_on_vote_request(&mut self, now: Mono, message: &Message) {
         let is_request = message.get_msg_type() == MessageType::MsgRequestVote;
         if self.injected_bugs.request_renews_promise && is_request && self.lease_promise.is_some() {
             self.last_leader_contact = now;
@@ -195,7 +195,7 @@ impl RaftGroup {
     /// Injected bug `uncommitted_applied`: returns the entries to apply. A leader confuses a
     /// Ready's `entries()` with `committed_entries()` and applies its whole log. Other nodes apply
     /// the committed entries that they have not applied yet.
-    pub(crate) fn entries_incl_uncommitted(&mut self, committed: Vec<Entry>) -> Vec<Entry> {
+    pub(crate) fn entries_to_apply_by_bug(&mut self, committed: Vec<Entry>) -> Vec<Entry> {
         let store = self.raw_node.store();
         let next = self.last_dispatched_index.max(store.snapshot_position().index) + 1;
         let entries: Vec<Entry> = match self.is_leader() {

@@ -20,7 +20,7 @@ use super::RaftGroup;
 use crate::ProposeError;
 use crate::event::RaftEvent;
 use crate::members::{
-    Membership, MembershipOutcome, MembershipRefusal, TargetMembership, decode_change,
+    Membership, MembershipOutcome, MembershipRefusal, TargetMembership, decode_conf_change,
     enter_joint_entry, ids_to_bitmask, is_conf_change, leave_joint_entry,
 };
 use crate::responder::Responder;
@@ -83,7 +83,7 @@ impl RaftGroup {
         };
         if !self.injected_bugs.second_change_while_pending {
             let Some(reply) = self.attach_to_pending_change(&target, reply) else { return };
-            if self.pending_change.is_some() || self.membership.is_joint() {
+            if self.pending_membership_change.is_some() || self.membership.is_joint() {
                 return reply.respond(refuse(MembershipRefusal::Pending));
             }
             // The log may contain an earlier leader's change whose outcome is not known yet.
@@ -104,19 +104,19 @@ impl RaftGroup {
         reply: ChangeResponder,
     ) -> Option<ChangeResponder> {
         let Membership { voters, learners, .. } = &self.membership;
-        if self.pending_change.is_none()
+        if self.pending_membership_change.is_none()
             && self.membership.is_joint()
             && (voters, learners) == (&target.voters, &target.learners)
         {
             // An earlier leader began it.
             let target = target.clone();
-            self.pending_change = Some(PendingMembershipChange {
+            self.pending_membership_change = Some(PendingMembershipChange {
                 target,
                 stage: MembershipChangeStage::JointConsensus,
                 reply_callbacks: Vec::new(),
             });
         }
-        match &mut self.pending_change {
+        match &mut self.pending_membership_change {
             Some(change) if change.target == *target => change.reply_callbacks.push(reply),
             _ => return Some(reply),
         }
@@ -136,7 +136,7 @@ impl RaftGroup {
         if target.since.is_some_and(|index| index != self.membership.index) {
             return reply.respond(Ok(MembershipOutcome::Refused(MembershipRefusal::Moved)));
         }
-        let learner_step = self.membership.catch_up_target(&target);
+        let learner_step = self.membership.target_via_learners(&target);
         let deadline = now + self.config.election_timeout.max * CATCH_UP_ELECTION_TIMEOUTS;
         let stage = match learner_step {
             Some(_) => MembershipChangeStage::CatchingUp {
@@ -153,7 +153,7 @@ impl RaftGroup {
         };
         match started {
             true => {
-                self.pending_change =
+                self.pending_membership_change =
                     Some(PendingMembershipChange { target, stage, reply_callbacks: vec![reply] })
             }
             false => reply.respond(Err(ProposeError::Dropped)),
@@ -182,7 +182,7 @@ impl RaftGroup {
 
     /// Advances the change in progress, or leaves a joint configuration, if that is possible now.
     pub(crate) fn advance_membership_change(&mut self, host: &Host, now: Mono) {
-        if self.pending_change.is_none() && !self.membership.is_joint() {
+        if self.pending_membership_change.is_none() && !self.membership.is_joint() {
             return;
         }
         let raft = &self.raw_node.raft;
@@ -198,7 +198,7 @@ impl RaftGroup {
             target,
             stage: MembershipChangeStage::CatchingUp { target_index, deadline },
             ..
-        }) = &self.pending_change
+        }) = &self.pending_membership_change
         else {
             return;
         };
@@ -208,12 +208,12 @@ impl RaftGroup {
         if target.voters.iter().all(|id| matched(id) >= goal) {
             let target = target.clone();
             if self.propose_enter_joint(host, &target)
-                && let Some(change) = &mut self.pending_change
+                && let Some(change) = &mut self.pending_membership_change
             {
                 change.stage = MembershipChangeStage::JointConsensus;
             }
         } else if now >= until
-            && let Some(change) = self.pending_change.take()
+            && let Some(change) = self.pending_membership_change.take()
         {
             change.finish(MembershipOutcome::Refused(MembershipRefusal::Behind));
         }
@@ -286,7 +286,7 @@ impl RaftGroup {
     /// Applies a configuration change entry. Every node ignores an entry that is invalid for the
     /// current configuration.
     fn apply_conf_change(&mut self, host: &Host, entry: &Entry) -> Option<ConfState> {
-        let change = decode_change(entry)?;
+        let change = decode_conf_change(entry)?;
         if self.ignores_change_removing_me(&change) {
             return None;
         }
@@ -295,14 +295,17 @@ impl RaftGroup {
             false => self.raw_node.apply_conf_change(&change).ok()?,
         };
         let conf = match self.injected_bugs.joint_skipped && !change.leave_joint() {
-            true => self.raw_node.apply_conf_change(&decode_change(&leave_joint_entry())?).ok()?,
+            true => {
+                self.raw_node.apply_conf_change(&decode_conf_change(&leave_joint_entry())?).ok()?
+            }
             false => conf,
         };
         let membership = Membership::new(entry.index, &conf);
         self.removal_handover = None;
         // Respond before the leader steps down because of this change, since the request has
         // succeeded.
-        if let Some(change) = self.pending_change.take_if(|c| membership.matches_target(&c.target))
+        if let Some(change) =
+            self.pending_membership_change.take_if(|c| membership.matches_target(&c.target))
         {
             change.finish(MembershipOutcome::Done { index: membership.index });
         }
@@ -420,7 +423,7 @@ impl RaftGroup {
 impl RaftGroup {
     /// Injected bug `learner_counts`: returns a copy of a vote request for each learner, if the
     /// request is addressed to the first of the other voters.
-    pub(crate) fn vote_requests_for_learners(&self, message: &Message) -> Vec<Message> {
+    pub(crate) fn inject_learner_vote_requests(&self, message: &Message) -> Vec<Message> {
         use MessageType::{MsgRequestPreVote, MsgRequestVote};
         if !self.injected_bugs.learner_counts {
             return Vec::new();

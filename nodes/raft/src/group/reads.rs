@@ -34,7 +34,7 @@ impl RaftGroup {
 
     /// Queues a read, or fails it with `Dropped` if the leader is at capacity.
     pub(crate) fn enqueue_read(&mut self, now: Mono, reply: ReadResponder) {
-        if self.is_leader() && self.remaining_capacity() == 0 {
+        if self.is_leader() && self.remaining_request_slots() == 0 {
             return reply.respond(Err(ProposeError::Dropped));
         }
         if self.new_reads.is_empty() {
@@ -139,7 +139,7 @@ impl RaftGroup {
     /// Completes the reads whose index has been applied. The apply task responds to proposers
     /// itself.
     pub(crate) fn complete_applied_reads(&mut self) {
-        self.release_applied_batches();
+        self.uncount_applied_proposals();
         let applied =
             if self.injected_bugs.read_before_applied { u64::MAX } else { self.applied_index };
         let due = self.confirmed_reads.extract_if(.., |(index, _)| *index <= applied);
@@ -210,7 +210,7 @@ impl RaftGroup {
     }
 
     /// Adds the leader's lease stamp to an outgoing heartbeat.
-    pub(crate) fn stamp_heartbeat(&self, host: &Host, now: Mono, message: &mut Message) {
+    pub(crate) fn add_lease_stamp(&self, host: &Host, now: Mono, message: &mut Message) {
         if let Some(lease) = &self.lease
             && message.get_msg_type() == MessageType::MsgHeartbeat
         {
@@ -221,7 +221,7 @@ impl RaftGroup {
 
     /// Processes the lease stamp on an incoming message, and removes it where raft-rs must not see
     /// it.
-    pub(super) fn handle_incoming_stamp(&mut self, host: &Host, now: Mono, message: &mut Message) {
+    pub(super) fn handle_lease_stamp(&mut self, host: &Host, now: Mono, message: &mut Message) {
         match message.get_msg_type() {
             // raft-rs echoes the stamp in its response, which makes the promise. Remove it if this
             // node cannot make that promise.

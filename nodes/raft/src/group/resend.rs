@@ -21,7 +21,7 @@ use super::RaftGroup;
 pub(super) struct ResendTracker {
     timeout: Duration,
     /// Per follower: its match index, and the time since which that has not advanced.
-    stalled_since: BTreeMap<u64, (u64, Mono)>,
+    match_index_since: BTreeMap<u64, (u64, Mono)>,
     /// Per follower: the first index and the time of the last resend.
     last_resend: BTreeMap<u64, (u64, Mono)>,
 }
@@ -29,7 +29,7 @@ pub(super) struct ResendTracker {
 impl ResendTracker {
     /// Creates a tracker that resends entries after `timeout`, or never if it is zero.
     pub(super) fn new(timeout: Duration) -> ResendTracker {
-        ResendTracker { timeout, stalled_since: BTreeMap::new(), last_resend: BTreeMap::new() }
+        ResendTracker { timeout, match_index_since: BTreeMap::new(), last_resend: BTreeMap::new() }
     }
 
     /// Returns whether `append_timeout` is set.
@@ -72,10 +72,10 @@ impl RaftGroup {
             let has_unacked =
                 peer.state == ProgressState::Replicate && peer.next_idx > peer.matched + 1;
             if !has_unacked {
-                tracker.stalled_since.remove(id);
+                tracker.match_index_since.remove(id);
                 continue;
             }
-            let since = tracker.stalled_since.entry(*id).or_insert((peer.matched, now));
+            let since = tracker.match_index_since.entry(*id).or_insert((peer.matched, now));
             if since.0 != peer.matched {
                 *since = (peer.matched, now);
             } else if now.since(since.1) >= tracker.timeout {

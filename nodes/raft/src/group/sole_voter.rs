@@ -74,7 +74,7 @@ impl RaftGroup {
         raft.become_follower(term, 0);
         raft.vote = raft.id;
         self.sole_voter_candidate_term = Some(term);
-        self.last_observed_role = RoleState { term, role: StateRole::Follower, leader: 0 };
+        self.last_observed_role = RoleState { term, role: StateRole::Follower, leader_id: 0 };
         self.resample_election_timeout(host);
         host.emit(RaftEvent::Candidate { group: self.id, term });
     }

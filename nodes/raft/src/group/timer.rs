@@ -20,7 +20,7 @@ pub(super) struct SavedElectionTimer {
     timeout_ticks: usize,
     role: StateRole,
     /// The candidate and its term, if the message is a vote request.
-    candidate_and_term: Option<(u64, u64)>,
+    vote_request_from_and_term: Option<(u64, u64)>,
 }
 
 impl RaftGroup {
@@ -35,7 +35,7 @@ impl RaftGroup {
         if restarts || raft.state == StateRole::Leader {
             return None;
         }
-        let candidate_and_term = match message.get_msg_type() {
+        let vote_request_from_and_term = match message.get_msg_type() {
             MsgRequestVote => Some((message.from, message.term)),
             MsgRequestVoteResponse => None,
             _ => return None,
@@ -46,20 +46,24 @@ impl RaftGroup {
             elapsed_ticks,
             timeout_ticks: self.election_timeout_ticks,
             role,
-            candidate_and_term,
+            vote_request_from_and_term,
         })
     }
 
     /// Restores the saved timer, unless the node granted the vote, became a candidate or became the
     /// leader.
     pub(super) fn restore_election_timer(&mut self, timer: Option<SavedElectionTimer>) {
-        let Some(SavedElectionTimer { elapsed_ticks, timeout_ticks, role, candidate_and_term }) =
-            timer
+        let Some(SavedElectionTimer {
+            elapsed_ticks,
+            timeout_ticks,
+            role,
+            vote_request_from_and_term,
+        }) = timer
         else {
             return;
         };
         let raft = &mut self.raw_node.raft;
-        let granted = candidate_and_term == Some((raft.vote, raft.term));
+        let granted = vote_request_from_and_term == Some((raft.vote, raft.term));
         let became_candidate = raft.state == StateRole::Candidate && role != StateRole::Candidate;
         if granted || became_candidate || raft.state == StateRole::Leader {
             return;

@@ -34,7 +34,7 @@ const SNAPSHOT_FORMAT_VERSION: u32 = 0;
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotImage {
     data: Chunks,
-    crc: crc32fast::Hasher,
+    crc_hasher: crc32fast::Hasher,
 }
 
 impl SnapshotImage {
@@ -45,14 +45,14 @@ impl SnapshotImage {
 
     /// Appends `part` and computes its CRC-32.
     pub fn push(&mut self, part: Bytes) {
-        self.crc.update(&part);
+        self.crc_hasher.update(&part);
         self.data.push(part);
     }
 
     /// Appends `part`, whose CRC-32 is `crc`, without reading it.
     pub fn push_with_crc(&mut self, part: Bytes, crc: u32) {
         let part_crc = crc32fast::Hasher::new_with_initial_len(crc, part.len() as u64);
-        self.crc.combine(&part_crc);
+        self.crc_hasher.combine(&part_crc);
         self.data.push(part);
     }
 
@@ -85,7 +85,7 @@ pub(crate) fn encode_snapshot_file(
     out.put_u32_le(0);
     out.put_u32_le(SNAPSHOT_MAGIC);
     out.put_u32_le(members.len() as u32);
-    out.put_u32_le(image.crc.clone().finalize());
+    out.put_u32_le(image.crc_hasher.clone().finalize());
     out.put_u32_le(group);
     out.put_u32_le(SNAPSHOT_FORMAT_VERSION);
     out.put_u64_le(mark.index);
@@ -108,8 +108,8 @@ pub(crate) struct SnapshotSection {
     /// The index of the base snapshot, or 0 for a full snapshot.
     pub(crate) base_index: u64,
     pub(crate) group: u32,
-    pub(crate) position: LogPosition,
-    pub(crate) conf: ConfState,
+    pub(crate) log_position: LogPosition,
+    pub(crate) conf_state: ConfState,
     pub(crate) image: Chunks,
 }
 
@@ -120,7 +120,7 @@ struct SnapshotSectionHeader {
     image_crc: u32,
     group: u32,
     format_version: u32,
-    position: LogPosition,
+    log_position: LogPosition,
     image_len: u64,
     base_index: u64,
 }
@@ -135,7 +135,8 @@ impl SnapshotSectionHeader {
             let image_crc = n.u32()?;
             let group = n.u32()?;
             let format_version = n.u32()?;
-            let position = LogPosition { index: n.u64()?, term: n.u64()?, chain_hash: n.u64()? };
+            let log_position =
+                LogPosition { index: n.u64()?, term: n.u64()?, chain_hash: n.u64()? };
             let image_len = n.u64()?;
             let base_index = n.u64()?;
             let head = SnapshotSectionHeader {
@@ -144,7 +145,7 @@ impl SnapshotSectionHeader {
                 image_crc,
                 group,
                 format_version,
-                position,
+                log_position,
                 image_len,
                 base_index,
             };
@@ -182,7 +183,7 @@ pub(crate) fn decode_snapshot_file(rope: &Chunks) -> Result<Vec<SnapshotSection>
     while all.is_empty() || at < rope.len() {
         let (decoded, len) = decode_section(&rope.slice(at, rope.len() - at))?;
         let follows = |last: &SnapshotSection| {
-            (decoded.group, decoded.base_index) == (last.group, last.position.index)
+            (decoded.group, decoded.base_index) == (last.group, last.log_position.index)
         };
         if !all.last().is_none_or(follows) {
             return Err("a section is not based on the previous one");
@@ -200,7 +201,7 @@ fn decode_section(rope: &Chunks) -> Result<(SnapshotSection, u64), &'static str>
     let head = SnapshotSectionHeader::parse(&header)?;
     let members =
         reader.take(u64::from(head.membership_len)).ok_or("the membership is truncated")?;
-    let conf = head.verify(&header, &members)?;
+    let conf_state = head.verify(&header, &members)?;
     let image_offset = reader.position();
     let len = head.image_len;
     if len > reader.left() {
@@ -212,8 +213,8 @@ fn decode_section(rope: &Chunks) -> Result<(SnapshotSection, u64), &'static str>
     if hasher.finalize() != head.image_crc {
         return Err("image checksum mismatch");
     }
-    let SnapshotSectionHeader { group, position, base_index, .. } = head;
-    Ok((SnapshotSection { group, position, conf, image, base_index }, image_offset + len))
+    let SnapshotSectionHeader { group, log_position, base_index, .. } = head;
+    Ok((SnapshotSection { group, log_position, conf_state, image, base_index }, image_offset + len))
 }
 
 /// Verifies an incoming snapshot file without buffering it. The file must match its announcement
@@ -310,8 +311,8 @@ impl<'a> SnapshotStreamVerifier<'a> {
             return Err("the length does not match the announcement");
         }
         let fits = match end == Some(self.announced_len) {
-            true => head.position == self.announced_position && conf == *self.announced_conf,
-            false => head.position.index < self.announced_position.index,
+            true => head.log_position == self.announced_position && conf == *self.announced_conf,
+            false => head.log_position.index < self.announced_position.index,
         };
         if !fits || (head.group, head.base_index) != (self.group, self.expected_base_index) {
             return Err("the snapshot does not match the announcement");
@@ -323,7 +324,7 @@ impl<'a> SnapshotStreamVerifier<'a> {
     fn finish_section(&mut self) -> Result<(), &'static str> {
         let head = self.section_header.take().expect("the header was received");
         self.section_offset += self.header_buffer.len() as u64 + head.image_len;
-        self.expected_base_index = head.position.index;
+        self.expected_base_index = head.log_position.index;
         self.header_buffer.clear();
         let fits = std::mem::take(&mut self.image_hasher).finalize() == head.image_crc;
         if fits { Ok(()) } else { Err("image checksum mismatch") }
@@ -375,8 +376,8 @@ mod tests {
             ));
         }
         let (last, image) = sample_file_and_image();
-        let conf = decode_snapshot_file(&last).unwrap().remove(0).conf;
-        let image = SnapshotImage { crc: crc_hasher_of(&image), data: image };
+        let conf = decode_snapshot_file(&last).unwrap().remove(0).conf_state;
+        let image = SnapshotImage { crc_hasher: crc_hasher_of(&image), data: image };
         file.extend(&encode_snapshot_file(
             3,
             LogPosition { index: 9, term: 2, chain_hash: 4 },
@@ -397,7 +398,7 @@ mod tests {
         let file = sample_delta_chain();
         let all = decode_snapshot_file(&file).unwrap();
         let marks: Vec<_> =
-            all.iter().map(|r| (r.base_index, r.position.index, r.image.len())).collect();
+            all.iter().map(|r| (r.base_index, r.log_position.index, r.image.len())).collect();
         assert_eq!(marks, [(0, 5, 0), (5, 7, 600), (7, 9, sample_file_and_image().1.len())]);
         // Drop the middle section.
         let first = SECTION_HEADER_LEN as u64 + 32;
@@ -408,7 +409,7 @@ mod tests {
             decode_snapshot_file(&holed).unwrap_err(),
             "a section is not based on the previous one"
         );
-        assert!(!passes_stream_verifier(&holed, all[2].position, &[1, 2, 3], 50));
+        assert!(!passes_stream_verifier(&holed, all[2].log_position, &[1, 2, 3], 50));
     }
 
     #[test]
@@ -416,7 +417,7 @@ mod tests {
         let (file, data) = sample_file_and_image();
         let read = decode_snapshot_file(&file).unwrap().remove(0);
         assert_eq!(
-            (read.group, read.position.index, &read.conf.voters[..]),
+            (read.group, read.log_position.index, &read.conf_state.voters[..]),
             (3, 9, &[1, 2, 3][..])
         );
         assert_eq!(read.image, data);

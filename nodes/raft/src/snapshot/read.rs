@@ -28,7 +28,7 @@ pub(crate) struct SnapshotFile {
 pub(crate) struct LoadedSnapshot {
     /// The full image followed by its deltas, in order.
     images: Vec<Chunks>,
-    pub(crate) conf: ConfState,
+    pub(crate) conf_state: ConfState,
     /// The files, oldest first.
     pub(crate) chain_files: Vec<SnapshotFile>,
 }
@@ -70,12 +70,15 @@ pub(crate) async fn load_snapshot(
         let rope = file.read_at(0, file.len().await?).await?;
         let mut sections = file::decode_snapshot_file(&rope).map_err(fail)?;
         let last = sections.last_mut().expect("there is at least one");
-        let expected =
-            if conf.is_none() { last.position == mark } else { last.position.index == last_index };
+        let expected = if conf.is_none() {
+            last.log_position == mark
+        } else {
+            last.log_position.index == last_index
+        };
         if last.group != group || !expected {
             return Err(fail("it belongs to another group or log position"));
         }
-        conf.get_or_insert_with(|| std::mem::take(&mut last.conf));
+        conf.get_or_insert_with(|| std::mem::take(&mut last.conf_state));
         links.push_front(SnapshotFile { last_index, file_len: rope.len() });
         let since = sections[0].base_index;
         sections.into_iter().rev().for_each(|section| parts.push_front(section.image));
@@ -87,8 +90,8 @@ pub(crate) async fn load_snapshot(
         }
         last_index = since;
     }
-    let conf = conf.expect("one file was read");
-    Ok(LoadedSnapshot { images: parts.into(), conf, chain_files: links.into() })
+    let conf_state = conf.expect("one file was read");
+    Ok(LoadedSnapshot { images: parts.into(), conf_state, chain_files: links.into() })
 }
 
 /// Returns the indices of the files that make up the snapshot at `index`, oldest first. Reads only

@@ -31,7 +31,7 @@ const SNAPSHOT_DONE_REPLY: &[u8] = b"done";
 const NO_SPACE_REJECT_DELAY: Duration = Duration::from_secs(1);
 
 /// An outgoing snapshot transfer.
-pub(crate) struct SnapshotSender {
+pub(crate) struct OutgoingSnapshot {
     pub(crate) host: Host,
     pub(crate) peer_addr: Addr,
     pub(crate) me: u64,
@@ -45,7 +45,7 @@ pub(crate) struct SnapshotSender {
     pub(crate) driver_inbox: Mailbox<DriverInput>,
 }
 
-impl SnapshotSender {
+impl OutgoingSnapshot {
     /// Sends the snapshot and reports the result to the consensus loop.
     pub(crate) async fn run(mut self) {
         let group = self.group;

@@ -54,7 +54,7 @@ pub(crate) struct CompletedSnapshot {
     pub(crate) group: u32,
     pub(crate) position: LogPosition,
     /// The membership at `position`.
-    pub(crate) conf: ConfState,
+    pub(crate) conf_state: ConfState,
     pub(crate) file_len: u64,
     pub(crate) started_at: Mono,
     /// The time when serialisation finished, before anything was written.
@@ -152,7 +152,7 @@ impl Snapshotter {
             let conf = replica.conf_state.clone();
             (mark, since, encode_snapshot_file(group, mark, &conf, (since, &image)), conf)
         };
-        let (position, since, rope, conf) = self.thread.run_job(work, capture).await;
+        let (position, since, rope, conf_state) = self.thread.run_job(work, capture).await;
         let file_len = rope.len();
         let serialized_at = self.host.now();
         let _image = self.reserve_buffer(file_len)?;
@@ -165,7 +165,7 @@ impl Snapshotter {
         replica
             .lock()
             .record_snapshot_file(since, SnapshotFile { last_index: position.index, file_len });
-        Ok(CompletedSnapshot { group, position, conf, file_len, started_at, serialized_at })
+        Ok(CompletedSnapshot { group, position, conf_state, file_len, started_at, serialized_at })
     }
 
     /// Returns the index of the newest snapshot and the changes since then, or `None` if the next
@@ -187,7 +187,7 @@ impl Snapshotter {
         if self.buffers_whole_image {
             reserve_whole_image(&memory, bytes)
         } else {
-            memory.reserve(IMAGE_RESERVATION_NAME, SNAPSHOT_BUFFER_BYTES)
+            memory.reserve(IMAGE_MEMORY_LABEL, SNAPSHOT_BUFFER_BYTES)
         }
     }
 
@@ -230,16 +230,16 @@ impl Snapshotter {
 }
 
 /// The name of the memory reservations for snapshot images.
-const IMAGE_RESERVATION_NAME: &str = "snapshot_image";
+const IMAGE_MEMORY_LABEL: &str = "snapshot_image";
 
 /// Reserves memory for an image built as one object, including the intermediate buffers.
 fn reserve_whole_image(memory: &Memory, bytes: u64) -> io::Result<Reservation> {
-    let mut buffer = memory.reserve(IMAGE_RESERVATION_NAME, SNAPSHOT_BUFFER_BYTES)?;
+    let mut buffer = memory.reserve(IMAGE_MEMORY_LABEL, SNAPSHOT_BUFFER_BYTES)?;
     while buffer.bytes() < bytes {
         // The old buffer is freed only after the new one is allocated.
-        buffer = memory.reserve(IMAGE_RESERVATION_NAME, buffer.bytes() * 2)?;
+        buffer = memory.reserve(IMAGE_MEMORY_LABEL, buffer.bytes() * 2)?;
     }
-    memory.reserve(IMAGE_RESERVATION_NAME, bytes)
+    memory.reserve(IMAGE_MEMORY_LABEL, bytes)
 }
 
 /// Maps an error to the `why` code of the `SnapshotFailed` event.
@@ -289,7 +289,7 @@ mod tests {
         let mark = LogPosition { index: 7, term: 1, chain_hash: 3 };
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
         let mut replica = ReplicaState::new(Box::new(ConstantStateMachine), mark, conf, 100);
-        assert!(replica.begin_snapshot() && !replica.begin_snapshot());
+        assert!(replica.try_begin_snapshot() && !replica.try_begin_snapshot());
         Snapshotter {
             buffers_whole_image: false,
             incremental: false,
@@ -309,7 +309,7 @@ mod tests {
     fn completed_snapshot_survives_power_loss() {
         let mut taken = 0;
         for budget in 0..12 {
-            let machine = TestMachine::new().with_disk_op_budget(budget);
+            let machine = TestMachine::new().with_disk_hang_after(budget);
             if poll_once(test_snapshotter(&machine).take_snapshot(1)).is_some() {
                 taken += 1;
                 let file = machine
@@ -524,7 +524,7 @@ mod tests {
             budget in 0u64..120,
             power_loss in any::<bool>(),
         ) {
-            let machine = TestMachine::new().with_disk_op_budget(budget);
+            let machine = TestMachine::new().with_disk_hang_after(budget);
             let (snapshotter, keys) = incremental_snapshotter(&machine);
             let mut marked = None;
             for (round, value) in rounds {

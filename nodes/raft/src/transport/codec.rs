@@ -17,7 +17,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 
 use super::proto;
 use crate::chain::{BODY_CRC_LEN, body_crc};
-use crate::members::{decode_change, is_conf_change};
+use crate::members::{decode_conf_change, is_conf_change};
 use crate::rope::{LittleEndianReader, RopeReader};
 use crate::wal::codec::MAX_RECORD_CONTEXT_LEN;
 
@@ -211,7 +211,7 @@ fn check_entry_is_storable(entry: &Entry, checksums: ChecksumMode) -> Result<(),
     if context > MAX_RECORD_CONTEXT_LEN || (1..BODY_CRC_LEN).contains(&context) {
         return Err(InvalidFrame("entry context is too long or truncated"));
     }
-    if is_conf_change(entry) && decode_change(entry).is_none() {
+    if is_conf_change(entry) && decode_conf_change(entry).is_none() {
         return Err(InvalidFrame("invalid membership change"));
     }
     if context == 0 && !entry.data.is_empty() {

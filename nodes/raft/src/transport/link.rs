@@ -29,12 +29,12 @@ use crate::driver::DriverInput;
 use crate::event::RaftEvent;
 use crate::mailbox::Mailbox;
 
-/// The initial delay before reconnecting. It doubles up to `LinkConfig::max_backoff`.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+/// The initial delay before reconnecting. It doubles up to `PeerLinkConfig::max_backoff`.
+const INITIAL_RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The configuration of a link.
 #[derive(Clone)]
-pub(crate) struct LinkConfig {
+pub(crate) struct PeerLinkConfig {
     pub(crate) host: Host,
     pub(crate) peer_addr: Addr,
     pub(crate) me: u64,
@@ -92,7 +92,7 @@ pub(crate) struct PeerLink {
 }
 
 impl PeerLink {
-    pub(crate) fn new(config: &LinkConfig) -> PeerLink {
+    pub(crate) fn new(config: &PeerLinkConfig) -> PeerLink {
         let inner = LinkState {
             phase: LinkPhase::Connecting,
             tx: None,
@@ -224,8 +224,8 @@ fn wake_link_task(mut inner: MutexGuard<'_, LinkState>) {
 
 /// Runs the link's task. Connects even if there is nothing to send, serves the connection until it
 /// breaks, then reconnects.
-pub(crate) async fn run_link(link: PeerLink, config: LinkConfig) {
-    let first = INITIAL_BACKOFF.min(config.max_backoff);
+pub(crate) async fn run_link(link: PeerLink, config: PeerLinkConfig) {
+    let first = INITIAL_RECONNECT_BACKOFF.min(config.max_backoff);
     let mut backoff = first;
     loop {
         if let Ok((tx, rx)) = connect_to_peer(&config).await {
@@ -246,7 +246,7 @@ pub(crate) async fn run_link(link: PeerLink, config: LinkConfig) {
     }
 }
 
-async fn connect_to_peer(config: &LinkConfig) -> io::Result<(Sender, Receiver)> {
+async fn connect_to_peer(config: &PeerLinkConfig) -> io::Result<(Sender, Receiver)> {
     let conn = config
         .host
         .net()
@@ -293,7 +293,7 @@ async fn run_stream_mode(link: &PeerLink, tx: Sender, mut rx: Receiver) {
 /// wrong.
 async fn run_request_mode(
     link: &PeerLink,
-    config: &LinkConfig,
+    config: &PeerLinkConfig,
     timeout: Duration,
     mut tx: Sender,
     mut rx: Receiver,

@@ -9,12 +9,12 @@ use protobuf::{CodedInputStream, Message as _, ProtobufEnum};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 
 /// Protobuf wire types.
-const WIRE_VARINT: u8 = 0;
-const WIRE_LENGTH_DELIMITED: u8 = 2;
+const WIRE_TYPE_VARINT: u8 = 0;
+const WIRE_TYPE_LENGTH_DELIMITED: u8 = 2;
 
 /// Appends a message.
 pub(super) fn write_raft_message(out: &mut Vec<u8>, message: &Message) {
-    if !has_fast_path(message) {
+    if !is_fast_path_encodable(message) {
         return message.write_to_vec(out).expect("writing to a Vec cannot fail");
     }
     put_varint_field(out, 1, message.msg_type as u64);
@@ -24,7 +24,7 @@ pub(super) fn write_raft_message(out: &mut Vec<u8>, message: &Message) {
     put_varint_field(out, 5, message.log_term);
     put_varint_field(out, 6, message.index);
     for entry in message.entries.iter() {
-        out.push(7 << 3 | WIRE_LENGTH_DELIMITED);
+        out.push(7 << 3 | WIRE_TYPE_LENGTH_DELIMITED);
         put_varint(out, encoded_entry_len(entry));
         put_varint_field(out, 1, entry.entry_type as u64);
         put_varint_field(out, 2, entry.term);
@@ -39,7 +39,7 @@ pub(super) fn write_raft_message(out: &mut Vec<u8>, message: &Message) {
     put_bytes_field(out, 12, &message.context);
 }
 
-fn has_fast_path(message: &Message) -> bool {
+fn is_fast_path_encodable(message: &Message) -> bool {
     let plain = |e: &Entry| e.data.is_empty() && !e.sync_log && e.unknown_fields.fields.is_none();
     message.snapshot.is_none()
         && (message.priority, message.deprecated_priority) == (0, 0)
@@ -60,14 +60,14 @@ fn encoded_entry_len(entry: &Entry) -> u64 {
 #[inline]
 fn put_varint_field(out: &mut Vec<u8>, field: u8, n: u64) {
     if n != 0 {
-        out.push(field << 3 | WIRE_VARINT);
+        out.push(field << 3 | WIRE_TYPE_VARINT);
         put_varint(out, n);
     }
 }
 
 fn put_bytes_field(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     if !bytes.is_empty() {
-        out.push(field << 3 | WIRE_LENGTH_DELIMITED);
+        out.push(field << 3 | WIRE_TYPE_LENGTH_DELIMITED);
         put_varint(out, bytes.len() as u64);
         out.extend_from_slice(bytes);
     }
@@ -95,23 +95,25 @@ pub(super) fn read_raft_message(buffer: &Bytes, part: &[u8], message: &mut Messa
 fn read_message_fast_path(mut fields: ProtoFieldReader<'_>, message: &mut Message) -> Option<()> {
     while let Some(tag) = fields.read_tag() {
         match tag {
-            (1, WIRE_VARINT) => message.msg_type = fields.read_enum::<MessageType>()?,
-            (2, WIRE_VARINT) => message.to = fields.read_varint()?,
-            (3, WIRE_VARINT) => message.from = fields.read_varint()?,
-            (4, WIRE_VARINT) => message.term = fields.read_varint()?,
-            (5, WIRE_VARINT) => message.log_term = fields.read_varint()?,
-            (6, WIRE_VARINT) => message.index = fields.read_varint()?,
-            (7, WIRE_LENGTH_DELIMITED) => {
+            (1, WIRE_TYPE_VARINT) => message.msg_type = fields.read_enum::<MessageType>()?,
+            (2, WIRE_TYPE_VARINT) => message.to = fields.read_varint()?,
+            (3, WIRE_TYPE_VARINT) => message.from = fields.read_varint()?,
+            (4, WIRE_TYPE_VARINT) => message.term = fields.read_varint()?,
+            (5, WIRE_TYPE_VARINT) => message.log_term = fields.read_varint()?,
+            (6, WIRE_TYPE_VARINT) => message.index = fields.read_varint()?,
+            (7, WIRE_TYPE_LENGTH_DELIMITED) => {
                 message.entries.push(read_entry(fields.read_length_delimited()?)?)
             }
-            (8, WIRE_VARINT) => message.commit = fields.read_varint()?,
-            (10, WIRE_VARINT) => message.reject = fields.read_varint().filter(|n| *n <= 1)? == 1,
-            (11, WIRE_VARINT) => message.reject_hint = fields.read_varint()?,
-            (12, WIRE_LENGTH_DELIMITED) => {
+            (8, WIRE_TYPE_VARINT) => message.commit = fields.read_varint()?,
+            (10, WIRE_TYPE_VARINT) => {
+                message.reject = fields.read_varint().filter(|n| *n <= 1)? == 1
+            }
+            (11, WIRE_TYPE_VARINT) => message.reject_hint = fields.read_varint()?,
+            (12, WIRE_TYPE_LENGTH_DELIMITED) => {
                 message.context = fields.read_length_delimited()?.into_shared_bytes()
             }
-            (13, WIRE_VARINT) => message.request_snapshot = fields.read_varint()?,
-            (15, WIRE_VARINT) => message.commit_term = fields.read_varint()?,
+            (13, WIRE_TYPE_VARINT) => message.request_snapshot = fields.read_varint()?,
+            (15, WIRE_TYPE_VARINT) => message.commit_term = fields.read_varint()?,
             _ => return None,
         }
     }
@@ -122,10 +124,10 @@ fn read_entry(mut fields: ProtoFieldReader<'_>) -> Option<Entry> {
     let mut entry = Entry::default();
     while let Some(tag) = fields.read_tag() {
         match tag {
-            (1, WIRE_VARINT) => entry.entry_type = fields.read_enum::<EntryType>()?,
-            (2, WIRE_VARINT) => entry.term = fields.read_varint()?,
-            (3, WIRE_VARINT) => entry.index = fields.read_varint()?,
-            (6, WIRE_LENGTH_DELIMITED) => {
+            (1, WIRE_TYPE_VARINT) => entry.entry_type = fields.read_enum::<EntryType>()?,
+            (2, WIRE_TYPE_VARINT) => entry.term = fields.read_varint()?,
+            (3, WIRE_TYPE_VARINT) => entry.index = fields.read_varint()?,
+            (6, WIRE_TYPE_LENGTH_DELIMITED) => {
                 entry.context = fields.read_length_delimited()?.into_shared_bytes()
             }
             _ => return None,
@@ -249,7 +251,7 @@ mod tests {
         let bytes = Bytes::from(beat.write_to_bytes().unwrap());
         let mut read = Message::default();
         assert!(
-            has_fast_path(&beat)
+            is_fast_path_encodable(&beat)
                 && read_message_fast_path(ProtoFieldReader(&bytes, &bytes), &mut read).is_some()
         );
         assert_eq!(read, beat);

@@ -55,7 +55,7 @@ pub(crate) enum WalRecord {
     /// The hard state of a group: term, vote and commit index.
     HardState { group: u32, hard_state: HardState },
     /// The group's snapshot at `position` is durable.
-    SnapshotMark { group: u32, position: LogPosition, conf: ConfState },
+    SnapshotMark { group: u32, position: LogPosition, conf_state: ConfState },
     /// The first record of a segment.
     SegmentHeader { segment: u64, salt: u32, owner: WalOwner },
 }
@@ -295,8 +295,8 @@ pub(crate) fn decode_record_maybe_verify(
             Ok(Some(WalRecord::HardState { group, hard_state }))
         }
         KIND_SNAPSHOT_MARK => {
-            let conf = decode_conf_state(&context).ok_or(WalRecordError::UnknownFormat)?;
-            Ok(Some(WalRecord::SnapshotMark { group, position, conf }))
+            let conf_state = decode_conf_state(&context).ok_or(WalRecordError::UnknownFormat)?;
+            Ok(Some(WalRecord::SnapshotMark { group, position, conf_state }))
         }
         KIND_SEGMENT_HEADER => {
             let owner = context.strip_prefix(WAL_MAGIC).and_then(|rest| {
@@ -358,7 +358,7 @@ pub(crate) fn decode_conf_state(bytes: &[u8]) -> Option<ConfState> {
 
 /// Returns the length of the prefix that was known to be durable when the record at offset `at` was
 /// written.
-fn durable_prefix_at(at: u64, header: &[u8]) -> u64 {
+fn durable_len_when_written(at: u64, header: &[u8]) -> u64 {
     match u16::from_le_bytes([header[6], header[7]]) {
         u16::MAX => 0,
         lag => at.saturating_sub(u64::from(lag) * SECTOR_BYTES),
@@ -379,7 +379,7 @@ pub(crate) fn known_durable_len(rope: &Chunks, end: u64) -> u64 {
     while reader.position() + RECORD_HEADER_LEN as u64 <= end {
         let at = reader.position();
         let Some(header) = reader.take_array::<RECORD_HEADER_LEN>() else { break };
-        known = durable_prefix_at(at, &header).max(known);
+        known = durable_len_when_written(at, &header).max(known);
         let (context, body) = context_and_body_lens(&header);
         if reader.take_rope(context + body).is_none() {
             break;
@@ -410,7 +410,7 @@ pub(crate) fn was_offset_durable(rope: &Chunks, from: u64) -> bool {
         let plausible = ![0, KIND_SEGMENT_HEADER].contains(&header[4])
             && context <= MAX_RECORD_CONTEXT_LEN as u64
             && context + body <= (flat.len() - at - RECORD_HEADER_LEN) as u64;
-        plausible && durable_prefix_at(from + at as u64, header) > from && {
+        plausible && durable_len_when_written(from + at as u64, header) > from && {
             let rest = Chunks::from(flat.slice(at..));
             !matches!(
                 decode_record(&mut RopeReader::new(&rest), salt),

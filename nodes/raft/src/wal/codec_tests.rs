@@ -35,12 +35,13 @@ fn arb_records() -> impl Strategy<Value = Vec<WalRecord>> {
     let ids = || prop::collection::vec(any::<u64>(), 0..5);
     let mark = (any::<u32>(), any::<u64>(), ids(), ids(), ids(), ids()).prop_map(
         |(group, index, voters, learners, voters_outgoing, learners_next)| {
-            let mut conf = ConfState { voters, learners, ..ConfState::default() };
-            (conf.voters_outgoing, conf.learners_next) = (voters_outgoing, learners_next);
+            let mut conf_state = ConfState { voters, learners, ..ConfState::default() };
+            (conf_state.voters_outgoing, conf_state.learners_next) =
+                (voters_outgoing, learners_next);
             WalRecord::SnapshotMark {
                 group,
                 position: LogPosition { index, term: 3, chain_hash: 9 },
-                conf,
+                conf_state,
             }
         },
     );
@@ -61,8 +62,8 @@ fn encode_records(records: &[WalRecord]) -> Chunks {
             WalRecord::HardState { group, hard_state } => {
                 encoder.put_hard_state(*group, hard_state)
             }
-            WalRecord::SnapshotMark { group, position, conf } => {
-                encoder.put_snapshot_mark(*group, *position, conf)
+            WalRecord::SnapshotMark { group, position, conf_state } => {
+                encoder.put_snapshot_mark(*group, *position, conf_state)
             }
             WalRecord::SegmentHeader { segment, owner, .. } => {
                 encoder.put_segment_header(*segment, *owner)

@@ -48,13 +48,13 @@ pub(crate) struct SegmentMeta {
 
 /// The per-group state that is copied to the start of each segment.
 #[derive(Clone, Default)]
-pub(crate) struct CarriedGroupState {
+pub(crate) struct SegmentPreambleState {
     pub(crate) hard_state: HardState,
     pub(crate) snapshot_mark: Option<(LogPosition, ConfState)>,
 }
 
 /// A hard state or snapshot mark in the current batch.
-enum CarriedStateUpdate {
+enum SegmentPreambleUpdate {
     HardState(HardState),
     SnapshotMark(LogPosition, ConfState),
 }
@@ -62,7 +62,7 @@ enum CarriedStateUpdate {
 /// A newly started segment, for the `WalRolled` event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentRoll {
-    pub(crate) segment: u64,
+    pub(crate) new_segment: u64,
     pub(crate) segment_count: u64,
     pub(crate) total_wal_bytes: u64,
 }
@@ -71,9 +71,9 @@ pub(crate) struct SegmentRoll {
 pub(crate) struct WalLayout {
     max_segment_bytes: u64,
     segments: VecDeque<SegmentMeta>,
-    carried_state: BTreeMap<u32, CarriedGroupState>,
-    /// Updates to apply to `carried_state` when the batch is closed.
-    pending_state_updates: Vec<(u32, CarriedStateUpdate)>,
+    preamble_state: BTreeMap<u32, SegmentPreambleState>,
+    /// Updates to apply to `preamble_state` when the batch is closed.
+    pending_carried_updates: Vec<(u32, SegmentPreambleUpdate)>,
     salt: u32,
     owner: WalOwner,
     encoder: WalBatchEncoder,
@@ -89,7 +89,7 @@ pub(crate) struct WalLayout {
     /// New segments for which no event has been emitted yet.
     pub(crate) unreported_rolls: Vec<SegmentRoll>,
     /// Jobs not yet handed to the writer.
-    pub(crate) pending_jobs: Vec<WalJob>,
+    pub(crate) unsubmitted_jobs: Vec<WalJob>,
 }
 
 impl WalLayout {
@@ -98,15 +98,15 @@ impl WalLayout {
     pub(crate) fn new(
         max_segment_bytes: u64,
         segments: VecDeque<SegmentMeta>,
-        carried_state: BTreeMap<u32, CarriedGroupState>,
+        preamble_state: BTreeMap<u32, SegmentPreambleState>,
         salt: u32,
         owner: WalOwner,
     ) -> WalLayout {
         WalLayout {
             max_segment_bytes,
             segments,
-            carried_state,
-            pending_state_updates: Vec::new(),
+            preamble_state,
+            pending_carried_updates: Vec::new(),
             salt,
             owner,
             encoder: WalBatchEncoder::new(salt),
@@ -116,7 +116,7 @@ impl WalLayout {
             unsynced_bytes: 0,
             rolled_since_boot: false,
             unreported_rolls: Vec::new(),
-            pending_jobs: Vec::new(),
+            unsubmitted_jobs: Vec::new(),
         }
     }
 
@@ -142,14 +142,14 @@ impl WalLayout {
     pub(crate) fn add_hard_state(&mut self, group: u32, hard: &HardState) {
         self.roll_if_needed(0);
         self.encoder.put_hard_state(group, hard);
-        self.pending_state_updates.push((group, CarriedStateUpdate::HardState(hard.clone())));
+        self.pending_carried_updates.push((group, SegmentPreambleUpdate::HardState(hard.clone())));
     }
 
     pub(crate) fn add_snapshot_mark(&mut self, group: u32, mark: LogPosition, conf: &ConfState) {
         self.roll_if_needed(encode_conf_state(conf).len() as u64);
         self.encoder.put_snapshot_mark(group, mark, conf);
-        self.pending_state_updates
-            .push((group, CarriedStateUpdate::SnapshotMark(mark, conf.clone())));
+        self.pending_carried_updates
+            .push((group, SegmentPreambleUpdate::SnapshotMark(mark, conf.clone())));
     }
 
     /// Starts a segment if none has been started since boot, or if a record with `len` bytes after
@@ -177,11 +177,11 @@ impl WalLayout {
         let len = self.encoder.len();
         assert!(len > 0, "cannot close an empty batch");
         let data = self.encoder.finish();
-        for (group, update) in self.pending_state_updates.drain(..) {
-            let carried = self.carried_state.entry(group).or_default();
+        for (group, update) in self.pending_carried_updates.drain(..) {
+            let carried = self.preamble_state.entry(group).or_default();
             match update {
-                CarriedStateUpdate::HardState(hard) => carried.hard_state = hard,
-                CarriedStateUpdate::SnapshotMark(mark, conf) => {
+                SegmentPreambleUpdate::HardState(hard) => carried.hard_state = hard,
+                SegmentPreambleUpdate::SnapshotMark(mark, conf) => {
                     carried.snapshot_mark = Some((mark, conf))
                 }
             }
@@ -198,7 +198,7 @@ impl WalLayout {
         self.unsynced_batches.push_back((self.last_batch_seq, len, fsync_urgency));
         self.unsynced_bytes += len;
         self.encoder.set_unsynced_bytes(self.unsynced_bytes);
-        self.pending_jobs.push(WalJob::Append {
+        self.unsubmitted_jobs.push(WalJob::Append {
             segment: number,
             offset,
             data,
@@ -228,14 +228,14 @@ impl WalLayout {
         let number = self.segments.back().map_or(1, |s| s.number + 1);
         let mut encoder = WalBatchEncoder::new(self.salt);
         encoder.put_segment_header(number, self.owner);
-        for (group, carried) in &self.carried_state {
+        for (group, carried) in &self.preamble_state {
             encoder.put_hard_state(*group, &carried.hard_state);
             if let Some((mark, conf)) = &carried.snapshot_mark {
                 encoder.put_snapshot_mark(*group, *mark, conf);
             }
         }
         let file_len = encoder.len();
-        self.pending_jobs.push(WalJob::RollSegment { segment: number, data: encoder.finish() });
+        self.unsubmitted_jobs.push(WalJob::RollSegment { segment: number, data: encoder.finish() });
         self.segments.push_back(SegmentMeta {
             number,
             file_len,
@@ -243,12 +243,19 @@ impl WalLayout {
         });
         let segment_count = self.segments.len() as u64;
         let total_wal_bytes = self.segments.iter().map(|s| s.file_len).sum();
-        self.unreported_rolls.push(SegmentRoll { segment: number, segment_count, total_wal_bytes });
+        self.unreported_rolls.push(SegmentRoll {
+            new_segment: number,
+            segment_count,
+            total_wal_bytes,
+        });
     }
 
     /// Removes the oldest segments whose entries are all covered by their groups' durable
     /// snapshots. Returns the oldest remaining segment and the number of bytes removed.
-    pub(crate) fn compact(&mut self, durable: impl Fn(u32) -> u64) -> Option<(u64, u64)> {
+    pub(crate) fn remove_covered_segments(
+        &mut self,
+        durable: impl Fn(u32) -> u64,
+    ) -> Option<(u64, u64)> {
         let mut removed = Vec::new();
         let mut bytes = 0;
         while self.segments.len() > 1
@@ -264,7 +271,7 @@ impl WalLayout {
         if removed.is_empty() {
             return None;
         }
-        self.pending_jobs.push(WalJob::RemoveSegments { segments: removed });
+        self.unsubmitted_jobs.push(WalJob::RemoveSegments { segments: removed });
         Some((self.segments[0].number, bytes))
     }
 }
@@ -295,8 +302,8 @@ mod tests {
             rolled += layout.unreported_rolls.drain(..).count();
         }
         assert!(rolled >= 4, "{rolled} segments");
-        assert_eq!(layout.compact(|_| 1), None);
-        let (first, bytes) = layout.compact(|_| 5).unwrap();
+        assert_eq!(layout.remove_covered_segments(|_| 1), None);
+        let (first, bytes) = layout.remove_covered_segments(|_| 5).unwrap();
         assert!(first > 1 && bytes > 0);
         assert!(layout.segments[0].max_index_by_group[&1] > 5);
     }
@@ -311,7 +318,7 @@ mod tests {
             layout.add_hard_state(1, &hard);
             layout.close_batch(FsyncUrgency::OnSchedule);
         }
-        let begins = layout.pending_jobs.iter().filter_map(|job| match job {
+        let begins = layout.unsubmitted_jobs.iter().filter_map(|job| match job {
             WalJob::RollSegment { data, .. } => Some(data),
             _ => None,
         });
@@ -353,7 +360,7 @@ mod tests {
                 layout.close_batch(FsyncUrgency::OnSchedule);
             }
             let mut files: BTreeMap<u64, Chunks> = BTreeMap::new();
-            for job in &layout.pending_jobs {
+            for job in &layout.unsubmitted_jobs {
                 match job {
                     WalJob::RollSegment { segment, data } => drop(files.insert(*segment, data.clone())),
                     WalJob::Append { segment, offset, data, .. } => {

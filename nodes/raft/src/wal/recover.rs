@@ -19,7 +19,7 @@ use super::codec::{
     WalOwner, WalRecord, WalRecordError, decode_record, decode_record_maybe_verify,
     known_durable_len, was_offset_durable,
 };
-use super::layout::{CarriedGroupState, SegmentMeta, WalLayout};
+use super::layout::{SegmentMeta, SegmentPreambleState, WalLayout};
 use super::{TEMP_SEGMENT_PATH, WAL_IO_CLASS};
 use crate::chain::chain_hash_after;
 use crate::event::wal_file;
@@ -44,7 +44,7 @@ struct GroupReplay {
     first_index: u64,
     stored_entries: VecDeque<StoredEntry>,
     hard_state: HardState,
-    snapshot_mark: Option<(LogPosition, ConfState)>,
+    snapshot_metadata: Option<(LogPosition, ConfState)>,
     /// For the injected bug `replaced_end_returns`: the entries that followed an overwritten entry.
     stashed_suffix: Option<VecDeque<StoredEntry>>,
 }
@@ -105,7 +105,7 @@ impl GroupReplay {
         } else if self.first_index > 0 && mark.index + 1 == self.first_index {
             self.position_before_first = Some(mark);
         }
-        self.snapshot_mark = Some((mark, conf));
+        self.snapshot_metadata = Some((mark, conf));
     }
 
     fn into_log_store(mut self, initial_conf: &ConfState) -> Result<LogStore, String> {
@@ -114,7 +114,8 @@ impl GroupReplay {
             self.stored_entries.append(&mut replaced);
         }
         let mut log = LogStore::new(initial_conf.clone());
-        let (mark, conf) = self.snapshot_mark.unwrap_or((LogPosition::START, initial_conf.clone()));
+        let (mark, conf) =
+            self.snapshot_metadata.unwrap_or((LogPosition::START, initial_conf.clone()));
         let first = self.first_index.max(1);
         if first > mark.index + 1 {
             return Err(format!(
@@ -166,7 +167,7 @@ fn bad_record_error(segment: u64, offset: u64, error: &WalRecordError) -> io::Er
 
 /// Returns the numbers of the stale segments and of the live ones. The live segments are the last
 /// consecutive run. Stale ones remain if a power loss undid their removal.
-async fn list_segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
+async fn stale_and_live_segments(disk: &Disk) -> io::Result<(Vec<u64>, Vec<u64>)> {
     let mut numbers = Vec::new();
     for name in disk.list("wal/").await? {
         if name == TEMP_SEGMENT_PATH {
@@ -226,7 +227,7 @@ pub(crate) async fn recover_wal(
         groups.iter().map(|g| (*g, new_replay())).collect();
     let mut found = VecDeque::new();
     let mut truncated_tail = None;
-    let (stale, numbers) = list_segments(disk).await?;
+    let (stale, numbers) = stale_and_live_segments(disk).await?;
     for (at, number) in numbers.iter().enumerate() {
         let is_last = at + 1 == numbers.len();
         let file = disk.open(&wal_file(*number), OpenMode::Existing).await?;
@@ -281,9 +282,9 @@ pub(crate) async fn recover_wal(
         .map(|(g, r)| {
             (
                 *g,
-                CarriedGroupState {
+                SegmentPreambleState {
                     hard_state: r.hard_state.clone(),
-                    snapshot_mark: r.snapshot_mark.clone(),
+                    snapshot_mark: r.snapshot_metadata.clone(),
                 },
             )
         })
@@ -380,8 +381,8 @@ fn replay_segment(
                 }
                 *known = hard_state;
             }
-            WalRecord::SnapshotMark { group, position, conf } => {
-                replay.entry(group).or_default().replay_snapshot_mark(position, conf);
+            WalRecord::SnapshotMark { group, position, conf_state } => {
+                replay.entry(group).or_default().replay_snapshot_mark(position, conf_state);
             }
         }
     }

@@ -198,7 +198,7 @@ fn recovery_interrupted_at_any_point_can_be_repeated() {
         for power_loss in [false, true] {
             let mut budget = 0;
             loop {
-                let stopped = directory.after_crash(false).with_disk_op_budget(budget);
+                let stopped = directory.after_crash(false).with_disk_hang_after(budget);
                 let completed = run_recovery(&stopped, TEST_WAL_OWNER).is_some();
                 let after = stopped.after_crash(power_loss);
                 let again = run_recovery(&after, TEST_WAL_OWNER).unwrap().unwrap();
@@ -249,7 +249,12 @@ fn log_of_another_node_is_rejected() {
 }
 
 /// Applies `change` to the record at offset `at` and recomputes its header CRC with `salt`.
-fn modify_record(bytes: &mut [u8], at: usize, salt: u32, change: impl FnOnce(&mut [u8])) {
+fn modify_record_and_fix_crc(
+    bytes: &mut [u8],
+    at: usize,
+    salt: u32,
+    change: impl FnOnce(&mut [u8]),
+) {
     let context = u32::from_le_bytes(bytes[at + 8..at + 12].try_into().unwrap()) as usize;
     let record = &mut bytes[at..at + 48 + context];
     change(record);
@@ -279,7 +284,7 @@ fn record_from_another_version_is_reported_and_left_unchanged() {
     for (number, (at, salt, change)) in cases.into_iter().enumerate() {
         let mut two = two.clone();
         let machine = TestMachine::new();
-        modify_record(&mut two, at, salt, change);
+        modify_record_and_fix_crc(&mut two, at, salt, change);
         machine.create_durable_file(&wal_file(1), &one);
         machine.create_durable_file(&wal_file(2), &two);
         let before = machine.files();
@@ -301,7 +306,7 @@ fn corruption_before_record_from_another_version_is_not_a_torn_tail() {
     let (mut bytes, ends) = segment_with_fsync_lag(0);
     bytes[ends[2] - 300..ends[2] - 100].fill(0);
     for at in &ends[2..5] {
-        modify_record(&mut bytes, *at, 5, |record| record[4] = 9);
+        modify_record_and_fix_crc(&mut bytes, *at, 5, |record| record[4] = 9);
     }
     let why = run_recovery(&machine_with_segment(&bytes), TEST_WAL_OWNER)
         .unwrap()

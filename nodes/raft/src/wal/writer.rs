@@ -38,7 +38,7 @@ const MAX_OPEN_SEGMENTS: usize = 256;
 
 /// The segment that is open for appending.
 struct OpenSegment {
-    segment: u64,
+    number: u64,
     file: File,
     len: u64,
 }
@@ -261,7 +261,7 @@ impl WalWriter {
     /// the most urgent fsync mode among the jobs.
     fn plan_steps(&mut self, jobs: &mut Vec<WalJob>) -> FsyncUrgency {
         let mut urgent = FsyncUrgency::WithNextFsync;
-        let mut at = self.open_segment.as_ref().map(|open| (open.segment, open.len));
+        let mut at = self.open_segment.as_ref().map(|open| (open.number, open.len));
         let mut pending = Chunks::new();
         for job in jobs.drain(..) {
             match job {
@@ -329,7 +329,7 @@ impl WalWriter {
                 }
                 Some(since) if !notified && clock.now().since(since) >= self.disk_full_timeout => {
                     notified = true;
-                    let _ = self.driver_inbox.push(DriverInput::DiskFull);
+                    let _ = self.driver_inbox.push(DriverInput::DiskFullTooLong);
                 }
                 Some(_) => {}
             }
@@ -346,7 +346,7 @@ impl WalWriter {
     fn segment_awaiting_space(&self) -> u64 {
         match self.pending_steps.front() {
             Some(WalDiskStep::StartSegment { segment, .. }) => *segment,
-            _ => self.open_segment.as_ref().map_or(0, |open| open.segment),
+            _ => self.open_segment.as_ref().map_or(0, |open| open.number),
         }
     }
 
@@ -354,7 +354,7 @@ impl WalWriter {
     /// This applies only to segments before the open one, which no pending write targets.
     fn prioritize_removals(&mut self) {
         self.deferred_jobs.append(&mut self.jobs.try_recv_all());
-        let open = self.open_segment.as_ref().map_or(0, |open| open.segment);
+        let open = self.open_segment.as_ref().map_or(0, |open| open.number);
         let mut first = Vec::new();
         for job in &mut self.deferred_jobs {
             if let WalJob::RemoveSegments { segments } = job {
@@ -397,29 +397,29 @@ impl WalWriter {
         let open = self.open_segment.as_mut().expect("a segment is created before it is written");
         let len = data.len();
         let at = open.file.append(WAL_IO_CLASS, data).await?;
-        assert_eq!(at, open.len, "{} was modified by another writer", wal_file(open.segment));
+        assert_eq!(at, open.len, "{} was modified by another writer", wal_file(open.number));
         open.len += len;
         Ok(())
     }
 
     /// Starts a segment, from scratch if an earlier attempt failed. The file is renamed only once
     /// its initial records are durable, so an unreadable segment is corrupt rather than torn.
-    async fn start_segment(&mut self, segment: u64, data: Chunks) -> io::Result<()> {
-        if let Some(open) = self.open_segment.take_if(|open| open.segment < segment) {
+    async fn start_segment(&mut self, number: u64, data: Chunks) -> io::Result<()> {
+        if let Some(open) = self.open_segment.take_if(|open| open.number < number) {
             fsync_file(&open.file, self.ignores_fsync_errors).await?;
             if let Some(retained) = &mut self.older_segments_to_fsync {
                 let keep_open = retained.values().flatten().count() < MAX_OPEN_SEGMENTS;
-                retained.insert(open.segment, keep_open.then_some(open.file));
+                retained.insert(open.number, keep_open.then_some(open.file));
             }
         }
         let disk = self.host.disk();
         let file = disk.open(TEMP_SEGMENT_PATH, OpenMode::Fresh).await?;
-        let open = self.open_segment.insert(OpenSegment { segment, file: file.clone(), len: 0 });
+        let open = self.open_segment.insert(OpenSegment { number, file: file.clone(), len: 0 });
         open.len = data.len();
         let at = file.append(WAL_IO_CLASS, data).await?;
-        assert_eq!(at, 0, "{} should be empty after creation", wal_file(segment));
+        assert_eq!(at, 0, "{} should be empty after creation", wal_file(number));
         fsync_file(&file, self.ignores_fsync_errors).await?;
-        disk.rename(TEMP_SEGMENT_PATH, &wal_file(segment)).await?;
+        disk.rename(TEMP_SEGMENT_PATH, &wal_file(number)).await?;
         disk.sync_dir().await.map_err(fatal_fsync_error)
     }
 

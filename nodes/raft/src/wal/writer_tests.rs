@@ -41,7 +41,7 @@ fn append_batches(recovered: RecoveredWal, count: u64) -> (WalLayout, Vec<WalJob
         layout.close_batch(FsyncUrgency::OnSchedule);
         log.set_wal_location(index, place);
     }
-    let jobs = std::mem::take(&mut layout.pending_jobs);
+    let jobs = std::mem::take(&mut layout.unsubmitted_jobs);
     (layout, jobs)
 }
 
@@ -98,7 +98,7 @@ fn reported_batches_survive_power_loss_at_any_point() {
     let mut reported = 0;
     for budget in 0.. {
         // Submit one batch at a time, so that each is reported separately.
-        let stopped = machine.after_crash(false).with_disk_op_budget(budget);
+        let stopped = machine.after_crash(false).with_disk_hang_after(budget);
         let (_, jobs) = append_batches(recover_test_wal(&machine), 5);
         let WriterFixture { jobs: queue, driver_inbox, mut writer } =
             writer_fixture(&stopped, None);
@@ -191,16 +191,16 @@ fn removals_run_first_to_free_space() {
     let before = machine.files().len();
     let machine = machine.after_crash(false).with_free_space(0, 0);
     let mark = LogPosition { index: 5, term: 1, chain_hash: 0 };
-    assert!(layout.compact(|_| mark.index).is_some());
+    assert!(layout.remove_covered_segments(|_| mark.index).is_some());
     // The writer needs an open segment, because only earlier segments can be removed early.
     let WriterFixture { jobs: queue, driver_inbox, mut writer } = writer_fixture(&machine, None);
     writer.open_segment = Some(OpenSegment {
-        segment: 99,
+        number: 99,
         file: poll_once(machine.boot().disk().open("wal/other", OpenMode::Fresh)).unwrap().unwrap(),
         len: 0,
     });
     queue.push_all(&mut { jobs });
-    queue.push_all(&mut layout.pending_jobs);
+    queue.push_all(&mut layout.unsubmitted_jobs);
     let _ = poll_once(writer.process_jobs());
     let seqs = driver_inbox
         .try_recv_all()
@@ -242,7 +242,7 @@ fn flush_syncs_current_or_all_retained_segments() {
 fn fsync_failure_on_full_disk_stops_node_and_reports_nothing_more() {
     let mut failures = 0;
     for good_syncs in 0..20 {
-        let machine = TestMachine::new().with_good_syncs(good_syncs);
+        let machine = TestMachine::new().with_fsync_failure_after(good_syncs);
         let WriterFixture { jobs, driver_inbox, mut writer } = writer_fixture(&machine, None);
         let mut last_seq = 0;
         for job in append_batches(recover_test_wal(&machine), 6).1 {
@@ -367,7 +367,7 @@ fn background_fsync_follows_written_report() {
 #[test]
 fn failed_background_fsync_stops_node() {
     // The one successful fsync is for the segment header.
-    let machine = TestMachine::new().with_good_syncs(1);
+    let machine = TestMachine::new().with_fsync_failure_after(1);
     let jobs = new_segment_jobs(&machine, 2, FsyncUrgency::OnSchedule);
     let policy = FsyncPolicy {
         interval: FSYNC_INTERVAL,

@@ -14,7 +14,7 @@ use host::Chunks;
 use raft_driver::SnapshotImage;
 use raft_driver::rope::{LittleEndianReader, RopeReader};
 
-use super::{KvTable, decode_item, encode_item, parse_item_count};
+use super::{KvTable, decode_item, encode_item, parse_image_item_count};
 use crate::command::MAX_KEY_LEN;
 use crate::session::{self, SessionTable};
 
@@ -63,7 +63,7 @@ impl KvTable {
         let mut reader = RopeReader::new(delta);
         let head = reader.take(DELTA_SNAPSHOT_HEADER_LEN)?;
         let mut n = LittleEndianReader(&head);
-        let count = parse_item_count(n.u64()?)?;
+        let count = parse_image_item_count(n.u64()?)?;
         let index = n.u64()?;
         let sessions = n.u64()?;
         let since = n.u64()?;

@@ -9,33 +9,33 @@ use host::settings::Settings;
 use host::{Addr, Member, Members};
 use tokio::sync::oneshot;
 
-pub const TIMEOUT: Duration = Duration::from_secs(20);
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running node, and a receiver for the result of its `run`.
 pub struct RunningNode {
-    pub machine: Machine,
-    run_result: oneshot::Receiver<std::io::Result<()>>,
+    pub host_machine: Machine,
+    run_result_receiver: oneshot::Receiver<std::io::Result<()>>,
 }
 
 pub fn boot_node(members: &Members, id: u64, dir: &Path, config: &store::Config) -> RunningNode {
     let name = format!("n{id}");
-    let machine = Machine::builder(&name, dir.join(&name)).start().unwrap();
+    let host_machine = Machine::builder(&name, dir.join(&name)).start().unwrap();
     let members = Members { me: id, ..members.clone() };
-    let (tx, run_result) = oneshot::channel();
-    let run = store::run(machine.host(), config.clone(), members);
-    machine.host().thread("main").spawn("store", async move {
+    let (tx, run_result_receiver) = oneshot::channel();
+    let run = store::run(host_machine.host(), config.clone(), members);
+    host_machine.host().thread("main").spawn("store", async move {
         let _ = tx.send(run.await);
     });
-    RunningNode { machine, run_result }
+    RunningNode { host_machine, run_result_receiver }
 }
 
 impl RunningNode {
     pub async fn stop(self) {
-        self.machine.stop();
-        self.run_result.await.unwrap().unwrap();
-        assert_eq!(self.machine.panics(), Vec::<String>::new());
+        self.host_machine.stop();
+        self.run_result_receiver.await.unwrap().unwrap();
+        assert_eq!(self.host_machine.panics(), Vec::<String>::new());
         // `shutdown` joins the machine's threads, so it must not block an async task.
-        tokio::task::spawn_blocking(|| self.machine.shutdown()).await.unwrap();
+        tokio::task::spawn_blocking(|| self.host_machine.shutdown()).await.unwrap();
     }
 }
 

@@ -28,12 +28,12 @@ use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
-use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
+use crate::generic::client::history::{ClientKindDispatch, RequiredGuarantee};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every acknowledged write can be read back after the final fault (by default, all hosts lose \
      power)",
-    |argument| ClientKindDispatch::<AckedDurable>::make_check(argument, HistoryLevel::Durable),
+    |argument| ClientKindDispatch::<AckedDurable>::make_check(argument, RequiredGuarantee::Durable),
 );
 
 /// Identifies an operation: (client's host, operation number).
@@ -113,7 +113,7 @@ impl KeyWrites {
         }
     }
 
-    fn check_missing(&self, name: &str) -> Result<(), String> {
+    fn check_may_be_missing(&self, name: &str) -> Result<(), String> {
         match self.newest_acked {
             Some(AckedWrite { version, effect: WriteEffect::Put(_) })
                 if self.possible_deletes == 0 =>
@@ -192,11 +192,11 @@ impl AckedDurable {
         let key = self.keys.get(name).unwrap_or(&empty);
         match found {
             Some(found) => key.check_value(name, found),
-            None => key.check_missing(name),
+            None => key.check_may_be_missing(name),
         }
     }
 
-    fn check_unreadable(&self, name: &str) -> Result<(), String> {
+    fn check_may_be_unreadable(&self, name: &str) -> Result<(), String> {
         match self.keys.get(name).and_then(|k| k.newest_acked) {
             Some(AckedWrite { version, .. }) => {
                 Err(format!("{name}, acknowledged as version {version}, cannot be read"))
@@ -240,7 +240,7 @@ impl Check for AckedDurable {
                 self.on_return((fact.host, *op), *end, *version)
             }
             ClientEvent::ReadBack { key, found, .. } => self.check_read(key, *found),
-            ClientEvent::ReadBackFailed { key, .. } => match self.check_unreadable(key) {
+            ClientEvent::ReadBackFailed { key, .. } => match self.check_may_be_unreadable(key) {
                 Err(_) if view.is_recovery_overdue() => {
                     self.excused_unreadable_keys.insert(key.clone());
                     Ok(())
@@ -313,7 +313,7 @@ mod tests {
         check.check_read("k", Some((5, 1))).unwrap();
         check.check_read("k", Some((6, 2))).unwrap();
         check.check_read("other", None).unwrap();
-        check.check_unreadable("other").unwrap();
+        check.check_may_be_unreadable("other").unwrap();
     }
 
     #[test]
@@ -334,7 +334,7 @@ mod tests {
         assert_eq!(older, "k, acknowledged as version 5, reads as version 4");
         let other = check.check_read("k", Some((5, 2))).unwrap_err();
         assert!(other.contains("in version 5, in which the value of client 0, op 1"), "{other}");
-        assert!(check.check_unreadable("k").is_err());
+        assert!(check.check_may_be_unreadable("k").is_err());
     }
 
     #[test]
@@ -377,7 +377,7 @@ mod tests {
         assert!(
             check.check_read("k", Some((7, 2))).unwrap_err().contains("a delete was acknowledged")
         );
-        assert!(check.check_unreadable("k").is_err());
+        assert!(check.check_may_be_unreadable("k").is_err());
     }
 
     #[test]

@@ -6,12 +6,12 @@ use seed::check::Check;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, reject_argument};
-use crate::generic::client::history::{HistoryCheck, HistoryLevel};
+use crate::generic::client::history::{HistoryCheck, RequiredGuarantee};
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_invariant("the operations that clients print satisfy `check.consistency`", make_check);
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     reject_argument(argument)?;
-    Ok(Box::new(HistoryCheck::new(HistoryLevel::FromScenario(None))))
+    Ok(Box::new(HistoryCheck::new(RequiredGuarantee::FromScenario(None))))
 }

@@ -64,7 +64,7 @@ struct GoodputRates {
     baseline: u64,
     recovered: u64,
     /// The length of the window in which `recovered` is measured, in nanoseconds.
-    recovery_window: Time,
+    recovery_window_ns: Time,
 }
 
 fn milli_rate_per_second(count: u64, span: Time) -> u64 {
@@ -73,7 +73,7 @@ fn milli_rate_per_second(count: u64, span: Time) -> u64 {
 }
 
 impl GoodputRecovery {
-    fn record(&mut self, fact: &ObservedEvent<'_>, healed: bool) {
+    fn record_event(&mut self, fact: &ObservedEvent<'_>, healed: bool) {
         if let Some(KernelEvent::Fault { .. }) = fact.get() {
             self.first_fault_at.get_or_insert(fact.at);
         }
@@ -90,8 +90,8 @@ impl GoodputRecovery {
         let began = instants.load_began?;
         let healed = instants.healed?;
         let ended = instants.load_ended?;
-        let recovery_window = (ended - healed) / 2;
-        if self.baseline_acks < MIN_BASELINE_ACKS || recovery_window == 0 {
+        let recovery_window_ns = (ended - healed) / 2;
+        if self.baseline_acks < MIN_BASELINE_ACKS || recovery_window_ns == 0 {
             return None;
         }
         let baseline =
@@ -99,17 +99,17 @@ impl GoodputRecovery {
         let acks = self
             .ack_times_after_heal
             .iter()
-            .filter(|at| **at > ended - recovery_window && **at <= ended)
+            .filter(|at| **at > ended - recovery_window_ns && **at <= ended)
             .count();
         Some(GoodputRates {
             baseline,
-            recovered: milli_rate_per_second(acks as u64, recovery_window),
-            recovery_window,
+            recovered: milli_rate_per_second(acks as u64, recovery_window_ns),
+            recovery_window_ns,
         })
     }
 
     fn describe_shortfall(&self, instants: PhaseTimes) -> Option<String> {
-        let GoodputRates { baseline, recovered, recovery_window } = self.rates(instants)?;
+        let GoodputRates { baseline, recovered, recovery_window_ns } = self.rates(instants)?;
         let threshold = u128::from(baseline) * u128::from(self.required_ratio.0) / 1_000_000;
         let show = |rate: u64| format!("{}.{:03}", rate / 1_000, rate % 1_000);
         (u128::from(recovered) < threshold).then(|| {
@@ -118,7 +118,7 @@ impl GoodputRecovery {
                  acknowledgements per second): the last {} ms of the recovery had {} per second",
                 show_ratio(self.required_ratio),
                 show(baseline),
-                host::unit::show_millis(recovery_window),
+                host::unit::show_millis(recovery_window_ns),
                 show(recovered)
             )
         })
@@ -129,7 +129,7 @@ impl Check for GoodputRecovery {
     hears!(KernelEvent, ClientEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.record(fact, view.phase_times().healed.is_some());
+        self.record_event(fact, view.phase_times().healed.is_some());
         Ok(())
     }
 
@@ -205,16 +205,16 @@ mod tests {
         let fault = KernelEvent::Fault { kind, text: String::new() };
         let fact = |at, event| ObservedEvent { at, host: 5, boot: 1, event };
         for n in 0..2 * baseline {
-            check.record(&fact(SECOND + n * SECOND / baseline, &ok), false);
+            check.record_event(&fact(SECOND + n * SECOND / baseline, &ok), false);
         }
-        check.record(&fact(3 * SECOND, &fault), false);
+        check.record_event(&fact(3 * SECOND, &fault), false);
         for n in 0..50 {
-            check.record(&fact(4 * SECOND + n, &ok), false);
-            check.record(&fact(5 * SECOND + n, &ok), true);
-            check.record(&fact(8 * SECOND + n, &late), true);
+            check.record_event(&fact(4 * SECOND + n, &ok), false);
+            check.record_event(&fact(5 * SECOND + n, &ok), true);
+            check.record_event(&fact(8 * SECOND + n, &late), true);
         }
         for n in 0..2 * recovered {
-            check.record(&fact(7 * SECOND + 1 + n * SECOND / recovered, &ok), true);
+            check.record_event(&fact(7 * SECOND + 1 + n * SECOND / recovered, &ok), true);
         }
         let at = |seconds| Some(seconds * SECOND);
         let instants = PhaseTimes { load_began: at(1), healed: at(5), load_ended: at(9) };

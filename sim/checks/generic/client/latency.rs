@@ -26,7 +26,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
-use crate::optional::producer::{self, ProducerEvent};
+use crate::optional::producer::{self, ProducerBacklogEvent};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures clients: write_p50, write_p99, write_max, write_mean, read_p50, read_p99 (latency \
@@ -65,11 +65,11 @@ struct LatencyMetrics {
     /// Write latencies, in order of acknowledgement.
     write_latencies: Vec<Time>,
     read_latencies: Vec<Time>,
-    acks: u64,
+    acked_ops: u64,
     failures: u64,
     unknown_outcomes: u64,
     /// The number of writes among `failures` and `unknown_outcomes`.
-    writes_failed: u64,
+    writes_failed_or_unknown: u64,
     outage: WriteOutageTracker,
     load_began_at: Option<Time>,
     load_ended_at: Option<Time>,
@@ -164,11 +164,11 @@ impl LatencyMetrics {
         let invoked = self.in_flight.remove(&op);
         if matches!(invoked, Some((Some(TimedOpKind::Write), _))) {
             self.outage.on_return(at, end == OpOutcome::Ok);
-            self.writes_failed += u64::from(end != OpOutcome::Ok);
+            self.writes_failed_or_unknown += u64::from(end != OpOutcome::Ok);
         }
         match end {
             OpOutcome::Ok => {
-                self.acks += 1;
+                self.acked_ops += 1;
                 match invoked {
                     Some((Some(TimedOpKind::Write), invoked)) => {
                         self.write_latencies.push(at - invoked)
@@ -199,8 +199,8 @@ impl LatencyMetrics {
         out.extend(latency_trend_metrics(&self.write_latencies));
         let began = self.load_began_at.unwrap_or(now);
         let duration = self.load_ended_at.unwrap_or(now) - began;
-        let completed = self.acks + self.failures + self.unknown_outcomes;
-        for (name, count) in [("throughput", self.acks), ("request_rate", completed)] {
+        let completed = self.acked_ops + self.failures + self.unknown_outcomes;
+        for (name, count) in [("throughput", self.acked_ops), ("request_rate", completed)] {
             out.push(Measure {
                 name,
                 value: milli_rate_per_second(count, duration),
@@ -208,11 +208,11 @@ impl LatencyMetrics {
             });
         }
         let counts = [
-            ("acks", self.acks),
+            ("acks", self.acked_ops),
             ("failures", self.failures),
             ("unknowns", self.unknown_outcomes),
             ("unfinished", self.in_flight.len() as u64),
-            ("writes_failed", self.writes_failed),
+            ("writes_failed", self.writes_failed_or_unknown),
         ];
         out.extend(counts.map(|(name, value)| Measure { name, value, unit: MetricUnit::Count }));
         let outage = self.outage.longest_until(self.load_ended_at.unwrap_or(now));
@@ -226,7 +226,7 @@ impl LatencyMetrics {
 }
 
 impl Check for LatencyMetrics {
-    hears!(KernelEvent, ClientEvent, ProducerEvent);
+    hears!(KernelEvent, ClientEvent, ProducerBacklogEvent);
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match fact.get() {
@@ -301,7 +301,7 @@ mod tests {
             (metric_value(&check, "read_p50"), metric_value(&check, "read_p99")),
             (Some(40), Some(50))
         );
-        assert_eq!(check.acks, 6);
+        assert_eq!(check.acked_ops, 6);
     }
 
     #[test]

@@ -25,12 +25,14 @@ use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
-use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
+use crate::generic::client::history::{ClientKindDispatch, RequiredGuarantee};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "for each key, some sequential order of its operations respects real time and explains \
      every response",
-    |argument| ClientKindDispatch::<Linearizable>::make_check(argument, HistoryLevel::Linearizable),
+    |argument| {
+        ClientKindDispatch::<Linearizable>::make_check(argument, RequiredGuarantee::Linearizable)
+    },
 );
 
 /// The maximum number of search steps for one run, which take about half a second.

@@ -26,12 +26,14 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
 use crate::common::phase::ends_load;
-use crate::generic::client::history::{ClientKindDispatch, HistoryLevel};
+use crate::generic::client::history::{ClientKindDispatch, RequiredGuarantee};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no read returns an older version than one that was acknowledged, or returned by another \
      read, before it began",
-    |argument| ClientKindDispatch::<ReadFresh>::make_check(argument, HistoryLevel::Linearizable),
+    |argument| {
+        ClientKindDispatch::<ReadFresh>::make_check(argument, RequiredGuarantee::Linearizable)
+    },
 );
 
 /// An operation's id: (client host, operation number).
@@ -39,7 +41,7 @@ type OpId = (usize, u64);
 
 /// How a version became known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum VersionSource {
+enum VersionObservation {
     Written,
     Deleted,
     Read,
@@ -53,13 +55,16 @@ struct VersionFloor {
     /// The bound applies to reads that began at or after this logical time.
     applies_from: u64,
     version: u64,
-    source: VersionSource,
+    source: VersionObservation,
 }
 
 impl VersionFloor {
     /// Returns the sort key of the bound: its version, then whether that version was deleted.
     fn sort_key(&self) -> (u64, bool) {
-        (self.version, matches!(self.source, VersionSource::Deleted | VersionSource::ReadMissing))
+        (
+            self.version,
+            matches!(self.source, VersionObservation::Deleted | VersionObservation::ReadMissing),
+        )
     }
 }
 
@@ -125,7 +130,8 @@ impl ReadFresh {
             self.in_flight_reads_by_start.remove(&(began, op));
         }
         let Some((name, is_delete)) = self.writes_in_flight.remove(&op) else { return };
-        let source = if is_delete { VersionSource::Deleted } else { VersionSource::Written };
+        let source =
+            if is_delete { VersionObservation::Deleted } else { VersionObservation::Written };
         let key = self.keys.get_mut(&name).expect("the key was inserted when the write began");
         match end {
             OpOutcome::Ok if version > 0 => {
@@ -140,7 +146,7 @@ impl ReadFresh {
         }
     }
 
-    fn raise_floor(&mut self, name: &str, version: u64, source: VersionSource) {
+    fn raise_floor(&mut self, name: &str, version: u64, source: VersionObservation) {
         self.logical_clock += 1;
         let oldest =
             self.in_flight_reads_by_start.first().map_or(self.logical_clock, |(began, _)| *began);
@@ -172,18 +178,18 @@ impl ReadFresh {
             _ => Ok(()),
         };
         match (floor, found) {
-            (_, Some(version)) => self.raise_floor(name, version, VersionSource::Read),
+            (_, Some(version)) => self.raise_floor(name, version, VersionObservation::Read),
             (Some(floor), None) => {
-                self.raise_floor(name, floor.version, VersionSource::ReadMissing)
+                self.raise_floor(name, floor.version, VersionObservation::ReadMissing)
             }
             (None, None) => {}
         }
         result.map_err(|(floor, what)| {
             let how = match floor.source {
-                VersionSource::Written => "acknowledged",
-                VersionSource::Deleted => "acknowledged as deleted",
-                VersionSource::Read => "found by a read",
-                VersionSource::ReadMissing => "seen as deleted by a read",
+                VersionObservation::Written => "acknowledged",
+                VersionObservation::Deleted => "acknowledged as deleted",
+                VersionObservation::Read => "found by a read",
+                VersionObservation::ReadMissing => "seen as deleted by a read",
             };
             let version = floor.version;
             format!("found {what}, though version {version} had been {how} before the read began")
@@ -245,7 +251,7 @@ mod tests {
         check.complete_operation(op, OpOutcome::Ok, version);
     }
 
-    fn record_delete(check: &mut ReadFresh, op: OpId, end: OpOutcome, version: u64) {
+    fn feed_delete_op(check: &mut ReadFresh, op: OpId, end: OpOutcome, version: u64) {
         check.begin_write(op, "k", true);
         check.complete_operation(op, end, version);
     }
@@ -312,16 +318,16 @@ mod tests {
         in_flight.begin_write((8, 2), "k", true);
         in_flight.check_read(READ_OP_ID, "k", None).unwrap();
         let mut unknown = fixture_with_pending_read();
-        record_delete(&mut unknown, (8, 2), OpOutcome::Unknown, 0);
+        feed_delete_op(&mut unknown, (8, 2), OpOutcome::Unknown, 0);
         unknown.check_read(READ_OP_ID, "k", None).unwrap();
         let mut later = fixture_with_pending_read();
-        record_delete(&mut later, (8, 2), OpOutcome::Ok, 6);
+        feed_delete_op(&mut later, (8, 2), OpOutcome::Ok, 6);
         later.check_read(READ_OP_ID, "k", None).unwrap();
         let mut earlier = fixture_with_pending_read();
-        record_delete(&mut earlier, (8, 2), OpOutcome::Ok, 4);
+        feed_delete_op(&mut earlier, (8, 2), OpOutcome::Ok, 4);
         assert!(earlier.check_read(READ_OP_ID, "k", None).is_err());
         let mut failed = fixture_with_pending_read();
-        record_delete(&mut failed, (8, 2), OpOutcome::Fail, 0);
+        feed_delete_op(&mut failed, (8, 2), OpOutcome::Fail, 0);
         assert!(failed.check_read(READ_OP_ID, "k", None).is_err());
     }
 
@@ -329,7 +335,7 @@ mod tests {
     fn deleted_key_stays_deleted_until_later_write() {
         let mut check = ReadFresh::default();
         record_acked_write(&mut check, (8, 1), 5);
-        record_delete(&mut check, (8, 2), OpOutcome::Ok, 7);
+        feed_delete_op(&mut check, (8, 2), OpOutcome::Ok, 7);
         check.begin_read(READ_OP_ID);
         check.check_read(READ_OP_ID, "k", None).unwrap();
         check.check_read(READ_OP_ID, "k", Some(8)).unwrap();
@@ -357,7 +363,7 @@ mod tests {
     #[test]
     fn version_seen_as_deleted_must_not_reappear() {
         let mut check = fixture_with_pending_read();
-        record_delete(&mut check, (8, 2), OpOutcome::Unknown, 0);
+        feed_delete_op(&mut check, (8, 2), OpOutcome::Unknown, 0);
         check.check_read(READ_OP_ID, "k", None).unwrap();
         check
             .check_read(READ_OP_ID, "k", Some(5))
@@ -373,7 +379,7 @@ mod tests {
     fn missing_key_rules_out_only_versions_known_when_the_read_began() {
         let mut check = fixture_with_pending_read();
         record_acked_write(&mut check, (8, 2), 7);
-        record_delete(&mut check, (8, 3), OpOutcome::Unknown, 0);
+        feed_delete_op(&mut check, (8, 3), OpOutcome::Unknown, 0);
         check
             .check_read(READ_OP_ID, "k", None)
             .expect("the delete may have happened between versions 5 and 7");

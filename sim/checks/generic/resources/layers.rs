@@ -17,41 +17,41 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures bytes written per storage layer, as the maximum over all nodes: wal_written_bytes \
      (log files), snapshot_written_bytes (snapshots), disk_write_factor (both, divided by the \
      log bytes)",
-    make_without_argument::<StorageLayerMetrics>,
+    make_without_argument::<WriteAmplificationMetrics>,
 );
 
 #[derive(Default)]
-struct StorageLayerMetrics;
+struct WriteAmplificationMetrics;
 
 /// The bytes that one node has written.
 #[derive(Clone, Copy)]
-struct BytesWritten {
+struct NodeBytesWritten {
     wal: u64,
     snapshot: u64,
 }
 
-impl BytesWritten {
+impl NodeBytesWritten {
     /// Returns the total bytes written per byte of log, in thousandths.
-    fn write_amplification(self) -> Option<u64> {
+    fn write_amplification_milli(self) -> Option<u64> {
         let all = u128::from(self.wal) + u128::from(self.snapshot);
         let thousandths = (all * 1000).checked_div(u128::from(self.wal))?;
         Some(u64::try_from(thousandths).unwrap_or(u64::MAX))
     }
 }
 
-fn bytes_written_metrics(nodes: &[BytesWritten]) -> Vec<Measure> {
-    let max_of = |of: fn(&BytesWritten) -> u64| nodes.iter().map(of).max().unwrap_or(0);
+fn bytes_written_metrics(nodes: &[NodeBytesWritten]) -> Vec<Measure> {
+    let max_of = |of: fn(&NodeBytesWritten) -> u64| nodes.iter().map(of).max().unwrap_or(0);
     let metric = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
         metric("wal_written_bytes", max_of(|w| w.wal), MetricUnit::Bytes),
         metric("snapshot_written_bytes", max_of(|w| w.snapshot), MetricUnit::Bytes),
     ];
-    let factor = nodes.iter().filter_map(|w| w.write_amplification()).max();
+    let factor = nodes.iter().filter_map(|w| w.write_amplification_milli()).max();
     out.extend(factor.map(|value| metric("disk_write_factor", value, MetricUnit::Ratio)));
     out
 }
 
-impl Check for StorageLayerMetrics {
+impl Check for WriteAmplificationMetrics {
     hears!();
 
     fn observe(&mut self, _: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
@@ -59,7 +59,7 @@ impl Check for StorageLayerMetrics {
     }
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
-        let of = |host| BytesWritten {
+        let of = |host| NodeBytesWritten {
             wal: view.written_bytes(host, "wal"),
             snapshot: view.written_bytes(host, "snapshot"),
         };
@@ -74,8 +74,8 @@ mod tests {
     #[test]
     fn each_metric_is_the_maximum_over_nodes() {
         let nodes = [
-            BytesWritten { wal: 4_000, snapshot: 0 },
-            BytesWritten { wal: 2_000, snapshot: 3_000 },
+            NodeBytesWritten { wal: 4_000, snapshot: 0 },
+            NodeBytesWritten { wal: 2_000, snapshot: 3_000 },
         ];
         let values: Vec<u64> = bytes_written_metrics(&nodes).iter().map(|m| m.value).collect();
         assert_eq!(values, [4_000, 3_000, 2_500]);
@@ -86,6 +86,6 @@ mod tests {
 
     #[test]
     fn node_without_log_has_no_factor() {
-        assert_eq!(bytes_written_metrics(&[BytesWritten { wal: 0, snapshot: 9 }]).len(), 2);
+        assert_eq!(bytes_written_metrics(&[NodeBytesWritten { wal: 0, snapshot: 9 }]).len(), 2);
     }
 }

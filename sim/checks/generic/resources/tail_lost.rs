@@ -6,12 +6,12 @@ use seed::check::ObservedEvent;
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::counter::event_counter;
+use crate::common::counter::event_count_check;
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a power loss discarded bytes that were not fsynced", |a| {
-        event_counter::<KernelEvent>(a, is_unsynced_data_loss)
+        event_count_check::<KernelEvent>(a, is_unsynced_data_loss)
     });
 
 fn is_unsynced_data_loss(fact: &ObservedEvent<'_>) -> bool {

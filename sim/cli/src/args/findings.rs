@@ -9,7 +9,7 @@ use report::sweep::{CiFiles, CiReporter};
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "CI options")]
 #[group(id = "findings")]
-pub struct FindingsArgs {
+pub struct CiReportArgs {
     /// Write a JUnit XML report, with one test case per kind of failure and one for the passing
     /// seeds.
     #[arg(long, value_name = "FILE.xml")]
@@ -33,9 +33,9 @@ pub struct FindingsArgs {
     pub remember: bool,
 }
 
-impl FindingsArgs {
+impl CiReportArgs {
     /// Returns the files to read and write.
-    pub fn findings_files(&self) -> CiFiles {
+    pub fn ci_files(&self) -> CiFiles {
         CiFiles {
             junit: self.junit.clone(),
             markdown: self.markdown.clone(),
@@ -53,8 +53,8 @@ impl FindingsArgs {
         tolerance: InconclusiveTolerance,
     ) -> FailurePolicy {
         let mut policy = FailurePolicy::default();
-        policy.no_verdict_tolerance = tolerance;
-        policy.known_failures = findings.known_failures().clone();
+        policy.inconclusive_tolerance = tolerance;
+        policy.known_failure_kinds = findings.known_failures().clone();
         policy.new_failures_only = self.new_only;
         policy
     }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use host::unit::{Size, parse_size};
-use tune::machine::{ClusterLoad, MachineSpec, VALUE_BYTES_MAX, parse_duration_in_range};
+use tune::machine::{
+    ClusterAndWriteLoad, MachineProfileSpec, VALUE_BYTES_MAX, parse_duration_in_range,
+};
 
 /// Flags that describe the hardware to simulate.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct MachineArgs {
+pub struct HardwareArgs {
     /// The hardware profile: a name from `list`, or a file written by `probe`.
     #[arg(long, value_name = "NAME|PATH")]
     pub profile: Option<String>,
@@ -19,11 +21,11 @@ pub struct MachineArgs {
     pub fsync: Option<String>,
 }
 
-impl MachineArgs {
-    /// Converts the flags to a [`MachineSpec`].
-    pub fn spec(&self) -> MachineSpec {
-        let MachineArgs { profile, rtt, fsync } = self.clone();
-        MachineSpec { profile, rtt, fsync_latency: fsync }
+impl HardwareArgs {
+    /// Converts the flags to a [`MachineProfileSpec`].
+    pub fn spec(&self) -> MachineProfileSpec {
+        let HardwareArgs { profile, rtt, fsync } = self.clone();
+        MachineProfileSpec { profile, rtt, fsync_latency: fsync }
     }
 }
 
@@ -41,9 +43,9 @@ pub struct WorkloadArgs {
     pub rate: u64,
 }
 
-impl From<WorkloadArgs> for ClusterLoad {
-    fn from(WorkloadArgs { members, value, rate }: WorkloadArgs) -> ClusterLoad {
-        ClusterLoad { member_count: members, value_size: value, writes_per_sec: rate }
+impl From<WorkloadArgs> for ClusterAndWriteLoad {
+    fn from(WorkloadArgs { members, value, rate }: WorkloadArgs) -> ClusterAndWriteLoad {
+        ClusterAndWriteLoad { member_count: members, value_size: value, writes_per_sec: rate }
     }
 }
 

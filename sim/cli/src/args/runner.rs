@@ -7,9 +7,11 @@ use clap::Args;
 use host::unit::{Ratio, Size};
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::seeds::{Shard, parse_shard};
-use kernel::sweep::{InconclusiveTolerance, Isolation, ResultsDirectory, ResumeMode, SweepConfig};
+use kernel::sweep::{
+    InconclusiveTolerance, ResultsDirectory, ResumeMode, SeedIsolation, SweepConfig,
+};
 
-use super::values::{parse_memory_limit, parse_seed_fraction};
+use super::values::{parse_fraction_of_seeds, parse_memory_limit};
 
 /// Flags for sharding, worker processes, resource limits and result storage.
 #[derive(Clone, Debug, Args)]
@@ -45,12 +47,13 @@ impl SweepRunnerArgs {
     pub fn sweep_config(&self, scenario: &str) -> SweepConfig {
         let mut config = SweepConfig::new(scenario);
         config.shard = self.shard.unwrap_or_default();
-        config.workers.jobs = jobs_or_cpu_count(self.jobs);
-        config.workers.isolation = Isolation::Processes;
-        config.workers.memory_limit = self.memory;
-        config.workers.seed_timeout = self.patience;
-        config.directory = self.out.clone().map_or(ResultsDirectory::Default, ResultsDirectory::At);
-        config.resume = if self.resume { ResumeMode::Required } else { ResumeMode::Auto };
+        config.worker_config.jobs = jobs_or_cpu_count(self.jobs);
+        config.worker_config.isolation = SeedIsolation::Processes;
+        config.worker_config.memory_limit = self.memory;
+        config.worker_config.seed_timeout = self.patience;
+        config.results_dir =
+            self.out.clone().map_or(ResultsDirectory::Default, ResultsDirectory::At);
+        config.resume_mode = if self.resume { ResumeMode::Required } else { ResumeMode::Auto };
         config
     }
 }
@@ -60,11 +63,11 @@ impl SweepRunnerArgs {
 pub struct InconclusiveLimitArgs {
     /// The fraction of seeds (`1%` or `0.01`) that may have the verdict `unknown` without failing
     /// the sweep.
-    #[arg(long, value_name = "FRACTION", value_parser = parse_seed_fraction, default_value = "1%")]
+    #[arg(long, value_name = "FRACTION", value_parser = parse_fraction_of_seeds, default_value = "1%")]
     pub unknown_max: Ratio,
     /// The fraction of seeds that may be `vacuous` (test nothing) without failing the sweep,
     /// rounded up to a whole seed.
-    #[arg(long, value_name = "FRACTION", value_parser = parse_seed_fraction, default_value = "10%")]
+    #[arg(long, value_name = "FRACTION", value_parser = parse_fraction_of_seeds, default_value = "10%")]
     pub vacuous_max: Ratio,
 }
 

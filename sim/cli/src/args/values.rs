@@ -16,7 +16,7 @@ pub fn parse_memory_limit(text: &str) -> Result<Size, String> {
 }
 
 /// Parses a fraction of the seeds, such as `10%` or `0.1`.
-pub fn parse_seed_fraction(text: &str) -> Result<Ratio, String> {
+pub fn parse_fraction_of_seeds(text: &str) -> Result<Ratio, String> {
     host::unit::parse_ratio(text)
 }
 

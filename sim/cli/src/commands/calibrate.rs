@@ -42,7 +42,7 @@ pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Err
         return Err(Error::usage(text));
     }
     if let Some(path) = &args.out {
-        calibration::check_profile_name(path)?;
+        calibration::check_output_file_name(path)?;
     }
     let date = args.date.clone().map_or_else(today, Ok).map_err(Error::usage)?;
     let costs = calibration::run_calibration(
@@ -51,7 +51,7 @@ pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Err
     )?;
     print_stdout(&match args.format {
         OutputFormat::Json => kernel::json::to_json_line(&costs),
-        OutputFormat::Human => calibration::render_text(&costs),
+        OutputFormat::Human => calibration::render_calibration(&costs),
     });
     if let Some(path) = &args.out {
         write_atomically(

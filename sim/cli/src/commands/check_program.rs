@@ -24,8 +24,8 @@ pub fn cmd_check_program(args: &CheckProgramArgs) -> Result<i32, Error> {
     let path = programs::find(&args.program).map_err(Error::usage)?;
     let findings = programs::inspect(&path).map_err(Error::invalid_data)?;
     print_stdout(&match args.format {
-        OutputFormat::Json => report::check_program::render_json(&path, &findings),
-        OutputFormat::Human => report::check_program::render_text(&path, &findings),
+        OutputFormat::Json => report::check_program::render_findings_json(&path, &findings),
+        OutputFormat::Human => report::check_program::render_findings_text(&path, &findings),
     });
     Ok(if findings.gaps.is_empty() { exit::OK } else { exit::NOT_SHOWN })
 }

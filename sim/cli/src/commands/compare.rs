@@ -9,7 +9,7 @@ use kernel::outcome::exit;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
 use report::terminal::{ColourMode, print_stderr, print_stdout};
-use tune::compare::{CompareConfig, LinkMode, RealVsSimComparison};
+use tune::compare::{CompareConfig, NetworkMode, RealVsSimComparison};
 use tune::probe::remove_scratch_on_signal;
 use tune::systems::{self, TunableSystem};
 
@@ -86,16 +86,16 @@ pub fn cmd_compare(session: &Session, args: &CompareArgs) -> Result<i32, Error> 
         log_dir: args.dir.clone(),
         profile: args.profile.clone(),
         load: args.load.into(),
-        system: args.system,
+        imitated_system: args.system,
         current_member_settings: args.now.clone(),
         runs_per_configuration: args.runs,
         steady_duration: args.steady,
         leader_kills_per_run: args.kills,
         added_fsync_delay: args.slower_syncs,
         added_link_delay: args.slower_links,
-        link_mode: args.links.map(|links| match links {
-            NetworkLinksArg::Namespaces => LinkMode::Namespaces,
-            NetworkLinksArg::Loopback => LinkMode::Loopback,
+        network_mode: args.links.map(|links| match links {
+            NetworkLinksArg::Namespaces => NetworkMode::Namespaces,
+            NetworkLinksArg::Loopback => NetworkMode::Loopback,
         }),
     };
     let comparison = RealVsSimComparison::new(session, config)?;

@@ -35,7 +35,7 @@ pub fn cmd_incidents(session: &Session, args: &IncidentsArgs) -> Result<i32, Err
     let query = IncidentQuery {
         keywords: args.words.clone(),
         user_metrics_file: args.like.clone(),
-        should_run: args.run,
+        run_matches: args.run,
         seed: args.seed,
         trace_level: if args.format == OutputFormat::Json { Trace::Off } else { Trace::Short },
     };
@@ -47,7 +47,7 @@ pub fn cmd_incidents(session: &Session, args: &IncidentsArgs) -> Result<i32, Err
             matches.into_exit_code().or_else(|error| Ok(error.exit_code))
         }
         OutputFormat::Human => {
-            print_stdout(&incidents::render_text(session, &matches, ColourMode::for_stdout()));
+            print_stdout(&incidents::render_incidents(session, &matches, ColourMode::for_stdout()));
             matches.into_exit_code()
         }
     }

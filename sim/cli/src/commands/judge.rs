@@ -9,7 +9,7 @@ use ::judge::recorded::{self, Consistency, Model, Options};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use kernel::error::{Error, worst_exit_code};
-use kernel::histories::{self, HistoryCheckEvent, HistoryTally};
+use kernel::histories::{self, HistoryCheckOutcome, HistoryVerdictTally};
 use report::histories::HistoryVerdictTable;
 use report::terminal::{print_stderr, print_stdout};
 
@@ -95,7 +95,7 @@ pub struct JudgeArgs {
     #[arg(long, value_name = "MODEL", value_parser = named_value_parser(Model::ALL))]
     pub model: Option<Model>,
     /// The initial value, in EDN: 0, nil, '""'.
-    #[arg(long, value_name = "VALUE", value_parser = recorded::value)]
+    #[arg(long, value_name = "VALUE", value_parser = recorded::parse_value)]
     #[arg(allow_negative_numbers = true)]
     pub init: Option<Datum>,
     /// The consistency level to check for transactions, sets, counters or queues; `durable` applies
@@ -157,11 +157,11 @@ pub fn cmd_judge(args: &JudgeArgs) -> Result<i32, Error> {
     }
     let options = args.options();
     let idle = args.idle.map_or(Duration::MAX, Duration::from_secs);
-    let mut tally = HistoryTally::default();
+    let mut tally = HistoryVerdictTally::default();
     let mut table = HistoryVerdictTable::default();
-    let mut on_event = |event: HistoryCheckEvent<'_>| match (event, args.format) {
-        (HistoryCheckEvent::BadLine(message), _) => print_stderr(&format!("error: {message}\n")),
-        (_, OutputFormat::Json) => print_stdout(&report::histories::render_json(event)),
+    let mut on_event = |event: HistoryCheckOutcome<'_>| match (event, args.format) {
+        (HistoryCheckOutcome::BadLine(message), _) => print_stderr(&format!("error: {message}\n")),
+        (_, OutputFormat::Json) => print_stdout(&report::histories::render_verdict_json(event)),
         (_, OutputFormat::Human) => table.add(event),
     };
     let mut codes = Vec::new();

@@ -9,7 +9,7 @@ use kernel::sweep::SweepEvent;
 use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
 use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{FindingsArgs, InconclusiveLimitArgs, OutputFormat};
+use crate::args::{CiReportArgs, InconclusiveLimitArgs, OutputFormat};
 
 /// The arguments of `merge`.
 #[derive(Debug, Args)]
@@ -29,18 +29,20 @@ pub struct MergeArgs {
     #[arg(long, value_enum, default_value = "human")]
     pub format: OutputFormat,
     #[command(flatten)]
-    pub findings: FindingsArgs,
+    pub findings: CiReportArgs,
 }
 
 /// Merges the directories and prints their summary.
 pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     let page = args.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let page = page.transpose()?;
-    let mut findings = CiReporter::new(session, &args.findings.findings_files(), false)?;
+    let mut findings = CiReporter::new(session, &args.findings.ci_files(), false)?;
     let policy = args.findings.sweep_failure_policy(&findings, args.tolerance.into());
     let result =
         kernel::sweep::merge_sweeps(session, &args.dirs, &args.out, &policy, &mut |event| {
-            if let (SweepEvent::Seed { json, .. }, OutputFormat::Json) = (event, args.format) {
+            if let (SweepEvent::NextSeedResult { json, .. }, OutputFormat::Json) =
+                (event, args.format)
+            {
                 print_stdout(&format!("{json}\n"));
             }
         })?;

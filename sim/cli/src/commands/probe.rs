@@ -13,7 +13,9 @@ use report::terminal::{ColourMode, print_stderr, print_stdout};
 use tune::probe::{EchoServer, ProbeConfig, ProbeResult, remove_scratch_on_signal};
 
 use crate::args::OutputFormat;
-use crate::args::machine::{MachineArgs, parse_bounded_duration, parse_rate_arg, parse_value_size};
+use crate::args::machine::{
+    HardwareArgs, parse_bounded_duration, parse_rate_arg, parse_value_size,
+};
 
 /// The arguments of `probe`.
 #[derive(Debug, clap::Args)]
@@ -54,7 +56,7 @@ pub struct ProbeArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "rtt")]
     pub ping: Option<PathBuf>,
     #[command(flatten)]
-    pub machine: MachineArgs,
+    pub machine: HardwareArgs,
     /// Write the profile to a file for use with --profile [default: stdout, with the summary on
     /// stderr].
     #[arg(long, value_name = "FILE.toml")]
@@ -73,11 +75,11 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
         return Ok(exit::OK);
     }
     let should_measure = args.dir.is_some() || !args.peers.is_empty();
-    let machine_spec = args.machine.spec();
+    let base_machine_spec = args.machine.spec();
     if !should_measure
         && args.fio.is_none()
         && args.ping.is_none()
-        && !machine_spec.has_any_option()
+        && !base_machine_spec.has_any_option()
     {
         return Err(Error::usage(
             "no input for a profile; give a directory or --peer to measure, or use --fio, \
@@ -89,9 +91,9 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
     }
     args.out.as_deref().map_or(Ok(()), |path| check_writable(path, "toml"))?;
     let config = ProbeConfig {
-        machine_spec,
-        fio_output_file: args.fio.clone(),
-        ping_output_file: args.ping.clone(),
+        base_machine_spec,
+        fio_report_file: args.fio.clone(),
+        ping_transcript_file: args.ping.clone(),
         disk_dir: args.dir.clone(),
         peers: args.peers.clone(),
         duration: args.time,

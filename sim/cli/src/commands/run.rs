@@ -16,7 +16,7 @@ use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
 use kernel::observe::{Observer, RunObservers};
-use kernel::origin::RunOrigin;
+use kernel::origin::RunProvenance;
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
 use kernel::replay::{ReplayComparison, exact_replay_plan};
 use kernel::run::{Options, run_with_evidence};
@@ -54,8 +54,8 @@ pub struct RunArgs {
     pub changes: RunOverrideArgs,
     /// The build in which this seed failed, as given in CI reports; prints a warning if the seed
     /// does not fail now.
-    #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = RunOrigin::parse)]
-    pub recorded_by: Option<RunOrigin>,
+    #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = RunProvenance::parse)]
+    pub recorded_by: Option<RunProvenance>,
     /// Save the faults that fired to a plan file, for exact replay with --plan.
     #[arg(long, value_name = "FILE")]
     pub keep_plan: Option<PathBuf>,
@@ -151,7 +151,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
             print_stdout(&RunReport { outcome, ..page }.render());
         }
-        OutputFormat::Human => print_stdout(&page.render_with_trace()),
+        OutputFormat::Human => print_stdout(&page.render_with_optional_trace()),
     }
     if let Some(warning) = replay.and_then(|replay| replay.not_reproduced_warning()) {
         print_stderr(&warning);
@@ -195,7 +195,7 @@ fn diagnose_with_progress(
     changes: &RunOverrides,
     run: &OutcomeWithEvidence,
 ) -> Result<Option<FinalFaultDiagnosis>, Error> {
-    kernel::diagnosis::diagnose_final_fault(
+    kernel::diagnosis::replay_without_final_fault(
         session,
         name_or_path,
         changes,

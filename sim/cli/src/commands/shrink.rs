@@ -16,7 +16,7 @@ use kernel::outcome::exit;
 use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
 use kernel::replay::save_shrunk_plan;
 use kernel::session::Session;
-use kernel::shrink::{Failure, ShrinkBudget, ShrinkResult, Shrinker};
+use kernel::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
 use report::interrupt::InterruptHandler;
 use report::run::text::RunReport;
 use report::terminal::{print_stderr, print_stdout};
@@ -58,14 +58,14 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
     let started = Instant::now();
     let outcome =
         kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
-    let failure = Failure::of(&outcome, &scenario)
+    let failure = FailureIdentity::of(&outcome, &scenario)
         .ok_or_else(|| report::shrink::no_failure_error(&outcome))?;
     let is_human = args.format == OutputFormat::Human;
     if is_human {
         let page = RunReport::new(session, &args.scenario, &scenario, &outcome);
         print_stdout(
             &RunReport { override_args: args.changes.to_shell_arguments(), ..page }
-                .render_opening(),
+                .render_verdict_header(),
         );
     }
     let interrupt = InterruptHandler::install()?;
@@ -73,14 +73,14 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
     budget.runs_max = args.runs.unwrap_or(u64::MAX);
     let shrinker = Shrinker::new(session, &scenario, &options, &outcome, failure)?;
     if is_human {
-        print_stdout(&report::shrink::render_table_header(
+        print_stdout(&report::shrink::render_header_and_first_row(
             shrinker.initial_result(),
             started.elapsed(),
         ));
     }
     let output = ShrinkResultWriter {
-        program_name: session.registry.launch_command(),
-        scenario: args.scenario.clone(),
+        simulator_command: session.registry.launch_command(),
+        scenario_name_or_path: args.scenario.clone(),
         run_overrides: args.changes.0.clone(),
         format: args.format,
         project_root: session.project_root(),
@@ -100,7 +100,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         let mut latest = lock_ignoring_poison(&latest);
         *latest = result.clone();
         if is_human {
-            print_stdout(&report::shrink::render_last_step(result, started.elapsed()));
+            print_stdout(&report::shrink::render_latest_step_row(result, started.elapsed()));
         }
     });
     let interrupted = interrupt.claim_output_if_stopped();
@@ -111,8 +111,8 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
 /// Saves and prints the result. It owns its data, because the signal handler may have to use it.
 #[derive(Clone)]
 struct ShrinkResultWriter {
-    program_name: &'static str,
-    scenario: String,
+    simulator_command: &'static str,
+    scenario_name_or_path: String,
     run_overrides: RunOverrides,
     format: OutputFormat,
     project_root: PathBuf,
@@ -129,7 +129,11 @@ impl ShrinkResultWriter {
             &self.run_overrides,
             result,
         )?;
-        let command = report::shrink::replay_command(self.program_name, &self.scenario, &saved);
+        let command = report::shrink::replay_command(
+            self.simulator_command,
+            &self.scenario_name_or_path,
+            &saved,
+        );
         if self.format == OutputFormat::Json {
             print_stdout(&report::shrink::render_json(
                 result,

@@ -8,7 +8,7 @@ use kernel::outcome::exit;
 use kernel::run::Options;
 use kernel::session::{Session, require_known_name};
 use report::terminal::print_stdout;
-use report::text::format_timestamp;
+use report::text::format_virtual_time;
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
@@ -50,7 +50,7 @@ pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
     let Some(mut snapshot) = outcome.sight else {
         let text = format!(
             "the run ends at {} s, before the time given with --at",
-            format_timestamp(outcome.virtual_ns)
+            format_virtual_time(outcome.virtual_ns)
         );
         return Err(Error::usage(text));
     };

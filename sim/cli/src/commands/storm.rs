@@ -26,7 +26,7 @@ use report::terminal::print_stdout;
 
 use super::sweep::SweepOutputs;
 use crate::args::{
-    CheckFlags, FindingsArgs, OutputFormat, SweepRunnerArgs, parse_seed, parse_seed_range, setting,
+    CheckFlags, CiReportArgs, OutputFormat, SweepRunnerArgs, parse_seed, parse_seed_range, setting,
 };
 
 /// The protocol that the built-in clients use.
@@ -128,7 +128,7 @@ pub struct StormArgs {
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,
     #[command(flatten)]
-    pub findings: FindingsArgs,
+    pub findings: CiReportArgs,
 }
 
 /// Parses `NAME=VALUE`.
@@ -181,10 +181,10 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let page =
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = page.transpose()?;
-    let ci_reporter = CiReporter::new(session, &args.findings.findings_files(), false)?;
+    let ci_reporter = CiReporter::new(session, &args.findings.ci_files(), false)?;
     let changes = RunOverrides::from_settings(args.sets.clone());
     let mut config = args.runner.sweep_config(&scenario_path);
-    config.run_spec.changes = changes.clone();
+    config.run_spec.overrides = changes.clone();
     config.seeds = Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1)));
     config.failure_policy =
         args.findings.sweep_failure_policy(&ci_reporter, args.runner.tolerance.into());

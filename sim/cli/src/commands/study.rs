@@ -12,13 +12,13 @@ use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
-use kernel::study::{StudyConfig, StudyRunner};
+use kernel::study::{StudyConfig, ValidatedStudy};
 use report::interrupt::InterruptHandler;
 use report::study::{StudyReport, heat_map_file_name, progress_callback};
 use report::terminal::{ColourMode, print_stderr, print_stdout};
 use reproduce::results::update_study;
 
-use crate::args::machine::MachineArgs;
+use crate::args::machine::HardwareArgs;
 use crate::args::{parse_memory_limit, parse_seed_range, setting};
 
 /// The flags that change a study or its output, and therefore conflict with `--update-results`.
@@ -45,7 +45,7 @@ pub struct StudyArgs {
     #[arg(long, value_name = "NAME|PATH")]
     pub scenario: Option<String>,
     #[command(flatten)]
-    pub machine: MachineArgs,
+    pub machine: HardwareArgs,
     /// The seeds for each cell, from A up to but excluding B [default: the study's seeds].
     #[arg(long, value_name = "A..B", value_parser = parse_seed_range)]
     pub seeds: Option<Range<u64>>,
@@ -94,7 +94,7 @@ pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
     if args.update_results {
         return update_study_results(session, config);
     }
-    let runner = StudyRunner::new(session, config)?;
+    let runner = ValidatedStudy::new(session, config)?;
     let interrupt = InterruptHandler::install()?;
     let path = runner.results_dir().join("results.jsonl");
     interrupt.set_fallback(move || {

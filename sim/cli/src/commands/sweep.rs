@@ -11,14 +11,14 @@ use kernel::outcome::exit;
 use kernel::parallel::lock_ignoring_poison;
 use kernel::session::Session;
 use kernel::sweep::{
-    ResultsDirectory, ResumeMode, SeedList, Sweep, SweepConfig, SweepEvent, SweepResult,
+    ResultsDirectory, ResumeMode, SeedListFile, Sweep, SweepConfig, SweepEvent, SweepResult,
 };
 use report::interrupt::InterruptHandler;
 use report::progress::{self, ProgressLine};
 use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
 use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{FindingsArgs, OutputFormat, RunOverrideArgs, SweepRunnerArgs, parse_seed_range};
+use crate::args::{CiReportArgs, OutputFormat, RunOverrideArgs, SweepRunnerArgs, parse_seed_range};
 
 /// The argument that selects all scenarios.
 const ALL_SCENARIOS_ARG: &str = "all";
@@ -60,7 +60,7 @@ pub struct SweepArgs {
     #[arg(long, value_enum, default_value = "human")]
     pub format: OutputFormat,
     #[command(flatten)]
-    pub findings: FindingsArgs,
+    pub findings: CiReportArgs,
 }
 
 fn parse_branch_count(text: &str) -> Result<u64, String> {
@@ -78,8 +78,8 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
         .as_ref()
         .map(|path| SweepHtmlReport::new(path, session.registry, names.len()));
     let html_report = page.transpose()?;
-    let ci_reporter = CiReporter::new(session, &args.findings.findings_files(), is_all)?;
-    let sweeps = load_sweeps(session, &names, build_sweep_config(args, &ci_reporter)?)?;
+    let ci_reporter = CiReporter::new(session, &args.findings.ci_files(), is_all)?;
+    let sweeps = prepare_sweeps(session, &names, build_sweep_config(args, &ci_reporter)?)?;
     if let Some(path) = args.seeds_from.as_ref().filter(|_| sweeps.is_empty()) {
         print_stderr(&format!("{}: no seed to run\n", path.display()));
         return ci_reporter.write_files().map(|()| exit::OK);
@@ -111,15 +111,16 @@ fn build_sweep_config(args: &SweepArgs, findings: &CiReporter) -> Result<SweepCo
     let is_all = args.scenario == ALL_SCENARIOS_ARG;
     let runner = &args.runner;
     let mut config = runner.sweep_config(&args.scenario);
-    config.run_spec.changes = args.changes.0.clone();
-    config.run_spec.branch_at_check = args.branch_at.clone().map(|check| (check, args.branches));
+    config.run_spec.overrides = args.changes.0.clone();
+    config.run_spec.branch_check_and_count =
+        args.branch_at.clone().map(|check| (check, args.branches));
     config.run_spec.track_coverage = args.coverage;
     config.seeds = args.seeds.clone();
-    config.seed_list = args.seeds_from.as_deref().map(SeedList::read).transpose()?;
+    config.seed_list = args.seeds_from.as_deref().map(SeedListFile::read).transpose()?;
     config.apply_ci_time_limit =
         args.ci || (is_all && config.seeds.is_none() && config.seed_list.is_none());
     if let Some(dir) = runner.out.clone().filter(|_| is_all) {
-        config.directory = ResultsDirectory::SubdirectoryOf(dir);
+        config.results_dir = ResultsDirectory::SubdirectoryOf(dir);
     }
     config.renew_plans = args.keep;
     config.failure_policy = args.findings.sweep_failure_policy(findings, runner.tolerance.into());
@@ -128,7 +129,7 @@ fn build_sweep_config(args: &SweepArgs, findings: &CiReporter) -> Result<SweepCo
 
 /// Loads all scenarios before running any. With a seed list, skips the scenarios that have no seeds
 /// in it.
-fn load_sweeps<'a>(
+fn prepare_sweeps<'a>(
     session: &'a Session,
     names: &[String],
     mut config: SweepConfig,
@@ -145,8 +146,8 @@ fn load_sweeps<'a>(
         sweeps.push(sweep);
         // An interrupted `sweep all` may not have reached the later scenarios, so only the first
         // must have results to resume.
-        if config.resume == ResumeMode::Required {
-            config.resume = ResumeMode::IfPresent;
+        if config.resume_mode == ResumeMode::Required {
+            config.resume_mode = ResumeMode::IfPresent;
         }
     }
     if let Some(list) = &config.seed_list {
@@ -168,14 +169,15 @@ pub fn run_and_report(
         let handle = handle.clone();
         let reports = reports.clone();
         move || {
-            lock_ignoring_poison(&reports).write_result(&handle.finish(Some(exit::INTERRUPTED)));
+            lock_ignoring_poison(&reports)
+                .write_summary_and_reports(&handle.close_and_collect(Some(exit::INTERRUPTED)));
             std::process::exit(exit::INTERRUPTED);
         }
     });
     let format = lock_ignoring_poison(reports).stdout_format;
     let mut progress = ProgressLine::new(&sweep.scenario().name, open.pending_seed_count());
     let ran = open.run(&|| interrupt.is_stopped(), move |event| match event {
-        SweepEvent::Seed { json, .. } if format == OutputFormat::Json => {
+        SweepEvent::NextSeedResult { json, .. } if format == OutputFormat::Json => {
             progress.clear();
             print_stdout(&format!("{json}\n"));
         }
@@ -183,8 +185,8 @@ pub fn run_and_report(
         _ => {}
     });
     if let Err(error) = ran {
-        let result = handle.finish(Some(error.exit_code));
-        lock_ignoring_poison(reports).write_result(&result);
+        let result = handle.close_and_collect(Some(error.exit_code));
+        lock_ignoring_poison(reports).write_summary_and_reports(&result);
         let text = format!(
             "{error}; {} of {} seeds are saved",
             result.tally.seed_count,
@@ -193,11 +195,12 @@ pub fn run_and_report(
         return Err(Error::new(error.exit_code, text));
     }
     if interrupt.claim_output_if_stopped() {
-        lock_ignoring_poison(reports).write_result(&handle.finish(Some(exit::INTERRUPTED)));
+        lock_ignoring_poison(reports)
+            .write_summary_and_reports(&handle.close_and_collect(Some(exit::INTERRUPTED)));
         return Ok(None);
     }
-    let result = handle.finish(None);
-    let code = lock_ignoring_poison(reports).write_result(&result);
+    let result = handle.close_and_collect(None);
+    let code = lock_ignoring_poison(reports).write_summary_and_reports(&result);
     Ok(Some((result, code)))
 }
 
@@ -216,7 +219,7 @@ pub struct SweepOutputs {
 impl SweepOutputs {
     /// Prints the summary and writes the report files. Returns the exit code of the sweep, combined
     /// with that of any write error.
-    fn write_result(&mut self, result: &SweepResult) -> i32 {
+    fn write_summary_and_reports(&mut self, result: &SweepResult) -> i32 {
         progress::clear_progress_line();
         result.not_reproduced_warning.iter().for_each(|warning| print_stderr(warning));
         let page = self.html_report.as_mut().map_or(Ok(()), |page| page.add_scenario(result));

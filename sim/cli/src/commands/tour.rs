@@ -37,7 +37,7 @@ impl Default for TourArgs {
 
 /// Runs the tour's scenarios and their fixes, and prints the results.
 pub fn cmd_tour(session: &Session, args: &TourArgs) -> Result<i32, Error> {
-    let tour = kernel::tour::ScenarioTour::load(session)?;
+    let tour = kernel::tour::TourScenarios::load(session)?;
     let interrupt = InterruptHandler::install()?;
     interrupt.set_fallback_message(INTERRUPTED_MESSAGE);
     let started = Instant::now();
@@ -59,7 +59,7 @@ pub fn cmd_tour(session: &Session, args: &TourArgs) -> Result<i32, Error> {
     ));
     print_stdout(&match args.format {
         OutputFormat::Json => report::tour::render_json(&result),
-        OutputFormat::Human => report::tour::render_text(session, &result),
+        OutputFormat::Human => report::tour::render_tour(session, &result),
     });
     Ok(result.exit_code())
 }

@@ -13,9 +13,9 @@ use kernel::session::Session;
 use report::interrupt::InterruptHandler;
 use report::terminal::{ColourMode, print_stderr, print_stdout};
 use tune::systems::{self, TunableSystem};
-use tune::timeouts::{Disruption, TimeoutTuner, TuneConfig};
+use tune::timeouts::{TimeoutTuner, TolerableFault, TuneConfig};
 
-use crate::args::machine::{MachineArgs, WorkloadArgs, parse_bounded_duration};
+use crate::args::machine::{HardwareArgs, WorkloadArgs, parse_bounded_duration};
 use crate::args::{OutputFormat, parse_seed_range, setting};
 
 const INTERRUPTED_MESSAGE: &str = "interrupted; run the command again to resume\n";
@@ -27,7 +27,7 @@ const INTERRUPTED_MESSAGE: &str = "interrupted; run the command again to resume\
 )]
 pub struct TuneArgs {
     #[command(flatten)]
-    pub machine: MachineArgs,
+    pub machine: HardwareArgs,
     #[command(flatten)]
     pub load: WorkloadArgs,
     /// The system to recommend settings for: store (built in), etcd, consul, nomad, kraft, tikv.
@@ -40,8 +40,8 @@ pub struct TuneArgs {
     pub now: Vec<(String, String)>,
     /// A fault that must not cause an election: `disk_stall 1s`, `pause 500ms 4/month`,
     /// `link_slow 2s adds=300ms`.
-    #[arg(long, value_name = "FAULT TIME", value_parser = Disruption::parse)]
-    pub survive: Vec<Disruption>,
+    #[arg(long, value_name = "FAULT TIME", value_parser = TolerableFault::parse)]
+    pub survive: Vec<TolerableFault>,
     /// How long to refine the result, 1s to 1h; the first round always completes.
     #[arg(long, value_name = "TIME", default_value = "55s", value_parser = parse_bounded_duration::<1_000, 3_600_000>)]
     pub time: Duration,
@@ -71,11 +71,11 @@ pub fn cmd_tune(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
         load: args.load.into(),
         system: args.system,
         current_settings: args.now.clone(),
-        user_disruptions: args.survive.clone(),
+        tolerated_disruptions: args.survive.clone(),
         time_budget: args.time,
         seed_range: args.seeds.clone(),
         jobs: jobs_or_cpu_count(args.jobs),
-        parent_dir: args.out.clone(),
+        results_parent_dir: args.out.clone(),
     };
     let tuner = TimeoutTuner::new(session, config)?;
     let interrupt = InterruptHandler::install()?;
@@ -88,7 +88,7 @@ pub fn cmd_tune(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
     let Some(result) = result else { return Ok(exit::INTERRUPTED) };
     let command_line: Vec<String> =
         std::env::args_os().skip(1).map(|word| shell_quote(&word.to_string_lossy())).collect();
-    let layout = result.report_layout(&command_line.join(" "));
+    let layout = result.to_report_document(&command_line.join(" "));
     if let Some(path) = &args.report {
         layout.write_html(path)?;
     }

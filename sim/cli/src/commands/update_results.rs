@@ -35,8 +35,8 @@ pub fn cmd_update_results(session: &Session, args: &UpdateResultsArgs) -> Result
     let action = if args.check { "out of date" } else { "written" };
     print_stderr(&format!(
         "{} generated (excluding studies); {} {action} in total\n",
-        host::human::format_count(generated_pages, "pages"),
-        host::human::format_count(outdated_files, "files")
+        host::human::count_with_noun(generated_pages, "pages"),
+        host::human::count_with_noun(outdated_files, "files")
     ));
     Ok(if failing_scenarios > 0 || (args.check && outdated_files > 0) {
         exit::SAFETY

@@ -34,7 +34,13 @@ pub fn cmd_verify(session: &Session, args: &VerifyArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(name_or_path, &args.changes.settings)?;
     let program = session.registry.launch_command();
     let verify_seed = |seed| {
-        let result = kernel::verify::verify(session, name_or_path, &scenario, seed, &args.changes)?;
+        let result = kernel::verify::verify_determinism(
+            session,
+            name_or_path,
+            &scenario,
+            seed,
+            &args.changes,
+        )?;
         print_stdout(&match args.format {
             OutputFormat::Json => report::verify::render_json(&result),
             OutputFormat::Human => {

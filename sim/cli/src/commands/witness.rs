@@ -28,7 +28,7 @@ pub struct WitnessArgs {
 /// Runs the seed and prints the result for the parent process.
 pub fn cmd_witness(session: &Session, args: &WitnessArgs) -> Result<i32, Error> {
     let window = args.window.clone().unwrap_or(0..0);
-    print_stdout(&kernel::verify::run_perturbed_child(
+    print_stdout(&kernel::verify::run_as_perturbed_child(
         session,
         &args.scenario,
         args.seed,

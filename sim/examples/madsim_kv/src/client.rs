@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use host::{DeliveryMode, IoClass};
 use kernel::event::OpOutcome;
-use kernel::registry::{Definition, workload};
+use kernel::registry::{Definition, define_workload};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use madsim::rand::{Rng, thread_rng};
 use tokio::time::{Duration, sleep, timeout};
 
-use crate::message::Record;
+use crate::message::VersionedValue;
 
 host::settings! {
     /// The parameters of `shard_put`.
@@ -30,7 +30,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Returns the registry entry of the `shard_put` workload.
 pub fn registry_entry() -> Definition<Arc<dyn Workload>> {
     let about = "Clients write numbers to random keys and read them back at the end.";
-    workload("shard_put", about, |params: ShardPutParams| Ok(params))
+    define_workload("shard_put", about, |params: ShardPutParams| Ok(params))
 }
 
 impl Workload for ShardPutParams {
@@ -46,13 +46,13 @@ impl Workload for ShardPutParams {
 impl WorkloadRun for ShardPutParams {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            for op in (0..self.puts).filter(|op| !client.skips(*op)) {
+            for op in (0..self.puts).filter(|op| !client.skips_op(*op)) {
                 // The key depends only on `op`, so that `shrink` can drop one put without changing
                 // the others.
                 let key = client.host.rng("key", op).below(self.keys);
                 let value = (client.number + 1) << 32 | op;
                 client.record_invocation(op, "put", &format!("k{key}"), value);
-                match call_shard(&client, Record { key, version: 0, value }).await {
+                match call_shard(&client, VersionedValue { key, version: 0, value }).await {
                     Some(record) => client.record_return(op, OpOutcome::Ok, record.version, value),
                     None => client.record_return(op, OpOutcome::Unknown, 0, value),
                 }
@@ -67,7 +67,7 @@ impl WorkloadRun for ShardPutParams {
             for key in (client.index..self.keys).step_by(self.clients as usize) {
                 let name = format!("k{key}");
                 match get_with_retries(&client, key).await {
-                    Some(Record { version: 0, .. }) => client.record_read_back(&name, None),
+                    Some(VersionedValue { version: 0, .. }) => client.record_read_back(&name, None),
                     Some(record) => {
                         client.record_read_back(&name, Some((record.version, record.value)))
                     }
@@ -79,9 +79,11 @@ impl WorkloadRun for ShardPutParams {
 }
 
 /// Reads a key, and retries while its shard may still be booting.
-async fn get_with_retries(client: &Client, key: u64) -> Option<Record> {
+async fn get_with_retries(client: &Client, key: u64) -> Option<VersionedValue> {
     for _ in 0..20 {
-        if let Some(record) = call_shard(client, Record { key, ..Record::default() }).await {
+        if let Some(record) =
+            call_shard(client, VersionedValue { key, ..VersionedValue::default() }).await
+        {
             return Some(record);
         }
         sleep(Duration::from_millis(50)).await;
@@ -90,7 +92,7 @@ async fn get_with_retries(client: &Client, key: u64) -> Option<Record> {
 }
 
 /// Sends a request to the shard that owns its key. Returns `None` if no reply arrives in time.
-async fn call_shard(client: &Client, request: Record) -> Option<Record> {
+async fn call_shard(client: &Client, request: VersionedValue) -> Option<VersionedValue> {
     let shards = &client.members.all;
     let addr = &shards[request.key as usize % shards.len()].client_addr;
     let exchange = async {
@@ -98,7 +100,7 @@ async fn call_shard(client: &Client, request: Record) -> Option<Record> {
             client.host.net().dial(addr, REQUEST_TIMEOUT, DeliveryMode::Stream).await.ok()?;
         let (mut tx, mut rx) = conn.split();
         tx.send(IoClass("request"), request.encode().into()).await.ok()?;
-        Record::decode(&rx.recv().await.ok()??.to_bytes())
+        VersionedValue::decode(&rx.recv().await.ok()??.to_bytes())
     };
     timeout(REQUEST_TIMEOUT, exchange).await.ok()?
 }

@@ -14,24 +14,24 @@ mod node;
 
 use std::process::ExitCode;
 
-use kernel::registry::{NoParams, Registry, node};
+use kernel::registry::{NoParams, Registry, define_node};
 
 /// The built-in checks that apply to any key-value store.
 const KV_CHECKS: [&str; 2] = ["acked_durable", "latency"];
 
 fn main() -> ExitCode {
     let about = "One shard of a key-value store with group commit, written for madsim-tokio.";
-    let run = |host, _: NoParams, members| node::run_shard(host, members);
+    let run = |host, _: NoParams, members| node::run_shard_node(host, members);
     let mut checks = checks::definitions();
     checks.retain(|check| KV_CHECKS.contains(&check.word));
     let registry = Registry {
-        nodes: vec![node("shard", about, node::INJECTED_BUGS, &[], |_| Ok(()), run)],
+        nodes: vec![define_node("shard", about, node::INJECTED_BUGS, &[], |_| Ok(()), run)],
         workloads: vec![client::registry_entry()],
         faults: faults::words(),
         checks,
         scenarios: vec![("shard_swarm", include_str!("../scenarios/shard_swarm.toml"))],
         profiles: vec![("ssd_lan", include_str!("../../../profiles/ssd_lan.toml"))],
-        measures: checks::measures(),
+        measures: checks::metric_descriptions(),
         home: "sim/examples/madsim_kv",
         program: "cargo run --release -p madsim-kv --",
         ..Registry::default()

@@ -11,7 +11,7 @@ use host::{Conn, File, Host, InjectedBug, IoClass, Members, OpenMode};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Duration, sleep};
 
-use crate::message::Record;
+use crate::message::VersionedValue;
 
 /// The bugs that `--plant` can inject.
 pub const INJECTED_BUGS: &[(&str, &str)] =
@@ -22,10 +22,10 @@ const GROUP_COMMIT_LINGER: Duration = Duration::from_millis(2);
 const LOG_IO_CLASS: IoClass = IoClass("log");
 
 /// A request, and the channel on which the writer returns the key's record.
-type WriterRequest = (Record, oneshot::Sender<Record>);
+type WriterRequest = (VersionedValue, oneshot::Sender<VersionedValue>);
 
 /// Runs a shard. It is called at boot, and again after every crash.
-pub async fn run_shard(host: Host, members: Members) -> io::Result<()> {
+pub async fn run_shard_node(host: Host, members: Members) -> io::Result<()> {
     let (log, table) = recover_log(&host).await?;
     let (jobs, queue) = mpsc::channel(64);
     let (durable, progress) = watch::channel(highest_version(&table));
@@ -44,17 +44,17 @@ pub async fn run_shard(host: Host, members: Members) -> io::Result<()> {
 }
 
 /// Opens the log and replays it.
-async fn recover_log(host: &Host) -> io::Result<(File, BTreeMap<u64, Record>)> {
+async fn recover_log(host: &Host) -> io::Result<(File, BTreeMap<u64, VersionedValue>)> {
     let log = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
     let contents = log.read_at(0, log.len().await?).await?;
     log.make_durable(LOG_IO_CLASS, 0, &contents).await?;
     let bytes = contents.to_bytes();
-    let records = bytes.chunks(Record::ENCODED_LEN).filter_map(Record::decode);
+    let records = bytes.chunks(VersionedValue::ENCODED_LEN).filter_map(VersionedValue::decode);
     Ok((log, records.map(|record| (record.key, record)).collect()))
 }
 
-fn highest_version(table: &BTreeMap<u64, Record>) -> u64 {
+fn highest_version(table: &BTreeMap<u64, VersionedValue>) -> u64 {
     table.values().map(|record| record.version).max().unwrap_or(0)
 }
 
@@ -66,7 +66,7 @@ async fn serve_connection(
 ) -> Option<()> {
     let (mut tx, mut rx) = conn.split();
     loop {
-        let request = Record::decode(&rx.recv().await.ok()??.to_bytes())?;
+        let request = VersionedValue::decode(&rx.recv().await.ok()??.to_bytes())?;
         let (reply, record) = oneshot::channel();
         jobs.send((request, reply)).await.ok()?;
         let record = record.await.ok()?;
@@ -78,7 +78,7 @@ async fn serve_connection(
 /// Runs the group commit loop.
 async fn run_group_commit(
     log: File,
-    mut table: BTreeMap<u64, Record>,
+    mut table: BTreeMap<u64, VersionedValue>,
     mut queue: mpsc::Receiver<WriterRequest>,
     durable: watch::Sender<u64>,
     ack_early: bool,
@@ -91,7 +91,7 @@ async fn run_group_commit(
         for (request, reply) in std::iter::once(first).chain(others) {
             if request.value != 0 {
                 version += 1;
-                let record = Record { version, ..request };
+                let record = VersionedValue { version, ..request };
                 table.insert(record.key, record);
                 batch.extend(record.encode());
             }

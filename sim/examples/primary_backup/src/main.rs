@@ -14,7 +14,7 @@ mod pair_put;
 
 use std::process::ExitCode;
 
-use kernel::registry::{EmbeddedFile, Registry, node};
+use kernel::registry::{EmbeddedFile, Registry, define_node};
 
 /// The built-in checks that apply to any key-value store.
 const KV_CHECKS: [&str; 2] = ["acked_durable", "latency"];
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
     checks.retain(|check| KV_CHECKS.contains(&check.word));
     checks.push(one_primary::registry_entry());
     let registry = Registry {
-        nodes: vec![node(
+        nodes: vec![define_node(
             "primary_backup",
             about,
             &[],
@@ -44,7 +44,7 @@ fn main() -> ExitCode {
         checks,
         scenarios: BUILTIN_SCENARIOS.to_vec(),
         profiles: vec![("ssd_lan", include_str!("../../../profiles/ssd_lan.toml"))],
-        measures: checks::measures(),
+        measures: checks::metric_descriptions(),
         home: "sim/examples/primary_backup",
         program: "cargo run --release -p primary-backup --",
         ..Registry::default()

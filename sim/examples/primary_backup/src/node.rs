@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use host::settings::Keyword;
 use host::{
-    Addr, Chunks, Conn, DeliveryMode, DigestWriter, Event, EventWeight, File, Host, IoClass,
+    Addr, Chunks, Conn, DeliveryMode, DigestInputBuffer, Event, EventWeight, File, Host, IoClass,
     Listener, Members, Mono, OpenMode, Receiver, Role, Sender,
 };
 use tokio::sync::Mutex;
@@ -100,7 +100,7 @@ impl Event for PairEvent {
             PairEvent::Acked { view, index } => format!("acknowledges entry {index}, view {view}"),
         }
     }
-    fn facts(&self, facts: &mut DigestWriter<'_>) {
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
         match self {
             PairEvent::BecamePrimary { view } | PairEvent::BecameBackup { view } => {
                 facts.num(*view)
@@ -129,7 +129,7 @@ const CLIENT_IO_CLASS: IoClass = IoClass("client");
 /// The size of a log record: view, key, value, and a checksum that detects torn writes.
 const RECORD_SIZE: u64 = 32;
 /// The reserved key of the entry that a new primary appends at the start of its view.
-const VIEW_START_KEY: u64 = u64::MAX;
+const VIEW_MARKER_KEY: u64 = u64::MAX;
 
 /// A log entry: `[view, key, value]`.
 type LogEntry = [u64; 3];
@@ -282,7 +282,7 @@ impl PairNode {
             state.view += if (state.view + 1) % 2 == self.id % 2 { 1 } else { 2 };
             (state.is_primary, state.peer_conn, state.backup_log_len) = (true, None, None);
             let view = state.view;
-            self.append_entries(&mut state, &[[view, VIEW_START_KEY, 0]]).await?;
+            self.append_entries(&mut state, &[[view, VIEW_MARKER_KEY, 0]]).await?;
             self.host.emit(PairEvent::BecamePrimary { view });
         }
         if state.is_primary {
@@ -421,7 +421,7 @@ mod tests {
 
     #[test]
     fn torn_record_fails_its_checksum() {
-        let whole = decode_u64s(&encode_records(&[[1, VIEW_START_KEY, 0], [1, 7, 9]]));
+        let whole = decode_u64s(&encode_records(&[[1, VIEW_MARKER_KEY, 0], [1, 7, 9]]));
         let count_valid = |words: &[u64]| {
             words.chunks_exact(4).map_while(|r| (r[3] == checksum(r)).then_some(())).count()
         };

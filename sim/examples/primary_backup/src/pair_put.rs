@@ -13,7 +13,7 @@ use std::time::Duration;
 use host::unit::{DurationRange, nanos};
 use host::{DeliveryMode, IoClass, Mono, Receiver, Sender};
 use kernel::event::OpOutcome;
-use kernel::registry::{Definition, workload};
+use kernel::registry::{Definition, define_workload};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::node::{decode_u64s, encode_u64s, opcode};
@@ -37,7 +37,7 @@ host::settings! {
 /// Returns the registry entry of the `pair_put` workload.
 pub fn registry_entry() -> Definition<Arc<dyn Workload>> {
     let about = "Clients write numbers to a few keys and read them back after a final power loss.";
-    workload("pair_put", about, |params: PairPutParams| Ok(PairPutWorkload { params }))
+    define_workload("pair_put", about, |params: PairPutParams| Ok(PairPutWorkload { params }))
 }
 
 struct PairPutWorkload {
@@ -56,9 +56,9 @@ impl Workload for PairPutWorkload {
 impl WorkloadRun for PairPutWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let mut connections = NodeConnections::new(&client);
+            let mut connections = ConnectionsToNodes::new(&client);
             let ops = (client.index..self.params.count).step_by(self.params.clients as usize);
-            for op in ops.filter(|op| !client.skips(*op)) {
+            for op in ops.filter(|op| !client.skips_op(*op)) {
                 let mut rng = client.host.rng("load", op);
                 let key = rng.below(self.params.keys);
                 let value = client.number << 32 | op;
@@ -87,7 +87,7 @@ impl WorkloadRun for PairPutWorkload {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let mut connections = NodeConnections::new(&client);
+            let mut connections = ConnectionsToNodes::new(&client);
             for key in (client.index..self.params.keys).step_by(self.params.clients as usize) {
                 let deadline = client.host.clock().now() + self.params.within * 3;
                 let name = format!("k{key}");
@@ -121,16 +121,16 @@ enum RequestOutcome {
 }
 
 /// A client's connections to the nodes, and the node that it tries next.
-struct NodeConnections {
+struct ConnectionsToNodes {
     target_node: usize,
     by_node: Vec<Option<(Sender, Receiver)>>,
     client: Client,
 }
 
-impl NodeConnections {
-    fn new(client: &Client) -> NodeConnections {
+impl ConnectionsToNodes {
+    fn new(client: &Client) -> ConnectionsToNodes {
         let by_node = client.members.all.iter().map(|_| None).collect();
-        NodeConnections { target_node: 0, by_node, client: client.clone() }
+        ConnectionsToNodes { target_node: 0, by_node, client: client.clone() }
     }
 
     async fn request(&mut self, message: &[u64], deadline: Mono) -> RequestOutcome {

@@ -4,7 +4,7 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use super::{CaseResult, ConformanceEnv, ErrorContext, ensure, spawn_on};
+use super::{CaseResult, ConformanceEnv, ErrorContext, ensure, spawn_on_main_thread};
 use crate::{Chunks, Disk, File, IoClass, OpenMode};
 
 const IO_CLASS: IoClass = IoClass("conformance");
@@ -64,7 +64,7 @@ pub(super) async fn concurrent_appends_get_distinct_offsets(
     let writers: Vec<_> = (0..8u8)
         .map(|writer| {
             let file = file.clone();
-            spawn_on(&host, "append", async move {
+            spawn_on_main_thread(&host, "append", async move {
                 let mut offsets = Vec::new();
                 for _ in 0..10 {
                     let record = Chunks::from(vec![writer; 3 + usize::from(writer)]);
@@ -308,7 +308,9 @@ pub(super) async fn lock_in_common_directory_excludes_other_hosts(
     let remote = bench.host("n2");
     let lock_on_remote = |name: &'static str| {
         let disk = remote.disk();
-        spawn_on(&remote, "lock", async move { Ok(try_open_locked(&disk, name).await?.is_some()) })
+        spawn_on_main_thread(&remote, "lock", async move {
+            Ok(try_open_locked(&disk, name).await?.is_some())
+        })
     };
     let common = try_open_locked(&local.disk(), "common/index.lock").await?;
     let private = try_open_locked(&local.disk(), "index.lock").await?;
@@ -329,7 +331,7 @@ pub(super) async fn lock_is_released_on_reboot(bench: Arc<dyn ConformanceEnv>) -
     let local = bench.host("n1");
     let remote = bench.host("n2");
     let disk = remote.disk();
-    let locked = spawn_on(&remote, "lock", async move {
+    let locked = spawn_on_main_thread(&remote, "lock", async move {
         // Leak the handle, so that only the end of the boot can release the lock.
         std::mem::forget(try_open_locked(&disk, "common/held.lock").await?);
         Ok(())

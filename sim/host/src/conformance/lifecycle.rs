@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::{CaseResult, ConformanceEnv, ErrorContext, WAIT_TIMEOUT, ensure, ms, spawn_on};
+use super::{
+    CaseResult, ConformanceEnv, ErrorContext, WAIT_TIMEOUT, ensure, ms, spawn_on_main_thread,
+};
 use crate::{Chunks, Clock, IoClass, Mono, OpenMode};
 
 const IO_CLASS: IoClass = IoClass("conformance");
@@ -122,7 +124,7 @@ pub(super) async fn stop_request_reaches_current_and_later_waiters(
     let notified = Arc::new(AtomicBool::new(false));
     let flag = notified.clone();
     let node = remote.clone();
-    let first = spawn_on(&remote, "the first to wait for a stop", async move {
+    let first = spawn_on_main_thread(&remote, "the first to wait for a stop", async move {
         node.stopping().await;
         flag.store(true, Ordering::SeqCst);
         Ok(())
@@ -132,10 +134,14 @@ pub(super) async fn stop_request_reaches_current_and_later_waiters(
     bench.ask_stop("n2");
     first.wait(&clock).await?;
     let node = remote.clone();
-    let later = spawn_on(&remote, "one who waits for a stop after it was asked for", async move {
-        node.stopping().await;
-        Ok(())
-    });
+    let later = spawn_on_main_thread(
+        &remote,
+        "one who waits for a stop after it was asked for",
+        async move {
+            node.stopping().await;
+            Ok(())
+        },
+    );
     later.wait(&clock).await
 }
 
@@ -147,7 +153,7 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn ConformanceEnv
     let listen_addr = addr.clone();
     let ticks = Arc::new(AtomicU64::new(0));
     let counter = ticks.clone();
-    let set_up = spawn_on(&old, "the first boot", async move {
+    let set_up = spawn_on_main_thread(&old, "the first boot", async move {
         let file = node.disk().open("keep/wal", OpenMode::Fresh).await.context("open")?;
         file.append(IO_CLASS, Chunks::from(b"synced".to_vec())).await.context("append")?;
         file.sync(IO_CLASS).await.context("sync")?;
@@ -185,7 +191,7 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn ConformanceEnv
     ensure!(after == before, "a task from the old boot ran for {} more ticks", after - before);
 
     let node = new.clone();
-    let check = spawn_on(&new, "the second boot", async move {
+    let check = spawn_on_main_thread(&new, "the second boot", async move {
         let names = node.disk().list("").await.context("list")?;
         ensure!(names == ["keep/wal"], "the files after the reboot are {names:?}");
         let file = node.disk().open("keep/wal", OpenMode::Existing).await.context("open")?;
@@ -222,7 +228,7 @@ pub(super) async fn panic_affects_only_its_host(bench: Arc<dyn ConformanceEnv>) 
     witness.cancel();
     let new = bench.reboot("n2").await;
     let task_clock = new.clock();
-    let alive = spawn_on(&new, "the boot after the panic", async move {
+    let alive = spawn_on_main_thread(&new, "the boot after the panic", async move {
         task_clock.sleep(ms(1)).await;
         Ok(())
     });

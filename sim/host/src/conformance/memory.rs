@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::{CaseResult, ConformanceEnv, ErrorContext, WAIT_TIMEOUT, ensure, spawn_on};
+use super::{CaseResult, ConformanceEnv, ErrorContext, WAIT_TIMEOUT, ensure, spawn_on_main_thread};
 
 const MB: u64 = 1_000_000;
 
@@ -80,7 +80,7 @@ pub(super) async fn reservations_from_old_boot_have_no_effect(
     let clock = bench.host("n1").clock();
     let old = bench.host("n2");
     let memory = old.memory();
-    let reservations = spawn_on(&old, "the first boot", async move {
+    let reservations = spawn_on_main_thread(&old, "the first boot", async move {
         let kept = memory.reserve("table", 7 * MB).context("claim")?;
         Ok((kept, memory.reserve("index", 2 * MB).context("claim")?))
     });

@@ -13,7 +13,8 @@ use bytes::Bytes;
 use tokio_real::sync::oneshot;
 
 use super::{
-    CaseResult, ConformanceEnv, ErrorContext, PendingTaskResult, WAIT_TIMEOUT, ensure, spawn_on,
+    CaseResult, ConformanceEnv, ErrorContext, PendingTaskResult, WAIT_TIMEOUT, ensure,
+    spawn_on_main_thread,
 };
 use crate::{Chunks, Clock, DeliveryMode, IoClass, Receiver, Sender, TrySendError};
 
@@ -42,7 +43,7 @@ where
     let net = remote.net();
     let clock = remote.clock();
     let listen_addr = addr.clone();
-    let server = spawn_on(&remote, "the listening end", async move {
+    let server = spawn_on_main_thread(&remote, "the listening end", async move {
         let listener = net.listen(&listen_addr).await.context("listen")?;
         let _ = ready.send(());
         let conn = listener.accept().await.context("accept")?;

@@ -9,8 +9,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::{
-    CaseResult, ConformanceEnv, EXCLUSIVE_WORK_COST, EXCLUSIVE_WORK_KIND, WAIT_TIMEOUT, ensure, ms,
-    spawn_on,
+    CaseResult, ConformanceEnv, EXCLUSIVITY_TEST_WORK_COST, EXCLUSIVITY_TEST_WORK_KIND,
+    WAIT_TIMEOUT, ensure, ms, spawn_on_main_thread,
 };
 use crate::{Chunks, Clock, Host, IoClass, Mono, OpenMode, Task, Thread, Work};
 
@@ -68,7 +68,7 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn ConformanceEnv>) -> CaseR
         .map(|delay| {
             let clock = host.clock();
             let order = order.clone();
-            spawn_on(&host, "sleep", async move {
+            spawn_on_main_thread(&host, "sleep", async move {
                 clock.sleep_until(start + ms(delay)).await;
                 order.lock().expect("the lock is not poisoned").push(delay);
                 Ok(())
@@ -253,16 +253,17 @@ pub(super) async fn run_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -> 
     let task_thread = thread.clone();
     let work = async move {
         let start = clock.now();
-        let work = Work { kind: EXCLUSIVE_WORK_KIND, bytes: 0 };
-        let end =
-            task_thread.run_job(work, || spin_until(&clock, start + EXCLUSIVE_WORK_COST)).await;
+        let work = Work { kind: EXCLUSIVITY_TEST_WORK_KIND, bytes: 0 };
+        let end = task_thread
+            .run_job(work, || spin_until(&clock, start + EXCLUSIVITY_TEST_WORK_COST))
+            .await;
         (start, end)
     };
     let (start, end) = ensure_runs_exclusively(&host, &thread, work).await?;
     let lasted = end.since(start);
     ensure!(
-        lasted >= EXCLUSIVE_WORK_COST,
-        "the job lasted {lasted:?}, but its cost is {EXCLUSIVE_WORK_COST:?}"
+        lasted >= EXCLUSIVITY_TEST_WORK_COST,
+        "the job lasted {lasted:?}, but its cost is {EXCLUSIVITY_TEST_WORK_COST:?}"
     );
     Ok(())
 }
@@ -308,9 +309,9 @@ pub(super) async fn block_continues_after_nested_run(bench: Arc<dyn ConformanceE
         let start = clock.now();
         let end = task_thread.block_on(async {
             clock.sleep(ms(5)).await;
-            let work = Work { kind: EXCLUSIVE_WORK_KIND, bytes: 0 };
+            let work = Work { kind: EXCLUSIVITY_TEST_WORK_KIND, bytes: 0 };
             let ran = task_thread
-                .run_job(work, || spin_until(&clock, clock.now() + EXCLUSIVE_WORK_COST))
+                .run_job(work, || spin_until(&clock, clock.now() + EXCLUSIVITY_TEST_WORK_COST))
                 .await;
             task_thread.block_on(clock.sleep_until(ran + ms(5))).await;
             clock.sleep(ms(5)).await;

@@ -13,7 +13,8 @@ use super::net::{
     verify_numbered_frame,
 };
 use super::{
-    CaseResult, ConformanceEnv, ErrorContext, PendingTaskResult, WAIT_TIMEOUT, ensure, spawn_on,
+    CaseResult, ConformanceEnv, ErrorContext, PendingTaskResult, WAIT_TIMEOUT, ensure,
+    spawn_on_main_thread,
 };
 use crate::{DeliveryMode, Listener};
 
@@ -32,7 +33,7 @@ async fn spawn_listener<
     let addr = bench.addr("n2", PORT);
     let (ready, listening) = oneshot::channel();
     let net = remote.net();
-    let server = spawn_on(&remote, "the listening end", async move {
+    let server = spawn_on_main_thread(&remote, "the listening end", async move {
         let listener = net.listen(&addr).await.context("listen")?;
         let _ = ready.send(());
         work(listener).await

@@ -11,7 +11,7 @@ use crate::Mono;
 
 /// The monotonic and awake clocks of one boot. Both start at zero.
 #[derive(Clone, Copy)]
-pub(super) struct BootClocks {
+pub(super) struct SinceBootClocks {
     boottime_origin: Duration,
     awake_origin: Instant,
 }
@@ -20,10 +20,10 @@ fn read_boottime() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
 }
 
-impl BootClocks {
-    pub(super) fn start() -> BootClocks {
+impl SinceBootClocks {
+    pub(super) fn start() -> SinceBootClocks {
         let boottime_origin = read_boottime();
-        BootClocks { boottime_origin, awake_origin: Instant::now() }
+        SinceBootClocks { boottime_origin, awake_origin: Instant::now() }
     }
 
     /// The time since this boot started.

@@ -136,7 +136,7 @@ impl DiskBackend {
     }
 
     /// Prevents queued jobs from starting.
-    pub(super) fn stop_jobs(&self) {
+    pub(super) fn block_queued_jobs(&self) {
         self.data_dir.boot_ended.store(true, Ordering::SeqCst);
     }
 
@@ -249,7 +249,7 @@ impl DiskBackend {
         let job = move || {
             if !dir.boot_ended.load(Ordering::SeqCst) {
                 // Count the fsync before completing it, so that the caller finds it in the count.
-                let outcome = target.sync().inspect(|()| dir.record_fsync());
+                let outcome = target.sync().inspect(|()| dir.delay_and_count_fsync());
                 let outcome = outcome.map_err(|why| add_file_name_to_error(&target.name, why));
                 let _ = result_tx.send(outcome.map(|()| OpOutput::Unit));
             }
@@ -474,13 +474,13 @@ impl DataDir {
                 lock_ignoring_poison(&self.file_table).unsynced_dirs.extend(dirs);
                 return Err(why);
             }
-            self.record_fsync();
+            self.delay_and_count_fsync();
         }
         Ok(())
     }
 
     /// Applies the artificial fsync delay, and counts a successful fsync of a file or directory.
-    fn record_fsync(&self) {
+    fn delay_and_count_fsync(&self) {
         std::thread::sleep(self.fsync_delay);
         self.fsync_count.fetch_add(1, Ordering::Relaxed);
     }

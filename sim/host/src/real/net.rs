@@ -51,12 +51,12 @@ use super::{ListenerLimits, NetLimits, OpStatus, boot_ended_error, lock_ignoring
 use crate::backend::{CloseMode, ConnId, DeliveryMode, ListenerId, Op, OpOutput, TrySendError};
 use crate::{Addr, Chunks};
 use accept_error::is_per_connection_error;
-use admission::{BufferLimits, ConnLimiter, ConnSlot, Evictable, LargeFramePermit};
+use admission::{ConnLimiter, ConnSlot, EvictableConn, LargeFramePermit, PartialFrameLimits};
 use inbox::Inbox;
 use outbox::{BlockedSend, Outbox, WriterAction, write_all};
 
 /// How long to drain the unread input of a closed connection.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+const INPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The buffer size for draining unread input.
 const DRAIN_BUFFER_LEN: usize = 16 << 10;
 
@@ -81,7 +81,7 @@ pub(super) struct NetBackend {
     io_runtime: Handle,
     socket_table: Mutex<SocketTable>,
     /// Limits the number of outgoing connections.
-    outgoing_limiter: ConnLimiter<TcpConn>,
+    outgoing_conn_limiter: ConnLimiter<TcpConn>,
 }
 
 impl NetBackend {
@@ -90,18 +90,18 @@ impl NetBackend {
         listener_limits: Vec<(Addr, ListenerLimits)>,
         io_runtime: Handle,
     ) -> Arc<NetBackend> {
-        let buffer_limits = BufferLimits {
-            total_unverified_bytes: 0,
-            total_verified_bytes: u64::MAX,
-            total_large_frame_bytes: None,
+        let buffer_limits = PartialFrameLimits {
+            unverified_conn_total_bytes: 0,
+            verified_conn_total_bytes: u64::MAX,
+            large_frame_total_bytes: None,
         };
-        let outgoing_limiter = ConnLimiter::new(limits.max_connections, buffer_limits);
+        let outgoing_conn_limiter = ConnLimiter::new(limits.max_connections, buffer_limits);
         Arc::new(NetBackend {
             limits,
             listener_limits,
             io_runtime,
             socket_table: Mutex::default(),
-            outgoing_limiter,
+            outgoing_conn_limiter,
         })
     }
 
@@ -193,10 +193,10 @@ impl NetBackend {
         let mut limits = self.limits;
         // The buffer limit for connections that have not yet sent a complete frame fits one frame
         // of the maximum length.
-        let mut buffer_limits = BufferLimits {
-            total_unverified_bytes: 4 + limits.max_received_frame_len,
-            total_verified_bytes: u64::MAX,
-            total_large_frame_bytes: None,
+        let mut buffer_limits = PartialFrameLimits {
+            unverified_conn_total_bytes: 4 + limits.max_received_frame_len,
+            verified_conn_total_bytes: u64::MAX,
+            large_frame_total_bytes: None,
         };
         if let Some(bounds) = bounds {
             limits.max_connections = limits.max_connections.min(bounds.connections);
@@ -204,11 +204,11 @@ impl NetBackend {
             limits.send_window_bytes = limits.send_window_bytes.min(bounds.window);
             let max_wire_len = 4 + limits.max_received_frame_len;
             let all = bounds.unfinished.max(max_wire_len);
-            let total_large_frame_bytes = Some((all / 2).max(max_wire_len));
-            buffer_limits = BufferLimits {
-                total_unverified_bytes: (all / 4).max(max_wire_len),
-                total_verified_bytes: all,
-                total_large_frame_bytes,
+            let large_frame_total_bytes = Some((all / 2).max(max_wire_len));
+            buffer_limits = PartialFrameLimits {
+                unverified_conn_total_bytes: (all / 4).max(max_wire_len),
+                verified_conn_total_bytes: all,
+                large_frame_total_bytes,
             };
         }
         let limiter = ConnLimiter::new(limits.max_connections, buffer_limits);
@@ -254,7 +254,7 @@ impl NetBackend {
         within: Duration,
         style: DeliveryMode,
     ) -> io::Result<OpOutput> {
-        let Some(slot) = self.outgoing_limiter.admit_outgoing() else {
+        let Some(slot) = self.outgoing_conn_limiter.admit_outgoing() else {
             return Err(io::Error::new(
                 io::ErrorKind::QuotaExceeded,
                 "too many outgoing connections",
@@ -318,7 +318,7 @@ struct TcpConn {
     limiter_slot: ConnSlot,
 }
 
-impl Evictable for TcpConn {
+impl EvictableConn for TcpConn {
     fn limiter_slot(&self) -> &ConnSlot {
         &self.limiter_slot
     }
@@ -420,7 +420,7 @@ impl TcpConn {
 
     async fn recv(self: Arc<TcpConn>) -> io::Result<OpOutput> {
         let mut inbox = self.inbox.lock().await;
-        if inbox.frame_len() == 0 {
+        if inbox.next_frame_len() == 0 {
             inbox.large_frame_permit = None;
         }
         loop {
@@ -438,7 +438,7 @@ impl TcpConn {
             let time_left = inbox.frame_time_left(self.net_limits.frame_timeout);
             if inbox.large_frame_permit.is_none()
                 && let Some(permit) =
-                    self.limiter_slot.acquire_large_frame_permit(inbox.frame_len())
+                    self.limiter_slot.acquire_large_frame_permit(inbox.next_frame_len())
             {
                 inbox.large_frame_permit =
                     self.await_large_frame_permit(permit, time_left.unwrap_or_default()).await?;
@@ -548,7 +548,7 @@ impl TcpConn {
         while !lock_ignoring_poison(&self.outbox).local_reader_closed {
             self.wake_writer.notified().await;
         }
-        let _ = timeout(DRAIN_TIMEOUT, self.drain_input()).await;
+        let _ = timeout(INPUT_DRAIN_TIMEOUT, self.drain_input()).await;
         Ok(())
     }
 

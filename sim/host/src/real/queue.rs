@@ -16,17 +16,17 @@ pub(super) type BlockingJob = Box<dyn FnOnce() + Send>;
 /// Jobs that run sequentially on the blocking pool. The queue uses a thread only while it has jobs.
 /// A job marked as concurrent lets later jobs start while it runs.
 #[derive(Default)]
-pub(super) struct SerialJobQueue(Mutex<(bool, VecDeque<(BlockingJob, IsConcurrent)>)>);
+pub(super) struct SerialJobQueue(Mutex<(bool, VecDeque<(BlockingJob, MayOverlapLaterJobs)>)>);
 
 /// Whether later jobs may start while this job is running.
-pub(super) type IsConcurrent = bool;
+pub(super) type MayOverlapLaterJobs = bool;
 
 impl SerialJobQueue {
     pub(super) fn push(
         self: &Arc<SerialJobQueue>,
         io: &Handle,
         job: BlockingJob,
-        concurrent: IsConcurrent,
+        concurrent: MayOverlapLaterJobs,
     ) {
         let mut state = lock_ignoring_poison(&self.0);
         state.1.push_back((job, concurrent));

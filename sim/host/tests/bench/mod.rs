@@ -24,14 +24,14 @@ pub type BackendWrapper = Arc<dyn Fn(Arc<dyn Backend>) -> Arc<dyn Backend> + Sen
 
 /// Whether `ConformanceEnv::reboot` really reboots the host.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RebootMode {
+pub enum RebootSupport {
     /// Ends the old boot and starts a new one.
     Real,
     /// Does nothing, so the old boot keeps running.
     Ignored,
 }
 
-static NEXT_BENCH_NUMBER: AtomicU32 = AtomicU32::new(0);
+static NEXT_TEST_BENCH_ID: AtomicU32 = AtomicU32::new(0);
 
 /// Each running case holds a read lock.
 static RUNNING_CASES_LOCK: RwLock<()> = RwLock::new(());
@@ -39,33 +39,33 @@ static RUNNING_CASES_LOCK: RwLock<()> = RwLock::new(());
 /// Waits for the running cases and holds back new ones, so that a test can spawn a process. Until
 /// it execs, the child has copies of all descriptors, which would keep a case's file locks and
 /// sockets open after their close.
-pub fn pause_cases() -> RwLockWriteGuard<'static, ()> {
+pub fn lock_out_cases() -> RwLockWriteGuard<'static, ()> {
     RUNNING_CASES_LOCK.write().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Two real machines, with their addresses and data directories.
-pub struct RealMachineBench {
+pub struct RealMachineFixture {
     loopback_subnet: u32,
     root_dir: PathBuf,
     backend_wrapper: BackendWrapper,
-    reboot_mode: RebootMode,
+    reboot_mode: RebootSupport,
     machines: Mutex<BTreeMap<String, (Machine, Host)>>,
 }
 
-impl RealMachineBench {
+impl RealMachineFixture {
     /// Boots `n1` and `n2` with empty data directories.
     pub fn start(
         backend_wrapper: BackendWrapper,
-        reboot_mode: RebootMode,
-    ) -> Arc<RealMachineBench> {
-        let number = NEXT_BENCH_NUMBER.fetch_add(1, Ordering::SeqCst);
+        reboot_mode: RebootSupport,
+    ) -> Arc<RealMachineFixture> {
+        let number = NEXT_TEST_BENCH_ID.fetch_add(1, Ordering::SeqCst);
         let name = format!("wavetank-bench-{}-{number}", std::process::id());
         let root_dir = std::env::temp_dir().join(name);
         let _ = std::fs::remove_dir_all(&root_dir);
         // Use 15 bits of the pid and 7 bits of the bench number, because several test processes may
         // run concurrently.
         let loopback_subnet = (std::process::id() & 0x7fff) << 7 | (number & 0x7f);
-        let bench = RealMachineBench {
+        let bench = RealMachineFixture {
             loopback_subnet,
             root_dir,
             backend_wrapper,
@@ -109,9 +109,9 @@ impl RealMachineBench {
 
 /// The [`ConformanceEnv`] implementation. It wraps an `Arc`, because a reboot needs an owned
 /// reference to the bench.
-pub struct BenchEnv(pub Arc<RealMachineBench>);
+pub struct RealConformanceEnv(pub Arc<RealMachineFixture>);
 
-impl ConformanceEnv for BenchEnv {
+impl ConformanceEnv for RealConformanceEnv {
     fn host(&self, name: &str) -> Host {
         self.0.machines.lock().unwrap()[name].1.clone()
     }
@@ -132,7 +132,7 @@ impl ConformanceEnv for BenchEnv {
     }
 
     fn reboot(&self, name: &str) -> BoxFuture<Host> {
-        if self.0.reboot_mode == RebootMode::Ignored {
+        if self.0.reboot_mode == RebootSupport::Ignored {
             return Box::pin(std::future::ready(self.host(name)));
         }
         let bench = self.0.clone();
@@ -160,12 +160,12 @@ impl ConformanceEnv for BenchEnv {
 pub fn run_case(
     case: &ConformanceCase,
     wrapper: BackendWrapper,
-    reboot_mode: RebootMode,
+    reboot_mode: RebootSupport,
 ) -> CaseResult {
     let _running = RUNNING_CASES_LOCK.read().unwrap_or_else(PoisonError::into_inner);
-    let bench = RealMachineBench::start(wrapper, reboot_mode);
+    let bench = RealMachineFixture::start(wrapper, reboot_mode);
     let (tx, rx) = mpsc::channel();
-    let outcome = case.run(Arc::new(BenchEnv(bench.clone())));
+    let outcome = case.run(Arc::new(RealConformanceEnv(bench.clone())));
     let main = bench.machines.lock().unwrap()["n1"].1.thread("main");
     main.spawn("case", async move {
         let _ = tx.send(outcome.await);

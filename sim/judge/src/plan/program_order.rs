@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::SearchTask;
+use super::LinearizationTask;
 
 /// Maps the position of an operation's invocation to that of its predecessor's. Positions, unlike
 /// indices, stay valid in every prefix of a history.
@@ -23,16 +23,16 @@ struct AncestorSummary {
 /// Sets `predecessor` and `has_successor` of the tasks. An ancestor that is not a required task (it
 /// is still pending in this prefix, or has no usable result) is skipped, which only relaxes the
 /// order.
-pub(crate) fn link_predecessors(tasks: &mut [SearchTask], order: &ProgramOrder) {
+pub(crate) fn link_predecessors(tasks: &mut [LinearizationTask], order: &ProgramOrder) {
     if order.is_empty() {
         return;
     }
-    let required = tasks.iter().zip(0..).filter(|(task, _)| task.is_required);
-    let required: BTreeMap<i64, u32> = required.map(|(task, i)| (task.call, i)).collect();
+    let required = tasks.iter().zip(0..).filter(|(task, _)| task.must_take_effect);
+    let required: BTreeMap<i64, u32> = required.map(|(task, i)| (task.invoked_at, i)).collect();
     let mut known: BTreeMap<i64, AncestorSummary> = BTreeMap::new();
     for i in 0..tasks.len() {
         let mut path = Vec::new();
-        let mut latest_call = tasks[i].call;
+        let mut latest_call = tasks[i].invoked_at;
         while let Some(parent) =
             order.get(&latest_call).filter(|_| !known.contains_key(&latest_call))
         {
@@ -50,11 +50,11 @@ pub(crate) fn link_predecessors(tasks: &mut [SearchTask], order: &ProgramOrder) 
             known.insert(child, inherited);
             latest_call = child;
         }
-        tasks[i].call = inherited.latest_call;
+        tasks[i].invoked_at = inherited.latest_call;
         // Real time already enforces an edge between operations that do not overlap.
         tasks[i].predecessor = inherited
             .nearest_required_task
-            .filter(|task| tasks[*task as usize].ret > inherited.latest_call);
+            .filter(|task| tasks[*task as usize].returned_at > inherited.latest_call);
         if let Some(parent) = tasks[i].predecessor {
             tasks[parent as usize].has_successor = true;
         }

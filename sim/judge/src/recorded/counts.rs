@@ -4,7 +4,7 @@
 
 use super::edn::{collection_items, symbol_text};
 use super::options::Model;
-use super::view::{ModelCheckOutcome, OpView, ResolvedHistory, WriteStatus};
+use super::view::{ConsistencyOutcome, OpView, ResolvedHistory, WriteStatus};
 use crate::datum::Datum;
 use crate::history::Status;
 
@@ -31,12 +31,12 @@ pub struct CheckedOpCounts {
 fn micro_op_names<'a>(view: &OpView<'a>) -> Vec<&'a str> {
     let name = |step: &'a Datum| match collection_items(step) {
         [first @ Datum::Other(_), ..] => symbol_text(first),
-        [first, ..] if view.f() == "txn" => symbol_text(first),
+        [first, ..] if view.function_name() == "txn" => symbol_text(first),
         _ => None,
     };
     let steps: Vec<&str> = collection_items(view.input).iter().filter_map(name).collect();
-    if steps.is_empty() || !matches!(view.f(), "txn" | "read" | "write") {
-        vec![view.f()]
+    if steps.is_empty() || !matches!(view.function_name(), "txn" | "read" | "write") {
+        vec![view.function_name()]
     } else {
         steps
     }
@@ -63,7 +63,7 @@ pub(crate) fn is_read(case: &ResolvedHistory<'_>, view: &OpView<'_>) -> bool {
 /// Counts the operations of a whole history.
 pub(crate) fn count_ops(
     case: &ResolvedHistory<'_>,
-    outcome: &ModelCheckOutcome,
+    outcome: &ConsistencyOutcome,
 ) -> Result<CheckedOpCounts, String> {
     let mut counts = CheckedOpCounts::default();
     if case.is_durability_only() && case.model == Model::Mutex {
@@ -80,7 +80,7 @@ pub(crate) fn count_ops(
         match outcome.write_statuses.get(&n) {
             Some(WriteStatus::ReadBack) => counts.writes_read_back += 1,
             Some(WriteStatus::Lost) => counts.writes_lost += 1,
-            Some(WriteStatus::Unread) => {
+            Some(WriteStatus::Unverified) => {
                 counts.first_unread_write = counts.first_unread_write.or(call.id.as_i64())
             }
             None => {}

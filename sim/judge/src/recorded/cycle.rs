@@ -48,7 +48,7 @@ struct AdjacencyLists {
 }
 
 impl AdjacencyLists {
-    fn of(nodes: usize, arcs: impl Iterator<Item = GraphArc> + Clone) -> AdjacencyLists {
+    fn from_arcs(nodes: usize, arcs: impl Iterator<Item = GraphArc> + Clone) -> AdjacencyLists {
         let mut arc_offsets = vec![0; nodes + 2];
         arcs.clone().for_each(|(from, ..)| arc_offsets[from + 2] += 1);
         (1..arc_offsets.len()).for_each(|i| arc_offsets[i] += arc_offsets[i - 1]);
@@ -67,7 +67,7 @@ impl AdjacencyLists {
 
 /// Returns the arcs that are part of a cycle.
 fn arcs_on_cycles(nodes: usize, mut arcs: Vec<GraphArc>) -> Vec<GraphArc> {
-    let graph = AdjacencyLists::of(nodes, arcs.iter().copied());
+    let graph = AdjacencyLists::from_arcs(nodes, arcs.iter().copied());
     let mut seen = vec![false; nodes];
     let mut finished = Vec::with_capacity(nodes);
     let mut path = Vec::new();
@@ -85,7 +85,8 @@ fn arcs_on_cycles(nodes: usize, mut arcs: Vec<GraphArc>) -> Vec<GraphArc> {
             }
         }
     }
-    let back = AdjacencyLists::of(nodes, arcs.iter().map(|(from, to, edge)| (*to, *from, *edge)));
+    let back =
+        AdjacencyLists::from_arcs(nodes, arcs.iter().map(|(from, to, edge)| (*to, *from, *edge)));
     let mut component = vec![usize::MAX; nodes];
     let mut next = Vec::new();
     for root in finished.into_iter().rev() {
@@ -110,7 +111,7 @@ fn shortest_cycle(
     then: impl Fn(usize) -> bool,
 ) -> Option<Vec<usize>> {
     let arcs = arcs_on_cycles(nodes, arcs);
-    let graph = AdjacencyLists::of(nodes, arcs.iter().copied().filter(|arc| then(arc.2)));
+    let graph = AdjacencyLists::from_arcs(nodes, arcs.iter().copied().filter(|arc| then(arc.2)));
     let mut work = 1_000_000 + 20 * arcs.len();
     let mut best: Option<Vec<usize>> = None;
     // For each node: the last search round that reached it, its predecessor, and the edge taken.
@@ -192,7 +193,7 @@ pub(crate) fn find_forbidden_cycles<'a>(
             cycles.push(shortest_cycle(nodes, up_to(DependencyKind::Rw), rw, any));
         }
         for cycle in cycles.into_iter().flatten() {
-            let cycle = merge_realtime_edges(cycle.into_iter().map(|edge| edges[edge]));
+            let cycle = collapse_realtime_edges(cycle.into_iter().map(|edge| edges[edge]));
             let name = cycle_anomaly_name(&cycle);
             if found.iter().all(|(known, _)| *known != name) {
                 found.push((name, cycle));
@@ -203,7 +204,7 @@ pub(crate) fn find_forbidden_cycles<'a>(
 }
 
 /// Merges consecutive real-time edges, since real-time order is transitive.
-fn merge_realtime_edges<'a>(
+fn collapse_realtime_edges<'a>(
     edges: impl Iterator<Item = DependencyEdge<'a>>,
 ) -> Vec<DependencyEdge<'a>> {
     let mut cycle: Vec<DependencyEdge<'a>> = edges.collect();

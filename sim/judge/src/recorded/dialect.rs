@@ -75,7 +75,7 @@ impl Sniffer {
 }
 
 /// An event parsed from a log line.
-pub(crate) struct LogEvent<'a> {
+pub(crate) struct LogLineEvent<'a> {
     pub process: &'a str,
     pub kind: &'a str,
     pub f: &'a str,
@@ -89,7 +89,7 @@ fn split_first_word(text: &str) -> (&str, &str) {
 }
 
 /// Parses the event in a log line, if there is one.
-pub(crate) fn parse_log_event(line: &str) -> Option<LogEvent<'_>> {
+pub(crate) fn parse_log_event(line: &str) -> Option<LogLineEvent<'_>> {
     let number = |word: &str| word.parse::<i64>().is_ok();
     let mut before = ["", "", ""];
     let mut rest = line;
@@ -104,8 +104,12 @@ pub(crate) fn parse_log_event(line: &str) -> Option<LogEvent<'_>> {
             };
             let process = before[2];
             let (f, value_text) = split_first_word(after);
-            let event =
-                LogEvent { process, kind: &word[1..], f: f.trim_start_matches(':'), value_text };
+            let event = LogLineEvent {
+                process,
+                kind: &word[1..],
+                f: f.trim_start_matches(':'),
+                value_text,
+            };
             return (valid_prefix && (number(process) || process == ":nemesis")).then_some(event);
         }
         (before, rest) = ([before[1], before[2], word], after);

@@ -17,10 +17,10 @@ const MAX_INPUT_FORMS: u64 = 50_000_000;
 /// A collection that is not closed yet.
 struct OpenCollection {
     /// `(`, `[`, `{`, or `#` for a set.
-    delimiter: char,
+    opening_delimiter: char,
     items: Vec<Datum>,
     /// The number of upcoming forms to discard because of `#_`.
-    pending_discards: usize,
+    forms_to_discard: usize,
 }
 
 /// The parser state carried between lines.
@@ -42,7 +42,7 @@ pub(crate) struct EdnParser {
 ///
 /// # Errors
 /// Returns a one-sentence message unless `text` contains exactly one value.
-pub fn value(text: &str) -> Result<Datum, String> {
+pub fn parse_value(text: &str) -> Result<Datum, String> {
     match EdnParser::default().parse_first_form(text)? {
         (value, rest) if rest.trim().is_empty() => Ok(value),
         _ => Err("more than one value; put strings in double quotes".to_string()),
@@ -101,7 +101,7 @@ impl EdnParser {
                 *self
                     .open_collections
                     .last_mut()
-                    .map_or(&mut self.pending_discards, |open| &mut open.pending_discards) += 1;
+                    .map_or(&mut self.pending_discards, |open| &mut open.forms_to_discard) += 1;
                 return Ok(chars.as_str());
             }
             (_, second) => {
@@ -155,19 +155,19 @@ impl EdnParser {
         }
         self.outer_list_closed = false;
         self.open_collections.push(OpenCollection {
-            delimiter: by,
+            opening_delimiter: by,
             items: Vec::new(),
-            pending_discards: 0,
+            forms_to_discard: 0,
         });
         Ok(())
     }
 
     fn close_collection(&mut self, with: char) -> Result<(), String> {
         let fits = |open: &OpenCollection| {
-            matches!((open.delimiter, with), ('(', ')') | ('[', ']') | ('{' | '#', '}'))
+            matches!((open.opening_delimiter, with), ('(', ')') | ('[', ']') | ('{' | '#', '}'))
         };
         let open = self.open_collections.pop().filter(fits);
-        let OpenCollection { delimiter: by, mut items, .. } =
+        let OpenCollection { opening_delimiter: by, mut items, .. } =
             open.ok_or_else(|| format!("unmatched `{with}`"))?;
         if by == '{' {
             if items.len() % 2 == 1 {
@@ -195,11 +195,12 @@ impl EdnParser {
         if self.form_count > MAX_INPUT_FORMS {
             return Err(format!("more than {MAX_INPUT_FORMS} values"));
         }
-        let listed =
-            matches!(self.open_collections[..], [OpenCollection { delimiter: '(' | '[', .. }])
-                && self.pending_discards == 0;
+        let listed = matches!(
+            self.open_collections[..],
+            [OpenCollection { opening_delimiter: '(' | '[', .. }]
+        ) && self.pending_discards == 0;
         match self.open_collections.last_mut() {
-            Some(open) if open.pending_discards > 0 => open.pending_discards -= 1,
+            Some(open) if open.forms_to_discard > 0 => open.forms_to_discard -= 1,
             Some(open) if self.single_form_mode || !listed => open.items.push(form),
             None if self.pending_discards > 0 => self.pending_discards -= 1,
             _ if self.single_form_mode || map => self.completed_forms.push(form),

@@ -78,7 +78,7 @@ pub struct JepsenEvent {
     pub is_final: bool,
     /// `:after`, on an invocation: the operation takes effect after the one invoked with this
     /// `:index`.
-    pub after_index: Option<i64>,
+    pub predecessor_index: Option<i64>,
 }
 
 impl JepsenEvent {
@@ -93,7 +93,7 @@ impl JepsenEvent {
             index: None,
             time_ns: None,
             is_final: false,
-            after_index: None,
+            predecessor_index: None,
         }
     }
 
@@ -107,7 +107,7 @@ impl JepsenEvent {
         if !has_f {
             return Err("an operation without `f`; expected its name, such as `read`".to_string());
         }
-        entry.check_input()?;
+        entry.require_invoke_argument()?;
         if entry.kind == JepsenEventType::Ok
             && !has_value
             && OPS_NEEDING_OUTPUT.contains(&entry.f.as_str())
@@ -135,12 +135,12 @@ impl JepsenEvent {
         keywordize_micro_ops(&self.f, &mut value);
         fields.push(format!(":value {}", print::format_value(&value)));
         fields.extend(self.is_final.then(|| ":final? true".to_string()));
-        fields.extend(self.after_index.map(|after| format!(":after {after}")));
+        fields.extend(self.predecessor_index.map(|after| format!(":after {after}")));
         format!("{{{}}}", fields.join(", "))
     }
 
     /// Rejects an invocation that lacks its argument.
-    pub(crate) fn check_input(&self) -> Result<(), String> {
+    pub(crate) fn require_invoke_argument(&self) -> Result<(), String> {
         let needed =
             self.kind == JepsenEventType::Invoke && OPS_NEEDING_INPUT.contains(&self.f.as_str());
         if needed && self.value == Datum::Absent {
@@ -181,9 +181,9 @@ impl EventFields {
     }
 
     fn index_of(&self, wanted: &str) -> Option<usize> {
-        self.0
-            .iter()
-            .position(|field| as_pair(field).and_then(|(key, _)| as_name(key)) == Some(wanted))
+        self.0.iter().position(|field| {
+            as_pair(field).and_then(|(key, _)| as_keyword_or_string(key)) == Some(wanted)
+        })
     }
 
     fn has(&self, name: &str) -> bool {
@@ -200,12 +200,12 @@ impl EventFields {
     /// The event, or `None` for the nemesis. A missing `f` means `txn`, as in Elle's histories.
     pub(crate) fn into_event(mut self) -> Result<Option<JepsenEvent>, String> {
         let process = self.take("process");
-        if process.as_ref().and_then(as_name) == Some("nemesis") {
+        if process.as_ref().and_then(as_keyword_or_string) == Some("nemesis") {
             return Ok(None);
         }
         let kind = self.take("type");
         let kind = kind.ok_or("an operation without `:type`; expected invoke, ok, fail or info")?;
-        let kind = as_name(&kind).map_or_else(
+        let kind = as_keyword_or_string(&kind).map_or_else(
             || JepsenEventType::from_name(&to_edn(&kind)),
             JepsenEventType::from_name,
         )?;
@@ -213,7 +213,7 @@ impl EventFields {
             let f = self.take("f").unwrap_or(Datum::Absent);
             let wrong =
                 || format!("`f` is {}; expected a name, such as `read`", abbreviated_edn(&f));
-            as_name(&f).ok_or_else(wrong)?.to_string()
+            as_keyword_or_string(&f).ok_or_else(wrong)?.to_string()
         } else {
             "txn".to_string()
         };
@@ -229,7 +229,7 @@ impl EventFields {
         entry.time_ns = self.take("time").and_then(|time| to_edn(&time).parse().ok());
         let is_final = self.take("final?").or_else(|| self.take("final"));
         entry.is_final = is_final == Some(Datum::Bool(true));
-        entry.after_index = self.take("after").as_ref().and_then(as_integer);
+        entry.predecessor_index = self.take("after").as_ref().and_then(as_integer);
         Ok(Some(entry))
     }
 }
@@ -239,19 +239,20 @@ fn as_integer(value: &Datum) -> Option<i64> {
 }
 
 /// A keyword, symbol or string, without a leading colon.
-fn as_name(value: &Datum) -> Option<&str> {
+fn as_keyword_or_string(value: &Datum) -> Option<&str> {
     symbol_text(value).map(|word| word.trim_start_matches(':'))
 }
 
 /// Turns the names of micro-operations into keywords: JSON can only spell them as strings.
 pub(crate) fn keywordize_micro_ops(f: &str, value: &mut Datum) {
     let is_step = |step: &Datum| match (f, collection_items(step)) {
-        ("txn" | "send" | "poll", [first, ..]) => as_name(first).is_some_and(|first| {
-            matches!(first, "r" | "w" | "read" | "write" | "append" | "send" | "poll")
-        }),
-        ("read" | "write", [first, _, _]) => {
-            as_name(first).is_some_and(|first| matches!(first, "r" | "w" | "read" | "write"))
+        ("txn" | "send" | "poll", [first, ..]) => {
+            as_keyword_or_string(first).is_some_and(|first| {
+                matches!(first, "r" | "w" | "read" | "write" | "append" | "send" | "poll")
+            })
         }
+        ("read" | "write", [first, _, _]) => as_keyword_or_string(first)
+            .is_some_and(|first| matches!(first, "r" | "w" | "read" | "write")),
         _ => false,
     };
     let Datum::List(outer) = value else { return };

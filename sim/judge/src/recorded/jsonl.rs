@@ -13,7 +13,9 @@ use super::report::Report;
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::judgement::{History, HistoryOps};
-use crate::line::{check_format, ops_array, parse_history_id, parse_nil_is_absent, parse_raw_op};
+use crate::line::{
+    check_version_and_fields, get_ops_array, parse_history_id, parse_nil_is_absent, parse_raw_op,
+};
 
 /// A parsed JSONL line.
 #[derive(Debug)]
@@ -30,7 +32,7 @@ pub enum Line {
 ///
 /// # Errors
 /// Returns a one-sentence message if the line is not a valid history.
-pub fn line(text: &str, options: &Options) -> Result<Line, String> {
+pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
     let why = match crate::parse(text) {
         Ok(history) if any_op_succeeded(&history) => return Ok(Line::History(history)),
         Ok(history) => {
@@ -46,7 +48,9 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
     let named = Model::ALL.iter().find(|(word, _)| line.get("model").is_some_and(|m| m == word));
     let is_range_or_delete = |op: &Value| op["f"] == "range" || op["f"] == "delete";
     let model = match named.map(|(_, model)| *model) {
-        Some(Model::Kv) if ops_array(&line).is_ok_and(|ops| ops.iter().any(is_range_or_delete)) => {
+        Some(Model::Kv)
+            if get_ops_array(&line).is_ok_and(|ops| ops.iter().any(is_range_or_delete)) =>
+        {
             Model::Kv
         }
         Some(Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Kafka) => {
@@ -60,7 +64,7 @@ pub fn line(text: &str, options: &Options) -> Result<Line, String> {
         }
         None => return Err(why),
     };
-    check_format(&line)?;
+    check_version_and_fields(&line)?;
     let mut recording = parse_recording(&line)?;
     let init = match line.get("init") {
         Some(Value::Object(keys)) => {
@@ -104,7 +108,7 @@ fn keys_have_type_of(recording: &Recording, like: &Datum) -> bool {
 
 fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
     let mut calls = Vec::new();
-    for (i, json) in ops_array(line)?.iter().enumerate() {
+    for (i, json) in get_ops_array(line)?.iter().enumerate() {
         let op = parse_raw_op(json).map_err(|why| format!("op {}: {why}", i + 1))?;
         let input = match (op.f, op.input) {
             ("cas" | "range" | "txn", all) => Datum::List(all.iter().map(Datum::of).collect()),
@@ -119,25 +123,25 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
             key: op.key.map(|_| Datum::of(&json["key"])),
             input,
             output: if op.status == Status::Ok { Datum::of(op.output) } else { Datum::Absent },
-            call: op.call,
-            ret: op.ret,
+            invoke_position: op.call_position,
+            return_position: op.return_position,
             status: op.status,
             is_final: false,
             jepsen_index: None,
-            after_index: None,
+            predecessor_index: None,
         });
     }
-    calls.sort_by_key(|call| call.call);
+    calls.sort_by_key(|call| call.invoke_position);
     let ends = |(n, call): (usize, &RecordedOp)| {
-        [Some((call.call, false, n)), call.ret.map(|at| (at, true, n))]
+        [Some((call.invoke_position, false, n)), call.return_position.map(|at| (at, true, n))]
     };
     let mut events: Vec<_> = calls.iter().enumerate().flat_map(ends).flatten().collect();
     events.sort_unstable();
     let mut recording = Recording::new(Dialect::Jsonl);
     for (at, (_, returns, n)) in (1..).zip(events) {
         match returns {
-            true => calls[n].ret = Some(at),
-            false => calls[n].call = at,
+            true => calls[n].return_position = Some(at),
+            false => calls[n].invoke_position = at,
         }
         recording.op_and_line_by_event.push((n, 0));
     }

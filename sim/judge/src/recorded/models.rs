@@ -16,15 +16,15 @@ mod txn;
 
 use super::edn::abbreviated_edn;
 use super::options::{Consistency, Model};
-use super::view::{ModelCheckOutcome, ResolvedHistory};
+use super::view::{ConsistencyOutcome, ResolvedHistory};
 use crate::datum::Datum;
 
 /// Checks the prefix of a history up to event `last`.
 pub(crate) fn check_history_prefix(
     case: &ResolvedHistory<'_>,
     last: i64,
-) -> Result<ModelCheckOutcome, String> {
-    let mut outcome = ModelCheckOutcome::default();
+) -> Result<ConsistencyOutcome, String> {
+    let mut outcome = ConsistencyOutcome::default();
     let mut budget = case.options.budget;
     let mut objects = case.ops_by_object(last)?;
     // Smallest objects first, because a large one may exhaust the budget.
@@ -45,7 +45,7 @@ pub(crate) fn check_history_prefix(
             Model::Set => set::check_set(case, views, budget, outcome),
             Model::Counter => counter::check_counter(case, (views, eventual), budget, outcome),
             Model::Queue => queue::check_queue(case, views, budget, outcome),
-            Model::Kafka => partitions::check_partitions(case, views, outcome),
+            Model::Kafka => partitions::check_kafka_partitions(case, views, outcome),
             Model::ListAppend => append::check_list_append(case, views, outcome),
             Model::RwRegister => rw::check_rw_register(case, views, outcome),
         }?;
@@ -54,7 +54,7 @@ pub(crate) fn check_history_prefix(
 }
 
 /// Returns whether linearizability is checked, and a description of what is and is not checked.
-pub(crate) fn describe_check(case: &ResolvedHistory<'_>) -> Result<(bool, String), String> {
+pub(crate) fn describe_check_scope(case: &ResolvedHistory<'_>) -> Result<(bool, String), String> {
     use Consistency::{Durable, Eventual, Linearizable};
     let model = case.model;
     let level = case.options.consistency;
@@ -77,7 +77,7 @@ pub(crate) fn describe_check(case: &ResolvedHistory<'_>) -> Result<(bool, String
             "the final reads reflect every acknowledged write; not checked: other reads"
         }
         (Model::ListAppend | Model::RwRegister, level) if level != Some(Eventual) => {
-            return Ok((false, txn::describe_checks(case)));
+            return Ok((false, txn::describe_checked_properties(case)));
         }
         (Model::Set, None | Some(Eventual)) => {
             "no elements are lost or unexpected; not checked: stale reads"

@@ -9,16 +9,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::view::{ModelCheckOutcome, NO_LINEARIZATION_TEXT, OpView};
+use super::view::{ConsistencyOutcome, NO_LINEARIZATION_TEXT, OpView};
 use crate::datum::{Datum, HashedValue, mix_hash};
 use crate::tried::VisitedSet;
 
 /// The cost of a step, in visits to entries of the event list.
-const STEP_COST: u64 = 40;
+const ENTRY_VISITS_PER_STEP: u64 = 40;
 
 /// A condition on the map, or a change to it, within an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum MapStep {
+pub(crate) enum ModelStep {
     ExpectEqual(Datum, Datum),
     ExpectNotEqual(Datum, Datum),
     /// The half-open key range holds exactly these entries. An absent bound means unbounded.
@@ -32,24 +32,26 @@ pub(crate) enum MapStep {
 }
 
 /// An operation to linearize, as steps that take effect atomically.
-pub(crate) struct MapTask<'a> {
+pub(crate) struct AtomicMapOp<'a> {
     pub view: OpView<'a>,
-    pub steps: Vec<MapStep>,
+    pub steps: Vec<ModelStep>,
     /// For an enqueue, the interval in which its value is dequeued. A value dequeued later cannot
     /// be enqueued first.
-    pub dequeue_interval: (i64, i64),
+    pub dequeued_between: (i64, i64),
 }
 
-impl<'a> MapTask<'a> {
-    pub(crate) fn new(view: &OpView<'a>, steps: Vec<MapStep>) -> MapTask<'a> {
-        MapTask { view: *view, steps, dequeue_interval: (i64::MIN, i64::MAX) }
+impl<'a> AtomicMapOp<'a> {
+    pub(crate) fn new(view: &OpView<'a>, steps: Vec<ModelStep>) -> AtomicMapOp<'a> {
+        AtomicMapOp { view: *view, steps, dequeued_between: (i64::MIN, i64::MAX) }
     }
 
     fn is_read_only(&self) -> bool {
         self.steps.iter().all(|step| {
             matches!(
                 step,
-                MapStep::ExpectEqual(..) | MapStep::ExpectNotEqual(..) | MapStep::ExpectRange(..)
+                ModelStep::ExpectEqual(..)
+                    | ModelStep::ExpectNotEqual(..)
+                    | ModelStep::ExpectRange(..)
             )
         })
     }
@@ -95,31 +97,31 @@ impl UndoableMap<'_> {
     }
 
     /// Applies the step. Returns false if its condition does not hold.
-    fn apply_step(&mut self, step: &MapStep) -> bool {
-        self.budget_spent += STEP_COST;
+    fn apply_step(&mut self, step: &ModelStep) -> bool {
+        self.budget_spent += ENTRY_VISITS_PER_STEP;
         match step {
-            MapStep::ExpectEqual(key, value) => return self.get(key) == value,
-            MapStep::ExpectNotEqual(key, value) => return self.get(key) != value,
-            MapStep::ExpectRange(from, to, found) => {
+            ModelStep::ExpectEqual(key, value) => return self.get(key) == value,
+            ModelStep::ExpectNotEqual(key, value) => return self.get(key) != value,
+            ModelStep::ExpectRange(from, to, found) => {
                 self.budget_spent += found.len() as u64;
                 let within = |(key, _): &(&Datum, &Datum)| *to == Datum::Absent || *key < to;
                 let actual = self.entries.range(from..).take_while(within);
                 return actual.eq(found.iter().map(|(key, value)| (key, value)));
             }
-            MapStep::Put(key, value) => self.put(key.clone(), value.clone()),
-            MapStep::Append(key, item) => {
+            ModelStep::Put(key, value) => self.put(key.clone(), value.clone()),
+            ModelStep::Append(key, item) => {
                 self.put(key.clone(), self.get(key).appended(item, false))
             }
-            MapStep::Add(key, more) => {
+            ModelStep::Add(key, more) => {
                 let sum = if let Datum::Int(sum) = self.get(key) { *sum } else { 0 };
                 self.put(key.clone(), Datum::Int(sum.wrapping_add(*more)));
             }
-            MapStep::Enqueue(value) => {
+            ModelStep::Enqueue(value) => {
                 let last = self.entries.keys().next_back();
                 let place = if let Some(Datum::Int(last)) = last { last + 1 } else { 0 };
                 self.put(Datum::Int(place), value.clone());
             }
-            MapStep::Dequeue(found) => match self.entries.first_key_value() {
+            ModelStep::Dequeue(found) => match self.entries.first_key_value() {
                 Some((key, head)) if found.as_ref().is_none_or(|found| found == head) => {
                     self.put(key.clone(), Datum::Absent);
                 }
@@ -130,23 +132,23 @@ impl UndoableMap<'_> {
     }
 }
 
-struct MapSearch<'a> {
-    tasks: &'a [MapTask<'a>],
+struct MapLinearizationSearch<'a> {
+    tasks: &'a [AtomicMapOp<'a>],
     map: UndoableMap<'a>,
     /// The remaining tasks, ordered by call, by return, and by the end of their dequeue interval.
-    remaining_tasks: [BTreeSet<(i64, usize)>; 3],
+    unlinearized_tasks: [BTreeSet<(i64, usize)>; 3],
     linearized_hash: u128,
 }
 
-impl MapSearch<'_> {
+impl MapLinearizationSearch<'_> {
     /// Toggles a task between remaining and linearized.
     fn toggle_linearized(&mut self, i: usize) {
         let task = &self.tasks[i];
         self.linearized_hash ^= mix_hash(mix_hash(0x000b_1750, i as u64), 1);
-        for (left, at) in self.remaining_tasks.iter_mut().zip([
-            task.view.op.call,
+        for (left, at) in self.unlinearized_tasks.iter_mut().zip([
+            task.view.op.invoke_position,
             task.view.latest_effect_position(),
-            task.dequeue_interval.1,
+            task.dequeued_between.1,
         ]) {
             if at != i64::MAX && !left.remove(&(at, i)) {
                 left.insert((at, i));
@@ -157,11 +159,11 @@ impl MapSearch<'_> {
     /// Returns the tasks that can be linearized before position `ret`, the most promising last.
     fn candidates(&mut self, ret: i64) -> Vec<usize> {
         let tasks = self.tasks;
-        let first_dequeue_end = self.remaining_tasks[2].first().map_or(i64::MAX, |(at, _)| *at);
+        let first_dequeue_end = self.unlinearized_tasks[2].first().map_or(i64::MAX, |(at, _)| *at);
         let mut open: Vec<usize> =
-            self.remaining_tasks[0].range(..(ret, 0)).map(|(_, i)| *i).collect();
-        self.map.budget_spent += STEP_COST + 4 * open.len() as u64;
-        open.retain(|i| tasks[*i].dequeue_interval.0 <= first_dequeue_end);
+            self.unlinearized_tasks[0].range(..(ret, 0)).map(|(_, i)| *i).collect();
+        self.map.budget_spent += ENTRY_VISITS_PER_STEP + 4 * open.len() as u64;
+        open.retain(|i| tasks[*i].dequeued_between.0 <= first_dequeue_end);
         open.sort_by_key(|i| tasks[*i].view.latest_effect_position());
         let mut mutating: Vec<usize> = Vec::new();
         for i in open {
@@ -181,7 +183,9 @@ impl MapSearch<'_> {
     /// Returns `None` if a linearization exists, or else the task whose return no order gets past.
     /// Fails if the budget is exhausted.
     fn run(&mut self, budget: u64) -> Result<Option<usize>, ()> {
-        let Some(mut furthest) = self.remaining_tasks[1].first().copied() else { return Ok(None) };
+        let Some(mut furthest) = self.unlinearized_tasks[1].first().copied() else {
+            return Ok(None);
+        };
         let mut tried = VisitedSet::default();
         // Per node: its remaining candidates, the task that led to it, and the undo log's length
         // before that task.
@@ -199,8 +203,10 @@ impl MapSearch<'_> {
             let before = self.map.undo_log.len();
             if self.tasks[i].steps.iter().all(|step| self.map.apply_step(step)) {
                 self.toggle_linearized(i);
-                self.map.budget_spent += 2 * STEP_COST;
-                let Some(next) = self.remaining_tasks[1].first().copied() else { return Ok(None) };
+                self.map.budget_spent += 2 * ENTRY_VISITS_PER_STEP;
+                let Some(next) = self.unlinearized_tasks[1].first().copied() else {
+                    return Ok(None);
+                };
                 if tried.insert(self.linearized_hash ^ self.map.hash) {
                     furthest = furthest.max(next);
                     path.push((self.candidates(next.0), Some(i), before));
@@ -215,23 +221,23 @@ impl MapSearch<'_> {
 }
 
 /// Drops indeterminate writes that no read observed, if that cannot change the verdict.
-fn drop_unobserved_writes(tasks: &mut Vec<MapTask<'_>>) {
+fn drop_unobserved_writes(tasks: &mut Vec<AtomicMapOp<'_>>) {
     let mut seen = BTreeSet::new();
     for step in tasks.iter().flat_map(|task| &task.steps) {
         match step {
-            MapStep::ExpectEqual(key, value) => seen.extend([(key, value)]),
-            MapStep::ExpectRange(.., found) => {
+            ModelStep::ExpectEqual(key, value) => seen.extend([(key, value)]),
+            ModelStep::ExpectRange(.., found) => {
                 seen.extend(found.iter().map(|(key, value)| (key, value)))
             }
-            MapStep::Put(..) => {}
+            ModelStep::Put(..) => {}
             _ => return,
         }
     }
-    let unobserved = |step: &MapStep| match step {
-        MapStep::Put(key, value) => *value != Datum::Absent && !seen.contains(&(key, value)),
+    let unobserved = |step: &ModelStep| match step {
+        ModelStep::Put(key, value) => *value != Datum::Absent && !seen.contains(&(key, value)),
         _ => true,
     };
-    let keep = |task: &MapTask<'_>| {
+    let keep = |task: &AtomicMapOp<'_>| {
         task.view.latest_effect_position() != i64::MAX || !task.steps.iter().all(unobserved)
     };
     let mut keep = tasks.iter().map(keep).collect::<Vec<bool>>().into_iter();
@@ -241,10 +247,10 @@ fn drop_unobserved_writes(tasks: &mut Vec<MapTask<'_>>) {
 /// Searches for a linearization of `tasks`. The map starts with `entries`, and other keys hold
 /// `init`.
 pub(crate) fn check_linearizable(
-    mut tasks: Vec<MapTask<'_>>,
+    mut tasks: Vec<AtomicMapOp<'_>>,
     (entries, init): (&BTreeMap<Datum, Datum>, &Datum),
     budget: &mut u64,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) {
     drop_unobserved_writes(&mut tasks);
     let mut map = UndoableMap {
@@ -256,8 +262,12 @@ pub(crate) fn check_linearizable(
     };
     entries.iter().for_each(|(key, value)| map.put(key.clone(), value.clone()));
     map.undo_log.clear();
-    let mut search =
-        MapSearch { tasks: &tasks, map, remaining_tasks: Default::default(), linearized_hash: 0 };
+    let mut search = MapLinearizationSearch {
+        tasks: &tasks,
+        map,
+        unlinearized_tasks: Default::default(),
+        linearized_hash: 0,
+    };
     (0..tasks.len()).for_each(|i| search.toggle_linearized(i));
     match search.run(*budget) {
         Ok(None) => {}

@@ -17,22 +17,27 @@ fn predecessor_indices(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<
         }
     }
     let predecessor = |view: &OpView<'_>| {
-        let i = (*by_index.get(&view.op.after_index?)?)?;
+        let i = (*by_index.get(&view.op.predecessor_index?)?)?;
         let earlier = views[i].op;
         let compared = case.options.failed_cas_compared && earlier.f == "cas";
         let happened = earlier.status == Status::Ok || compared && earlier.status == Status::Fail;
-        (happened && earlier.ret? < view.op.ret.unwrap_or(i64::MAX)).then_some(i)
+        (happened && earlier.return_position? < view.op.return_position.unwrap_or(i64::MAX))
+            .then_some(i)
     };
     views.iter().map(predecessor).collect()
 }
 
 /// The `:after` edges among the operations on one object, for the linearizability search.
-pub(crate) fn program_order(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> ProgramOrder {
-    if views.iter().all(|view| view.op.after_index.is_none()) {
+pub(crate) fn after_edge_order(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> ProgramOrder {
+    if views.iter().all(|view| view.op.predecessor_index.is_none()) {
         return ProgramOrder::new();
     }
     let edges = views.iter().zip(predecessor_indices(case, views));
-    edges.filter_map(|(view, earlier)| Some((view.op.call, views[earlier?].op.call))).collect()
+    edges
+        .filter_map(|(view, earlier)| {
+            Some((view.op.invoke_position, views[earlier?].op.invoke_position))
+        })
+        .collect()
 }
 
 /// Answers in constant time whether one operation definitely precedes another. Operations are named
@@ -53,14 +58,15 @@ impl PrecedenceIndex {
         let parents = predecessor_indices(case, views);
         // A predecessor completes earlier, so this order has parents before their children.
         let mut sorted: Vec<usize> = (0..views.len()).collect();
-        sorted.sort_by_key(|i| views[*i].op.ret.unwrap_or(i64::MAX));
+        sorted.sort_by_key(|i| views[*i].op.return_position.unwrap_or(i64::MAX));
         let mut subtree_size = vec![1; views.len()];
         for &i in sorted.iter().rev() {
             if let Some(parent) = parents[i] {
                 subtree_size[parent] += subtree_size[i];
             }
         }
-        let mut effective_start: Vec<i64> = views.iter().map(|view| view.op.call).collect();
+        let mut effective_start: Vec<i64> =
+            views.iter().map(|view| view.op.invoke_position).collect();
         let mut preorder = vec![0; views.len()];
         // The next free number in each subtree; the last entry is for the roots.
         let mut free = vec![0; views.len() + 1];

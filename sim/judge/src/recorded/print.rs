@@ -58,7 +58,7 @@ fn are_map_entries(items: &[Datum]) -> bool {
 /// Whether the text is one keyword, symbol, character or number.
 fn is_atom(text: &str) -> bool {
     let same = |read: Datum| matches!(read, Datum::Other(read) if read == text);
-    text != "\\" && !text.contains(char::is_control) && edn::value(text).is_ok_and(same)
+    text != "\\" && !text.contains(char::is_control) && edn::parse_value(text).is_ok_and(same)
 }
 
 fn quote_string(text: &str) -> String {

@@ -27,7 +27,7 @@ const MAX_HISTORY_BYTES: u64 = 1 << 30;
 /// An operation, independent of any model.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordedOp {
-    /// The `:jepsen_index` of its invocation, or else the invocation's line number.
+    /// The `:index` of its invocation, or else the invocation's line number.
     pub id: Value,
     pub process: String,
     pub f: String,
@@ -35,16 +35,16 @@ pub(crate) struct RecordedOp {
     pub input: Datum,
     /// The result, or absent unless the operation completed `ok`.
     pub output: Datum,
-    /// The event number of the invocation. `ret` is that of the completion.
-    pub call: i64,
-    pub ret: Option<i64>,
+    /// The event number of the invocation. `return_position` is that of the completion.
+    pub invoke_position: i64,
+    pub return_position: Option<i64>,
     pub status: Status,
     /// Whether it is marked `:final?`.
     pub is_final: bool,
-    /// The `:jepsen_index` of its invocation.
+    /// The `:index` of its invocation.
     pub jepsen_index: Option<i64>,
-    /// The `:jepsen_index` of the operation that precedes it in program order.
-    pub after_index: Option<i64>,
+    /// The `:index` of the operation that precedes it in program order.
+    pub predecessor_index: Option<i64>,
 }
 
 /// The operations of a history read so far.
@@ -143,20 +143,26 @@ impl Recording {
     }
 
     /// The number of events.
-    pub fn events(&self) -> usize {
+    pub fn event_count(&self) -> usize {
         self.op_and_line_by_event.len()
     }
 
+    /// The released name of [`Self::event_count`].
+    #[doc(hidden)]
+    pub fn events(&self) -> usize {
+        self.event_count()
+    }
+
     /// Whether the input so far is complete, with no unfinished form.
-    pub fn is_input_complete(&self) -> bool {
+    pub fn has_no_open_form(&self) -> bool {
         self.dialect == Dialect::Log
             || self.edn_parser.is_complete() && self.json_splitter.is_complete()
     }
 
-    /// The released name of [`Self::is_input_complete`].
+    /// The released name of [`Self::has_no_open_form`].
     #[doc(hidden)]
     pub fn whole(&self) -> bool {
-        self.is_input_complete()
+        self.has_no_open_form()
     }
 
     /// Whether the operations are enclosed in a list that has been closed.
@@ -177,7 +183,7 @@ impl Recording {
     fn record_event(&mut self, event: JepsenEvent) -> Result<(), String> {
         // A log has no field names that could be misspelt.
         if self.dialect != Dialect::Log {
-            event.check_input()?;
+            event.require_invoke_argument()?;
         }
         if self.op_and_line_by_event.len() == MAX_EVENTS {
             return Err(format!("the history exceeds the limit of {MAX_EVENTS} events"));
@@ -202,7 +208,7 @@ impl Recording {
         };
         self.open_op_by_process.remove(&event.process);
         let call = &mut self.ops[n];
-        (call.ret, call.status) = (Some(at), status);
+        (call.return_position, call.status) = (Some(at), status);
         call.is_final |= event.is_final;
         if status == Status::Ok {
             call.output = event.value;
@@ -230,12 +236,12 @@ impl Recording {
             key: event.key,
             input: event.value,
             output: Datum::Absent,
-            call: at,
-            ret: None,
+            invoke_position: at,
+            return_position: None,
             status: Status::Unknown,
             is_final: event.is_final,
             jepsen_index: event.index,
-            after_index: event.after_index,
+            predecessor_index: event.predecessor_index,
         });
         Ok(())
     }

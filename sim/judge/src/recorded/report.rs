@@ -96,14 +96,14 @@ impl Recording {
 
     /// Whether the history has grown enough to call `watch` again. This bounds the total cost at
     /// any input rate.
-    pub fn is_watch_due(&self) -> bool {
-        2 * self.events() > 3 * self.events_at_last_watch
+    pub fn is_incremental_check_due(&self) -> bool {
+        2 * self.event_count() > 3 * self.events_at_last_watch
     }
 
-    /// The released name of [`Self::is_watch_due`].
+    /// The released name of [`Self::is_incremental_check_due`].
     #[doc(hidden)]
     pub fn due(&self) -> bool {
-        self.is_watch_due()
+        self.is_incremental_check_due()
     }
 
     /// Returns a report if the history has a violation that no later event can undo.
@@ -126,7 +126,7 @@ impl Recording {
         match self.resolve_history(options).and_then(|case| case.build_report(false)) {
             Ok(report) => Ok(report.violation.is_some().then_some(report)),
             // Later operations may still imply a different model.
-            Err(_) if options.model.is_none() && self.events() < 1_000 => Ok(None),
+            Err(_) if options.model.is_none() && self.event_count() < 1_000 => Ok(None),
             Err(why) => Err(why),
         }
     }
@@ -158,8 +158,8 @@ impl Recording {
 
 impl ResolvedHistory<'_> {
     fn build_report(&self, ended: bool) -> Result<Report, String> {
-        let events = self.recording.events();
-        let (linearizable, note) = models::describe_check(self)?;
+        let events = self.recording.event_count();
+        let (linearizable, note) = models::describe_check_scope(self)?;
         let mut outcome = models::check_history_prefix(self, events as i64)?;
         if !self.recording.ops.iter().any(|call| self.has_checkable_result(call)) {
             return Ok(Report::for_no_successful_ops(self.model, events));
@@ -192,7 +192,7 @@ impl ResolvedHistory<'_> {
     fn first_failing_prefix(&self, mut found: Vec<Finding>) -> Result<(i64, Vec<Finding>), String> {
         // The prefix up to `good` passes. The prefix up to `bad` has the findings in `found`.
         let mut good = 0;
-        let mut bad = self.recording.events() as i64;
+        let mut bad = self.recording.event_count() as i64;
         let suspect =
             found.iter().map(|finding| finding.estimated_onset_event).min().unwrap_or(bad);
         let mut suspects = [suspect, suspect - 1].into_iter();
@@ -279,20 +279,22 @@ impl ResolvedHistory<'_> {
         failing: &OpView<'_>,
         finding: &Finding,
     ) -> (Vec<Bar>, usize) {
-        let call = failing.op.call;
-        let ret = failing.ret.unwrap_or(i64::MAX);
+        let call = failing.op.invoke_position;
+        let ret = failing.return_position.unwrap_or(i64::MAX);
         let named = |view: &&OpView<'_>| finding.related_ops.contains(&view.op_index);
         let counts = |view: &&OpView<'_>| {
-            let compared = self.options.failed_cas_compared && view.f() == "cas";
-            view.status != Status::Fail || compared || view.ret > Some(ret)
+            let compared = self.options.failed_cas_compared && view.function_name() == "cas";
+            view.status != Status::Fail || compared || view.return_position > Some(ret)
         };
-        let end = |view: &OpView<'_>| view.ret.filter(|_| view.status != Status::Unknown);
+        let end =
+            |view: &OpView<'_>| view.return_position.filter(|_| view.status != Status::Unknown);
         let others = views.iter().filter(|view| view.op_index != failing.op_index);
-        let near =
-            others.clone().filter(|view| finding.related_ops.is_empty() && view.op.call < ret);
+        let near = others
+            .clone()
+            .filter(|view| finding.related_ops.is_empty() && view.op.invoke_position < ret);
         let (mut before, mut concurrent): (Vec<&OpView<'_>>, Vec<_>) =
             near.filter(counts).partition(|view| end(view).is_some_and(|end| end < call));
-        before.sort_by_key(|view| std::cmp::Reverse(view.ret));
+        before.sort_by_key(|view| std::cmp::Reverse(view.return_position));
         before.truncate(MAX_PRECEDING_SHOWN);
         // The concurrent operations invoked last are the most informative.
         let more =
@@ -310,7 +312,7 @@ impl ResolvedHistory<'_> {
                 }
                 None => escape_and_truncate(&view.label(), 90),
             },
-            call: view.op.call,
+            call: view.op.invoke_position,
             end: end(view),
             failing: view.op_index == failing.op_index,
         };

@@ -26,7 +26,7 @@ pub(crate) struct OpView<'a> {
     pub input: &'a Datum,
     /// The result, if the operation had completed `ok` by that event.
     pub output: Option<&'a Datum>,
-    pub ret: Option<i64>,
+    pub return_position: Option<i64>,
     pub status: Status,
 }
 
@@ -37,16 +37,27 @@ impl<'a> OpView<'a> {
         tupled: bool,
         last: i64,
     ) -> Result<OpView<'a>, String> {
-        let ret = op.ret.filter(|ret| *ret <= last);
-        let status = if ret.is_some() || op.ret.is_none() { op.status } else { Status::Unknown };
+        let return_position = op.return_position.filter(|ret| *ret <= last);
+        let status = if return_position.is_some() || op.return_position.is_none() {
+            op.status
+        } else {
+            Status::Unknown
+        };
         let output = (status == Status::Ok).then_some(&op.output);
-        let mut view =
-            OpView { op_index, op, key: op.key.as_ref(), input: &op.input, output, ret, status };
+        let mut view = OpView {
+            op_index,
+            op,
+            key: op.key.as_ref(),
+            input: &op.input,
+            output,
+            return_position,
+            status,
+        };
         if let Some((key, input)) = as_pair(&op.input).filter(|_| tupled && !view.is_range_read()) {
             (view.key, view.input) = (Some(key), input);
             view.output = match output.map(as_pair) {
                 Some(Some((same, output))) if same == key => Some(output),
-                Some(_) if view.f() == "read" && op.output != Datum::Absent => {
+                Some(_) if view.function_name() == "read" && op.output != Datum::Absent => {
                     return Err(op.invalid_op_error(
                         "the response must be a [key value] pair with the requested key",
                     ));
@@ -57,31 +68,31 @@ impl<'a> OpView<'a> {
         Ok(view)
     }
 
-    pub(crate) fn f(&self) -> &'a str {
+    pub(crate) fn function_name(&self) -> &'a str {
         &self.op.f
     }
 
     pub(crate) fn is_range_read(&self) -> bool {
-        matches!(self.f(), "range" | "scan")
+        matches!(self.function_name(), "range" | "scan")
     }
 
     /// The return position of an `ok` operation. Otherwise `i64::MAX`, as it may take effect at any
     /// later time.
     pub(crate) fn latest_effect_position(&self) -> i64 {
-        self.ret.filter(|_| self.status == Status::Ok).unwrap_or(i64::MAX)
+        self.return_position.filter(|_| self.status == Status::Ok).unwrap_or(i64::MAX)
     }
 
     /// Converts to the [`Op`] that the crate's other checkers use, with `op_index` as its id.
     pub(crate) fn as_op<A>(&self, action: A) -> Op<A> {
-        let call = self.op.call;
-        let ret = self.ret;
+        let call = self.op.invoke_position;
+        let ret = self.return_position;
         let status = self.status;
         Op { id: self.op_index.into(), client: None, action, call, ret, status }
     }
 
     /// Creates a permanent finding at this operation's return.
     pub(crate) fn make_finding(&self, anomaly_name: &'static str, text: String) -> Finding {
-        let estimated_onset_event = self.ret.unwrap_or(self.op.call);
+        let estimated_onset_event = self.return_position.unwrap_or(self.op.invoke_position);
         Finding {
             anomaly_name,
             op_index: self.op_index,
@@ -100,15 +111,15 @@ impl<'a> OpView<'a> {
 
     /// A short description of the request and its response.
     pub(crate) fn label(&self) -> String {
-        let f = escape_and_truncate(self.f(), 16);
-        let is_read = matches!(self.f(), "read" | "get" | "dequeue" | "drain");
+        let f = escape_and_truncate(self.function_name(), 16);
+        let is_read = matches!(self.function_name(), "read" | "get" | "dequeue" | "drain");
         let text = match (self.input, self.output) {
             (_, Some(output)) if is_read => format!("{f} -> {}", abbreviated_edn(output)),
             (input, Some(output)) if self.is_range_read() => {
                 format!("{f} {} -> {}", abbreviated_edn(input), abbreviated_edn(output))
             }
             (_, Some(steps @ Datum::List(_))) => format!("{f} {}", super::edn::to_edn(steps)),
-            (Datum::Absent, _) if self.f() != "write" => f,
+            (Datum::Absent, _) if self.function_name() != "write" => f,
             _ if is_read => f,
             (input, _) => format!("{f} {}", abbreviated_edn(input)),
         };
@@ -135,13 +146,13 @@ pub(crate) struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WriteStatus {
     ReadBack,
-    Unread,
+    Unverified,
     Lost,
 }
 
 /// The result of a model's check.
 #[derive(Debug, Default)]
-pub(crate) struct ModelCheckOutcome {
+pub(crate) struct ConsistencyOutcome {
     pub findings: Vec<Finding>,
     /// Whether the search budget was exhausted.
     pub budget_exhausted: bool,
@@ -155,7 +166,7 @@ pub(crate) struct ModelCheckOutcome {
     pub write_statuses: BTreeMap<usize, WriteStatus>,
 }
 
-impl ModelCheckOutcome {
+impl ConsistencyOutcome {
     /// Adds a finding, keeping only the earliest of each name.
     pub(crate) fn add_finding(&mut self, finding: Finding) {
         let same = |known: &&mut Finding| {
@@ -200,7 +211,7 @@ impl<'a> ResolvedHistory<'a> {
     /// Returns the operations up to event `last`, grouped by object.
     pub(crate) fn ops_by_object(&self, last: i64) -> Result<Vec<Vec<OpView<'a>>>, String> {
         let mut objects: BTreeMap<Option<&Datum>, Vec<OpView<'a>>> = BTreeMap::new();
-        let calls = self.recording.ops.iter().take_while(|call| call.call <= last);
+        let calls = self.recording.ops.iter().take_while(|call| call.invoke_position <= last);
         for (n, call) in calls.enumerate() {
             let view = OpView::of(n, call, self.has_key_value_tuples, last)?;
             let apart = !self.has_range_reads && self.model != Model::Kafka;

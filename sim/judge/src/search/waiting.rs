@@ -7,22 +7,24 @@ use super::{LinearizationSearch, SENTINEL_ENTRY};
 
 impl LinearizationSearch<'_> {
     /// Takes the waiting tasks out of the initial list.
-    pub(super) fn unlink_waiting_tasks(&mut self) {
+    pub(super) fn unlink_waiting_successors(&mut self) {
         let tasks = &self.plan.tasks;
         if tasks.iter().all(|task| task.predecessor.is_none()) {
             return;
         }
         let mut returns = 0;
-        let mut returns_before = Vec::with_capacity(self.event_list_entries.len());
-        for (_, is_call) in &self.event_list_entries {
+        let mut returns_before = Vec::with_capacity(self.call_return_entries.len());
+        for (_, is_call) in &self.call_return_entries {
             returns_before.push(returns);
             returns += u32::from(!is_call);
         }
         self.waiting_successors = vec![Vec::new(); tasks.len()];
         for (i, task) in tasks.iter().enumerate() {
             let Some(parent) = task.predecessor.map(|parent| parent as usize) else { continue };
-            let entry = self.call_entry[i];
-            if returns_before[entry as usize] == returns_before[self.call_entry[parent] as usize] {
+            let entry = self.call_entry_by_task[i];
+            if returns_before[entry as usize]
+                == returns_before[self.call_entry_by_task[parent] as usize]
+            {
                 self.waiting_successors[parent].push(entry);
                 self.unlink_entry(entry);
             }
@@ -31,7 +33,7 @@ impl LinearizationSearch<'_> {
 
     /// Inserts the tasks that wait for `task` after its invocation, which is still in the list.
     pub(super) fn release_successors(&mut self, task: usize) {
-        let call = self.call_entry[task];
+        let call = self.call_entry_by_task[task];
         debug_assert_ne!(call, SENTINEL_ENTRY);
         for i in 0..self.waiting_successors.get(task).map_or(0, Vec::len) {
             let entry = self.waiting_successors[task][i];

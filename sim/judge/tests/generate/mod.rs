@@ -46,7 +46,7 @@ pub struct HistoryShape {
     pub appends_strings: bool,
     /// The percentage chance of starting an operation rather than advancing one. Controls
     /// concurrency.
-    pub start_percent: u64,
+    pub start_op_percent: u64,
 }
 
 struct InFlightOp {
@@ -133,7 +133,7 @@ pub fn generate_history(shape: &HistoryShape, rng: &mut Rng) -> Value {
     while (ops.len() as u64) < shape.op_count || !in_flight.is_empty() {
         let room =
             (in_flight.len() as u64) < shape.client_count && (ops.len() as u64) < shape.op_count;
-        let begin = room && (in_flight.is_empty() || rng.percent_chance(shape.start_percent));
+        let begin = room && (in_flight.is_empty() || rng.percent_chance(shape.start_op_percent));
         if begin {
             let (f, input) = random_request(shape, rng, ops.len() as u64);
             let free = (0..shape.client_count).find(|c| in_flight.iter().all(|g| g.client != *c));
@@ -241,7 +241,7 @@ pub fn small_random_history(rng: &mut Rng) -> Value {
         fail_percent: 10 * rng.below(2),
         responses_to_corrupt: [0, 2, 3, 4][rng.below(4) as usize],
         appends_strings: rng.percent_chance(50),
-        start_percent: 30 + rng.below(50),
+        start_op_percent: 30 + rng.below(50),
     };
     generate_history(&shape, rng)
 }

@@ -2,7 +2,9 @@
 //! violation is reported with its shortest prefix and a diagram that escapes terminal control
 //! characters. JSONL supports the additional models too.
 
-use judge::recorded::{Dialect, Line, Options, Recording, Sniffer, line, render_diagram, value};
+use judge::recorded::{
+    Dialect, Line, Options, Recording, Sniffer, parse_line, parse_value, render_diagram,
+};
 use proptest::prelude::*;
 
 use super::shorthand::{expand_shorthand, judge_text, parse_history};
@@ -90,8 +92,8 @@ fn malformed_input_is_rejected() {
             parse_history(text).and_then(|read| read.judge(&Options::default())).unwrap_err();
         assert!(error.contains(why), "{text}: {error}");
     }
-    assert!(!parse_history("[{:type :invoke :f :read}\n").unwrap().is_input_complete());
-    assert!(value("1 2").is_err() && value("").is_err() && value("\"\"").is_ok());
+    assert!(!parse_history("[{:type :invoke :f :read}\n").unwrap().has_no_open_form());
+    assert!(parse_value("1 2").is_err() && parse_value("").is_err() && parse_value("\"\"").is_ok());
 }
 
 #[test]
@@ -137,7 +139,7 @@ fn jsonl_supports_the_additional_models() {
             op(1),
             op(2)
         );
-        match line(&text, &Options::default()) {
+        match parse_line(&text, &Options::default()) {
             Ok(Line::Judged(_, report)) => report.verdict.to_string(),
             other => format!("{other:?}"),
         }
@@ -168,7 +170,7 @@ fn arb_edn_form() -> impl Strategy<Value = String> {
 proptest! {
     #[test]
     fn no_text_panics(text in r#"([\[\](){}#_"\\;, \né]|\\u|:type|:ok|:invoke|1|\PC){0,40}"#) {
-        let _ = (value(&text), parse_history(&text));
+        let _ = (parse_value(&text), parse_history(&text));
         for dialect in [Dialect::Edn, Dialect::Log] {
             let mut recording = Recording::new(dialect);
             text.split_inclusive('\n').for_each(|line| drop(recording.line(line)));

@@ -3,7 +3,7 @@
 
 use judge::recorded::{Consistency, Report};
 
-use super::shorthand::{judge_text, options_at_level};
+use super::shorthand::{judge_text, options_for_consistency};
 
 /// Judges sequential operations, written as `f input -> output; ..`. A leading `!` marks one as
 /// final, and `?` or `-` ends it with `info` or `fail`. The nth operation has the index n, from 0.
@@ -20,7 +20,7 @@ fn judge_shorthand(short: &str) -> Report {
         text +=
             &format!("{{:process {i} :type :{end} :f :{f} :value {output} :final? {is_final}}}\n");
     }
-    judge_text(&text, &options_at_level(Some(Consistency::Durable)))
+    judge_text(&text, &options_for_consistency(Some(Consistency::Durable)))
 }
 
 /// Checks `verdict anomalies.. acknowledged/read back/lost`.

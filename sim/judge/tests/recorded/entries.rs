@@ -5,7 +5,7 @@ use judge::recorded::{Dialect, JepsenEvent, JepsenEventType, Recording, Sniffer}
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::shorthand::{expand_shorthand, judge_text, options_at_level, parse_history};
+use super::shorthand::{expand_shorthand, judge_text, options_for_consistency, parse_history};
 
 fn parse_event(line: &str) -> JepsenEvent {
     JepsenEvent::parse(line).expect(line).expect("not the nemesis")
@@ -57,8 +57,11 @@ fn pushed_entries_are_named_by_their_index() {
         entry.index = Some(index);
         recording.push_event(entry).expect("well formed");
     }
-    let violation =
-        recording.judge(&options_at_level(None)).expect("a register").violation.expect("violated");
+    let violation = recording
+        .judge(&options_for_consistency(None))
+        .expect("a register")
+        .violation
+        .expect("violated");
     assert_eq!(violation.op, json!(12));
     assert!(violation.around.iter().any(|bar| bar.failing && bar.id == "12"));
 }
@@ -66,10 +69,10 @@ fn pushed_entries_are_named_by_their_index() {
 #[test]
 fn counts_are_of_ok_operations() {
     let short = "0 do write 1; 0 do cas [1 2]; 0 invoke write 3; 0 fail write 3; 0 do read ->2";
-    let counts = judge_text(&expand_shorthand(short), &options_at_level(None)).counts;
+    let counts = judge_text(&expand_shorthand(short), &options_for_consistency(None)).counts;
     assert_eq!([counts.writes_acknowledged, counts.reads], [2, 1]);
     let short = "0 do txn [[:w :x 1] [:w :y 1]]; 0 do txn [[:r :x nil]]->[[:r :x 1]]";
-    let counts = judge_text(&expand_shorthand(short), &options_at_level(None)).counts;
+    let counts = judge_text(&expand_shorthand(short), &options_for_consistency(None)).counts;
     assert_eq!([counts.writes_acknowledged, counts.reads], [1, 1]);
 }
 
@@ -83,13 +86,17 @@ fn json_events_are_read_in_any_layout() {
     for text in [events.to_string(), format!("{events:#}"), lines] {
         let recording = parse_history(&text).expect(&text);
         assert!(
-            recording.is_input_complete()
+            recording.has_no_open_form()
                 && recording.is_outer_list_closed() == text.starts_with('['),
             "{text}"
         );
-        assert_eq!(judge_text(&text, &options_at_level(None)).verdict, "linearizable", "{text}");
+        assert_eq!(
+            judge_text(&text, &options_for_consistency(None)).verdict,
+            "linearizable",
+            "{text}"
+        );
     }
-    assert!(!parse_history(&format!("[{}", events[0])).expect("a prefix").is_input_complete());
+    assert!(!parse_history(&format!("[{}", events[0])).expect("a prefix").has_no_open_form());
     assert!(parse_history(&format!("[{}, 7]", events[0])).is_err());
     let history = json!({"id": 1, "init": {"type": 1}, "ops": [{"f": "read"}]});
     assert_eq!(Sniffer::default().feed_line(&history.to_string()), Some(Dialect::Jsonl));

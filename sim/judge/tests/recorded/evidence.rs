@@ -1,32 +1,35 @@
 //! Histories that must not pass: nothing succeeded, no model fits, or an anomaly is easy to
 //! overlook.
 
-use judge::recorded::{Consistency, Line, line};
+use judge::recorded::{Consistency, Line, parse_line};
 
 use super::shorthand::{
-    expand_shorthand, judge_text, options_at_level, parse_history, verdict_summary,
+    expand_shorthand, judge_text, options_for_consistency, parse_history, verdict_summary,
 };
 
 #[test]
 fn a_history_in_which_nothing_succeeded_is_unknown() {
     let text = expand_shorthand("0 invoke write 1; 0 info write 1; 1 invoke read; 1 fail read");
-    let report = judge_text(&text, &options_at_level(None));
+    let report = judge_text(&text, &options_for_consistency(None));
     assert_eq!(report.verdict, "unknown");
     assert!(report.notes[0].contains("no operation succeeded"));
     assert!(
         parse_history(&text)
             .expect("a log")
-            .watch(&options_at_level(None))
+            .watch(&options_for_consistency(None))
             .expect("a register")
             .is_none()
     );
     assert_eq!(
-        verdict_summary("0 do assign [:k]; 0 invoke poll [[:poll]]", &options_at_level(None)),
+        verdict_summary(
+            "0 do assign [:k]; 0 invoke poll [[:poll]]",
+            &options_for_consistency(None)
+        ),
         "kafka unknown"
     );
     let jsonl =
         r#"{"id":1,"model":"log","ops":[{"id":1,"f":"append","in":[1],"call":1,"status":"fail"}]}"#;
-    let Ok(Line::Judged(_, report)) = line(jsonl, &options_at_level(None)) else {
+    let Ok(Line::Judged(_, report)) = parse_line(jsonl, &options_for_consistency(None)) else {
         panic!("not judged")
     };
     assert_eq!((report.model.as_str(), report.verdict), ("log", "unknown"));
@@ -34,10 +37,10 @@ fn a_history_in_which_nothing_succeeded_is_unknown() {
 
 #[test]
 fn real_time_orders_blind_writes() {
-    let strict = options_at_level(Some(Consistency::Linearizable));
+    let strict = options_for_consistency(Some(Consistency::Linearizable));
     let stale = "0 do txn [[:w :x 1]]; 0 do txn [[:w :x 2]]; 0 do txn [[:r :x 1]]";
     assert_eq!(verdict_summary(stale, &strict), "rw-register violated G-single-realtime");
-    assert_eq!(verdict_summary(stale, &options_at_level(None)), "rw-register valid");
+    assert_eq!(verdict_summary(stale, &options_for_consistency(None)), "rw-register valid");
     let concurrent = "0 invoke txn [[:w :x 1]]; 1 do txn [[:w :x 2]]; 0 ok txn [[:w :x 1]]";
     let reads = |first, second| {
         let short =
@@ -55,7 +58,7 @@ fn a_missed_append_is_found_although_no_read_shows_it() {
     let missed = "0 do txn [[:append :x 0]]; 0 do txn [[:r :x nil]]";
     let crowded = format!("{}{missed}; {}0 do txn [[:r :y nil]]", slow("invoke"), slow("ok"));
     for short in [missed, &crowded] {
-        let strict = options_at_level(Some(Consistency::Linearizable));
+        let strict = options_for_consistency(Some(Consistency::Linearizable));
         assert_eq!(verdict_summary(short, &strict), "list-append violated G-single-realtime");
     }
 }
@@ -63,7 +66,7 @@ fn a_missed_append_is_found_although_no_read_shows_it() {
 #[test]
 fn duplicate_set_element_is_a_violation() {
     assert_eq!(
-        verdict_summary("0 do add 1; 1 do read ->[1 1]", &options_at_level(None)),
+        verdict_summary("0 do add 1; 1 do read ->[1 1]", &options_for_consistency(None)),
         "set violated duplicate"
     );
 }
@@ -73,7 +76,7 @@ fn a_poll_goes_back_only_after_reassignment() {
     let poll = "1 do poll [[:poll]]->[[:poll {:k [[0 5]]}]]";
     let verdict = |between: &str| {
         let send = "0 do send [[:send :k 5]]->[[:send :k [0 5]]]";
-        verdict_summary(&format!("{send}; {poll}; {between}{poll}"), &options_at_level(None))
+        verdict_summary(&format!("{send}; {poll}; {between}{poll}"), &options_for_consistency(None))
     };
     let failed_poll = "1 invoke poll [[:poll]]; 1 fail poll; ";
     for between in ["", failed_poll, "1 invoke assign [:k]; 1 fail assign; "] {
@@ -92,7 +95,7 @@ fn workload_without_a_model_is_rejected() {
     ] {
         let error = parse_history(&expand_shorthand(short))
             .expect("a log")
-            .judge(&options_at_level(None))
+            .judge(&options_for_consistency(None))
             .expect_err(short);
         assert!(error.contains("no model for this workload"), "{error}");
     }

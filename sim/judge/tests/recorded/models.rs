@@ -2,10 +2,10 @@
 //! a verdict. A growing history reports only permanent violations. `orders` tests the searches in
 //! general.
 
-use judge::recorded::{Consistency, Model, Options, value};
+use judge::recorded::{Consistency, Model, Options, parse_value};
 
 use super::shorthand::{
-    expand_shorthand, judge_text, options_at_level, parse_history, verdict_summary,
+    expand_shorthand, judge_text, options_for_consistency, parse_history, verdict_summary,
 };
 
 fn assert_verdicts(options: &Options, cases: &[(&str, &str)]) {
@@ -55,12 +55,12 @@ fn options_flip_verdicts() {
     let failed = "0 do write 1; 0 invoke cas [1 2]; 0 fail cas [1 2]";
     assert_eq!(verdicts(failed, |o| o.failed_cas_compared = true), [false, true]);
     assert_eq!(verdicts("0 do write 1; 0 do read", |o| o.nil_reads_any = true), [true, false]);
-    assert_eq!(verdicts("0 do read ->0", |o| o.init = value("0").ok()), [true, false]);
+    assert_eq!(verdicts("0 do read ->0", |o| o.init = parse_value("0").ok()), [true, false]);
     assert_eq!(verdicts("0 do read ->0", |o| o.model = Some(Model::Counter)), [true, false]);
     let register = parse_history(&expand_shorthand("0 do write 1")).unwrap();
     assert!(
         register
-            .judge(&options_at_level(Some(Consistency::Eventual)))
+            .judge(&options_for_consistency(Some(Consistency::Eventual)))
             .unwrap_err()
             .contains("does not support the consistency level")
     );
@@ -88,12 +88,12 @@ fn sets_counters_and_queues() {
     ];
     assert_verdicts(&Options::default(), &cases);
     assert_verdicts(
-        &options_at_level(Some(Consistency::Linearizable)),
+        &options_for_consistency(Some(Consistency::Linearizable)),
         &[(stale, "set violated stale"), (back, "counter violated")],
     );
     let late = "0 do add 2; 1 do read ->0; 1 do read ->2";
     assert_verdicts(
-        &options_at_level(Some(Consistency::Eventual)),
+        &options_for_consistency(Some(Consistency::Eventual)),
         &[(swapped, "queue valid"), (late, "counter valid")],
     );
 }
@@ -149,12 +149,12 @@ fn watching_costs_less_than_three_full_checks() {
     let mut work = 0;
     for line in expand_shorthand(&["0 do write 1"; 2_000].join(";")).split_inclusive('\n') {
         recording.line(line).unwrap();
-        if recording.is_watch_due() {
-            work += recording.events();
+        if recording.is_incremental_check_due() {
+            work += recording.event_count();
             assert!(recording.watch(&Options::default()).unwrap().is_none());
         }
     }
-    assert!((recording.events()..3 * recording.events()).contains(&work), "{work}");
+    assert!((recording.event_count()..3 * recording.event_count()).contains(&work), "{work}");
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn indeterminate_dequeue_explains_one_missing_value() {
     let one = gone("0 do enqueue 1");
     let two = gone("0 do enqueue 1; 0 do enqueue 2");
     assert_verdicts(
-        &options_at_level(Some(Consistency::Eventual)),
+        &options_for_consistency(Some(Consistency::Eventual)),
         &[(&one, "queue valid"), (&two, "queue violated lost")],
     );
 }

@@ -8,7 +8,7 @@ use super::random::{
     Lcg, ObjectState, OpRequest, SequentialSpec, edn_list, generate_history, has_valid_order,
     last_value_edn,
 };
-use super::shorthand::{judge_text, options_at_level, parse_history};
+use super::shorthand::{judge_text, options_for_consistency, parse_history};
 
 fn random_read_or_write(
     rng: &mut Lcg,
@@ -108,7 +108,7 @@ const MODEL_SPECS: [(Model, SequentialSpec); 7] = [
 #[test]
 fn verdicts_match_brute_force() {
     for (model, object) in MODEL_SPECS {
-        let mut options = options_at_level(Some(Consistency::Linearizable));
+        let mut options = options_for_consistency(Some(Consistency::Linearizable));
         options.model = Some(model);
         let mut bad = 0;
         for seed in 0..1_000 {
@@ -140,7 +140,7 @@ fn long_valid_histories_pass() {
         // shorter.
         let (text, _) = generate_history(object, 1, (if i == 3 { 60 } else { 1_000 }, 5), false);
         for level in [None, Some(Consistency::Linearizable)] {
-            let mut options = options_at_level(level);
+            let mut options = options_for_consistency(level);
             options.model = Some(model);
             assert_eq!(
                 judge_text(&text, &options).ruling,

@@ -4,7 +4,7 @@
 use judge::Datum;
 use judge::recorded::{Consistency, Dialect, JepsenEvent, JepsenEventType, Recording, Report};
 
-use super::shorthand::options_at_level;
+use super::shorthand::options_for_consistency;
 
 /// A seeded generator (splitmix64).
 struct Rng(u64);
@@ -33,7 +33,7 @@ struct KvOp {
     return_position: usize,
     completion_type: JepsenEventType,
     predecessor: Option<usize>,
-    is_final: bool,
+    is_final_read: bool,
 }
 
 fn int_or_nil(value: usize) -> Datum {
@@ -59,16 +59,16 @@ fn judge_ops(ops: &[KvOp], level: Option<Consistency>, budget: u64) -> Report {
             entry.process = Some(i.to_string());
             entry.key = Some(Datum::Int(0));
             entry.value = value;
-            entry.is_final = op.is_final;
+            entry.is_final = op.is_final_read;
             entry.index = (kind == JepsenEventType::Invoke).then_some(i as i64);
-            entry.after_index = op.predecessor.map(|after| after as i64);
+            entry.predecessor_index = op.predecessor.map(|after| after as i64);
             events.push(((time, kind != JepsenEventType::Invoke, i), entry));
         }
     }
     events.sort_by_key(|(position, _)| *position);
     let mut recording = Recording::new(Dialect::Edn);
     events.into_iter().for_each(|(_, entry)| recording.push_event(entry).expect("well formed"));
-    let mut options = options_at_level(level);
+    let mut options = options_for_consistency(level);
     options.budget = budget;
     recording.judge(&options).expect("a kv history")
 }
@@ -92,14 +92,14 @@ fn small_random_history(seed: u64) -> Vec<KvOp> {
         let predecessor = i
             .checked_sub(1 + rng.below(3))
             .filter(|after| ops[*after].completion_type == JepsenEventType::Ok);
-        let is_final = matches!(action, KvAction::Get(_)) && rng.below(3) > 0;
+        let is_final_read = matches!(action, KvAction::Get(_)) && rng.below(3) > 0;
         ops.push(KvOp {
             action,
             call_position,
             return_position,
             completion_type,
             predecessor,
-            is_final,
+            is_final_read,
         });
     }
     ops
@@ -151,7 +151,9 @@ fn brute_force_durable(ops: &[KvOp], before: &[Vec<bool>]) -> bool {
     };
     let all = || 0..ops.len();
     all()
-        .filter(|read| ops[*read].is_final && ops[*read].completion_type == JepsenEventType::Ok)
+        .filter(|read| {
+            ops[*read].is_final_read && ops[*read].completion_type == JepsenEventType::Ok
+        })
         .all(|read| {
             let KvAction::Get(found) = ops[read].action else { return true };
             let owed = || all().filter(|write| written(*write).is_some() && before[*write][read]);
@@ -197,7 +199,7 @@ fn an_unusable_edge_is_ignored() {
         return_position: 2,
         completion_type: JepsenEventType::Ok,
         predecessor: None,
-        is_final: false,
+        is_final_read: false,
     };
     let get = KvOp { action: KvAction::Get(0), return_position: 3, predecessor: Some(0), ..put };
     let verdict = |ops: [KvOp; 2]| judge_ops(&ops, None, judge::BUDGET).verdict;
@@ -243,7 +245,7 @@ fn chained_history(count: usize, total: usize, buffered: bool, mixed: bool) -> V
             return_position: i + delay,
             completion_type,
             predecessor: last[chain],
-            is_final: false,
+            is_final_read: false,
         });
         last[chain] = if completion_type == JepsenEventType::Ok { Some(i) } else { last[chain] };
     }
@@ -254,7 +256,7 @@ fn chained_history(count: usize, total: usize, buffered: bool, mixed: bool) -> V
         return_position: call_position,
         completion_type: JepsenEventType::Ok,
         predecessor: None,
-        is_final: true,
+        is_final_read: true,
     });
     ops
 }

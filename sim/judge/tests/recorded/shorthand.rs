@@ -29,7 +29,7 @@ pub fn expand_shorthand(short: &str) -> String {
     short.split(';').map(event).collect()
 }
 
-pub fn options_at_level(level: Option<Consistency>) -> Options {
+pub fn options_for_consistency(level: Option<Consistency>) -> Options {
     let mut options = Options::default();
     options.consistency = level;
     options

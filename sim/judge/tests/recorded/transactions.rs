@@ -8,7 +8,7 @@ use super::random::{
     Lcg, ObjectState, OpRequest, SequentialSpec, edn_list, generate_history, has_valid_order,
     last_value_edn,
 };
-use super::shorthand::{expand_shorthand, judge_text, options_at_level, verdict_summary};
+use super::shorthand::{expand_shorthand, judge_text, options_for_consistency, verdict_summary};
 
 /// Builds a serial history from `|`-separated transactions, each written as its response.
 fn serial_history(txns: &str) -> String {
@@ -50,7 +50,8 @@ fn anomalies_have_their_names_and_levels() {
         ("lost-update", 1, "[:r 1 []] [:append 1 2] | [:r 1 []] [:append 1 3]"),
     ] {
         for (i, level) in levels.into_iter().enumerate() {
-            let summary = verdict_summary(&serial_history(txns), &options_at_level(Some(level)));
+            let summary =
+                verdict_summary(&serial_history(txns), &options_for_consistency(Some(level)));
             let words: Vec<&str> = summary.split(' ').skip(1).collect();
             let fits = if i < from { words == ["valid"] } else { words.contains(&name) };
             assert!(fits, "{name} at {level:?}: {summary}");
@@ -131,7 +132,7 @@ fn valid_histories_are_never_reported() {
                     &ops.iter().collect::<Vec<_>>(),
                     timed,
                 );
-                let violation = judge_text(&text, &options_at_level(Some(level))).violation;
+                let violation = judge_text(&text, &options_for_consistency(Some(level))).violation;
                 assert!(!good || violation.is_none(), "{text}{violation:?}");
                 bad += usize::from(!good);
                 caught += usize::from(violation.is_some());
@@ -146,7 +147,7 @@ fn long_good_histories_are_valid() {
     for object in [LIST_APPEND_SPEC, RW_REGISTER_SPEC] {
         let (text, _) = generate_history(object, 1, (3_000, 10), false);
         assert_eq!(
-            judge_text(&text, &options_at_level(Some(Consistency::Linearizable))).verdict,
+            judge_text(&text, &options_for_consistency(Some(Consistency::Linearizable))).verdict,
             "valid"
         );
     }

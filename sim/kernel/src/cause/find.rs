@@ -10,11 +10,11 @@ use seed::outcome::Outcome;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::ladder::{Case, Rung, search_instants};
+use super::ladder::{BranchPoint, FailureToExplain, search_for_knee};
 use crate::error::Error;
 use crate::parallel::{ShouldStopFn, jobs_or_cpu_count};
 use crate::session::Session;
-use crate::shrink::Failure;
+use crate::shrink::FailureIdentity;
 
 /// How thoroughly to search. The default is a quick search.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +58,7 @@ pub struct CauseSearchResult {
     /// The virtual time of the violation.
     pub violated_at: Time,
     /// The measured instants, in time order.
-    pub measured_instants: Vec<Rung>,
+    pub measured_instants: Vec<BranchPoint>,
     /// Why the search ended early, if it did.
     pub early_stop: Option<EarlyStopReason>,
 }
@@ -85,7 +85,7 @@ pub fn find_cause(
     stop: ShouldStopFn<'_>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Option<CauseSearchResult>, Error> {
-    let Some(kind) = Failure::of(outcome, scenario) else { return Ok(None) };
+    let Some(kind) = FailureIdentity::of(outcome, scenario) else { return Ok(None) };
     let Some(violation) = outcome.violations.iter().find(|v| v.check == kind.check) else {
         return Ok(None);
     };
@@ -94,7 +94,7 @@ pub fn find_cause(
              seed's own random choices; remove these flags";
         return Err(Error::usage(text));
     }
-    let case = Case {
+    let case = FailureToExplain {
         scenario: scenario.clone(),
         registry: session.registry,
         options: Options { trace: Trace::Off, ..options.clone() },
@@ -107,7 +107,7 @@ pub fn find_cause(
     let mut done = 0;
     let should_stop = AtomicBool::new(false);
     let size = (config.instants_per_round, config.rounds);
-    let searched = search_instants(&case, (from, violation.at_ns), size, &should_stop, &mut |_| {
+    let searched = search_for_knee(&case, (from, violation.at_ns), size, &should_stop, &mut |_| {
         done += 1;
         progress(done);
         should_stop.store(started.elapsed() >= config.wall_time_budget || stop(), Ordering::SeqCst);

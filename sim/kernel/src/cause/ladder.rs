@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use crate::branch::Branch;
-use crate::shrink::Failure;
+use crate::shrink::FailureIdentity;
 use seed::Time;
 use seed::registry::Registry;
 use seed::run::{Options, run};
@@ -29,7 +29,7 @@ use seed::scenario::Scenario;
 const SEARCH_RESOLUTION_NS: Time = 500_000;
 
 /// A failing run to explain.
-pub struct Case {
+pub struct FailureToExplain {
     /// The scenario of the failing run.
     pub scenario: Arc<Scenario>,
     /// The available nodes, workloads, faults and checks.
@@ -37,7 +37,7 @@ pub struct Case {
     /// The options of the failing run.
     pub options: Options,
     /// The failure that a branch must reproduce to count as failed.
-    pub kind: Failure,
+    pub kind: FailureIdentity,
     /// The number of branches to run from each instant.
     pub branches: u64,
     /// The number of concurrent runs.
@@ -46,7 +46,7 @@ pub struct Case {
 
 /// An instant of a failing run, and how many of the branches that start there fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rung {
+pub struct BranchPoint {
     /// The virtual time from which the branches use fresh randomness.
     pub at: Time,
     /// The number of branches that failed in the same way as the original run.
@@ -55,7 +55,7 @@ pub struct Rung {
     pub runs: u64,
 }
 
-impl Rung {
+impl BranchPoint {
     /// Returns the fraction of branches that failed, and the lower and upper bounds of its 95%
     /// Wilson score interval.
     pub fn failure_rate(&self) -> (f64, f64, f64) {
@@ -92,9 +92,9 @@ pub fn wilson(hits: u64, total: u64) -> (f64, f64) {
 /// Among adjacent rungs with disjoint confidence intervals, this is the pair with the greatest
 /// rise. If there are none because the rise is gradual, it is the closest pair of any rungs with
 /// disjoint intervals.
-pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
+pub fn knee(ladder: &[BranchPoint]) -> Option<(usize, usize)> {
     let step = |(i, j): (usize, usize)| {
-        let failure_ppm = |r: &Rung| r.failed * 1_000_000 / r.runs.max(1);
+        let failure_ppm = |r: &BranchPoint| r.failed * 1_000_000 / r.runs.max(1);
         failure_ppm(&ladder[j]).saturating_sub(failure_ppm(&ladder[i]))
     };
     let is_significant =
@@ -114,34 +114,34 @@ pub fn knee(ladder: &[Rung]) -> Option<(usize, usize)> {
 /// Measures evenly spaced instants across `span`, then repeats between the two rungs of the knee.
 /// `size` is the number of rungs per round and the number of rounds. Calls `on_rung` for each rung,
 /// and returns all rungs in time order.
-pub fn measure_instants(
-    case: &Case,
+pub fn measure_failure_rates(
+    case: &FailureToExplain,
     span: (Time, Time),
     size: (u64, u64),
     stop: &AtomicBool,
-    on_rung: &mut dyn FnMut(&Rung),
-) -> Result<Vec<Rung>, String> {
-    search_instants(case, span, size, stop, on_rung).map(|search| search.measured_instants)
+    on_rung: &mut dyn FnMut(&BranchPoint),
+) -> Result<Vec<BranchPoint>, String> {
+    search_for_knee(case, span, size, stop, on_rung).map(|search| search.measured_instants)
 }
 
-/// The result of [`search_instants`].
+/// The result of [`search_for_knee`].
 #[non_exhaustive]
-pub struct InstantSearchResult {
+pub struct KneeSearchResult {
     /// The instants that were measured.
-    pub measured_instants: Vec<Rung>,
+    pub measured_instants: Vec<BranchPoint>,
     /// False if `stop` ended the search while instants were left to measure.
     pub is_complete: bool,
 }
 
-/// Like [`measure_instants`], but also reports whether the search was stopped early.
-pub fn search_instants(
-    case: &Case,
+/// Like [`measure_failure_rates`], but also reports whether the search was stopped early.
+pub fn search_for_knee(
+    case: &FailureToExplain,
     (from, to): (Time, Time),
     (rungs, rounds): (u64, u64),
     stop: &AtomicBool,
-    on_rung: &mut dyn FnMut(&Rung),
-) -> Result<InstantSearchResult, String> {
-    let mut measured_instants: Vec<Rung> = Vec::new();
+    on_rung: &mut dyn FnMut(&BranchPoint),
+) -> Result<KneeSearchResult, String> {
+    let mut measured_instants: Vec<BranchPoint> = Vec::new();
     let mut low = from;
     let mut high = to;
     for round in 0..rounds {
@@ -153,7 +153,7 @@ pub fn search_instants(
                 continue;
             }
             if stop.load(Ordering::Relaxed) {
-                return Ok(InstantSearchResult { measured_instants, is_complete: false });
+                return Ok(KneeSearchResult { measured_instants, is_complete: false });
             }
             let rung = run_branches_at(case, at)?;
             on_rung(&rung);
@@ -166,10 +166,10 @@ pub fn search_instants(
             break;
         }
     }
-    Ok(InstantSearchResult { measured_instants, is_complete: true })
+    Ok(KneeSearchResult { measured_instants, is_complete: true })
 }
 
-fn run_branches_at(case: &Case, at: Time) -> Result<Rung, String> {
+fn run_branches_at(case: &FailureToExplain, at: Time) -> Result<BranchPoint, String> {
     let next = AtomicUsize::new(1);
     let failed = AtomicUsize::new(0);
     let error = std::sync::Mutex::new(None);
@@ -185,7 +185,7 @@ fn run_branches_at(case: &Case, at: Time) -> Result<Rung, String> {
                     let options = Options { branch, ..case.options.clone() };
                     match run(&case.scenario, case.registry, &options) {
                         Ok(outcome) => {
-                            let kind = Failure::of(&outcome, &case.scenario);
+                            let kind = FailureIdentity::of(&outcome, &case.scenario);
                             let same = kind.as_ref() == Some(&case.kind);
                             failed.fetch_add(usize::from(same), Ordering::Relaxed);
                         }
@@ -197,7 +197,7 @@ fn run_branches_at(case: &Case, at: Time) -> Result<Rung, String> {
     });
     match error.into_inner().expect("the mutex is not poisoned") {
         Some(why) => Err(why),
-        None => Ok(Rung { at, failed: failed.into_inner() as u64, runs: case.branches }),
+        None => Ok(BranchPoint { at, failed: failed.into_inner() as u64, runs: case.branches }),
     }
 }
 
@@ -207,30 +207,31 @@ mod tests {
 
     use super::*;
 
-    fn rungs_with_failures(failed: &[u64]) -> Vec<Rung> {
-        let rung = |(i, failed): (usize, &u64)| Rung { at: i as u64, failed: *failed, runs: 10 };
+    fn rungs_from_failure_counts(failed: &[u64]) -> Vec<BranchPoint> {
+        let rung =
+            |(i, failed): (usize, &u64)| BranchPoint { at: i as u64, failed: *failed, runs: 10 };
         failed.iter().enumerate().map(rung).collect()
     }
 
     #[test]
     fn knee_is_the_steepest_rise_and_ties_go_to_the_last() {
-        assert_eq!(knee(&rungs_with_failures(&[0, 1, 9, 10])), Some((1, 2)));
-        assert_eq!(knee(&rungs_with_failures(&[0, 10, 0, 10])), Some((2, 3)));
-        assert_eq!(knee(&rungs_with_failures(&[3, 3, 3])), None);
+        assert_eq!(knee(&rungs_from_failure_counts(&[0, 1, 9, 10])), Some((1, 2)));
+        assert_eq!(knee(&rungs_from_failure_counts(&[0, 10, 0, 10])), Some((2, 3)));
+        assert_eq!(knee(&rungs_from_failure_counts(&[3, 3, 3])), None);
         assert_eq!(knee(&[]), None);
     }
 
     #[test]
     fn insignificant_rise_is_not_a_knee() {
-        assert_eq!(knee(&rungs_with_failures(&[0, 1])), None);
-        assert_eq!(knee(&rungs_with_failures(&[0, 0, 3, 2, 4])), None);
+        assert_eq!(knee(&rungs_from_failure_counts(&[0, 1])), None);
+        assert_eq!(knee(&rungs_from_failure_counts(&[0, 0, 3, 2, 4])), None);
         assert_eq!(
-            knee(&rungs_with_failures(&[10, 0])),
+            knee(&rungs_from_failure_counts(&[10, 0])),
             None,
             "a falling failure rate is not a knee"
         );
         // No adjacent rungs have disjoint intervals, so the closest disjoint pair is chosen.
-        assert_eq!(knee(&rungs_with_failures(&[0, 0, 4, 8, 10])), Some((1, 3)));
+        assert_eq!(knee(&rungs_from_failure_counts(&[0, 0, 4, 8, 10])), Some((1, 3)));
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl Spread {
 
 /// The result of comparing a published figure with the simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum ClaimAgreement {
     /// The published value overlaps [p5, p95] of the seeds.
     Inside,
     /// The published value misses [p5, p95] by no more than measurement noise, and the seeds agree
@@ -99,7 +99,7 @@ pub enum Standing {
     Nothing,
 }
 
-impl Standing {
+impl ClaimAgreement {
     /// The keyword and description of each variant.
     pub const WORDS: [(&'static str, &'static str); 6] = [
         (
@@ -132,7 +132,7 @@ impl Standing {
 
     /// The keyword that appears in output.
     pub fn keyword(self) -> &'static str {
-        Standing::WORDS[self as usize].0
+        ClaimAgreement::WORDS[self as usize].0
     }
 
     /// The released name of [`Self::keyword`].
@@ -143,39 +143,40 @@ impl Standing {
 
     /// Whether the simulation confirms the report.
     pub fn is_good(self) -> bool {
-        matches!(self, Standing::Inside | Standing::OrderHolds)
+        matches!(self, ClaimAgreement::Inside | ClaimAgreement::OrderHolds)
     }
 }
 
 #[doc(hidden)]
-pub use Standing as Verdict;
+pub use ClaimAgreement as Verdict;
 
 /// Compares the range of a published value with the interval that the seeds predict.
-pub fn compare_with_range((low, high): (f64, f64), spread: &Spread) -> Standing {
+pub fn compare_range_with_spread((low, high): (f64, f64), spread: &Spread) -> ClaimAgreement {
     let overlaps = low <= spread.p95 && spread.p5 <= high;
     match spread.is_narrow() {
-        true if overlaps => Standing::Inside,
-        true if spread.is_near_published_value((low, high)) => Standing::Close,
-        _ => Standing::Outside,
+        true if overlaps => ClaimAgreement::Inside,
+        true if spread.is_near_published_value((low, high)) => ClaimAgreement::Close,
+        _ => ClaimAgreement::Outside,
     }
 }
 
 /// Compares one metric with a published value or bound. For an ordering of several metrics, use
-/// [`in_order`].
-pub fn compare_with_published(printed: &PublishedValue, spread: &Spread) -> Standing {
-    let inside_if = |holds: bool| if holds { Standing::Inside } else { Standing::Outside };
+/// [`compare_ordering`].
+pub fn compare_with_published(printed: &PublishedValue, spread: &Spread) -> ClaimAgreement {
+    let inside_if =
+        |holds: bool| if holds { ClaimAgreement::Inside } else { ClaimAgreement::Outside };
     match printed {
         PublishedValue::MoreThan(bound) => inside_if(spread.p5 > bound.value()),
         PublishedValue::LessThan(bound) => inside_if(spread.p95 < bound.value()),
-        _ => printed
-            .interval()
-            .map_or(Standing::Nothing, |interval| compare_with_range(interval, spread)),
+        _ => printed.interval().map_or(ClaimAgreement::Nothing, |interval| {
+            compare_range_with_spread(interval, spread)
+        }),
     }
 }
 
 /// Checks whether the metrics are in the same order as the published figures. The slices must have
 /// equal lengths.
-pub fn in_order(published: &[f64], metrics: &[Spread]) -> Standing {
+pub fn compare_ordering(published: &[f64], metrics: &[Spread]) -> ClaimAgreement {
     let is_ordered = |(figures, pair): (&[f64], &[Spread])| {
         let a = &pair[0];
         let b = &pair[1];
@@ -185,9 +186,9 @@ pub fn in_order(published: &[f64], metrics: &[Spread]) -> Standing {
     };
     let mut pairs = published.windows(2).zip(metrics.windows(2));
     if published.len() == metrics.len() && pairs.all(is_ordered) {
-        Standing::OrderHolds
+        ClaimAgreement::OrderHolds
     } else {
-        Standing::OrderBroken
+        ClaimAgreement::OrderBroken
     }
 }
 
@@ -232,9 +233,13 @@ pub fn scale_constant(text: &str, percent: u64) -> Option<(String, f64)> {
 
 // Released names.
 #[doc(hidden)]
-pub use self::compare_with_published as judged;
+pub use self::ClaimAgreement as Standing;
 #[doc(hidden)]
-pub use self::compare_with_range as meets;
+pub use self::compare_ordering as in_order;
+#[doc(hidden)]
+pub use self::compare_range_with_spread as meets;
+#[doc(hidden)]
+pub use self::compare_with_published as judged;
 #[doc(hidden)]
 pub use self::scale_constant as scaled;
 
@@ -255,34 +260,46 @@ mod tests {
     #[test]
     fn wide_spread_is_outside() {
         let vague = Spread { p5: 1.0, p50: 3.0, p95: 4.1 };
-        assert_eq!(compare_with_range((2.0, 2.1), &vague), Standing::Outside);
-        assert_eq!(compare_with_range((2.0, 2.1), &Spread { p95: 4.0, ..vague }), Standing::Inside);
+        assert_eq!(compare_range_with_spread((2.0, 2.1), &vague), ClaimAgreement::Outside);
         assert_eq!(
-            compare_with_range((4.01, 9.0), &Spread { p95: 4.0, ..vague }),
-            Standing::Outside
+            compare_range_with_spread((2.0, 2.1), &Spread { p95: 4.0, ..vague }),
+            ClaimAgreement::Inside
+        );
+        assert_eq!(
+            compare_range_with_spread((4.01, 9.0), &Spread { p95: 4.0, ..vague }),
+            ClaimAgreement::Outside
         );
         let never = Spread { p5: 0.0, p50: 0.0, p95: 0.0 };
-        assert_eq!(compare_with_range((-0.5, 0.5), &never), Standing::Inside);
+        assert_eq!(compare_range_with_spread((-0.5, 0.5), &never), ClaimAgreement::Inside);
         assert_eq!(
-            compare_with_range((0.5, 1.5), &Spread { p95: 2.0, ..never }),
-            Standing::Outside
+            compare_range_with_spread((0.5, 1.5), &Spread { p95: 2.0, ..never }),
+            ClaimAgreement::Outside
         );
     }
 
     #[test]
     fn miss_within_measurement_noise_is_close() {
         let seeds = |p5, p95| Spread { p5, p50: p5, p95 };
-        assert_eq!(compare_with_range((0.235, 0.245), &seeds(0.234, 0.234)), Standing::Close);
-        assert_eq!(compare_with_range((0.235, 0.245), &seeds(0.27, 0.28)), Standing::Outside);
         assert_eq!(
-            compare_with_range((0.235, 0.245), &seeds(0.2, 0.234)),
-            Standing::Outside,
+            compare_range_with_spread((0.235, 0.245), &seeds(0.234, 0.234)),
+            ClaimAgreement::Close
+        );
+        assert_eq!(
+            compare_range_with_spread((0.235, 0.245), &seeds(0.27, 0.28)),
+            ClaimAgreement::Outside
+        );
+        assert_eq!(
+            compare_range_with_spread((0.235, 0.245), &seeds(0.2, 0.234)),
+            ClaimAgreement::Outside,
             "the seeds vary too much"
         );
-        assert_eq!(compare_with_range((0.235, 0.245), &seeds(0.24, 0.3)), Standing::Inside);
         assert_eq!(
-            compare_with_range((-0.5, 0.5), &seeds(1.0, 1.0)),
-            Standing::Outside,
+            compare_range_with_spread((0.235, 0.245), &seeds(0.24, 0.3)),
+            ClaimAgreement::Inside
+        );
+        assert_eq!(
+            compare_range_with_spread((-0.5, 0.5), &seeds(1.0, 1.0)),
+            ClaimAgreement::Outside,
             "a nonzero median is not close to zero"
         );
     }
@@ -292,9 +309,15 @@ mod tests {
         let spread = Spread { p5: 11.0, p50: 50.0, p95: 90.0 };
         let verdict =
             |text: &str| compare_with_published(&PublishedValue::parse(text).unwrap(), &spread);
-        assert_eq!([verdict("> 10"), verdict("> 11")], [Standing::Inside, Standing::Outside]);
-        assert_eq!([verdict("< 91"), verdict("< 60")], [Standing::Inside, Standing::Outside]);
-        assert_eq!(verdict("50"), Standing::Outside, "the seeds vary too much");
+        assert_eq!(
+            [verdict("> 10"), verdict("> 11")],
+            [ClaimAgreement::Inside, ClaimAgreement::Outside]
+        );
+        assert_eq!(
+            [verdict("< 91"), verdict("< 60")],
+            [ClaimAgreement::Inside, ClaimAgreement::Outside]
+        );
+        assert_eq!(verdict("50"), ClaimAgreement::Outside, "the seeds vary too much");
     }
 
     fn zero_width_spreads(medians: &[f64]) -> Vec<Spread> {
@@ -305,11 +328,11 @@ mod tests {
     fn order_with_overlapping_spreads_is_broken() {
         let few = Spread { p5: 0.0, p50: 3.0, p95: 4.0 };
         let more = Spread { p5: 0.0, p50: 4.0, p95: 23.0 };
-        assert_eq!(in_order(&[0.0, 10.0], &[few, more]), Standing::OrderBroken);
+        assert_eq!(compare_ordering(&[0.0, 10.0], &[few, more]), ClaimAgreement::OrderBroken);
         let many = Spread { p5: 5.0, p50: 9.0, p95: 23.0 };
-        assert_eq!(in_order(&[0.0, 10.0], &[few, many]), Standing::OrderHolds);
+        assert_eq!(compare_ordering(&[0.0, 10.0], &[few, many]), ClaimAgreement::OrderHolds);
         let wide = Spread { p5: 2.0, p50: 9.0, p95: 23.0 };
-        assert_eq!(in_order(&[0.0, 10.0], &[few, wide]), Standing::OrderBroken);
+        assert_eq!(compare_ordering(&[0.0, 10.0], &[few, wide]), ClaimAgreement::OrderBroken);
     }
 
     #[test]
@@ -346,14 +369,14 @@ mod tests {
         ) {
             let spread = Spread::of(values.iter().map(|v| f64::from(*v)).collect()).unwrap();
             prop_assert!(spread.p5 <= spread.p50 && spread.p50 <= spread.p95);
-            let at_median = compare_with_range((spread.p50, spread.p50), &spread);
-            prop_assert_eq!(at_median == Standing::Inside, spread.is_narrow());
+            let at_median = compare_range_with_spread((spread.p50, spread.p50), &spread);
+            prop_assert_eq!(at_median == ClaimAgreement::Inside, spread.is_narrow());
             let (low, high) = (f64::from(low), f64::from(low + width));
-            let narrow = compare_with_range((low, high), &spread);
-            let wide = compare_with_range((low - f64::from(more), high + f64::from(more)), &spread);
-            let rank = |standing: Standing| match standing {
-                Standing::Inside => 2,
-                Standing::Close => 1,
+            let narrow = compare_range_with_spread((low, high), &spread);
+            let wide = compare_range_with_spread((low - f64::from(more), high + f64::from(more)), &spread);
+            let rank = |standing: ClaimAgreement| match standing {
+                ClaimAgreement::Inside => 2,
+                ClaimAgreement::Close => 1,
                 _ => 0,
             };
             prop_assert!(rank(narrow) <= rank(wide));
@@ -367,14 +390,14 @@ mod tests {
             let of = |scale: f64| -> Vec<Spread> {
                 zero_width_spreads(&medians.iter().map(|m| f64::from(*m) * scale).collect::<Vec<_>>())
             };
-            let verdict = in_order(&published, &of(1.0));
-            prop_assert_eq!(verdict, in_order(&published, &of(1e-3)));
+            let verdict = compare_ordering(&published, &of(1.0));
+            prop_assert_eq!(verdict, compare_ordering(&published, &of(1e-3)));
             let rises = medians.windows(2).all(|pair| pair[0] < pair[1]);
-            prop_assert_eq!(verdict == Standing::OrderHolds, rises);
+            prop_assert_eq!(verdict == ClaimAgreement::OrderHolds, rises);
             let reversed: Vec<Spread> = of(1.0).into_iter().rev().collect();
-            prop_assert!(!rises || in_order(&published, &reversed) == Standing::OrderBroken);
+            prop_assert!(!rises || compare_ordering(&published, &reversed) == ClaimAgreement::OrderBroken);
             let falling: Vec<f64> = published.into_iter().rev().collect();
-            prop_assert_eq!(in_order(&falling, &reversed), verdict);
+            prop_assert_eq!(compare_ordering(&falling, &reversed), verdict);
         }
     }
 }

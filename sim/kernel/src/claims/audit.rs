@@ -22,7 +22,7 @@ use seed::scenario::sibling::{Difference, differences};
 use super::{ClaimRole, ClaimRow, SimulatedQuantity};
 
 /// Two scenarios whose results are compared, such as a failure and its fix.
-pub struct Siblings<'a> {
+pub struct ScenarioPair<'a> {
     /// The baseline: the failure scenario, or the one that `sibling_of` or `like` names.
     pub ill: &'a Arc<Scenario>,
     /// The scenario that is compared with the baseline.
@@ -34,7 +34,7 @@ pub struct Siblings<'a> {
 /// Returns all pairs of siblings, sorted by name. A scenario and its fix are siblings if either has
 /// claims. A scenario is also a sibling of the one that it names in `sibling_of` or, if it has
 /// claims, in `like`.
-pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
+pub fn sibling_scenario_pairs(all: &[Arc<Scenario>]) -> Vec<ScenarioPair<'_>> {
     let named = |name: &str| all.iter().find(|s| s.name == name);
     let has_claims = |s: &Scenario| !s.claims.rows.is_empty() || !s.claims.varies.is_empty();
     let mut pairs = Vec::new();
@@ -49,7 +49,7 @@ pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
     }
     pairs.sort_by_key(|(baseline, other)| (baseline.name.clone(), other.name.clone()));
     pairs.dedup_by_key(|(baseline, other)| (baseline.name.clone(), other.name.clone()));
-    let pair = |(baseline, other): (_, _)| Siblings {
+    let pair = |(baseline, other): (_, _)| ScenarioPair {
         ill: baseline,
         other,
         differences: differences(baseline, other),
@@ -62,7 +62,7 @@ pub fn siblings(all: &[Arc<Scenario>]) -> Vec<Siblings<'_>> {
 pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     let mut problems = Vec::new();
     check_claim_rows(all, reports, &mut problems);
-    check_fitted_roles(all, &mut problems);
+    check_fitted_rows(all, &mut problems);
     let mut add_problem = |scenario: &Scenario, key: &str, text: String| {
         let place = scenario.effective.iter().find(|e| e.key == "title");
         let place = place.map_or_else(|| scenario.name.clone(), |e| e.origin.clone());
@@ -78,7 +78,7 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     }
     // A scenario that is `like` the other already lists each difference in its file.
     let like = |a: &Scenario, b: &Scenario| a.head.like.0 == b.name;
-    for Siblings { ill, other, differences } in siblings(all) {
+    for ScenarioPair { ill, other, differences } in sibling_scenario_pairs(all) {
         if like(ill, other) || like(other, ill) {
             continue;
         }
@@ -133,7 +133,7 @@ fn check_claim_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Ve
 
 /// Checks that the rows with the role `fitted` are exactly those that constants list in
 /// `fitted_on`.
-fn check_fitted_roles(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
+fn check_fitted_rows(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
     let names: Vec<String> = all.iter().flat_map(|s| &s.claims.rows).map(ClaimRow::name).collect();
     // Scenarios share profiles, so deduplicate the constants to report each problem once.
     let constants: BTreeMap<&str, &Constant> =
@@ -179,7 +179,7 @@ fn constants_fitted_to<'a>(scenario: &'a Scenario, row: &ClaimRow) -> Vec<&'a Co
 /// Returns the constants that a row depends on. A fitted row depends on those fitted to it, and an
 /// input on none. Any other row depends on the CPU costs that its runs were charged, and on every
 /// other fitted constant.
-pub fn constants_affecting_row<'a>(
+pub fn constants_affecting_claim<'a>(
     scenario: &'a Scenario,
     row: &ClaimRow,
     charged: &[String],
@@ -203,6 +203,10 @@ pub fn uncertain_constants<'a>(scenario: &'a Scenario, charged: &[String]) -> Ve
 
 // Released names.
 #[doc(hidden)]
-pub use self::constants_affecting_row as rests_on;
+pub use self::ScenarioPair as Siblings;
+#[doc(hidden)]
+pub use self::constants_affecting_claim as rests_on;
+#[doc(hidden)]
+pub use self::sibling_scenario_pairs as siblings;
 #[doc(hidden)]
 pub use self::uncertain_constants as uncertain;

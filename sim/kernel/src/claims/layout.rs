@@ -67,7 +67,7 @@ impl ReportLayout {
         // Accept the key `number`, which only `Registry::lookup_published_report` uses.
         r.read_scalar("", "number");
         let tables =
-            (0..doc.count_tables("table")).map(|i| read_table(&mut r, i, claimed)).collect();
+            (0..doc.count_tables("table")).map(|i| read_report_table(&mut r, i, claimed)).collect();
         let count = doc.count_tables("explanation");
         let explanations = (0..count).map(|i| read_explanation(&mut r, i, claimed)).collect();
         r.finish();
@@ -97,7 +97,7 @@ impl ReportLayout {
     }
 }
 
-fn read_table(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]) -> ReportTable {
+fn read_report_table(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]) -> ReportTable {
     let at = format!("table.{i}");
     let heading = r.read_scalar(&at, "heading").unwrap_or_default();
     let columns = r.read_list(&at, "columns");
@@ -108,8 +108,8 @@ fn read_table(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]) -> Re
         let cells = r.read_list(&row, "cells");
         let key = format!("{row}.cells");
         if cells.len() != columns.len() {
-            let have = host::human::format_count(cells.len(), "cells");
-            let want = host::human::format_count(columns.len(), "columns");
+            let have = host::human::count_with_noun(cells.len(), "cells");
+            let want = host::human::count_with_noun(columns.len(), "columns");
             r.add_problem(&key, format!("the row has {have}, but the table has {want}"));
         }
         cells.iter().for_each(|cell| check_placeholders(r, &key, cell, claimed));

@@ -11,7 +11,7 @@ use judge::recorded::{self, Dialect, Options, Recording, Sniffer};
 use serde_json::Value;
 
 use super::source::{LINE_BYTES_MAX, RawLine};
-use super::tally::{HistoryCheckEvent, HistoryTally};
+use super::tally::{HistoryCheckOutcome, HistoryVerdictTally};
 use crate::error::Error;
 
 /// The maximum number of bytes to buffer while detecting the format.
@@ -21,8 +21,8 @@ const SNIFF_BYTES_MAX: usize = 16 << 20;
 pub(super) struct HistoryReader<'a> {
     file_name: String,
     options: &'a Options,
-    tally: &'a mut HistoryTally,
-    on_event: &'a mut dyn FnMut(HistoryCheckEvent<'_>),
+    tally: &'a mut HistoryVerdictTally,
+    on_event: &'a mut dyn FnMut(HistoryCheckOutcome<'_>),
     format_sniffer: Sniffer,
     buffered_lines: Vec<RawLine>,
     buffered_bytes: usize,
@@ -37,8 +37,8 @@ impl<'a> HistoryReader<'a> {
     pub(super) fn new(
         file: &Path,
         options: &'a Options,
-        tally: &'a mut HistoryTally,
-        on_event: &'a mut dyn FnMut(HistoryCheckEvent<'_>),
+        tally: &'a mut HistoryVerdictTally,
+        on_event: &'a mut dyn FnMut(HistoryCheckOutcome<'_>),
     ) -> HistoryReader<'a> {
         HistoryReader {
             file_name: file.display().to_string(),
@@ -72,7 +72,7 @@ impl<'a> HistoryReader<'a> {
 
     /// Processes an unterminated last line, unless a truncated value in it could be mistaken for a
     /// complete one.
-    pub(super) fn push_partial_line(&mut self, line: Vec<u8>) -> Result<(), Error> {
+    pub(super) fn push_unterminated_line(&mut self, line: Vec<u8>) -> Result<(), Error> {
         let text = String::from_utf8_lossy(&line);
         match self.dialect.or_else(|| self.format_sniffer.feed_line(&text)) {
             Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&text).is_ok() => {
@@ -116,13 +116,13 @@ impl<'a> HistoryReader<'a> {
         match parse_jsonl_line(line, self.options) {
             Ok(None) => return Ok(()),
             Ok(Some(recorded::Line::History(history))) => {
-                self.emit(HistoryCheckEvent::JsonlVerdict(
+                self.emit(HistoryCheckOutcome::JsonlVerdict(
                     &history,
                     &history.judge(self.options.budget),
                 ));
             }
             Ok(Some(recorded::Line::Judged(id, report))) => {
-                self.emit(HistoryCheckEvent::RecordedVerdict(&id, &report))
+                self.emit(HistoryCheckOutcome::GeneralVerdict(&id, &report))
             }
             // The file is pretty-printed JSON, so every following line would be invalid too.
             Err(_) if !self.saw_jsonl_line && line.as_deref().is_some_and(starts_pretty_json) => {
@@ -133,7 +133,7 @@ impl<'a> HistoryReader<'a> {
             }
             Err(why) => {
                 let message = with_position(&why);
-                self.emit(HistoryCheckEvent::BadLine(&message));
+                self.emit(HistoryCheckOutcome::BadLine(&message));
             }
         }
         self.saw_jsonl_line = true;
@@ -149,11 +149,11 @@ impl<'a> HistoryReader<'a> {
     /// history is checked only if it has grown by half since the last check.
     pub(super) fn check_so_far(&mut self, force: bool) -> Result<bool, Error> {
         if let Some(recording) =
-            self.parsed_history.as_mut().filter(|so_far| force || so_far.is_watch_due())
+            self.parsed_history.as_mut().filter(|so_far| force || so_far.is_incremental_check_due())
         {
             let report = recording.watch(self.options);
             if let Some(report) = report.map_err(|why| self.file_error(&why))? {
-                self.emit(HistoryCheckEvent::RecordedVerdict(
+                self.emit(HistoryCheckOutcome::GeneralVerdict(
                     &Value::from(self.file_name.as_str()),
                     &report,
                 ));
@@ -174,17 +174,17 @@ impl<'a> HistoryReader<'a> {
                 "no history found; expected one history per line (see `judge --help` for the \
                  formats)",
             )),
-            Some(recording) if require_complete && !recording.is_input_complete() => Err(self
+            Some(recording) if require_complete && !recording.has_no_open_form() => Err(self
                 .file_error(
                     "the file ends inside a map or list; use `--watch --idle 1` to check the \
                  incomplete history",
                 )),
-            Some(recording) if recording.events() == 0 => {
+            Some(recording) if recording.event_count() == 0 => {
                 Err(self.file_error("no history found: no client invokes an operation"))
             }
             Some(recording) => {
                 let report = recording.judge(self.options).map_err(|why| self.file_error(&why))?;
-                self.emit(HistoryCheckEvent::RecordedVerdict(
+                self.emit(HistoryCheckOutcome::GeneralVerdict(
                     &Value::from(self.file_name.as_str()),
                     &report,
                 ));
@@ -193,7 +193,7 @@ impl<'a> HistoryReader<'a> {
         }
     }
 
-    fn emit(&mut self, event: HistoryCheckEvent<'_>) {
+    fn emit(&mut self, event: HistoryCheckOutcome<'_>) {
         self.tally.add(event);
         (self.on_event)(event);
     }
@@ -215,7 +215,7 @@ fn decode_line(line: &RawLine) -> Result<&str, String> {
 fn parse_jsonl_line(line: &RawLine, options: &Options) -> Result<Option<recorded::Line>, String> {
     match decode_line(line)?.trim() {
         "" => Ok(None),
-        text => recorded::line(text, options).map(Some),
+        text => recorded::parse_line(text, options).map(Some),
     }
 }
 

@@ -58,9 +58,9 @@ fn open_history_file(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn 
     let is_gzip = head == [0x1f, 0x8b];
     let bytes = BufReader::new(Cursor::new(head).chain(bytes));
     if is_gzip {
-        text::utf8_reader(BufReader::new(MultiGzDecoder::new(bytes)))
+        text::transcode_to_utf8(BufReader::new(MultiGzDecoder::new(bytes)))
     } else {
-        text::utf8_reader(bytes)
+        text::transcode_to_utf8(bytes)
     }
 }
 

@@ -7,12 +7,12 @@ use serde_json::Value;
 
 /// A verdict or error produced while reading a history file.
 #[derive(Clone, Copy, Debug)]
-pub enum HistoryCheckEvent<'a> {
+pub enum HistoryCheckOutcome<'a> {
     /// The verdict on a JSONL line of a register, key-value, log or kafka model.
     JsonlVerdict(&'a History, &'a Judgement),
     /// The verdict on any other history, with its id: the file name, or the JSON value given in its
     /// line.
-    RecordedVerdict(&'a Value, &'a Report),
+    GeneralVerdict(&'a Value, &'a Report),
     /// A JSONL line that could not be read: its position and the reason. The other lines are still
     /// checked.
     BadLine(&'a str),
@@ -21,7 +21,7 @@ pub enum HistoryCheckEvent<'a> {
 /// The number of histories, by verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct HistoryTally {
+pub struct HistoryVerdictTally {
     /// The number of histories checked.
     pub checked: usize,
     /// Histories that satisfy a property weaker than linearizability, and were checked only for
@@ -35,15 +35,15 @@ pub struct HistoryTally {
     pub bad_lines: usize,
 }
 
-impl HistoryTally {
-    pub(super) fn add(&mut self, event: HistoryCheckEvent<'_>) {
+impl HistoryVerdictTally {
+    pub(super) fn add(&mut self, event: HistoryCheckOutcome<'_>) {
         match event {
-            HistoryCheckEvent::JsonlVerdict(_, judgement) => self.count_ruling(judgement.verdict),
-            HistoryCheckEvent::RecordedVerdict(_, report) => {
+            HistoryCheckOutcome::JsonlVerdict(_, judgement) => self.count_ruling(judgement.verdict),
+            HistoryCheckOutcome::GeneralVerdict(_, report) => {
                 self.count_ruling(report.ruling);
                 self.weakly_valid += usize::from(report.verdict != report.ruling.as_str());
             }
-            HistoryCheckEvent::BadLine(_) => self.bad_lines += 1,
+            HistoryCheckOutcome::BadLine(_) => self.bad_lines += 1,
         }
     }
 
@@ -71,8 +71,13 @@ mod tests {
     #[test]
     fn lowest_nonzero_exit_code_wins() {
         let code = |violated, inconclusive, bad_lines| {
-            HistoryTally { violated, inconclusive, bad_lines, ..HistoryTally::default() }
-                .exit_code()
+            HistoryVerdictTally {
+                violated,
+                inconclusive,
+                bad_lines,
+                ..HistoryVerdictTally::default()
+            }
+            .exit_code()
         };
         assert_eq!([code(0, 0, 0), code(0, 0, 2), code(0, 1, 2), code(1, 1, 2)], [0, 65, 6, 1]);
     }

@@ -37,7 +37,7 @@ pub(super) fn check_while_reading(
         match lines.recv_timeout(CHECK_INTERVAL_MIN) {
             Ok(line) => match line? {
                 Some(partial) if partial.last() != Some(&b'\n') => {
-                    reader.push_partial_line(partial)?
+                    reader.push_unterminated_line(partial)?
                 }
                 line => reader.push_line(line)?,
             },

@@ -5,7 +5,7 @@
 //! Incidents are run like any other scenario.
 
 use seed::doc::{SettingsReader, TomlDoc};
-use seed::scenario::Incident;
+use seed::scenario::PublishedIncident;
 
 use super::{INCIDENTS_DIR, Library, LoadError};
 
@@ -15,7 +15,7 @@ pub struct IncidentEntry {
     /// The name of the scenario that reproduces the failure.
     pub name: String,
     /// The facts from the published incident report.
-    pub report: Incident,
+    pub report: PublishedIncident,
     /// The symptoms that a simulated run must show.
     pub symptoms: Vec<String>,
     /// The name of the scenario with the fix.
@@ -30,7 +30,7 @@ impl Library {
             let (file, text) = self.read_named(INCIDENTS_DIR, &self.registry.scenarios, &name)?;
             let doc = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
             let mut reader = SettingsReader::new(&doc);
-            let Some(report) = Incident::read(&mut reader) else { continue };
+            let Some(report) = PublishedIncident::read(&mut reader) else { continue };
             let symptoms = reader.read_list("shows", "symptoms");
             let cure = reader.read_scalar("shows", "cure").unwrap_or_default();
             if symptoms.is_empty() || cure.is_empty() {

@@ -101,7 +101,7 @@ mod tests {
         [[fault]]\nkind = 'pause'\nlasts = '2s'\n[shows]\nsymptoms = ['acks >= 1']\n";
 
     /// Returns the keys and values of `text` merged over `BASE_SCENARIO_TOML`.
-    fn merged_values(text: &str) -> Vec<(String, RawValue)> {
+    fn values_merged_over_base(text: &str) -> Vec<(String, RawValue)> {
         let doc = |text: &str| TomlDoc::parse("x.toml", text, "").unwrap();
         let doc = merge_over_base(doc(BASE_SCENARIO_TOML), doc(text));
         doc.keys().map(|key| (key.to_string(), doc.get(key).unwrap().value.clone())).collect()
@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn given_keys_override_and_others_are_inherited() {
-        let all = merged_values("title = 'b'\n[cluster]\nhosts = 3\n[[workload]]\ncount = 1\n");
+        let all =
+            values_merged_over_base("title = 'b'\n[cluster]\nhosts = 3\n[[workload]]\ncount = 1\n");
         let of = |key| find_value(&all, key);
         assert_eq!(of("cluster.hosts").as_deref(), Some("3"));
         assert_eq!(of("cluster.draw.reads").as_deref(), Some("index,lease"));
@@ -128,12 +129,14 @@ mod tests {
 
     #[test]
     fn entry_with_kind_replaces_and_empty_list_removes() {
-        let all = merged_values("[cluster.config]\nreads = 'lease'\n[[fault]]\nkind = 'stop'\n");
+        let all = values_merged_over_base(
+            "[cluster.config]\nreads = 'lease'\n[[fault]]\nkind = 'stop'\n",
+        );
         let of = |key| find_value(&all, key);
         assert_eq!((of("fault.0.kind").as_deref(), of("fault.0.lasts")), (Some("stop"), None));
         assert_eq!(of("fault.1.kind").as_deref(), Some("pause"));
         assert_eq!(of("cluster.draw.reads"), None);
-        let none = merged_values("fault = []\n");
+        let none = values_merged_over_base("fault = []\n");
         assert!(none.iter().all(|(key, _)| !key.starts_with("fault")), "{none:?}");
         assert!(find_value(&none, "workload.0.kind").is_some());
     }

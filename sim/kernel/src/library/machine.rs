@@ -48,7 +48,7 @@ impl Library {
 
     /// Adds the scenario's profile to `doc`, under `profile`. If `doc` already sets
     /// `profile.measured`, that overrides the profile's own value.
-    pub(super) fn add_profile(&self, doc: &mut TomlDoc) -> Result<(), LoadError> {
+    pub(super) fn add_profile_to_doc(&self, doc: &mut TomlDoc) -> Result<(), LoadError> {
         let Some(name) = scalar_value(doc, "profile") else { return Ok(()) };
         if name.starts_with(MEASURED_COSTS_FILE_PREFIX) {
             let text = format!(
@@ -156,7 +156,7 @@ mod tests {
 
     fn load_with_profile(library: &Library, text: &str) -> Result<TomlDoc, String> {
         let mut doc = TomlDoc::parse("s.toml", text, "").unwrap();
-        match library.add_profile(&mut doc) {
+        match library.add_profile_to_doc(&mut doc) {
             Ok(()) => Ok(doc),
             Err(LoadError::Data(problems)) => Err(problems[0].to_string()),
             Err(other) => panic!("{other:?}"),

@@ -8,14 +8,14 @@ use seed::plan::{Plan, When};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::strategy::{FailingCase, Failure, ShrinkCase, ShrinkJudge, shrink};
+use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 use super::trial::CandidateRunner;
 use crate::error::Error;
 use crate::parallel::ShouldStopFn;
 use crate::session::Session;
 
 /// How much later than the original a candidate may fail.
-const FAILURE_DELAY_MAX_NS: u64 = 500_000_000;
+const FAILURE_TIME_SLACK_NS: u64 = 500_000_000;
 
 /// The limits of a search.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,7 @@ pub struct ShrinkResult {
     /// The seed.
     pub seed: u64,
     /// The failure that the seed and every accepted candidate produce.
-    pub failure: Failure,
+    pub failure: FailureIdentity,
     /// The size before shrinking.
     pub original_size: FailingRunSize,
     /// The smallest failing case found.
@@ -105,7 +105,7 @@ impl Shrinker {
         scenario: &Arc<Scenario>,
         options: &Options,
         outcome: &Outcome,
-        failure: Failure,
+        failure: FailureIdentity,
     ) -> Result<Shrinker, Error> {
         let seed = options.seed;
         let mut runner = CandidateRunner {
@@ -116,7 +116,7 @@ impl Shrinker {
             original_verdict: outcome.verdict,
             deadline_ns: None,
         };
-        let smallest_case = runner.try_case(&exact_replay_case(options, outcome)).ok_or_else(|| {
+        let smallest_case = runner.reproduce_failure(&exact_replay_case(options, outcome)).ok_or_else(|| {
             let text = format!(
                 "cannot shrink seed {seed}: replaying its faults does not reproduce the failure; \
                  check its determinism with `verify`"
@@ -126,7 +126,7 @@ impl Shrinker {
         // Safety violations and panics occur at a specific instant, which a smaller plan barely
         // moves.
         let is_instant = matches!(failure.class, FailureClass::Safety | FailureClass::Panic);
-        runner.deadline_ns = is_instant.then_some(smallest_case.virtual_ns + FAILURE_DELAY_MAX_NS);
+        runner.deadline_ns = is_instant.then_some(smallest_case.virtual_ns + FAILURE_TIME_SLACK_NS);
         let initial_result = ShrinkResult {
             scenario: scenario.clone(),
             seed,
@@ -155,7 +155,7 @@ impl Shrinker {
     ) -> ShrinkResult {
         let Shrinker { runner, initial_result: result } = self;
         let start = result.smallest_case.clone();
-        let mut search = BudgetedJudge {
+        let mut search = BudgetedShrinkJudge {
             runner,
             budget,
             should_stop: stop,
@@ -169,7 +169,7 @@ impl Shrinker {
 
 /// Shrinks a failing seed for `time`, and returns the numbers of remaining faults and operations.
 /// Returns `None` if the seed does not fail, or if its faults do not reproduce the failure.
-pub fn shrunk_size(
+pub fn shrink_and_count(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
@@ -178,7 +178,7 @@ pub fn shrunk_size(
     stop: ShouldStopFn<'_>,
 ) -> Option<(usize, usize)> {
     let outcome = seed::run::run(scenario, session.registry, options).ok()?;
-    let failure = Failure::of(&outcome, scenario)?;
+    let failure = FailureIdentity::of(&outcome, scenario)?;
     let shrinker = Shrinker::new(session, scenario, options, &outcome, failure).ok()?;
     Some(shrinker.run(ShrinkBudget::new(time, jobs), stop, &mut |_| ()).smallest_case.size())
 }
@@ -196,7 +196,7 @@ fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
     ShrinkCase { plan, weave: options.weave }
 }
 
-struct BudgetedJudge<'a> {
+struct BudgetedShrinkJudge<'a> {
     runner: CandidateRunner,
     /// The remaining budget.
     budget: ShrinkBudget,
@@ -205,7 +205,7 @@ struct BudgetedJudge<'a> {
     result_so_far: ShrinkResult,
 }
 
-impl ShrinkJudge for BudgetedJudge<'_> {
+impl ShrinkJudge for BudgetedShrinkJudge<'_> {
     fn width(&self) -> usize {
         self.budget.jobs
     }
@@ -223,11 +223,13 @@ impl ShrinkJudge for BudgetedJudge<'_> {
         self.result_so_far.runs += count;
         let trial = &self.runner;
         if let [case] = cases {
-            return Some(vec![trial.try_case(case)]);
+            return Some(vec![trial.reproduce_failure(case)]);
         }
         Some(std::thread::scope(|scope| {
-            let runs: Vec<_> =
-                cases.iter().map(|case| scope.spawn(move || trial.try_case(case))).collect();
+            let runs: Vec<_> = cases
+                .iter()
+                .map(|case| scope.spawn(move || trial.reproduce_failure(case)))
+                .collect();
             runs.into_iter().map(|run| run.join().unwrap_or_default()).collect()
         }))
     }

@@ -23,14 +23,14 @@ use std::collections::BTreeSet;
 
 use seed::Time;
 use seed::outcome::{FailureClass, Outcome};
-use seed::plan::{FiredFault, JitterMode, Mask, Op, Plan, When};
+use seed::plan::{ClientOpId, FiredFault, LatencyJitterMode, Plan, SkippedOps, When};
 use seed::scenario::{Scenario, Symptom};
 
 /// While a plan has more (faults, operations) than this, dropping is retried under other
 /// interleavings before triggers and numbers are simplified.
 const FIRST_PASS_TARGET_SIZE: (usize, usize) = (10, 50);
 /// A plan with at most this many (faults, operations) needs no second pass of dropping.
-const SECOND_PASS_TARGET_SIZE: (usize, usize) = (3, 12);
+const SKIP_SECOND_PASS_SIZE: (usize, usize) = (3, 12);
 /// The number of interleavings to try per candidate in each round of dropping, for the first and
 /// the second pass.
 const INTERLEAVINGS_PER_ROUND: [&[usize]; 2] = [&[1, 4, 16], &[4, 16]];
@@ -39,28 +39,34 @@ const ROBUSTNESS_INTERLEAVINGS: usize = 4;
 
 /// The identity of a failure: the check that failed, and the class.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct FailureIdentity {
     /// The name of the check, or `kernel`.
     pub check: String,
     /// The class of the failure, such as safety or liveness.
     pub class: FailureClass,
 }
 
-impl Failure {
+impl FailureIdentity {
     /// Returns how a run failed, or `None` if it did not. The first violation that the scenario
     /// does not list as a symptom determines the check. If the run has only expected violations,
     /// the first of those counts as a safety failure.
-    pub fn of(outcome: &Outcome, scenario: &Scenario) -> Option<Failure> {
+    pub fn of(outcome: &Outcome, scenario: &Scenario) -> Option<FailureIdentity> {
         let expected = |check: &str| {
             let symptoms = scenario.shows.iter().flat_map(|s| &s.symptoms);
             symptoms.into_iter().any(|(_, s)| *s == Symptom::Violates(check.to_string()))
         };
         let Some(class) = outcome.class else {
             let shown = outcome.violations.iter().find(|v| expected(&v.check))?;
-            return Some(Failure { check: shown.check.clone(), class: FailureClass::Safety });
+            return Some(FailureIdentity {
+                check: shown.check.clone(),
+                class: FailureClass::Safety,
+            });
         };
         let unexpected = outcome.violations.iter().find(|v| !expected(&v.check));
-        Some(Failure { check: unexpected.map_or("kernel".into(), |v| v.check.clone()), class })
+        Some(FailureIdentity {
+            check: unexpected.map_or("kernel".into(), |v| v.check.clone()),
+            class,
+        })
     }
 }
 
@@ -95,7 +101,7 @@ pub struct FailingCase {
     /// The plan and interleaving that failed.
     pub case: ShrinkCase,
     /// The client operations that were issued before the run ended.
-    pub asked: BTreeSet<Op>,
+    pub asked: BTreeSet<ClientOpId>,
     /// An upper bound on the length of the load phase, in nanoseconds.
     pub load: Time,
     /// The run's virtual time, in nanoseconds.
@@ -137,7 +143,7 @@ pub fn shrink(start: FailingCase, judge: &mut dyn ShrinkJudge) -> FailingCase {
     work.run_step("calm weather", ShrinkState::remove_jitter);
     work.run_step("shorter load", ShrinkState::shorten_load);
     for (rounds, goal) in
-        INTERLEAVINGS_PER_ROUND.into_iter().zip([FIRST_PASS_TARGET_SIZE, SECOND_PASS_TARGET_SIZE])
+        INTERLEAVINGS_PER_ROUND.into_iter().zip([FIRST_PASS_TARGET_SIZE, SKIP_SECOND_PASS_SIZE])
     {
         let mut improved = false;
         for interleavings in rounds {
@@ -162,7 +168,7 @@ struct ShrinkState<'a> {
     smallest_case: FailingCase,
     /// Every operation that any best run so far has issued. An operation mask is built over this
     /// set.
-    issued_ops: BTreeSet<Op>,
+    issued_ops: BTreeSet<ClientOpId>,
     judge: &'a mut dyn ShrinkJudge,
     out_of_budget: bool,
     /// The number of interleavings under which each candidate is tried.
@@ -235,7 +241,8 @@ impl ShrinkState<'_> {
 
     fn remove_jitter(&mut self) -> bool {
         let plan = self.best_plan();
-        plan.sky != JitterMode::Calm && self.try_adopt(Plan { sky: JitterMode::Calm, ..plan })
+        plan.sky != LatencyJitterMode::Calm
+            && self.try_adopt(Plan { sky: LatencyJitterMode::Calm, ..plan })
     }
 
     /// Tries to end the load phase after an eighth, a quarter, a half or three quarters of its
@@ -260,25 +267,27 @@ impl ShrinkState<'_> {
 
     /// Drops whole clients first, then single operations.
     fn drop_ops(&mut self) -> bool {
-        // An operation that a `Mask::Keeps` omits is never issued, and all others are in this set.
+        // An operation that a `SkippedOps::Keeps` omits is never issued, and all others are in this set.
         self.issued_ops.extend(self.smallest_case.asked.iter().copied());
         let known = self.issued_ops.clone();
-        let build = |plan: &Plan, groups: &[BTreeSet<Op>]| {
+        let build = |plan: &Plan, groups: &[BTreeSet<ClientOpId>]| {
             let kept = groups.iter().flatten().copied().collect();
-            Plan { mask: Mask::keeping(&kept, &known), ..plan.clone() }
+            Plan { mask: SkippedOps::keeping(&kept, &known), ..plan.clone() }
         };
         // Operations that the run no longer issues can be dropped without testing.
-        let was_issued = |op: &BTreeSet<Op>, seen: &FailingCase| !op.is_disjoint(&seen.asked);
+        let was_issued =
+            |op: &BTreeSet<ClientOpId>, seen: &FailingCase| !op.is_disjoint(&seen.asked);
         let kept = &self.smallest_case.asked;
         let clients: BTreeSet<u64> = kept.iter().map(|op| op.0).collect();
         let ops_of = |client: u64| kept.iter().filter(|op| op.0 == client).copied().collect();
-        let groups: Vec<BTreeSet<Op>> = clients.into_iter().map(ops_of).collect();
+        let groups: Vec<BTreeSet<ClientOpId>> = clients.into_iter().map(ops_of).collect();
         if groups.is_empty() {
             return false;
         }
         let improved = self.delta_debug(groups, &build, &was_issued);
         let kept = &self.smallest_case.asked;
-        let singles: Vec<BTreeSet<Op>> = kept.iter().map(|op| BTreeSet::from([*op])).collect();
+        let singles: Vec<BTreeSet<ClientOpId>> =
+            kept.iter().map(|op| BTreeSet::from([*op])).collect();
         self.delta_debug(singles, &build, &was_issued) || improved
     }
 

@@ -11,7 +11,7 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::strategy::{FailingCase, Failure, ShrinkCase, infer_event_trigger};
+use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, infer_event_trigger};
 
 /// The settings for running candidates, and the failure that they must reproduce.
 pub(super) struct CandidateRunner {
@@ -19,7 +19,7 @@ pub(super) struct CandidateRunner {
     pub registry: &'static Registry,
     /// The seed, injected bugs and muted checks of every run.
     pub base_options: Options,
-    pub expected_failure: Failure,
+    pub expected_failure: FailureIdentity,
     /// The original's verdict. A candidate may also be [`Verdict::Shown`].
     pub original_verdict: Verdict,
     /// The virtual time at which a candidate run is abandoned.
@@ -39,11 +39,12 @@ impl CandidateRunner {
     }
 
     /// Runs the case; `None` unless it fails in the same way.
-    pub fn try_case(&self, case: &ShrinkCase) -> Option<FailingCase> {
+    pub fn reproduce_failure(&self, case: &ShrinkCase) -> Option<FailingCase> {
         let outcome = self.run(case, Trace::Ops)?;
         let same_verdict = [self.original_verdict, Verdict::Shown].contains(&outcome.verdict);
         if !same_verdict
-            || Failure::of(&outcome, &self.scenario).as_ref() != Some(&self.expected_failure)
+            || FailureIdentity::of(&outcome, &self.scenario).as_ref()
+                != Some(&self.expected_failure)
         {
             return None;
         }

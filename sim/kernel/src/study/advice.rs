@@ -165,7 +165,7 @@ impl StudyTable {
         let dominates = |a: usize, b: usize| {
             let (Some(x), Some(y)) = (&means[a], &means[b]) else { return false };
             let no_worse = x.iter().zip(y).all(|(x, y)| x <= y);
-            feasible[a] && self.in_same_group(a, b, by) && no_worse && x != y
+            feasible[a] && self.cells_share_params(a, b, by) && no_worse && x != y
         };
         let on_front = |b: usize| {
             let is_candidate = !study.minimise.is_empty() && feasible[b] && means[b].is_some();
@@ -180,7 +180,7 @@ impl StudyTable {
         self.pareto_front(study)
     }
 
-    fn in_same_group(&self, a: usize, b: usize, by: &[usize]) -> bool {
+    fn cells_share_params(&self, a: usize, b: usize, by: &[usize]) -> bool {
         by.iter().all(|p| self.cells[a].params[*p] == self.cells[b].params[*p])
     }
 
@@ -189,7 +189,7 @@ impl StudyTable {
         let Some(recommend) = &study.recommend else { return Vec::new() };
         let mut out = Vec::new();
         for first in 0..self.cells.len() {
-            let in_group = |i: &usize| self.in_same_group(first, *i, &recommend.by);
+            let in_group = |i: &usize| self.cells_share_params(first, *i, &recommend.by);
             if (0..first).any(|i| in_group(&i)) {
                 continue;
             }
@@ -197,12 +197,12 @@ impl StudyTable {
             let name =
                 |p: &usize| (study.params[*p].name.clone(), self.cells[first].params[*p].clone());
             let names = recommend.by.iter().map(name).collect();
-            out.push(self.advise_group(study, recommend, names, &group));
+            out.push(self.advise_on_cell_group(study, recommend, names, &group));
         }
         out
     }
 
-    fn advise_group(
+    fn advise_on_cell_group(
         &self,
         study: &Study,
         recommend: &RecommendationRule,

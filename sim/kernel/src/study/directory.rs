@@ -21,8 +21,8 @@ use crate::error::Error;
 use crate::hash::executable_hash;
 use crate::json;
 use crate::result_store::{
-    OnEnvelopeMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
-    parse_checksummed_lines, parse_envelope, read_if_exists,
+    OnResultsMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
+    parse_checksummed_lines, parse_sweep_envelope, read_if_exists,
 };
 
 /// The format that is written, and the latest that is read.
@@ -31,7 +31,7 @@ const SCHEMA_VERSION: u64 = 1;
 /// The contents of `envelope.json`.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StudyEnvelope {
+struct StudyEnvelopeJson {
     schema: u64,
     /// The version of Wavetank.
     tool: String,
@@ -61,20 +61,21 @@ type RowsByCellAndSeed = BTreeMap<(String, u64), StudyRunRow>;
 impl StudyStore {
     /// Opens or creates a directory. `foreign` decides whether results from a different build are
     /// dropped or cause an error.
-    pub fn open(dir: &Path, foreign: OnEnvelopeMismatch) -> Result<OpenedStudyStore, Error> {
+    pub fn open(dir: &Path, foreign: OnResultsMismatch) -> Result<OpenedStudyStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock_directory(dir)?;
         let program = executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
-        let envelope = StudyEnvelope {
+        let envelope = StudyEnvelopeJson {
             schema: SCHEMA_VERSION,
             tool: env!("CARGO_PKG_VERSION").to_string(),
             program,
         };
         let stored = read_if_exists(&dir.join("envelope.json"))?;
-        let is_same_build =
-            stored.as_ref().is_none_or(|bytes| parse_envelope::<StudyEnvelope>(bytes) == envelope);
+        let is_same_build = stored
+            .as_ref()
+            .is_none_or(|bytes| parse_sweep_envelope::<StudyEnvelopeJson>(bytes) == envelope);
         let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
-        if !is_same_build && foreign != OnEnvelopeMismatch::Replace && !bytes.is_empty() {
+        if !is_same_build && foreign != OnResultsMismatch::DiscardResults && !bytes.is_empty() {
             check_schema_version(dir, &stored.unwrap_or_default(), SCHEMA_VERSION)?;
             let dir = dir.display();
             return Err(Error::invalid_data(format!(
@@ -104,13 +105,13 @@ impl StudyStore {
     }
 
     /// Returns the stored result of a seed in the cell with this input hash.
-    pub fn row(&self, cell: &str, seed: u64) -> Option<&StudyRunRow> {
+    pub fn stored_result(&self, cell: &str, seed: u64) -> Option<&StudyRunRow> {
         self.rows.get(&(cell.to_string(), seed))
     }
 
     /// Stores the result of a run.
     pub fn append(&mut self, row: StudyRunRow) -> Result<(), Error> {
-        self.results_file.append(&json::to_string(&row))?;
+        self.results_file.append(&json::to_json_string(&row))?;
         self.rows.insert((row.cell.clone(), row.seed), row);
         Ok(())
     }
@@ -128,7 +129,7 @@ fn parse_rows(bytes: &[u8]) -> (RowsByCellAndSeed, usize) {
 }
 
 fn format_checksummed_rows(rows: &RowsByCellAndSeed) -> String {
-    rows.values().map(|row| add_checksum(&json::to_string(row))).collect()
+    rows.values().map(|row| add_checksum(&json::to_json_string(row))).collect()
 }
 
 #[cfg(test)]
@@ -156,9 +157,9 @@ mod tests {
     fn store_keeps_runs_in_order_across_reopening() {
         let dir = std::env::temp_dir().join(format!("wavetank-store-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
-        let mut store = StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).unwrap().store;
+        let mut store = StudyStore::open(&dir, OnResultsMismatch::Refuse).unwrap().store;
         assert_eq!(
-            StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).err().unwrap().exit_code,
+            StudyStore::open(&dir, OnResultsMismatch::Refuse).err().unwrap().exit_code,
             exit::IO,
             "the directory is locked"
         );
@@ -171,24 +172,27 @@ mod tests {
         let truncated = [&bytes[..], b"{\"half\""].concat();
         std::fs::write(dir.join("results.jsonl"), truncated).unwrap();
         let OpenedStudyStore { mut store, corrupt_lines, other_build_runs } =
-            StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).unwrap();
+            StudyStore::open(&dir, OnResultsMismatch::Refuse).unwrap();
         assert_eq!((corrupt_lines, other_build_runs), (1, 0));
-        assert_eq!(store.row("c0ffee", 3), Some(&failed_run_row(3, &[Some((9, 0)), None])));
+        assert_eq!(
+            store.stored_result("c0ffee", 3),
+            Some(&failed_run_row(3, &[Some((9, 0)), None]))
+        );
         store.rewrite_sorted().unwrap();
         assert_eq!(std::fs::read(dir.join("results.jsonl")).unwrap(), bytes);
         drop(store);
         std::fs::write(dir.join("envelope.json"), "{}").unwrap();
         assert_eq!(
-            StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).err().unwrap().exit_code,
+            StudyStore::open(&dir, OnResultsMismatch::Refuse).err().unwrap().exit_code,
             exit::DATA
         );
         let newer_envelope = json!({"schema": SCHEMA_VERSION + 1, "tool": "9.1.0"}).to_string();
         std::fs::write(dir.join("envelope.json"), newer_envelope).unwrap();
-        let refused = StudyStore::open(&dir, OnEnvelopeMismatch::Refuse).err().unwrap();
+        let refused = StudyStore::open(&dir, OnResultsMismatch::Refuse).err().unwrap();
         assert!(refused.message.contains("in format 2, written by version 9.1.0,"), "{refused:?}");
-        let opened = StudyStore::open(&dir, OnEnvelopeMismatch::Replace).unwrap();
+        let opened = StudyStore::open(&dir, OnResultsMismatch::DiscardResults).unwrap();
         assert_eq!(opened.other_build_runs, 2);
-        assert!(opened.store.row("c0ffee", 3).is_none());
+        assert!(opened.store.stored_result("c0ffee", 3).is_none());
         std::fs::remove_dir_all(&dir).unwrap();
     }
 
@@ -199,7 +203,7 @@ mod tests {
             values in prop::collection::vec(prop::option::of((any::<u64>(), 0usize..5)), 0..5),
         ) {
             let row = failed_run_row(seed, &values);
-            prop_assert_eq!(StudyRunRow::parse(&json::to_string(&row)), Some(row));
+            prop_assert_eq!(StudyRunRow::parse(&json::to_json_string(&row)), Some(row));
         }
 
         #[test]

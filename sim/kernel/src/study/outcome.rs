@@ -16,7 +16,7 @@ pub struct StudyResult {
     /// The study and its cells.
     pub loaded_study: LoadedStudy,
     /// The seeds of every cell.
-    pub seeds: Range<u64>,
+    pub seed_range: Range<u64>,
     /// The measurements of every seed in every cell.
     pub table: StudyTable,
     /// The number of runs in each cell that did not pass.
@@ -48,7 +48,7 @@ impl StudyResult {
     pub(super) fn new(
         loaded_study: LoadedStudy,
         keys: &[String],
-        seeds: Range<u64>,
+        seed_range: Range<u64>,
         store: &StudyStore,
         cli_name: &'static str,
     ) -> StudyResult {
@@ -59,8 +59,8 @@ impl StudyResult {
         let mut failures_by_kind: Vec<FailedRunGroup> = Vec::new();
         for (first_cell, (key, params)) in keys.iter().zip(&loaded_study.cell_params).enumerate() {
             let mut values = vec![Vec::new(); columns.len()];
-            for first_seed in seeds.clone() {
-                let row = store.row(key, first_seed);
+            for first_seed in seed_range.clone() {
+                let row = store.stored_result(key, first_seed);
                 if let Some(kind) = row.and_then(StudyRunRow::failure_name) {
                     failed_runs_per_cell[first_cell] += 1;
                     match failures_by_kind.iter_mut().find(|f| f.kind == kind) {
@@ -87,7 +87,7 @@ impl StudyResult {
         }
         StudyResult {
             loaded_study,
-            seeds,
+            seed_range,
             table,
             failed_runs_per_cell,
             failures_by_kind,

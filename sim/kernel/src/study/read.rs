@@ -13,7 +13,7 @@ use host::unit::{parse_duration, parse_size};
 use super::column::Column;
 use super::definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
 use super::design::{CELLS_MAX, Param, StudyDesign};
-use crate::library::{Library, LoadError, resolve_sibling_file};
+use crate::library::{Library, LoadError, prefer_sibling_file};
 use seed::check::MetricUnit;
 use seed::doc::{Problem, SettingsReader, TomlDoc};
 use seed::registry::Registry;
@@ -66,7 +66,7 @@ impl Library {
         let (name, file, text) = self.read_study_file(name_or_path)?;
         let doc = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
         let mut study = Study::read(&name, &doc, self.registry).map_err(LoadError::Data)?;
-        resolve_sibling_file(name_or_path, &mut study.scenario);
+        prefer_sibling_file(name_or_path, &mut study.scenario);
         Ok(study)
     }
 }
@@ -89,14 +89,14 @@ impl Study {
         let sets = read_overrides(r);
         let params = read_params(r);
         let design = read_design(r, &params);
-        let columns = read_columns(r, registry);
+        let columns = read_column_definitions(r, registry);
         let constraints = read_constraints(r, &columns);
         let minimise = r.read_list("pareto", "minimise");
         let minimise =
             minimise.iter().filter_map(|n| find_column(r, "pareto.minimise", n, &columns));
         let minimise = minimise.collect();
         let recommend = read_recommendation_rule(r, &params, &columns, &design);
-        let turns = read_turns_table(r, &columns);
+        let turns = read_turns_constraint(r, &columns);
         let map = read_heat_map_spec(r, &params, &columns);
         r.finish();
         if !reader.problems.is_empty() {
@@ -262,7 +262,7 @@ fn read_design(r: &mut SettingsReader<'_>, params: &[Param]) -> StudyDesign {
     design
 }
 
-fn read_columns(r: &mut SettingsReader<'_>, registry: &Registry) -> Vec<Column> {
+fn read_column_definitions(r: &mut SettingsReader<'_>, registry: &Registry) -> Vec<Column> {
     let mut positions: Vec<(usize, usize, String)> = Vec::new();
     for name in r.doc.children("measures") {
         let place = r.doc.get(&format!("measures.{name}")).map(|item| item.place.clone());
@@ -304,7 +304,7 @@ fn read_constraints(r: &mut SettingsReader<'_>, columns: &[Column]) -> Vec<Const
     sections.filter_map(|section| read_constraint(r, &section, columns)).collect()
 }
 
-fn read_turns_table(r: &mut SettingsReader<'_>, columns: &[Column]) -> Option<Constraint> {
+fn read_turns_constraint(r: &mut SettingsReader<'_>, columns: &[Column]) -> Option<Constraint> {
     if r.doc.has_table("turns") { read_constraint(r, "turns", columns) } else { None }
 }
 

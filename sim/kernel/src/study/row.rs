@@ -119,6 +119,6 @@ mod tests {
         let row = StudyRunRow::parse(line).unwrap();
         assert_eq!((row.verdict, row.class), (Verdict::Pass, None));
         assert_eq!(row.data, [Some((9, MetricUnit::Time)), None]);
-        assert_eq!(json::to_string(&row), line);
+        assert_eq!(json::to_json_string(&row), line);
     }
 }

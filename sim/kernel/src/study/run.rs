@@ -12,14 +12,14 @@ use super::cells::LoadedStudy;
 use super::config::StudyConfig;
 use super::directory::{OpenedStudyStore, StudyStore};
 use super::outcome::StudyResult;
-use super::tasks::{StudyTask, StudyTaskQueue};
+use super::tasks::{CellSeedRange, CellSeedRangeQueue};
 use super::worker;
 use crate::error::Error;
 use crate::parallel::ShouldStopFn;
-use crate::result_store::OnEnvelopeMismatch;
+use crate::result_store::OnResultsMismatch;
 use crate::session::Session;
 use crate::worker::{WorkerLaunchConfig, WorkerMessage, WorkerPool};
-use host::human::{format_count, format_thousands};
+use host::human::{count_with_noun, format_thousands};
 
 /// The maximum number of seeds in a task.
 const SEEDS_PER_TASK_MAX: u64 = 50;
@@ -42,7 +42,7 @@ pub struct StudyProgress {
 ///
 /// Its workers are copies of this executable, whose `main` must call
 /// [`serve_if_worker`](crate::serve_if_worker).
-pub struct StudyRunner<'a> {
+pub struct ValidatedStudy<'a> {
     session: &'a Session,
     config: StudyConfig,
     loaded_study: LoadedStudy,
@@ -52,15 +52,15 @@ pub struct StudyRunner<'a> {
     results_dir: PathBuf,
 }
 
-impl<'a> StudyRunner<'a> {
+impl<'a> ValidatedStudy<'a> {
     /// Loads the study and the scenario of every cell.
-    pub fn new(session: &'a Session, config: StudyConfig) -> Result<StudyRunner<'a>, Error> {
+    pub fn new(session: &'a Session, config: StudyConfig) -> Result<ValidatedStudy<'a>, Error> {
         let loaded_study = LoadedStudy::new(session, &config.spec)?;
         let cell_hashes = loaded_study.cell_hashes(session)?;
         let seeds = config.seeds.clone().unwrap_or(loaded_study.study.seeds.clone());
         let default = || session.state_dir("studies").join(&loaded_study.study.name);
         let results_dir = config.results_dir.clone().unwrap_or_else(default);
-        Ok(StudyRunner { session, config, loaded_study, cell_hashes, seeds, results_dir })
+        Ok(ValidatedStudy { session, config, loaded_study, cell_hashes, seeds, results_dir })
     }
 
     /// The study's name.
@@ -111,9 +111,9 @@ impl<'a> StudyRunner<'a> {
         self.note_unless_quiet(&format!(
             "{}: {} x {}; {} in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
             self.name(),
-            format_count(cells, "cells"),
-            format_count(seeds, "seeds"),
-            format_count(missing, "runs"),
+            count_with_noun(cells, "cells"),
+            count_with_noun(seeds, "seeds"),
+            count_with_noun(missing, "runs"),
             rate / seeds as f64
         ));
         let program = self.session.registry.launch_command();
@@ -136,16 +136,16 @@ impl<'a> StudyRunner<'a> {
             || config.discard_other_build
             || config.discard_stored_results;
         let foreign =
-            if replace { OnEnvelopeMismatch::Replace } else { OnEnvelopeMismatch::Refuse };
+            if replace { OnResultsMismatch::DiscardResults } else { OnResultsMismatch::Refuse };
         let OpenedStudyStore { mut store, corrupt_lines, other_build_runs } =
             StudyStore::open(&self.results_dir, foreign)?;
         let path = store.results_file.path.display();
         if other_build_runs > 0 {
-            let runs = format_count(other_build_runs, "stored runs");
+            let runs = count_with_noun(other_build_runs, "stored runs");
             self.note_unless_quiet(&format!("{path}: discarded {runs} from a different build\n"));
         }
         if corrupt_lines > 0 {
-            let lines = format_count(corrupt_lines, "corrupt lines");
+            let lines = count_with_noun(corrupt_lines, "corrupt lines");
             self.session.emit_diagnostic(&format!(
                 "{path}: dropped {lines}; the affected seeds will run again\n"
             ));
@@ -169,17 +169,17 @@ impl<'a> StudyRunner<'a> {
         (0..self.cell_hashes.len()).filter(|i| seen.insert(&self.cell_hashes[*i])).collect()
     }
 
-    fn pending_tasks(&self, store: &StudyStore) -> VecDeque<StudyTask> {
+    fn pending_tasks(&self, store: &StudyStore) -> VecDeque<CellSeedRange> {
         let seeds = self.seed_count();
         let cells = self.distinct_cells();
         let even_chunk =
             seeds * cells.len() as u64 / (self.config.jobs.max(1) as u64 * MIN_TASKS_PER_WORKER);
         let chunk = even_chunk.clamp(1, SEEDS_PER_TASK_MAX);
-        let mut tasks: VecDeque<StudyTask> = VecDeque::new();
+        let mut tasks: VecDeque<CellSeedRange> = VecDeque::new();
         for cell_index in cells {
             let key = &self.cell_hashes[cell_index];
-            for seed in self.seeds.clone().filter(|s| store.row(key, *s).is_none()) {
-                let fits = |t: &&mut StudyTask| {
+            for seed in self.seeds.clone().filter(|s| store.stored_result(key, *s).is_none()) {
+                let fits = |t: &&mut CellSeedRange| {
                     t.cell_index == cell_index
                         && t.seeds.end == seed
                         && seed - t.seeds.start < chunk
@@ -189,7 +189,7 @@ impl<'a> StudyRunner<'a> {
                     None => {
                         let cell_hash = key.clone();
                         let seeds = seed..seed + 1;
-                        tasks.push_back(StudyTask { cell_index, cell_hash, seeds });
+                        tasks.push_back(CellSeedRange { cell_index, cell_hash, seeds });
                     }
                 }
             }
@@ -201,7 +201,7 @@ impl<'a> StudyRunner<'a> {
     fn run_tasks(
         &self,
         store: &mut StudyStore,
-        tasks: VecDeque<StudyTask>,
+        tasks: VecDeque<CellSeedRange>,
         total_count: u64,
         stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(StudyProgress),
@@ -220,7 +220,7 @@ impl<'a> StudyRunner<'a> {
         let mut first_error = None;
         progress(counts);
         WorkerPool { launch_config, jobs: config.jobs, should_stop }.run(
-            &StudyTaskQueue(Mutex::new(tasks)),
+            &CellSeedRangeQueue(Mutex::new(tasks)),
             &mut |message| {
                 let error = match message {
                     WorkerMessage::Result(row) => {

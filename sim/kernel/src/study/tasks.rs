@@ -17,7 +17,7 @@ use crate::worker::{SeedResponse, TaskSource, WorkerMessage, WorkerProcess};
 
 /// A range of seeds to run in one cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StudyTask {
+pub struct CellSeedRange {
     /// The index of the cell.
     pub cell_index: usize,
     /// The hash of the cell's inputs.
@@ -27,22 +27,22 @@ pub struct StudyTask {
 }
 
 /// The pending tasks.
-pub struct StudyTaskQueue(pub Mutex<VecDeque<StudyTask>>);
+pub struct CellSeedRangeQueue(pub Mutex<VecDeque<CellSeedRange>>);
 
-impl TaskSource for StudyTaskQueue {
-    type Task = StudyTask;
+impl TaskSource for CellSeedRangeQueue {
+    type Task = CellSeedRange;
     type Result = StudyRunRow;
     const SEEDS_PER_WORKER_MAX: u32 = 2_000;
 
-    fn next(&self, _: &mut Option<WorkerProcess>) -> Option<StudyTask> {
+    fn next(&self, _: &mut Option<WorkerProcess>) -> Option<CellSeedRange> {
         lock_ignoring_poison(&self.0).pop_front()
     }
 
-    fn seeds(&self, task: &StudyTask) -> Range<u64> {
+    fn seeds(&self, task: &CellSeedRange) -> Range<u64> {
         task.seeds.clone()
     }
 
-    fn request_line(&self, task: &StudyTask, seeds: &Range<u64>) -> String {
+    fn worker_request_line(&self, task: &CellSeedRange, seeds: &Range<u64>) -> String {
         StudyWorkerRequest {
             cell_index: task.cell_index,
             start_seed: seeds.start,
@@ -51,18 +51,18 @@ impl TaskSource for StudyTaskQueue {
         .to_line()
     }
 
-    fn seed_label(&self, task: &StudyTask, seed: u64) -> String {
+    fn seed_label(&self, task: &CellSeedRange, seed: u64) -> String {
         format!("seed {seed} of cell {}", task.cell_index)
     }
 
     fn handle_response(
         &self,
-        task: &StudyTask,
-        SeedResponse { seed, line_or_failure, .. }: SeedResponse<'_>,
+        task: &CellSeedRange,
+        SeedResponse { seed, response_or_failure, .. }: SeedResponse<'_>,
         messages: &Sender<WorkerMessage<StudyRunRow>>,
     ) -> Result<(), Error> {
         let name = self.seed_label(task, seed);
-        let row = match line_or_failure {
+        let row = match response_or_failure {
             Ok(text) => StudyRunRow::parse(&text)
                 .filter(|row| row.cell == task.cell_hash)
                 .ok_or_else(|| invalid_response_error(&text, &name))?,
@@ -80,7 +80,7 @@ impl TaskSource for StudyTaskQueue {
 /// invalid, or it has changed since the study read it.
 fn invalid_response_error(text: &str, name: &str) -> Error {
     match serde_json::from_str(text) {
-        Ok(SeedNotRunResponse { unrun, .. }) => Error::run_failed(name, unrun),
+        Ok(SeedNotRunResponse { unrun, .. }) => Error::no_outcome(name, unrun),
         Err(_) => Error::invalid_data(
             "the study or its scenario changed while the study was running; run it again",
         ),

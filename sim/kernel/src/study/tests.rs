@@ -154,7 +154,7 @@ fn turns_reports_which_parameters_decide_a_bound() {
     let bound = study.turns.as_ref().unwrap();
     let analyse = |needless: [f64; 4]| {
         let table = table_from_samples(&study, [[1.0; 6]; 4], needless.map(|n| [n; 6]));
-        (table.describe_where_bound_holds(&study, bound), table.stepwise_param_effects(&study, 1))
+        (table.describe_where_bound_holds(&study, bound), table.cumulative_param_effects(&study, 1))
     };
     let (text, steps) = analyse([9.0, 0.0, 8.0, 0.0]);
     let decided = "Bound needless == 0: with wait 150-300 ms it is met in 0 of 2 cells; with wait 1-3 s it \

@@ -109,7 +109,7 @@ impl StudyTable {
     /// Returns the effect on `column` of changing each parameter of a grid, one after another, from
     /// its first value to its last. Returns nothing for a list of cells, which may lack the
     /// intermediate combinations.
-    pub fn stepwise_param_effects(&self, study: &Study, column: usize) -> Vec<ParamEffect> {
+    pub fn cumulative_param_effects(&self, study: &Study, column: usize) -> Vec<ParamEffect> {
         if study.design != StudyDesign::Grid {
             return Vec::new();
         }
@@ -131,10 +131,10 @@ impl StudyTable {
         steps
     }
 
-    /// The released name of [`Self::stepwise_param_effects`].
+    /// The released name of [`Self::cumulative_param_effects`].
     #[doc(hidden)]
     pub fn ladder(&self, study: &Study, column: usize) -> Vec<ParamEffect> {
-        self.stepwise_param_effects(study, column)
+        self.cumulative_param_effects(study, column)
     }
 }
 

@@ -19,7 +19,7 @@ use super::spec::StudySpec;
 use crate::error::Error;
 use crate::session::Session;
 use crate::worker::child::{
-    ReadyResponse, bad_arguments_error, send_response, spawn_request_reader,
+    WorkerHandshake, bad_arguments_error, send_response, spawn_request_reader,
 };
 
 /// The first argument of a study's worker.
@@ -75,7 +75,7 @@ pub fn serve_study_requests(
     let spec = StudySpec::from_worker_args(study, arguments)
         .ok_or_else(|| bad_arguments_error(arguments))?;
     let loaded = LoadedStudy::new(session, &spec)?;
-    send_response(&ReadyResponse::new(&loaded.study.name));
+    send_response(&WorkerHandshake::new(&loaded.study.name));
     let mut cached_cell: Option<(usize, String, Arc<Scenario>)> = None;
     for StudyWorkerRequest { cell_index, start_seed, end_seed } in
         spawn_request_reader(StudyWorkerRequest::parse)?

@@ -15,11 +15,11 @@ use seed::scenario::Scenario;
 
 use super::config::SweepConfig;
 use super::directory::{parse_seed_result, read_sweep_without_lock};
-use super::envelope::SweepEnvelope;
+use super::envelope::SweepManifest;
 use super::outcome::SweepResult;
 use super::run::Sweep;
-use super::runner::{Isolation, PeakUsage, SeedRunner, WorkerConfig};
-use super::spec::{LoadedSpec, RunSpec};
+use super::runner::{PeakUsage, SeedIsolation, SeedRunner, WorkerConfig};
+use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::tally::SweepTally;
 use crate::changes::RunOverrides;
 use crate::claims::accept::Spread;
@@ -33,9 +33,9 @@ use crate::session::Session;
 const SEED_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// One entry of a batch: a scenario, its overrides and its seeds.
-pub struct BatchEntry {
+pub struct ScenarioSeeds {
     /// The scenario's name or path, as given by the user.
-    pub name_or_path: String,
+    pub scenario_name_or_path: String,
     /// The loaded scenario, with `overrides` applied.
     pub scenario: Arc<Scenario>,
     /// Scenario keys to override, and their values.
@@ -44,16 +44,21 @@ pub struct BatchEntry {
     pub seeds: Range<u64>,
 }
 
-impl BatchEntry {
+impl ScenarioSeeds {
     /// Loads the scenario and applies `sets`.
     pub fn new(
         session: &Session,
         name_or_path: &str,
         sets: Vec<(String, String)>,
         seeds: Range<u64>,
-    ) -> Result<BatchEntry, Error> {
+    ) -> Result<ScenarioSeeds, Error> {
         let scenario = session.load_scenario(name_or_path, &sets)?;
-        Ok(BatchEntry { name_or_path: name_or_path.to_string(), scenario, overrides: sets, seeds })
+        Ok(ScenarioSeeds {
+            scenario_name_or_path: name_or_path.to_string(),
+            scenario,
+            overrides: sets,
+            seeds,
+        })
     }
 
     /// Converts this entry's `runs` to a sweep result that does not depend on the build or the
@@ -71,12 +76,12 @@ impl BatchEntry {
         ))
     }
 
-    fn load_run_spec(&self, session: &Session) -> Result<LoadedSpec, Error> {
-        LoadedSpec::new(
+    fn load_run_spec(&self, session: &Session) -> Result<LoadedRunSpec, Error> {
+        LoadedRunSpec::new(
             session,
-            RunSpec {
-                changes: RunOverrides::from_settings(self.overrides.clone()),
-                ..RunSpec::new(&self.name_or_path)
+            ScenarioRunSpec {
+                overrides: RunOverrides::from_settings(self.overrides.clone()),
+                ..ScenarioRunSpec::new(&self.scenario_name_or_path)
             },
         )
     }
@@ -150,9 +155,9 @@ pub struct BatchProgress {
 
 /// Runs all entries on `jobs` worker processes. Entries run sequentially, or concurrently if they
 /// have fewer seeds than there are workers. Returns `None` if `stop` ended the batch.
-pub fn run_batch(
+pub fn run_sweep_batch(
     session: &Session,
-    entries: &[BatchEntry],
+    entries: &[ScenarioSeeds],
     jobs: usize,
     stop: ShouldStopFn<'_>,
     counters: &BatchProgress,
@@ -162,7 +167,7 @@ pub fn run_batch(
         usize::try_from(max_seeds.unwrap_or_default()).unwrap_or(jobs).clamp(1, jobs.max(1));
     let workers = WorkerConfig {
         jobs: jobs_per_entry,
-        isolation: Isolation::Processes,
+        isolation: SeedIsolation::Processes,
         seed_timeout: Some(SEED_TIMEOUT),
         ..WorkerConfig::default()
     };
@@ -189,13 +194,13 @@ pub fn run_batch(
 
 fn run_batch_entry(
     session: &Session,
-    entry: &BatchEntry,
+    entry: &ScenarioSeeds,
     workers: &WorkerConfig,
     stop: ShouldStopFn<'_>,
     counters: &BatchProgress,
 ) -> Result<ScenarioRuns, Error> {
     let loaded = entry.load_run_spec(session)?;
-    let mut results = stored_results(session, entry)?;
+    let mut results = stored_sweep_results(session, entry)?;
     counters.finished_seeds.fetch_add(results.len() as u64, Ordering::Relaxed);
     let done = results.keys().copied().collect();
     let runner = SeedRunner::new(session, &loaded, entry.seeds.clone().into(), done, None);
@@ -211,20 +216,20 @@ fn run_batch_entry(
 }
 
 /// Returns the results for an entry that this build has stored in the scenario's default sweep.
-fn stored_results(
+fn stored_sweep_results(
     session: &Session,
-    entry: &BatchEntry,
+    entry: &ScenarioSeeds,
 ) -> Result<BTreeMap<u64, SeedResult>, Error> {
     if !entry.overrides.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let sweep = Sweep::new(session, SweepConfig::new(&entry.name_or_path))?;
+    let sweep = Sweep::new(session, SweepConfig::new(&entry.scenario_name_or_path))?;
     let directory = sweep.directory();
     if !directory.is_dir() {
         return Ok(BTreeMap::new());
     }
     let (envelope, lines, _) = read_sweep_without_lock(&directory)?;
-    if !envelope.same_inputs(&SweepEnvelope::new(sweep.loaded_spec(), sweep.seeds())?) {
+    if !envelope.same_inputs(&SweepManifest::new(sweep.loaded_spec(), sweep.seeds())?) {
         return Ok(BTreeMap::new());
     }
     let wanted = lines.range(entry.seeds.clone());

@@ -5,39 +5,39 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::kind::FailureKindKey;
-use super::runner::{Isolation, WorkerConfig};
-use super::spec::RunSpec;
+use super::runner::{SeedIsolation, WorkerConfig};
+use super::spec::ScenarioRunSpec;
 use super::tally::{InconclusiveTolerance, SweepTally};
 use crate::error::Error;
-use crate::origin::{self, RunOrigin};
+use crate::origin::{self, RunProvenance};
 use crate::seeds::{self, SeedSet, Shard};
 use crate::session::Session;
 
 /// The options of a sweep of one scenario. Start from [`SweepConfig::new`] and change the fields.
 ///
-/// Options that change a seed's result belong in [`RunSpec`], which is stored and sent to workers.
+/// Options that change a seed's result belong in [`ScenarioRunSpec`], which is stored and sent to workers.
 /// Options for evaluating results belong in [`FailurePolicy`], and resource limits in
 /// [`WorkerConfig`]. All others belong here.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SweepConfig {
     /// The scenario and options that every seed runs with.
-    pub run_spec: RunSpec,
+    pub run_spec: ScenarioRunSpec,
     /// The seeds. The default is 0 up to the scenario's `ci.seeds`.
     pub seeds: Option<Range<u64>>,
     /// A list of seeds from a file, used instead of `seeds`.
-    pub seed_list: Option<SeedList>,
+    pub seed_list: Option<SeedListFile>,
     /// The subset of the seeds that this machine runs.
     pub shard: Shard,
     /// Whether to stop starting seeds after the scenario's `ci.seconds`. The sweep then fails if
     /// fewer than `ci.seeds` have finished.
     pub apply_ci_time_limit: bool,
     /// How seeds are run.
-    pub workers: WorkerConfig,
+    pub worker_config: WorkerConfig,
     /// Where results are stored.
-    pub directory: ResultsDirectory,
+    pub results_dir: ResultsDirectory,
     /// How to treat results that the directory already contains.
-    pub resume: ResumeMode,
+    pub resume_mode: ResumeMode,
     /// Whether to update the `[envelope]` of saved plans that still fail in the same way.
     pub renew_plans: bool,
     /// Which seeds fail the sweep.
@@ -47,7 +47,7 @@ pub struct SweepConfig {
 impl SweepConfig {
     /// Returns the default options for a scenario, given by name or by a path that ends in `.toml`.
     pub fn new(scenario: &str) -> SweepConfig {
-        SweepConfig { run_spec: RunSpec::new(scenario), ..SweepConfig::default() }
+        SweepConfig { run_spec: ScenarioRunSpec::new(scenario), ..SweepConfig::default() }
     }
 
     /// Rejects options that the command line could not express.
@@ -56,7 +56,9 @@ impl SweepConfig {
         if let Some(range) = &self.seeds {
             seeds::parse_seed_range(&format!("{range:?}")).map_err(Error::usage)?;
         }
-        if self.workers.seed_timeout.is_some() && self.workers.isolation == Isolation::Threads {
+        if self.worker_config.seed_timeout.is_some()
+            && self.worker_config.isolation == SeedIsolation::Threads
+        {
             return Err(Error::usage(
                 "`seed_timeout` requires `Isolation::Processes`, because a thread cannot be killed",
             ));
@@ -99,18 +101,18 @@ pub enum ResumeMode {
 #[non_exhaustive]
 pub struct FailurePolicy {
     /// How many seeds may end without a verdict.
-    pub no_verdict_tolerance: InconclusiveTolerance,
+    pub inconclusive_tolerance: InconclusiveTolerance,
     /// The known kinds of failure.
-    pub known_failures: BTreeSet<FailureKindKey>,
-    /// Whether only failures that are not in `known_failures` fail the sweep.
+    pub known_failure_kinds: BTreeSet<FailureKindKey>,
+    /// Whether only failures that are not in `known_failure_kinds` fail the sweep.
     pub new_failures_only: bool,
 }
 
 impl FailurePolicy {
     /// Returns an empty tally for one of `shards` shards.
     pub(super) fn empty_tally(&self, shards: u64, is_fix: bool) -> SweepTally {
-        let mut tally = SweepTally::new(shards, self.no_verdict_tolerance);
-        tally.known_failure_kinds = self.known_failures.clone();
+        let mut tally = SweepTally::new(shards, self.inconclusive_tolerance);
+        tally.known_failure_kinds = self.known_failure_kinds.clone();
         tally.fail_on_new_only = self.new_failures_only;
         tally.is_fix_scenario = is_fix;
         tally
@@ -120,24 +122,28 @@ impl FailurePolicy {
 /// A file of seeds, one per line and optionally followed by a scenario's name, as `--failed-seeds`
 /// writes it.
 #[derive(Clone, Debug)]
-pub struct SeedList {
+pub struct SeedListFile {
     path: PathBuf,
     text: String,
-    origins: BTreeMap<String, RunOrigin>,
+    origin_by_scenario: BTreeMap<String, RunProvenance>,
 }
 
-impl SeedList {
+impl SeedListFile {
     /// Reads the list, and the file next to it that records which build each scenario failed with.
-    pub fn read(path: &Path) -> Result<SeedList, Error> {
-        let text = host::text::read(path)?;
-        Ok(SeedList { path: path.into(), text, origins: origin::read_origin_sidecar(path)? })
+    pub fn read(path: &Path) -> Result<SeedListFile, Error> {
+        let text = host::text::read_text_file(path)?;
+        Ok(SeedListFile {
+            path: path.into(),
+            text,
+            origin_by_scenario: origin::read_origin_sidecar(path)?,
+        })
     }
 
     /// Rejects a list that names only nonexistent scenarios. Warns about lines that will be skipped
     /// because their scenario is not in `swept`.
     pub fn check_scenario_names(&self, session: &Session, swept: &[String]) -> Result<(), Error> {
         let checked =
-            seeds::check_scenario_names(&self.text, swept, &session.library.scenario_names());
+            seeds::check_seed_list_scenarios(&self.text, swept, &session.library.scenario_names());
         if let Some(why) = checked.map_err(|why| self.invalid_list_error(&why))? {
             session.emit_diagnostic(&format!("warning: skipping {}:{why}\n", self.path.display()));
         }
@@ -155,8 +161,8 @@ impl SeedList {
 
     /// Returns the build and scenario version with which the seeds failed. If the list has none for
     /// `scenario`, returns that of another scenario in the list.
-    pub(super) fn origin_for_scenario(&self, scenario: &str) -> Option<RunOrigin> {
-        self.origins.get(scenario).or(self.origins.values().next()).cloned()
+    pub(super) fn failing_build_for(&self, scenario: &str) -> Option<RunProvenance> {
+        self.origin_by_scenario.get(scenario).or(self.origin_by_scenario.values().next()).cloned()
     }
 
     fn invalid_list_error(&self, why: &str) -> Error {

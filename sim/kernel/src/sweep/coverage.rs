@@ -30,7 +30,7 @@ pub fn state_fault_pairs(outcome: &Outcome) -> BTreeMap<StateFaultPair, Time> {
         let before = &outcome.trace[..outcome.trace.partition_point(|line| line.at <= fault.at)];
         let before = &before[..before
             .iter()
-            .rposition(|l| l.at < fault.at || is_from_node(l))
+            .rposition(|l| l.at < fault.at || is_emitted_by_node(l))
             .map_or(0, |i| i + 1)];
         for host in &fault.hosts {
             for state in host_states_at_fault(before, &outcome.fired, (fault, host)) {
@@ -42,7 +42,7 @@ pub fn state_fault_pairs(outcome: &Outcome) -> BTreeMap<StateFaultPair, Time> {
 }
 
 /// Returns whether a node emitted this trace line, as opposed to the simulator.
-fn is_from_node(line: &RunTraceLine) -> bool {
+fn is_emitted_by_node(line: &RunTraceLine) -> bool {
     !matches!(line.source, "fault" | "host" | "phase")
 }
 
@@ -78,7 +78,7 @@ fn host_states_at_fault(
 /// The state and fault pairs reached over many seeds.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct FaultCoverage {
+pub struct StateFaultCoverage {
     /// The number of seeds that reported coverage.
     pub seed_count: u64,
     /// For each pair, the number of seeds that reached it and the first such seed.
@@ -87,7 +87,7 @@ pub struct FaultCoverage {
     pub growth_curve: Vec<(u64, usize)>,
 }
 
-impl FaultCoverage {
+impl StateFaultCoverage {
     /// Adds the pairs of a seed, if it reported any coverage.
     pub(super) fn add(&mut self, run: &SeedResult) {
         let Some(pairs) = &run.coverage else { return };

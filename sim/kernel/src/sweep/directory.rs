@@ -4,58 +4,58 @@
 use std::fs;
 use std::path::Path;
 
-use super::envelope::{SCHEMA_VERSION, SweepEnvelope};
+use super::envelope::{SCHEMA_VERSION, SweepManifest};
 use crate::error::Error;
 use crate::result::SeedResult;
 use crate::result_store::{
-    LinesBySeed, OnEnvelopeMismatch, ResultFile, check_schema_version, format_checksummed_lines,
-    lock_directory, parse_envelope, parse_lines_by_seed, read_if_exists,
+    LinesBySeed, OnResultsMismatch, ResultFile, check_schema_version, format_checksummed_lines,
+    lock_directory, parse_results_by_seed, parse_sweep_envelope, read_if_exists,
 };
 
 /// A directory that is open for writing.
 pub struct OpenedSweepDirectory {
     pub results_file: ResultFile,
     /// The results that were already stored.
-    pub stored_lines: LinesBySeed,
+    pub result_lines_by_seed: LinesBySeed,
     /// The number of corrupt lines that were dropped.
     pub corrupt_lines: usize,
     /// The stored envelope, if it is from a different build. In that case no results may be added.
-    pub other_build_envelope: Option<SweepEnvelope>,
+    pub other_build_envelope: Option<SweepManifest>,
 }
 
 /// Opens or creates a directory for results under `envelope`.
 pub fn open_sweep_directory(
     dir: &Path,
-    envelope: &SweepEnvelope,
-    foreign: OnEnvelopeMismatch,
+    envelope: &SweepManifest,
+    foreign: OnResultsMismatch,
 ) -> Result<OpenedSweepDirectory, Error> {
     let no_sweep_error =
         || Error::invalid_data(format!("{}: there is no sweep to resume", dir.display()));
-    if foreign == OnEnvelopeMismatch::RequireExisting && !dir.is_dir() {
+    if foreign == OnResultsMismatch::RequireExisting && !dir.is_dir() {
         return Err(no_sweep_error());
     }
     fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
     let lock = lock_directory(dir)?;
     let stored_bytes = read_if_exists(&dir.join("envelope.json"))?;
-    if stored_bytes.is_none() && foreign == OnEnvelopeMismatch::RequireExisting {
+    if stored_bytes.is_none() && foreign == OnResultsMismatch::RequireExisting {
         return Err(no_sweep_error());
     }
-    let stored: Option<SweepEnvelope> = stored_bytes.as_deref().map(parse_envelope);
+    let stored: Option<SweepManifest> = stored_bytes.as_deref().map(parse_sweep_envelope);
     let same_inputs = stored.as_ref().is_none_or(|stored| stored.same_inputs(envelope));
     let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
     if let Some(stored) = stored.filter(|_| !same_inputs && !bytes.is_empty())
-        && foreign != OnEnvelopeMismatch::Replace
+        && foreign != OnResultsMismatch::DiscardResults
     {
         check_schema_version(dir, &stored_bytes.unwrap_or_default(), SCHEMA_VERSION)?;
         let why = if stored.same_build(envelope) || !stored.same_scenario_and_args(envelope) {
             "contains a sweep of another scenario or options; choose another --out, or delete \
              the directory"
-        } else if foreign == OnEnvelopeMismatch::RequireExisting {
-            let (stored_lines, corrupt_lines) = parse_lines_by_seed(&bytes);
+        } else if foreign == OnResultsMismatch::RequireExisting {
+            let (result_lines_by_seed, corrupt_lines) = parse_results_by_seed(&bytes);
             let results_file = ResultFile::reopen(dir, lock, bytes.len())?;
             return Ok(OpenedSweepDirectory {
                 results_file,
-                stored_lines,
+                result_lines_by_seed,
                 corrupt_lines,
                 other_build_envelope: Some(stored),
             });
@@ -66,13 +66,13 @@ pub fn open_sweep_directory(
         };
         return Err(Error::invalid_data(format!("{}: {why}", dir.display())));
     }
-    let (stored_lines, corrupt_lines) =
-        if same_inputs { parse_lines_by_seed(&bytes) } else { (LinesBySeed::new(), 0) };
+    let (result_lines_by_seed, corrupt_lines) =
+        if same_inputs { parse_results_by_seed(&bytes) } else { (LinesBySeed::new(), 0) };
     let results_file =
-        ResultFile::create(dir, lock, envelope, &format_checksummed_lines(&stored_lines))?;
+        ResultFile::create(dir, lock, envelope, &format_checksummed_lines(&result_lines_by_seed))?;
     Ok(OpenedSweepDirectory {
         results_file,
-        stored_lines,
+        result_lines_by_seed,
         corrupt_lines,
         other_build_envelope: None,
     })
@@ -80,7 +80,7 @@ pub fn open_sweep_directory(
 
 /// Reads a directory without locking it. Returns its envelope, its results and the number of
 /// corrupt lines.
-pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepEnvelope, LinesBySeed, usize), Error> {
+pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed, usize), Error> {
     let path = dir.join("envelope.json");
     let bytes = read_if_exists(&path)?.unwrap_or_default();
     check_schema_version(dir, &bytes, SCHEMA_VERSION)?;
@@ -88,7 +88,7 @@ pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepEnvelope, LinesBySeed
         Error::invalid_data(format!("{}: missing, or not a valid sweep envelope", path.display()))
     })?;
     let (lines, damaged) =
-        parse_lines_by_seed(&read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default());
+        parse_results_by_seed(&read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default());
     Ok((envelope, lines, damaged))
 }
 
@@ -109,8 +109,8 @@ mod tests {
 
     use super::*;
 
-    fn envelope_for_build(program: &str) -> SweepEnvelope {
-        SweepEnvelope { program: program.to_string(), ..SweepEnvelope::default() }
+    fn envelope_for_build(program: &str) -> SweepManifest {
+        SweepManifest { program: program.to_string(), ..SweepManifest::default() }
     }
 
     fn passing_result_line(seed: u64) -> String {
@@ -123,56 +123,55 @@ mod tests {
         let _ = fs::remove_dir_all(&dir);
         let one = envelope_for_build("1");
         let two = envelope_for_build("2");
-        let mut first = open_sweep_directory(&dir, &one, OnEnvelopeMismatch::Refuse).unwrap();
-        let locked = open_sweep_directory(&dir, &one, OnEnvelopeMismatch::Refuse).err().unwrap();
+        let mut first = open_sweep_directory(&dir, &one, OnResultsMismatch::Refuse).unwrap();
+        let locked = open_sweep_directory(&dir, &one, OnResultsMismatch::Refuse).err().unwrap();
         assert_eq!(locked.exit_code, exit::IO);
         for seed in [4, 2] {
             first.results_file.append(&passing_result_line(seed)).unwrap();
         }
         drop(first);
-        let refused = |envelope: &SweepEnvelope| {
-            open_sweep_directory(&dir, envelope, OnEnvelopeMismatch::Refuse).err().unwrap()
+        let refused = |envelope: &SweepManifest| {
+            open_sweep_directory(&dir, envelope, OnResultsMismatch::Refuse).err().unwrap()
         };
         assert_eq!(refused(&two).exit_code, exit::DATA);
         assert!(refused(&two).message.contains("another build of this program"));
-        let other = SweepEnvelope { contents: "2".to_string(), ..one.clone() };
+        let other = SweepManifest { contents: "2".to_string(), ..one.clone() };
         assert!(refused(&other).message.contains("another scenario or options"));
-        let mut reopened = open_sweep_directory(&dir, &one, OnEnvelopeMismatch::Refuse).unwrap();
-        assert_eq!(reopened.stored_lines.keys().collect::<Vec<_>>(), [&2, &4]);
+        let mut reopened = open_sweep_directory(&dir, &one, OnResultsMismatch::Refuse).unwrap();
+        assert_eq!(reopened.result_lines_by_seed.keys().collect::<Vec<_>>(), [&2, &4]);
         reopened.results_file.compact().unwrap();
         drop(reopened);
         let mut other_seeds = one.clone();
         other_seeds.sweep.seeds = "0..9".to_string();
         assert_eq!(
-            open_sweep_directory(&dir, &other_seeds, OnEnvelopeMismatch::RequireExisting)
+            open_sweep_directory(&dir, &other_seeds, OnResultsMismatch::RequireExisting)
                 .unwrap()
-                .stored_lines
+                .result_lines_by_seed
                 .len(),
             2
         );
         assert_eq!(read_sweep_without_lock(&dir).unwrap().0, other_seeds);
         assert!(
-            open_sweep_directory(&dir, &two, OnEnvelopeMismatch::Replace)
+            open_sweep_directory(&dir, &two, OnResultsMismatch::DiscardResults)
                 .unwrap()
-                .stored_lines
+                .result_lines_by_seed
                 .is_empty()
         );
-        open_sweep_directory(&dir, &one, OnEnvelopeMismatch::Refuse)
+        open_sweep_directory(&dir, &one, OnResultsMismatch::Refuse)
             .unwrap()
             .results_file
             .append(&passing_result_line(3))
             .unwrap();
-        let opened = open_sweep_directory(&dir, &two, OnEnvelopeMismatch::RequireExisting).unwrap();
+        let opened = open_sweep_directory(&dir, &two, OnResultsMismatch::RequireExisting).unwrap();
         assert_eq!(
-            (opened.other_build_envelope, opened.stored_lines.len()),
+            (opened.other_build_envelope, opened.result_lines_by_seed.len()),
             (Some(one.clone()), 1)
         );
         drop(opened.results_file);
         let mut changed = two.clone();
         changed.sweep.arguments = vec!["--set".to_string(), "a=1".to_string()];
-        let refused = open_sweep_directory(&dir, &changed, OnEnvelopeMismatch::RequireExisting)
-            .err()
-            .unwrap();
+        let refused =
+            open_sweep_directory(&dir, &changed, OnResultsMismatch::RequireExisting).err().unwrap();
         assert!(refused.message.contains("another scenario or options"));
         assert_eq!(
             read_sweep_without_lock(&dir).unwrap().0,
@@ -181,7 +180,7 @@ mod tests {
         );
         fs::remove_dir_all(&dir).unwrap();
         assert_eq!(
-            open_sweep_directory(&dir, &one, OnEnvelopeMismatch::RequireExisting)
+            open_sweep_directory(&dir, &one, OnResultsMismatch::RequireExisting)
                 .err()
                 .unwrap()
                 .exit_code,
@@ -201,7 +200,7 @@ mod tests {
         let open_error = open_sweep_directory(
             &dir,
             &envelope_for_build("1"),
-            OnEnvelopeMismatch::RequireExisting,
+            OnResultsMismatch::RequireExisting,
         )
         .err()
         .unwrap();

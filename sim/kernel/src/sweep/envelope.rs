@@ -7,11 +7,11 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::spec::LoadedSpec;
+use super::spec::LoadedRunSpec;
 use crate::error::Error;
 use crate::external_programs::external_programs_hash;
 use crate::hash::{executable_hash, scenario_digest, short_hash};
-use crate::origin::{RunOrigin, build_id};
+use crate::origin::{RunProvenance, build_id};
 use crate::seeds::SeedSet;
 
 /// The format that is written, and the latest that is read.
@@ -20,7 +20,7 @@ pub const SCHEMA_VERSION: u64 = 2;
 /// The contents of `envelope.json`. Optional fields are missing in the files of earlier versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SweepEnvelope {
+pub struct SweepManifest {
     pub schema: u64,
     /// The version of Wavetank.
     pub tool: String,
@@ -33,7 +33,7 @@ pub struct SweepEnvelope {
     /// A hash of each top-level table of the scenario, used to report where two scenarios differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tables: Option<BTreeMap<String, String>>,
-    /// The value of [`LoadedSpec::inputs_hash`].
+    /// The value of [`LoadedRunSpec::inputs_hash`].
     pub contents: String,
     /// A hash of the seeds, if they came from a list.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -54,28 +54,28 @@ pub struct SweepInvocation {
     pub shard: String,
 }
 
-impl SweepEnvelope {
+impl SweepManifest {
     /// Returns the envelope for a sweep of `seeds` by this executable.
-    pub fn new(loaded: &LoadedSpec, seeds: &SeedSet) -> Result<SweepEnvelope, Error> {
-        fn top_level_table(key: &str) -> &str {
+    pub fn new(loaded: &LoadedRunSpec, seeds: &SeedSet) -> Result<SweepManifest, Error> {
+        fn first_key_segment(key: &str) -> &str {
             key.split('.').next().unwrap_or_default()
         }
         let scenario = &loaded.scenario;
         let tables: BTreeSet<&str> =
-            scenario.effective.iter().map(|e| top_level_table(&e.key)).collect();
+            scenario.effective.iter().map(|e| first_key_segment(&e.key)).collect();
         let hash = |table: &str| {
-            let digest = scenario_digest(scenario, |key| top_level_table(key) == table);
+            let digest = scenario_digest(scenario, |key| first_key_segment(key) == table);
             (table.to_string(), digest.hex()[..8].to_string())
         };
         let mut program =
             executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
         program.extend(external_programs_hash(scenario));
-        Ok(SweepEnvelope {
+        Ok(SweepManifest {
             schema: SCHEMA_VERSION,
             tool: env!("CARGO_PKG_VERSION").to_string(),
             program,
             scenario: scenario.name.clone(),
-            scenario_hash: Some(RunOrigin::current(scenario).scenario),
+            scenario_hash: Some(RunProvenance::current(scenario).scenario),
             tables: Some(tables.into_iter().map(hash).collect()),
             contents: loaded.inputs_hash(),
             listed: seeds
@@ -92,25 +92,25 @@ impl SweepEnvelope {
     }
 
     /// Returns whether both envelopes have the same version, executable and programs under test.
-    pub fn same_build(&self, other: &SweepEnvelope) -> bool {
+    pub fn same_build(&self, other: &SweepManifest) -> bool {
         self.tool == other.tool && self.program == other.program
     }
 
     /// Returns whether both envelopes have the same scenario name and arguments.
-    pub fn same_scenario_and_args(&self, other: &SweepEnvelope) -> bool {
+    pub fn same_scenario_and_args(&self, other: &SweepManifest) -> bool {
         self.scenario == other.scenario && self.sweep.arguments == other.sweep.arguments
     }
 
     /// Returns whether the results of both envelopes may be mixed, which requires that only the
     /// command line differs.
-    pub fn same_inputs(&self, other: &SweepEnvelope) -> bool {
-        SweepEnvelope { sweep: other.sweep.clone(), ..self.clone() } == *other
+    pub fn same_inputs(&self, other: &SweepManifest) -> bool {
+        SweepManifest { sweep: other.sweep.clone(), ..self.clone() } == *other
     }
 
     /// The version, build and scenario hash that produced the results.
-    pub fn origin(&self) -> RunOrigin {
+    pub fn origin(&self) -> RunProvenance {
         let or_unknown = |part: &str| if part.is_empty() { "unknown" } else { part }.to_string();
-        RunOrigin {
+        RunProvenance {
             version: or_unknown(&self.tool),
             build: build_id(&or_unknown(&self.program)),
             scenario: or_unknown(self.scenario_hash.as_deref().unwrap_or_default()),

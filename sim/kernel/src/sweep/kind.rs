@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 
 /// The number of words of a violation's text that identify its kind.
-const SIGNATURE_WORDS: usize = 16;
+const SIGNATURE_WORD_COUNT: usize = 16;
 /// The supported version of the file format.
 const KNOWN_FAILURES_VERSION: u64 = 1;
 
@@ -45,7 +45,7 @@ pub(super) fn violation_signature(text: &str) -> String {
     let mut words: Vec<&str> =
         text.split(';').next().unwrap_or(text).split_whitespace().map(normalise_word).collect();
     words.dedup();
-    words.truncate(SIGNATURE_WORDS);
+    words.truncate(SIGNATURE_WORD_COUNT);
     words.join(" ")
 }
 
@@ -67,7 +67,7 @@ pub fn read_known_failures(path: &Path) -> Result<BTreeSet<FailureKindKey>, Erro
             )),
         }
     };
-    let text = host::text::read(path)?;
+    let text = host::text::read_text_file(path)?;
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let line_error =
         |number: u64, why| Error::invalid_data(format!("{}:{number}: {why}", path.display()));

@@ -20,14 +20,14 @@ use seed::outcome::exit;
 
 use super::config::FailurePolicy;
 use super::directory::{self, parse_seed_result, read_sweep_without_lock};
-use super::envelope::SweepEnvelope;
+use super::envelope::SweepManifest;
 use super::other_build::BuildMismatch;
-use super::outcome::{MergeGap, SweepResult};
+use super::outcome::{MissingSweepPart, SweepResult};
 use super::rerun;
-use super::spec::{LoadedSpec, RunSpec};
+use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::state::SweepEvent;
 use crate::error::Error;
-use crate::result_store::{LinesBySeed, OnEnvelopeMismatch};
+use crate::result_store::{LinesBySeed, OnResultsMismatch};
 use crate::seeds::{SeedSet, Shard, parse_seed_range, parse_shard};
 use crate::session::Session;
 use crate::{json, saved_plans};
@@ -37,7 +37,7 @@ const MISSING_SEEDS_LISTED_MAX: usize = 10;
 
 /// The combined contents of the input directories.
 struct MergedSweeps {
-    envelope: SweepEnvelope,
+    envelope: SweepManifest,
     seeds: SeedSet,
     result_lines: LinesBySeed,
     /// The directories that contain a sweep, each with its requested seeds.
@@ -61,25 +61,26 @@ pub fn merge_sweeps(
     let run_spec = run_spec_from_envelope(&union.envelope)?;
     // The stored arguments already include whatever the sweep took from its plan.
     let mut as_stored = run_spec.clone();
-    as_stored.changes.ignore_plan_settings = true;
-    let loaded = LoadedSpec::new(session, as_stored)?;
+    as_stored.overrides.ignore_plan_settings = true;
+    let loaded = LoadedRunSpec::new(session, as_stored)?;
     let scenario = &loaded.scenario;
-    let local_envelope = SweepEnvelope::new(&loaded, &union.seeds)?;
+    let local_envelope = SweepManifest::new(&loaded, &union.seeds)?;
     let build_mismatch =
         check_build_and_scenario(session, &union.envelope, &local_envelope, &dirs[0])?;
     let mut results_file =
-        directory::open_sweep_directory(out, &union.envelope, OnEnvelopeMismatch::Refuse)?
+        directory::open_sweep_directory(out, &union.envelope, OnResultsMismatch::Refuse)?
             .results_file;
     results_file.replace_lines(&union.result_lines)?;
     let mut tally = policy.empty_tally(1, session.is_fix_scenario(&run_spec.scenario, scenario));
     for (seed, line) in &union.result_lines {
         let result = parse_seed_result(*seed, line)?;
         tally.add(&result);
-        observer(SweepEvent::Seed { result: &result, json: line });
+        observer(SweepEvent::NextSeedResult { result: &result, json: line });
     }
     let mut merge_gaps = Vec::from_iter(missing_seeds(&union));
     merge_gaps.extend(incomplete_shards(&union, &run_spec, session.registry.launch_command()));
-    merge_gaps.extend(union.dirs_without_sweep.iter().cloned().map(MergeGap::DirWithoutSweep));
+    merge_gaps
+        .extend(union.dirs_without_sweep.iter().cloned().map(MissingSweepPart::DirWithoutSweep));
     // Replaying saved plans with this build proves nothing about the results of a different build.
     let replayed_plans = match build_mismatch {
         Some(_) => Vec::new(),
@@ -89,7 +90,7 @@ pub fn merge_sweeps(
         run_spec,
         replayed_plans,
         merge_gaps,
-        origin: Some(union.envelope.origin()),
+        build_origin: Some(union.envelope.origin()),
         build_mismatch,
         abort_exit_code: (!union.dirs_without_sweep.is_empty()).then_some(exit::DATA),
         elapsed: started.elapsed(),
@@ -111,8 +112,8 @@ fn check_output_not_input(dirs: &[PathBuf], out: &Path) -> Result<(), Error> {
 /// Reports results from a different build, and rejects results of a different scenario.
 fn check_build_and_scenario(
     session: &Session,
-    stored: &SweepEnvelope,
-    local: &SweepEnvelope,
+    stored: &SweepManifest,
+    local: &SweepManifest,
     dir: &Path,
 ) -> Result<Option<BuildMismatch>, Error> {
     let other = BuildMismatch::detect(stored, local);
@@ -145,7 +146,7 @@ fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<Merged
             return Err(Error::invalid_data(format!("{}: {text}", dir.display())));
         }
         if damaged > 0 {
-            let corrupt = host::human::format_count(damaged, "corrupt lines");
+            let corrupt = host::human::count_with_noun(damaged, "corrupt lines");
             session.emit_diagnostic(&format!("{}: skipped {corrupt}\n", dir.display()));
         }
         let range = parse_seed_range(&envelope.sweep.seeds).map_err(|why| {
@@ -196,11 +197,11 @@ fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result
             vacant.insert(text);
         }
         Entry::Occupied(mut existing) if *existing.get() != text => {
-            let flaky = rerun::merge_with_rerun(
+            let flaky = rerun::combine_with_rerun_result(
                 parse_seed_result(seed, existing.get())?,
                 &parse_seed_result(seed, &text)?,
             );
-            existing.insert(json::to_string(&flaky));
+            existing.insert(json::to_json_string(&flaky));
         }
         Entry::Occupied(_) => {}
     }
@@ -208,9 +209,9 @@ fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result
 }
 
 /// Reconstructs the run spec of the sweep that wrote `envelope`.
-fn run_spec_from_envelope(envelope: &SweepEnvelope) -> Result<RunSpec, Error> {
+fn run_spec_from_envelope(envelope: &SweepManifest) -> Result<ScenarioRunSpec, Error> {
     let invocation = &envelope.sweep;
-    let spec = RunSpec::from_arguments(&invocation.asked, &invocation.arguments);
+    let spec = ScenarioRunSpec::from_arguments(&invocation.asked, &invocation.arguments);
     spec.filter(|spec| !spec.scenario.is_empty()).ok_or_else(|| {
         Error::invalid_data("envelope.json does not record a valid scenario and arguments")
     })
@@ -219,10 +220,10 @@ fn run_spec_from_envelope(envelope: &SweepEnvelope) -> Result<RunSpec, Error> {
 /// Returns the seeds that are in none of the directories.
 fn missing_seeds(
     MergedSweeps { seeds, result_lines: lines, .. }: &MergedSweeps,
-) -> Option<MergeGap> {
+) -> Option<MissingSweepPart> {
     let count = seeds.count().saturating_sub(lines.len() as u64);
     let absent = seeds.range.clone().filter(|seed| !lines.contains_key(seed));
-    (count > 0).then(|| MergeGap::MissingSeeds {
+    (count > 0).then(|| MissingSweepPart::MissingSeeds {
         count,
         first_seeds: absent.take(MISSING_SEEDS_LISTED_MAX).collect(),
     })
@@ -232,9 +233,9 @@ fn missing_seeds(
 /// the same sweep.
 fn incomplete_shards(
     MergedSweeps { result_lines, sweep_dirs, .. }: &MergedSweeps,
-    spec: &RunSpec,
+    spec: &ScenarioRunSpec,
     program: &str,
-) -> Vec<MergeGap> {
+) -> Vec<MissingSweepPart> {
     let Some((first, SeedSet { range, shard, .. })) = sweep_dirs.first() else { return Vec::new() };
     if shard.shard_count == 1
         || sweep_dirs
@@ -259,7 +260,7 @@ fn incomplete_shards(
         let dir = shell_quote(&dir.display().to_string());
         let resume_command =
             format!("{program} sweep{arguments} --seeds {range:?} --shard {shard} --out {dir}");
-        (finished_seeds < total_seeds).then_some(MergeGap::IncompleteShard {
+        (finished_seeds < total_seeds).then_some(MissingSweepPart::IncompleteShard {
             shard,
             finished_seeds,
             total_seeds,
@@ -291,7 +292,7 @@ mod tests {
     #[test]
     fn conflicting_results_make_a_seed_flaky() {
         let line = |seed: u64, digest: &str| {
-            json::to_string(&SeedResult {
+            json::to_json_string(&SeedResult {
                 digest: digest.to_string(),
                 ..SeedResult::empty("swarm", seed, Verdict::Pass)
             })
@@ -303,7 +304,7 @@ mod tests {
         assert_eq!(result_lines[&1], line(1, "aa"));
         assert_eq!(SeedResult::parse(&result_lines[&3]).unwrap().verdict, Verdict::Flaky);
         let union = MergedSweeps {
-            envelope: SweepEnvelope::default(),
+            envelope: SweepManifest::default(),
             seeds: (0..5).into(),
             result_lines,
             sweep_dirs: Vec::new(),
@@ -311,15 +312,15 @@ mod tests {
         };
         assert_eq!(
             missing_seeds(&union),
-            Some(MergeGap::MissingSeeds { count: 3, first_seeds: vec![0, 2, 4] })
+            Some(MissingSweepPart::MissingSeeds { count: 3, first_seeds: vec![0, 2, 4] })
         );
     }
 
     #[test]
     fn envelope_without_a_scenario_is_rejected() {
-        let mut envelope = SweepEnvelope::default();
+        let mut envelope = SweepManifest::default();
         assert!(run_spec_from_envelope(&envelope).is_err());
         envelope.sweep.asked = "a/b.toml".to_string();
-        assert_eq!(run_spec_from_envelope(&envelope).unwrap(), RunSpec::new("a/b.toml"));
+        assert_eq!(run_spec_from_envelope(&envelope).unwrap(), ScenarioRunSpec::new("a/b.toml"));
     }
 }

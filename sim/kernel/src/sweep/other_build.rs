@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::envelope::SweepEnvelope;
-use crate::origin::RunOrigin;
+use super::envelope::SweepManifest;
+use crate::origin::RunProvenance;
 
 /// The maximum number of differing tables that a message lists.
 const CHANGED_TABLES_LISTED_MAX: usize = 8;
@@ -17,16 +17,16 @@ const CHANGED_TABLES_LISTED_MAX: usize = 8;
 #[non_exhaustive]
 pub struct BuildMismatch {
     /// The build and scenario of the results.
-    pub stored_origin: RunOrigin,
+    pub stored_origin: RunProvenance,
     /// The scenario tables whose values have changed since. `None` if the envelope does not record
     /// enough to tell.
-    pub changed_tables: Option<Vec<String>>,
+    pub changed_scenario_tables: Option<Vec<String>>,
 }
 
 impl BuildMismatch {
     /// Compares the stored envelope with that of this build. Returns `None` if the builds are the
     /// same.
-    pub(super) fn detect(stored: &SweepEnvelope, local: &SweepEnvelope) -> Option<BuildMismatch> {
+    pub(super) fn detect(stored: &SweepManifest, local: &SweepManifest) -> Option<BuildMismatch> {
         if stored.same_build(local) {
             return None;
         }
@@ -38,14 +38,14 @@ impl BuildMismatch {
             }
             _ => None,
         };
-        Some(BuildMismatch { stored_origin: stored.origin(), changed_tables: changed })
+        Some(BuildMismatch { stored_origin: stored.origin(), changed_scenario_tables: changed })
     }
 
     /// Returns the message that tells the user about the different build.
     pub(super) fn format_note(&self, dir: &Path, scenario: &str) -> String {
         let dir = dir.display();
         let version = &self.stored_origin.version;
-        let changed = match self.changed_tables.as_deref() {
+        let changed = match self.changed_scenario_tables.as_deref() {
             Some([]) => String::new(),
             Some(keys) => {
                 let more = if keys.len() > CHANGED_TABLES_LISTED_MAX { ", ..." } else { "" };
@@ -68,16 +68,16 @@ mod tests {
 
     #[test]
     fn changed_tables_are_reported_if_known() {
-        let envelope = |program: &str, contents: &str, ci: &str| SweepEnvelope {
+        let envelope = |program: &str, contents: &str, ci: &str| SweepManifest {
             program: program.to_string(),
             contents: contents.to_string(),
             tables: Some([("ci".into(), ci.into()), ("shows".into(), "1".into())].into()),
-            ..SweepEnvelope::default()
+            ..SweepManifest::default()
         };
         let local = envelope("1", "1", "9");
-        let compare = |stored: SweepEnvelope| {
+        let compare = |stored: SweepManifest| {
             let other = BuildMismatch::detect(&stored, &local).unwrap();
-            (other.format_note(Path::new("old"), "swarm"), other.changed_tables)
+            (other.format_note(Path::new("old"), "swarm"), other.changed_scenario_tables)
         };
         assert_eq!(BuildMismatch::detect(&local, &local), None);
         let (text, changed) = compare(envelope("2", "1", "9"));
@@ -86,7 +86,7 @@ mod tests {
         let (text, changed) = compare(envelope("2", "2", "8"));
         assert!(text.ends_with("which has different values in ci\n"), "{text}");
         assert_eq!(changed, Some(vec!["ci".to_string()]));
-        let (text, changed) = compare(SweepEnvelope { tables: None, ..envelope("2", "2", "8") });
+        let (text, changed) = compare(SweepManifest { tables: None, ..envelope("2", "2", "8") });
         assert!(text.ends_with("which may have different values\n"), "{text}");
         assert_eq!(changed, None);
     }

@@ -8,10 +8,10 @@ use seed::outcome::exit;
 use seed::scenario::Scenario;
 
 use super::other_build::BuildMismatch;
-use super::spec::{LoadedSpec, RunSpec};
+use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::tally::SweepTally;
 use crate::error::worst_exit_code;
-use crate::origin::RunOrigin;
+use crate::origin::RunProvenance;
 use crate::saved_plans::{self, PlanReplayReport};
 use crate::seeds::{SeedSet, Shard};
 use crate::session::Session;
@@ -21,11 +21,11 @@ use crate::session::Session;
 #[non_exhaustive]
 pub struct SweepResult {
     /// The scenario name and options that every seed ran with.
-    pub run_spec: RunSpec,
+    pub run_spec: ScenarioRunSpec,
     /// The scenario, with the spec's overrides applied.
     pub scenario: Arc<Scenario>,
     /// The command that starts this program, for the commands that a report suggests.
-    pub program_name: &'static str,
+    pub simulator_command: &'static str,
     /// The requested seeds.
     pub requested_seeds: SeedSet,
     /// The totals over the finished seeds.
@@ -33,9 +33,9 @@ pub struct SweepResult {
     /// The results of replaying the scenario's saved plans before the sweep.
     pub replayed_plans: Vec<PlanReplayReport>,
     /// The seeds, shards and directories that are missing from merged results.
-    pub merge_gaps: Vec<MergeGap>,
+    pub merge_gaps: Vec<MissingSweepPart>,
     /// The build that ran the seeds; `None` for output that must not depend on it.
-    pub origin: Option<RunOrigin>,
+    pub build_origin: Option<RunProvenance>,
     /// Set if the results are from a different build than the running one.
     pub build_mismatch: Option<BuildMismatch>,
     /// A warning that seeds from a list of recorded failures have now passed.
@@ -51,7 +51,7 @@ pub struct SweepResult {
 /// A missing part of a merged sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum MergeGap {
+pub enum MissingSweepPart {
     /// Seeds in the range that are in none of the directories.
     MissingSeeds {
         /// The number of missing seeds.
@@ -78,19 +78,19 @@ pub enum MergeGap {
 impl SweepResult {
     pub(super) fn new(
         session: &Session,
-        loaded: &LoadedSpec,
+        loaded: &LoadedRunSpec,
         requested_seeds: SeedSet,
         tally: SweepTally,
     ) -> SweepResult {
         SweepResult {
             run_spec: loaded.spec.clone(),
             scenario: loaded.scenario.clone(),
-            program_name: session.registry.launch_command(),
+            simulator_command: session.registry.launch_command(),
             requested_seeds,
             tally: Arc::new(tally),
             replayed_plans: Vec::new(),
             merge_gaps: Vec::new(),
-            origin: None,
+            build_origin: None,
             build_mismatch: None,
             not_reproduced_warning: None,
             abort_exit_code: None,

@@ -29,7 +29,7 @@ fn is_sampled_for_rerun(seed: u64) -> bool {
 }
 
 /// Combines the two runs of a seed into one result, which is flaky if they differ.
-pub fn merge_with_rerun(first: SeedResult, second: &SeedResult) -> SeedResult {
+pub fn combine_with_rerun_result(first: SeedResult, second: &SeedResult) -> SeedResult {
     if first == *second {
         return SeedResult { again: Some(RerunComparison::Same), ..first };
     }
@@ -88,14 +88,15 @@ mod tests {
     #[test]
     fn any_difference_is_flaky() {
         let first = seed_result(3, Verdict::Pass, "abcdefabcdefabcdef");
-        let same = merge_with_rerun(first.clone(), &first);
+        let same = combine_with_rerun_result(first.clone(), &first);
         assert_eq!((same.again, same.verdict), (Some(RerunComparison::Same), Verdict::Pass));
-        let other = merge_with_rerun(first.clone(), &seed_result(3, Verdict::Fail, "fedcba"));
+        let other =
+            combine_with_rerun_result(first.clone(), &seed_result(3, Verdict::Fail, "fedcba"));
         assert_eq!((other.again, other.verdict), (Some(RerunComparison::Differs), Verdict::Flaky));
         let text = &other.violations[0].text;
         assert!(text.contains("pass abcdefabcdef;") && text.contains("fail fedcba"), "{text}");
         let polls = SeedResult { polls: 8, ..first.clone() };
-        let text = &merge_with_rerun(first, &polls).violations[0].text;
+        let text = &combine_with_rerun_result(first, &polls).violations[0].text;
         assert!(text.ends_with("differ in polls"), "{text}");
     }
 }

@@ -5,13 +5,13 @@
 pub(super) fn legacy_violation_text(check: &str, text: &str) -> String {
     let rules = REWORDED_VIOLATIONS.iter().filter(|(name, ..)| name.is_empty() || *name == check);
     rules.fold(text.to_string(), |text, (_, current, former)| {
-        replace_template(&text, current, former).unwrap_or(text)
+        reword_by_template(&text, current, former).unwrap_or(text)
     })
 }
 
 /// Replaces the first match of the template `current` in `text` with the template `former`. The
 /// text that each `{}` stands for is kept. Returns `None` if the template does not match.
-fn replace_template(text: &str, current: &str, former: &str) -> Option<String> {
+fn reword_by_template(text: &str, current: &str, former: &str) -> Option<String> {
     let last = current.matches("{}").count();
     let mut out = String::new();
     let mut rest = text;

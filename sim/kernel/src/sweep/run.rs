@@ -12,18 +12,18 @@ use seed::scenario::Scenario;
 
 use super::config::{ResultsDirectory, ResumeMode, SweepConfig};
 use super::directory::{self, OpenedSweepDirectory};
-use super::envelope::SweepEnvelope;
+use super::envelope::SweepManifest;
 use super::other_build::BuildMismatch;
 use super::outcome::SweepResult;
 use super::runner::SeedRunner;
-use super::spec::LoadedSpec;
+use super::spec::LoadedRunSpec;
 use super::state::{SweepEvent, SweepState};
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
 use crate::hash::short_hash;
-use crate::origin::RunOrigin;
+use crate::origin::RunProvenance;
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
-use crate::result_store::{LinesBySeed, OnEnvelopeMismatch};
+use crate::result_store::{LinesBySeed, OnResultsMismatch};
 use crate::saved_plans;
 use crate::seeds::SeedSet;
 use crate::session::Session;
@@ -32,7 +32,7 @@ use crate::session::Session;
 pub struct Sweep<'a> {
     session: &'a Session,
     config: SweepConfig,
-    loaded_spec: LoadedSpec,
+    loaded_spec: LoadedRunSpec,
     seeds: SeedSet,
 }
 
@@ -40,8 +40,8 @@ impl<'a> Sweep<'a> {
     /// Loads the scenario and validates every name in `config`.
     pub fn new(session: &'a Session, mut config: SweepConfig) -> Result<Sweep<'a>, Error> {
         config.validate()?;
-        config.run_spec.changes.merge_plan_settings();
-        let loaded_spec = LoadedSpec::new(session, config.run_spec.clone())?;
+        config.run_spec.overrides.merge_plan_settings();
+        let loaded_spec = LoadedRunSpec::new(session, config.run_spec.clone())?;
         let scenario = &loaded_spec.scenario;
         let seeds = match &config.seed_list {
             Some(list) => list.seeds_for_scenario(&scenario.name, config.shard)?,
@@ -69,46 +69,48 @@ impl<'a> Sweep<'a> {
         let open = self.open()?;
         let handle = open.shared_handle();
         open.run(&|| false, |_| {})?;
-        Ok(handle.finish(None))
+        Ok(handle.close_and_collect(None))
     }
 
     /// Locks the directory, reads its results and replays the saved plans. Use this instead of
     /// [`Sweep::run`] to observe or stop the sweep.
-    pub fn open(&self) -> Result<OpenSweep<'_>, Error> {
+    pub fn open(&self) -> Result<LockedSweep<'_>, Error> {
         let Sweep { session, config, loaded_spec, seeds } = self;
         let scenario = &loaded_spec.scenario;
         let dir = self.directory();
-        let foreign = match (config.resume, &config.directory) {
-            (ResumeMode::Auto, ResultsDirectory::Default) => OnEnvelopeMismatch::Replace,
-            (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnEnvelopeMismatch::Refuse,
-            (ResumeMode::Required, _) => OnEnvelopeMismatch::RequireExisting,
+        let foreign = match (config.resume_mode, &config.results_dir) {
+            (ResumeMode::Auto, ResultsDirectory::Default) => OnResultsMismatch::DiscardResults,
+            (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnResultsMismatch::Refuse,
+            (ResumeMode::Required, _) => OnResultsMismatch::RequireExisting,
         };
-        let envelope = SweepEnvelope::new(loaded_spec, seeds)?;
+        let envelope = SweepManifest::new(loaded_spec, seeds)?;
         let OpenedSweepDirectory {
             mut results_file,
-            mut stored_lines,
+            mut result_lines_by_seed,
             corrupt_lines,
             other_build_envelope: other,
         } = directory::open_sweep_directory(&dir, &envelope, foreign)?;
         let path = results_file.path.clone();
         if corrupt_lines > 0 {
-            let corrupt = host::human::format_count(corrupt_lines, "corrupt lines");
+            let corrupt = host::human::count_with_noun(corrupt_lines, "corrupt lines");
             session.emit_diagnostic(&format!(
                 "{}: dropped {corrupt}; the affected seeds will run again\n",
                 path.display()
             ));
         }
-        stored_lines.retain(|seed, _| seeds.contains(*seed));
-        if stored_lines.len() as u64 == seeds.count() && foreign == OnEnvelopeMismatch::Replace {
+        result_lines_by_seed.retain(|seed, _| seeds.contains(*seed));
+        if result_lines_by_seed.len() as u64 == seeds.count()
+            && foreign == OnResultsMismatch::DiscardResults
+        {
             results_file.clear()?;
-            stored_lines.clear();
+            result_lines_by_seed.clear();
         }
         let build_mismatch = other.and_then(|stored| BuildMismatch::detect(&stored, &envelope));
         if let Some(other) = &build_mismatch {
-            self.require_all_results(&dir, &stored_lines)?;
+            self.require_all_results(&dir, &result_lines_by_seed)?;
             session.emit_diagnostic(&other.format_note(&dir, &scenario.name));
         }
-        self.print_resume_note(&path, &stored_lines);
+        self.print_resume_note(&path, &result_lines_by_seed);
 
         let name_or_path = &loaded_spec.spec.scenario;
         let mut tally = config
@@ -126,30 +128,30 @@ impl<'a> Sweep<'a> {
                     scenario,
                     config.renew_plans,
                 )?,
-                RunOrigin::current(scenario),
+                RunProvenance::current(scenario),
             ),
         };
         let result = SweepResult {
             replayed_plans,
-            origin: Some(origin),
+            build_origin: Some(origin),
             build_mismatch,
             results_path: path,
             ..SweepResult::new(session, loaded_spec, seeds.clone(), tally)
         };
         let recorded_origin =
-            config.seed_list.as_ref().and_then(|list| list.origin_for_scenario(&scenario.name));
-        let seeds_with_results = stored_lines.keys().copied().collect();
-        let state = SweepState::new(result, recorded_origin, results_file, stored_lines);
-        Ok(OpenSweep { sweep: self, seeds_with_results, state: Arc::new(Mutex::new(state)) })
+            config.seed_list.as_ref().and_then(|list| list.failing_build_for(&scenario.name));
+        let seeds_with_results = result_lines_by_seed.keys().copied().collect();
+        let state = SweepState::new(result, recorded_origin, results_file, result_lines_by_seed);
+        Ok(LockedSweep { sweep: self, seeds_with_results, state: Arc::new(Mutex::new(state)) })
     }
 
-    pub(super) fn loaded_spec(&self) -> &LoadedSpec {
+    pub(super) fn loaded_spec(&self) -> &LoadedRunSpec {
         &self.loaded_spec
     }
 
     pub(super) fn directory(&self) -> PathBuf {
         let name = &self.loaded_spec.scenario.name;
-        match &self.config.directory {
+        match &self.config.results_dir {
             ResultsDirectory::At(dir) => dir.clone(),
             ResultsDirectory::SubdirectoryOf(dir) => dir.join(name),
             ResultsDirectory::Default => {
@@ -216,20 +218,20 @@ impl<'a> Sweep<'a> {
 }
 
 /// A sweep that holds the lock on its directory.
-pub struct OpenSweep<'a> {
+pub struct LockedSweep<'a> {
     sweep: &'a Sweep<'a>,
     /// The seeds that already had results when the directory was opened.
     seeds_with_results: BTreeSet<u64>,
     state: Arc<Mutex<SweepState>>,
 }
 
-impl OpenSweep<'_> {
+impl LockedSweep<'_> {
     /// The number of seeds that remain to be run.
     pub fn pending_seed_count(&self) -> u64 {
         self.sweep.seeds.count() - self.seeds_with_results.len() as u64
     }
 
-    /// Returns a handle for collecting the result after [`OpenSweep::run`], or for ending the sweep
+    /// Returns a handle for collecting the result after [`LockedSweep::run`], or for ending the sweep
     /// from another thread.
     pub fn shared_handle(&self) -> SweepHandle {
         SweepHandle(self.state.clone())
@@ -238,7 +240,7 @@ impl OpenSweep<'_> {
     /// Runs the missing seeds until all have finished or `stop` returns true. Every finished seed
     /// is stored, even if an error ends the sweep.
     ///
-    /// The `observer` runs while the state is locked, so it must not call [`SweepHandle::finish`].
+    /// The `observer` runs while the state is locked, so it must not call [`SweepHandle::close_and_collect`].
     /// To end the sweep, it sets a flag that `stop` reads.
     pub fn run(
         self,
@@ -253,7 +255,7 @@ impl OpenSweep<'_> {
             SeedRunner::new(session, loaded_spec, seeds.clone(), self.seeds_with_results, deadline);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
-        runner.run(&config.workers, &stop_workers, &mut |result| {
+        runner.run(&config.worker_config, &stop_workers, &mut |result| {
             let mut state = lock_ignoring_poison(&self.state);
             state.record_result(&result)?;
             is_over.store(state.rejects_results(), Ordering::SeqCst);
@@ -263,7 +265,7 @@ impl OpenSweep<'_> {
     }
 }
 
-/// Shares the state of an [`OpenSweep`], and the lock on its directory, with another thread.
+/// Shares the state of an [`LockedSweep`], and the lock on its directory, with another thread.
 #[derive(Clone)]
 pub struct SweepHandle(Arc<Mutex<SweepState>>);
 
@@ -271,7 +273,7 @@ impl SweepHandle {
     /// Returns the result of the seeds that have finished. Seeds that finish later are dropped.
     /// `aborted` is the exit code of the error that ended the sweep early, if any. An incomplete
     /// sweep never passes: without such a code, it counts as interrupted.
-    pub fn finish(&self, aborted: Option<i32>) -> SweepResult {
+    pub fn close_and_collect(&self, aborted: Option<i32>) -> SweepResult {
         lock_ignoring_poison(&self.0).close(aborted)
     }
 }

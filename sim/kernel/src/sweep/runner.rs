@@ -14,7 +14,7 @@ use seed::outcome::Verdict;
 
 use super::rerun;
 use super::schedule::{ScheduledRun, SeedSchedule, WORKER_LIFETIME_SEEDS};
-use super::spec::LoadedSpec;
+use super::spec::LoadedRunSpec;
 use super::worker::{self, SeedRequest};
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
@@ -35,7 +35,7 @@ const PROGRAM_SEED_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Where seeds run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Isolation {
+pub enum SeedIsolation {
     /// On threads of this process. A seed that aborts, overflows its stack or never yields takes
     /// down the process, and neither memory nor wall time is limited. Second runs share the process
     /// too, so they cannot detect a dependence on state that is initialised once per process.
@@ -54,7 +54,7 @@ pub struct WorkerConfig {
     /// The number of seeds that run concurrently. The default is one per CPU.
     pub jobs: usize,
     /// Whether seeds run on threads or in processes.
-    pub isolation: Isolation,
+    pub isolation: SeedIsolation,
     /// The memory limit of a worker process. The default is 4 GiB.
     pub memory_limit: Size,
     /// The wall time limit of a seed in a worker process. The default is 60 s, or 1 h if the
@@ -67,7 +67,7 @@ impl Default for WorkerConfig {
         let jobs = crate::parallel::jobs_or_cpu_count(None);
         WorkerConfig {
             jobs,
-            isolation: Isolation::Threads,
+            isolation: SeedIsolation::Threads,
             memory_limit: Size(4 << 30),
             seed_timeout: None,
         }
@@ -88,7 +88,7 @@ pub struct PeakUsage {
 /// Runs the remaining seeds of a scenario.
 pub struct SeedRunner<'a> {
     session: &'a Session,
-    loaded_spec: &'a LoadedSpec,
+    loaded_spec: &'a LoadedRunSpec,
     schedule: Mutex<SeedSchedule<Box<SeedResult>>>,
     deadline: Option<Instant>,
     peak_usage: Mutex<PeakUsage>,
@@ -99,7 +99,7 @@ impl<'a> SeedRunner<'a> {
     /// are started.
     pub fn new(
         session: &'a Session,
-        loaded_spec: &'a LoadedSpec,
+        loaded_spec: &'a LoadedRunSpec,
         seeds: SeedSet,
         done: BTreeSet<u64>,
         deadline: Option<Instant>,
@@ -132,8 +132,8 @@ impl<'a> SeedRunner<'a> {
             }
         };
         match workers.isolation {
-            Isolation::Threads => self.run_on_threads(workers.jobs, should_stop, &mut receive),
-            Isolation::Processes => {
+            SeedIsolation::Threads => self.run_on_threads(workers.jobs, should_stop, &mut receive),
+            SeedIsolation::Processes => {
                 WorkerPool {
                     launch_config: self.launch_config(workers),
                     jobs: workers.jobs,
@@ -212,7 +212,7 @@ impl<'a> SeedRunner<'a> {
             }
             ScheduledRun::First(_) => run,
             ScheduledRun::Rerun(pending) => {
-                rerun::merge_with_rerun(SeedResult::clone(&pending.first_result), &run)
+                rerun::combine_with_rerun_result(SeedResult::clone(&pending.first_result), &run)
             }
         };
         let _ = messages.send(WorkerMessage::Result(result));
@@ -257,7 +257,7 @@ impl TaskSource for SeedRunner<'_> {
         seed..seed + 1
     }
 
-    fn request_line(&self, task: &SeedTask, _: &Range<u64>) -> String {
+    fn worker_request_line(&self, task: &SeedTask, _: &Range<u64>) -> String {
         request_for_task(task).to_line()
     }
 
@@ -268,10 +268,10 @@ impl TaskSource for SeedRunner<'_> {
     fn handle_response(
         &self,
         task: &SeedTask,
-        SeedResponse { seed, worker, wall_time, line_or_failure }: SeedResponse<'_>,
+        SeedResponse { seed, worker, wall_time, response_or_failure }: SeedResponse<'_>,
         messages: &Sender<WorkerMessage<SeedResult>>,
     ) -> Result<(), Error> {
-        let run = match line_or_failure {
+        let run = match response_or_failure {
             Ok(text) => {
                 let mut usage = lock_ignoring_poison(&self.peak_usage);
                 usage.wall_time = usage.wall_time.max(wall_time);

@@ -22,29 +22,29 @@ use crate::session::{Session, require_known_name};
 /// A scenario, and how each of its seeds is run.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
-pub struct RunSpec {
+pub struct ScenarioRunSpec {
     /// A scenario's name, or a path that ends in `.toml`.
     pub scenario: String,
     /// Overrides such as settings and injected bugs.
-    pub changes: RunOverrides,
+    pub overrides: RunOverrides,
     /// A `sometimes` check and a number of branches. A seed that reaches the check is run that many
     /// more times, with different randomness from that point on. The first branch that fails
     /// determines the seed's verdict.
-    pub branch_at_check: Option<(String, u64)>,
+    pub branch_check_and_count: Option<(String, u64)>,
     /// Whether to count the states in which faults hit nodes.
     pub track_coverage: bool,
 }
 
-impl RunSpec {
+impl ScenarioRunSpec {
     /// Returns a spec for the unmodified scenario.
-    pub fn new(scenario: &str) -> RunSpec {
-        RunSpec { scenario: scenario.to_string(), ..RunSpec::default() }
+    pub fn new(scenario: &str) -> ScenarioRunSpec {
+        ScenarioRunSpec { scenario: scenario.to_string(), ..ScenarioRunSpec::default() }
     }
 
     /// Encodes everything except the scenario as arguments of `sweep`.
     pub(crate) fn to_arguments(&self) -> Vec<String> {
-        let mut arguments = self.changes.to_arguments();
-        if let Some((check, branches)) = &self.branch_at_check {
+        let mut arguments = self.overrides.to_arguments();
+        if let Some((check, branches)) = &self.branch_check_and_count {
             arguments.extend(
                 ["--branch-at", check, "--branches", &branches.to_string()].map(str::to_string),
             );
@@ -58,10 +58,10 @@ impl RunSpec {
         self.to_arguments().iter().map(|argument| format!(" {}", shell_quote(argument))).collect()
     }
 
-    /// The inverse of [`RunSpec::to_arguments`].
-    pub(crate) fn from_arguments(scenario: &str, arguments: &[String]) -> Option<RunSpec> {
-        let mut spec = RunSpec::new(scenario);
-        let changes = &mut spec.changes;
+    /// The inverse of [`ScenarioRunSpec::to_arguments`].
+    pub(crate) fn from_arguments(scenario: &str, arguments: &[String]) -> Option<ScenarioRunSpec> {
+        let mut spec = ScenarioRunSpec::new(scenario);
+        let changes = &mut spec.overrides;
         let mut arguments = arguments.iter();
         while let Some(flag) = arguments.next() {
             let mut value = || arguments.next().cloned();
@@ -74,8 +74,8 @@ impl RunSpec {
                 // The first release stored `--weave`.
                 "--interleaving" | "--weave" => changes.interleaving = value()?.parse().ok()?,
                 "--branch" => changes.branch = Some(Branch::parse(&value()?).ok()?),
-                "--branch-at" => spec.branch_at_check = Some((value()?, 0)),
-                "--branches" => spec.branch_at_check.as_mut()?.1 = value()?.parse().ok()?,
+                "--branch-at" => spec.branch_check_and_count = Some((value()?, 0)),
+                "--branches" => spec.branch_check_and_count.as_mut()?.1 = value()?.parse().ok()?,
                 "--coverage" => spec.track_coverage = true,
                 _ => return None,
             }
@@ -84,20 +84,20 @@ impl RunSpec {
     }
 }
 
-/// A [`RunSpec`] whose files have been read and whose names have been validated.
-pub(crate) struct LoadedSpec {
-    pub spec: RunSpec,
+/// A [`ScenarioRunSpec`] whose files have been read and whose names have been validated.
+pub(crate) struct LoadedRunSpec {
+    pub spec: ScenarioRunSpec,
     pub scenario: Arc<Scenario>,
     options: Options,
 }
 
-impl LoadedSpec {
-    pub fn new(session: &Session, spec: RunSpec) -> Result<LoadedSpec, Error> {
-        let scenario = session.load_scenario(&spec.scenario, &spec.changes.settings)?;
+impl LoadedRunSpec {
+    pub fn new(session: &Session, spec: ScenarioRunSpec) -> Result<LoadedRunSpec, Error> {
+        let scenario = session.load_scenario(&spec.scenario, &spec.overrides.settings)?;
         // Coverage is computed from the lines of a short trace.
         let trace = if spec.track_coverage { Trace::Short } else { Trace::Off };
-        let options = session.run_options(&scenario, Some(0), &spec.changes, trace)?;
-        if let Some((check, _)) = &spec.branch_at_check {
+        let options = session.run_options(&scenario, Some(0), &spec.overrides, trace)?;
+        if let Some((check, _)) = &spec.branch_check_and_count {
             let is_sometimes = |word: &str| {
                 session
                     .registry
@@ -112,8 +112,8 @@ impl LoadedSpec {
                 &format!("{} has no `sometimes` check", scenario.name),
             )?;
         }
-        let options = Options { explore: spec.branch_at_check.clone(), ..options };
-        Ok(LoadedSpec { spec, scenario, options })
+        let options = Options { explore: spec.branch_check_and_count.clone(), ..options };
+        Ok(LoadedRunSpec { spec, scenario, options })
     }
 
     /// Returns a hash of all inputs: the scenario's values, the plan and the options.
@@ -141,7 +141,7 @@ impl LoadedSpec {
         if self.spec.track_coverage {
             result.coverage = Some(coverage::state_fault_pairs(&run.outcome).into_keys().collect());
         }
-        if self.spec.branch_at_check.is_some() {
+        if self.spec.branch_check_and_count.is_some() {
             record_branch_results(&mut result, &branches);
         }
         result
@@ -157,7 +157,7 @@ fn record_branch_results(result: &mut SeedResult, branches: &[(Branch, OutcomeWi
         digest: run.outcome.digest.clone(),
     };
     result.branches = Some(branches.iter().map(to_result).collect());
-    result.branched = (!branches.is_empty()).then(|| sum_branch_totals(branches));
+    result.branched = (!branches.is_empty()).then(|| sum_over_seed_branches(branches));
     let failed = branches.iter().filter(|(_, run)| run.outcome.failed());
     let Some((branch, run)) = failed.min_by_key(|(_, run)| run.outcome.class.is_none()) else {
         return;
@@ -172,7 +172,7 @@ fn record_branch_results(result: &mut SeedResult, branches: &[(Branch, OutcomeWi
     details.operations = run.evidence.violation_operations.clone();
 }
 
-fn sum_branch_totals(branches: &[(Branch, OutcomeWithEvidence)]) -> BranchTotals {
+fn sum_over_seed_branches(branches: &[(Branch, OutcomeWithEvidence)]) -> BranchTotals {
     let mut faults: BTreeMap<&str, FaultTally> = BTreeMap::new();
     let mut sometimes: BTreeMap<&str, u64> = BTreeMap::new();
     for (_, run) in branches {
@@ -200,9 +200,9 @@ mod tests {
 
     #[test]
     fn arguments_round_trip() {
-        let spec = RunSpec {
+        let spec = ScenarioRunSpec {
             scenario: "a/b.toml".to_string(),
-            changes: RunOverrides {
+            overrides: RunOverrides {
                 settings: vec![("heartbeat".into(), "a=b c".into())],
                 plan_path: Some("plan.toml".into()),
                 ignore_plan_settings: true,
@@ -211,14 +211,17 @@ mod tests {
                 interleaving: 3,
                 branch: Some(Branch::parse("1500ms:2").unwrap()),
             },
-            branch_at_check: Some(("leader_changed".into(), 4)),
+            branch_check_and_count: Some(("leader_changed".into(), 4)),
             track_coverage: true,
         };
-        assert_eq!(RunSpec::from_arguments("a/b.toml", &spec.to_arguments()), Some(spec));
+        assert_eq!(ScenarioRunSpec::from_arguments("a/b.toml", &spec.to_arguments()), Some(spec));
         let parse = |words: &[&str]| {
-            RunSpec::from_arguments("s", &words.iter().map(ToString::to_string).collect::<Vec<_>>())
+            ScenarioRunSpec::from_arguments(
+                "s",
+                &words.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            )
         };
-        assert_eq!(parse(&["--weave", "7"]).unwrap().changes.interleaving, 7);
+        assert_eq!(parse(&["--weave", "7"]).unwrap().overrides.interleaving, 7);
         assert_eq!([parse(&["--plant"]), parse(&["--unknown"])], [None, None]);
     }
 }

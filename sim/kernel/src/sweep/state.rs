@@ -11,7 +11,7 @@ use super::directory::parse_seed_result;
 use super::outcome::SweepResult;
 use crate::error::Error;
 use crate::json;
-use crate::origin::RunOrigin;
+use crate::origin::RunProvenance;
 use crate::result::SeedResult;
 use crate::result_store::{LinesBySeed, ResultFile};
 
@@ -20,7 +20,7 @@ use crate::result_store::{LinesBySeed, ResultFile};
 #[non_exhaustive]
 pub enum SweepEvent<'a> {
     /// The result of the next seed in order. It may have been stored by an earlier invocation.
-    Seed {
+    NextSeedResult {
         /// The result.
         result: &'a SeedResult,
         /// The result as it is stored, without the checksum.
@@ -41,7 +41,7 @@ pub struct SweepState {
     /// The result so far. Its tally covers the seeds below `next_seed_to_tally`.
     result: SweepResult,
     /// The build and scenario version with which the seeds of a seed list originally failed.
-    seed_list_origin: Option<RunOrigin>,
+    seed_list_provenance: Option<RunProvenance>,
     results_file: ResultFile,
     /// Finished seeds that are waiting for an earlier seed. They are kept as JSON lines, which take
     /// much less memory than parsed results.
@@ -62,14 +62,14 @@ pub struct SweepState {
 impl SweepState {
     pub fn new(
         result: SweepResult,
-        seed_list_origin: Option<RunOrigin>,
+        seed_list_provenance: Option<RunProvenance>,
         results_file: ResultFile,
         stored: LinesBySeed,
     ) -> SweepState {
         SweepState {
             next_seed_to_tally: result.requested_seeds.range.start,
             result,
-            seed_list_origin,
+            seed_list_provenance,
             results_file,
             out_of_order_results: stored,
             finished_count: 0,
@@ -95,7 +95,7 @@ impl SweepState {
         if self.rejects_results() {
             return Ok(());
         }
-        let line = json::to_string(result);
+        let line = json::to_json_string(result);
         let is_first = self.result.tally.seed_count == 0 && self.out_of_order_results.is_empty();
         if is_first
             && result.test_mistake().is_some_and(|mistake| mistake.kind == TestMistakeKind::Setup)
@@ -131,7 +131,7 @@ impl SweepState {
         for (seed, line) in std::mem::replace(&mut self.out_of_order_results, later) {
             let result = parse_seed_result(seed, &line)?;
             Arc::make_mut(&mut self.result.tally).add(&result);
-            (self.observer)(SweepEvent::Seed { result: &result, json: &line });
+            (self.observer)(SweepEvent::NextSeedResult { result: &result, json: &line });
         }
         Ok(())
     }
@@ -164,8 +164,11 @@ impl SweepState {
             Arc::make_mut(&mut self.result.tally).is_biased_sample = true;
         }
         let passed = self.result.tally.passed_count();
-        let origins =
-            self.seed_list_origin.as_ref().zip(self.result.origin.as_ref()).filter(|_| passed > 0);
+        let origins = self
+            .seed_list_provenance
+            .as_ref()
+            .zip(self.result.build_origin.as_ref())
+            .filter(|_| passed > 0);
         let not_reproduced_warning = origins.map(|(recorded, here)| {
             recorded.not_reproduced_warning(
                 &format!("the failure of {passed} of the listed seeds"),

@@ -17,7 +17,7 @@ use host::unit::Ratio;
 use seed::outcome::{FailureClass, Verdict, exit};
 use seed::scenario::Scenario;
 
-use super::coverage::FaultCoverage;
+use super::coverage::StateFaultCoverage;
 use super::kind::{FailureKindKey, violation_signature};
 use super::reworded::legacy_violation_text;
 use crate::error::worst_exit_code;
@@ -66,7 +66,7 @@ pub struct FailedSeed {
     pub check: String,
     /// The reason for the failure, if rerunning the seed would not show it: the seed is flaky,
     /// could not run, or killed its worker.
-    pub reason: Option<String>,
+    pub unreplayable_reason: Option<String>,
     /// The branch of the seed that failed; `None` if the seed itself did.
     pub branch: Option<String>,
 }
@@ -75,7 +75,8 @@ impl FailedSeed {
     /// Returns whether rerunning the seed shows a violation, as opposed to a mistake in the test or
     /// a dead worker.
     pub fn rerun_shows_violation(&self) -> bool {
-        self.reason.is_none() && FailureClass::ALL.iter().any(|class| class.word() == self.class)
+        self.unreplayable_reason.is_none()
+            && FailureClass::ALL.iter().any(|class| class.word() == self.class)
     }
 }
 
@@ -123,7 +124,7 @@ pub struct SometimesCounts {
 }
 
 /// The totals for one kind of fault: faults planned, faults fired, and their effects.
-pub type FaultCounts = [u64; 3];
+pub type FaultKindTotals = [u64; 3];
 
 /// A summary of one metric over the seeds.
 #[derive(Clone, Debug, PartialEq)]
@@ -175,7 +176,7 @@ pub struct SweepTally {
     /// The number of failed seeds.
     pub failed_count: u64,
     /// The number of seeds that showed the scenario's symptoms.
-    pub symptoms_shown_count: u64,
+    pub symptomatic_seed_count: u64,
     /// The first few seeds that did not show the scenario's symptoms.
     pub first_seeds_without_symptoms: Vec<u64>,
     /// The number of seeds that tested nothing.
@@ -194,16 +195,16 @@ pub struct SweepTally {
     /// checks are not evaluated.
     pub is_biased_sample: bool,
     /// The states in which faults hit nodes, if the runs report them.
-    pub coverage: FaultCoverage,
+    pub coverage: StateFaultCoverage,
     /// The seeds for which a check could not reach a verdict.
-    pub unknown_seeds: InconclusiveSeeds,
+    pub unknown_verdict_seeds: InconclusiveSeeds,
     /// The seeds that were vacuous because too little happened, rather than because of a mistake in
     /// the test.
     pub low_activity_seeds: InconclusiveSeeds,
     /// The first mistake in the test that a seed found.
     pub first_test_mistake: Option<String>,
     /// The amount of checking done by the passing seeds, as descriptions with their total counts.
-    pub checked_totals: Vec<CheckedItemCount>,
+    pub checked_item_totals: Vec<CheckedItemCount>,
     /// Whether the scenario is the fix of another one, and so may avoid its faults altogether.
     pub is_fix_scenario: bool,
     /// The number of seeds that were run twice.
@@ -217,7 +218,7 @@ pub struct SweepTally {
     /// How often each `sometimes` check was reached, by name.
     pub sometimes_counts: BTreeMap<String, SometimesCounts>,
     /// The totals for each kind of fault, by name.
-    pub fault_counts: BTreeMap<String, FaultCounts>,
+    pub fault_counts: BTreeMap<String, FaultKindTotals>,
     /// The number of planned faults that did nothing, by kind of fault and reason.
     pub no_effect_faults: BTreeMap<String, BTreeMap<String, u64>>,
     /// The fractions of seeds that may be `unknown` or `vacuous`.
@@ -236,7 +237,7 @@ impl SweepTally {
     /// Adds the result of a seed.
     pub(super) fn add(&mut self, run: &SeedResult) {
         self.seed_count += 1;
-        self.symptoms_shown_count += u64::from(run.verdict == Verdict::Shown);
+        self.symptomatic_seed_count += u64::from(run.verdict == Verdict::Shown);
         if run.verdict != Verdict::Shown
             && self.first_seeds_without_symptoms.len() < LISTED_SEEDS_MAX
         {
@@ -282,7 +283,7 @@ impl SweepTally {
         let mistake = run.test_mistake().filter(|_| code == exit::VACUOUS);
         let is_inconclusive = mistake.is_none() && run.has_run();
         if is_inconclusive && run.verdict == Verdict::Unknown {
-            self.unknown_seeds.add(run);
+            self.unknown_verdict_seeds.add(run);
         } else if is_inconclusive && run.verdict == Verdict::Vacuous {
             self.low_activity_seeds.add(run);
         } else if code != exit::OK && run.verdict != Verdict::NotShown {
@@ -292,9 +293,9 @@ impl SweepTally {
             self.record_failure(run, failed_seed(run), code);
         } else {
             for checked in run.details.iter().flat_map(|details| &details.checked) {
-                match self.checked_totals.iter_mut().find(|sum| sum.what == checked.what) {
+                match self.checked_item_totals.iter_mut().find(|sum| sum.what == checked.what) {
                     Some(sum) => sum.count += checked.count,
-                    None => self.checked_totals.push(checked.clone()),
+                    None => self.checked_item_totals.push(checked.clone()),
                 }
             }
         }
@@ -304,7 +305,7 @@ impl SweepTally {
     pub fn passed_count(&self) -> u64 {
         self.seed_count
             - self.failed_count
-            - self.unknown_seeds.count
+            - self.unknown_verdict_seeds.count
             - self.low_activity_seeds.count
     }
 
@@ -357,9 +358,9 @@ impl SweepTally {
 
     /// Returns whether enough seeds showed the scenario's symptoms, or `None` if it has no
     /// `[shows]`.
-    pub fn enough_symptoms_shown(&self, scenario: &Scenario) -> Option<bool> {
+    pub fn enough_seeds_show_symptoms(&self, scenario: &Scenario) -> Option<bool> {
         let shows = scenario.shows.as_ref()?;
-        let shown = u128::from(self.symptoms_shown_count);
+        let shown = u128::from(self.symptomatic_seed_count);
         let required_ppm = u128::from(shows.share.0);
         Some(
             shown * 1_000_000
@@ -390,7 +391,7 @@ impl SweepTally {
 
     /// Returns whether time ran out before `ci.seeds` seeds had finished, or before this shard had
     /// finished its part of them.
-    pub fn too_few_seeds(&self, scenario: &Scenario) -> bool {
+    pub fn timed_out_before_min_seeds(&self, scenario: &Scenario) -> bool {
         self.ran_out_of_time
             && self.seed_count < scenario.ci.seeds.div_ceil(self.shard_count.max(1))
     }
@@ -406,12 +407,12 @@ impl SweepTally {
         codes.extend((self.too_many_unknown() || self.too_many_vacuous()).then_some(exit::VACUOUS));
         // A mistake in the test fails the sweep even with `--new-only`.
         codes.extend(self.first_test_mistake.is_some().then_some(exit::VACUOUS));
-        if self.too_few_seeds(scenario) {
+        if self.timed_out_before_min_seeds(scenario) {
             codes.push(exit::LIMIT);
         }
         if self.seed_count == 0 {
             codes.extend((!self.ran_out_of_time).then_some(exit::VACUOUS));
-        } else if self.enough_symptoms_shown(scenario) == Some(false)
+        } else if self.enough_seeds_show_symptoms(scenario) == Some(false)
             || !self.unreached_checks(scenario).is_empty()
             || self.faults_had_no_effect(scenario)
         {
@@ -431,7 +432,8 @@ impl SweepTally {
     /// Returns whether the `unknown` seeds exceed the tolerance.
     pub fn too_many_unknown(&self) -> bool {
         let limit = u128::from(self.tolerance.unknown_ratio_max.0);
-        u128::from(self.unknown_seeds.count) * 1_000_000 > limit * u128::from(self.seed_count)
+        u128::from(self.unknown_verdict_seeds.count) * 1_000_000
+            > limit * u128::from(self.seed_count)
     }
 
     /// Returns whether the `low_activity_seeds` seeds exceed the tolerance. The limit is rounded
@@ -481,9 +483,15 @@ fn failed_seed(run: &SeedResult) -> FailedSeed {
     let first = run.violations.first();
     let check = first.map_or("-", |first| &first.check).to_string();
     let has_no_outcome = !run.has_run() || run.class == Some(FailureClass::Died);
-    let reason = (flaky || has_no_outcome)
+    let unreplayable_reason = (flaky || has_no_outcome)
         .then(|| first.map(|first| first.text.clone()).unwrap_or_default());
-    FailedSeed { seed: run.seed, class: label, check, reason, branch: run.branch.clone() }
+    FailedSeed {
+        seed: run.seed,
+        class: label,
+        check,
+        unreplayable_reason,
+        branch: run.branch.clone(),
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 
 use host::unit::Size;
 
-use super::spec::{LoadedSpec, RunSpec};
+use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use crate::error::Error;
 use crate::session::Session;
 use crate::worker::child;
@@ -40,7 +40,7 @@ impl SeedRequest {
 }
 
 /// Returns the arguments for a worker that runs seeds of `spec` with the given `memory` limit.
-pub fn worker_arguments(spec: &RunSpec, memory: Size) -> Vec<String> {
+pub fn worker_arguments(spec: &ScenarioRunSpec, memory: Size) -> Vec<String> {
     let fixed = [WORKER_SUBCOMMAND.to_string(), spec.scenario.clone(), memory.0.to_string()];
     fixed.into_iter().chain(spec.to_arguments()).collect()
 }
@@ -51,10 +51,10 @@ pub fn serve_seed_requests(
     scenario: &str,
     arguments: &[String],
 ) -> Result<(), Error> {
-    let spec = RunSpec::from_arguments(scenario, arguments)
+    let spec = ScenarioRunSpec::from_arguments(scenario, arguments)
         .ok_or_else(|| child::bad_arguments_error(arguments))?;
-    let loaded = LoadedSpec::new(session, spec)?;
-    child::send_response(&child::ReadyResponse::new(&loaded.inputs_hash()));
+    let loaded = LoadedRunSpec::new(session, spec)?;
+    child::send_response(&child::WorkerHandshake::new(&loaded.inputs_hash()));
     for SeedRequest { seed, is_rerun } in child::spawn_request_reader(SeedRequest::parse)? {
         child::send_response(&loaded.run_seed(session, seed, is_rerun));
     }

@@ -21,9 +21,9 @@ pub struct Difference {
 }
 
 /// The number of entries to record before the block that contains the first difference.
-const ENTRIES_BEFORE_DIFF: u64 = 512;
+const ENTRIES_BEFORE_DIFF_BLOCK: u64 = 512;
 /// The number of entries to record after the block that contains the first difference.
-const ENTRIES_AFTER_DIFF: u64 = 1024;
+const ENTRIES_AFTER_DIFF_BLOCK: u64 = 1024;
 
 /// The values by which two runs are compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub fn compare(a: &RunFingerprint, b: &RunFingerprint) -> Option<Difference> {
     );
     Some(Difference {
         text,
-        window: from.saturating_sub(ENTRIES_BEFORE_DIFF)..to + ENTRIES_AFTER_DIFF,
+        window: from.saturating_sub(ENTRIES_BEFORE_DIFF_BLOCK)..to + ENTRIES_AFTER_DIFF_BLOCK,
     })
 }
 
@@ -143,20 +143,22 @@ mod tests {
     use super::*;
     use seed::digest::Digest;
 
-    fn make_entries(list: &[(u64, &str, &str)]) -> Vec<DigestEntry> {
+    fn make_digest_entries(list: &[(u64, &str, &str)]) -> Vec<DigestEntry> {
         let mut digest = Digest::default();
         digest.set_recorded_range(0..100);
         for (at, host, text) in list {
             digest.add(|b| b.extend_from_slice(format!("{at} {host} {text}").as_bytes()));
-            digest.record_text(*at, host, (*text).to_string());
+            digest.set_last_entry_text(*at, host, (*text).to_string());
         }
         digest.take_entries()
     }
 
     #[test]
     fn finds_the_first_difference_overall_and_per_host() {
-        let a = make_entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "c"), (4, "n2", "d")]);
-        let b = make_entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "x"), (4, "n2", "d")]);
+        let a =
+            make_digest_entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "c"), (4, "n2", "d")]);
+        let b =
+            make_digest_entries(&[(1, "n1", "a"), (2, "n2", "b"), (3, "n1", "x"), (4, "n2", "d")]);
         assert_eq!(find_divergence(&a, &a), None);
         let divergence = find_divergence(&a, &b).unwrap();
         assert_eq!(divergence.first[0].as_ref().unwrap().text, "c");
@@ -168,7 +170,7 @@ mod tests {
 
     #[test]
     fn run_that_ends_early_diverges_at_its_end() {
-        let long = make_entries(&[(1, "n1", "a"), (2, "n1", "b")]);
+        let long = make_digest_entries(&[(1, "n1", "a"), (2, "n1", "b")]);
         let divergence = find_divergence(&long[..1], &long).unwrap();
         assert_eq!(divergence.first[0], None);
         assert_eq!(divergence.hosts[0].apart[0], []);

@@ -19,7 +19,7 @@ use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::session::Session;
 
-/// The result of [`verify`].
+/// The result of [`verify_determinism`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct VerifyResult {
@@ -32,7 +32,7 @@ pub struct VerifyResult {
     /// The number of entries in the first run's digest.
     pub digest_entry_count: u64,
     /// How another run differs from the first; `None` if all are identical.
-    pub mismatch: Option<RunMismatch>,
+    pub mismatch: Option<RerunMismatch>,
 }
 
 impl VerifyResult {
@@ -45,16 +45,16 @@ impl VerifyResult {
 /// Which runs of a seed differ.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum RunMismatch {
+pub enum RerunMismatch {
     /// The two runs in this process have different hash-order canaries.
     HashOrder {
         /// Whether the canaries already differed when the runs started.
-        differed_at_start: bool,
+        canaries_differed_at_start: bool,
     },
     /// The two runs in this process differ.
-    SameProcess(Box<Divergence>),
+    InSameProcess(Box<Divergence>),
     /// The run in the perturbed process differs from the first run.
-    PerturbedProcess(Box<Divergence>),
+    InPerturbedProcess(Box<Divergence>),
 }
 
 /// How two runs differ.
@@ -74,7 +74,7 @@ pub struct Divergence {
 /// The child process is this executable, started with the arguments
 /// `witness NAME_OR_PATH --seed N`. It must print the result of [`witness`](super::witness()), as
 /// the command line does.
-pub fn verify(
+pub fn verify_determinism(
     session: &Session,
     name_or_path: &str,
     scenario: &Arc<Scenario>,
@@ -92,7 +92,9 @@ pub fn verify(
     let second = run_here(&(0..0))?;
     let perturbed = child.wait()?;
     let mismatch = if first.canary != second.canary {
-        Some(RunMismatch::HashOrder { differed_at_start: first.canary.0 != second.canary.0 })
+        Some(RerunMismatch::HashOrder {
+            canaries_differed_at_start: first.canary.0 != second.canary.0,
+        })
     } else if let Some(difference) =
         compare(&RunFingerprint::from(&first), &RunFingerprint::from(&second))
     {
@@ -100,12 +102,13 @@ pub fn verify(
             &run_here(&difference.window)?.entries,
             &run_here(&difference.window)?.entries,
         );
-        Some(RunMismatch::SameProcess(Box::new(Divergence { difference, point })))
+        Some(RerunMismatch::InSameProcess(Box::new(Divergence { difference, point })))
     } else if let Some(difference) = compare(&RunFingerprint::from(&first), &perturbed.fingerprint)
     {
         let child = PerturbedChild::spawn(name_or_path, seed, changes, &difference.window)?;
-        let point = find_divergence(&run_here(&difference.window)?.entries, &child.wait()?.entries);
-        Some(RunMismatch::PerturbedProcess(Box::new(Divergence { difference, point })))
+        let point =
+            find_divergence(&run_here(&difference.window)?.entries, &child.wait()?.digest_entries);
+        Some(RerunMismatch::InPerturbedProcess(Box::new(Divergence { difference, point })))
     } else {
         None
     };

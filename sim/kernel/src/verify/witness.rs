@@ -37,7 +37,7 @@ struct PerturbedChildOutput {
 
 /// The child's side of [`verify`](super::verify). Runs the seed in a perturbed environment and
 /// returns the line to print, which includes the digest entries in `window`.
-pub fn run_perturbed_child(
+pub fn run_as_perturbed_child(
     session: &Session,
     name_or_path: &str,
     seed: u64,
@@ -77,10 +77,10 @@ pub(super) struct PerturbedChild(Child);
 
 /// The result of the perturbed run.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PerturbedRun {
+pub(super) struct PerturbedRunResult {
     pub fingerprint: RunFingerprint,
     /// The requested entries of the digest.
-    pub entries: Vec<DigestEntry>,
+    pub digest_entries: Vec<DigestEntry>,
 }
 
 impl PerturbedChild {
@@ -103,7 +103,7 @@ impl PerturbedChild {
         command.spawn().map(PerturbedChild).map_err(io)
     }
 
-    pub fn wait(self) -> Result<PerturbedRun, Error> {
+    pub fn wait(self) -> Result<PerturbedRunResult, Error> {
         let PerturbedChild(mut child) = self;
         let failure = |text: String| Error::new(exit::LIMIT, text);
         let mut text = String::new();
@@ -120,7 +120,7 @@ impl PerturbedChild {
     }
 }
 
-fn parse_child_output(text: &str) -> Option<PerturbedRun> {
+fn parse_child_output(text: &str) -> Option<PerturbedRunResult> {
     let output: PerturbedChildOutput = serde_json::from_str(text).ok()?;
     let checkpoints = output.checkpoints.iter().map(|c| u128::from_str_radix(c, 16).ok());
     let fingerprint = RunFingerprint {
@@ -129,8 +129,9 @@ fn parse_child_output(text: &str) -> Option<PerturbedRun> {
         events: output.events,
         effort: (output.polls, output.virtual_ns),
     };
-    let entries = output.entries.into_iter().map(TraceLine::into_entry).collect::<Option<_>>()?;
-    Some(PerturbedRun { fingerprint, entries })
+    let digest_entries =
+        output.entries.into_iter().map(TraceLine::into_entry).collect::<Option<_>>()?;
+    Some(PerturbedRunResult { fingerprint, digest_entries })
 }
 
 #[cfg(test)]

@@ -24,15 +24,15 @@ const UNTOUCHED_MEMORY_ALLOWANCE: u64 = 64 << 20;
 /// A worker's first response. It holds a hash of the worker's inputs, which the parent compares
 /// with its own.
 #[derive(Serialize)]
-pub struct ReadyResponse<'a> {
+pub struct WorkerHandshake<'a> {
     seed: u64,
     ready: &'a str,
 }
 
-impl ReadyResponse<'_> {
+impl WorkerHandshake<'_> {
     /// Returns the first response of a worker whose inputs hash to `inputs_hash`.
-    pub fn new(inputs_hash: &str) -> ReadyResponse<'_> {
-        ReadyResponse { seed: 0, ready: inputs_hash }
+    pub fn new(inputs_hash: &str) -> WorkerHandshake<'_> {
+        WorkerHandshake { seed: 0, ready: inputs_hash }
     }
 }
 
@@ -44,7 +44,7 @@ pub fn bad_arguments_error(arguments: &[String]) -> Error {
 /// Sends a response, which must have a `seed` field. Exits if the parent is gone.
 pub fn send_response(value: &impl Serialize) {
     // Start with a newline, because a node may have printed a partial line.
-    let line = format!("\n{}", add_checksum(&json::to_string(value)));
+    let line = format!("\n{}", add_checksum(&json::to_json_string(value)));
     let mut stdout = std::io::stdout().lock();
     if stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()).is_err() {
         std::process::exit(exit::OK);

@@ -38,7 +38,7 @@ pub struct SeedResponse<'a> {
     /// The wall time that the seed took.
     pub wall_time: Duration,
     /// The response line, or the failure class and reason if the seed killed two workers.
-    pub line_or_failure: Result<String, (FailureClass, String)>,
+    pub response_or_failure: Result<String, (FailureClass, String)>,
 }
 
 /// Supplies tasks to a worker pool, and handles the responses.
@@ -55,7 +55,7 @@ pub trait TaskSource: Sync {
     /// Returns the seeds of a task.
     fn seeds(&self, task: &Self::Task) -> Range<u64>;
     /// Returns the request line for `seeds`, which are some or all of the task's seeds.
-    fn request_line(&self, task: &Self::Task, seeds: &Range<u64>) -> String;
+    fn worker_request_line(&self, task: &Self::Task, seeds: &Range<u64>) -> String;
     /// Returns the name of a seed in messages on stderr.
     fn seed_label(&self, task: &Self::Task, seed: u64) -> String;
     /// Turns a response into a result, or into a follow-up task.
@@ -146,7 +146,7 @@ impl<T: TaskSource> WorkerDriver<'_, T> {
         }
         let worker = self.worker.as_mut().expect("started");
         let mut started = Instant::now();
-        let request = self.task_source.request_line(task, seeds);
+        let request = self.task_source.worker_request_line(task, seeds);
         let mut send_error = worker.send_request(&request, (seeds.end - seeds.start) as u32).err();
         while !seeds.is_empty() {
             let seed = seeds.start;
@@ -154,7 +154,7 @@ impl<T: TaskSource> WorkerDriver<'_, T> {
                 None => worker.wait_for_response(seed, *should_stop, launch_config.seed_timeout),
                 Some(send_error) => Err(send_error),
             };
-            let line_or_failure = match response {
+            let response_or_failure = match response {
                 Ok(text) => Ok(text),
                 Err(NoResponseReason::Stopped) => return Ok(false),
                 Err(NoResponseReason::Died(class, why)) if *suspect == Some(seed) => {
@@ -169,11 +169,11 @@ impl<T: TaskSource> WorkerDriver<'_, T> {
                     return Ok(true);
                 }
             };
-            let worker_died = line_or_failure.is_err();
+            let worker_died = response_or_failure.is_err();
             let wall_time = started.elapsed();
             self.task_source.handle_response(
                 task,
-                SeedResponse { seed, worker, wall_time, line_or_failure },
+                SeedResponse { seed, worker, wall_time, response_or_failure },
                 &self.message_sender,
             )?;
             (seeds.start, started) = (seed + 1, Instant::now());

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use seed::outcome::{FailureClass, exit};
 
-use super::child::ReadyResponse;
+use super::child::WorkerHandshake;
 use crate::error::Error;
 use crate::json;
 use crate::parallel::ShouldStopFn;
@@ -27,7 +27,7 @@ use crate::result_store::verify_and_strip_checksum;
 use crate::session::Session;
 
 /// `argv[0]` of every worker.
-pub(crate) const WORKER_NAME: &str = "worker";
+pub(crate) const WORKER_ARGV0: &str = "worker";
 const MISSING_SERVE_CALL_MSG: &str =
     "the program's `main` does not call `kernel::serve_if_worker` first";
 /// How often the stop flag is checked while waiting for a response.
@@ -101,7 +101,7 @@ impl WorkerProcess {
     ) -> Result<WorkerProcess, Error> {
         let failure = |text: String| Error::new(exit::IO, format!("worker process: {text}"));
         let mut own_args = std::env::args_os();
-        if own_args.next().is_some_and(|name| name == WORKER_NAME)
+        if own_args.next().is_some_and(|name| name == WORKER_ARGV0)
             && own_args.next().is_some_and(|command| command == *launch.arguments[0])
         {
             // This process was itself started as a worker. Starting workers from it would recurse
@@ -109,7 +109,7 @@ impl WorkerProcess {
             return Err(failure(MISSING_SERVE_CALL_MSG.to_string()));
         }
         let mut command = Command::new("/proc/self/exe");
-        command.arg0(WORKER_NAME).args(&launch.arguments).process_group(0);
+        command.arg0(WORKER_ARGV0).args(&launch.arguments).process_group(0);
         // Otherwise mimalloc maps a writable gigabyte at startup, which counts against the worker's
         // memory limit.
         command.env("MIMALLOC_ARENA_EAGER_COMMIT", "0");
@@ -134,7 +134,7 @@ impl WorkerProcess {
         };
         let mut process =
             WorkerProcess { id, seeds_requested: 0, child, stdin, responses, stderr_thread };
-        let expected = json::to_string(&ReadyResponse::new(&launch.inputs_id));
+        let expected = json::to_json_string(&WorkerHandshake::new(&launch.inputs_id));
         match process.wait_for_response(0, stop, launch.seed_timeout) {
             Ok(text) if text == expected => Ok(process),
             Ok(_) => Err(Error::invalid_data(

@@ -12,7 +12,7 @@ const LOG_SCALE_MIN_RATIO: f64 = 20.0;
 /// The fraction of a logarithmic axis taken by the linear segment that starts at zero.
 const LINEAR_SEGMENT_FRACTION: f64 = 0.1;
 /// The approximate number of intervals between ticks on a linear axis.
-const TICK_INTERVAL_COUNT: f64 = 5.0;
+const TARGET_AXIS_INTERVALS: f64 = 5.0;
 /// A linear axis starts at zero unless its smallest value is at least this fraction of its largest.
 const NONZERO_START_RATIO: f64 = 0.5;
 /// The mantissas of round numbers.
@@ -60,7 +60,7 @@ impl Axis {
         }
         let begin = if min >= 0.0 && min < max * NONZERO_START_RATIO { 0.0 } else { min };
         let span = if max > begin { max - begin } else { max.abs().max(1.0) };
-        let step = round_number_above(span / TICK_INTERVAL_COUNT);
+        let step = round_number_above(span / TARGET_AXIS_INTERVALS);
         let min = (begin / step).floor() * step;
         let max = ((max / step).ceil() * step).max(min + step);
         Axis { min, max, kind: AxisKind::Linear(step) }

@@ -19,7 +19,7 @@ const MARGIN_PX: i64 = 16;
 /// The height of a line of text, in pixels.
 const LINE_HEIGHT_PX: i64 = 20;
 /// The number of colour swatches in the legend.
-const LEGEND_SWATCHES: i64 = 5;
+const LEGEND_SWATCH_COUNT: i64 = 5;
 /// The RGB gradient stops, from the smallest value to the largest.
 const GRADIENT_STOPS: [[i64; 3]; 4] = [[255, 250, 220], [254, 196, 79], [217, 95, 14], [96, 28, 6]];
 /// The colour level of the largest value. The smallest value has level 0.
@@ -116,7 +116,7 @@ impl HeatMap {
             + CHAR_WIDTH_PX * char_count(&self.title).max(char_count(&self.metric_label) + 4) * 9
                 / 8;
         let total_width =
-            (gutter + columns.max(LEGEND_SWATCHES) * TILE_SIZE_PX.0).max(title) + MARGIN_PX;
+            (gutter + columns.max(LEGEND_SWATCH_COUNT) * TILE_SIZE_PX.0).max(title) + MARGIN_PX;
         let mut body = String::new();
         let mut y = MARGIN_PX + LINE_HEIGHT_PX;
         write_svg_text(&mut body, (MARGIN_PX, y - 6), "title", &self.title);
@@ -213,8 +213,8 @@ impl HeatMap {
     fn draw_legend(&self, body: &mut String, (left, top): (i64, i64)) {
         let Some((min, max)) = self.value_range() else { return };
         write_svg_text(body, (left, top + 10), "small", &self.metric_label);
-        for step in 0..LEGEND_SWATCHES {
-            let interpolate = |a: i64, b: i64| a + (b - a) * step / (LEGEND_SWATCHES - 1);
+        for step in 0..LEGEND_SWATCH_COUNT {
+            let interpolate = |a: i64, b: i64| a + (b - a) * step / (LEGEND_SWATCH_COUNT - 1);
             let level = interpolate(0, COLOUR_LEVEL_MAX);
             let [r, g, b] = gradient_colour(level);
             let x = left + step * TILE_SIZE_PX.0;
@@ -227,7 +227,7 @@ impl HeatMap {
             );
             // On a logarithmic scale, label only the two ends: the interpolated values between them
             // would be misleading.
-            if !self.is_log_scale || step == 0 || step == LEGEND_SWATCHES - 1 {
+            if !self.is_log_scale || step == 0 || step == LEGEND_SWATCH_COUNT - 1 {
                 let light = if level > COLOUR_LEVEL_MAX / 2 { "mid light" } else { "mid" };
                 write_svg_text(
                     body,
@@ -342,7 +342,7 @@ mod tests {
 
     use super::*;
 
-    fn sample_heat_map(values: &[i64], is_log_scale: bool) -> HeatMap {
+    fn test_heat_map(values: &[i64], is_log_scale: bool) -> HeatMap {
         let mut panel = HeatMapPanel::new("p < q".to_string());
         for (i, value) in values.iter().enumerate() {
             let value_label = value.to_string();
@@ -380,9 +380,9 @@ mod tests {
 
     #[test]
     fn svg_escapes_text_and_prints_values() {
-        let svg = sample_heat_map(&[1_000, 7_777], false).render_svg();
+        let svg = test_heat_map(&[1_000, 7_777], false).render_svg();
         assert!(svg.contains("p &lt; q") && svg.contains(">7777</text>"), "{svg}");
-        assert_eq!(svg, sample_heat_map(&[1_000, 7_777], false).render_svg());
+        assert_eq!(svg, test_heat_map(&[1_000, 7_777], false).render_svg());
     }
 
     proptest! {
@@ -392,7 +392,7 @@ mod tests {
             values in prop::collection::vec(0i64..1_000_000_000_000, 2..20),
             log in any::<bool>(),
         ) {
-            let heat = sample_heat_map(&values, log);
+            let heat = test_heat_map(&values, log);
             let mut sorted = values.clone();
             sorted.sort_unstable();
             let levels: Vec<i64> = sorted.iter().map(|v| heat.colour_level(*v)).collect();

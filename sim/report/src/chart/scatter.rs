@@ -15,7 +15,7 @@ const PLOT_COLUMNS: usize = 64;
 /// The symbol of an unmarked cell.
 const UNMARKED_SYMBOL: char = 'o';
 /// Marks from the least to the most important.
-const MARKS_BY_PRIORITY: [char; 5] = ['x', UNMARKED_SYMBOL, '*', 't', '>'];
+const MARKS_ASCENDING_PRIORITY: [char; 5] = ['x', UNMARKED_SYMBOL, '*', 't', '>'];
 
 /// A scatter plot of a study's cells by two of its columns.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub struct PlotPoint {
     /// The y value, in the same form as `x_with_ci`.
     pub y_with_ci: [f64; 3],
     /// The cell's marks in the table, the most important first.
-    pub marks: String,
+    pub table_marks: String,
     /// The cell's parameter values.
     pub label: String,
 }
@@ -45,7 +45,7 @@ impl ScatterPlot {
         let point = |s: &PlotPoint| AsciiPlotPoint {
             x: s.x_with_ci[0],
             y: s.y_with_ci[0],
-            mark: s.marks.chars().next(),
+            mark: s.table_marks.chars().next(),
         };
         let points: Vec<AsciiPlotPoint> = self.points.iter().map(point).collect();
         let picture = render_ascii([&self.axis_labels[0], &self.axis_labels[1]], &points);
@@ -73,7 +73,7 @@ fn render_ascii([x, y]: [&str; 2], points: &[AsciiPlotPoint]) -> String {
         (axis.position_of(value) * (length - 1) as f64).round() as usize
     };
     let mut grid = vec![vec![' '; PLOT_COLUMNS]; PLOT_ROWS];
-    let priority = |mark: char| MARKS_BY_PRIORITY.iter().position(|known| *known == mark);
+    let priority = |mark: char| MARKS_ASCENDING_PRIORITY.iter().position(|known| *known == mark);
     for point in points {
         let mark = point.mark.unwrap_or(UNMARKED_SYMBOL);
         let row = PLOT_ROWS - 1 - position(&y_axis, point.y, PLOT_ROWS);

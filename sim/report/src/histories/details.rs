@@ -32,26 +32,26 @@ pub(super) fn render_judgement(history: &History, judgement: &Judgement) -> Stri
                 around.iter().map(|op| operation_bar(op, std::ptr::eq(*op, failing))).collect();
             text.push_str(&render_operation_table(part.key.as_deref(), &bars, more));
             let possible: Vec<String> =
-                possible.iter().map(|p| truncate_and_escape(p, 60)).collect();
+                possible.iter().map(|p| truncate_and_sanitize(p, 60)).collect();
             text.push_str(&match possible.as_slice() {
                 [] => "  the history is linearizable up to this operation, but not with it\n"
                     .to_string(),
                 [one] => format!("  expected: {one}\n"),
                 many => format!("  expected one of: {}\n", many.join(" | ")),
             });
-            text.push_str(&render_bar_diagram(&bars));
+            text.push_str(&render_op_timeline(&bars));
         }
         (content, _) => {
             for anomaly in judgement.anomalies.iter().take(LISTED_ANOMALIES_MAX) {
                 let op = format_id(&anomaly.op);
                 let line = format!("{} by {op}: {}", anomaly.name, anomaly.text);
-                text.push_str(&format!("  {}\n", truncate_and_escape(&line, 110)));
+                text.push_str(&format!("  {}\n", truncate_and_sanitize(&line, 110)));
             }
             if let Some(more) = judgement.anomalies.len().checked_sub(LISTED_ANOMALIES_MAX + 1) {
                 text.push_str(&format!("  and {} more\n", more + 1));
             }
             if let (HistoryOps::Kafka(ops), Some(first)) = (content, judgement.anomalies.first()) {
-                text.push_str(&render_bar_diagram(&recorded::anomaly_bars(ops, first)));
+                text.push_str(&render_op_timeline(&recorded::anomaly_bars(ops, first)));
             }
         }
     }
@@ -69,11 +69,11 @@ pub(super) fn render_violation(id: &Value, violation: &Violation) -> String {
     text.push_str(&format!("  the violation is in the first {prefix_events} events{line}\n"));
     text.push_str(&render_operation_table(key.as_deref(), around, *more));
     lines.iter().for_each(|line| text.push_str(&format!("  {line}\n")));
-    text + &render_bar_diagram(around)
+    text + &render_op_timeline(around)
 }
 
 /// Truncates untrusted text to `limit` characters and escapes its control characters.
-pub(super) fn truncate_and_escape(text: &str, limit: usize) -> String {
+pub(super) fn truncate_and_sanitize(text: &str, limit: usize) -> String {
     escape_and_truncate(&truncate_line(text, limit), limit)
 }
 
@@ -95,13 +95,13 @@ fn render_operation_table(key: Option<&str>, bars: &[Bar], more: usize) -> Strin
         vec![
             if bar.failing { "!" } else { "" }.to_string(),
             format!("{}..{}", bar.call, bar.end.map_or("?".to_string(), |end| end.to_string())),
-            truncate_and_escape(&bar.process, 16),
-            truncate_and_escape(&bar.id, 16),
-            truncate_and_escape(&bar.label, 70),
+            truncate_and_sanitize(&bar.process, 16),
+            truncate_and_sanitize(&bar.id, 16),
+            truncate_and_sanitize(&bar.label, 70),
         ]
     };
     let mut text =
-        key.map_or(String::new(), |key| format!("  key {}\n", truncate_and_escape(key, 80)));
+        key.map_or(String::new(), |key| format!("  key {}\n", truncate_and_sanitize(key, 80)));
     text.push_str(&render_table(bars.iter().map(row).collect(), 2, None));
     if more > 0 {
         text.push_str(&format!("  and {more} more overlapping the failing operation\n"));
@@ -109,22 +109,22 @@ fn render_operation_table(key: Option<&str>, bars: &[Bar], more: usize) -> Strin
     text
 }
 
-fn render_bar_diagram(bars: &[Bar]) -> String {
+fn render_op_timeline(bars: &[Bar]) -> String {
     render_diagram(bars).iter().fold("\n".to_string(), |text, line| text + "  " + line + "\n")
 }
 
 #[cfg(test)]
 mod tests {
-    use kernel::histories::HistoryCheckEvent;
+    use kernel::histories::HistoryCheckOutcome;
 
     use super::*;
-    use crate::histories::json::render_json;
+    use crate::histories::json::render_verdict_json;
 
-    fn json_and_details(line: &str) -> (String, String) {
+    fn judge_to_json_and_details(line: &str) -> (String, String) {
         let history = judge::parse(line).expect("a history");
         let judgement = history.judge(judge::BUDGET);
         (
-            render_json(HistoryCheckEvent::JsonlVerdict(&history, &judgement)),
+            render_verdict_json(HistoryCheckOutcome::JsonlVerdict(&history, &judgement)),
             render_judgement(&history, &judgement),
         )
     }
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn stale_read_is_shown_with_the_expected_value() {
-        let (json_line, details) = json_and_details(STALE_READ_HISTORY);
+        let (json_line, details) = judge_to_json_and_details(STALE_READ_HISTORY);
         let expected =
             r#"{"anomalies":[],"id":"stale","op":"b","prefix_events":4,"verdict":"violated"}"#;
         assert_eq!(json_line.trim_end(), expected);

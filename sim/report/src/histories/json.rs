@@ -2,7 +2,7 @@
 //! input has.
 
 use judge::kafka;
-use kernel::histories::HistoryCheckEvent;
+use kernel::histories::HistoryCheckOutcome;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -14,29 +14,29 @@ struct VerdictJson<'a> {
     op: Option<&'a Value>,
     anomalies: Vec<&'a str>,
     #[serde(flatten)]
-    details: Option<ReportedFieldsJson<'a>>,
+    details: Option<VerdictDetailsJson<'a>>,
 }
 
-/// The fields that only an [`HistoryCheckEvent::RecordedVerdict`] has.
+/// The fields that only an [`HistoryCheckOutcome::GeneralVerdict`] has.
 #[derive(Serialize)]
-struct ReportedFieldsJson<'a> {
+struct VerdictDetailsJson<'a> {
     model: &'a str,
     line: Option<u64>,
     notes: &'a [String],
 }
 
 /// Returns one line of JSON for a verdict, or an empty string for an invalid input line.
-pub fn render_json(event: HistoryCheckEvent<'_>) -> String {
+pub fn render_verdict_json(event: HistoryCheckOutcome<'_>) -> String {
     let line = match event {
-        HistoryCheckEvent::JsonlVerdict(history, judgement) => VerdictJson {
+        HistoryCheckOutcome::JsonlVerdict(history, judgement) => VerdictJson {
             id: &history.id,
             verdict: judgement.verdict.as_str(),
             prefix_events: judgement.prefix_events,
             op: judgement.op.as_ref(),
-            anomalies: kafka::names(&judgement.anomalies),
+            anomalies: kafka::anomaly_types(&judgement.anomalies),
             details: None,
         },
-        HistoryCheckEvent::RecordedVerdict(id, report) => {
+        HistoryCheckOutcome::GeneralVerdict(id, report) => {
             let violation = report.violation.as_ref();
             VerdictJson {
                 id,
@@ -44,14 +44,14 @@ pub fn render_json(event: HistoryCheckEvent<'_>) -> String {
                 prefix_events: violation.map(|v| v.prefix_events),
                 op: violation.map(|v| &v.op),
                 anomalies: violation.map_or_else(Vec::new, |v| v.anomalies.clone()),
-                details: Some(ReportedFieldsJson {
+                details: Some(VerdictDetailsJson {
                     model: report.model.as_str(),
                     line: violation.and_then(|v| v.line),
                     notes: &report.notes,
                 }),
             }
         }
-        HistoryCheckEvent::BadLine(_) => return String::new(),
+        HistoryCheckOutcome::BadLine(_) => return String::new(),
     };
     kernel::json::to_json_line(&line)
 }

@@ -3,10 +3,10 @@
 
 use judge::recorded::Report;
 use judge::{History, Judgement, Ruling};
-use kernel::histories::{HistoryCheckEvent, HistoryTally};
+use kernel::histories::{HistoryCheckOutcome, HistoryVerdictTally};
 use serde_json::Value;
 
-use super::details::{format_id, render_judgement, render_violation, truncate_and_escape};
+use super::details::{format_id, render_judgement, render_violation, truncate_and_sanitize};
 use crate::table::{render_table, table_row};
 use crate::terminal::ColourMode;
 
@@ -23,17 +23,17 @@ pub struct HistoryVerdictTable {
 
 impl HistoryVerdictTable {
     /// Adds a row for a verdict. Invalid input lines are ignored.
-    pub fn add(&mut self, event: HistoryCheckEvent<'_>) {
+    pub fn add(&mut self, event: HistoryCheckOutcome<'_>) {
         match event {
-            HistoryCheckEvent::JsonlVerdict(history, judgement) => {
+            HistoryCheckOutcome::JsonlVerdict(history, judgement) => {
                 self.add_judgement(history, judgement)
             }
-            HistoryCheckEvent::RecordedVerdict(id, report) => self.add_report(id, report),
-            HistoryCheckEvent::BadLine(_) => {}
+            HistoryCheckOutcome::GeneralVerdict(id, report) => self.add_report(id, report),
+            HistoryCheckOutcome::BadLine(_) => {}
         }
     }
 
-    fn wants_details(&self, ruling: Ruling) -> bool {
+    fn should_keep_details(&self, ruling: Ruling) -> bool {
         ruling == Ruling::Violated && self.violation_details.len() < DETAILED_VIOLATIONS_MAX
     }
 
@@ -44,17 +44,18 @@ impl HistoryVerdictTable {
         failure: Option<(&Value, usize)>,
         events: usize,
     ) {
-        let (op, prefix) =
-            failure.map(|(op, n)| (truncate_and_escape(&format_id(op), 24), n.to_string())).unzip();
+        let (op, prefix) = failure
+            .map(|(op, n)| (truncate_and_sanitize(&format_id(op), 24), n.to_string()))
+            .unzip();
         let [op, prefix] = [op, prefix].map(|cell| cell.unwrap_or("-".to_string()));
         self.rows.push(vec![id, verdict.to_string(), op, prefix, events.to_string()]);
     }
 
     fn add_judgement(&mut self, history: &History, judgement: &Judgement) {
-        let wanted = self.wants_details(judgement.verdict);
+        let wanted = self.should_keep_details(judgement.verdict);
         let failure = judgement.op.as_ref().zip(judgement.prefix_events);
         self.add_row(
-            truncate_and_escape(&format_id(&history.id), 40),
+            truncate_and_sanitize(&format_id(&history.id), 40),
             judgement.verdict.as_str(),
             failure,
             history.events.len(),
@@ -63,7 +64,7 @@ impl HistoryVerdictTable {
     }
 
     fn add_report(&mut self, id: &Value, report: &Report) {
-        let wanted = self.wants_details(report.ruling);
+        let wanted = self.should_keep_details(report.ruling);
         // Keep the end of a long name, because that is where paths differ.
         let name = format_id(id);
         let name = match name.char_indices().nth_back(37) {
@@ -72,14 +73,14 @@ impl HistoryVerdictTable {
         };
         let violation = report.violation.as_ref();
         let failure = violation.map(|violation| (&violation.op, violation.prefix_events));
-        self.add_row(truncate_and_escape(&name, 40), report.verdict, failure, report.events);
+        self.add_row(truncate_and_sanitize(&name, 40), report.verdict, failure, report.events);
         self.violation_details
             .extend(violation.filter(|_| wanted).map(|violation| render_violation(id, violation)));
         for (i, note) in report.notes.iter().enumerate() {
             let note = if i == 0 {
                 note.clone()
             } else {
-                format!("{}: {note}", truncate_and_escape(&name, 40))
+                format!("{}: {note}", truncate_and_sanitize(&name, 40))
             };
             if !self.notes.contains(&note) && (i == 0 || self.notes.len() < DETAILED_VIOLATIONS_MAX)
             {
@@ -89,8 +90,8 @@ impl HistoryVerdictTable {
     }
 
     /// Renders the table, the details of violations, the notes and the totals.
-    pub fn render(mut self, tally: &HistoryTally) -> String {
-        let HistoryTally {
+    pub fn render(mut self, tally: &HistoryVerdictTally) -> String {
+        let HistoryVerdictTally {
             checked,
             weakly_valid: valid,
             violated,
@@ -104,7 +105,7 @@ impl HistoryVerdictTable {
         self.violation_details.iter().for_each(|details| text.push_str(details));
         let hidden = violated.saturating_sub(self.violation_details.len());
         if hidden > 0 {
-            let hidden = host::human::format_count(hidden, "more violations");
+            let hidden = host::human::count_with_noun(hidden, "more violations");
             text.push_str(&format!("\n{hidden} not shown in detail\n"));
         }
         if !self.notes.is_empty() {

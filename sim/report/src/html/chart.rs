@@ -19,7 +19,7 @@ const PLOT_X_EDGES: [f64; 2] = [70.0, 830.0];
 const PLOT_Y_EDGES: [f64; 2] = [350.0, 34.0];
 /// With more cells than this, error bars would overlap, so only those of the selected cell are
 /// drawn.
-const ERROR_BARS_MAX: usize = 40;
+const ERROR_BAR_CELLS_MAX: usize = 40;
 /// Each mark with its CSS class and legend text, the most important first.
 const MARK_STYLES: [(char, &str, &str); 4] = [
     ('>', "best", "recommended"),
@@ -52,7 +52,7 @@ impl SvgScale {
     }
 }
 
-fn svg_path(class: &str, path_data: String) -> Html {
+fn svg_path_element(class: &str, path_data: String) -> Html {
     Html::element_with_attributes("path", &[("class", &class), ("d", &path_data)], [])
 }
 
@@ -75,19 +75,20 @@ pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
         svg_label((left, top - 18.0), "start", &axis_label(&plane.axis_labels[1], &y.0)),
     ];
     for tick in x.0.ticks(10) {
-        parts.push(svg_path("grid", format!("M{} {bottom}V{top}", x.coordinate_of(tick))));
+        parts.push(svg_path_element("grid", format!("M{} {bottom}V{top}", x.coordinate_of(tick))));
         parts.push(svg_label((x.coordinate_of(tick), bottom + 22.0), "middle", &tick_label(tick)));
     }
     for tick in y.0.ticks(7) {
-        parts.push(svg_path("grid", format!("M{left} {}H{right}", y.coordinate_of(tick))));
+        parts.push(svg_path_element("grid", format!("M{left} {}H{right}", y.coordinate_of(tick))));
         parts.push(svg_label((left - 10.0, y.coordinate_of(tick) + 4.0), "end", &tick_label(tick)));
     }
     let mut spots: Vec<&PlotPoint> = plane.points.iter().collect();
     // Sort by mark: later points are drawn on top of earlier ones.
-    spots
-        .sort_by_key(|spot| MARK_STYLES.map(|(mark, ..)| mark != 'x' && spot.marks.contains(mark)));
+    spots.sort_by_key(|spot| {
+        MARK_STYLES.map(|(mark, ..)| mark != 'x' && spot.table_marks.contains(mark))
+    });
     parts.extend(spots.iter().map(|spot| render_plot_point(spot, &plane.axis_labels, (&x, &y))));
-    let class = if spots.len() > ERROR_BARS_MAX { "crowded" } else { "" };
+    let class = if spots.len() > ERROR_BAR_CELLS_MAX { "crowded" } else { "" };
     let description = format!(
         "{} against {}; use the arrow keys to select a cell",
         plane.axis_labels[1], plane.axis_labels[0]
@@ -104,7 +105,7 @@ pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
         parts,
     );
     let used_marks =
-        MARK_STYLES.iter().filter(|(mark, ..)| spots.iter().any(|s| s.marks.contains(*mark)));
+        MARK_STYLES.iter().filter(|(mark, ..)| spots.iter().any(|s| s.table_marks.contains(*mark)));
     let legend = Html::element(
         "div",
         "key",
@@ -123,7 +124,7 @@ fn render_plot_point(
     let [at_y, low, high] = spot.y_with_ci.map(|v| y.coordinate_of(v));
     let kind = MARK_STYLES
         .iter()
-        .find(|(mark, ..)| spot.marks.starts_with(*mark))
+        .find(|(mark, ..)| spot.table_marks.starts_with(*mark))
         .map_or("", |kind| kind.1);
     let tooltip = format!(
         "{}: {} {}, {} {}",
@@ -133,11 +134,11 @@ fn render_plot_point(
         names[1],
         format_significant(spot.y_with_ci[0])
     );
-    let hollow = if spot.marks.contains('x') { "hollow" } else { "" };
+    let hollow = if spot.table_marks.contains('x') { "hollow" } else { "" };
     let radius = if kind == "best" { 8 } else { 5 };
     let inside = [
         Html::element("title", "", [escaped_text(&tooltip)]),
-        svg_path("interval", format!("M{left} {at_y}H{right}M{at_x} {low}V{high}")),
+        svg_path_element("interval", format!("M{left} {at_y}H{right}M{at_x} {low}V{high}")),
         Html::element_with_attributes(
             "circle",
             &[("cx", &at_x), ("cy", &at_y), ("r", &radius)],

@@ -24,9 +24,9 @@ pub enum VerdictSeverity {
 }
 
 /// Serialises `value` as JSON that is safe inside a `script` element.
-pub fn embedded_json(value: &impl Serialize) -> String {
+pub fn script_safe_json(value: &impl Serialize) -> String {
     // In JSON, `<` can occur only inside strings, where the escape means the same character.
-    kernel::json::to_string(value).replace('<', "\\u003c")
+    kernel::json::to_json_string(value).replace('<', "\\u003c")
 }
 
 /// A builder for an HTML report.
@@ -84,7 +84,7 @@ impl HtmlPage {
 
     /// Embeds `value` as JSON, which scripts read with `sheet.data(name)`.
     pub fn with_json_data(mut self, name: &'static str, value: &impl Serialize) -> HtmlPage {
-        self.embedded_data.push((name, embedded_json(value)));
+        self.embedded_data.push((name, script_safe_json(value)));
         self
     }
 

@@ -92,7 +92,7 @@ impl<'a> RunOutputFiles<'a> {
             write_atomically(
                 path,
                 &html::render_html_report(
-                    &RunReport { paint: ColourMode::Off, ..run_report.clone() },
+                    &RunReport { colour_mode: ColourMode::Off, ..run_report.clone() },
                     recording,
                 ),
             )?;

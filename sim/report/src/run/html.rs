@@ -7,7 +7,7 @@ use kernel::outcome::Verdict;
 use kernel::run::format_metric;
 use serde::Serialize;
 
-use crate::glossary::{glossary_heading, glossary_headings};
+use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::{
     Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
     sortable_table,
@@ -22,9 +22,9 @@ use host::text::shell_quote;
 const HTML_BYTES_MAX: usize = 1_990_000;
 /// The maximum number of faults drawn above the lanes. If there are more, the first and the last
 /// ones are kept.
-const DRAWN_FAULTS_MAX: usize = 400;
+const DISPLAYED_FAULTS_MAX: usize = 400;
 /// The maximum length of one message, in characters.
-const SENTENCE_CHARS_MAX: usize = 1_000;
+const MESSAGE_CHARS_MAX: usize = 1_000;
 /// The maximum length of the embedded terminal output, in characters.
 const OUTPUT_CHARS_MAX: usize = 20_000;
 
@@ -33,9 +33,9 @@ pub fn render_html_report(page: &RunReport<'_>, mut recording: RunRecording) -> 
     let terminal_output = preformatted(&truncate_with_ellipsis(&page.render(), OUTPUT_CHARS_MAX));
     let sheet = page_with_header(page)
         .with_section("", Html::empty_div("picture"))
-        .with_section(const { glossary_heading("rerun") }, render_rerun_commands(page))
-        .with_section(const { glossary_heading("metrics") }, render_metrics_table(page))
-        .with_section(const { glossary_heading("terminal output") }, terminal_output)
+        .with_section(const { checked_glossary_term("rerun") }, render_rerun_commands(page))
+        .with_section(const { checked_glossary_term("metrics") }, render_metrics_table(page))
+        .with_section(const { checked_glossary_term("terminal output") }, terminal_output)
         .with_json_data("run", &build_diagram_data(page))
         .with_style(include_str!("html/run.css"))
         .with_script(include_str!("html/run_model.js"))
@@ -56,7 +56,7 @@ fn page_with_header(page: &RunReport<'_>) -> HtmlPage {
     };
     let class = o.class.map(|class| format!("  {}", class.word())).unwrap_or_default();
     let sentence =
-        |message: &str| escaped_text(&truncate_with_ellipsis(message, SENTENCE_CHARS_MAX));
+        |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
     let changes = Html::element("code", "", [sentence(&page.override_args)]);
     let explanation = match page.deciding_violation() {
         Some(v) => Html::from_iter([
@@ -87,7 +87,7 @@ fn render_rerun_commands(page: &RunReport<'_>) -> Html {
 
 /// Renders the metrics that the scenario lists, beside those of its fix.
 fn render_metrics_table(page: &RunReport<'_>) -> Html {
-    let mut columns = const { glossary_headings(["metrics", "this run"]) }.to_vec();
+    let mut columns = const { require_defined_headings(["metrics", "this run"]) }.to_vec();
     columns.extend(page.fix_outcome.map(|cure| cure.scenario.as_str()));
     let row = |name: &str| {
         let values = [page.outcome].into_iter().chain(page.fix_outcome).map(|o| o.measure(name));
@@ -157,9 +157,9 @@ fn build_diagram_data<'a>(page: &RunReport<'a>) -> DiagramData<'a> {
         }
     });
     let mut faults: Vec<_> = faults_with_end_times(o).collect();
-    let omitted = faults.len().saturating_sub(DRAWN_FAULTS_MAX);
+    let omitted = faults.len().saturating_sub(DISPLAYED_FAULTS_MAX);
     if omitted > 0 {
-        faults.drain(DRAWN_FAULTS_MAX / 2..DRAWN_FAULTS_MAX / 2 + omitted);
+        faults.drain(DISPLAYED_FAULTS_MAX / 2..DISPLAYED_FAULTS_MAX / 2 + omitted);
     }
     let faults = faults.into_iter().map(|(fault, to_ns)| {
         let about = RunRecording::format_event_text(
@@ -175,7 +175,7 @@ fn build_diagram_data<'a>(page: &RunReport<'a>) -> DiagramData<'a> {
             word: &v.check,
             hosts: &v.hosts,
             claim: check.map(|c| c.about),
-            about: truncate_with_ellipsis(&v.text, SENTENCE_CHARS_MAX),
+            about: truncate_with_ellipsis(&v.text, MESSAGE_CHARS_MAX),
         }
     });
     DiagramData {

@@ -34,7 +34,10 @@ pub fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
                 NoEffectReason::Branched,
                 NoEffectReason::Nobody,
             ];
-            format!("{end}; {}", format_reasons(reasons.map(|why| (why.word(), count_of(why)))))
+            format!(
+                "{end}; {}",
+                format_reason_counts(reasons.map(|why| (why.word(), count_of(why))))
+            )
         }
     };
     Some(format!("{all} skipped: {why}"))
@@ -49,13 +52,13 @@ pub fn describe_no_effect_reasons(outcome: &Outcome) -> String {
         _ => {
             let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
             outcome.idle.iter().for_each(|idle| *counts.entry(idle.why.word()).or_default() += 1);
-            format_reasons(counts)
+            format_reason_counts(counts)
         }
     }
 }
 
 /// Formats (reason keyword, number of faults) pairs as a list, omitting zero counts.
-pub fn format_reasons<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
+pub fn format_reason_counts<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
     let describe = |(why, count): (&str, u64)| {
         format!("{} {}", format_thousands(count), no_effect_phrase(why))
     };
@@ -108,7 +111,7 @@ mod tests {
     fn reasons_are_described_and_zero_counts_omitted() {
         let counts = [("late", 2), ("spared", 0), ("no_event", 1_000)];
         assert_eq!(
-            format_reasons(counts),
+            format_reason_counts(counts),
             "2 due later, 1,000 waiting for an event that did not occur"
         );
     }

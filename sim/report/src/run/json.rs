@@ -1,6 +1,6 @@
 //! A run as JSON. `sim/docs/output.md` describes every field.
 
-use kernel::origin::RunOrigin;
+use kernel::origin::RunProvenance;
 use kernel::outcome::{OutcomeWithEvidence, exit};
 use kernel::replay::ReplayComparison;
 use kernel::result::SeedResult;
@@ -19,12 +19,12 @@ pub fn render_json(
         #[serde(flatten)]
         result: SeedResult,
         #[serde(skip_serializing_if = "Option::is_none")]
-        origin: Option<RunOrigin>,
+        origin: Option<RunProvenance>,
         #[serde(skip_serializing_if = "Option::is_none")]
         replay: Option<&'a ReplayComparison>,
     }
     let mut result = SeedResult::of(run);
     result.cure = fix.map(|fix| Box::new(SeedResult::of(fix)));
-    let origin = (result.exit_code() != exit::OK).then(|| RunOrigin::current(scenario));
+    let origin = (result.exit_code() != exit::OK).then(|| RunProvenance::current(scenario));
     kernel::json::to_json_line(&RunJson { result, origin, replay })
 }

@@ -9,7 +9,7 @@ mod recording;
 mod spans;
 
 use kernel::Time;
-use kernel::observe::{Observer, RunActivity};
+use kernel::observe::{ObservedActivity, Observer};
 use kernel::outcome::Outcome;
 
 pub use history::JepsenHistory;
@@ -67,8 +67,8 @@ impl Observer for RunRecorder {
         self.perfetto.iter_mut().for_each(|perfetto| perfetto.begin(hosts, nodes));
     }
 
-    fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
-        self.history.iter_mut().for_each(|history| history.record_activity(at_ns, seen));
+    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
+        self.history.iter_mut().for_each(|history| history.record_op_or_fault(at_ns, seen));
         self.span_builder.record_activity(at_ns, seen);
         self.flush_spans();
         if !spans::is_covered_by_span(seen) {

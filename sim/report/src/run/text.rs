@@ -18,14 +18,14 @@ use kernel::registry::Registry;
 use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric};
 use kernel::scenario::{Scenario, Symptom};
 
-use crate::glossary::{glossary_heading, glossary_headings};
+use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::run::idle;
 use crate::run::timeline;
 use crate::table::{render_table, table_row, with_row_notes, wrap_text};
 use crate::terminal::ColourMode;
 use crate::text::{format_seconds, format_thousands, humanise_units};
 use host::text::shell_quote;
-use kernel::origin::RunOrigin;
+use kernel::origin::RunProvenance;
 use kernel::session::Session;
 
 pub(crate) use evidence::format_labelled;
@@ -56,9 +56,9 @@ pub struct RunReport<'a> {
     /// The result of the scenario's fix (`shows.cure`) with the same seed.
     pub fix_outcome: Option<&'a Outcome>,
     /// Whether to use colours.
-    pub paint: ColourMode,
+    pub colour_mode: ColourMode,
     /// Whether to print the digest. Golden files mask it.
-    pub digest_display: DigestDisplay,
+    pub digest_visibility: DigestVisibility,
     /// Whether the trace is printed after the report.
     pub with_trace: bool,
     /// Which metrics to print.
@@ -101,7 +101,7 @@ pub fn listed_metrics(scenario: &Scenario) -> Vec<&str> {
 
 /// Whether the digest is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DigestDisplay {
+pub enum DigestVisibility {
     /// Print the first 12 digits.
     Shown,
     /// Omit the digest and the build, which change with every code change.
@@ -125,8 +125,8 @@ impl<'a> RunReport<'a> {
             evidence: &NO_EVIDENCE,
             final_fault_diagnosis: None,
             fix_outcome: None,
-            paint: ColourMode::for_stdout(),
-            digest_display: DigestDisplay::Shown,
+            colour_mode: ColourMode::for_stdout(),
+            digest_visibility: DigestVisibility::Shown,
             with_trace: false,
             metric_filter: MetricFilter::All,
         }
@@ -155,17 +155,17 @@ impl<'a> RunReport<'a> {
     }
 
     /// Renders the report, followed by the trace if `with_trace` is set.
-    pub fn render_with_trace(&self) -> String {
+    pub fn render_with_optional_trace(&self) -> String {
         let page = self.render();
         if !self.with_trace {
             return page;
         }
-        format!("{page}\n{}", timeline::render_full_trace(&self.outcome.trace, self.paint))
+        format!("{page}\n{}", timeline::render_full_trace(&self.outcome.trace, self.colour_mode))
     }
 
     /// Renders how much was checked, and which violations were excused.
     pub(crate) fn render_checked_summary(&self) -> String {
-        evidence::render_checked_summary(self.outcome, self.evidence, self.paint)
+        evidence::render_what_was_tested(self.outcome, self.evidence, self.colour_mode)
     }
 
     /// Renders why the run is `vacuous` or `unknown`.
@@ -174,7 +174,7 @@ impl<'a> RunReport<'a> {
     }
 
     /// Renders only the start of the report: the verdict, and the violation that decided it.
-    pub fn render_opening(&self) -> String {
+    pub fn render_verdict_header(&self) -> String {
         let violation = self.deciding_violation().map(|v| self.render_violation(v));
         std::iter::once(self.render_header()).chain(violation).collect::<Vec<_>>().join("\n")
     }
@@ -183,7 +183,7 @@ impl<'a> RunReport<'a> {
         let o = self.outcome;
         let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.override_args);
         let left = left.trim_end();
-        let verdict = coloured_verdict(o, self.paint);
+        let verdict = coloured_verdict(o, self.colour_mode);
         let title = &self.scenario.head.title.0;
         let checked = self.render_checked_summary();
         let mut head = format!("{left:<VERDICT_COLUMN$}  {verdict}\n{checked}\n  {title}\n");
@@ -213,7 +213,7 @@ impl<'a> RunReport<'a> {
     fn render_violation(&self, v: &Violation) -> String {
         let word = v.check.split('(').next().unwrap_or_default();
         let description = match self.registry.check(word) {
-            Some(check) => format!("  {}: {}\n", self.paint.bold(&v.check), check.about),
+            Some(check) => format!("  {}: {}\n", self.colour_mode.bold(&v.check), check.about),
             None => String::new(),
         };
         let others = self.outcome.violations.iter().filter(|o| o.check != v.check);
@@ -225,7 +225,7 @@ impl<'a> RunReport<'a> {
         let diagnosis = self
             .final_fault_diagnosis
             .as_ref()
-            .map_or(String::new(), |d| wrap_text(&describe_diagnosis(d), 2, 100));
+            .map_or(String::new(), |d| wrap_text(&describe_final_fault_rerun(d), 2, 100));
         format!("{description}{}{also}{diagnosis}", violation_message(v, 2))
     }
 
@@ -241,14 +241,18 @@ impl<'a> RunReport<'a> {
         let seen = &self.outcome.shown;
         let mut rows = Vec::new();
         for s in seen {
-            let holds =
-                if s.holds { self.paint.warn("present") } else { self.paint.dim("missing") };
+            let holds = if s.holds {
+                self.colour_mode.warn("present")
+            } else {
+                self.colour_mode.dim("missing")
+            };
             rows.push(table_row([&s.symptom, &s.value, &holds]));
         }
         let sentence =
             |s| self.symptom_violation(s).map_or(String::new(), |v| violation_message(v, 6));
         let text = with_row_notes(&render_table(rows, 4, None), seen.iter().map(sentence));
-        (!seen.is_empty()).then(|| format!("  {}\n{text}", const { glossary_heading("symptoms") }))
+        (!seen.is_empty())
+            .then(|| format!("  {}\n{text}", const { checked_glossary_term("symptoms") }))
     }
 
     fn render_fault_plan(&self) -> Option<String> {
@@ -267,7 +271,7 @@ impl<'a> RunReport<'a> {
         }
         text.push('\n');
         if let Some(idle) = idle::describe_unfired_faults(o) {
-            text.push_str(&format!("    {}\n", self.paint.warn(&idle)));
+            text.push_str(&format!("    {}\n", self.colour_mode.warn(&idle)));
         }
         if !rows.is_empty() {
             text.push_str(&render_table(rows, 4, None));
@@ -285,7 +289,8 @@ impl<'a> RunReport<'a> {
         let healed_early = active_ms.map(|ms| format!("healed after {ms} ms, when the load ended"));
         if let Some(note) = no_effect.or(healed_early) {
             let last = cells.last_mut().expect("a fault's row is not empty");
-            *last = [last.as_str(), &self.paint.warn(&note)].join("   ").trim_start().to_string();
+            *last =
+                [last.as_str(), &self.colour_mode.warn(&note)].join("   ").trim_start().to_string();
         }
         cells
     }
@@ -295,7 +300,11 @@ impl<'a> RunReport<'a> {
     pub(crate) fn render_timeline(&self, max_lines: usize) -> Option<String> {
         let trace = &self.outcome.trace;
         (!trace.is_empty()).then(|| {
-            timeline::render_timeline(trace, &self.select_timeline_events(max_lines), self.paint)
+            timeline::render_timeline(
+                trace,
+                &self.select_timeline_events(max_lines),
+                self.colour_mode,
+            )
         })
     }
 
@@ -304,7 +313,7 @@ impl<'a> RunReport<'a> {
         let trace = &self.outcome.trace;
         match self.deciding_violation() {
             _ if !self.evidence.violation_operations.is_empty() => {
-                timeline::select_around_operations(
+                timeline::select_operation_events(
                     trace,
                     &self.evidence.violation_operations,
                     max_lines,
@@ -323,9 +332,14 @@ impl<'a> RunReport<'a> {
         let shown = self.select_timeline_events(timeline::TIMELINE_LINES_MAX).event_indexes.len();
         match self.outcome.trace.len() - shown {
             omitted if omitted > 0 && !self.with_trace => {
-                let more = host::human::format_count(omitted, "more events");
+                let more = host::human::count_with_noun(omitted, "more events");
                 let line = format!("... {more}; use --trace short to see them");
-                format!("{:2$}{}\n", "", self.paint.dim(&line), timeline::LEGEND_INDENT)
+                format!(
+                    "{:2$}{}\n",
+                    "",
+                    self.colour_mode.dim(&line),
+                    timeline::TIMELINE_LEGEND_INDENT
+                )
             }
             _ => String::new(),
         }
@@ -341,7 +355,7 @@ impl<'a> RunReport<'a> {
         let zero = |m: &Measure| m.value == 0 && fix_metric(m.name).is_none_or(|c| c.value == 0);
         let all = self.metric_filter == MetricFilter::All;
         let rest = o.measures.iter().filter(|m| all && !listed.contains(&m.name) && !zero(m));
-        let mut rows = vec![table_row(const { glossary_headings(["metrics", "this run"]) })];
+        let mut rows = vec![table_row(const { require_defined_headings(["metrics", "this run"]) })];
         if let Some(fix) = self.fix_outcome {
             rows[0].push(fix.scenario.clone());
         }
@@ -354,7 +368,7 @@ impl<'a> RunReport<'a> {
         }
         if let Some(fix) = self.fix_outcome {
             rows.push(table_row([
-                const { glossary_heading("verdict") },
+                const { checked_glossary_term("verdict") },
                 &uncoloured_verdict(self.outcome),
                 &uncoloured_verdict(fix),
             ]));
@@ -370,9 +384,9 @@ impl<'a> RunReport<'a> {
         if !sometimes.is_empty() {
             text.push_str(&format!("  sometimes  {}\n", sometimes.join(", ")));
         }
-        let digest = match self.digest_display {
-            DigestDisplay::Shown => &o.digest[..12.min(o.digest.len())],
-            DigestDisplay::Masked => "(masked)",
+        let digest = match self.digest_visibility {
+            DigestVisibility::Shown => &o.digest[..12.min(o.digest.len())],
+            DigestVisibility::Masked => "(masked)",
         };
         text.push_str(&format!(
             "  cost       {} virtual time, {} events, {} polls ({} of virtual time); digest \
@@ -383,8 +397,8 @@ impl<'a> RunReport<'a> {
             format_ppm_as_percent(o.poll_tax_ppm),
         ));
         text.push_str(&self.poll_overhead_warning());
-        if o.exit_code() != exit::OK && self.digest_display == DigestDisplay::Shown {
-            text.push_str(&format!("  origin     {}\n", RunOrigin::current(self.scenario)));
+        if o.exit_code() != exit::OK && self.digest_visibility == DigestVisibility::Shown {
+            text.push_str(&format!("  origin     {}\n", RunProvenance::current(self.scenario)));
         }
         let program = self.registry.launch_command();
         let scenario_arg = shell_quote(self.scenario_arg);
@@ -404,10 +418,10 @@ impl<'a> RunReport<'a> {
     fn poll_overhead_warning(&self) -> String {
         let overhead = format_ppm_as_percent(self.outcome.poll_tax_ppm);
         let line = match self.outcome.poll_tax_ppm {
-            ppm if ppm > POLL_OVERHEAD_MAX_PPM => self.paint.bad(&format!(
+            ppm if ppm > POLL_OVERHEAD_MAX_PPM => self.colour_mode.bad(&format!(
                 "polls took {overhead} of virtual time: the measured times are not valid"
             )),
-            ppm if ppm > POLL_OVERHEAD_WARN_PPM => self.paint.warn(&format!(
+            ppm if ppm > POLL_OVERHEAD_WARN_PPM => self.colour_mode.warn(&format!(
                 "polls took {overhead} of virtual time: the measured times are inflated"
             )),
             _ => return String::new(),
@@ -427,17 +441,17 @@ fn violation_message(v: &Violation, indent: usize) -> String {
 }
 
 /// Describes the result of rerunning the seed without the final fault.
-fn describe_diagnosis(diagnosis: &FinalFaultDiagnosis) -> String {
+fn describe_final_fault_rerun(diagnosis: &FinalFaultDiagnosis) -> String {
     let is_crash = matches!(diagnosis.final_fault, FinalFault::Crash);
     let fault = if is_crash { "crash" } else { "power loss" };
-    match &diagnosis.replay_violation {
+    match &diagnosis.violation_without_fault {
         Some(violation) => {
             let kind = violation.text.split(';').next().unwrap_or_default();
             format!(
                 "The seed also fails without the final {fault}. With `--final-fault none`: {kind}."
             )
         }
-        None if diagnosis.replay_verdict == Verdict::Pass => {
+        None if diagnosis.verdict_without_fault == Verdict::Pass => {
             format!(
                 "The final {fault} of all hosts causes the failure: with `--final-fault none` \
                  the seed passes."
@@ -445,7 +459,7 @@ fn describe_diagnosis(diagnosis: &FinalFaultDiagnosis) -> String {
         }
         None => format!(
             "With `--final-fault none` the verdict is `{}`.",
-            diagnosis.replay_verdict.word()
+            diagnosis.verdict_without_fault.word()
         ),
     }
 }
@@ -496,7 +510,7 @@ fn describe_data_loss(f: &FiredFault) -> String {
         .iter()
         .filter(|s| s.kept_bytes < s.dirty_bytes && !s.path.is_empty())
         .map(|s| {
-            let bytes = host::human::format_count(s.dirty_bytes - s.kept_bytes, "bytes");
+            let bytes = host::human::count_with_noun(s.dirty_bytes - s.kept_bytes, "bytes");
             format!("{bytes} of {}", s.path)
         })
         .collect();
@@ -506,7 +520,7 @@ fn describe_data_loss(f: &FiredFault) -> String {
         [one, rest @ ..] => {
             format!(
                 "lost {one}, and data of {}",
-                host::human::format_count(rest.len(), "other files")
+                host::human::count_with_noun(rest.len(), "other files")
             )
         }
     }

@@ -15,7 +15,7 @@ use kernel::evidence::ViolationOperation;
 use kernel::outcome::{RunTraceLine, Violation};
 
 use crate::terminal::ColourMode;
-use crate::text::{format_timestamp, humanise_units};
+use crate::text::{format_virtual_time, humanise_units};
 
 /// The maximum number of lines in a timeline.
 pub const TIMELINE_LINES_MAX: usize = 20;
@@ -33,7 +33,7 @@ const WIDE_COLUMN_NODES_MAX: usize = 9;
 const EVENT_WIDTH_MAX: usize = 44;
 
 /// The indentation of the legend.
-pub const LEGEND_INDENT: usize = 23;
+pub const TIMELINE_LEGEND_INDENT: usize = 23;
 const LEGEND_WITH_ROLES: &str =
     ". follower   C candidate   L leader   ~ paused or stalled   # down";
 /// The legend of nodes that report no role.
@@ -82,7 +82,7 @@ pub fn select_before_violation(
 
 /// Selects and highlights the events of these operations, and adds notable events up to the last of
 /// them.
-pub fn select_around_operations(
+pub fn select_operation_events(
     trace: &[RunTraceLine],
     operations: &[ViolationOperation],
     max_lines: usize,
@@ -122,12 +122,20 @@ pub fn select_around_operations(
 
 /// Selects up to `max_lines` events around the first re-election, or else the first fault.
 pub fn select_around_election(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
-    select_around_anchor(trace, first_reelection(trace).or_else(|| first_fault(trace)), max_lines)
+    select_around_anchor(
+        trace,
+        first_reelection_anchor(trace).or_else(|| first_fault_anchor(trace)),
+        max_lines,
+    )
 }
 
 /// Selects up to `max_lines` events around the first fault, or else the first re-election.
 pub fn select_around_fault(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
-    select_around_anchor(trace, first_fault(trace).or_else(|| first_reelection(trace)), max_lines)
+    select_around_anchor(
+        trace,
+        first_fault_anchor(trace).or_else(|| first_reelection_anchor(trace)),
+        max_lines,
+    )
 }
 
 /// Selects events around `anchor`, given as (trace index, lines before it). Without an anchor,
@@ -181,11 +189,11 @@ fn notable_events(trace: &[RunTraceLine]) -> impl Iterator<Item = usize> {
     let mut last = None;
     let notable = trace.iter().enumerate().filter(|(_, l)| l.weight >= EventWeight::Story);
     notable
-        .filter(move |(_, l)| !last.replace(*l).is_some_and(|last| is_duplicate(last, l)))
+        .filter(move |(_, l)| !last.replace(*l).is_some_and(|last| is_same_event(last, l)))
         .map(|(i, _)| i)
 }
 
-fn is_duplicate(a: &RunTraceLine, b: &RunTraceLine) -> bool {
+fn is_same_event(a: &RunTraceLine, b: &RunTraceLine) -> bool {
     (&a.host, &a.text, &a.marks) == (&b.host, &b.text, &b.marks)
 }
 
@@ -193,7 +201,7 @@ fn is_duplicate(a: &RunTraceLine, b: &RunTraceLine) -> bool {
 fn count_duplicates_after(trace: &[RunTraceLine], at: usize, next: Option<usize>) -> usize {
     let rest = &trace[at + 1..next.unwrap_or(trace.len()).max(at + 1)];
     let notable = rest.iter().filter(|l| l.weight >= EventWeight::Story);
-    notable.take_while(|l| is_duplicate(&trace[at], l)).count()
+    notable.take_while(|l| is_same_event(&trace[at], l)).count()
 }
 
 fn highlight_faults_and_anchor(
@@ -209,7 +217,7 @@ fn highlight_faults_and_anchor(
 
 /// Finds the first event at which a node becomes a candidate after there has been a leader. Returns
 /// it as an anchor for `select_around_anchor`.
-fn first_reelection(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
+fn first_reelection_anchor(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
     let trace = trace_before_final_fault(trace);
     let first_leader = trace.iter().position(|l| l.marks.contains(&'L'))?;
     let becomes_candidate = |i: &usize| {
@@ -221,7 +229,7 @@ fn first_reelection(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
 }
 
 /// Finds the first fault, and returns it as an anchor for `select_around_anchor`.
-fn first_fault(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
+fn first_fault_anchor(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
     Some((trace.iter().position(|l| l.source == "fault")?, LINES_BEFORE_FAULT))
 }
 
@@ -247,7 +255,8 @@ pub fn render_timeline(
     let width = heads.filter(|n| *n <= EVENT_WIDTH_MAX).max().unwrap_or(0).max(18);
     let sources = lines.clone().map(|l| l.source.len()).max().unwrap_or(0);
     let nodes = lines.map(|l| l.marks.len()).max().unwrap_or(0);
-    let clock = selection.event_indexes.last().map_or(0, |i| format_timestamp(trace[*i].at).len());
+    let clock =
+        selection.event_indexes.last().map_or(0, |i| format_virtual_time(trace[*i].at).len());
     let margin = 4 + clock + 2 + sources + 2 + width + 2;
     let mut out = format!("{:<margin$}{}\n", "  timeline", node_column_header(nodes));
     for (line, highlighted, repeat_count) in chosen {
@@ -257,7 +266,7 @@ pub fn render_timeline(
         let mark = if highlighted { "!" } else { " " };
         let text = format!(
             "  {mark} {:>clock$}  {:<sources$}  {head:<width$}   {}  {note}{times}",
-            format_timestamp(line.at),
+            format_virtual_time(line.at),
             line.source,
             format_node_states(line)
         );
@@ -267,7 +276,7 @@ pub fn render_timeline(
     }
     let has_roles = trace.iter().flat_map(|line| &line.marks).any(|mark| !" .~#".contains(*mark));
     let legend = if has_roles { LEGEND_WITH_ROLES } else { LEGEND_WITHOUT_ROLES };
-    let indent = " ".repeat(margin.min(LEGEND_INDENT));
+    let indent = " ".repeat(margin.min(TIMELINE_LEGEND_INDENT));
     out.push_str(&format!("{indent}{}\n", paint.dim(legend)));
     out
 }
@@ -310,7 +319,7 @@ fn split_summary_and_details(line: &RunTraceLine) -> (String, &str) {
 mod tests {
     use super::*;
 
-    fn trace_line(
+    fn make_trace_line(
         at: u64,
         host: &str,
         word: &'static str,
@@ -333,10 +342,10 @@ mod tests {
     #[test]
     fn failure_timeline_ends_with_the_violating_event_even_if_minor() {
         let mut trace: Vec<RunTraceLine> =
-            (0..30).map(|i| trace_line(i, "n1", "tick", EventWeight::Story, "..")).collect();
-        trace[25] = trace_line(25, "n1", "crash", EventWeight::Story, "#.");
-        trace.push(trace_line(30, "n2", "vote", EventWeight::Detail, ".."));
-        trace.push(trace_line(31, "n1", "later", EventWeight::Story, ".."));
+            (0..30).map(|i| make_trace_line(i, "n1", "tick", EventWeight::Story, "..")).collect();
+        trace[25] = make_trace_line(25, "n1", "crash", EventWeight::Story, "#.");
+        trace.push(make_trace_line(30, "n2", "vote", EventWeight::Detail, ".."));
+        trace.push(make_trace_line(31, "n1", "later", EventWeight::Story, ".."));
         let selection =
             select_before_violation(&trace, &violation_at(30, "n2"), TIMELINE_LINES_MAX);
         assert_eq!(selection.event_indexes, (11..=30).collect::<Vec<_>>());
@@ -345,11 +354,11 @@ mod tests {
 
     #[test]
     fn timeline_centres_on_the_first_reelection() {
-        let mut trace = vec![trace_line(0, "n1", "candidate", EventWeight::Story, "C.")];
-        trace.push(trace_line(1, "n1", "leader", EventWeight::Story, "L."));
-        trace.extend((2..40).map(|i| trace_line(i, "n1", "work", EventWeight::Story, "L.")));
-        trace.push(trace_line(40, "n2", "candidate", EventWeight::Story, "LC"));
-        trace.extend((41..60).map(|i| trace_line(i, "n2", "work", EventWeight::Story, "LC")));
+        let mut trace = vec![make_trace_line(0, "n1", "candidate", EventWeight::Story, "C.")];
+        trace.push(make_trace_line(1, "n1", "leader", EventWeight::Story, "L."));
+        trace.extend((2..40).map(|i| make_trace_line(i, "n1", "work", EventWeight::Story, "L.")));
+        trace.push(make_trace_line(40, "n2", "candidate", EventWeight::Story, "LC"));
+        trace.extend((41..60).map(|i| make_trace_line(i, "n2", "work", EventWeight::Story, "LC")));
         let selection = select_around_election(&trace, TIMELINE_LINES_MAX);
         assert_eq!(selection.event_indexes, (31..51).collect::<Vec<_>>());
         assert_eq!(selection.highlighted, BTreeSet::from([40]));
@@ -359,11 +368,11 @@ mod tests {
     #[test]
     fn timeline_centres_on_the_first_fault_and_omits_the_final_fault() {
         let mut trace: Vec<RunTraceLine> =
-            (0..9).map(|i| trace_line(i, "n1", "work", EventWeight::Story, "L.")).collect();
-        trace.push(trace_line(9, "n1", "crash", EventWeight::Story, "#."));
-        let mut blackout = trace_line(10, "n1", "blackout", EventWeight::Story, "##");
+            (0..9).map(|i| make_trace_line(i, "n1", "work", EventWeight::Story, "L.")).collect();
+        trace.push(make_trace_line(9, "n1", "crash", EventWeight::Story, "#."));
+        let mut blackout = make_trace_line(10, "n1", "blackout", EventWeight::Story, "##");
         blackout.source = "phase";
-        trace.extend([blackout, trace_line(11, "n1", "work", EventWeight::Story, "..")]);
+        trace.extend([blackout, make_trace_line(11, "n1", "work", EventWeight::Story, "..")]);
         assert_eq!(
             select_around_fault(&trace, TIMELINE_LINES_MAX).event_indexes,
             (4..10).collect::<Vec<_>>()
@@ -373,10 +382,10 @@ mod tests {
     #[test]
     fn without_an_anchor_first_occurrences_are_preferred() {
         let mut trace: Vec<RunTraceLine> =
-            (0..30).map(|i| trace_line(i, "n1", "work", EventWeight::Story, "L.")).collect();
-        trace[27] = trace_line(27, "n1", "late", EventWeight::Story, "L.");
-        trace[28] = trace_line(28, "n1", "late", EventWeight::Story, "L.");
-        trace[29] = trace_line(29, "n1", "small", EventWeight::Detail, "L.");
+            (0..30).map(|i| make_trace_line(i, "n1", "work", EventWeight::Story, "L.")).collect();
+        trace[27] = make_trace_line(27, "n1", "late", EventWeight::Story, "L.");
+        trace[28] = make_trace_line(28, "n1", "late", EventWeight::Story, "L.");
+        trace[29] = make_trace_line(29, "n1", "small", EventWeight::Detail, "L.");
         let selection = select_around_election(&trace, 5);
         assert_eq!(
             selection,
@@ -393,9 +402,9 @@ mod tests {
 
     #[test]
     fn repeated_events_are_merged() {
-        let mut trace = vec![trace_line(1, "n1", "work", EventWeight::Story, "L."); 5];
-        trace.insert(2, trace_line(1, "n2", "small", EventWeight::Detail, "L."));
-        trace.push(trace_line(2, "n1", "work", EventWeight::Story, "L."));
+        let mut trace = vec![make_trace_line(1, "n1", "work", EventWeight::Story, "L."); 5];
+        trace.insert(2, make_trace_line(1, "n2", "small", EventWeight::Detail, "L."));
+        trace.push(make_trace_line(2, "n1", "work", EventWeight::Story, "L."));
         let selection = select_around_election(&trace, TIMELINE_LINES_MAX);
         assert_eq!(selection.event_indexes, [0, 6]);
         let text = render_timeline(&trace, &selection, ColourMode::Off);
@@ -406,8 +415,8 @@ mod tests {
     #[test]
     fn timeline_has_the_expected_layout() {
         let trace = vec![
-            trace_line(20_288_114_000, "n1", "candidate", EventWeight::Story, "C...."),
-            trace_line(20_301_305_000, "n3", "crash", EventWeight::Story, "C.#.."),
+            make_trace_line(20_288_114_000, "n1", "candidate", EventWeight::Story, "C...."),
+            make_trace_line(20_301_305_000, "n3", "crash", EventWeight::Story, "C.#.."),
         ];
         let selection = select_before_violation(
             &trace,

@@ -30,7 +30,7 @@ impl StudyReport<'_> {
                 Some([s.mean, s.ci[0], s.ci[1]].map(|n| n / scales[axis].1))
             });
             let label = self.result.loaded_study.param_labels(&cell.params).join(" ");
-            Some(PlotPoint { x_with_ci: x?, y_with_ci: y?, marks: self.cell_marks(i), label })
+            Some(PlotPoint { x_with_ci: x?, y_with_ci: y?, table_marks: self.cell_marks(i), label })
         };
         let spots: Vec<PlotPoint> = self.table.cells.iter().enumerate().filter_map(spot).collect();
         let name = |axis: usize| {

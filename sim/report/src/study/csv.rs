@@ -27,7 +27,7 @@ impl StudyReport<'_> {
                 let summary = cell.summaries[i].as_ref();
                 let seeds = summary.map_or(0, |s| s.seeds);
                 line.extend([seeds.to_string(), quote_csv_field(&column.name), unit]);
-                line.extend(statistics_fields(summary));
+                line.extend(statistics_csv_fields(summary));
                 line.extend(cell_status.iter().cloned());
                 text.push_str(&(line.join(",") + "\n"));
             }
@@ -37,7 +37,7 @@ impl StudyReport<'_> {
 }
 
 /// Returns the statistics of a CSV line in header order, or empty fields if nothing was measured.
-fn statistics_fields(summary: Option<&SummaryStatistics>) -> Vec<String> {
+fn statistics_csv_fields(summary: Option<&SummaryStatistics>) -> Vec<String> {
     let Some(s) = summary else { return vec![String::new(); 9] };
     let [low, high] = s.ci;
     let numbers = [s.mean, s.p10, s.p50, s.p90, s.p99, s.p999, s.max, low, high];

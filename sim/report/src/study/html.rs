@@ -3,7 +3,7 @@
 use kernel::study::{FailedRunGroup, HeatMapSpec};
 
 use super::conclusions::StudyReport;
-use crate::glossary::glossary_heading;
+use crate::glossary::checked_glossary_term;
 use crate::html;
 use crate::layout::{ReportDocument, SectionPart};
 
@@ -11,8 +11,8 @@ impl StudyReport<'_> {
     /// Builds the HTML report. If the study specifies no Pareto front or heat map, its first
     /// columns and parameters are plotted.
     pub fn build_html_layout(&self) -> ReportDocument {
-        let seeds = &self.result.seeds;
-        let cells = host::human::format_count(self.table.cells.len(), "cells");
+        let seeds = &self.result.seed_range;
+        let cells = host::human::count_with_noun(self.table.cells.len(), "cells");
         let mut page = ReportDocument::new(&self.study.name);
         page.add_intro(&self.study.title);
         page.add_intro(&format!(
@@ -22,19 +22,19 @@ impl StudyReport<'_> {
         ));
         let advice =
             self.recommendations.iter().map(|advice| SectionPart::Text(advice.text.clone()));
-        page.add_section(const { glossary_heading("recommended") }, advice);
+        page.add_section(const { checked_glossary_term("recommended") }, advice);
         let turns = self
             .study
             .turns
             .iter()
             .map(|bound| self.table.describe_where_bound_holds(self.study, bound));
         page.add_section(
-            const { glossary_heading("deciding parameters") },
+            const { checked_glossary_term("deciding parameters") },
             turns.map(SectionPart::Text),
         );
         let first = || self.build_scatter_plot([0, (self.study.columns.len() > 1).then_some(1)?]);
         page.add_section(
-            const { glossary_heading("Pareto front") },
+            const { checked_glossary_term("Pareto front") },
             self.build_pareto_plot().or_else(first).map(SectionPart::Scatter),
         );
         let default_map = HeatMapSpec { x: 0, y: 1, columns: vec![0], log: false };
@@ -46,7 +46,7 @@ impl StudyReport<'_> {
                 .iter()
                 .map(|column| html::render_heat_map(&self.build_heat_map(map, *column)));
             page.add_section(
-                const { glossary_heading("heat map") },
+                const { checked_glossary_term("heat map") },
                 maps.map(SectionPart::HtmlOnly),
             );
         }
@@ -54,7 +54,7 @@ impl StudyReport<'_> {
         let legend = SectionPart::HtmlOnly(html::preformatted(
             self.render_legend().trim_start_matches('\n'),
         ));
-        page.add_section(const { glossary_heading("cells") }, [means, legend]);
+        page.add_section(const { checked_glossary_term("cells") }, [means, legend]);
         let failed = |f: &FailedRunGroup| {
             [
                 SectionPart::Text(format!("{} {}", f.run_count, f.kind)),
@@ -62,7 +62,7 @@ impl StudyReport<'_> {
             ]
         };
         page.add_section(
-            const { glossary_heading("failed") },
+            const { checked_glossary_term("failed") },
             self.result.failures_by_kind.iter().flat_map(failed),
         );
         page

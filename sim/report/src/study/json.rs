@@ -66,7 +66,7 @@ impl<'a> StudyReport<'a> {
         kernel::json::to_json_line(&StudyJson {
             study: &study.name,
             scenario: &study.scenario,
-            seeds: format!("{:?}", result.seeds),
+            seeds: format!("{:?}", result.seed_range),
             sets: settings_json(&result.loaded_study.cli_overrides),
             units: columns.map(|(i, c)| (c.name.as_str(), table.unit(study, i))).collect(),
             cells: table.cells.iter().map(|cell| self.cell_json(cell)).collect(),

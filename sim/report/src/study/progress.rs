@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use kernel::study::{StudyProgress, StudyRunner};
+use kernel::study::{StudyProgress, ValidatedStudy};
 
 use crate::progress::{ProgressLine, clear_progress_line};
 
@@ -18,8 +18,8 @@ impl Drop for ProgressGuard {
     }
 }
 
-/// A callback for [`StudyRunner::run`] that shows a progress line until it is dropped.
-pub fn progress_callback(runner: &StudyRunner<'_>) -> impl FnMut(StudyProgress) + use<> {
+/// A callback for [`ValidatedStudy::run`] that shows a progress line until it is dropped.
+pub fn progress_callback(runner: &ValidatedStudy<'_>) -> impl FnMut(StudyProgress) + use<> {
     let name = runner.name().to_string();
     let seeds = runner.seed_count() as f64;
     let mut line = None;

@@ -6,19 +6,19 @@ use kernel::study::column::format_significant;
 use kernel::study::statistics::{INTERVAL_SEEDS_MIN, RESAMPLES, SummaryStatistics};
 
 use super::conclusions::{StudyReport, seed_count};
-use crate::glossary::{self, glossary_heading, glossary_headings};
+use crate::glossary::{self, checked_glossary_term, require_defined_headings};
 use crate::table::{render_table, table_row, wrap_text};
 use crate::terminal::ColourMode;
 
 /// The quantile table is omitted if it would have more rows than this.
 const QUANTILE_ROWS_MAX: usize = 48;
 /// The minimum number of cells for which the Pareto front is plotted.
-const PLOT_CELLS_MIN: usize = 8;
+const PARETO_PLOT_CELLS_MIN: usize = 8;
 
 impl StudyReport<'_> {
     /// The report for the terminal.
     pub fn render_text(&self, paint: ColourMode) -> String {
-        let seeds = &self.result.seeds;
+        let seeds = &self.result.seed_range;
         let mut text = format!(
             "{}   {} cells, seeds {}..{}{}\n\n",
             paint.bold(&self.study.name),
@@ -44,7 +44,7 @@ impl StudyReport<'_> {
             let paragraph = wrap_text(&advice.text, 4, 100);
             text.push_str(&format!(
                 "\n  {}\n{paragraph}",
-                paint.bold(const { glossary_heading("recommended") })
+                paint.bold(const { checked_glossary_term("recommended") })
             ));
         }
         text.push_str(&self.render_deciding_parameters(paint));
@@ -53,7 +53,7 @@ impl StudyReport<'_> {
 
     /// Renders the Pareto plot, if there are enough cells for it to be useful.
     fn render_pareto_plot(&self) -> String {
-        match self.build_pareto_plot().filter(|_| self.table.cells.len() >= PLOT_CELLS_MIN) {
+        match self.build_pareto_plot().filter(|_| self.table.cells.len() >= PARETO_PLOT_CELLS_MIN) {
             Some(plane) => format!("\n{}", plane.render_text()),
             None => String::new(),
         }
@@ -75,24 +75,24 @@ impl StudyReport<'_> {
         let (unit, scale) = self.display_unit(bound.column);
         let name = format!("{} {unit}", self.study.columns[bound.column].name);
         let mut text = String::new();
-        let steps = self.table.stepwise_param_effects(self.study, bound.column);
+        let steps = self.table.cumulative_param_effects(self.study, bound.column);
         if !steps.is_empty() {
             let [parameter, from, to, afterwards] =
-                const { glossary_headings(["parameter", "from", "to", "afterwards"]) };
+                const { require_defined_headings(["parameter", "from", "to", "afterwards"]) };
             let mut rows = vec![table_row([parameter, from, to, name.trim_end(), afterwards])];
             rows.extend(steps.iter().map(|step| {
                 let [before, after] = step.means.map(|mean| format_significant(mean / scale));
                 let [from, to] = &step.values;
                 table_row([&self.study.params[step.param].name, from, to, &before, &after])
             }));
-            let title = paint.bold(const { glossary_heading("effect of each parameter") });
+            let title = paint.bold(const { checked_glossary_term("effect of each parameter") });
             text.push_str(&format!("\n  {title}\n{}", render_table(rows, 4, Some(3))));
         }
         let paragraph =
             wrap_text(&self.table.describe_where_bound_holds(self.study, bound), 4, 100);
         text + &format!(
             "\n  {}\n{paragraph}",
-            paint.bold(const { glossary_heading("deciding parameters") })
+            paint.bold(const { checked_glossary_term("deciding parameters") })
         )
     }
 
@@ -104,7 +104,7 @@ impl StudyReport<'_> {
         head.extend(
             columns.clone().map(|c| format!("{} {}", self.study.columns[c].name, scales[c].0)),
         );
-        head.push(const { glossary::glossary_heading("runs_failed") }.to_string());
+        head.push(const { glossary::checked_glossary_term("runs_failed") }.to_string());
         let mut rows = vec![head.iter().map(|h| h.trim_end().to_string()).collect::<Vec<_>>()];
         for (i, cell) in self.table.cells.iter().enumerate() {
             let mut row = vec![self.cell_marks(i)];
@@ -150,7 +150,7 @@ impl StudyReport<'_> {
 
     fn render_quantile_table(&self) -> String {
         let words = const {
-            glossary_headings(["column", "seeds", "p10", "p50", "p90", "p99", "p999", "max"])
+            require_defined_headings(["column", "seeds", "p10", "p50", "p90", "p99", "p999", "max"])
         };
         let params = self.study.params.iter().map(|p| p.name.as_str());
         let head = params.chain(words).map(str::to_string);

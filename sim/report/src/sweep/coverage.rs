@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kernel::sweep::coverage::FaultCoverage;
+use kernel::sweep::coverage::StateFaultCoverage;
 
 use crate::table::{render_table, table_row};
 use crate::text::format_thousands;
@@ -12,7 +12,7 @@ const RAREST_PAIRS_MAX: usize = 5;
 
 /// Renders how the number of (state, fault) pairs grew, the roles that each fault hit, and the
 /// rarest pairs.
-pub fn render_coverage(coverage: &FaultCoverage) -> String {
+pub fn render_coverage(coverage: &StateFaultCoverage) -> String {
     if coverage.seed_count == 0 {
         return String::new();
     }

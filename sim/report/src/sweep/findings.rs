@@ -15,9 +15,9 @@ use kernel::origin;
 use kernel::sweep::SweepResult;
 use kernel::sweep::kind::{self, FailureKindKey};
 
-use super::suite::SweepSuite;
+use super::suite::ScenarioSweepReport;
 use super::{github, junit, markdown};
-use crate::terminal::print_stderr_raw;
+use crate::terminal::print_stderr_unescaped;
 use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::session::Session;
@@ -45,7 +45,7 @@ pub struct CiReporter {
     known_failures: BTreeSet<FailureKindKey>,
     project_root: PathBuf,
     library_dir: &'static str,
-    suites: Vec<SweepSuite>,
+    suites: Vec<ScenarioSweepReport>,
 }
 
 impl CiReporter {
@@ -98,15 +98,16 @@ impl CiReporter {
 
     /// Adds a sweep, and writes every file.
     pub fn add_sweep(&mut self, result: &SweepResult) -> Result<(), Error> {
-        let suite = SweepSuite::new(result, self.scenario_file(&result.run_spec.scenario));
+        let suite = ScenarioSweepReport::new(result, self.scenario_file(&result.run_spec.scenario));
         let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         if set("GITHUB_ACTIONS").is_some_and(|value| value == "true") {
-            print_stderr_raw(&github::render_github_annotations(&suite));
+            print_stderr_unescaped(&github::render_github_annotations(&suite));
         }
         if let Some(path) = set("GITHUB_STEP_SUMMARY").as_deref().map(Path::new) {
             let file = std::fs::OpenOptions::new().create(true).append(true).open(path);
-            let written = file
-                .and_then(|mut file| file.write_all(markdown::render_markdown(&suite).as_bytes()));
+            let written = file.and_then(|mut file| {
+                file.write_all(markdown::render_scenario_markdown(&suite).as_bytes())
+            });
             written.map_err(|error| Error::io(path, &error))?;
         }
         // Only a complete sweep shows that a known failure is gone.
@@ -142,7 +143,7 @@ impl CiReporter {
             path.as_ref().map_or(Ok(()), |path| write_atomically(path, &text()))
         };
         write(junit, &|| junit::render_junit(&self.suites))?;
-        write(markdown, &|| self.suites.iter().map(markdown::render_markdown).collect())?;
+        write(markdown, &|| self.suites.iter().map(markdown::render_scenario_markdown).collect())?;
         write(failed_seeds, &|| {
             self.suites.iter().map(|s| format_failed_seeds(s, self.has_several_scenarios)).collect()
         })?;
@@ -154,7 +155,7 @@ impl CiReporter {
 
 /// Lists the failed seeds in ascending order, one per line, with the scenario's name if `named` is
 /// set.
-fn format_failed_seeds(suite: &SweepSuite, named: bool) -> String {
+fn format_failed_seeds(suite: &ScenarioSweepReport, named: bool) -> String {
     let mut seeds: Vec<u64> = suite.failure_groups.iter().flat_map(|f| &f.seeds).copied().collect();
     seeds.sort_unstable();
     let name = if named { format!(" {}", suite.name) } else { String::new() };
@@ -188,25 +189,28 @@ mod tests {
         let name = hostile.clone();
         let scenario_file = Some(hostile.clone());
         let asked = hostile.clone();
-        let suite = SweepSuite {
+        let suite = ScenarioSweepReport {
             name,
             scenario_file,
-            seeds_and_options: asked,
+            seeds_and_options_text: asked,
             build_origin: None,
             now_passing_warning: None,
             verdict: "FAIL",
             passed_seed_count: 1,
             elapsed_seconds: 0.0,
             failure_groups,
-            sweep_failure: None,
+            other_failure_reason: None,
         };
         let annotations = github::render_github_annotations(&suite);
         assert!(
             annotations.lines().count() == 1 && annotations.ends_with("%0A::error::100%25\n"),
             "{annotations}"
         );
-        assert!(markdown::render_markdown(&suite).contains("``` <b>&\"``x` [0m ::error::100% ```"));
-        assert_eq!(markdown::render_markdown(&suite).matches("``` <b>").count(), 5);
+        assert!(
+            markdown::render_scenario_markdown(&suite)
+                .contains("``` <b>&\"``x` [0m ::error::100% ```")
+        );
+        assert_eq!(markdown::render_scenario_markdown(&suite).matches("``` <b>").count(), 5);
         let xml = junit::render_junit(&[suite]);
         assert!(!xml.contains("<b>") && !xml.contains('\u{1b}') && !xml.contains("&\""), "{xml}");
     }

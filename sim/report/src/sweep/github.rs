@@ -1,10 +1,10 @@
 //! Findings as GitHub's workflow commands. Line breaks are escaped, because one would start another
 //! command.
 
-use super::suite::{FAILURE_KINDS_MAX, FailureGroup, SweepSuite};
+use super::suite::{FAILURE_KINDS_MAX, FailureGroup, ScenarioSweepReport};
 
 /// Renders one annotation per failure kind: an error, or a notice if the failure is excused.
-pub fn render_github_annotations(suite: &SweepSuite) -> String {
+pub fn render_github_annotations(suite: &ScenarioSweepReport) -> String {
     let data = |text: &str| text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
     let property = |text: &str| data(text).replace(':', "%3A").replace(',', "%2C");
     let file = suite
@@ -20,6 +20,6 @@ pub fn render_github_annotations(suite: &SweepSuite) -> String {
         line(if f.is_excused { "notice" } else { "error" }, &f.title(), &text)
     };
     let sweep_failure =
-        suite.sweep_failure.iter().map(|why| line("error", suite.verdict, why.trim_end()));
+        suite.other_failure_reason.iter().map(|why| line("error", suite.verdict, why.trim_end()));
     suite.failure_groups.iter().take(FAILURE_KINDS_MAX).map(finding).chain(sweep_failure).collect()
 }

@@ -11,7 +11,7 @@ use kernel::sweep::SweepResult;
 
 use super::saved_plans;
 use super::summary::SweepSummary;
-use crate::glossary::{glossary_heading, glossary_headings};
+use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::{
     Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
     sortable_table,
@@ -23,7 +23,7 @@ use kernel::files::{check_writable, write_atomically};
 use kernel::sweep::tally::{CheckFailures, FailureExample};
 
 /// The report's section for one scenario.
-struct ScenarioSection {
+struct ScenarioReportSection {
     name: String,
     verdict: (VerdictSeverity, &'static str),
     seed_count: u64,
@@ -37,7 +37,7 @@ pub struct SweepHtmlReport {
     registry: &'static Registry,
     /// The total number of scenarios to sweep.
     scenario_count: usize,
-    sections: Vec<ScenarioSection>,
+    sections: Vec<ScenarioReportSection>,
 }
 
 impl SweepHtmlReport {
@@ -60,7 +60,7 @@ impl SweepHtmlReport {
             Html::element(
                 "code",
                 "",
-                [escaped_text(&summary.run_spec.changes.to_shell_arguments())],
+                [escaped_text(&summary.run_spec.overrides.to_shell_arguments())],
             ),
         ];
         let mut kinds: Vec<&CheckFailures> = tally.failures_by_check.values().collect();
@@ -78,7 +78,7 @@ impl SweepHtmlReport {
         let handle = Html::element(
             "summary",
             "",
-            [escaped_text(const { glossary_heading("terminal output") })],
+            [escaped_text(const { checked_glossary_term("terminal output") })],
         );
         content.push(if open {
             terminal_output
@@ -87,7 +87,7 @@ impl SweepHtmlReport {
         });
         // A signal between two scenarios adds the earlier one a second time.
         self.sections.retain(|part| part.name != scenario.name);
-        self.sections.push(ScenarioSection {
+        self.sections.push(ScenarioReportSection {
             name: scenario.name.clone(),
             verdict: summary.verdict_label(),
             seed_count: tally.seed_count,
@@ -121,7 +121,7 @@ impl SweepHtmlReport {
         all.extend(check.map(|check| Html::element("p", "", [escaped_text(check.about)])));
         // A failure with a `text` is flaky or killed its process, so `run --report` would not show
         // it.
-        if failed.reason.is_none() {
+        if failed.unreplayable_reason.is_none() {
             let report_command =
                 format!("{} --report seed-{}.html", summary.rerun_command(failed), failed.seed);
             all.push(copyable_command(&report_command));
@@ -137,7 +137,8 @@ impl SweepHtmlReport {
                 copyable_command(&summary.rerun_command(failed)),
             ]
         };
-        let columns = const { glossary_headings(["seed", "failed at", "violation", "rerun"]) };
+        let columns =
+            const { require_defined_headings(["seed", "failed at", "violation", "rerun"]) };
         all.push(sortable_table(&columns, examples.iter().map(row)));
         let more = group.seed_count - examples.len() as u64;
         if more > 0 {
@@ -150,7 +151,7 @@ impl SweepHtmlReport {
     fn render(&self) -> String {
         let worst = &self.sections[0];
         let done = self.sections.len();
-        let sum = |of: fn(&ScenarioSection) -> u64| {
+        let sum = |of: fn(&ScenarioReportSection) -> u64| {
             format_thousands(self.sections.iter().map(of).sum::<u64>())
         };
         let mut lead =
@@ -168,7 +169,7 @@ impl SweepHtmlReport {
             let bad = sum(|part| u64::from(part.verdict.0 == VerdictSeverity::Bad));
             lead += &format!("; {done} of {} scenarios swept, {bad} failed", self.scenario_count);
             let count = |n: u64| sortable_number(n as f64, &format_thousands(n));
-            let row = |p: &ScenarioSection| {
+            let row = |p: &ScenarioReportSection| {
                 let class = if p.verdict.0 == VerdictSeverity::Good { "good" } else { "bad" };
                 let verdict = Html::element("span", class, [escaped_text(p.verdict.1)]);
                 vec![
@@ -178,9 +179,10 @@ impl SweepHtmlReport {
                     count(p.failed_seed_count),
                 ]
             };
-            let columns = const { glossary_headings(["scenario", "verdict", "seeds", "failed"]) };
+            let columns =
+                const { require_defined_headings(["scenario", "verdict", "seeds", "failed"]) };
             sheet = sheet.with_section(
-                const { glossary_heading("verdict") },
+                const { checked_glossary_term("verdict") },
                 sortable_table(&columns, self.sections.iter().map(row)),
             );
         }

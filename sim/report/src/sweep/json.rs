@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use kernel::origin::RunOrigin;
+use kernel::origin::RunProvenance;
 use kernel::outcome::{FaultTally, exit};
 use kernel::result::CheckedItemCount;
 use kernel::saved_plans::PlanReplayReport;
-use kernel::sweep::coverage::FaultCoverage;
+use kernel::sweep::coverage::StateFaultCoverage;
 use kernel::sweep::{SweepResult, SweepTally};
 use serde::Serialize;
 
@@ -35,7 +35,7 @@ struct SweepSummaryJson<'a> {
     measures: BTreeMap<&'a str, MetricSummaryJson<'a>>,
     coverage: Option<CoverageJson<'a>>,
     kept: &'a [PlanReplayReport],
-    origin: Option<&'a RunOrigin>,
+    origin: Option<&'a RunProvenance>,
     other_build: bool,
     differs: Option<&'a [String]>,
     upper_bound_95: Option<f64>,
@@ -81,11 +81,11 @@ struct MetricSummaryJson<'a> {
 struct CoverageJson<'a> {
     seeds: u64,
     growth: &'a [(u64, usize)],
-    pairs: Vec<CoveredPairJson<'a>>,
+    pairs: Vec<StateFaultCoverageJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct CoveredPairJson<'a> {
+struct StateFaultCoverageJson<'a> {
     state: &'a str,
     fault: &'a str,
     seeds: u64,
@@ -114,13 +114,13 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         seeds: tally.seed_count,
         passed: tally.passed_count(),
         failed: tally.failed_count,
-        shown: tally.symptoms_shown_count,
+        shown: tally.symptomatic_seed_count,
         vacuous: tally.vacuous_count,
-        unknown: tally.unknown_seeds.count,
+        unknown: tally.unknown_verdict_seeds.count,
         flaky: tally.flaky_count,
         again: tally.rerun_count,
         branches: tally.branches_and_branched_seeds.0,
-        checked: &tally.checked_totals,
+        checked: &tally.checked_item_totals,
         kinds: failure_kinds_json(tally),
         sometimes: sometimes.collect(),
         faults: faults.collect(),
@@ -131,12 +131,12 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
             .collect(),
         coverage: coverage_json(&tally.coverage),
         kept: &result.replayed_plans,
-        origin: result.origin.as_ref(),
+        origin: result.build_origin.as_ref(),
         other_build: result.build_mismatch.is_some(),
         differs: result
             .build_mismatch
             .as_ref()
-            .map_or(Some(&[]), |other| other.changed_tables.as_deref()),
+            .map_or(Some(&[]), |other| other.changed_scenario_tables.as_deref()),
         upper_bound_95: tally.failure_rate_bound(),
         seconds: result.elapsed.as_secs_f64(),
         cut_short: tally.ran_out_of_time,
@@ -168,9 +168,9 @@ fn metric_json<'a>(tally: &'a SweepTally, name: &str) -> Option<MetricSummaryJso
     })
 }
 
-fn coverage_json(coverage: &FaultCoverage) -> Option<CoverageJson<'_>> {
+fn coverage_json(coverage: &StateFaultCoverage) -> Option<CoverageJson<'_>> {
     let pairs = coverage.hits_by_pair.iter().map(|((state, fault), &(seeds, first_seed))| {
-        CoveredPairJson { state, fault, seeds, first_seed }
+        StateFaultCoverageJson { state, fault, seeds, first_seed }
     });
     (coverage.seed_count > 0).then(|| CoverageJson {
         seeds: coverage.seed_count,

@@ -1,8 +1,8 @@
 //! Findings as JUnit XML, in the schema of Ant's reports, which Jenkins and GitLab read.
 
-use kernel::origin::RunOrigin;
+use kernel::origin::RunProvenance;
 
-use super::suite::{FailureGroup, REASON_CHARS_MAX, SweepSuite};
+use super::suite::{FailureGroup, REASON_CHARS_MAX, ScenarioSweepReport};
 use crate::table::truncate_line;
 use crate::text::format_thousands;
 
@@ -19,7 +19,7 @@ fn escape_xml(text: &str) -> String {
 
 /// Renders the suites as JUnit XML. Test cases are named by failure kind, not by seed, so that a CI
 /// server can track them across builds.
-pub fn render_junit(suites: &[SweepSuite]) -> String {
+pub fn render_junit(suites: &[ScenarioSweepReport]) -> String {
     let mut text =
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"wavetank\">\n".to_string();
     for suite in suites {
@@ -43,10 +43,10 @@ pub fn render_junit(suites: &[SweepSuite]) -> String {
         };
         let passed = escape_xml(&format!(
             "{}: {} did not fail",
-            suite.seeds_and_options,
+            suite.seeds_and_options_text,
             format_thousands(suite.passed_seed_count)
         ));
-        let sweep_failure = suite.sweep_failure.as_deref().map_or(String::new(), |why| {
+        let sweep_failure = suite.other_failure_reason.as_deref().map_or(String::new(), |why| {
             format!(
                 "<failure type=\"sweep\" message=\"{}\">{}</failure>",
                 escape_xml(&truncate_line(why, REASON_CHARS_MAX)),
@@ -56,12 +56,12 @@ pub fn render_junit(suites: &[SweepSuite]) -> String {
         let skipped = suite.failure_groups.iter().filter(|f| f.is_excused).count();
         let tests = suite.failure_groups.len() + 1;
         let seconds = suite.elapsed_seconds;
-        let failures = tests - 1 - skipped + usize::from(suite.sweep_failure.is_some());
+        let failures = tests - 1 - skipped + usize::from(suite.other_failure_reason.is_some());
         text.push_str(&format!(
             "  <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" \
              skipped=\"{skipped}\" time=\"{seconds:.3}\">\n"
         ));
-        text.extend(suite.build_origin.iter().map(render_origin_properties));
+        text.extend(suite.build_origin.iter().map(render_provenance_xml));
         text.extend(suite.failure_groups.iter().map(finding));
         let warning = suite.now_passing_warning.as_deref().map_or(String::new(), |warning| {
             format!("<system-err>{}</system-err>", escape_xml(warning))
@@ -75,7 +75,7 @@ pub fn render_junit(suites: &[SweepSuite]) -> String {
     text + "</testsuites>\n"
 }
 
-fn render_origin_properties(RunOrigin { version, build, scenario, .. }: &RunOrigin) -> String {
+fn render_provenance_xml(RunProvenance { version, build, scenario, .. }: &RunProvenance) -> String {
     let property = |(name, value): (&str, &String)| {
         format!("      <property name=\"{name}\" value=\"{}\"/>\n", escape_xml(value))
     };

@@ -1,7 +1,7 @@
 //! Findings as Markdown. Text from checks and nodes is put in code spans, so it cannot inject
 //! markup.
 
-use super::suite::{FAILURE_KINDS_MAX, SweepSuite};
+use super::suite::{FAILURE_KINDS_MAX, ScenarioSweepReport};
 use crate::text::format_thousands;
 
 /// Formats text as a one-line code span, with a fence longer than any run of backticks in it.
@@ -13,11 +13,11 @@ fn format_code_span(text: &str) -> String {
 }
 
 /// Renders the section for one scenario.
-pub fn render_markdown(suite: &SweepSuite) -> String {
+pub fn render_scenario_markdown(suite: &ScenarioSweepReport) -> String {
     let failed: usize = suite.failure_groups.iter().map(|f| f.seeds.len()).sum();
     let all = format_thousands(suite.passed_seed_count + failed as u64);
     let name = format_code_span(&suite.name);
-    let seed_args = format_code_span(&suite.seeds_and_options);
+    let seed_args = format_code_span(&suite.seeds_and_options_text);
     let failed = format_thousands(failed as u64);
     let origin = suite.build_origin.as_ref().map_or(String::new(), |origin| format!(" ({origin})"));
     let mut text = format!(
@@ -34,12 +34,17 @@ pub fn render_markdown(suite: &SweepSuite) -> String {
         ));
     }
     if suite.failure_groups.len() > FAILURE_KINDS_MAX {
-        let more =
-            host::human::format_count(suite.failure_groups.len() - FAILURE_KINDS_MAX, "more kinds");
+        let more = host::human::count_with_noun(
+            suite.failure_groups.len() - FAILURE_KINDS_MAX,
+            "more kinds",
+        );
         text.push_str(&format!("- and {more} of failure\n"));
     }
-    let notes =
-        suite.sweep_failure.iter().chain(&suite.now_passing_warning).flat_map(|why| why.lines());
+    let notes = suite
+        .other_failure_reason
+        .iter()
+        .chain(&suite.now_passing_warning)
+        .flat_map(|why| why.lines());
     text.extend(notes.map(|line| format!("- {}\n", format_code_span(line.trim()))));
     if text.ends_with("\n\n") { text } else { text + "\n" }
 }

@@ -11,7 +11,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
     let line = |r: &PlanReplayReport| {
         let word = r.status.word().replace('_', " ");
         let word = match (r.code, r.status) {
-            (exit::OK, PlanReplayStatus::BugNotTriggered | PlanReplayStatus::Unreadable) => {
+            (exit::OK, PlanReplayStatus::BugNotTriggered | PlanReplayStatus::TooStaleToRun) => {
                 paint.warn(&word)
             }
             (exit::OK, _) => paint.good(&word),
@@ -24,7 +24,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
             (_, true) => "updated".to_string(),
             _ => {
                 let changed: Vec<&str> =
-                    r.stale.iter().map(|key| describe_envelope_key(key)).collect();
+                    r.stale.iter().map(|key| describe_plan_origin_key(key)).collect();
                 format!("changed since it was saved: {}", changed.join(", "))
             }
         };
@@ -51,7 +51,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -
 }
 
 /// Returns what a key of a plan's envelope stands for.
-fn describe_envelope_key(key: &str) -> &str {
+fn describe_plan_origin_key(key: &str) -> &str {
     match key {
         "tool" => "Wavetank's version",
         "nodes" => "the code under test",

@@ -1,6 +1,6 @@
 //! The data that the CI formats share: the failures of one scenario's sweep, grouped by kind.
 
-use kernel::origin::RunOrigin;
+use kernel::origin::RunProvenance;
 use kernel::outcome::exit;
 use kernel::sweep::SweepResult;
 use kernel::sweep::kind::FailureKindKey;
@@ -31,14 +31,14 @@ pub struct FailureGroup {
 }
 
 /// The sweep of one scenario.
-pub struct SweepSuite {
+pub struct ScenarioSweepReport {
     pub name: String,
     /// The scenario's file, if it is in this project.
     pub scenario_file: Option<String>,
     /// The seeds that were swept, and the options that modified the scenario.
-    pub seeds_and_options: String,
+    pub seeds_and_options_text: String,
     /// The build that ran the seeds.
-    pub build_origin: Option<RunOrigin>,
+    pub build_origin: Option<RunProvenance>,
     /// A warning that seeds which were recorded as failing have now passed.
     pub now_passing_warning: Option<String>,
     pub verdict: &'static str,
@@ -46,7 +46,7 @@ pub struct SweepSuite {
     pub elapsed_seconds: f64,
     pub failure_groups: Vec<FailureGroup>,
     /// Why the sweep fails apart from its failed seeds, if it does.
-    pub sweep_failure: Option<String>,
+    pub other_failure_reason: Option<String>,
 }
 
 impl FailureGroup {
@@ -73,8 +73,8 @@ impl FailureGroup {
     }
 }
 
-impl SweepSuite {
-    pub fn new(result: &SweepResult, scenario_file: Option<String>) -> SweepSuite {
+impl ScenarioSweepReport {
+    pub fn new(result: &SweepResult, scenario_file: Option<String>) -> ScenarioSweepReport {
         let summary = SweepSummary(result);
         let tally = &result.tally;
         let finding = |(kind, group): (&FailureKindKey, &FailuresOfKind)| {
@@ -91,22 +91,22 @@ impl SweepSuite {
         let mut failure_groups: Vec<FailureGroup> =
             tally.failures_by_kind.iter().map(finding).collect();
         failure_groups.sort_by_key(|finding| (finding.is_known, finding.seeds[0]));
-        SweepSuite {
+        ScenarioSweepReport {
             name: result.scenario.name.clone(),
             scenario_file,
-            seeds_and_options: format!(
+            seeds_and_options_text: format!(
                 "seeds {}{}",
                 result.requested_seeds,
-                result.run_spec.changes.to_shell_arguments()
+                result.run_spec.overrides.to_shell_arguments()
             ),
-            build_origin: result.origin.clone(),
+            build_origin: result.build_origin.clone(),
             now_passing_warning: result.not_reproduced_warning.clone(),
             verdict: summary.verdict_label().1,
             passed_seed_count: tally.passed_count(),
             elapsed_seconds: result.elapsed.as_secs_f64(),
             failure_groups,
-            sweep_failure: (result.exit_code_ignoring_seeds() != exit::OK)
-                .then(|| summary.render_sweep_failures(ColourMode::Off)),
+            other_failure_reason: (result.exit_code_ignoring_seeds() != exit::OK)
+                .then(|| summary.render_non_seed_failures(ColourMode::Off)),
         }
     }
 }

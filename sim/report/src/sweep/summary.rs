@@ -8,18 +8,18 @@ use std::ops::Deref;
 use host::text::shell_quote;
 use kernel::outcome::{Verdict, exit};
 use kernel::sweep::tally::{
-    FailedSeed, FailuresOfKind, FaultCounts, InconclusiveSeeds, MetricSummary, SometimesCounts,
+    FailedSeed, FailuresOfKind, FaultKindTotals, InconclusiveSeeds, MetricSummary, SometimesCounts,
 };
-use kernel::sweep::{MergeGap, SweepResult};
+use kernel::sweep::{MissingSweepPart, SweepResult};
 
 use super::{coverage, saved_plans};
-use crate::glossary::{glossary_heading, glossary_headings};
+use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::VerdictSeverity;
-use crate::run::idle::format_reasons;
+use crate::run::idle::format_reason_counts;
 use crate::run::text::{format_labelled, listed_metrics};
 use crate::table::{render_table, table_row};
 use crate::terminal::ColourMode;
-use crate::text::{format_count, format_quantity, format_thousands};
+use crate::text::{count_with_noun, format_quantity, format_thousands};
 
 /// The text of a sweep's result.
 #[derive(Clone, Copy)]
@@ -49,8 +49,9 @@ impl SweepSummary<'_> {
         let all = format_thousands(seeds.count());
         let resume_hint =
             if self.exit_code() == exit::INTERRUPTED { "; run it again to resume" } else { "" };
-        let change_args = self.run_spec.changes.to_shell_arguments();
-        let origin = self.origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
+        let change_args = self.run_spec.overrides.to_shell_arguments();
+        let origin =
+            self.build_origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
         format!(
             "{name}   seeds {seeds}  {change_args}  {done} of {all} in {seconds:.1} s   {verdict}{resume_hint}\n\n\
              {}{}{origin}  results    {}\n\n",
@@ -65,10 +66,12 @@ impl SweepSummary<'_> {
         match self.exit_code() {
             exit::OK if self.scenario.shows.is_some() => (VerdictSeverity::Good, "SHOWN"),
             exit::OK => (VerdictSeverity::Good, "PASS"),
-            exit::NOT_SHOWN if self.tally.enough_symptoms_shown(&self.scenario) == Some(false) => {
+            exit::NOT_SHOWN
+                if self.tally.enough_seeds_show_symptoms(&self.scenario) == Some(false) =>
+            {
                 (VerdictSeverity::Bad, "NOT SHOWN")
             }
-            exit::LIMIT if self.tally.too_few_seeds(&self.scenario) => {
+            exit::LIMIT if self.tally.timed_out_before_min_seeds(&self.scenario) => {
                 (VerdictSeverity::Bad, "OUT OF TIME")
             }
             exit::VACUOUS => (VerdictSeverity::Bad, "NOT TESTED"),
@@ -89,7 +92,7 @@ impl SweepSummary<'_> {
     /// the build that recorded the failure.
     pub fn portable_rerun_command(&self, failed: &FailedSeed) -> String {
         let command = self.rerun_command(failed);
-        match self.origin.as_ref().filter(|_| failed.class != Verdict::Flaky.word()) {
+        match self.build_origin.as_ref().filter(|_| failed.class != Verdict::Flaky.word()) {
             Some(origin) => format!("{command} --recorded-by {}", origin.to_recorded_by_arg()),
             None => command,
         }
@@ -97,20 +100,20 @@ impl SweepSummary<'_> {
 
     /// Returns the command line that applies the subcommand `verb` to the failed run.
     pub fn subcommand_line(&self, verb: &str, failed: &FailedSeed) -> String {
-        let program = self.program_name;
+        let program = self.simulator_command;
         let scenario_arg = shell_quote(&self.run_spec.scenario);
         let seed = failed.seed;
         let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
         format!(
             "{program} {verb} {scenario_arg} --seed {seed}{}{branch}",
-            self.run_spec.changes.to_shell_arguments()
+            self.run_spec.overrides.to_shell_arguments()
         )
     }
 
     /// A line for each gap in merged results.
     pub fn describe_merge_gaps(&self) -> impl Iterator<Item = String> {
         self.0.merge_gaps.iter().map(|gap| match gap {
-            MergeGap::MissingSeeds { count, first_seeds } => {
+            MissingSweepPart::MissingSeeds { count, first_seeds } => {
                 let named: Vec<String> = first_seeds.iter().map(u64::to_string).collect();
                 let more = if *count as usize > named.len() { ", ..." } else { "" };
                 format!(
@@ -119,7 +122,7 @@ impl SweepSummary<'_> {
                     named.join(", ")
                 )
             }
-            MergeGap::IncompleteShard {
+            MissingSweepPart::IncompleteShard {
                 shard,
                 finished_seeds,
                 total_seeds,
@@ -131,7 +134,7 @@ impl SweepSummary<'_> {
                     format_thousands(*total_seeds)
                 )
             }
-            MergeGap::DirWithoutSweep(dir) => {
+            MissingSweepPart::DirWithoutSweep(dir) => {
                 format!("{} contains no sweep results", dir.display())
             }
             other => format!("{other:?}"),
@@ -165,7 +168,7 @@ impl SweepSummary<'_> {
     }
 
     /// Lists the reasons, other than failed seeds, why the sweep may fail, one per line.
-    pub fn render_sweep_failures(&self, paint: ColourMode) -> String {
+    pub fn render_non_seed_failures(&self, paint: ColourMode) -> String {
         let notes = self.describe_merge_gaps().map(|note| format!("  {note}\n"));
         let unreached = self.tally.unreached_checks(&self.scenario);
         let unreached = unreached.iter().map(|name| format!("  {name} was never reached\n"));
@@ -203,7 +206,7 @@ impl SweepSummary<'_> {
         let mut text = String::new();
         for (line, failed) in lines.lines().zip(failures) {
             text.push_str(&format!("  {head}  {line}\n"));
-            if let Some(why) = &failed.reason {
+            if let Some(why) = &failed.unreplayable_reason {
                 text.push_str(&format!("        {why}\n"));
             }
         }
@@ -219,7 +222,7 @@ impl SweepSummary<'_> {
             let command = self.rerun_command(&first_example.failed_seed);
             more -= if self.tally.fail_on_new_only { count } else { 0 };
             let head = paint.warn("seen before");
-            let count = format_count(count, "seeds");
+            let count = count_with_noun(count, "seeds");
             seen.push_str(&format!(
                 "  {head}, {count}  {}  {}  {command}\n",
                 kind.class, kind.check
@@ -235,7 +238,7 @@ impl SweepSummary<'_> {
             if first_example.failed_seed.rerun_shows_violation() {
                 let label = format!(
                     "{}, first is seed {}",
-                    format_count(seeds.len() as u64, "seeds"),
+                    count_with_noun(seeds.len() as u64, "seeds"),
                     seeds[0]
                 );
                 text.push_str(&format_labelled(&label, &first_example.reason));
@@ -258,18 +261,18 @@ impl SweepSummary<'_> {
                 0 => "never".to_string(),
                 n => format!(
                     "{}, in {}",
-                    format_count(n, "times"),
-                    format_count(r.seed_count, "seeds")
+                    count_with_noun(n, "times"),
+                    count_with_noun(r.seed_count, "seeds")
                 ),
             };
             table_row([name, &count])
         };
         let rows: Vec<Vec<String>> = self.tally.sometimes_counts.iter().map(to_row).collect();
-        render_table_section(const { glossary_heading("sometimes") }, None, rows)
+        render_table_section(const { checked_glossary_term("sometimes") }, None, rows)
     }
 
     fn render_fault_counts(&self, paint: ColourMode) -> String {
-        let to_row = |(kind, counts): (&String, &FaultCounts)| {
+        let to_row = |(kind, counts): (&String, &FaultKindTotals)| {
             let [drawn, fired, effects] = counts.map(format_thousands);
             table_row([kind, &drawn, &fired, &effects])
         };
@@ -288,7 +291,7 @@ impl SweepSummary<'_> {
                 _ => format!("{kind} fired {} and never had an effect", times(*fired)),
             };
             let reasons = self.tally.no_effect_faults.get(kind).into_iter().flatten();
-            let why = format_reasons(reasons.map(|(why, count)| (why.as_str(), *count)));
+            let why = format_reason_counts(reasons.map(|(why, count)| (why.as_str(), *count)));
             let text = if why.is_empty() { what } else { format!("{what}: {why}") };
             format!("  {}\n", paint.warn(&text))
         });
@@ -301,8 +304,10 @@ impl SweepSummary<'_> {
             false => String::new(),
         };
         render_table_section(
-            const { glossary_heading("faults") },
-            Some(table_row(const { glossary_headings(["", "planned", "fired", "effects"]) })),
+            const { checked_glossary_term("faults") },
+            Some(table_row(
+                const { require_defined_headings(["", "planned", "fired", "effects"]) },
+            )),
             rows,
         ) + &idle
             + &harmless
@@ -320,8 +325,10 @@ impl SweepSummary<'_> {
         let rows: Vec<Vec<String>> =
             listed_metrics(&self.scenario).into_iter().filter_map(to_row).collect();
         render_table_section(
-            const { glossary_heading("metrics") },
-            Some(table_row(const { glossary_headings(["", "p50", "max", "nonzero seeds"]) })),
+            const { checked_glossary_term("metrics") },
+            Some(table_row(
+                const { require_defined_headings(["", "p50", "max", "nonzero seeds"]) },
+            )),
             rows,
         )
     }
@@ -337,7 +344,7 @@ impl SweepSummary<'_> {
                 "out of time: the limit ci.seconds = {limit} was reached after {done} of \
                  {all} seeds"
             );
-            let rest = match t.too_few_seeds(&self.scenario) {
+            let rest = match t.timed_out_before_min_seeds(&self.scenario) {
                 true => {
                     format!(", but ci.seeds requires {}", format_thousands(self.scenario.ci.seeds))
                 }
@@ -347,7 +354,7 @@ impl SweepSummary<'_> {
         }
         if let Some(shows) = &self.scenario.shows {
             let wanted = host::unit::show_ratio(shows.share);
-            let shown = format_thousands(t.symptoms_shown_count);
+            let shown = format_thousands(t.symptomatic_seed_count);
             let seeds = format_thousands(t.seed_count);
             text.push_str(&format!(
                 "  shown by {shown} of {seeds} seeds; required: {wanted}{}\n",
@@ -355,8 +362,8 @@ impl SweepSummary<'_> {
             ));
         }
         if t.branches_and_branched_seeds.0 > 0 {
-            let all = format_count(t.branches_and_branched_seeds.0, "branches");
-            let seeds = format_count(t.branches_and_branched_seeds.1, "seeds");
+            let all = count_with_noun(t.branches_and_branched_seeds.0, "branches");
+            let seeds = count_with_noun(t.branches_and_branched_seeds.1, "seeds");
             text.push_str(&format!(
                 "  {all} from {seeds}; the counts of faults and `sometimes` include branches\n"
             ));
@@ -374,7 +381,7 @@ impl SweepSummary<'_> {
         }
         let failed_plans = self.replayed_plans.iter().filter(|plan| plan.code != exit::OK).count();
         if failed_plans > 0 {
-            let line = format!("{} failed", format_count(failed_plans, "saved plans"));
+            let line = format!("{} failed", count_with_noun(failed_plans, "saved plans"));
             text.push_str(&format!("  {}\n", paint.bad(&line)));
         }
         text
@@ -404,7 +411,7 @@ impl SweepSummary<'_> {
         };
         describe(
             Verdict::Unknown,
-            &t.unknown_seeds,
+            &t.unknown_verdict_seeds,
             t.tolerance.unknown_ratio_max,
             t.too_many_unknown(),
         ) + &describe(
@@ -426,14 +433,14 @@ impl SweepSummary<'_> {
             return String::new();
         }
         let counts: Vec<String> = t
-            .checked_totals
+            .checked_item_totals
             .iter()
-            .map(|checked| format_count(checked.count, &checked.what))
+            .map(|checked| count_with_noun(checked.count, &checked.what))
             .collect();
         let colon = if counts.is_empty() { "" } else { ": " };
         let text = format!(
             "{}{colon}{}",
-            format_count(t.passed_count(), "seeds passed"),
+            count_with_noun(t.passed_count(), "seeds passed"),
             counts.join(", ")
         );
         format!("  {text}\n")
@@ -443,7 +450,8 @@ impl SweepSummary<'_> {
     fn render_symptomless_seeds(&self) -> String {
         let seeds: Vec<String> =
             self.tally.first_seeds_without_symptoms.iter().map(u64::to_string).collect();
-        let more = (self.tally.seed_count - self.tally.symptoms_shown_count) as usize - seeds.len();
+        let more =
+            (self.tally.seed_count - self.tally.symptomatic_seed_count) as usize - seeds.len();
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
         match seeds.is_empty() {
             true => String::new(),

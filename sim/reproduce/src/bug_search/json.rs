@@ -46,7 +46,7 @@ pub fn render_json(result: &BugSearchResult) -> String {
 
 fn bug_json(result: &BugCatchStats) -> BugJson<'_> {
     BugJson {
-        plant: result.name,
+        plant: result.bug_name,
         caught: result.ranges_with_catch as f64 / result.finished_range_count as f64,
         check: result.top_catching_check.as_deref(),
         seeds_p50: result.seeds_p50.uncensored(),

@@ -34,7 +34,7 @@ pub(super) struct SeedRangeResult {
 
 /// Runs seeds until one catches the bug or returns an error. Returns `None` if `stop` ended the
 /// search.
-pub(super) fn search_range(
+pub(super) fn run_seeds_until_caught(
     range_index: u64,
     seeds: Range<u64>,
     stop: &dyn Fn() -> bool,
@@ -166,9 +166,9 @@ mod tests {
     fn unrunnable_seed_is_an_error_and_not_a_miss() {
         let never_stop = || false;
         let search = |bad: u64| {
-            search_range(0, 0..9, &never_stop, &mut |seed| match seed {
+            run_seeds_until_caught(0, 0..9, &never_stop, &mut |seed| match seed {
                 n if n == bad => {
-                    Err(Error::run_failed("seed", kernel::run::SIMULATOR_PANIC_PREFIX.to_string()))
+                    Err(Error::no_outcome("seed", kernel::run::SIMULATOR_PANIC_PREFIX.to_string()))
                 }
                 5 => Ok(Some(make_catch(seed))),
                 _ => Ok(None),
@@ -183,6 +183,6 @@ mod tests {
         );
         let result = search(8).unwrap().unwrap();
         assert_eq!((result.seeds_run, result.first_catch.map(|c| c.seed)), (6, Some(5)));
-        assert!(search_range(0, 0..9, &|| true, &mut |_| Ok(None)).unwrap().is_none());
+        assert!(run_seeds_until_caught(0, 0..9, &|| true, &mut |_| Ok(None)).unwrap().is_none());
     }
 }

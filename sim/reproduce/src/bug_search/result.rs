@@ -44,7 +44,7 @@ pub(super) struct ShrunkCaseSize {
 
 /// The statistics of one bug over its finished ranges.
 pub(super) struct BugCatchStats {
-    pub name: &'static str,
+    pub bug_name: &'static str,
     pub finished_range_count: usize,
     /// The number of ranges in which the bug was caught.
     pub ranges_with_catch: usize,
@@ -64,7 +64,7 @@ impl BugCatchStats {
     /// Computes the statistics. `cpu_fraction` is CPU time divided by wall time. Returns `None` if
     /// `ranges` is empty.
     pub fn new(
-        name: &'static str,
+        bug_name: &'static str,
         ranges: &[SeedRangeResult],
         cpu_fraction: f64,
         shrunk_size: Option<ShrunkCaseSize>,
@@ -84,7 +84,7 @@ impl BugCatchStats {
         let seeds_run: u64 = ranges.iter().map(|r| r.seeds_run).sum();
         let most_frequent = checks.iter().max_by_key(|(_, count)| **count);
         Some(BugCatchStats {
-            name,
+            bug_name,
             finished_range_count: ranges.len(),
             ranges_with_catch,
             top_catching_check: most_frequent.map(|(check, _)| (*check).to_string()),

@@ -39,14 +39,14 @@ pub struct BugSearchConfig {
 pub struct BugSearch<'a> {
     session: &'a Session,
     config: BugSearchConfig,
-    targets: Vec<TargetBug>,
+    target_bugs: Vec<TargetBug>,
     seeds_per_range: u64,
-    partial_results: Arc<Mutex<PartialSearchResults>>,
+    partial_results: Arc<Mutex<SearchResultsSoFar>>,
 }
 
 /// The results so far.
-struct PartialSearchResults {
-    /// The results for each bug, in the order of `BugSearch::targets`.
+struct SearchResultsSoFar {
+    /// The results for each bug, in the order of `BugSearch::target_bugs`.
     bugs: Vec<PartialBugResults>,
     skipped_bugs: Vec<SkippedBugs>,
     seed_range: Range<u64>,
@@ -56,7 +56,7 @@ struct PartialSearchResults {
 }
 
 struct PartialBugResults {
-    name: &'static str,
+    bug_name: &'static str,
     range_results: Vec<SeedRangeResult>,
     shrunk_size: Option<ShrunkCaseSize>,
 }
@@ -73,27 +73,27 @@ impl<'a> BugSearch<'a> {
             );
             return Err(Error::usage(text));
         }
-        let (targets, skipped_bugs) = select_target_bugs(session, &config.bug_names)?;
+        let (target_bugs, skipped_bugs) = select_target_bugs(session, &config.bug_names)?;
         let empty = |target: &TargetBug| PartialBugResults {
-            name: target.name,
+            bug_name: target.name,
             range_results: Vec::new(),
             shrunk_size: None,
         };
-        let state = PartialSearchResults {
-            bugs: targets.iter().map(empty).collect(),
+        let state = SearchResultsSoFar {
+            bugs: target_bugs.iter().map(empty).collect(),
             skipped_bugs,
             seed_range: start..end,
             started: Instant::now(),
             progress_line: Some(ProgressLine::for_slow_items(
                 "plants",
-                targets.len() as u64 * SEED_RANGE_COUNT,
+                target_bugs.len() as u64 * SEED_RANGE_COUNT,
                 "ranges",
             )),
         };
         Ok(BugSearch {
             session,
             config,
-            targets,
+            target_bugs,
             seeds_per_range,
             partial_results: Arc::new(Mutex::new(state)),
         })
@@ -108,7 +108,7 @@ impl<'a> BugSearch<'a> {
     /// Searches until all ranges are finished, the budget is spent or `interrupted` returns true.
     /// Finished ranges are kept, even if an error ends the search.
     pub fn run(&self, interrupted: ShouldStopFn<'_>) -> Result<(), Error> {
-        let BugSearch { session, config, targets, seeds_per_range, partial_results } = self;
+        let BugSearch { session, config, target_bugs, seeds_per_range, partial_results } = self;
         let deadline =
             config.time_limit.map(|budget| lock_ignoring_poison(partial_results).started + budget);
         let first_error = Mutex::new(None);
@@ -117,10 +117,10 @@ impl<'a> BugSearch<'a> {
             interrupted() || lock_ignoring_poison(&first_error).is_some() || is_late
         };
         let search = |index: usize| {
-            let range = (index / targets.len()) as u64;
-            let bug = index % targets.len();
+            let range = (index / target_bugs.len()) as u64;
+            let bug = index % target_bugs.len();
             let first = config.seed_range.start + range * seeds_per_range;
-            match targets[bug].run_until_caught(
+            match target_bugs[bug].run_until_caught(
                 session,
                 range,
                 first..first + seeds_per_range,
@@ -137,7 +137,7 @@ impl<'a> BugSearch<'a> {
             }
         };
         parallel_for_each(
-            targets.len() * SEED_RANGE_COUNT as usize,
+            target_bugs.len() * SEED_RANGE_COUNT as usize,
             config.jobs,
             &stop,
             search,
@@ -151,7 +151,7 @@ impl<'a> BugSearch<'a> {
     }
 
     fn shrink_first_catches(&self, interrupted: ShouldStopFn<'_>, stop: ShouldStopFn<'_>) {
-        for (bug, target) in self.targets.iter().enumerate() {
+        for (bug, target) in self.target_bugs.iter().enumerate() {
             let first = {
                 let ranges = &lock_ignoring_poison(&self.partial_results).bugs[bug].range_results;
                 let first =
@@ -162,7 +162,7 @@ impl<'a> BugSearch<'a> {
             if stop() {
                 return;
             }
-            let size = kernel::shrink::shrunk_size(
+            let size = kernel::shrink::shrink_and_count(
                 self.session,
                 &target.swarm_scenarios[catch.scenario_index],
                 &target.run_options(catch.seed),
@@ -179,7 +179,7 @@ impl<'a> BugSearch<'a> {
     }
 }
 
-impl PartialSearchResults {
+impl SearchResultsSoFar {
     fn range_results(&self) -> impl Iterator<Item = &SeedRangeResult> {
         self.bugs.iter().flat_map(|bug| &bug.range_results)
     }
@@ -195,7 +195,7 @@ impl PartialSearchResults {
 }
 
 /// Shares the state of a [`BugSearch`] with another thread.
-pub struct BugSearchHandle(Arc<Mutex<PartialSearchResults>>);
+pub struct BugSearchHandle(Arc<Mutex<SearchResultsSoFar>>);
 
 impl BugSearchHandle {
     /// Returns the result of the finished ranges. Later calls on any handle of the same search
@@ -206,7 +206,7 @@ impl BugSearchHandle {
         let wall: f64 = state.range_results().map(|r| r.wall_time.as_secs_f64()).sum();
         let cpu_fraction = process_cpu_seconds().map_or(1.0, |cpu| (cpu / wall.max(1e-9)).min(1.0));
         let result = |bug: &PartialBugResults| {
-            BugCatchStats::new(bug.name, &bug.range_results, cpu_fraction, bug.shrunk_size)
+            BugCatchStats::new(bug.bug_name, &bug.range_results, cpu_fraction, bug.shrunk_size)
         };
         Some(BugSearchResult {
             bugs: state.bugs.iter().filter_map(result).collect(),

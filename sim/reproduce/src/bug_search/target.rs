@@ -9,18 +9,18 @@ use kernel::parallel::ShouldStopFn;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::session::{Session, require_known_name};
-use kernel::shrink::Failure;
+use kernel::shrink::FailureIdentity;
 use kernel::sweep::coverage;
 use serde::Serialize;
 
 use super::guide::CoverageGuide;
-use super::range::{BugCatch, SeedRangeResult, search_range};
+use super::range::{BugCatch, SeedRangeResult, run_seeds_until_caught};
 
 /// The name prefix of the scenarios of the default sweep.
 pub(super) const SWARM_SCENARIO_PREFIX: &str = "swarm";
 /// The name prefix of injected changes that are harmless. They are searched for only if named
 /// explicitly.
-const NEUTRAL_BUG_PREFIX: &str = "neutral_";
+const HARMLESS_BUG_PREFIX: &str = "neutral_";
 
 /// An injected bug, and the `swarm*` scenarios of its node.
 pub(super) struct TargetBug {
@@ -64,7 +64,7 @@ pub(super) fn select_target_bugs(
             swarms.iter().filter(|s| s.cluster.node.0 == node.word).cloned().collect();
         let wanted = |bug: &&str| {
             if names.is_empty() {
-                !bug.starts_with(NEUTRAL_BUG_PREFIX)
+                !bug.starts_with(HARMLESS_BUG_PREFIX)
             } else {
                 names.iter().any(|w| w == bug)
             }
@@ -116,7 +116,7 @@ impl TargetBug {
         let first = seeds.start;
         let mut next_seed = seeds.start;
         let mut guide = CoverageGuide::default();
-        search_range(range, seeds, stop, &mut |_| {
+        run_seeds_until_caught(range, seeds, stop, &mut |_| {
             let (seed, branch) = guide
                 .pending_seed_and_branch
                 .take()
@@ -129,7 +129,7 @@ impl TargetBug {
             let with_context = |why| {
                 let bug = self.name;
                 let name = &scenario.name;
-                Error::run_failed(&format!("{bug}: seed {seed} of {name}"), why)
+                Error::no_outcome(&format!("{bug}: seed {seed} of {name}"), why)
             };
             let outcome =
                 kernel::run::run(scenario, session.registry, &options).map_err(with_context)?;
@@ -139,7 +139,7 @@ impl TargetBug {
                     coverage::state_fault_pairs(&outcome),
                 );
             }
-            Ok(Failure::of(&outcome, scenario).map(|failure| BugCatch {
+            Ok(FailureIdentity::of(&outcome, scenario).map(|failure| BugCatch {
                 failed_check: failure.check,
                 seed,
                 scenario_index: at,

@@ -20,7 +20,7 @@ pub fn render_text(result: &BugSearchResult) -> String {
             bug.catch_rate_interval.1 * 100.0
         );
         lines.push(table_row([
-            bug.name,
+            bug.bug_name,
             bug.top_catching_check.as_deref().unwrap_or("-"),
             &format!("{} of {}", bug.ranges_with_catch, bug.finished_range_count),
             &bug.seeds_p50.format_with(format_thousands),
@@ -29,8 +29,8 @@ pub fn render_text(result: &BugSearchResult) -> String {
             &percent(bug.catch_rate),
             &interval,
             &bug.shrunk_size.map_or("-".into(), |size| {
-                let faults = host::human::format_count(size.fault_count, "faults");
-                format!("{faults}, {}", host::human::format_count(size.operation_count, "ops"))
+                let faults = host::human::count_with_noun(size.fault_count, "faults");
+                format!("{faults}, {}", host::human::count_with_noun(size.operation_count, "ops"))
             }),
         ]));
     }
@@ -39,8 +39,8 @@ pub fn render_text(result: &BugSearchResult) -> String {
     let mut text = render_table(lines, 0, Some(2));
     text.push_str(&format!(
         "\n{caught} of {} caught in {seconds:.0} s; {} per range\n",
-        host::human::format_count(result.selected_bug_count, "injected bugs"),
-        host::human::format_count(
+        host::human::count_with_noun(result.selected_bug_count, "injected bugs"),
+        host::human::count_with_noun(
             (result.seed_range.end - result.seed_range.start) / SEED_RANGE_COUNT,
             "seeds"
         )
@@ -49,7 +49,7 @@ pub fn render_text(result: &BugSearchResult) -> String {
         text.push_str("incomplete: the search stopped before all ranges were finished\n");
     }
     for SkippedBugs { node, plants } in &result.skipped_bugs {
-        let count = host::human::format_count(plants.len(), "bugs");
+        let count = host::human::count_with_noun(plants.len(), "bugs");
         let names = plants.join(", ");
         text.push_str(&format!(
             "skipped {count} of node `{node}`, which has no scenario named {SWARM_SCENARIO_PREFIX}*: {names}\n"

@@ -1,6 +1,6 @@
 //! The result of a calibration: quartiles for each size, and a linear cost for each kind of work.
 
-use host::Calibration;
+use host::Microbenchmark;
 use host::statistics::quantile;
 use serde::Serialize;
 
@@ -31,7 +31,7 @@ pub(super) struct WorkKindCost {
 }
 
 impl WorkKindCost {
-    pub fn new(work: &Calibration, timings: Vec<BenchmarkTiming>) -> WorkKindCost {
+    pub fn new(work: &Microbenchmark, timings: Vec<BenchmarkTiming>) -> WorkKindCost {
         let points: Vec<(f64, f64)> =
             timings.iter().map(|p| (p.bytes as f64, p.median_ns)).collect();
         let line = LinearCost::fit(&points);

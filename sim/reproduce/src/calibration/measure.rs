@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use host::real::Machine;
-use host::{BenchmarkFn, Calibration, Host};
+use host::{BenchmarkFn, Host, Microbenchmark};
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::registry::Registry;
@@ -28,7 +28,7 @@ pub struct CalibrationConfig {
 /// One kind of work at one input size.
 struct Benchmark {
     input_bytes: u64,
-    job: BenchmarkFn,
+    run_repetitions: BenchmarkFn,
     /// Repetitions in each round.
     repetitions_per_round: u64,
     /// The time of one repetition, for each round.
@@ -37,7 +37,7 @@ struct Benchmark {
 
 /// One kind of work, with a benchmark for each input size.
 struct BenchmarkGroup {
-    calibration: Calibration,
+    calibration: Microbenchmark,
     benchmarks: Vec<Benchmark>,
 }
 
@@ -65,7 +65,7 @@ pub fn run_calibration(
 
 /// Runs all rounds in a task on a real (not simulated) host.
 fn run_benchmark_rounds(
-    calibrations: Vec<Calibration>,
+    calibrations: Vec<Microbenchmark>,
     rounds: u64,
 ) -> Result<Vec<BenchmarkGroup>, Error> {
     let failure = |text: String| Error::new(exit::IO, format!("calibrate: {text}"));
@@ -80,8 +80,11 @@ fn run_benchmark_rounds(
             let mut kinds = prepare_benchmarks(&host, calibrations).await;
             for _ in 0..rounds {
                 for benchmark in kinds.iter_mut().flat_map(|k| &mut k.benchmarks) {
-                    let spent =
-                        time_repetitions(&mut benchmark.job, benchmark.repetitions_per_round).await;
+                    let spent = time_repetitions(
+                        &mut benchmark.run_repetitions,
+                        benchmark.repetitions_per_round,
+                    )
+                    .await;
                     benchmark
                         .samples_ns
                         .push(spent.as_nanos() as f64 / benchmark.repetitions_per_round as f64);
@@ -105,19 +108,21 @@ fn run_benchmark_rounds(
 }
 
 /// Prepares every benchmark and finds how many repetitions fill a round.
-async fn prepare_benchmarks(host: &Host, calibrations: Vec<Calibration>) -> Vec<BenchmarkGroup> {
+async fn prepare_benchmarks(host: &Host, calibrations: Vec<Microbenchmark>) -> Vec<BenchmarkGroup> {
     let mut kinds = Vec::new();
     for calibration in calibrations {
         let mut benchmarks = Vec::new();
         for &input_bytes in calibration.sizes {
-            let mut job = (calibration.prepare)(host, input_bytes);
+            let mut run_repetitions = (calibration.prepare)(host, input_bytes);
             let mut repetitions_per_round = 1;
-            while time_repetitions(&mut job, repetitions_per_round).await < ROUND_DURATION_MIN {
+            while time_repetitions(&mut run_repetitions, repetitions_per_round).await
+                < ROUND_DURATION_MIN
+            {
                 repetitions_per_round *= 2;
             }
             benchmarks.push(Benchmark {
                 input_bytes,
-                job,
+                run_repetitions,
                 repetitions_per_round,
                 samples_ns: Vec::new(),
             });

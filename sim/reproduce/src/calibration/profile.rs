@@ -10,7 +10,7 @@ use super::text::format_duration;
 
 /// Rejects an output path that does not match `measured_*.toml`, because profiles could not include
 /// it.
-pub fn check_profile_name(path: &Path) -> Result<(), Error> {
+pub fn check_output_file_name(path: &Path) -> Result<(), Error> {
     let stem = path.file_stem().and_then(|s| s.to_str()).unwrap_or_default();
     if !stem.starts_with(MEASURED_COSTS_FILE_PREFIX) || path.extension().is_none_or(|e| e != "toml")
     {
@@ -70,7 +70,7 @@ pub fn render_profile_toml(costs: &MeasuredCosts, program: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use host::Calibration;
+    use host::Microbenchmark;
     use kernel::outcome::exit;
 
     use super::*;
@@ -79,10 +79,10 @@ mod tests {
 
     #[test]
     fn the_file_name_must_match_the_pattern() {
-        assert!(check_profile_name(Path::new("a/measured_x86.toml")).is_ok());
+        assert!(check_output_file_name(Path::new("a/measured_x86.toml")).is_ok());
         for wrong in ["x86.toml", "measured_x86", "measured_x86.txt", "measured_/x.toml"] {
             assert_eq!(
-                check_profile_name(Path::new(wrong)).unwrap_err().exit_code,
+                check_output_file_name(Path::new(wrong)).unwrap_err().exit_code,
                 exit::USAGE,
                 "{wrong}"
             );
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn generated_profile_parses() {
-        let work = Calibration {
+        let work = Microbenchmark {
             kind: "crc",
             about: "Of a \"batch\".",
             unit: "byte",

@@ -5,7 +5,7 @@ use report::table::{render_table, table_row};
 use super::cost::MeasuredCosts;
 
 /// Renders the output of `calibrate`.
-pub fn render_text(costs: &MeasuredCosts) -> String {
+pub fn render_calibration(costs: &MeasuredCosts) -> String {
     let MeasuredCosts { environment, rounds, kinds } = costs;
     let mut rows =
         vec![table_row(["kind", "bytes", "median", "quartiles", "base", "per MB", "per unit"])];

@@ -36,10 +36,10 @@ pub fn render_json(matches: &IncidentMatches) -> String {
 }
 
 fn incident_json_line(entry: &IncidentMatch) -> String {
-    let IncidentMatch { incident, similarity, runs } = entry;
+    let IncidentMatch { incident, similarity, reproduction_runs } = entry;
     let report = &incident.report;
-    let pair = runs.as_ref().and_then(|runs| runs.as_ref().ok());
-    let error = runs.as_ref().and_then(|runs| runs.as_ref().err());
+    let pair = reproduction_runs.as_ref().and_then(|runs| runs.as_ref().ok());
+    let error = reproduction_runs.as_ref().and_then(|runs| runs.as_ref().err());
     kernel::json::to_json_line(&IncidentJson {
         name: &incident.name,
         symptom: &report.symptom.0,

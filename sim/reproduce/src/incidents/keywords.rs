@@ -1,7 +1,7 @@
 //! Keyword search over incidents.
 
 use kernel::library::IncidentEntry;
-use kernel::scenario::Incident;
+use kernel::scenario::PublishedIncident;
 
 /// The number of leading characters of a keyword that must match, so that "stops" finds "stopped".
 const KEYWORD_STEM_CHARS: usize = 4;
@@ -26,7 +26,7 @@ pub(super) fn best_keyword_matches<'a>(
         stems.iter().filter(has).count()
     };
     let matches_all = |IncidentEntry { name, report, .. }: &IncidentEntry| {
-        let Incident { symptom, system, reported, .. } = report;
+        let PublishedIncident { symptom, system, reported, .. } = report;
         count(&format!("{name} {} {} {}", symptom.0, system.0, reported.0)) == stems.len()
     };
     let rank =

@@ -27,7 +27,7 @@ pub(super) struct UserObservations {
 
 /// An incident's symptoms, split by whether the observations confirm them.
 #[derive(Default)]
-pub(super) struct SymptomSimilarity {
+pub(super) struct SymptomComparison {
     pub confirmed_symptoms: Vec<String>,
     pub contradicted_symptoms: Vec<String>,
     /// The number of symptoms for which there is no observation.
@@ -38,7 +38,7 @@ impl UserObservations {
     /// Reads observations from a JSON or TOML file.
     pub fn read_file(path: &Path, registry: &Registry) -> Result<UserObservations, Error> {
         let name = path.display().to_string();
-        let text = text::read(path)?;
+        let text = text::read_text_file(path)?;
         let observed = if text.trim_start().starts_with('{') {
             parse_json_observations(&text, registry)
                 .map_err(|e| Error::invalid_data(format!("{name}: invalid JSON: {e}")))?
@@ -56,8 +56,8 @@ impl UserObservations {
 
     /// Compares the observations with `symptoms`. Fails if a metric's unit differs from its
     /// symptom's.
-    pub fn compare_with_symptoms(&self, symptoms: &[String]) -> Result<SymptomSimilarity, String> {
-        let mut similarity = SymptomSimilarity::default();
+    pub fn compare_with_symptoms(&self, symptoms: &[String]) -> Result<SymptomComparison, String> {
+        let mut similarity = SymptomComparison::default();
         for text in symptoms {
             let holds = match Compare::split(text) {
                 Some((name, compare, value)) => {

@@ -27,7 +27,7 @@ impl IncidentRunPair {
         let outcome = |scenario, trace| {
             let options = Options { trace, ..Options::seed(seed) };
             run(scenario, session.registry, &options)
-                .map_err(|why| Error::run_failed(&incident.name, why))
+                .map_err(|why| Error::no_outcome(&incident.name, why))
         };
         let scenario = session.load_scenario(&incident.name, &[])?;
         let fix = session.load_scenario(&incident.cure, &[])?;

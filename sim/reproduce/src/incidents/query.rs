@@ -11,7 +11,7 @@ use kernel::session::{Session, require_known_name};
 use report::progress::ProgressLine;
 
 use super::keywords::best_keyword_matches;
-use super::observed::{SymptomSimilarity, UserObservations};
+use super::observed::{SymptomComparison, UserObservations};
 use super::pair::IncidentRunPair;
 
 /// The criteria for selecting incidents.
@@ -24,7 +24,7 @@ pub struct IncidentQuery {
     /// match first.
     pub user_metrics_file: Option<PathBuf>,
     /// Whether to run each listed incident with and without its fix.
-    pub should_run: bool,
+    pub run_matches: bool,
     /// The seed for all runs.
     pub seed: u64,
     /// The trace level to record if the query names one incident.
@@ -41,9 +41,9 @@ pub struct IncidentMatches {
 pub(super) struct IncidentMatch {
     pub incident: IncidentEntry,
     /// How the user's metrics compare with the symptoms, if any were given.
-    pub similarity: Option<SymptomSimilarity>,
+    pub similarity: Option<SymptomComparison>,
     /// The runs, if they were requested, or the error that prevents them on this machine.
-    pub runs: Option<Result<IncidentRunPair, Error>>,
+    pub reproduction_runs: Option<Result<IncidentRunPair, Error>>,
 }
 
 impl IncidentMatches {
@@ -51,7 +51,7 @@ impl IncidentMatches {
     /// if the query named it.
     pub fn into_exit_code(self) -> Result<i32, Error> {
         let mut code = exit::OK;
-        for runs in self.entries.into_iter().filter_map(|entry| entry.runs) {
+        for runs in self.entries.into_iter().filter_map(|entry| entry.reproduction_runs) {
             match runs {
                 Ok(pair) => code = worst_exit_code([code, pair.exit_code()]),
                 Err(error) if self.matched_by_name => return Err(error),
@@ -68,14 +68,15 @@ pub fn find_incidents(session: &Session, query: &IncidentQuery) -> Result<Incide
     let entry = |incident: &IncidentEntry| IncidentMatch {
         incident: incident.clone(),
         similarity: None,
-        runs: None,
+        reproduction_runs: None,
     };
     if let [name] = &query.keywords[..]
         && let Some(incident) = all.iter().find(|i| i.name == *name || i.cure == *name)
     {
-        let runs = Some(IncidentRunPair::run(session, incident, query.seed, query.trace_level));
+        let reproduction_runs =
+            Some(IncidentRunPair::run(session, incident, query.seed, query.trace_level));
         return Ok(IncidentMatches {
-            entries: vec![IncidentMatch { runs, ..entry(incident) }],
+            entries: vec![IncidentMatch { reproduction_runs, ..entry(incident) }],
             matched_by_name: true,
         });
     }
@@ -90,12 +91,12 @@ pub fn find_incidents(session: &Session, query: &IncidentQuery) -> Result<Incide
         )?;
     }
     if let Some(path) = &query.user_metrics_file {
-        rank_by_similarity(session, path, &mut entries)?;
+        filter_and_rank_by_metrics(session, path, &mut entries)?;
     }
-    if query.should_run {
+    if query.run_matches {
         let mut progress = ProgressLine::for_slow_items("incidents", entries.len() as u64, "pairs");
         for (done, entry) in (1..).zip(&mut entries) {
-            entry.runs =
+            entry.reproduction_runs =
                 Some(IncidentRunPair::run(session, &entry.incident, query.seed, Trace::Off));
             progress.tick(done, 0);
         }
@@ -106,7 +107,7 @@ pub fn find_incidents(session: &Session, query: &IncidentQuery) -> Result<Incide
 
 /// Keeps the entries with a symptom that the metrics in `path` confirm. Those with the fewest
 /// contradicted symptoms come first, then those with the most confirmed ones.
-fn rank_by_similarity(
+fn filter_and_rank_by_metrics(
     session: &Session,
     path: &Path,
     entries: &mut Vec<IncidentMatch>,

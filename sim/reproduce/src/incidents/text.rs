@@ -3,13 +3,13 @@
 use host::text::shell_quote;
 use kernel::library::IncidentEntry;
 use kernel::outcome::Outcome;
-use kernel::scenario::Incident;
+use kernel::scenario::PublishedIncident;
 use kernel::session::Session;
 use report::run::text::{MetricFilter, RunReport};
 use report::table::{render_table, table_row, wrap_text};
 use report::terminal::ColourMode;
 
-use super::observed::SymptomSimilarity;
+use super::observed::SymptomComparison;
 use super::pair::IncidentRunPair;
 use super::query::{IncidentMatch, IncidentMatches};
 
@@ -19,7 +19,7 @@ const LIST_COLUMN_WIDTHS: [usize; 3] = [50, 32, 34];
 const DETAIL_VIEW_WIDTH: usize = 110;
 
 /// Renders the output of `incidents`.
-pub fn render_text(session: &Session, matches: &IncidentMatches, paint: ColourMode) -> String {
+pub fn render_incidents(session: &Session, matches: &IncidentMatches, paint: ColourMode) -> String {
     match &matches.entries[..] {
         [entry] if matches.matched_by_name => render_incident_details(session, entry, paint),
         entries => render_incident_list(entries, session.registry.launch_command(), paint),
@@ -33,7 +33,7 @@ fn incident_table_cells(entry: &IncidentMatch) -> Vec<String> {
         vec![name.clone(), format!("{}: {}", report.system.0, describe_reported_incident(report))];
     let mut simulated = symptoms.clone();
     let mut fix = vec![report.remedy.0.clone()];
-    match &entry.runs {
+    match &entry.reproduction_runs {
         Some(Ok(pair)) => {
             simulated = pair.describe_symptoms(&pair.unfixed_outcome);
             fix.extend(
@@ -43,7 +43,7 @@ fn incident_table_cells(entry: &IncidentMatch) -> Vec<String> {
         Some(Err(_)) => simulated.push("(not run; show it by name for the reason)".to_string()),
         None => {}
     }
-    if let Some(SymptomSimilarity {
+    if let Some(SymptomComparison {
         confirmed_symptoms: holds, contradicted_symptoms: fails, ..
     }) = &entry.similarity
     {
@@ -58,7 +58,7 @@ fn incident_table_cells(entry: &IncidentMatch) -> Vec<String> {
 }
 
 /// Returns the published description of the incident, with its duration if known.
-fn describe_reported_incident(report: &Incident) -> String {
+fn describe_reported_incident(report: &PublishedIncident) -> String {
     match report.lasted.0.as_str() {
         "" => report.reported.0.clone(),
         lasted => format!("{} ({lasted})", report.reported.0),
@@ -75,7 +75,7 @@ fn render_incident_list(entries: &[IncidentMatch], program: &str, paint: ColourM
             .chain(group.iter().map(incident_table_cells));
         text.push_str(&render_table(rows.collect(), 2, None));
     }
-    let count = host::human::format_count(entries.len(), "incidents");
+    let count = host::human::count_with_noun(entries.len(), "incidents");
     let name = shell_quote(&first.incident.name);
     text + &format!(
         "{count} listed. To see one with its source and timeline: {program} incidents {name}\n"
@@ -85,7 +85,7 @@ fn render_incident_list(entries: &[IncidentMatch], program: &str, paint: ColourM
 /// Renders one incident: the published account, followed by the report of its run.
 fn render_incident_details(session: &Session, entry: &IncidentMatch, paint: ColourMode) -> String {
     let incident = &entry.incident;
-    let pair = entry.runs.as_ref().and_then(|runs| runs.as_ref().ok());
+    let pair = entry.reproduction_runs.as_ref().and_then(|runs| runs.as_ref().ok());
     let report = &incident.report;
     let measured = |select: fn(&IncidentRunPair) -> &Outcome| {
         pair.map_or("not run".to_string(), |pair| pair.describe_symptoms(select(pair)).join(", "))

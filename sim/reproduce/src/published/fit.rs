@@ -23,7 +23,7 @@ use kernel::files::write_atomically;
 use kernel::profile::Constant;
 use kernel::scenario::Scenario;
 use kernel::session::{Session, require_known_name};
-use kernel::sweep::batch::{BatchEntry, MetricValues, ScenarioRuns};
+use kernel::sweep::batch::{MetricValues, ScenarioRuns, ScenarioSeeds};
 use report::interrupt::InterruptHandler;
 
 use super::score::ScoredRow;
@@ -43,8 +43,8 @@ const CONSTANT_PERCENT_BOUNDS: std::ops::RangeInclusive<u64> = 25..=400;
 
 /// Fitted constants and the rows that they were fitted on.
 pub(super) struct ProfileFit {
-    pub profile: String,
-    pub scenario: String,
+    pub profile_name: String,
+    pub scenario_name: String,
     pub constants: Vec<FittedConstant>,
     /// The constants as overrides of scenario keys.
     setting_overrides: Vec<(String, String)>,
@@ -160,14 +160,14 @@ pub(super) fn fit_constants(
     let mut trial_count = 0;
     let mut evaluate = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Error> {
         let order = |point: &Vec<u64>| {
-            BatchEntry::new(
+            ScenarioSeeds::new(
                 session,
                 scenario_name,
                 problem.setting_overrides(point),
                 0..SEEDS_PER_TRIAL,
             )
         };
-        let orders: Vec<BatchEntry> = points.iter().map(order).collect::<Result<_, _>>()?;
+        let orders: Vec<ScenarioSeeds> = points.iter().map(order).collect::<Result<_, _>>()?;
         trial_count += points.len();
         let runs = run_scenario_batch(session, "fit", &orders, jobs, interrupt)?;
         Ok(runs.map(|all| all.iter().map(|runs| problem.squared_log_error(runs)).collect()))
@@ -209,7 +209,7 @@ pub(super) fn fit_constants(
     }
     let setting_overrides = problem.setting_overrides(&current);
     let values = problem.scaled_constant_values(&current);
-    let profile = problem.scenario.head.profile.0.clone();
+    let profile_name = problem.scenario.head.profile.0.clone();
     let constants = problem.constants.iter().zip(values);
     let constants = constants
         .map(|(c, fitted_value)| FittedConstant {
@@ -221,8 +221,8 @@ pub(super) fn fit_constants(
     let scenario = scenario_name.to_string();
     let fitted_row_names = problem.fitted_row_names;
     Ok(Some(ProfileFit {
-        profile,
-        scenario,
+        profile_name,
+        scenario_name: scenario,
         constants,
         setting_overrides,
         fitted_row_names,
@@ -233,7 +233,8 @@ pub(super) fn fit_constants(
 impl ProfileFit {
     /// Sets the constants in all scenarios that use the profile.
     pub fn apply(&self, selection: &mut ClaimSelection<'_>) {
-        for scenario in selection.all_scenarios.iter().filter(|s| s.head.profile.0 == self.profile)
+        for scenario in
+            selection.all_scenarios.iter().filter(|s| s.head.profile.0 == self.profile_name)
         {
             selection
                 .setting_overrides
@@ -251,7 +252,7 @@ impl ProfileFit {
             rows.iter().filter(|scored| self.fitted_row_names.contains(&scored.row.name()));
         let roles: BTreeMap<Option<String>, ClaimRole> =
             fitted.map(|scored| (metric(&scored.row), scored.row.role)).collect();
-        let same_profile = |r: &&mut ScoredRow| r.scenario.head.profile.0 == self.profile;
+        let same_profile = |r: &&mut ScoredRow| r.scenario.head.profile.0 == self.profile_name;
         for scored in rows.iter_mut().filter(same_profile) {
             if self.fitted_row_names.contains(&scored.row.name()) {
                 scored.row.role = ClaimRole::Fitted;
@@ -265,7 +266,7 @@ impl ProfileFit {
 
     /// Writes the profile with these constants.
     pub fn write_profile(&self, session: &Session, path: &Path) -> Result<(), Error> {
-        let (_, text) = session.library.profile_text(&self.profile)?;
+        let (_, text) = session.library.profile_text(&self.profile_name)?;
         write_atomically(path, &self.rewrite_profile_text(&text))
     }
 
@@ -308,12 +309,12 @@ mod tests {
             original_value: "3ms".to_string(),
             fitted_value: "4ms".to_string(),
         }];
-        let profile = "p".to_string();
-        let scenario = "s".to_string();
+        let profile_name = "p".to_string();
+        let scenario_name = "s".to_string();
         let fitted_row_names = BTreeSet::from(["000: B".to_string()]);
         let fitted = ProfileFit {
-            profile,
-            scenario,
+            profile_name,
+            scenario_name,
             constants,
             setting_overrides: Vec::new(),
             fitted_row_names,

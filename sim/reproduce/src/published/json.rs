@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::run::ReproductionResult;
+use super::run::ClaimReproductionResult;
 use super::score::{ScoredRow, SimulatedValue};
 use super::sensitivity::Sensitivity;
 
@@ -61,8 +61,8 @@ struct ElasticityCellJson<'a> {
 }
 
 /// Renders the output of `reproduce --format json`.
-pub fn render_json(result: &ReproductionResult<'_>) -> String {
-    let rows = &result.scores.rows;
+pub fn render_json(result: &ClaimReproductionResult<'_>) -> String {
+    let rows = &result.claim_scores.rows;
     kernel::json::to_json_line(&ReproductionJson {
         rows: rows.iter().map(scored_row_json).collect(),
         sensitivity: result.sensitivity.as_ref().map(|found| elasticities_json(found, rows)),

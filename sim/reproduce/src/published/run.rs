@@ -35,18 +35,18 @@ pub struct ReproductionConfig {
 }
 
 /// The result of `reproduce`: the scored rows and the runs that they are based on.
-pub struct ReproductionResult<'a> {
+pub struct ClaimReproductionResult<'a> {
     pub(super) selection: ClaimSelection<'a>,
-    pub(super) scores: ClaimScores,
+    pub(super) claim_scores: ClaimScores,
     pub(super) fit: Option<ProfileFit>,
     pub(super) sensitivity: Option<Sensitivity>,
     pub(super) elapsed: Duration,
 }
 
-impl ReproductionResult<'_> {
+impl ClaimReproductionResult<'_> {
     /// Returns the worst exit code of all runs.
     pub fn exit_code(&self) -> i32 {
-        self.scores.exit_code
+        self.claim_scores.exit_code
     }
 }
 
@@ -55,7 +55,7 @@ pub fn run_reproduction<'a>(
     session: &'a Session,
     config: &ReproductionConfig,
     interrupt: &InterruptHandler,
-) -> Result<Option<ReproductionResult<'a>>, Error> {
+) -> Result<Option<ClaimReproductionResult<'a>>, Error> {
     let select = |scale| ClaimSelection::new(session, config.report_or_scenario.as_deref(), scale);
     let mut selection = select(if config.uses_reduced_scale {
         ScenarioScale::Reduced
@@ -81,25 +81,30 @@ pub fn run_reproduction<'a>(
         fitted = Some(new_fit);
     }
     let seeds = |scenario: &Scenario| config.seed_range.clone().unwrap_or(0..scenario.claims.seeds);
-    let Some(mut scores) = selection.run_and_score(&seeds, jobs, interrupt)? else {
+    let Some(mut claim_scores) = selection.run_and_score(&seeds, jobs, interrupt)? else {
         return Ok(None);
     };
     if let Some(fitted) = &fitted {
-        fitted.reassign_row_roles(&mut scores.rows);
+        fitted.reassign_row_roles(&mut claim_scores.rows);
     }
     let mut elasticities = None;
     if config.measures_sensitivity {
         let seeds = config.seed_range.clone().unwrap_or(0..u64::MAX);
-        elasticities =
-            measure_sensitivity(&select(ScenarioScale::Reduced)?, &scores, seeds, jobs, interrupt)?;
+        elasticities = measure_sensitivity(
+            &select(ScenarioScale::Reduced)?,
+            &claim_scores,
+            seeds,
+            jobs,
+            interrupt,
+        )?;
         if elasticities.is_none() {
             return Ok(None);
         }
     }
     let elapsed = started.elapsed();
-    Ok(Some(ReproductionResult {
+    Ok(Some(ClaimReproductionResult {
         selection,
-        scores,
+        claim_scores,
         fit: fitted,
         sensitivity: elasticities,
         elapsed,

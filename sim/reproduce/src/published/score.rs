@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::accept::{Spread, Verdict, compare_with_published, in_order};
-use kernel::claims::audit::constants_affecting_row;
+use kernel::claims::accept::{Spread, Verdict, compare_ordering, compare_with_published};
+use kernel::claims::audit::constants_affecting_claim;
 use kernel::claims::figure::{PrintedFigure, PublishedValue};
 use kernel::claims::{ClaimRow, SimulatedQuantity};
 use kernel::error::Error;
@@ -67,7 +67,7 @@ impl ScoredRow {
         let charged =
             batch.get(&scenario.name).map(|runs| runs.charged_work_kinds()).unwrap_or_default();
         let constants =
-            constants_affecting_row(scenario, row, &charged).into_iter().map(|c| c.name.clone());
+            constants_affecting_claim(scenario, row, &charged).into_iter().map(|c| c.name.clone());
         let scenario = scenario.clone();
         let row = row.clone();
         let profile_constants = constants.collect();
@@ -78,14 +78,14 @@ impl ScoredRow {
     pub fn format_value_and_interval(&self) -> (String, String) {
         match (&self.simulated, &self.row.simulated) {
             (SimulatedValue::Spread(spread, _), SimulatedQuantity::Measure(_, printed)) => {
-                let show = |value| printed.figure_for_formatting().show(value);
+                let show = |value| printed.figure_for_formatting().format_in_same_unit(value);
                 (show(spread.p50), format!("{}..{}", show(spread.p5), show(spread.p95)))
             }
             (
                 SimulatedValue::Medians(medians, _),
                 SimulatedQuantity::Order(_, PublishedValue::Order(figures)),
             ) => {
-                let show = |(f, m): (&PrintedFigure, &f64)| f.show(*m);
+                let show = |(f, m): (&PrintedFigure, &f64)| f.format_in_same_unit(*m);
                 let total: Vec<String> = figures.iter().zip(medians).map(show).collect();
                 (total.join(" -> "), "-".to_string())
             }
@@ -182,7 +182,7 @@ fn score_row(
                 unreachable!("the value of an order is parsed as an order")
             };
             let printed: Vec<f64> = figures.iter().map(PrintedFigure::value).collect();
-            let verdict = in_order(&printed, &spreads);
+            let verdict = compare_ordering(&printed, &spreads);
             let medians = spreads.iter().map(|spread| spread.p50).collect();
             Ok((SimulatedValue::Medians(medians, order_unit), verdict))
         }

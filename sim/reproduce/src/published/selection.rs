@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::audit::{Siblings, audit, siblings};
+use kernel::claims::audit::{ScenarioPair, audit, sibling_scenario_pairs};
 use kernel::claims::layout::placeholder_names;
 use kernel::claims::{ClaimRow, SimulatedQuantity};
 use kernel::error::{Error, join_problems, worst_exit_code};
 use kernel::scenario::Scenario;
 use kernel::session::{Session, require_known_name};
-use kernel::sweep::batch::{BatchEntry, ScenarioRuns};
+use kernel::sweep::batch::{ScenarioRuns, ScenarioSeeds};
 use report::interrupt::InterruptHandler;
 
 use super::score::{ClaimScores, RunsByScenario, ScoredRow};
@@ -31,7 +31,7 @@ pub(crate) struct ClaimSelection<'a> {
     /// Every scenario in the library, plus any that was given by path.
     pub all_scenarios: Vec<Arc<Scenario>>,
     /// Maps the name of a scenario that was given by path to that path.
-    scenario_paths: BTreeMap<String, String>,
+    given_paths_by_name: BTreeMap<String, String>,
     /// Overridden settings, by scenario.
     pub setting_overrides: BTreeMap<String, Vec<(String, String)>>,
     /// The selected rows, in the order of their reports.
@@ -64,22 +64,23 @@ impl ClaimSelection<'_> {
         for name in &names {
             all_scenarios.push(load(name)?);
         }
-        let mut scenario_paths = BTreeMap::new();
+        let mut given_paths_by_name = BTreeMap::new();
         if let Some(path) = subject.filter(|subject| host::text::is_toml(subject)) {
             let scenario = load(path)?;
             all_scenarios.retain(|s| s.name != scenario.name);
-            scenario_paths.insert(scenario.name.clone(), path.to_string());
+            given_paths_by_name.insert(scenario.name.clone(), path.to_string());
             all_scenarios.push(scenario);
         }
-        let reports = session.library.report_names();
+        let reports = session.library.published_report_names();
         let problems = audit(&all_scenarios, &reports);
         if !problems.is_empty() {
             return Err(Error::invalid_data(join_problems(&problems)));
         }
         let subject = subject.map(|subject| session.registry.lookup_published_report(subject).0);
-        let wanted = subject
-            .map(|subject| scenario_paths.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0));
-        if let Some(selected) = wanted.filter(|_| scenario_paths.is_empty()) {
+        let wanted = subject.map(|subject| {
+            given_paths_by_name.iter().find(|p| p.1 == subject).map_or(subject, |p| p.0)
+        });
+        if let Some(selected) = wanted.filter(|_| given_paths_by_name.is_empty()) {
             let candidates = reports.iter().chain(&names).map(String::as_str);
             require_known_name(selected, candidates, "unknown report or scenario")?;
         }
@@ -108,7 +109,7 @@ impl ClaimSelection<'_> {
         Ok(ClaimSelection {
             session,
             all_scenarios,
-            scenario_paths,
+            given_paths_by_name,
             setting_overrides,
             rows,
             reusable_runs: RunsByScenario::new(),
@@ -142,7 +143,7 @@ impl ClaimSelection<'_> {
 
     /// Returns the name or path to load a scenario with.
     pub fn name_or_path<'a>(&'a self, name: &'a str) -> &'a str {
-        self.scenario_paths.get(name).map_or(name, String::as_str)
+        self.given_paths_by_name.get(name).map_or(name, String::as_str)
     }
 
     /// Runs the scenarios and scores the rows. A scenario that is referred to by rows of other
@@ -166,17 +167,18 @@ impl ClaimSelection<'_> {
             let ends = referring_rows.map(|(s, _)| seeds(s).end);
             let range = seeds(scenario).start..ends.max().unwrap_or_default();
             let sets = self.setting_overrides.get(name).cloned().unwrap_or_default();
-            let order = BatchEntry::new(self.session, self.name_or_path(name), sets, range)?;
+            let order = ScenarioSeeds::new(self.session, self.name_or_path(name), sets, range)?;
             match self.find_reusable_runs(name, &order) {
                 Some(runs) => reused.push((order, runs)),
                 None => orders.push(order),
             }
         }
-        let name = if self.scenario_paths.is_empty() { "reproduce" } else { "reproduce a file" };
+        let name =
+            if self.given_paths_by_name.is_empty() { "reproduce" } else { "reproduce a file" };
         let Some(all) = run_scenario_batch(self.session, name, &orders, jobs, interrupt)? else {
             return Ok(None);
         };
-        let all: Vec<(BatchEntry, ScenarioRuns)> =
+        let all: Vec<(ScenarioSeeds, ScenarioRuns)> =
             orders.into_iter().zip(all).chain(reused).collect();
         let exit_code =
             worst_exit_code(all.iter().map(|(o, runs)| runs.tally.exit_code(&o.scenario)));
@@ -191,7 +193,7 @@ impl ClaimSelection<'_> {
 
     /// Returns the runs for `order` if `reusable_runs` already has all of them for the scenario
     /// `name`.
-    fn find_reusable_runs(&self, name: &str, order: &BatchEntry) -> Option<ScenarioRuns> {
+    fn find_reusable_runs(&self, name: &str, order: &ScenarioSeeds) -> Option<ScenarioRuns> {
         self.reusable_runs
             .get(name)
             .filter(|_| order.overrides.is_empty())?
@@ -200,9 +202,9 @@ impl ClaimSelection<'_> {
 
     /// Returns the pairs of sibling scenarios (such as a failure and its fix) that include a
     /// scenario of the selected rows.
-    pub fn sibling_pairs(&self) -> Vec<Siblings<'_>> {
+    pub fn sibling_scenario_pairs(&self) -> Vec<ScenarioPair<'_>> {
         let names: BTreeSet<&str> = self.rows.iter().map(|(s, _)| s.name.as_str()).collect();
-        let mut pairs = siblings(&self.all_scenarios);
+        let mut pairs = sibling_scenario_pairs(&self.all_scenarios);
         pairs.retain(|p| {
             names.contains(p.ill.name.as_str()) || names.contains(p.other.name.as_str())
         });

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use kernel::claims::accept::{elasticity, scale_constant};
 use kernel::claims::audit::uncertain_constants;
 use kernel::error::Error;
-use kernel::sweep::batch::BatchEntry;
+use kernel::sweep::batch::ScenarioSeeds;
 use report::interrupt::InterruptHandler;
 
 use super::score::{ClaimScores, RunsByScenario, ScoredRow};
@@ -83,7 +83,7 @@ pub(super) fn measure_sensitivity(
                     continue;
                 };
                 let key = format!("profile.{}.value", constant.name);
-                match BatchEntry::new(
+                match ScenarioSeeds::new(
                     session,
                     model.name_or_path(name),
                     vec![(key, value)],

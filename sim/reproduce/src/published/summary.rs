@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kernel::claims::ClaimRole;
 use kernel::claims::accept::Verdict;
-use kernel::claims::audit::Siblings;
+use kernel::claims::audit::ScenarioPair;
 use kernel::claims::layout::{ReportLayout, fill_placeholders};
 use kernel::run::POLL_OVERHEAD_MAX_PPM;
 use kernel::sweep::batch::ScenarioRuns;
@@ -17,7 +17,7 @@ use super::score::{RunsByScenario, ScoredRow, max_poll_overhead_ppm};
 
 /// Summarises how many predicted rows have the verdict `inside`. A second line counts the rows with
 /// other roles.
-pub(crate) fn format_totals(rows: &[&ScoredRow]) -> String {
+pub(crate) fn format_verdict_totals(rows: &[&ScoredRow]) -> String {
     let with_role = |role: ClaimRole| rows.iter().filter(move |r| r.row.role == role);
     let good = |role: ClaimRole| with_role(role).filter(|r| r.verdict.is_good()).count();
     let close =
@@ -35,9 +35,9 @@ pub(crate) fn format_totals(rows: &[&ScoredRow]) -> String {
         with_role(ClaimRole::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
     let mut text = format!(
         "{}, {} fitted on {}, {} predicted, {} inside (orderings: {orders}){}\n",
-        host::human::format_count(rows.len(), "rows"),
-        host::human::format_count(fitted.len(), "constants"),
-        host::human::format_count(with_role(ClaimRole::Fitted).count(), "rows"),
+        host::human::count_with_noun(rows.len(), "rows"),
+        host::human::count_with_noun(fitted.len(), "constants"),
+        host::human::count_with_noun(with_role(ClaimRole::Fitted).count(), "rows"),
         with_role(ClaimRole::Predicted).count(),
         good(ClaimRole::Predicted),
         close(ClaimRole::Predicted)
@@ -65,7 +65,7 @@ pub(crate) fn format_totals(rows: &[&ScoredRow]) -> String {
 
 /// Returns one table row for each setting in which two sibling scenarios differ: both names, the
 /// key and the two values.
-pub(crate) fn sibling_table_rows(pairs: &[Siblings<'_>]) -> Vec<Vec<String>> {
+pub(crate) fn sibling_diff_rows(pairs: &[ScenarioPair<'_>]) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for pair in pairs {
         for difference in &pair.differences {
@@ -82,7 +82,7 @@ pub(crate) fn sibling_table_rows(pairs: &[Siblings<'_>]) -> Vec<Vec<String>> {
 
 /// Returns one table row per scenario: its seeds, its failures and the fraction of virtual time
 /// spent on task polls.
-pub(crate) fn run_table_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
+pub(crate) fn run_stats_table_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
     let line = |(name, runs): (&String, &Arc<ScenarioRuns>)| {
         let seeds = match (runs.results.keys().next(), runs.results.keys().last()) {
             (Some(first), Some(last)) => format!("seeds {first}..{}", last + 1),
@@ -92,7 +92,7 @@ pub(crate) fn run_table_rows(batch: &RunsByScenario) -> Vec<Vec<String>> {
             0 => "no check failed".to_string(),
             failed => format!("{} failed", format_thousands(failed)),
         };
-        let shown = runs.tally.symptoms_shown_count;
+        let shown = runs.tally.symptomatic_seed_count;
         let seeds_run = runs.tally.seed_count;
         let failed = match shown {
             0 => failed,

@@ -8,16 +8,18 @@ use host::text::shell_quote;
 use kernel::claims::accept::Verdict;
 use kernel::claims::layout::ReportLayout;
 use kernel::claims::{ClaimRole, ClaimRow};
-use report::glossary::glossary_headings;
+use report::glossary::require_defined_headings;
 use report::table::{render_table, table_row, truncate_line, with_row_notes, wrap_text};
 use report::terminal::ColourMode;
 
 use super::fit::{FittedConstant, ProfileFit};
-use super::run::ReproductionResult;
+use super::run::ClaimReproductionResult;
 use super::score::ScoredRow;
 use super::selection::ClaimSelection;
 use super::sensitivity::{ProfileConstantId, Sensitivity};
-use super::summary::{explanation_table_rows, format_totals, run_table_rows, sibling_table_rows};
+use super::summary::{
+    explanation_table_rows, format_verdict_totals, run_stats_table_rows, sibling_diff_rows,
+};
 
 /// How many failing seeds are listed for each scenario.
 const LISTED_FAILURES_MAX: usize = 3;
@@ -27,24 +29,25 @@ const SLOW_RUN_THRESHOLD: Duration = Duration::from_secs(1);
 const PRINTED_ELASTICITY_MIN: f64 = 0.005;
 
 /// Renders the tables for stdout. They depend only on the build and the seeds.
-pub fn render_text(result: &ReproductionResult<'_>, paint: ColourMode) -> String {
-    let ReproductionResult { selection, scores, .. } = result;
+pub fn render_text(result: &ClaimReproductionResult<'_>, paint: ColourMode) -> String {
+    let ClaimReproductionResult { selection, claim_scores, .. } = result;
     let mut text = String::new();
     let reports: BTreeSet<[&str; 2]> =
-        scores.rows.iter().map(|r| [r.row.document.as_str(), &r.row.report]).collect();
+        claim_scores.rows.iter().map(|r| [r.row.document.as_str(), &r.row.report]).collect();
     for [_, report] in reports {
         let title = selection.session.library.report_title(report).unwrap_or_default();
-        let rows: Vec<&ScoredRow> = scores.rows.iter().filter(|r| r.row.report == report).collect();
+        let rows: Vec<&ScoredRow> =
+            claim_scores.rows.iter().filter(|r| r.row.report == report).collect();
         text.push_str(&format!("{}   {title}\n\n", paint.bold(report)));
         text.push_str(&render_row_table(&rows, paint));
         let notes = render_row_notes(&rows);
         if !notes.is_empty() {
             text.push_str(&format!("\nNotes\n{notes}"));
         }
-        text.push_str(&render_explanations(selection, report, &scores.rows));
-        text.push_str(&format!("\n{}\n", format_totals(&rows)));
+        text.push_str(&render_explanations(selection, report, &claim_scores.rows));
+        text.push_str(&format!("\n{}\n", format_verdict_totals(&rows)));
     }
-    let siblings = sibling_table_rows(&selection.sibling_pairs());
+    let siblings = sibling_diff_rows(&selection.sibling_scenario_pairs());
     if !siblings.is_empty() {
         text.push_str(&format!(
             "Differences between sibling scenarios\n{}\n",
@@ -53,18 +56,18 @@ pub fn render_text(result: &ReproductionResult<'_>, paint: ColourMode) -> String
     }
     text.push_str(&format!(
         "Runs\n{}",
-        render_table(run_table_rows(&scores.runs_by_scenario), 2, None)
+        render_table(run_stats_table_rows(&claim_scores.runs_by_scenario), 2, None)
     ));
     if let Some(sensitivity) = &result.sensitivity {
-        text.push_str(&render_elasticity_table(sensitivity, &scores.rows));
+        text.push_str(&render_elasticity_table(sensitivity, &claim_scores.rows));
     }
     text
 }
 
 /// Renders the text for stderr: fitted constants, commands that rerun failed seeds, and the time
 /// and memory used.
-pub fn render_diagnostics(result: &ReproductionResult<'_>) -> String {
-    let batch = &result.scores.runs_by_scenario;
+pub fn render_diagnostics(result: &ClaimReproductionResult<'_>) -> String {
+    let batch = &result.claim_scores.runs_by_scenario;
     let program = result.selection.session.registry.launch_command();
     let mut text = result.fit.as_ref().map(render_fitted_constants).unwrap_or_default();
     for (name, runs) in batch {
@@ -85,14 +88,15 @@ pub fn render_diagnostics(result: &ReproductionResult<'_>) -> String {
     }
     let runs: usize = batch.values().map(|runs| runs.results.len()).sum();
     let seconds = result.elapsed.as_secs_f64();
-    let scenarios = host::human::format_count(batch.len(), "scenarios");
-    text + &format!("{scenarios}, {}, {seconds:.1} s\n", host::human::format_count(runs, "runs"))
+    let scenarios = host::human::count_with_noun(batch.len(), "scenarios");
+    text + &format!("{scenarios}, {}, {seconds:.1} s\n", host::human::count_with_noun(runs, "runs"))
 }
 
 fn render_fitted_constants(fit: &ProfileFit) -> String {
-    let ProfileFit { profile, scenario, trial_count: trials, .. } = fit;
-    let rows = host::human::format_count(fit.fitted_row_names.len(), "rows");
-    let trials = host::human::format_count(trials, "trials");
+    let ProfileFit { profile_name: profile, scenario_name: scenario, trial_count: trials, .. } =
+        fit;
+    let rows = host::human::count_with_noun(fit.fitted_row_names.len(), "rows");
+    let trials = host::human::count_with_noun(trials, "trials");
     let mut text = format!("fitted on {rows} of {scenario} in {trials}:\n");
     for FittedConstant { name, original_value: before, fitted_value: after } in &fit.constants {
         text.push_str(&format!("  {name} = {after}   # was {before} in {profile}\n"));
@@ -104,7 +108,7 @@ fn render_fitted_constants(fit: &ProfileFit) -> String {
 /// is not descriptive.
 fn render_row_table(rows: &[&ScoredRow], paint: ColourMode) -> String {
     let mut cells = vec![table_row(
-        const { glossary_headings(["row", "report", "simulated", "p5..p95", "role", "verdict"]) },
+        const { require_defined_headings(["row", "report", "simulated", "p5..p95", "role", "verdict"]) },
     )];
     for scored in rows {
         let (simulated, interval) = scored.format_value_and_interval();

@@ -12,7 +12,7 @@ use super::diff::diff_lines;
 
 /// A file that was not up to date. Its name is relative to `results/`.
 #[derive(Debug)]
-pub enum ResultFileChange<'a> {
+pub enum OutdatedResultFile<'a> {
     /// The file was rewritten.
     Written {
         /// The file's name.
@@ -26,7 +26,7 @@ pub enum ResultFileChange<'a> {
         diff: &'a str,
     },
     /// The page of a long-running study was generated from different inputs.
-    Stale {
+    InputsChanged {
         /// The file's name.
         file: &'a str,
         /// The hash of the current inputs.
@@ -36,14 +36,18 @@ pub enum ResultFileChange<'a> {
     },
 }
 
-impl fmt::Display for ResultFileChange<'_> {
+impl fmt::Display for OutdatedResultFile<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ResultFileChange::Written { file } => write!(f, "results/{file} written"),
-            ResultFileChange::Differs { file, diff } => {
+            OutdatedResultFile::Written { file } => write!(f, "results/{file} written"),
+            OutdatedResultFile::Differs { file, diff } => {
                 write!(f, "results/{file} differs (- committed, + generated)\n{diff}")
             }
-            ResultFileChange::Stale { file, inputs_hash: inputs, regenerate_hint: hint } => {
+            OutdatedResultFile::InputsChanged {
+                file,
+                inputs_hash: inputs,
+                regenerate_hint: hint,
+            } => {
                 write!(f, "results/{file} is out of date (its inputs now hash to {inputs}); {hint}")
             }
         }
@@ -57,14 +61,14 @@ pub(super) struct ResultsDir<'a> {
     pub is_check_only: bool,
     /// How many files were not up to date.
     pub outdated_file_count: usize,
-    on_change: &'a mut dyn FnMut(ResultFileChange<'_>),
+    on_change: &'a mut dyn FnMut(OutdatedResultFile<'_>),
 }
 
 impl<'a> ResultsDir<'a> {
     pub fn open(
         session: &Session,
         is_check_only: bool,
-        on_change: &'a mut dyn FnMut(ResultFileChange<'_>),
+        on_change: &'a mut dyn FnMut(OutdatedResultFile<'_>),
     ) -> Result<ResultsDir<'a>, Error> {
         let path = locate_results_dir(session)?;
         create_directory(&path)?;
@@ -81,16 +85,16 @@ impl<'a> ResultsDir<'a> {
         };
         let Some(diff) = diff_lines(&before, text) else { return Ok(()) };
         if self.is_check_only {
-            self.record_change(ResultFileChange::Differs { file, diff: &diff });
+            self.report_file_change(OutdatedResultFile::Differs { file, diff: &diff });
         } else {
             write_atomically(&path, text)?;
-            self.record_change(ResultFileChange::Written { file });
+            self.report_file_change(OutdatedResultFile::Written { file });
         }
         Ok(())
     }
 
     /// Counts a change and passes it to the observer.
-    pub fn record_change(&mut self, change: ResultFileChange<'_>) {
+    pub fn report_file_change(&mut self, change: OutdatedResultFile<'_>) {
         self.outdated_file_count += 1;
         (self.on_change)(change);
     }

@@ -40,7 +40,7 @@ pub(super) fn render_results_index(session: &Session, all: &[Arc<Scenario>], dir
         let title = library.report_title(&name);
         [markdown_link(&name, &file), title.unwrap_or_default(), extract_totals_line(&read(&file))]
     };
-    let reports = library.report_names().into_iter().map(report).collect();
+    let reports = library.published_report_names().into_iter().map(report).collect();
     section("Published reports compared with simulation", ["file", "report", "result"], reports);
     let study = |name: String| {
         let file = format!("studies/{name}.txt");

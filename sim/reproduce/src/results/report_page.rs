@@ -18,7 +18,7 @@ use kernel::hash::short_hash;
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
-use report::glossary::glossary_headings;
+use report::glossary::require_defined_headings;
 use report::interrupt::InterruptHandler;
 
 use super::markdown::markdown_table;
@@ -26,8 +26,8 @@ use super::stamp::format_provenance_line;
 use crate::published::score::{ClaimScores, RunsByScenario, ScoredRow};
 use crate::published::selection::{ClaimSelection, ScenarioScale};
 use crate::published::summary::{
-    explanation_table_rows, fill_row_placeholders, format_totals, run_table_rows,
-    sibling_table_rows,
+    explanation_table_rows, fill_row_placeholders, format_verdict_totals, run_stats_table_rows,
+    sibling_diff_rows,
 };
 
 /// The number of seeds per scenario that `--check` runs.
@@ -90,26 +90,29 @@ pub(super) fn generate_report_page(
         layout.title,
         format_provenance_line(session, &format!("update-results {name}")),
         session.registry.launch_command(),
-        format_totals(&scores.rows.iter().collect::<Vec<_>>()).trim_end().replace('\n', "  \n"),
+        format_verdict_totals(&scores.rows.iter().collect::<Vec<_>>())
+            .trim_end()
+            .replace('\n', "  \n"),
     );
     for table in &layout.tables {
         page.push_str(&format!(
             "\n## {}\n\n{}",
             table.heading,
-            render_layout_table(table, &scores.rows)
+            render_report_table(table, &scores.rows)
         ));
     }
     if !layout.explanations.is_empty() {
-        let heads =
-            const { glossary_headings(["subject", "the report's reason", "cause in simulation"]) };
+        let heads = const {
+            require_defined_headings(["subject", "the report's reason", "cause in simulation"])
+        };
         let lines: Vec<Vec<String>> =
             explanation_table_rows(&layout, &scores.rows).into_iter().map(Vec::from).collect();
         page.push_str(&format!("\n## Explanations\n\n{}", markdown_table(&heads, &lines)));
     }
     page.push_str(&render_all_rows(&scores));
-    let pairs = sibling_table_rows(&full.sibling_pairs());
+    let pairs = sibling_diff_rows(&full.sibling_scenario_pairs());
     if !pairs.is_empty() {
-        let heads = const { glossary_headings(["failure", "sibling", "key", "change"]) };
+        let heads = const { require_defined_headings(["failure", "sibling", "key", "change"]) };
         page.push_str("\n## Differences between sibling scenarios\n\n");
         page.push_str(&markdown_table(&heads, &pairs));
     }
@@ -120,7 +123,7 @@ pub(super) fn generate_report_page(
 /// the runs.
 fn render_all_rows(scores: &ClaimScores) -> String {
     let columns = const {
-        glossary_headings([
+        require_defined_headings([
             "row",
             "claim",
             "report",
@@ -157,12 +160,13 @@ fn render_all_rows(scores: &ClaimScores) -> String {
     let lines: Vec<Vec<String>> = scores.rows.iter().map(line).collect();
     let all: Vec<&ScoredRow> = scores.rows.iter().collect();
     let mut text = format!("\n## All rows\n\n{}", markdown_table(&columns, &lines));
-    text.push_str(&format!("\n{}\n", format_totals(&all).trim_end().replace('\n', "  \n")));
-    let heads =
-        const { glossary_headings(["scenario", "seeds", "checks", "virtual time of polls"]) };
+    text.push_str(&format!("\n{}\n", format_verdict_totals(&all).trim_end().replace('\n', "  \n")));
+    let heads = const {
+        require_defined_headings(["scenario", "seeds", "checks", "virtual time of polls"])
+    };
     text.push_str(&format!(
         "\n{}",
-        markdown_table(&heads, &run_table_rows(&scores.runs_by_scenario))
+        markdown_table(&heads, &run_stats_table_rows(&scores.runs_by_scenario))
     ));
     text
 }
@@ -184,7 +188,8 @@ fn render_quick_check_section(layout: &str, scores: &ClaimScores) -> String {
         inputs.push_str(&format!("{:?} {}\n", r.profile_constants, r.scenario.claims.seeds));
     }
     let lines: Vec<Vec<String>> = scores.rows.iter().map(line).collect();
-    let heads = const { glossary_headings(["row", "report", "simulated", "p5..p95", "verdict"]) };
+    let heads =
+        const { require_defined_headings(["row", "report", "simulated", "p5..p95", "verdict"]) };
     let Range { start, end } = 0..QUICK_CHECK_SEEDS;
     let scales: BTreeSet<u64> = scores.rows.iter().map(|r| r.scenario.head.scale).collect();
     let models: String = scales
@@ -200,7 +205,7 @@ fn render_quick_check_section(layout: &str, scores: &ClaimScores) -> String {
     )
 }
 
-fn render_layout_table(table: &ReportTable, rows: &[ScoredRow]) -> String {
+fn render_report_table(table: &ReportTable, rows: &[ScoredRow]) -> String {
     let cells =
         |line: &Vec<String>| line.iter().map(|cell| fill_row_placeholders(cell, rows)).collect();
     let lines: Vec<Vec<String>> = table.rows.iter().map(cells).collect();

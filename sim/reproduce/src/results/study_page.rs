@@ -16,12 +16,12 @@ use kernel::hash::short_hash;
 use kernel::outcome::exit;
 use kernel::parallel::ShouldStopFn;
 use kernel::session::Session;
-use kernel::study::{LoadedStudy, StudyConfig, StudyRunner, StudySpec};
+use kernel::study::{LoadedStudy, StudyConfig, StudySpec, ValidatedStudy};
 use report::study::{StudyReport, heat_map_file_name, progress_callback};
 use report::terminal::ColourMode;
 
 use super::directory::{
-    ResultFileChange, ResultsDir, create_directory, find_orphaned_files, locate_results_dir,
+    OutdatedResultFile, ResultsDir, create_directory, find_orphaned_files, locate_results_dir,
 };
 use super::stamp::format_provenance_line;
 
@@ -53,7 +53,7 @@ fn generate_study_files(
 ) -> Result<Option<Vec<(String, String)>>, Error> {
     let study_name = config.spec.name_or_path.clone();
     let hash = hash_study_inputs(session, &study_name)?;
-    let runner = StudyRunner::new(session, config)?;
+    let runner = ValidatedStudy::new(session, config)?;
     let Some(result) = runner.run(stop, &mut progress_callback(&runner))? else { return Ok(None) };
     if result.exit_code != exit::OK {
         return Err(Error::new(
@@ -108,7 +108,7 @@ pub fn update_study(
 }
 
 /// Writes or checks the pages of the studies in `selected`, or of all studies if it is empty.
-pub(super) fn update_studies(
+pub(super) fn update_or_check_studies(
     session: &Session,
     selected: &[&str],
     results: &mut ResultsDir<'_>,
@@ -166,7 +166,7 @@ fn check_inputs_hash(
     let stored = text.lines().find_map(|line| line.strip_prefix(INPUTS_HASH_PREFIX));
     let current = hash_study_inputs(session, name)?;
     if stored != Some(current.as_str()) {
-        results.record_change(ResultFileChange::Stale {
+        results.report_file_change(OutdatedResultFile::InputsChanged {
             file: &file,
             inputs_hash: &current,
             regenerate_hint: &hint,

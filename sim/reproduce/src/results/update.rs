@@ -13,11 +13,11 @@ use kernel::session::{Session, require_known_name};
 use report::interrupt::InterruptHandler;
 use report::progress::ProgressLine;
 
-use super::directory::{ResultFileChange, ResultsDir, find_orphaned_files};
+use super::directory::{OutdatedResultFile, ResultsDir, find_orphaned_files};
 use super::index::render_results_index;
 use super::report_page::{TableRegenerationPolicy, generate_report_page};
 use super::scenario_page::{ScenarioPage, generate_scenario_page};
-use super::study_page::update_studies;
+use super::study_page::update_or_check_studies;
 use crate::published::score::RunsByScenario;
 
 const INDEX_FILE_NAME: &str = "README.md";
@@ -48,13 +48,13 @@ pub fn update_results(
     session: &Session,
     config: &UpdateResultsConfig,
     interrupt: &InterruptHandler,
-    observer: &mut dyn FnMut(ResultFileChange<'_>),
+    observer: &mut dyn FnMut(OutdatedResultFile<'_>),
 ) -> Result<Option<UpdateResultsTotals>, Error> {
     let mut dir = ResultsDir::open(session, config.is_check_only, observer)?;
     let all = session.library.scenario_names();
     let all: Vec<_> =
         all.iter().map(|name| session.load_scenario(name, &[])).collect::<Result<_, _>>()?;
-    let reports = session.library.report_names();
+    let reports = session.library.published_report_names();
     let studies = session.library.study_names();
     let others = reports.iter().chain(&studies).map(String::as_str);
     let existing: Vec<&str> = all.iter().map(|s| s.name.as_str()).chain(others).collect();
@@ -103,7 +103,7 @@ pub fn update_results(
             scenario.name
         ));
     }
-    update_studies(session, &selected, &mut dir)?;
+    update_or_check_studies(session, &selected, &mut dir)?;
     dir.write_or_compare(INDEX_FILE_NAME, &render_results_index(session, &all, &dir.path))?;
     pages.insert(INDEX_FILE_NAME.to_string());
     if selected.is_empty() {

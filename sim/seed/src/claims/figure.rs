@@ -44,7 +44,7 @@ impl Dimension {
 /// The grades, in order of their values 1, 2 and 3.
 const GRADE_NAMES: [&str; 3] = ["Poor", "Good", "Excellent"];
 /// The unit of a figure that is a grade.
-const GRADE_UNIT: &str = "grade";
+const GRADE_UNIT_NAME: &str = "grade";
 
 /// One printed figure.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl PrintedFigure {
         let text = text.trim();
         if let Some(at) = GRADE_NAMES.iter().position(|grade| *grade == text) {
             let mantissa = at as u64 + 1;
-            let unit = GRADE_UNIT.to_string();
+            let unit = GRADE_UNIT_NAME.to_string();
             let dimension = Dimension::Number;
             return Ok(PrintedFigure {
                 mantissa,
@@ -143,8 +143,8 @@ impl PrintedFigure {
 
     /// Formats `value` in this figure's unit, with one more decimal place and at least three
     /// significant digits.
-    pub fn show(&self, value: f64) -> String {
-        if self.unit == GRADE_UNIT {
+    pub fn format_in_same_unit(&self, value: f64) -> String {
+        if self.unit == GRADE_UNIT_NAME {
             let at = (value.round() as usize).clamp(1, GRADE_NAMES.len()) - 1;
             return GRADE_NAMES[at].to_string();
         }
@@ -161,6 +161,12 @@ impl PrintedFigure {
         let printed = self.decimal_places as i32 - if percent { 2 } else { 0 };
         let places = (printed + 1).max(2 - leading).clamp(0, 6) as usize;
         format!("{value:.places$}{}", self.unit)
+    }
+
+    /// The released name of [`Self::format_in_same_unit`].
+    #[doc(hidden)]
+    pub fn show(&self, value: f64) -> String {
+        self.format_in_same_unit(value)
     }
 }
 
@@ -277,27 +283,27 @@ mod tests {
 
     use super::*;
 
-    fn parse_interval(text: &str) -> (f64, f64) {
+    fn rounding_interval_of(text: &str) -> (f64, f64) {
         PublishedValue::parse(text).unwrap().interval().unwrap()
     }
 
     #[test]
     fn figure_interval_follows_printed_precision() {
-        assert_eq!(parse_interval("4.9"), (4.85, 4.95));
-        assert_eq!(parse_interval("353"), (352.5, 353.5));
-        assert_eq!(parse_interval("942MB"), (941.5e6, 942.5e6));
-        assert_eq!(parse_interval("1.3GB"), (1.25e9, 1.35e9));
-        assert_eq!(parse_interval("268ms"), (267.5, 268.5));
-        assert_eq!(parse_interval("2s"), (1_500.0, 2_500.0));
-        assert_eq!(parse_interval("56%"), (0.555, 0.565));
-        assert_eq!(PrintedFigure::parse("56%").unwrap().show(0.4321), "43.2%");
-        assert_eq!(parse_interval("60K"), (59_500.0, 60_500.0));
-        assert_eq!(PrintedFigure::parse("60K").unwrap().show(61_234.0), "61.2K");
-        assert_eq!(parse_interval("0.94x"), (0.935, 0.945));
-        assert_eq!(parse_interval("Good"), (1.5, 2.5));
-        assert_eq!(PrintedFigure::parse("Good").unwrap().show(3.0), "Excellent");
-        assert_eq!(parse_interval("8MB..12MB"), (7.5e6, 12.5e6));
-        assert_eq!(parse_interval("17..29GB"), (16.5e9, 29.5e9));
+        assert_eq!(rounding_interval_of("4.9"), (4.85, 4.95));
+        assert_eq!(rounding_interval_of("353"), (352.5, 353.5));
+        assert_eq!(rounding_interval_of("942MB"), (941.5e6, 942.5e6));
+        assert_eq!(rounding_interval_of("1.3GB"), (1.25e9, 1.35e9));
+        assert_eq!(rounding_interval_of("268ms"), (267.5, 268.5));
+        assert_eq!(rounding_interval_of("2s"), (1_500.0, 2_500.0));
+        assert_eq!(rounding_interval_of("56%"), (0.555, 0.565));
+        assert_eq!(PrintedFigure::parse("56%").unwrap().format_in_same_unit(0.4321), "43.2%");
+        assert_eq!(rounding_interval_of("60K"), (59_500.0, 60_500.0));
+        assert_eq!(PrintedFigure::parse("60K").unwrap().format_in_same_unit(61_234.0), "61.2K");
+        assert_eq!(rounding_interval_of("0.94x"), (0.935, 0.945));
+        assert_eq!(rounding_interval_of("Good"), (1.5, 2.5));
+        assert_eq!(PrintedFigure::parse("Good").unwrap().format_in_same_unit(3.0), "Excellent");
+        assert_eq!(rounding_interval_of("8MB..12MB"), (7.5e6, 12.5e6));
+        assert_eq!(rounding_interval_of("17..29GB"), (16.5e9, 29.5e9));
         for bound in ["> 10s", "< 12MB", "1 -> 2"] {
             assert_eq!(PublishedValue::parse(bound).unwrap().interval(), None);
         }
@@ -315,7 +321,8 @@ mod tests {
 
     #[test]
     fn value_is_formatted_like_the_published_figure() {
-        let show = |like: &str, value: f64| PrintedFigure::parse(like).unwrap().show(value);
+        let show =
+            |like: &str, value: f64| PrintedFigure::parse(like).unwrap().format_in_same_unit(value);
         assert_eq!(show("4.9", 5.0312), "5.03");
         assert_eq!(show("942MB", 938_219_000.0), "938.2MB");
         assert_eq!(show("1.3GB", 12_300_000.0), "0.0123GB");
@@ -352,7 +359,7 @@ mod tests {
         ) {
             let value = thousandths as f64 / 1000.0;
             let printed = format!("{value:.places$}");
-            let (low, high) = parse_interval(&printed);
+            let (low, high) = rounding_interval_of(&printed);
             prop_assert!(low <= value + 1e-9 && value <= high + 1e-9, "{printed}: {low}..{high}");
             let step = 10f64.powi(-(places as i32));
             prop_assert!((high - low - step).abs() < 1e-6);

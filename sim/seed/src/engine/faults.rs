@@ -4,7 +4,7 @@
 //! A fault's random streams are keyed by its position in the scenario, so no other fault can shift
 //! them.
 
-use super::{Engine, PlanEntry, RunPhase};
+use super::{Engine, FaultPlanEntry, RunPhase};
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::fault::FaultControl;
@@ -20,19 +20,19 @@ impl Engine {
         let shared = self.run_handle;
         let mut world = shared.world();
         let history = shared.history();
-        self.append_repeat_entries(&world, plan_entry);
+        self.add_firing_plan_entries(&world, plan_entry);
         let (plan, fault) = &self.config.fault_plan[plan_entry];
         let mut control =
             FaultControl::new(&mut world, plan_entry, fault_stream_key(plan), RNG_STEP_FAULT_BEGIN);
         let (hosts, mut fired) = match plan {
-            PlanEntry::Replayed(fired) => {
+            FaultPlanEntry::Replayed(fired) => {
                 control.replayed_power_losses = Some(fired.survivors.clone());
                 let all = &control.world.env.hosts;
                 let hosts = fired.hosts.iter().filter_map(|name| all.index_of(name)).collect();
                 let at = if fired.when.is_some() { at } else { fired.at };
                 (hosts, FiredFault { survivors: Vec::new(), at, ..fired.clone() })
             }
-            PlanEntry::Sampled(sampled) => {
+            FaultPlanEntry::Sampled(sampled) => {
                 let hosts = select_hosts(&mut control, &history, &sampled.on, event_host);
                 let kind = sampled.kind.clone();
                 let params = sampled.params.clone();
@@ -78,7 +78,7 @@ impl Engine {
         let text = fault.begin(&mut control, &hosts);
         let survivors = control.power_loss_outcomes;
         let repeats = control.follow_ups;
-        fired.survivors = key_outcomes_by_host_name(&world, survivors);
+        fired.survivors = survivors_by_host_name(&world, survivors);
         if fired.lasts > 0 {
             let at = fired.at + fired.lasts;
             world.env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
@@ -98,15 +98,15 @@ impl Engine {
 
     /// Appends a plan entry for each firing of a repeating fault, up to the given index. Each entry
     /// has the same action as the repeating fault, but its own time and hosts.
-    fn append_repeat_entries(&mut self, world: &World, plan_entry: usize) {
+    fn add_firing_plan_entries(&mut self, world: &World, plan_entry: usize) {
         let entries = &mut self.config.fault_plan;
         while entries.len() <= plan_entry {
-            let next = world.env.faults.firings()[entries.len() - self.original_plan_len];
-            let (PlanEntry::Sampled(sampled), fault) = &entries[next.parent_plan_entry] else {
+            let next = world.env.faults.firing_log()[entries.len() - self.original_plan_len];
+            let (FaultPlanEntry::Sampled(sampled), fault) = &entries[next.parent_plan_entry] else {
                 unreachable!("a fault replayed from an artifact fires only once")
             };
             let firing = (
-                PlanEntry::Sampled(sampled.at_occurrence(next.occurrence, next.delay_ns)),
+                FaultPlanEntry::Sampled(sampled.at_occurrence(next.occurrence, next.delay_ns)),
                 fault.clone(),
             );
             entries.push(firing);
@@ -127,13 +127,13 @@ impl Engine {
             fault_stream_key(plan),
             RNG_STEP_FAULT_FOLLOW_UP + number,
         );
-        if let PlanEntry::Replayed(fired) = plan {
+        if let FaultPlanEntry::Replayed(fired) = plan {
             control.replayed_power_losses = Some(fired.survivors.clone());
         }
         fault.again(&mut control, hosts, number);
         let survivors = control.power_loss_outcomes;
         let repeats = control.follow_ups;
-        let survivors = key_outcomes_by_host_name(&world, survivors);
+        let survivors = survivors_by_host_name(&world, survivors);
         for (after, action_number) in repeats {
             world
                 .env
@@ -169,7 +169,7 @@ const RNG_STEP_FAULT_END: u64 = 1;
 const RNG_STEP_FAULT_FOLLOW_UP: u64 = 2;
 
 /// Replaces the host indices in power-loss outcomes with host names.
-fn key_outcomes_by_host_name(
+fn survivors_by_host_name(
     world: &World,
     survivors: Vec<(usize, Vec<Survivor>)>,
 ) -> Vec<(String, Vec<Survivor>)> {
@@ -179,10 +179,10 @@ fn key_outcomes_by_host_name(
 
 /// Returns the key of a planned fault's random streams. It depends on the fault's position in the
 /// scenario, not on the other sampled faults.
-fn fault_stream_key(plan: &PlanEntry) -> u64 {
+fn fault_stream_key(plan: &FaultPlanEntry) -> u64 {
     let (spec, n) = match plan {
-        PlanEntry::Sampled(sampled) => sampled.origin,
-        PlanEntry::Replayed(fired) => fired.origin,
+        FaultPlanEntry::Sampled(sampled) => sampled.origin,
+        FaultPlanEntry::Replayed(fired) => fired.origin,
     };
     spec << 32 | n
 }
@@ -206,7 +206,7 @@ fn select_hosts(
     let sample = |control: &mut FaultControl<'_>, mut candidates: Vec<usize>, count: usize| {
         let mut out = Vec::new();
         while out.len() < count && !candidates.is_empty() {
-            let i = control.recorded_rng.below(candidates.len() as u64) as usize;
+            let i = control.recorded_choices_rng.below(candidates.len() as u64) as usize;
             out.push(candidates.remove(i));
         }
         out.sort_unstable();

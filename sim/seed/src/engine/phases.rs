@@ -9,8 +9,8 @@ use std::sync::Arc;
 use host::Host;
 
 use super::{
-    CONDITION_POLL_NS, Engine, FINAL_FAULT_DOWNTIME_NS, LIVENESS_POLL_NS, PREPARE_TIMEOUT_NS,
-    PlanEntry, RunPhase,
+    CONDITION_POLL_NS, Engine, FINAL_FAULT_DOWNTIME_NS, FaultPlanEntry, LIVENESS_POLL_NS, RunPhase,
+    SETUP_WORKLOAD_TIMEOUT_NS,
 };
 use crate::Time;
 use crate::backend::SimBackend;
@@ -19,7 +19,7 @@ use crate::event::KernelEvent;
 use crate::history::{History, Trigger};
 use crate::outcome::{FailureClass, Violation};
 use crate::plan::{PlannedFault, When};
-use crate::ready::{RUN_QUEUE, RunQueue};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 use crate::workload::{Client, ClientFuture, WorkloadRun};
 use crate::world::{DiskEvent, EngineEvent, World};
 
@@ -40,7 +40,7 @@ impl Engine {
             (
                 world.now(),
                 world.env.termination.is_stop_requested(),
-                world.progress.unfinished_clients(),
+                world.run_status.unfinished_clients(),
             )
         };
         if stop || self.config.stop_at.is_some_and(|until| now >= until) {
@@ -65,8 +65,10 @@ impl Engine {
             RunPhase::Settle { started_at, deadline } => {
                 self.poll_settle_phase(now, started_at, deadline)
             }
-            RunPhase::Downtime { deadline } if now >= deadline => self.start_reboot_phase(now),
-            RunPhase::Reboot { deadline } => self.poll_reboot_phase(now, deadline),
+            RunPhase::FinalFaultDowntime { deadline } if now >= deadline => {
+                self.start_reboot_phase(now)
+            }
+            RunPhase::Reboot { deadline } => self.poll_reboot_recovery(now, deadline),
             RunPhase::ReadBack { deadline } if clients_left == 0 || now >= deadline => {
                 self.finish_read_back(clients_left);
             }
@@ -79,7 +81,7 @@ impl Engine {
         if self.config.prepare_phase_clients.is_empty() {
             return self.start_load_phase(now);
         }
-        let deadline = now + PREPARE_TIMEOUT_NS;
+        let deadline = now + SETUP_WORKLOAD_TIMEOUT_NS;
         self.enter_phase(RunPhase::Prepare { deadline }, "prepare");
         self.run_handle.history().in_prepare_phase = true;
         self.run_handle.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
@@ -92,14 +94,14 @@ impl Engine {
         self.enter_phase(RunPhase::Load { deadline }, "load");
         {
             let mut world = self.run_handle.world();
-            world.progress.begin_load(now);
+            world.run_status.begin_load(now);
             let mut history = self.run_handle.history();
             (history.triggers_armed, history.in_prepare_phase) = (true, false);
             world.env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
             self.load_started_at = now;
             self.arm_plan_entries(&mut world, &mut history, now);
         }
-        self.next_condition_check = now + CONDITION_POLL_NS;
+        self.next_condition_check_at = now + CONDITION_POLL_NS;
         let numbers = (0..self.config.client_workloads.len())
             .filter(|n| !self.config.prepare_phase_clients.contains(n));
         self.start_clients(numbers.collect(), |workload, client| workload.load(client));
@@ -110,10 +112,10 @@ impl Engine {
     fn arm_plan_entries(&self, world: &mut World, history: &mut History, now: Time) {
         for plan_entry in self.armed_plan_entries.clone() {
             let (when, at) = match &self.config.fault_plan[plan_entry].0 {
-                PlanEntry::Replayed(fired) => (fired.when.as_ref(), fired.at.max(now)),
-                PlanEntry::Sampled(sampled) => (Some(&sampled.when), now),
+                FaultPlanEntry::Replayed(fired) => (fired.when.as_ref(), fired.at.max(now)),
+                FaultPlanEntry::Sampled(sampled) => (Some(&sampled.when), now),
             };
-            if let PlanEntry::Sampled(PlannedFault { each: Some(each), origin, .. }) =
+            if let FaultPlanEntry::Sampled(PlannedFault { each: Some(each), origin, .. }) =
                 &self.config.fault_plan[plan_entry].0
             {
                 world.env.faults.add_repeating(plan_entry, origin.0, *each);
@@ -163,7 +165,7 @@ impl Engine {
             .record_rng_branch(self.active_faults.iter().map(|(plan_entry, _)| *plan_entry), draws);
         world.env.rng_streams = draws.branch(branch.number);
         for _ in 0..=branch.number % BRANCH_RNG_DISCARDS_MAX {
-            RUN_QUEUE.with_borrow_mut(RunQueue::perturb_schedule);
+            CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::perturb_schedule);
             madsim::rand::random::<u64>();
         }
         let plan_len = self.original_plan_len;
@@ -177,7 +179,7 @@ impl Engine {
         if matches!(self.phase, RunPhase::Load { .. }) {
             let now = world.now();
             self.arm_plan_entries(&mut world, &mut history, now);
-            self.next_condition_check = now + CONDITION_POLL_NS;
+            self.next_condition_check_at = now + CONDITION_POLL_NS;
         }
     }
 
@@ -185,7 +187,7 @@ impl Engine {
         self.config
             .fault_plan
             .iter()
-            .any(|(plan_entry, _)| matches!(plan_entry, PlanEntry::Replayed(_)))
+            .any(|(plan_entry, _)| matches!(plan_entry, FaultPlanEntry::Replayed(_)))
     }
 
     fn start_clients(
@@ -195,7 +197,7 @@ impl Engine {
     ) {
         let nodes = {
             let mut world = self.run_handle.world();
-            world.progress.set_unfinished_clients(numbers.len());
+            world.run_status.set_unfinished_clients(numbers.len());
             world.env.hosts.node_indices().len()
         };
         self.client_task_ids.clear();
@@ -218,8 +220,8 @@ impl Engine {
                 // Called inside the task, so that what it spawns on madsim belongs to this host.
                 start(workload, client).await;
                 let mut world = shared.world();
-                world.progress.finish_client();
-                if world.progress.unfinished_clients() == 0 {
+                world.run_status.finish_client();
+                if world.run_status.unfinished_clients() == 0 {
                     world.env.scheduler.wake_engine();
                 }
             };
@@ -239,7 +241,7 @@ impl Engine {
             let mut world = self.run_handle.world();
             world.env.scheduler.drop_fault_events();
             world.env.faults.disable_disk_triggers();
-            world.progress.mark_healed(now);
+            world.run_status.mark_healed(now);
             self.run_handle.history().triggers_armed = false;
         }
         let active_entries: Vec<usize> =
@@ -272,7 +274,7 @@ impl Engine {
             world.cancel_task(*task);
         }
         world.env.hosts.bump_client_generation();
-        world.progress.end_load(now);
+        world.run_status.end_load(now);
     }
 
     /// Starts the settle phase, which has neither workloads nor faults.
@@ -349,7 +351,7 @@ impl Engine {
     fn inject_final_fault(&mut self, now: Time) {
         let fault = self.config.final_fault;
         let deadline = if fault == FinalFault::None { now } else { now + FINAL_FAULT_DOWNTIME_NS };
-        self.enter_phase(RunPhase::Downtime { deadline }, "blackout");
+        self.enter_phase(RunPhase::FinalFaultDowntime { deadline }, "blackout");
         let mut world = self.run_handle.world();
         for host in world.env.hosts.node_indices() {
             match fault {
@@ -408,7 +410,7 @@ impl Engine {
         world.env.scheduler.schedule(now + LIVENESS_POLL_NS, EngineEvent::AdvancePhase);
     }
 
-    fn poll_reboot_phase(&mut self, now: Time, until: Time) {
+    fn poll_reboot_recovery(&mut self, now: Time, until: Time) {
         let up = {
             let world = self.run_handle.world();
             let hosts = &world.env.hosts;
@@ -428,7 +430,7 @@ impl Engine {
             self.report_liveness_failure(check, format!("after final fault: {what}"));
         }
         let overdue = self.is_unrecovered();
-        self.run_handle.world().progress.begin_read_back(overdue);
+        self.run_handle.world().run_status.begin_read_back(overdue);
         let retries = self
             .config
             .client_workloads

@@ -11,7 +11,7 @@ use crate::world::World;
 pub(crate) struct SuspectedDeadlock {
     violation: Violation,
     /// The number of violations recorded before the stall.
-    violation_index: usize,
+    prior_violation_count: usize,
     /// The class of a failure that preceded the stall.
     earlier_failure_class: Option<FailureClass>,
 }
@@ -27,7 +27,7 @@ impl SuspectedDeadlock {
             Violation { check: "kernel".into(), at_ns: world.now(), hosts: Vec::new(), text };
         SuspectedDeadlock {
             violation,
-            violation_index: history.violations.len(),
+            prior_violation_count: history.violations.len(),
             earlier_failure_class,
         }
     }
@@ -35,7 +35,7 @@ impl SuspectedDeadlock {
     /// Records the deadlock. Returns the class of the run's failure, which is that of an earlier
     /// one if any.
     pub(crate) fn confirm_as_deadlock(self, history: &mut History) -> FailureClass {
-        history.violations.insert(self.violation_index, self.violation);
+        history.violations.insert(self.prior_violation_count, self.violation);
         self.earlier_failure_class.unwrap_or(FailureClass::Deadlock)
     }
 }

@@ -13,7 +13,7 @@ use super::poll::poll_runner;
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{RUN_QUEUE, RunQueue, RunnerId};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, RunnableId};
 use crate::shared::RunHandle;
 
 const ALARM_OVERSHOOT_NS: Time = 50;
@@ -21,15 +21,15 @@ const ALARM_OVERSHOOT_NS: Time = 50;
 /// Why direct mode ended.
 pub(super) enum DirectModeExit {
     RunFinished(Box<EngineReport>),
-    TaskSpawned(PerHostHandover),
+    MadsimTaskSpawned(PerHostModeHandover),
 }
 
 /// A run in which a madsim task has been spawned and not yet polled.
-pub(super) struct PerHostHandover {
+pub(super) struct PerHostModeHandover {
     pub engine: Box<Engine>,
     pub clock: MadsimClock,
     /// The runner that spawned the madsim task.
-    pub spawning_runner: RunnerId,
+    pub spawning_runner: RunnableId,
 }
 
 /// Polls runners on `node` until direct mode ends, and leaves that node paused.
@@ -41,7 +41,7 @@ pub(super) fn run_direct_mode(
 ) -> DirectModeExit {
     let id = node.id();
     let task = node.spawn(async move {
-        let exit = poll_runners(shared, engine).await;
+        let exit = direct_mode_loop(shared, engine).await;
         // Otherwise `block_on` would run the spawned tasks before it returns.
         Handle::current().pause(id);
         exit
@@ -49,17 +49,17 @@ pub(super) fn run_direct_mode(
     runtime.block_on(task).expect("nothing cancels the executor")
 }
 
-async fn poll_runners(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
+async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
     let metrics = Handle::current().metrics();
-    let clock = MadsimClock::start();
+    let clock = MadsimClock::starting_now();
     let mut madsim_now = 0;
-    let mut runner = RunnerId::ENGINE;
+    let mut runner = RunnableId::ENGINE;
     loop {
         if let Some(report) = poll_runner(shared, &mut engine, runner) {
             return DirectModeExit::RunFinished(report);
         }
-        let poll_ns = RUN_QUEUE.with_borrow_mut(RunQueue::sample_poll_ns);
-        let slack = RUN_QUEUE.with_borrow(max_clock_lead_ns);
+        let poll_ns = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::sample_poll_ns);
+        let slack = CURRENT_RUN_QUEUE.with_borrow(max_clock_lead_ns);
         let (mut now, lifecycle_changed) = {
             let mut world = shared.world();
             let now = world.now().saturating_add(poll_ns);
@@ -67,16 +67,20 @@ async fn poll_runners(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
             (now, world.env.hosts.take_needs_madsim_sync())
         };
         // The engine runs node code only when it drops tasks.
-        if (runner != RunnerId::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
-            return DirectModeExit::TaskSpawned(PerHostHandover {
+        if (runner != RunnableId::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
+            return DirectModeExit::MadsimTaskSpawned(PerHostModeHandover {
                 engine: Box::new(engine),
                 clock,
                 spawning_runner: runner,
             });
         }
-        while RUN_QUEUE.with_borrow(RunQueue::is_empty) {
-            let alarm =
-                shared.world().env.scheduler.next_alarm().expect("every phase has a deadline");
+        while CURRENT_RUN_QUEUE.with_borrow(RunQueue::is_empty) {
+            let alarm = shared
+                .world()
+                .env
+                .scheduler
+                .next_engine_alarm()
+                .expect("every phase has a deadline");
             if alarm - now <= slack {
                 now = alarm.saturating_add(ALARM_OVERSHOOT_NS);
             } else {
@@ -86,8 +90,8 @@ async fn poll_runners(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
             }
             shared.world().env.scheduler.advance_to(now);
         }
-        runner = RUN_QUEUE.with_borrow_mut(RunQueue::pop_random);
-        if runner != RunnerId::ENGINE || now - madsim_now > slack {
+        runner = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random);
+        if runner != RunnableId::ENGINE || now - madsim_now > slack {
             clock.advance(now - madsim_now);
             madsim_now = now;
         }
@@ -97,7 +101,7 @@ async fn poll_runners(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
 /// How far the world's time may run ahead without consulting madsim's timers, which is slow. Only
 /// the first timer of a run can be noticeably late, and by less than madsim's resolution of 1 ms.
 fn max_clock_lead_ns(ready: &RunQueue) -> Time {
-    if ready.woken_by_madsim() { 100 } else { 400_000 }
+    if ready.was_ever_woken_by_madsim() { 100 } else { 400_000 }
 }
 
 /// Yields to madsim until `alarm`, or until a madsim timer wakes a host task.
@@ -105,11 +109,11 @@ async fn wait_for_alarm(clock: &MadsimClock, alarm: Time) {
     let mut armed = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut armed, true) {
-            RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
+            CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
             return Poll::Ready(());
         }
         clock.wake_at(alarm, cx.waker());
-        RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(cx.waker()));
+        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(cx.waker()));
         Poll::Pending
     })
     .await;

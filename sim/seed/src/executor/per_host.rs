@@ -18,28 +18,28 @@ use std::task::{Poll, Waker};
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
 
-use super::direct::PerHostHandover;
+use super::direct::PerHostModeHandover;
 use super::nodes::{create_madsim_node, disable_net_and_fs, kill_node_tasks};
 use super::poll::poll_runner;
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
 use crate::panics::{CaughtPanic, catch_madsim_task_panic, run_as_simulator_code};
-use crate::ready::{RUN_QUEUE, RunQueue, RunnerId};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, RunnableId};
 use crate::shared::RunHandle;
 use crate::world::{EngineEvent, World};
 
 mod spin;
 
-use spin::SpinDetector;
+use spin::LivelockDetector;
 
 /// Runs to the end. `first` is the paused node of direct mode. Returns the report and all nodes,
 /// paused.
-pub(super) fn run_per_host_mode(
+pub(super) fn run_in_per_host_mode(
     runtime: &Runtime,
     first: NodeHandle,
     shared: RunHandle,
-    spawned: PerHostHandover,
+    spawned: PerHostModeHandover,
 ) -> (Box<EngineReport>, Vec<NodeId>) {
     let hosts = shared.world().env.hosts.len();
     let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_madsim_node(runtime).id()).collect();
@@ -50,7 +50,7 @@ pub(super) fn run_per_host_mode(
     ids.insert(owner, first.id());
     disable_net_and_fs(runtime, shared);
     runtime.handle().resume(first.id());
-    let dispatcher = WorkerDispatcher::start(runtime.handle(), shared, spawned, &ids);
+    let dispatcher = PerHostDispatcher::start(runtime.handle(), shared, spawned, &ids);
     loop {
         let finished = poll_fn(|cx| {
             let mut dispatcher = dispatcher.lock().expect("a panic in a worker ends the run");
@@ -101,8 +101,8 @@ struct MadsimNode {
 }
 
 /// The state that all workers share.
-struct WorkerDispatcher {
-    weak_self: Weak<Mutex<WorkerDispatcher>>,
+struct PerHostDispatcher {
+    weak_self: Weak<Mutex<PerHostDispatcher>>,
     runtime_handle: Handle,
     run_handle: RunHandle,
     engine: Box<Engine>,
@@ -110,22 +110,22 @@ struct WorkerDispatcher {
     /// The hosts by number, then the engine's node, then the timekeeper's.
     nodes: Vec<MadsimNode>,
     /// The runner to poll next, set while its worker waits to be polled.
-    next_runner: Option<RunnerId>,
+    next_to_poll: Option<RunnableId>,
     /// The engine's alarms that madsim has a timer for.
     alarms_with_timers: BTreeSet<Time>,
-    spin_detector: SpinDetector,
+    spin_detector: LivelockDetector,
     report: Option<Box<EngineReport>>,
     /// Wakes the future that waits for the report.
     main_waker: Waker,
 }
 
-impl WorkerDispatcher {
+impl PerHostDispatcher {
     fn start(
         handle: &Handle,
         run_handle: RunHandle,
-        PerHostHandover { engine, clock, .. }: PerHostHandover,
+        PerHostModeHandover { engine, clock, .. }: PerHostModeHandover,
         ids: &[NodeId],
-    ) -> Arc<Mutex<WorkerDispatcher>> {
+    ) -> Arc<Mutex<PerHostDispatcher>> {
         let node = |id: &NodeId| MadsimNode {
             id: *id,
             worker_waker: None,
@@ -139,15 +139,15 @@ impl WorkerDispatcher {
         }
         drop(world);
         let dispatcher = Arc::new_cyclic(|this| {
-            Mutex::new(WorkerDispatcher {
+            Mutex::new(PerHostDispatcher {
                 weak_self: this.clone(),
                 runtime_handle: handle.clone(),
                 run_handle,
                 engine,
-                spin_detector: SpinDetector::new(clock.clone()),
+                spin_detector: LivelockDetector::new(clock.clone()),
                 clock,
                 nodes,
-                next_runner: None,
+                next_to_poll: None,
                 alarms_with_timers: BTreeSet::new(),
                 report: None,
                 main_waker: Waker::noop().clone(),
@@ -189,13 +189,15 @@ impl WorkerDispatcher {
     /// Runs one poll of the worker of `node`, which polls at most one runner.
     fn poll_worker(&mut self, node: usize) {
         let shared = self.run_handle;
-        RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
+        CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
         // Borrowing the world brings it up to madsim's time. Time does not advance while the runner
         // is polled.
         let clock = shared.world().env.scheduler.replace_madsim_clock(None);
         self.sync_nodes_with_hosts();
-        if let Some(runner) = self.next_runner.filter(|runner| self.node_of(*runner) == node) {
-            self.next_runner = None;
+        if let Some(runner) =
+            self.next_to_poll.filter(|runner| self.node_index_for_runner(*runner) == node)
+        {
+            self.next_to_poll = None;
             if let Some(report) = poll_runner(shared, &mut self.engine, runner) {
                 return self.finish_run(report);
             }
@@ -207,35 +209,36 @@ impl WorkerDispatcher {
         self.wake_next_worker();
         shared.world().env.scheduler.replace_madsim_clock(clock);
         if let Some(timekeeper) = &self.nodes[self.timekeeper_node_index()].worker_waker {
-            RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(timekeeper));
+            CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(timekeeper));
         }
     }
 
     /// Wakes the worker of the next runner. If no runner is ready, sets a timer for the engine's
     /// alarm.
     fn wake_next_worker(&mut self) {
-        if self.next_runner.is_none() && !RUN_QUEUE.with_borrow(RunQueue::is_empty) {
-            self.next_runner = Some(RUN_QUEUE.with_borrow_mut(RunQueue::pop_random));
+        if self.next_to_poll.is_none() && !CURRENT_RUN_QUEUE.with_borrow(RunQueue::is_empty) {
+            self.next_to_poll = Some(CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random));
         }
-        let node =
-            self.next_runner.map_or(self.timekeeper_node_index(), |runner| self.node_of(runner));
+        let node = self
+            .next_to_poll
+            .map_or(self.timekeeper_node_index(), |runner| self.node_index_for_runner(runner));
         // A worker that has not been polled yet is about to be.
         let Some(worker) = &self.nodes[node].worker_waker else { return };
-        if self.next_runner.is_some() {
+        if self.next_to_poll.is_some() {
             return worker.wake_by_ref();
         }
         let world = self.run_handle.world();
         while self.alarms_with_timers.first().is_some_and(|at| *at <= world.now()) {
             self.alarms_with_timers.pop_first();
         }
-        let alarm = world.env.scheduler.next_alarm().expect("every phase has a deadline");
+        let alarm = world.env.scheduler.next_engine_alarm().expect("every phase has a deadline");
         if self.alarms_with_timers.insert(alarm) {
             self.clock.wake_at(alarm, worker);
         }
     }
 
     /// The node on which the runner is polled.
-    fn node_of(&self, runner: RunnerId) -> usize {
+    fn node_index_for_runner(&self, runner: RunnableId) -> usize {
         let Some(id) = runner.task_id() else { return self.engine_node_index() };
         let world = self.run_handle.world();
         let task = world.env.scheduler.task(id);

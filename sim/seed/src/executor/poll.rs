@@ -1,7 +1,7 @@
 //! One poll of the engine or of a task, shared by both executor modes.
 
 use crate::engine::{Engine, EngineReport};
-use crate::ready::{RUN_QUEUE, RunQueue, RunnerId};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, RunnableId};
 use crate::shared::RunHandle;
 use crate::task;
 
@@ -10,13 +10,13 @@ use crate::task;
 pub(super) fn poll_runner(
     shared: RunHandle,
     engine: &mut Engine,
-    runner: RunnerId,
+    runner: RunnableId,
 ) -> Option<Box<EngineReport>> {
-    RUN_QUEUE.with_borrow_mut(RunQueue::begin_poll);
+    CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::begin_poll);
     let (report, is_finished) = match runner.task_id() {
         Some(id) => (None, task::poll_task(shared, id)),
         None => (engine.poll(), false),
     };
-    RUN_QUEUE.with_borrow_mut(|ready| ready.end_poll(runner, is_finished));
+    CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.end_poll(runner, is_finished));
     report
 }

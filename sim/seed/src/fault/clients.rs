@@ -1,12 +1,12 @@
 //! Fault actions on clients. A fault can request a change in a client's behaviour (a retry hint).
 //! Faults are independent of workloads, so the workload decides whether and how to follow it
-//! (`workload::Client::read_retry_hints`). Each request is recorded under its plan entry and
+//! (`workload::Client::read_retry_overrides`). Each request is recorded under its plan entry and
 //! withdrawn under the same entry.
 
 use host::unit::Ratio;
 
 use super::control::FaultControl;
-use crate::world::RetryHint;
+use crate::world::RetryOverride;
 
 impl FaultControl<'_> {
     /// Samples client hosts, each independently with the given probability.
@@ -22,26 +22,26 @@ impl FaultControl<'_> {
     }
 
     /// Requests the behaviour `urge` from the client on `host`, from now on.
-    pub fn set_retry_hint(&mut self, host: usize, urge: RetryHint) {
-        self.world.env.faults.begin_retry_hint(host, self.plan_entry_index, urge);
+    pub fn set_retry_override(&mut self, host: usize, urge: RetryOverride) {
+        self.world.env.faults.add_retry_hint(host, self.plan_entry_index, urge);
     }
 
-    /// The released name of [`Self::set_retry_hint`].
+    /// The released name of [`Self::set_retry_override`].
     #[doc(hidden)]
-    pub fn urge(&mut self, host: usize, urge: RetryHint) {
-        self.set_retry_hint(host, urge)
+    pub fn urge(&mut self, host: usize, urge: RetryOverride) {
+        self.set_retry_override(host, urge)
     }
 
-    /// Withdraws this fault's `set_retry_hint` requests from all clients.
-    pub fn clear_retry_hints(&mut self) {
+    /// Withdraws this fault's `set_retry_override` requests from all clients.
+    pub fn clear_retry_overrides(&mut self) {
         for host in self.world.env.hosts.client_indices() {
-            self.world.env.faults.end_retry_hint(host, self.plan_entry_index);
+            self.world.env.faults.remove_retry_hint(host, self.plan_entry_index);
         }
     }
 
-    /// The released name of [`Self::clear_retry_hints`].
+    /// The released name of [`Self::clear_retry_overrides`].
     #[doc(hidden)]
     pub fn calm(&mut self) {
-        self.clear_retry_hints()
+        self.clear_retry_overrides()
     }
 }

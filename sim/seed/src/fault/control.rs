@@ -15,7 +15,7 @@ pub struct FaultControl<'a> {
     pub(crate) plan_entry_index: usize,
     /// Samples the target hosts and the outcomes of power losses. A replay reads both from the
     /// artifact instead.
-    pub(crate) recorded_rng: Rng,
+    pub(crate) recorded_choices_rng: Rng,
     /// Samples all of the fault's other random choices, both in the original run and in a replay.
     pub(crate) action_rng: Rng,
     /// The key of the random streams that are used while this fault is active.
@@ -44,12 +44,12 @@ impl FaultControl<'_> {
         let replayed_power_losses = None;
         let outcomes = Vec::new();
         let follow_ups = Vec::new();
-        let recorded_rng = world.env.rng_streams.stream("fire", key, step);
+        let recorded_choices_rng = world.env.rng_streams.stream("fire", key, step);
         let action_rng = world.env.rng_streams.stream("act", key, step);
         FaultControl {
             world,
             plan_entry_index,
-            recorded_rng,
+            recorded_choices_rng,
             action_rng,
             stream_key: key,
             replayed_power_losses,

@@ -8,7 +8,7 @@ use super::control::FaultControl;
 use crate::model::latent::{DamageCause, DamageKind};
 use crate::model::tolerance::Budget;
 
-pub use crate::model::latent::DamageVisibility;
+pub use crate::model::latent::DamageOnset;
 pub use crate::world::IoFaultKind;
 
 impl FaultControl<'_> {
@@ -134,10 +134,16 @@ impl FaultControl<'_> {
     }
 
     /// Boots the host if this fault wiped it.
-    pub fn unwipe(&mut self, host: usize) {
+    pub fn boot_after_wipe(&mut self, host: usize) {
         if self.world.storage.disk_mut(host).clear_active_wipe(self.plan_entry_index) {
             self.boot(host);
         }
+    }
+
+    /// The released name of [`Self::boot_after_wipe`].
+    #[doc(hidden)]
+    pub fn unwipe(&mut self, host: usize) {
+        self.boot_after_wipe(host)
     }
 
     /// Saves a copy of the durable contents of the host's disk. Returns false if `[tolerates]`
@@ -145,7 +151,7 @@ impl FaultControl<'_> {
     pub fn snapshot_disk(&mut self, host: usize) -> bool {
         let admitted = self.try_admit_to_budget(host, Budget::Forgets);
         if admitted {
-            self.world.storage.disk_mut(host).save_backup(self.plan_entry_index);
+            self.world.storage.disk_mut(host).save_pre_fault_copy(self.plan_entry_index);
         }
         admitted
     }
@@ -159,7 +165,8 @@ impl FaultControl<'_> {
     /// Cuts the host's power and reboots it with the disk that this fault saved with
     /// `snapshot_disk`. Does nothing if there is no copy.
     pub fn restore_disk_snapshot(&mut self, host: usize) {
-        if let Some(files) = self.world.storage.disk_mut(host).remove_backup(self.plan_entry_index)
+        if let Some(files) =
+            self.world.storage.disk_mut(host).take_pre_fault_copy(self.plan_entry_index)
         {
             self.world.replace_disk(host, Some(files));
             self.add_effects(1);
@@ -178,7 +185,7 @@ impl FaultControl<'_> {
     /// Admits the host to a `[tolerates]` budget, or returns false if the budget is used up. A
     /// spared host is recorded, so that the output can explain why the fault had no effect.
     fn try_admit_to_budget(&mut self, host: usize, budget: Budget) -> bool {
-        self.world.env.faults.try_charge_tolerance(self.plan_entry_index, host, budget)
+        self.world.env.faults.try_charge_budget(self.plan_entry_index, host, budget)
     }
 }
 
@@ -191,5 +198,5 @@ pub struct CorruptionSpec {
     /// Damage to the tail of a log cannot be distinguished from a torn write.
     pub spares_end: bool,
     /// When the damage becomes visible to reads.
-    pub shows: DamageVisibility,
+    pub shows: DamageOnset,
 }

@@ -7,7 +7,7 @@ use host::unit::Ratio;
 
 use super::control::FaultControl;
 use crate::Time;
-use crate::world::{CpuSteal, TornWriteParams};
+use crate::world::{CpuStealSpec, TornWriteParams};
 
 impl FaultControl<'_> {
     /// Undoes this fault's `steal_cores`.
@@ -55,12 +55,12 @@ impl FaultControl<'_> {
 
     /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.
     pub fn stop_clock(&mut self, host: usize) {
-        self.world.clocks[host].begin_stop_fault(&mut self.world.env, self.plan_entry_index);
+        self.world.clocks[host].begin_clock_stop(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Undoes this fault's `stop_clock`. The clocks never catch up on the time that they missed.
     pub fn unstop_clock(&mut self, host: usize) {
-        self.world.clocks[host].end_stop_fault(&mut self.world.env, self.plan_entry_index);
+        self.world.clocks[host].end_clock_stop(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Stops the host's timers while its clocks keep running, as in a system suspend. The timers
@@ -87,12 +87,12 @@ impl FaultControl<'_> {
 
     /// Makes each new timer of the host fire late, by an independent random delay of up to `by_ns`.
     pub fn delay_timers(&mut self, host: usize, by_ns: Time) {
-        self.world.clocks[host].delay_timers(self.plan_entry_index, by_ns);
+        self.world.clocks[host].begin_timer_delay(self.plan_entry_index, by_ns);
     }
 
     /// Undoes this fault's `delay_timers`. Timers that are already set keep their delay.
     pub fn undelay_timers(&mut self, host: usize) {
-        self.world.clocks[host].undelay_timers(self.plan_entry_index);
+        self.world.clocks[host].end_timer_delay(self.plan_entry_index);
     }
 
     /// Kills the host's process. The page cache survives. The host stays down until every fault
@@ -129,8 +129,12 @@ impl FaultControl<'_> {
         let recorded = self.replayed_power_losses.as_ref().map(|record| {
             record.iter().find(|(host, _)| host == name).map_or(Vec::new(), |(_, s)| s.clone())
         });
-        let (effects, survivors) =
-            self.world.power_loss(host, &mut self.recorded_rng, recorded.as_deref(), tearing);
+        let (effects, survivors) = self.world.power_loss(
+            host,
+            &mut self.recorded_choices_rng,
+            recorded.as_deref(),
+            tearing,
+        );
         self.power_loss_outcomes.push((host, survivors));
         self.add_effects(effects);
     }
@@ -180,8 +184,11 @@ impl FaultControl<'_> {
     /// Takes away the fraction `share` of the host's CPU time (steal time), in quanta of
     /// `quantum_ns`.
     pub fn steal_cores(&mut self, host: usize, share: Ratio, quantum_ns: Time) {
-        let steal =
-            CpuSteal { fraction: share, quantum_ns: quantum_ns.max(1), rng_key: self.stream_key };
+        let steal = CpuStealSpec {
+            fraction: share,
+            quantum_ns: quantum_ns.max(1),
+            rng_key: self.stream_key,
+        };
         self.world.cpus.begin_steal(&mut self.world.env, host, self.plan_entry_index, steal);
     }
 
@@ -190,7 +197,7 @@ impl FaultControl<'_> {
     /// itself counts as an effect.
     pub fn stop(&mut self, host: usize) {
         self.world.env.hosts[host].keep_down(self.plan_entry_index);
-        self.world.env.request_stop(host, self.plan_entry_index);
+        self.world.env.request_node_stop(host, self.plan_entry_index);
     }
 
     /// Pauses the host's process. Its connections and its disk keep working.

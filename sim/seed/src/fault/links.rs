@@ -9,12 +9,12 @@ use crate::world::LinkSlowdown;
 impl FaultControl<'_> {
     /// Partitions the link, so that messages from `from` no longer reach `to`. Partitions nest.
     pub fn cut(&mut self, from: usize, to: usize) {
-        self.world.network.partition(&mut self.world.env, (from, to), self.plan_entry_index);
+        self.world.network.cut_link(&mut self.world.env, (from, to), self.plan_entry_index);
     }
 
     /// Undoes one of this fault's `cut` calls on the link, if there is one.
     pub fn heal(&mut self, from: usize, to: usize) {
-        self.world.network.heal(&mut self.world.env, (from, to), self.plan_entry_index);
+        self.world.network.heal_link(&mut self.world.env, (from, to), self.plan_entry_index);
     }
 
     /// Holds messages from `from` to `to` in transit until every fault that holds the link has
@@ -32,11 +32,7 @@ impl FaultControl<'_> {
     /// Blackholes the traffic from `from` to `to` on existing connections. New connections still
     /// work.
     pub fn blackhole_connections(&mut self, from: usize, to: usize) {
-        self.world.network.begin_middlebox_fault(
-            &mut self.world.env,
-            (from, to),
-            self.plan_entry_index,
-        );
+        self.world.network.begin_blackhole(&mut self.world.env, (from, to), self.plan_entry_index);
     }
 
     /// The released name of [`Self::blackhole_connections`].
@@ -47,11 +43,7 @@ impl FaultControl<'_> {
 
     /// Undoes this fault's `blackhole_connections`.
     pub fn unblackhole_connections(&mut self, from: usize, to: usize) {
-        self.world.network.end_middlebox_fault(
-            &mut self.world.env,
-            (from, to),
-            self.plan_entry_index,
-        );
+        self.world.network.end_blackhole(&mut self.world.env, (from, to), self.plan_entry_index);
     }
 
     /// The released name of [`Self::unblackhole_connections`].
@@ -66,14 +58,14 @@ impl FaultControl<'_> {
     }
 
     /// Undoes this fault's `lose_frames`.
-    pub fn stop_losing_frames(&mut self, from: usize, to: usize) {
+    pub fn undo_lose_frames(&mut self, from: usize, to: usize) {
         self.world.network.end_loss((from, to), self.plan_entry_index);
     }
 
-    /// The released name of [`Self::stop_losing_frames`].
+    /// The released name of [`Self::undo_lose_frames`].
     #[doc(hidden)]
     pub fn keep_frames(&mut self, from: usize, to: usize) {
-        self.stop_losing_frames(from, to)
+        self.undo_lose_frames(from, to)
     }
 
     /// Resets the fraction `share` of the stream connections that `from` opened to `to`. Both ends

@@ -79,7 +79,7 @@ impl FaultControl<'_> {
         self.begin_message_fault(
             from,
             to,
-            MessageFaultKind::Drop { class_id: class, fraction: share },
+            MessageFaultKind::Drop { message_class_id: class, fraction: share },
         );
     }
 }

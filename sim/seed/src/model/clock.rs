@@ -14,7 +14,7 @@
 
 use host::{Mono, Wall};
 
-use super::{MILLION, Time};
+use super::{PPM_SCALE, Time};
 
 /// The allowed drift in parts per million: from almost stopped to a thousand times too fast, but
 /// never backwards.
@@ -80,7 +80,7 @@ impl HostClock {
         if self.is_stopped {
             return if ahead == 0 { self.anchor_time } else { Time::MAX };
         }
-        let millionths = u128::from(ahead) * u128::from(MILLION);
+        let millionths = u128::from(ahead) * u128::from(PPM_SCALE);
         let ns = millionths
             .saturating_sub(u128::from(self.anchor_mono_fraction))
             .div_ceil(self.tick_rate_ppm());
@@ -131,15 +131,15 @@ impl HostClock {
     }
 
     /// Resumes the host from a suspend. Timer deadlines must be recomputed.
-    pub fn resume(&mut self, now: Time) {
+    pub fn resume_from_suspend(&mut self, now: Time) {
         self.suspended_ns = self.total_suspended_ns(now);
         self.suspend_start_mono = None;
     }
 
-    /// The released name of [`Self::resume`].
+    /// The released name of [`Self::resume_from_suspend`].
     #[doc(hidden)]
     pub fn wake(&mut self, now: Time) {
-        self.resume(now)
+        self.resume_from_suspend(now)
     }
 
     /// The total monotonic time that the host has spent suspended, in nanoseconds.
@@ -171,7 +171,7 @@ impl HostClock {
     }
 
     fn tick_rate_ppm(&self) -> u128 {
-        u128::from(MILLION.saturating_add_signed(self.drift_ppm))
+        u128::from(PPM_SCALE.saturating_add_signed(self.drift_ppm))
     }
 
     /// Returns the monotonic clock's reading as nanoseconds and millionths of a nanosecond. A time
@@ -183,11 +183,11 @@ impl HostClock {
         // For the first five hours the value fits in 64 bits, which avoids a 128-bit division.
         if let Ok(millionths) = u64::try_from(millionths) {
             return (
-                self.anchor_mono_ns.saturating_add(millionths / MILLION),
-                millionths % MILLION,
+                self.anchor_mono_ns.saturating_add(millionths / PPM_SCALE),
+                millionths % PPM_SCALE,
             );
         }
-        let ns = u64::try_from(millionths / u128::from(MILLION)).unwrap_or(u64::MAX);
-        (self.anchor_mono_ns.saturating_add(ns), (millionths % u128::from(MILLION)) as u64)
+        let ns = u64::try_from(millionths / u128::from(PPM_SCALE)).unwrap_or(u64::MAX);
+        (self.anchor_mono_ns.saturating_add(ns), (millionths % u128::from(PPM_SCALE)) as u64)
     }
 }

@@ -26,7 +26,7 @@ use host::{Chunks, OpenMode};
 
 pub use super::inode::SectorOutcome;
 use super::inode::{Inode, SectorTearing};
-use super::latent::DamageVisibility;
+use super::latent::DamageOnset;
 
 mod damage_report;
 mod entry;
@@ -186,7 +186,7 @@ impl Files {
         match mark.file {
             Some(file) => {
                 if let Some(inode) = self.inodes.get_mut(&file) {
-                    inode.sync_up_to(mark.log_position);
+                    inode.make_durable_before(mark.log_position);
                 }
             }
             None => {
@@ -219,8 +219,14 @@ impl Files {
     }
 
     /// The number of bytes of a file that are not durable. A change of length counts as one byte.
-    pub fn dirty(&self, file: FileNo) -> u64 {
+    pub fn dirty_bytes(&self, file: FileNo) -> u64 {
         self.inodes.get(&file).map_or(0, Inode::dirty_bytes)
+    }
+
+    /// The released name of [`Self::dirty_bytes`].
+    #[doc(hidden)]
+    pub fn dirty(&self, file: FileNo) -> u64 {
+        self.dirty_bytes(file)
     }
 
     /// The current name of a file.
@@ -272,10 +278,16 @@ impl Files {
     }
 
     /// Applies a process crash: all files are closed, and no writes are lost.
-    pub fn crash(&mut self) {
+    pub fn process_crash(&mut self) {
         self.close_all();
-        self.reveal_damage(DamageVisibility::Restart);
+        self.reveal_damage(DamageOnset::Restart);
         self.delete_unreachable();
+    }
+
+    /// The released name of [`Self::process_crash`].
+    #[doc(hidden)]
+    pub fn crash(&mut self) {
+        self.process_crash()
     }
 
     fn close_all(&mut self) {
@@ -339,7 +351,7 @@ impl Files {
                 survivors.push(Survivor { path: path.clone(), dirty_bytes, kept_bytes });
             }
         }
-        self.reveal_damage(DamageVisibility::PowerLoss);
+        self.reveal_damage(DamageOnset::PowerLoss);
         self.delete_unreachable();
         survivors
     }

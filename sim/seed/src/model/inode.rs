@@ -33,7 +33,7 @@ pub(crate) const SECTOR_BYTES: u64 = 512;
 
 /// How many fsyncs must have extended a file, including the one that covered a byte, before damage
 /// to that byte cannot be mistaken for a torn write at the end.
-const TORN_TAIL_FSYNCS: usize = 4;
+const FSYNCS_TO_RULE_OUT_TEAR: usize = 4;
 
 #[derive(Clone, Debug)]
 struct OverwriteUndo {
@@ -103,7 +103,7 @@ pub(crate) struct Inode {
     /// acknowledged).
     lying_fsyncs: Vec<(Time, u64)>,
     /// The durable lengths after the last fsyncs that extended the file, oldest first.
-    recent_synced_lens: [u64; TORN_TAIL_FSYNCS],
+    recent_synced_lens: [u64; FSYNCS_TO_RULE_OUT_TEAR],
     /// The unreadable ranges, as (from, to, the plan entry that caused it).
     unreadable_ranges: Vec<(u64, u64, usize)>,
     /// The ranges whose contents differ from what was acknowledged as durable.
@@ -199,20 +199,20 @@ impl Inode {
     }
 
     /// Makes the changes before `mark` durable.
-    pub fn sync_up_to(&mut self, mark: u64) {
+    pub fn make_durable_before(&mut self, mark: u64) {
         let before = self.log_first_seq;
         while self.log_first_seq < mark {
             let Some(undo) = self.undo_log.pop_front() else { break };
             self.log_first_seq += 1;
-            self.subtract_from_counters(&undo);
+            self.subtract_undo_from_totals(&undo);
         }
         if self.log_first_seq > before {
             self.lying_fsyncs.retain(|(_, acked)| *acked > self.log_first_seq);
             self.corrupt_ranges.retain(|range| !range.is_repaired_by(self.log_first_seq));
             let durable = self.durable_len();
-            if durable > self.recent_synced_lens[TORN_TAIL_FSYNCS - 1] {
+            if durable > self.recent_synced_lens[FSYNCS_TO_RULE_OUT_TEAR - 1] {
                 self.recent_synced_lens.rotate_left(1);
-                self.recent_synced_lens[TORN_TAIL_FSYNCS - 1] = durable;
+                self.recent_synced_lens[FSYNCS_TO_RULE_OUT_TEAR - 1] = durable;
             }
         }
     }
@@ -243,14 +243,14 @@ impl Inode {
         while self.dirty_bytes > kept {
             let undo = self.undo_log.pop_back().expect("dirty bytes have undo records");
             let before = self.dirty_bytes - undo.dirty_bytes();
-            self.subtract_from_counters(&undo);
+            self.subtract_undo_from_totals(&undo);
             let last = tear.is_some().then(|| undo.clone());
             let torn = self.revert_change(undo, kept.saturating_sub(before));
             self.dirty_bytes = before + torn;
             if torn > 0 {
                 // Log the surviving part of this change, because it can be torn too. Nothing else
                 // reads the log now.
-                self.undo_log.extend(last.map(|undo| undo.truncated(torn)));
+                self.undo_log.extend(last.map(|undo| undo.shortened_to(torn)));
                 break;
             }
         }
@@ -301,7 +301,7 @@ impl Inode {
     }
 
     /// Subtracts a change that was removed from the log from the counters.
-    fn subtract_from_counters(&mut self, undo: &UndoRecord) {
+    fn subtract_undo_from_totals(&mut self, undo: &UndoRecord) {
         self.dirty_bytes -= undo.dirty_bytes();
         self.undo_bytes -= undo.retained_bytes();
         self.non_append_count -= usize::from(!matches!(undo, UndoRecord::Append { .. }));

@@ -18,7 +18,7 @@ use super::extents::ExtentList;
 
 /// When latent disk damage becomes visible to reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DamageVisibility {
+pub enum DamageOnset {
     /// At the next read.
     Now,
     /// At the next boot, because the cache has dropped these pages.
@@ -33,7 +33,7 @@ pub struct DamageCause {
     /// The index of the plan entry that caused the damage.
     pub line: usize,
     /// When the damage becomes visible.
-    pub shows: DamageVisibility,
+    pub shows: DamageOnset,
     /// Whether and how the node can detect the damage.
     pub counts: DamageKind,
 }
@@ -61,20 +61,20 @@ pub(crate) enum DeviceContents {
 
 /// A range of a file where the device's contents differ from the page cache.
 #[derive(Clone, Debug)]
-pub(crate) struct LatentRange {
+pub(crate) struct LatentDamageRange {
     pub offset: u64,
     pub len: u64,
     pub contents: DeviceContents,
     pub cause: DamageCause,
 }
 
-impl LatentRange {
+impl LatentDamageRange {
     fn end(&self) -> u64 {
         self.offset + self.len
     }
 
     /// Returns the overlap of this range with `from..to`, if there is one.
-    fn intersect(&self, from: u64, to: u64) -> Option<LatentRange> {
+    fn intersect(&self, from: u64, to: u64) -> Option<LatentDamageRange> {
         let offset = self.offset.max(from);
         let end = self.end().min(to);
         let contents = match &self.contents {
@@ -83,7 +83,7 @@ impl LatentRange {
                 DeviceContents::Bytes(clip_extents(extents, offset, end))
             }
         };
-        (offset < end).then(|| LatentRange {
+        (offset < end).then(|| LatentDamageRange {
             offset,
             len: end - offset,
             contents,
@@ -104,7 +104,7 @@ pub(crate) fn clip_extents(extents: &ExtentList, from: u64, to: u64) -> ExtentLi
 
 /// All latent damage of one file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LatentDamage(Vec<LatentRange>);
+pub(crate) struct LatentDamage(Vec<LatentDamageRange>);
 
 impl LatentDamage {
     pub fn is_empty(&self) -> bool {
@@ -112,7 +112,7 @@ impl LatentDamage {
     }
 
     /// Adds a damaged range, replacing any damage that it overlaps.
-    pub fn insert(&mut self, latent: LatentRange) {
+    pub fn insert(&mut self, latent: LatentDamageRange) {
         self.clear_range(latent.offset, latent.end());
         if latent.len > 0 {
             self.0.push(latent);
@@ -124,7 +124,7 @@ impl LatentDamage {
         if from >= to || self.0.iter().all(|l| l.end() <= from || l.offset >= to) {
             return;
         }
-        let split_around = |l: LatentRange| [l.intersect(0, from), l.intersect(to, u64::MAX)];
+        let split_around = |l: LatentDamageRange| [l.intersect(0, from), l.intersect(to, u64::MAX)];
         self.0 = std::mem::take(&mut self.0).into_iter().flat_map(split_around).flatten().collect();
     }
 
@@ -135,7 +135,7 @@ impl LatentDamage {
     }
 
     /// The parts of `from..to` that a failed fsync left unwritten.
-    pub fn failed_fsync_ranges(&self, from: u64, to: u64) -> Vec<LatentRange> {
+    pub fn failed_fsync_ranges(&self, from: u64, to: u64) -> Vec<LatentDamageRange> {
         let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
         unwritten.filter_map(|l| l.intersect(from, to)).collect()
     }
@@ -149,7 +149,7 @@ impl LatentDamage {
     }
 
     /// Removes and returns the damage that becomes visible by `when`.
-    pub fn take_visible(&mut self, when: DamageVisibility) -> Vec<LatentRange> {
+    pub fn take_visible(&mut self, when: DamageOnset) -> Vec<LatentDamageRange> {
         self.0.extract_if(.., |l| l.cause.shows <= when).collect()
     }
 }
@@ -160,4 +160,4 @@ pub use self::DamageCause as Cause;
 #[doc(hidden)]
 pub use self::DamageKind as Counts;
 #[doc(hidden)]
-pub use self::DamageVisibility as Shows;
+pub use self::DamageOnset as Shows;

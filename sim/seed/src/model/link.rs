@@ -19,7 +19,7 @@
 
 use host::unit::{Quantiles, Rate, Ratio};
 
-use super::{MILLION, Time, transfer_ns};
+use super::{PPM_SCALE, Time, transfer_ns};
 
 /// The retransmission limit, like Linux's `tcp_retries2`. After more consecutive losses than this,
 /// a stream's message counts as held.
@@ -81,7 +81,7 @@ pub struct Link {
     pub lossy: Vec<(Ratio, Time)>,
     /// A bandwidth that a fault imposes instead of the link's own.
     pub bandwidth: Option<Rate>,
-    partition_count: u32,
+    net_partition_count: u32,
     busy_until: Time,
 }
 
@@ -93,7 +93,7 @@ impl Link {
 
     /// Partitions the link. Partitions nest.
     pub fn cut(&mut self) {
-        self.partition_count += 1;
+        self.net_partition_count += 1;
     }
 
     /// Undoes one `cut`.
@@ -101,13 +101,13 @@ impl Link {
     /// # Panics
     /// If the link is not partitioned.
     pub fn heal(&mut self) {
-        assert!(self.partition_count > 0, "healed a link that is not partitioned");
-        self.partition_count -= 1;
+        assert!(self.net_partition_count > 0, "healed a link that is not partitioned");
+        self.net_partition_count -= 1;
     }
 
     /// Whether the link is partitioned.
     pub fn is_cut(&self) -> bool {
-        self.partition_count > 0
+        self.net_partition_count > 0
     }
 
     /// How long a message sent now would queue behind earlier messages.
@@ -201,8 +201,8 @@ impl Link {
         let mut threshold: u128 = 1 << 64;
         let mut at: Time = now;
         for n in 0..=MAX_RETRANSMISSIONS {
-            let ppm = u128::from(self.loss_at(at).0.min(MILLION as u32));
-            threshold = threshold * ppm / u128::from(MILLION);
+            let ppm = u128::from(self.loss_at(at).0.min(PPM_SCALE as u32));
+            threshold = threshold * ppm / u128::from(PPM_SCALE);
             if u128::from(sample) >= threshold {
                 return n;
             }

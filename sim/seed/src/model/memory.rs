@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 use host::unit::Ratio;
 
-use super::{MILLION, Time};
+use super::{PPM_SCALE, Time};
 
 host::settings! {
     /// The garbage collector that frees dropped objects.
@@ -94,7 +94,7 @@ impl MemoryParams {
         let cost = |bytes: u64, per_mb: u64| u128::from(bytes) * u128::from(per_mb);
         let moved = cost(live, self.pause_per_live_mb_ns);
         let moved = moved + cost(large, self.pause_per_large_mb_ns);
-        let ns = u64::try_from(moved / u128::from(MILLION)).unwrap_or(u64::MAX);
+        let ns = u64::try_from(moved / u128::from(PPM_SCALE)).unwrap_or(u64::MAX);
         self.pause_base_ns.saturating_add(ns)
     }
 }
@@ -114,13 +114,19 @@ pub struct Collection {
 
 impl Collection {
     /// Merges this collection with one that follows immediately.
-    pub fn then(self, next: Collection) -> Collection {
+    pub fn merge_with_next(self, next: Collection) -> Collection {
         Collection {
             full: self.full || next.full,
             live: next.live,
             garbage: self.garbage.saturating_add(next.garbage),
             ns: self.ns.saturating_add(next.ns),
         }
+    }
+
+    /// The released name of [`Self::merge_with_next`].
+    #[doc(hidden)]
+    pub fn then(self, next: Collection) -> Collection {
+        self.merge_with_next(next)
     }
 }
 
@@ -208,7 +214,7 @@ impl Heap {
             }
         };
         self.claims[id as usize] = Some(usage);
-        self.add_to_claim(id, bytes);
+        self.add_object_to_claim(id, bytes);
         Ok(id)
     }
 
@@ -217,16 +223,22 @@ impl Heap {
     ///
     /// # Errors
     /// If the new object does not fit. The claim is then unchanged.
-    pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> {
+    pub fn resize_claim(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> {
         let Some(Some(usage)) = self.claims.get(id as usize) else { return Ok(()) };
         let current = usage.small_object_bytes + usage.large_object_bytes;
         if bytes > current {
             self.admit_object(bytes - current)?;
-            self.add_to_claim(id, bytes - current);
+            self.add_object_to_claim(id, bytes - current);
         } else {
             self.shrink_claim(id, current - bytes);
         }
         Ok(())
+    }
+
+    /// The released name of [`Self::resize_claim`].
+    #[doc(hidden)]
+    pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> {
+        self.resize_claim(id, bytes)
     }
 
     /// Releases a claim and drops all of its objects.
@@ -241,7 +253,7 @@ impl Heap {
     ///
     /// # Errors
     /// If the object does not fit.
-    pub fn allocate(&mut self, bytes: u64) -> Result<(), AllocError> {
+    pub fn allocate_garbage(&mut self, bytes: u64) -> Result<(), AllocError> {
         self.admit_object(bytes)?;
         match self.params.collector {
             Collector::None => {}
@@ -249,6 +261,12 @@ impl Heap {
             _ => self.young_garbage_bytes += bytes,
         }
         Ok(())
+    }
+
+    /// The released name of [`Self::allocate_garbage`].
+    #[doc(hidden)]
+    pub fn allocate(&mut self, bytes: u64) -> Result<(), AllocError> {
+        self.allocate_garbage(bytes)
     }
 
     /// Runs a full collection, if there is a collector.
@@ -360,7 +378,7 @@ impl Heap {
 
     fn add_pending_collection(&mut self, next: Collection) {
         self.pending_collection =
-            Some(self.pending_collection.map_or(next, |before| before.then(next)));
+            Some(self.pending_collection.map_or(next, |before| before.merge_with_next(next)));
     }
 
     /// Sets the threshold for the next full collection. It is normally the fraction `collect_at` of
@@ -369,14 +387,15 @@ impl Heap {
     fn update_full_gc_threshold(&mut self) {
         let limit = self.params.heap_limit;
         let live = self.live();
-        let normal = u128::from(limit) * u128::from(self.params.collect_at.0) / u128::from(MILLION);
+        let normal =
+            u128::from(limit) * u128::from(self.params.collect_at.0) / u128::from(PPM_SCALE);
         let normal = normal as u64;
         let with_headroom = live + limit.saturating_sub(live).min(normal) / 2;
         self.full_gc_threshold_bytes = normal.max(with_headroom).min(limit);
     }
 
     /// Adds an admitted object to a claim.
-    fn add_to_claim(&mut self, id: u64, bytes: u64) {
+    fn add_object_to_claim(&mut self, id: u64, bytes: u64) {
         let usage = self.claims[id as usize].as_mut().expect("the claim exists");
         if bytes >= self.params.large_object {
             usage.large_object_bytes += bytes;

@@ -48,7 +48,7 @@ pub mod atlas {
 pub type Time = u64;
 
 /// 100% in parts per million.
-pub(crate) const MILLION: u64 = 1_000_000;
+pub(crate) const PPM_SCALE: u64 = 1_000_000;
 
 /// The time to transfer `bytes` at `rate`, rounded up to the nanosecond. A rate of zero is
 /// unlimited.

@@ -42,31 +42,31 @@ impl<T: Copy> ActiveFaultValues<T> {
     }
 
     /// The plan entry that added the latest remaining value. Effects are attributed to it.
-    pub fn latest_entry(&self) -> Option<usize> {
+    pub fn latest_plan_entry(&self) -> Option<usize> {
         self.0.last().map(|(plan_entry, _)| *plan_entry)
     }
 
-    /// The released name of [`Self::latest_entry`].
+    /// The released name of [`Self::latest_plan_entry`].
     #[doc(hidden)]
     pub fn latest(&self) -> Option<usize> {
-        self.latest_entry()
+        self.latest_plan_entry()
     }
 
     /// The plan entry that most recently added this value.
-    pub fn latest_entry_with(&self, value: T) -> Option<usize>
+    pub fn latest_plan_entry_with(&self, value: T) -> Option<usize>
     where
         T: PartialEq,
     {
         self.0.iter().rfind(|(_, stored)| *stored == value).map(|(plan_entry, _)| *plan_entry)
     }
 
-    /// The released name of [`Self::latest_entry_with`].
+    /// The released name of [`Self::latest_plan_entry_with`].
     #[doc(hidden)]
     pub fn latest_with(&self, value: T) -> Option<usize>
     where
         T: PartialEq,
     {
-        self.latest_entry_with(value)
+        self.latest_plan_entry_with(value)
     }
 
     /// Iterates over all values.

@@ -15,21 +15,21 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{MILLION, Time};
+use super::{PPM_SCALE, Time};
 
 #[derive(Debug)]
-struct QueuedJob {
+struct RoundRobinJob {
     id: u64,
     /// The remaining work, in millionths of a nanosecond at full speed.
     remaining_work: u128,
 }
 
 #[derive(Debug, Default)]
-struct KeyJobQueue {
-    jobs: VecDeque<QueuedJob>,
+struct PerKeyJobQueue {
+    jobs: VecDeque<RoundRobinJob>,
     freeze_count: u32,
     /// The server that is currently running this key.
-    running_on_server: Option<usize>,
+    current_server: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -43,7 +43,7 @@ struct RunningSlice<K> {
 
 /// The next event on a server. At the same instant, completions come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum ServerEvent {
+enum SliceEvent {
     JobCompletes,
     SliceEnds,
 }
@@ -53,7 +53,7 @@ enum ServerEvent {
 #[derive(Debug, Default)]
 pub struct RoundRobin<K: Ord + Copy> {
     servers: Vec<Option<RunningSlice<K>>>,
-    queues: BTreeMap<K, KeyJobQueue>,
+    queues: BTreeMap<K, PerKeyJobQueue>,
     /// The keys that have work, are not frozen and are waiting for a server, in round-robin order.
     run_queue: VecDeque<K>,
     quantum_ns: u64,
@@ -78,7 +78,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
             queues: BTreeMap::new(),
             run_queue: VecDeque::new(),
             quantum_ns,
-            speed_ppm: MILLION as u32,
+            speed_ppm: PPM_SCALE as u32,
             freeze_count: 0,
             finished_jobs: Vec::new(),
             last_finished_at: 0,
@@ -99,8 +99,8 @@ impl<K: Ord + Copy> RoundRobin<K> {
             self.record_finished_job(now, job);
             return;
         }
-        let remaining_work = u128::from(demand_ns) * u128::from(MILLION);
-        queue.jobs.push_back(QueuedJob { id: job, remaining_work });
+        let remaining_work = u128::from(demand_ns) * u128::from(PPM_SCALE);
+        queue.jobs.push_back(RoundRobinJob { id: job, remaining_work });
         if queue.jobs.len() == 1 && queue.freeze_count == 0 {
             self.make_runnable(now, key);
         }
@@ -132,7 +132,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
     pub fn freeze(&mut self, now: Time) {
         self.process_events_until(now);
         if self.freeze_count == 0 {
-            self.deduct_all_progress(now);
+            self.charge_running_jobs(now);
         }
         self.freeze_count += 1;
     }
@@ -163,8 +163,8 @@ impl<K: Ord + Copy> RoundRobin<K> {
         if queue.freeze_count > 1 {
             return;
         }
-        match queue.running_on_server {
-            Some(server) => self.release_server(now, server),
+        match queue.current_server {
+            Some(server) => self.deschedule(now, server),
             None => self.run_queue.retain(|k| *k != key),
         }
     }
@@ -188,7 +188,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
     pub fn set_speed(&mut self, now: Time, ppm: u32) {
         self.process_events_until(now);
         if self.freeze_count == 0 {
-            self.deduct_all_progress(now);
+            self.charge_running_jobs(now);
         }
         self.speed_ppm = ppm.max(1);
         self.update_completion_times();
@@ -211,7 +211,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
                 return true;
             }
             dropped.extend(queue.jobs.iter().map(|job| job.id));
-            idle.extend(queue.running_on_server);
+            idle.extend(queue.current_server);
             false
         });
         for &server in &idle {
@@ -230,10 +230,10 @@ impl<K: Ord + Copy> RoundRobin<K> {
         let Some(i) = queue.jobs.iter().position(|j| j.id == job) else { return false };
         queue.jobs.remove(i);
         let empty = queue.jobs.is_empty();
-        let server = queue.running_on_server;
+        let server = queue.current_server;
         match server {
             Some(server) if empty => {
-                queue.running_on_server = None;
+                queue.current_server = None;
                 self.servers[server] = None;
                 self.start_next_slice(now, server);
             }
@@ -281,18 +281,18 @@ impl<K: Ord + Copy> RoundRobin<K> {
         self.busy_server_count()
     }
 
-    fn next_event(&self) -> Option<(Time, ServerEvent, usize)> {
+    fn next_event(&self) -> Option<(Time, SliceEvent, usize)> {
         if self.freeze_count > 0 {
             return None;
         }
         let contended = !self.run_queue.is_empty();
-        let mut first: Option<(Time, ServerEvent, usize)> = None;
+        let mut first: Option<(Time, SliceEvent, usize)> = None;
         for (server, running) in self.servers.iter().enumerate() {
             let Some(running) = running else { continue };
             let event = if contended && running.slice_end < running.job_completes_at {
-                (running.slice_end, ServerEvent::SliceEnds, server)
+                (running.slice_end, SliceEvent::SliceEnds, server)
             } else {
-                (running.job_completes_at, ServerEvent::JobCompletes, server)
+                (running.job_completes_at, SliceEvent::JobCompletes, server)
             };
             if first.is_none_or(|f| event < f) {
                 first = Some(event);
@@ -307,8 +307,8 @@ impl<K: Ord + Copy> RoundRobin<K> {
                 return;
             }
             match event {
-                ServerEvent::JobCompletes => self.complete_running_job(at, server),
-                ServerEvent::SliceEnds => self.preempt(at, server),
+                SliceEvent::JobCompletes => self.complete_running_job(at, server),
+                SliceEvent::SliceEnds => self.preempt(at, server),
             }
         }
     }
@@ -324,7 +324,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
         let job = queue.jobs.pop_front().expect("a running key has a job");
         running.charged_until = at;
         if queue.jobs.is_empty() {
-            queue.running_on_server = None;
+            queue.current_server = None;
             self.servers[server] = None;
             self.start_next_slice(at, server);
         } else {
@@ -338,17 +338,16 @@ impl<K: Ord + Copy> RoundRobin<K> {
         // Enqueue the key before releasing the server: with k keys on k servers, the same key may
         // run again.
         self.run_queue.push_back(key);
-        self.release_server(at, server);
+        self.deschedule(at, server);
     }
 
     /// Takes the server away from its key, whose job keeps its remaining work.
-    fn release_server(&mut self, at: Time, server: usize) {
+    fn deschedule(&mut self, at: Time, server: usize) {
         if self.freeze_count == 0 {
-            self.deduct_progress(at, server);
+            self.charge_running_job(at, server);
         }
         let running = self.servers[server].take().expect("a busy server");
-        self.queues.get_mut(&running.key).expect("a running key has a queue").running_on_server =
-            None;
+        self.queues.get_mut(&running.key).expect("a running key has a queue").current_server = None;
         self.start_next_slice(at, server);
     }
 
@@ -384,20 +383,20 @@ impl<K: Ord + Copy> RoundRobin<K> {
 
     fn start_slice(&mut self, now: Time, server: usize, key: K) {
         let slice_end = now.saturating_add(self.quantum_ns);
-        self.queues.get_mut(&key).expect("a runnable key has a queue").running_on_server =
+        self.queues.get_mut(&key).expect("a runnable key has a queue").current_server =
             Some(server);
         self.servers[server] =
             Some(RunningSlice { key, charged_until: now, slice_end, job_completes_at: 0 });
         self.update_completion_time(server);
     }
 
-    fn deduct_all_progress(&mut self, now: Time) {
+    fn charge_running_jobs(&mut self, now: Time) {
         for server in 0..self.servers.len() {
-            self.deduct_progress(now, server);
+            self.charge_running_job(now, server);
         }
     }
 
-    fn deduct_progress(&mut self, now: Time, server: usize) {
+    fn charge_running_job(&mut self, now: Time, server: usize) {
         let Some(running) = self.servers[server].as_mut() else { return };
         let queue = self.queues.get_mut(&running.key).expect("a running key has a queue");
         let job = queue.jobs.front_mut().expect("a running key has a job");

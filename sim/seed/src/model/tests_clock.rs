@@ -7,14 +7,14 @@ use proptest::prelude::*;
 
 use super::clock::HostClock;
 
-fn drift_changes_strategy() -> impl Strategy<Value = Vec<(u64, i64)>> {
+fn drift_schedule_strategy() -> impl Strategy<Value = Vec<(u64, i64)>> {
     prop::collection::vec((0u64..10_000_000_000, -1_200_000i64..2_000_000), 0..10)
 }
 
 proptest! {
     #[test]
     fn monotonic_clock_never_goes_backwards(
-        origin in 0u64..1 << 60, drifts in drift_changes_strategy(),
+        origin in 0u64..1 << 60, drifts in drift_schedule_strategy(),
         offsets in prop::collection::vec(0u64..5_000, 0..5),
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
@@ -37,7 +37,7 @@ proptest! {
 
     #[test]
     fn timer_fires_exactly_at_its_deadline(
-        origin in 0u64..1 << 60, drifts in drift_changes_strategy(), ahead in 0u64..1 << 40,
+        origin in 0u64..1 << 60, drifts in drift_schedule_strategy(), ahead in 0u64..1 << 40,
     ) {
         let mut clock = HostClock::new(origin, 0, 0);
         let mut now = 0;
@@ -84,7 +84,7 @@ proptest! {
         let reference = clock.clone();
         clock.suspend(before);
         clock.suspend(before + sleeps / 2);
-        clock.resume(before + sleeps);
+        clock.resume_from_suspend(before + sleeps);
         let now = before + sleeps + after;
         prop_assert_eq!((clock.mono(now), clock.wall(now)), (reference.mono(now), reference.wall(now)));
         let slept = reference.mono(before + sleeps).0 - reference.mono(before).0;

@@ -7,9 +7,9 @@ use host::unit::Size;
 use proptest::prelude::*;
 
 use super::files::{DamageReport, Files, SectorOutcome};
-use super::latent::{DamageCause, DamageKind, DamageVisibility};
+use super::latent::{DamageCause, DamageKind, DamageOnset};
 
-fn damage_cause(shows: DamageVisibility, counts: DamageKind) -> DamageCause {
+fn test_damage_cause(shows: DamageOnset, counts: DamageKind) -> DamageCause {
     DamageCause { line: 3, shows, counts }
 }
 
@@ -33,13 +33,13 @@ proptest! {
         at in 0u64..4_000, len in 1u64..600, seed in any::<u64>(), when in 0usize..3,
     ) {
         let (mut files, file) = disk_with_file(&[7; 5_000]);
-        let shows = [DamageVisibility::Now, DamageVisibility::Restart, DamageVisibility::PowerLoss][when];
-        files.flip_bits(file, (at, len), seed, damage_cause(shows, DamageKind::Damaged));
-        for (step, moment) in [DamageVisibility::Now, DamageVisibility::Restart, DamageVisibility::PowerLoss].into_iter().enumerate() {
+        let shows = [DamageOnset::Now, DamageOnset::Restart, DamageOnset::PowerLoss][when];
+        files.flip_bits(file, (at, len), seed, test_damage_cause(shows, DamageKind::Damaged));
+        for (step, moment) in [DamageOnset::Now, DamageOnset::Restart, DamageOnset::PowerLoss].into_iter().enumerate() {
             match moment {
-                DamageVisibility::Now => {}
-                DamageVisibility::Restart => files.crash(),
-                DamageVisibility::PowerLoss => drop(files.power_loss(&mut |_, _| 0, None)),
+                DamageOnset::Now => {}
+                DamageOnset::Restart => files.process_crash(),
+                DamageOnset::PowerLoss => drop(files.power_loss(&mut |_, _| 0, None)),
             }
             let bytes = read_whole_file(&files, file);
             let wrong: Vec<u64> = (0..5_000).filter(|i| bytes[*i as usize] != 7).collect();
@@ -58,14 +58,14 @@ proptest! {
         unreadable in any::<bool>(),
     ) {
         let (mut files, file) = disk_with_file(&[7; 5_000]);
-        let damage = damage_cause(DamageVisibility::Restart, DamageKind::Damaged);
+        let damage = test_damage_cause(DamageOnset::Restart, DamageKind::Damaged);
         if unreadable {
             files.make_unreadable(file, (at, len), damage);
         } else {
             files.flip_bits(file, (at, len), 5, damage);
         }
         files.write_at(file, &[(from, vec![7; count as usize].into())]).unwrap();
-        files.crash();
+        files.process_crash();
         let bytes = read_whole_file(&files, file);
         for i in 0..5_000u64 {
             let still_damaged = i >= at && i < at + len && !(i >= from && i < from + count);
@@ -91,7 +91,7 @@ proptest! {
             let end = (at + len) as usize;
             naive.resize(naive.len().max(end), 0);
             if n == lost {
-                files.lose_last(file, 1, damage_cause(DamageVisibility::PowerLoss, DamageKind::Forgot));
+                files.lose_last_writes(file, 1, test_damage_cause(DamageOnset::PowerLoss, DamageKind::Forgot));
             } else {
                 naive[*at as usize..end].fill(byte);
             }
@@ -129,12 +129,16 @@ proptest! {
             }
         }
         prop_assert_eq!(files.durable_len("f"), bytes.len() as u64);
-        prop_assert_eq!(files.used(), bytes.len() as u64 - missing_sector_bytes(&bytes, synced, &fate));
+        prop_assert_eq!(files.used(), bytes.len() as u64 - count_missing_sector_bytes(&bytes, synced, &fate));
     }
 }
 
 /// Counts the bytes in missing sectors. They are holes and use no disk space.
-fn missing_sector_bytes(bytes: &[u8], from: u64, fate: &impl Fn(u64) -> SectorOutcome) -> u64 {
+fn count_missing_sector_bytes(
+    bytes: &[u8],
+    from: u64,
+    fate: &impl Fn(u64) -> SectorOutcome,
+) -> u64 {
     let is_missing = |i: &u64| fate(i / 512) == SectorOutcome::Missing;
     (from..bytes.len() as u64).filter(is_missing).count() as u64
 }
@@ -146,14 +150,14 @@ fn lying_fsync_loses_data_on_power_loss_unless_flushed_first() {
     {
         let (mut files, file) = disk_with_file(&[1; 1_000]);
         files.append(file, vec![2; 500].into()).unwrap();
-        files.sync_lies(files.sync_begin(file), flushed_at);
+        files.ack_lying_fsync(files.sync_begin(file), flushed_at);
         assert_eq!(files.durable_len("f"), 1_500);
         files.append(file, vec![3; 100].into()).unwrap();
         assert_eq!(files.durable_len("f"), 1_500, "later writes are not covered by the fsync");
         if real_fsync {
             files.sync_end(files.sync_begin(file));
         }
-        files.complete_lying_fsyncs(20);
+        files.persist_due_lying_fsyncs(20);
         assert_eq!(files.power_loss(&mut |_, _| 0, None).is_empty(), real_fsync);
         assert_eq!(files.len(file), final_len);
         assert_eq!(files.take_damage_report().forgot, final_len == 1_000);
@@ -166,7 +170,7 @@ fn lying_directory_fsync_loses_rename() {
         let (mut files, _) = disk_with_file(&[1; 10]);
         files.rename("f", "g").unwrap();
         let mark = files.sync_dir_begin();
-        files.sync_lies(mark, u64::MAX);
+        files.ack_lying_fsync(mark, u64::MAX);
         assert_eq!((files.durable_len("g"), files.falsely_acked_dir_ops()), (10, 1));
         if flushed {
             files.complete_lying_dir_fsyncs();
@@ -181,9 +185,9 @@ fn lying_directory_fsync_loses_rename() {
 fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
     let (mut files, file) = disk_with_file(&[1; 1_000]);
     files.append(file, vec![2; 500].into()).unwrap();
-    files.sync_failed(
+    files.fail_sync(
         files.sync_begin(file),
-        damage_cause(DamageVisibility::PowerLoss, DamageKind::Told),
+        test_damage_cause(DamageOnset::PowerLoss, DamageKind::Told),
     );
     files.append(file, vec![3; 100].into()).unwrap();
     files.sync_end(files.sync_begin(file));
@@ -218,7 +222,7 @@ fn failed_fsync_may_revert_file_contents() {
     files.write_at(file, &[(500, vec![2; 1_000].into())]).unwrap();
     let mark = files.sync_begin(file);
     files.write_at(file, &[(900, vec![3; 10].into())]).unwrap();
-    files.sync_failed(mark, damage_cause(DamageVisibility::Now, DamageKind::Told));
+    files.fail_sync(mark, test_damage_cause(DamageOnset::Now, DamageKind::Told));
     let bytes = read_whole_file(&files, file);
     assert_eq!(
         (bytes.len(), bytes[899], bytes[900], bytes[910], bytes[1_400]),
@@ -250,7 +254,7 @@ fn disk_copy_has_only_durable_data_and_file_numbers_are_not_reused() {
     let copy = files.durable_copy();
     assert_eq!(files.len(file), 1_500, "copying must not change the original");
     files.open("later", OpenMode::Fresh).unwrap();
-    files.replace(copy);
+    files.replace_all_files(copy);
     assert_eq!((files.list(""), files.len(file)), (vec!["f".to_string()], 1_000));
     assert_eq!(files.open("new", OpenMode::Fresh).unwrap(), 3, "file numbers are not reused");
     files.wipe();
@@ -265,7 +269,7 @@ proptest! {
     ) {
         let (mut files, file) = disk_with_file(&[7; 5_000]);
         prop_assert!(!files.overlaps_corruption(file, 0, u64::MAX), "the file is not corrupted yet");
-        files.flip_bits(file, (at, len), 5, damage_cause(DamageVisibility::Now, DamageKind::Damaged));
+        files.flip_bits(file, (at, len), 5, test_damage_cause(DamageOnset::Now, DamageKind::Damaged));
         let to = if truncate {
             files.truncate(file, from).unwrap();
             u64::MAX
@@ -293,7 +297,7 @@ proptest! {
 fn bytes_lost_by_a_reported_error_do_not_count_as_corruption() {
     for (counts, is_corrupt) in [(DamageKind::Told, false), (DamageKind::Forgot, true)] {
         let (mut files, file) = disk_with_file(&[7; 5_000]);
-        files.flip_bits(file, (100, 10), 5, damage_cause(DamageVisibility::Now, counts));
+        files.flip_bits(file, (100, 10), 5, test_damage_cause(DamageOnset::Now, counts));
         assert_eq!(files.overlaps_corruption(file, 0, 5_000), is_corrupt);
         assert!(
             !files.overlaps_corruption(file, 110, 90) && !files.overlaps_corruption(file, 0, 100)

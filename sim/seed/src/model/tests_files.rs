@@ -135,7 +135,7 @@ pub(super) struct FilesModelHarness {
     pub files: Files,
     expected_dir_entries: BTreeMap<String, FileNo>,
     /// The directory's state before each operation that is not fsynced yet.
-    unsynced_dir_snapshots: Vec<BTreeMap<String, FileNo>>,
+    dir_before_unsynced_ops: Vec<BTreeMap<String, FileNo>>,
     durable_dir_op_count: usize,
     naive_files: BTreeMap<FileNo, NaiveFile>,
     open_files: Vec<FileNo>,
@@ -186,7 +186,7 @@ impl FilesModelHarness {
                 let before = self.expected_dir_entries.clone();
                 let expected = self.expected_dir_entries.remove(FILE_NAMES[*name]).is_some();
                 assert_eq!(self.files.remove(FILE_NAMES[*name]).is_ok(), expected);
-                self.unsynced_dir_snapshots.extend(expected.then_some(before));
+                self.dir_before_unsynced_ops.extend(expected.then_some(before));
             }
             FileOp::Close(h) => {
                 if let Some(file) = handle(*h) {
@@ -203,12 +203,12 @@ impl FilesModelHarness {
                 }
             }
             FileOp::SyncDirBegin => {
-                let upto = self.durable_dir_op_count + self.unsynced_dir_snapshots.len();
+                let upto = self.durable_dir_op_count + self.dir_before_unsynced_ops.len();
                 self.pending_fsyncs.push((self.files.sync_dir_begin(), None, upto));
             }
             FileOp::SyncEnd(mark) => self.sync_end(*mark),
             FileOp::Crash => {
-                self.files.crash();
+                self.files.process_crash();
                 self.open_files.clear();
             }
             FileOp::PowerLoss(seed) => {
@@ -237,7 +237,7 @@ impl FilesModelHarness {
                 }
             }
             None => {
-                self.unsynced_dir_snapshots.push(self.expected_dir_entries.clone());
+                self.dir_before_unsynced_ops.push(self.expected_dir_entries.clone());
                 self.expected_dir_entries.insert(name.into(), file);
                 assert!(
                     self.naive_files.insert(file, NaiveFile::default()).is_none(),
@@ -291,7 +291,7 @@ impl FilesModelHarness {
         if result.is_ok() && from != to {
             let file = self.expected_dir_entries.remove(from).unwrap();
             self.expected_dir_entries.insert(to.into(), file);
-            self.unsynced_dir_snapshots.push(before);
+            self.dir_before_unsynced_ops.push(before);
         }
     }
 
@@ -305,7 +305,7 @@ impl FilesModelHarness {
             Some(file) => self.naive_files.get_mut(&file).unwrap().make_durable(upto),
             None => {
                 let count = upto.saturating_sub(self.durable_dir_op_count);
-                self.unsynced_dir_snapshots.drain(..count);
+                self.dir_before_unsynced_ops.drain(..count);
                 self.durable_dir_op_count += count;
             }
         }
@@ -319,8 +319,8 @@ impl FilesModelHarness {
             assert_eq!(self.files.find(&name), Some(file));
         }
         self.files.sync_dir();
-        self.durable_dir_op_count += self.unsynced_dir_snapshots.len();
-        self.unsynced_dir_snapshots.clear();
+        self.durable_dir_op_count += self.dir_before_unsynced_ops.len();
+        self.dir_before_unsynced_ops.clear();
         self.assert_matches_model();
     }
 
@@ -345,11 +345,11 @@ impl FilesModelHarness {
             None,
         );
         let kept_ops = sampled.get("").map_or(0, |kept| *kept as usize);
-        if let Some(before) = self.unsynced_dir_snapshots.get(kept_ops) {
+        if let Some(before) = self.dir_before_unsynced_ops.get(kept_ops) {
             self.expected_dir_entries = before.clone();
         }
-        self.durable_dir_op_count += self.unsynced_dir_snapshots.len();
-        self.unsynced_dir_snapshots.clear();
+        self.durable_dir_op_count += self.dir_before_unsynced_ops.len();
+        self.dir_before_unsynced_ops.clear();
         self.open_files.clear();
         for (name, file) in &self.expected_dir_entries {
             let naive = self.naive_files.get_mut(file).unwrap();
@@ -386,7 +386,7 @@ impl FilesModelHarness {
             let now = naive.contents();
             used += now.iter().flatten().count() as u64;
             assert_eq!(self.files.len(file), now.len() as u64);
-            assert_eq!(self.files.dirty(file), naive.dirty_bytes());
+            assert_eq!(self.files.dirty_bytes(file), naive.dirty_bytes());
             let all = self.files.read_at(file, 0, u64::MAX);
             assert_eq!(&all.to_bytes()[..], &fill_holes_with_zeroes(&now)[..]);
             let from = now.len() / 3;

@@ -18,14 +18,14 @@ fn link_params(bandwidth: u64, loss: u32) -> LinkParams {
     }
 }
 
-fn message_strategy() -> impl Strategy<Value = Vec<(u64, u64, u64, u64)>> {
+fn any_messages() -> impl Strategy<Value = Vec<(u64, u64, u64, u64)>> {
     prop::collection::vec((0u64..500_000, 0u64..2_000_000, any::<u64>(), any::<u64>()), 1..50)
 }
 
 proptest! {
     #[test]
     fn stream_preserves_order(
-        bandwidth in prop_oneof![Just(0), 1u64..1 << 32], loss in 0u32..500_000, messages in message_strategy(),
+        bandwidth in prop_oneof![Just(0), 1u64..1 << 32], loss in 0u32..500_000, messages in any_messages(),
     ) {
         let mut link = Link::new(link_params(bandwidth, loss));
         let mut now = 0;
@@ -43,7 +43,7 @@ proptest! {
 
     #[test]
     fn constant_extra_delay_does_not_accumulate_on_a_stream(
-        late in 0u64..1 << 30, loss in 0u32..500_000, messages in message_strategy(),
+        late in 0u64..1 << 30, loss in 0u32..500_000, messages in any_messages(),
     ) {
         let mut link = Link::new(link_params(0, loss));
         let mut now = 0;
@@ -60,7 +60,7 @@ proptest! {
     }
 
     #[test]
-    fn throughput_never_exceeds_bandwidth(bandwidth in 1u64..1 << 34, messages in message_strategy()) {
+    fn throughput_never_exceeds_bandwidth(bandwidth in 1u64..1 << 34, messages in any_messages()) {
         let mut law = link_params(bandwidth, 0);
         law.latency = Quantiles::default();
         let mut link = Link::new(law);
@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn partition_holds_stream_messages_and_drops_datagrams(cuts in 1u32..5, messages in message_strategy()) {
+    fn partition_holds_stream_messages_and_drops_datagrams(cuts in 1u32..5, messages in any_messages()) {
         let mut link = Link::new(link_params(1 << 20, 0));
         (0..cuts).for_each(|_| link.cut());
         for _ in 0..cuts {

@@ -75,7 +75,7 @@ fn apply_heap_op(
         HeapOp::Resize(i, bytes) => {
             let Some((id, before)) = pick(allocations, i) else { return Ok(0) };
             let growth = bytes.saturating_sub(before);
-            heap.resize(id, bytes).map_err(|error| (error, growth))?;
+            heap.resize_claim(id, bytes).map_err(|error| (error, growth))?;
             allocations.insert(id, bytes);
             Ok(growth)
         }
@@ -86,7 +86,9 @@ fn apply_heap_op(
             }
             Ok(0)
         }
-        HeapOp::Allocate(bytes) => heap.allocate(bytes).map(|()| bytes).map_err(|l| (l, bytes)),
+        HeapOp::Allocate(bytes) => {
+            heap.allocate_garbage(bytes).map(|()| bytes).map_err(|l| (l, bytes))
+        }
         HeapOp::Collect => {
             heap.collect();
             Ok(0)
@@ -176,7 +178,7 @@ proptest! {
 #[test]
 fn young_collection_frees_small_garbage_but_not_large() {
     let mut heap = Heap::new(memory_params(Collector::DotnetServer));
-    (0..60).for_each(|_| heap.allocate(999).unwrap());
+    (0..60).for_each(|_| heap.allocate_garbage(999).unwrap());
     // The young generation holds five objects of 999 bytes.
     let young = heap.take_collection().expect("collections");
     assert_eq!((young.full, young.ns), (false, 11 * 70));
@@ -184,7 +186,7 @@ fn young_collection_frees_small_garbage_but_not_large() {
     assert!(heap.garbage() <= 5_000);
     let before = heap.garbage();
     for n in 1..=20 {
-        heap.allocate(1_000).unwrap();
+        heap.allocate_garbage(1_000).unwrap();
         assert_eq!(heap.garbage(), before + n * 1_000);
     }
     assert_eq!(heap.take_collection(), None);
@@ -194,10 +196,10 @@ fn young_collection_frees_small_garbage_but_not_large() {
 fn survivor_of_young_collection_is_freed_only_by_full_collection() {
     let mut heap = Heap::new(memory_params(Collector::V8));
     let kept = heap.claim("kept", 900).unwrap();
-    (0..6).for_each(|_| heap.allocate(900).unwrap());
+    (0..6).for_each(|_| heap.allocate_garbage(900).unwrap());
     assert!(heap.take_collection().is_some_and(|c| !c.full && c.garbage == 4 * 900));
     heap.release(kept);
-    (0..6).for_each(|_| heap.allocate(900).unwrap());
+    (0..6).for_each(|_| heap.allocate_garbage(900).unwrap());
     assert_eq!(heap.take_collection().map(|c| c.garbage), Some(5 * 900));
     assert_eq!(heap.garbage(), 900 + 3 * 900);
 }
@@ -230,8 +232,8 @@ fn process_is_killed_at_memory_limit_even_before_a_collection() {
     let mut law = memory_params(Collector::DotnetServer);
     law.limit = 50_000;
     let mut heap = Heap::new(law);
-    (0..4).for_each(|_| heap.allocate(12_000).unwrap());
-    assert_eq!(heap.allocate(12_000), Err(AllocError::Ended { held: 61_000 }));
+    (0..4).for_each(|_| heap.allocate_garbage(12_000).unwrap());
+    assert_eq!(heap.allocate_garbage(12_000), Err(AllocError::Ended { held: 61_000 }));
     let mut v8 = Heap::new(MemoryParams { collector: Collector::V8, limit: u64::MAX, ..law });
     for _ in 0..4 {
         v8.claim("array", 24_000).unwrap();
@@ -243,8 +245,8 @@ fn process_is_killed_at_memory_limit_even_before_a_collection() {
 fn without_gc_memory_is_freed_immediately_and_peak_is_tracked() {
     let mut heap = Heap::new(memory_params(Collector::None));
     let claim = heap.claim("table", 30_000).unwrap();
-    heap.allocate(9_000).unwrap();
-    heap.resize(claim, 10_000).unwrap();
+    heap.allocate_garbage(9_000).unwrap();
+    heap.resize_claim(claim, 10_000).unwrap();
     heap.collect();
     assert_eq!((heap.held(), heap.garbage()), (RUNTIME_BASELINE_BYTES + 10_000, 0));
     assert_eq!((heap.peak(), heap.allocated()), (RUNTIME_BASELINE_BYTES + 39_000, 39_000));

@@ -9,7 +9,7 @@ use super::Time;
 use super::share::RoundRobin;
 
 const QUANTUM_NS: u64 = 10;
-/// A `polls` pattern for `run_script` that processes every event at its own time.
+/// A `polls` pattern for `run_scheduler_script` that processes every event at its own time.
 const POLL_EVERY_EVENT: [u8; 1] = [1];
 
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ enum SchedulerOp {
     Freeze(u64),
     FreezeKey(u8, u64),
     SetSpeed(u32),
-    DropKey(u8),
+    DropJobsOfKey(u8),
 }
 
 fn scheduler_op_strategy() -> impl Strategy<Value = SchedulerOp> {
@@ -27,7 +27,7 @@ fn scheduler_op_strategy() -> impl Strategy<Value = SchedulerOp> {
         1 => (0u64..40).prop_map(SchedulerOp::Freeze),
         1 => (0u8..5, 0u64..40).prop_map(|(k, d)| SchedulerOp::FreezeKey(k, d)),
         1 => prop_oneof![Just(1_000_000u32), 300_000u32..3_000_000].prop_map(SchedulerOp::SetSpeed),
-        1 => (0u8..5).prop_map(SchedulerOp::DropKey),
+        1 => (0u8..5).prop_map(SchedulerOp::DropJobsOfKey),
     ]
 }
 
@@ -83,7 +83,11 @@ fn script_to_timeline(script: &[(u64, SchedulerOp)]) -> Vec<(Time, bool, Schedul
 
 /// Runs a script. Before operation `i`, pending events are processed one by one if
 /// `polls[i % polls.len()]` is non-zero. After the last operation, all remaining events are.
-fn run_script(servers: u32, entries: &[(Time, bool, SchedulerOp)], polls: &[u8]) -> JobLog {
+fn run_scheduler_script(
+    servers: u32,
+    entries: &[(Time, bool, SchedulerOp)],
+    polls: &[u8],
+) -> JobLog {
     let mut share = RoundRobin::new(servers, QUANTUM_NS);
     let mut log = JobLog::default();
     let mut frozen = [0u32; 5];
@@ -105,7 +109,7 @@ fn run_script(servers: u32, entries: &[(Time, bool, SchedulerOp)], polls: &[u8])
             }
             (SchedulerOp::FreezeKey(..), false) => {}
             (SchedulerOp::SetSpeed(ppm), _) => share.set_speed(*at, *ppm),
-            (SchedulerOp::DropKey(key), _) => {
+            (SchedulerOp::DropJobsOfKey(key), _) => {
                 frozen[*key as usize] = 0;
                 log.dropped.extend(share.drop_keys(*at, |k| k == *key));
             }
@@ -139,7 +143,7 @@ proptest! {
         servers in 1u32..5, script in script_strategy(), polls in prop::collection::vec(0u8..2, 1..9),
     ) {
         let entries = script_to_timeline(&script);
-        let log = run_script(servers, &entries, &POLL_EVERY_EVENT);
+        let log = run_scheduler_script(servers, &entries, &POLL_EVERY_EVENT);
         let mut ended = log.completion_order();
         ended.extend(&log.dropped);
         ended.sort_unstable();
@@ -151,7 +155,7 @@ proptest! {
             prop_assert!(done.is_sorted(), "key {}: {:?}", key, done);
         }
         prop_assert!(log.completed.is_sorted_by_key(|d| d.0));
-        for polled in [run_script(servers, &entries, &[]), run_script(servers, &entries, &polls)] {
+        for polled in [run_scheduler_script(servers, &entries, &[]), run_scheduler_script(servers, &entries, &polls)] {
             prop_assert_eq!(log.completion_order(), polled.completion_order());
             prop_assert_eq!(&log.dropped, &polled.dropped);
             // After the script both runs process every event, so the completion times are exact.

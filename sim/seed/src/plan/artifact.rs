@@ -20,7 +20,8 @@ use host::unit::{Size, nanos, parse_duration, show_duration};
 
 use super::expect::ExpectedOutcome;
 use super::{
-    EACH_OCCURRENCE, FiredFault, JitterMode, Mask, Plan, When, WhenSpec, is_node_name, params,
+    EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, WhenSpec, is_node_name,
+    params,
 };
 use crate::Time;
 use crate::branch::Branch;
@@ -61,7 +62,7 @@ impl Plan {
         if doc.count_tables("fired") == 0 {
             reader.declare_key("", "fired");
         }
-        plan.mask = Mask::read_tables(&mut reader);
+        plan.mask = SkippedOps::read_tables(&mut reader);
         plan.expect = read_expect_table(&mut reader);
         reader.finish();
         if reader.problems.is_empty() { Ok(plan) } else { Err(reader.problems) }
@@ -81,7 +82,7 @@ impl Plan {
             let _ = writeln!(out, "branch = \"{branch}\"");
         }
         let _ = writeln!(out, "tool = {}", quote_toml_string(env!("CARGO_PKG_VERSION")));
-        if self.sky == JitterMode::Calm {
+        if self.sky == LatencyJitterMode::Calm {
             let _ = writeln!(out, "weather = {}", quote_toml_string(NO_JITTER_KEYWORD));
         }
         if let Some(load) = self.load {
@@ -93,7 +94,7 @@ impl Plan {
         for fault in &self.exact {
             fault.write_toml(&mut out);
         }
-        out + &self.mask.to_toml()
+        out + &self.mask.to_skip_or_keep_toml()
     }
 
     /// The released name of [`Self::to_toml`].
@@ -207,7 +208,7 @@ fn read_plan_table(reader: &mut SettingsReader<'_>) -> Plan {
     };
     let seed = read_plan_value(reader, "seed", seed);
     let latency_mode = read_plan_value(reader, "weather", |text| match text {
-        NO_JITTER_KEYWORD => Ok(JitterMode::Calm),
+        NO_JITTER_KEYWORD => Ok(LatencyJitterMode::Calm),
         _ => {
             Err(format!("unknown value `{text}`; the only allowed value is `{NO_JITTER_KEYWORD}`"))
         }
@@ -271,7 +272,7 @@ fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome>
 
 host::settings! {
     /// A `[[fired]]` entry of a plan file.
-    pub struct FiredHead {
+    pub struct FiredFaultEntry {
         /// The name of the fault.
         kind: Text = "";
         /// The time at which it fires, since the start of the run.
@@ -292,7 +293,7 @@ fn read_fired_fault(
     section: &str,
     nodes: u64,
 ) -> Option<FiredFault> {
-    let head: FiredHead = reader.read_settings(section, "");
+    let head: FiredFaultEntry = reader.read_settings(section, "");
     let hosts = reader.read_list(section, "hosts");
     if let Some(host) = hosts.iter().find(|h| !is_node_name(h, nodes)) {
         let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");

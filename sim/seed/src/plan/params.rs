@@ -115,7 +115,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::registry::node;
+    use crate::registry::define_node;
 
     host::settings! {
         /// One setting of each type.
@@ -137,7 +137,7 @@ mod tests {
 
     fn validate_fixture_param(name: &str, text: &str) -> Result<(), String> {
         let run = |_, _: AllTypesSettings, _| std::future::pending();
-        validate_param_spec(&node("w", "A word.", &[], &[], |_| Ok(()), run), name, text)
+        validate_param_spec(&define_node("w", "A word.", &[], &[], |_| Ok(()), run), name, text)
     }
 
     fn seeded_rng(key: u8) -> host::Rng {

@@ -4,7 +4,7 @@ use super::options::Options;
 use crate::draw::RandomStreams;
 use crate::engine::EngineConfig;
 use crate::history::Trace;
-use crate::plan::JitterMode;
+use crate::plan::LatencyJitterMode;
 use crate::scenario::Scenario;
 use crate::world::{Env, Faults, OptionalObserver, World};
 
@@ -16,19 +16,19 @@ pub(super) fn build_world(
     options: &Options,
     draws: RandomStreams,
     setup: &EngineConfig,
-    latency_mode: JitterMode,
+    latency_mode: LatencyJitterMode,
 ) -> World {
     let nodes = scenario.cluster.hosts as usize;
     let clients = setup.client_workloads.len();
     let mut profile = scenario.profile.clone();
-    if latency_mode == JitterMode::Calm {
+    if latency_mode == LatencyJitterMode::Calm {
         profile.hardware.remove_jitter();
     }
     let tolerance = scenario.atlas.clone();
     let mut faults =
         Faults::new(setup.fault_plan.len(), nodes + clients, tolerance, options.plants.clone());
     if options.trace == Trace::Full {
-        faults.record_disk_events();
+        faults.start_recording_disk_events();
     }
     let mut env = Env::new(profile, draws, nodes, clients, faults);
     env.digest.set_recorded_range(options.window.clone());

@@ -34,7 +34,7 @@ pub(super) fn tally_faults(plan: &Plan, report: &EngineReport, world: &World) ->
 pub(super) fn with_repeated_faults(mut plan: Plan, world: &World) -> Plan {
     let expand =
         |s: &FaultFiring| plan.drawn[s.parent_plan_entry].at_occurrence(s.occurrence, s.delay_ns);
-    let repeats: Vec<_> = world.env.faults.firings().iter().map(expand).collect();
+    let repeats: Vec<_> = world.env.faults.firing_log().iter().map(expand).collect();
     plan.drawn.extend(repeats);
     plan
 }
@@ -46,7 +46,7 @@ fn planned_fault_kinds<'a>(
     world: &World,
 ) -> impl Iterator<Item = (usize, &'a String)> {
     let kinds = plan.drawn.iter().map(|d| &d.kind).chain(plan.exact.iter().map(|f| &f.kind));
-    kinds.enumerate().filter(|(index, _)| !world.env.faults.has_firings(*index))
+    kinds.enumerate().filter(|(index, _)| !world.env.faults.has_repeating_fault_fired(*index))
 }
 
 /// Returns the planned faults that had no effect. `branched` is true if the run branched from its
@@ -104,7 +104,7 @@ fn explain_no_effect(
             spared.iter().map(|(host, _)| world.env.hosts[*host].name()).collect();
         names.dedup();
         let names = names.join(", ");
-        let budget = world.env.faults.tolerance().show(*budget);
+        let budget = world.env.faults.corruption_budgets().show(*budget);
         (NoEffectReason::Spared, format!("skipped {names}: over the [tolerates] limit ({budget})"))
     } else if report.entries_fired_on_down_hosts.contains(&index) {
         let were = if fired.hosts.len() == 1 { "was" } else { "were" };
@@ -144,7 +144,7 @@ fn explain_not_fired(
             "it was scheduled on the other side of the branch point".to_string(),
         ),
         Some(text) => (NoEffectReason::NoEvent, text),
-        None if world.progress.phase_times().healed.is_some() => {
+        None if world.run_status.phase_times().healed.is_some() => {
             (NoEffectReason::Late, "the load phase ended before it was due".to_string())
         }
         None => (NoEffectReason::Late, "the run ended before it was due".to_string()),

@@ -25,7 +25,7 @@ pub(super) fn build_outcome(
 ) -> Result<OutcomeWithEvidence, String> {
     let virtual_ns = world.now();
     let branched = options.branch.is_some() && options.plan.is_none();
-    let PhaseTimes { load_began, load_ended, .. } = world.progress.phase_times();
+    let PhaseTimes { load_began, load_ended, .. } = world.run_status.phase_times();
     let load_ns =
         load_began.map_or(0, |began| load_ended.unwrap_or(virtual_ns).saturating_sub(began));
     let mut undecided = history.conclude(&world);
@@ -34,7 +34,7 @@ pub(super) fn build_outcome(
     let metrics = collect_metrics(&world, &history);
     let shown = evaluate_symptoms(scenario, &plan, &history, &metrics)?;
     // With several failures the lowest exit code wins, and safety has the lowest.
-    let class = if history.first_unexpected_index.is_some() {
+    let class = if history.first_unexpected_violation.is_some() {
         Some(FailureClass::Safety)
     } else {
         report.failure_class
@@ -85,9 +85,9 @@ pub(super) fn build_outcome(
         charged: world.env.stats.cpu_work_kinds(),
         trace: history.trace,
         moments,
-        reached_at: history.target_reached_at,
+        reached_at: history.sometimes_reached_at,
         entries: world.env.digest.take_entries(),
-        sight: report.snapshot,
+        sight: report.world_snapshot,
     };
     Ok(OutcomeWithEvidence { outcome, evidence })
 }
@@ -105,7 +105,7 @@ fn inconclusive_verdict(
     let mut reasons: Vec<String> = confirmed.iter().map(|mistake| mistake.text.clone()).collect();
     reasons.extend(evidence.vacuity_reasons.iter().cloned());
     if acks < min_acks && mistake.is_none() {
-        let acknowledged = host::human::format_count(acks, "operations");
+        let acknowledged = host::human::count_with_noun(acks, "operations");
         reasons.push(format!("{acknowledged} acknowledged, but `min_acks` requires {min_acks}"));
     }
     let verdict = match mistake.map(|mistake| mistake.kind) {
@@ -175,7 +175,7 @@ fn collect_metrics(world: &World, history: &History) -> Vec<Measure> {
         ("frames", totals.packets_delivered, MetricUnit::Count),
         ("frame_bytes", totals.packet_bytes, MetricUnit::Bytes),
         ("device_syncs", totals.fsyncs, MetricUnit::Count),
-        ("nodes_excused", totals.excused_failures, MetricUnit::Count),
+        ("nodes_excused", totals.excused_node_failures, MetricUnit::Count),
         ("nodes_refused", totals.refusals_to_serve, MetricUnit::Count),
     ] {
         metrics.push(Measure { name, value, unit });

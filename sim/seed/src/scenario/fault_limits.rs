@@ -38,7 +38,7 @@ const LEGACY_TOLERATES_TABLE: &str = "atlas";
 
 /// Translates a key under the legacy table `atlas` to its name under `tolerates`. Other keys are
 /// returned unchanged.
-pub fn canonical_key(key: &str) -> String {
+pub fn translate_legacy_key(key: &str) -> String {
     let rest = key.strip_prefix(LEGACY_TOLERATES_TABLE).filter(|rest| rest.starts_with('.'));
     rest.map_or_else(|| key.to_string(), |rest| format!("tolerates{rest}"))
 }
@@ -50,9 +50,9 @@ pub(super) fn with_canonical_keys(doc: &TomlDoc) -> Cow<'_, TomlDoc> {
     }
     let mut new = doc.clone();
     new.remove(LEGACY_TOLERATES_TABLE);
-    for key in doc.keys().filter(|key| canonical_key(key) != **key) {
+    for key in doc.keys().filter(|key| translate_legacy_key(key) != **key) {
         new.set_if_absent(
-            &canonical_key(key),
+            &translate_legacy_key(key),
             doc.get(key).expect("the key comes from this document").clone(),
         );
     }
@@ -60,7 +60,7 @@ pub(super) fn with_canonical_keys(doc: &TomlDoc) -> Cow<'_, TomlDoc> {
 }
 
 impl ToleratesTable {
-    pub(super) fn to_budgets(&self, nodes: u64) -> Result<CorruptionBudgets, String> {
+    pub(super) fn to_corruption_budgets(&self, nodes: u64) -> Result<CorruptionBudgets, String> {
         let nodes = nodes as usize;
         let damages = match self.damages.0.as_str() {
             "minority" => CorruptionBudgets::largest_minority(nodes),

@@ -8,7 +8,7 @@ use crate::doc::SettingsReader;
 
 host::settings! {
     /// A summary of a public incident report.
-    pub struct Incident {
+    pub struct PublishedIncident {
         /// The symptom that an on-call engineer would see. Incidents are grouped by it.
         symptom: Text = "";
         /// The affected system and its version.
@@ -26,14 +26,15 @@ host::settings! {
     }
 }
 
-impl Incident {
+impl PublishedIncident {
     /// Reads the `[incident]` table, if the scenario has one.
-    pub fn read(r: &mut SettingsReader<'_>) -> Option<Incident> {
+    pub fn read(r: &mut SettingsReader<'_>) -> Option<PublishedIncident> {
         if !r.doc.has_table("incident") {
             return None;
         }
-        let incident: Incident = r.read_settings("incident", "");
-        let Incident { symptom, system, source, reported, remedy, differs, .. } = &incident;
+        let incident: PublishedIncident = r.read_settings("incident", "");
+        let PublishedIncident { symptom, system, source, reported, remedy, differs, .. } =
+            &incident;
         let needed = [
             ("symptom", symptom),
             ("system", system),

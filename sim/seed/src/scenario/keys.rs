@@ -7,7 +7,9 @@
 use host::settings::{SettingField, Settings};
 
 use super::fault_limits::{SwarmTable, ToleratesTable};
-use super::{CheckTable, CiBudget, Cluster, Incident, Limits, ShowsTable, TopLevelKeys, settings};
+use super::{
+    CheckTable, CiBudget, Cluster, Limits, PublishedIncident, ShowsSection, TopLevelKeys, settings,
+};
 use crate::plan::FaultHead;
 
 /// A table's name and its keys.
@@ -26,7 +28,7 @@ fn with_extra_keys(
 }
 
 /// Returns all tables of a scenario. The one with an empty name holds the top-level keys.
-pub fn tables() -> Vec<TableSchema> {
+pub fn table_schemas() -> Vec<TableSchema> {
     vec![
         (
             "",
@@ -44,12 +46,12 @@ pub fn tables() -> Vec<TableSchema> {
         (
             "check",
             with_extra_keys(
-                [CheckTable::fields(), settings::optional_check_fields()].concat(),
+                [CheckTable::fields(), settings::check_table_fields()].concat(),
                 CHECK_KEY_DOCS,
             ),
         ),
-        ("shows", with_extra_keys(ShowsTable::fields(), SHOWS_KEY_DOCS)),
-        ("incident", Incident::fields()),
+        ("shows", with_extra_keys(ShowsSection::fields(), SHOWS_TABLE_KEY_DOCS)),
+        ("incident", PublishedIncident::fields()),
         ("measure", with_extra_keys(Vec::new(), MEASURE_KEY_DOCS)),
         ("ci", CiBudget::fields()),
         ("limits", Limits::fields()),
@@ -145,7 +147,7 @@ const CHECK_KEY_DOCS: KeyDocs = &[
         "Situations that at least one seed of a sweep must reach. The sweep fails if none does.",
     ),
 ];
-const SHOWS_KEY_DOCS: KeyDocs = &[(
+const SHOWS_TABLE_KEY_DOCS: KeyDocs = &[(
     "symptoms",
     "list",
     "The symptoms that a run must show: a comparison such as \"METRIC >= VALUE\" (also `<=` or \
@@ -202,3 +204,5 @@ const CLAIM_KEY_DOCS: KeyDocs = &[
 // Released names.
 #[doc(hidden)]
 pub use self::TableSchema as Table;
+#[doc(hidden)]
+pub use self::table_schemas as tables;

@@ -96,6 +96,6 @@ pub(super) fn optional_top_level_fields() -> Vec<SettingField> {
 }
 
 /// The keys in `[check]`, for `explain`.
-pub(super) fn optional_check_fields() -> Vec<SettingField> {
+pub(super) fn check_table_fields() -> Vec<SettingField> {
     OptionalCheckKeys::fields()
 }

@@ -10,7 +10,7 @@ use host::settings::{Setting, suggest_spelling};
 use crate::doc::SettingsReader;
 use crate::plan::is_node_name;
 use crate::registry::{Params, Registry};
-use crate::workload::{HostNameSetting, SetupPhaseWorkload, Workload};
+use crate::workload::{NodeHostSetting, SetupPhaseWorkload, Workload};
 
 /// Returns the workloads, and whether any of them records wall-clock time.
 pub(super) fn read_workloads(
@@ -44,13 +44,13 @@ pub(super) fn read_workloads(
         r.read_fields(&section, "", &definition.fields, &mut |name, text| {
             params.insert(name.to_string(), text.to_string());
             let is_host =
-                definition.fields.iter().any(|f| f.name == name && f.kind == HostNameSetting::KIND);
+                definition.fields.iter().any(|f| f.name == name && f.kind == NodeHostSetting::KIND);
             if is_host && !is_node_name(text, hosts) {
                 return Err(format!("unknown host `{text}`; the hosts are n1 to n{hosts}"));
             }
             definition.validate_param(name, text)
         });
-        let is_preload = read_before_flag(r, &section);
+        let is_preload = read_before_setting(r, &section);
         if r.problems.len() > problems_before {
             continue;
         }
@@ -70,7 +70,7 @@ pub(super) fn read_workloads(
     (out, dated)
 }
 
-fn read_before_flag(r: &mut SettingsReader<'_>, section: &str) -> bool {
+fn read_before_setting(r: &mut SettingsReader<'_>, section: &str) -> bool {
     let Some(text) = r.read_scalar(section, "before") else { return false };
     let key = format!("{section}.before");
     r.record_effective(&key);

@@ -13,17 +13,17 @@ use crate::shared::MadsimPlugin;
 
 type HostsByName = Arc<Mutex<BTreeMap<String, Host>>>;
 
-struct SimConformanceBench {
+struct SimConformanceTestbed {
     hosts: HostsByName,
 }
 
-impl SimConformanceBench {
+impl SimConformanceTestbed {
     fn host_index(name: &str) -> usize {
         if name == "n1" { 0 } else { 1 }
     }
 }
 
-impl ConformanceEnv for SimConformanceBench {
+impl ConformanceEnv for SimConformanceTestbed {
     fn host(&self, name: &str) -> Host {
         self.hosts.lock().unwrap()[name].clone()
     }
@@ -62,7 +62,7 @@ impl ConformanceEnv for SimConformanceBench {
     }
 
     fn ask_stop(&self, name: &str) {
-        with_world(|world| world.env.request_stop(Self::host_index(name), 0));
+        with_world(|world| world.env.request_node_stop(Self::host_index(name), 0));
     }
 }
 
@@ -77,9 +77,9 @@ impl PartitionableLink for SimLink {
     fn cut(&self, cut: bool) {
         with_world(|w| {
             if cut {
-                w.network.partition(&mut w.env, (0, 1), 0)
+                w.network.cut_link(&mut w.env, (0, 1), 0)
             } else {
-                w.network.heal(&mut w.env, (0, 1), 0)
+                w.network.heal_link(&mut w.env, (0, 1), 0)
             }
         });
     }
@@ -106,7 +106,7 @@ fn run_conformance_case(case: &'static ConformanceCase, seed: u64) -> Result<(),
                 while !hosts.lock().unwrap().contains_key("n2") {
                     clock.sleep(Duration::from_millis(1)).await;
                 }
-                let bench = Arc::new(SimConformanceBench { hosts: hosts.clone() });
+                let bench = Arc::new(SimConformanceTestbed { hosts: hosts.clone() });
                 host.thread("main").spawn("case", async move {
                     *result_slot.lock().unwrap() = Some(case.run(bench).await);
                 });

@@ -14,7 +14,7 @@ const WORK_START_NS: u64 = 100_000_000;
 /// Starts 20 ms of CPU work on two hosts simultaneously, and returns each host's name and
 /// completion time in ms. Another thread on the first host applies `after_5` to the world after 5
 /// ms and `after_50` after 50 ms.
-fn completion_times(
+fn cpu_work_finish_times(
     constants: &str,
     after_5: fn(&mut World),
     after_50: fn(&mut World),
@@ -49,15 +49,15 @@ fn completion_times(
 
 #[test]
 fn hosts_compete_for_cores_only_when_shared() {
-    let dedicated = completion_times("", |_| (), |_| ());
+    let dedicated = cpu_work_finish_times("", |_| (), |_| ());
     assert!(dedicated.len() == 2 && dedicated.iter().all(|(_, ms)| *ms <= 21), "{dedicated:?}");
-    let shared = completion_times(SHARED_CORES_PROFILE, |_| (), |_| ());
+    let shared = cpu_work_finish_times(SHARED_CORES_PROFILE, |_| (), |_| ());
     assert!(shared.len() == 2 && shared.iter().all(|(_, ms)| (35..=41).contains(ms)), "{shared:?}");
 }
 
 #[test]
 fn paused_host_frees_shared_cores_and_resumes_later() {
-    let both = completion_times(
+    let both = cpu_work_finish_times(
         SHARED_CORES_PROFILE,
         |world| world.pause_process(1, 0),
         |world| world.resume_process(1),
@@ -67,7 +67,7 @@ fn paused_host_frees_shared_cores_and_resumes_later() {
 
 #[test]
 fn crashed_host_frees_shared_cores() {
-    let mut one = completion_times(
+    let mut one = cpu_work_finish_times(
         SHARED_CORES_PROFILE,
         |world| {
             world.crash_process(1);

@@ -12,7 +12,7 @@ const SYNCED_BYTES: u64 = 10_000;
 const UNSYNCED_BYTES: u64 = 6_000;
 
 /// Restarts the host after a power loss or, if `power_loss` is false, after a process crash.
-fn reboot(power_loss: bool) {
+fn reboot_after_failure(power_loss: bool) {
     with_world(|world| {
         if power_loss {
             let mut rng = world.env.rng_streams.stream("test", 0, 0);
@@ -43,7 +43,7 @@ fn state_after_reboot(power_loss: bool, seed: u64) -> (u64, bool) {
             let names = host.disk().list("").await?;
             if names.is_empty() {
                 write_partly_synced_files(&host).await?;
-                reboot(power_loss);
+                reboot_after_failure(power_loss);
             } else {
                 let file = host.disk().open("kept", OpenMode::Existing).await?;
                 let len = file.len().await?;
@@ -104,7 +104,7 @@ fn inherited_memory_survives_a_crash_but_not_a_power_loss() {
                 };
                 let _leaves = RetainMemoryOnDrop(host.clone());
                 if boots == 1 {
-                    reboot(power_loss);
+                    reboot_after_failure(power_loss);
                 }
                 host.clock().sleep(Duration::from_secs(3600)).await;
                 Ok(())

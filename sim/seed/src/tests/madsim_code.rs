@@ -42,7 +42,7 @@ fn report_ticks(name: String, reports: NodeReports<(String, Duration)>) {
 }
 
 /// Counts the reports from `name` between two times in milliseconds.
-fn count_ticks(ticks: &[(String, Duration)], name: &str, (from, to): (u32, u32)) -> usize {
+fn count_ticks_between(ticks: &[(String, Duration)], name: &str, (from, to): (u32, u32)) -> usize {
     ticks.iter().filter(|(source, at)| source == name && (from * MS..to * MS).contains(at)).count()
 }
 
@@ -97,11 +97,17 @@ fn pausing_a_host_pauses_only_its_tasks() {
         pending().await
     });
     assert_eq!(
-        (count_ticks(&ticks, "n1", (350, 550)), count_ticks(&ticks, "n2", (350, 550))),
+        (
+            count_ticks_between(&ticks, "n1", (350, 550)),
+            count_ticks_between(&ticks, "n2", (350, 550))
+        ),
         (20, 0)
     );
     assert_eq!(
-        (count_ticks(&ticks, "n2", (50, 250)), count_ticks(&ticks, "n2", (700, 900))),
+        (
+            count_ticks_between(&ticks, "n2", (50, 250)),
+            count_ticks_between(&ticks, "n2", (700, 900))
+        ),
         (20, 20)
     );
 }
@@ -137,10 +143,10 @@ fn crash_kills_tasks_even_on_a_paused_host() {
             with_world(|world| reboot(world, 1));
             pending().await
         });
-        assert_eq!(count_ticks(&ticks, "boot 1", (50, 250)), 20);
-        assert_eq!(count_ticks(&ticks, "boot 1", (450, 9000)), 0);
-        assert_eq!(count_ticks(&ticks, "boot 2", (1500, 1700)), 20);
-        assert_eq!(count_ticks(&ticks, "spawned by Drop", (0, 9000)), 0);
+        assert_eq!(count_ticks_between(&ticks, "boot 1", (50, 250)), 20);
+        assert_eq!(count_ticks_between(&ticks, "boot 1", (450, 9000)), 0);
+        assert_eq!(count_ticks_between(&ticks, "boot 2", (1500, 1700)), 20);
+        assert_eq!(count_ticks_between(&ticks, "spawned by Drop", (0, 9000)), 0);
     }
 }
 

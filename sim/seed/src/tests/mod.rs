@@ -19,7 +19,7 @@ use host::{Host, Members};
 
 use crate::doc::TomlDoc;
 use crate::outcome::Outcome;
-use crate::registry::{NoParams, Registry, node, workload};
+use crate::registry::{NoParams, Registry, define_node, define_workload};
 use crate::run::{Options, leak, run};
 use crate::scenario::Scenario;
 use crate::shared::MadsimPlugin;
@@ -65,7 +65,7 @@ where
 {
     let run = move |host, _: NoParams, members| run(host, members);
     Registry {
-        nodes: vec![node(
+        nodes: vec![define_node(
             "subject",
             "Under test.",
             &[("a_plant", "For tests.")],
@@ -74,19 +74,23 @@ where
             run,
         )],
         workloads: vec![
-            workload("idle", "Ends at once.", |_: NoParams| Ok(IdleWorkload { finishes: true })),
-            workload("waits", "Never ends.", |_: NoParams| Ok(IdleWorkload { finishes: false })),
+            define_workload("idle", "Ends at once.", |_: NoParams| {
+                Ok(IdleWorkload { finishes: true })
+            }),
+            define_workload("waits", "Never ends.", |_: NoParams| {
+                Ok(IdleWorkload { finishes: false })
+            }),
         ],
         ..Registry::default()
     }
 }
 
 fn parse_scenario(registry: &Registry, text: &str) -> Arc<Scenario> {
-    parse_with_constants(registry, text, "")
+    parse_with_profile_overrides(registry, text, "")
 }
 
 /// Parses a scenario whose profile is overridden by the TOML in `constants`.
-fn parse_with_constants(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
+fn parse_with_profile_overrides(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
     let text = format!("title = \"t\"\nprofile = \"p\"\n{text}");
     let mut doc = TomlDoc::parse("test.toml", &text, "").unwrap();
     let price = "[cost.conformance_hold.base]\nvalue = \"20ms\"\nabout = \"a\"\norigin = \"o\"\n\
@@ -120,7 +124,8 @@ where
     let reports = NodeReports::default();
     let node_reports = reports.clone();
     let registry = leak(registry_with_node(move |host, _| node(host, node_reports.clone())));
-    let scenario = parse_with_constants(registry, &idle_scenario_text(duration, hosts), constants);
+    let scenario =
+        parse_with_profile_overrides(registry, &idle_scenario_text(duration, hosts), constants);
     run(&scenario, registry, &Options::seed(seed)).unwrap();
     std::mem::take(&mut *reports.lock().unwrap())
 }

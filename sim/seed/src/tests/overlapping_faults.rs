@@ -10,45 +10,45 @@ use proptest::prelude::*;
 use super::run_and_collect_reports;
 use crate::fault::FaultControl;
 use crate::shared::MadsimPlugin;
-use crate::workload::{RetryHint, RetryHints};
+use crate::workload::{RetryOverride, RetryOverrides};
 use crate::world::World;
 
 /// Defines the faults under test: for each, a strategy for its parameter and the calls that begin
 /// and end it.
-macro_rules! acts {
+macro_rules! fault_actions {
     (|$control:ident| $(
         $name:ident $(($value:ident: $kind:ty = $drawn:expr))? => $begin:expr, $end:expr;
     )*) => {
         #[derive(Clone, Copy, Debug)]
-        enum Act {
+        enum FaultAction {
             $( $name $(($kind))?, )*
         }
 
-        impl Act {
+        impl FaultAction {
             fn begin(self, world: &mut World, line: usize) {
                 let mut $control = FaultControl::new(world, line, line as u64, 0);
-                match self { $( Act::$name $(($value))? => { $begin; } )* }
+                match self { $( FaultAction::$name $(($value))? => { $begin; } )* }
             }
 
             fn end(self, world: &mut World, line: usize) {
                 let mut $control = FaultControl::new(world, line, line as u64, 0);
-                match self { $( Act::$name { .. } => { $end; } )* }
+                match self { $( FaultAction::$name { .. } => { $end; } )* }
             }
         }
 
-        fn act() -> impl Strategy<Value = Act> {
-            prop_oneof![$( acts!(@drawn $name $($drawn)?) ),*]
+        fn act() -> impl Strategy<Value = FaultAction> {
+            prop_oneof![$( fault_actions!(@drawn $name $($drawn)?) ),*]
         }
     };
-    (@drawn $name:ident) => { Just(Act::$name) };
-    (@drawn $name:ident $drawn:expr) => { ($drawn).prop_map(Act::$name) };
+    (@drawn $name:ident) => { Just(FaultAction::$name) };
+    (@drawn $name:ident $drawn:expr) => { ($drawn).prop_map(FaultAction::$name) };
 }
 
-acts! { |control|
+fault_actions! { |control|
     SlowLink(slow: (u64, u64) = (0u64..1_000_000, 0u64..3_000_000_000)) =>
         control.slow_link(0, 1, slow.0, Rate(slow.1)), control.unslow_link(0, 1);
     PacketLoss(ppm: u32 = 0u32..=1_000_000) =>
-        control.lose_frames(0, 1, Ratio(ppm)), control.stop_losing_frames(0, 1);
+        control.lose_frames(0, 1, Ratio(ppm)), control.undo_lose_frames(0, 1);
     Partition => control.cut(0, 1), control.heal(0, 1);
     HoldLink => control.hold_link(0, 1), control.release_link(0, 1);
     ForgetConnections => control.blackhole_connections(0, 1), control.unblackhole_connections(0, 1);
@@ -71,7 +71,7 @@ acts! { |control|
     CpuSteal(ppm: u32 = 0u32..900_000) =>
         control.steal_cores(0, Ratio(ppm), 1_000), control.return_cores(0);
     RetryHint(ns: u64 = 1u64..1_000_000) =>
-        control.set_retry_hint(CLIENT_HOST_INDEX, RetryHint::Hurry { within: Duration::from_nanos(ns) }), control.clear_retry_hints();
+        control.set_retry_override(CLIENT_HOST_INDEX, RetryOverride::Hurry { within: Duration::from_nanos(ns) }), control.clear_retry_overrides();
 }
 
 /// The index of the only client host, which follows the two nodes.
@@ -79,7 +79,7 @@ const CLIENT_HOST_INDEX: usize = 2;
 
 /// The model parameters that faults can change.
 #[derive(Debug, PartialEq)]
-struct ModelState {
+struct FaultAffectedState {
     link_params: (u64, Ratio, Option<Rate>),
     /// (partitioned, partitioned or held, some node is unreachable from another, number of
     /// per-message faults).
@@ -94,17 +94,17 @@ struct ModelState {
     clock_is_precise: bool,
     cpu_speed: u32,
     timer_delivery_time: u64,
-    client_retry_hints: RetryHints,
+    client_retry_overrides: RetryOverrides,
 }
 
-fn capture_model_state(world: &mut World) -> ModelState {
+fn capture_affected_state(world: &mut World) -> FaultAffectedState {
     let World { env, network, storage, cpus, clocks, .. } = world;
     let now = env.now();
-    let timer_delivery_time = clocks[0].add_timer_lateness(env, 7);
+    let timer_delivery_time = clocks[0].sample_timer_delivery(env, 7);
     let link = network.link_model((0, 1));
-    let clock = clocks[0].raw_clock();
-    let other = clocks[1].raw_clock();
-    ModelState {
+    let clock = clocks[0].full_resolution();
+    let other = clocks[1].full_resolution();
+    FaultAffectedState {
         link_params: (link.extra_latency_ns, link.loss_at(now), link.bandwidth),
         network_fault_state: (
             link.is_cut(),
@@ -122,13 +122,16 @@ fn capture_model_state(world: &mut World) -> ModelState {
         clock_is_precise: clocks[0].read_mono(env) == clock.mono(now),
         cpu_speed: cpus.speed_ppm(0),
         timer_delivery_time,
-        client_retry_hints: env.faults.read_retry_hints(CLIENT_HOST_INDEX),
+        client_retry_overrides: env.faults.observe_retry_hints(CLIENT_HOST_INDEX),
     }
 }
 
 /// Begins and ends every fault in `faults`, interleaved according to `order`. Returns the model
 /// state before the first begins, after the last begins, and after all have ended.
-fn begin_and_end_faults(faults: Vec<Act>, order: Vec<usize>) -> Vec<ModelState> {
+fn model_states_around_faults(
+    faults: Vec<FaultAction>,
+    order: Vec<usize>,
+) -> Vec<FaultAffectedState> {
     run_and_collect_reports(("500ms", 2, 1, ""), move |host: Host, reports| {
         let faults = faults.clone();
         let order = order.clone();
@@ -137,7 +140,7 @@ fn begin_and_end_faults(faults: Vec<Act>, order: Vec<usize>) -> Vec<ModelState> 
             if host.name() == "n1" {
                 let mut active: Vec<usize> = Vec::new();
                 let report =
-                    || reports.lock().unwrap().push(capture_model_state(&mut shared.world()));
+                    || reports.lock().unwrap().push(capture_affected_state(&mut shared.world()));
                 shared.world().env.faults.set_plan_len(faults.len());
                 report();
                 for (index, act) in faults.iter().enumerate() {
@@ -172,7 +175,7 @@ proptest! {
     fn models_are_restored_after_overlapping_faults(
         acts in prop::collection::vec(act(), 1..12), order in prop::collection::vec(0usize..64, 12),
     ) {
-        let found = begin_and_end_faults(acts, order);
+        let found = model_states_around_faults(acts, order);
         prop_assert_eq!(found.len(), 3, "the node did not finish");
         prop_assert_eq!(&found[2], &found[0]);
     }
@@ -181,20 +184,20 @@ proptest! {
 #[test]
 fn overlapping_faults_add_up_or_the_worst_applies() {
     let acts = vec![
-        Act::SlowLink((5, 900)),
-        Act::SlowLink((7, 0)),
-        Act::SlowLink((1, 800)),
-        Act::PacketLoss(10),
-        Act::PacketLoss(30),
-        Act::PacketLoss(20),
-        Act::SlowDisk(4),
-        Act::SlowDisk(8),
-        Act::FullDisk(500),
-        Act::FullDisk(100),
-        Act::ClockDrift(3_000),
-        Act::ClockDrift(-1_000),
+        FaultAction::SlowLink((5, 900)),
+        FaultAction::SlowLink((7, 0)),
+        FaultAction::SlowLink((1, 800)),
+        FaultAction::PacketLoss(10),
+        FaultAction::PacketLoss(30),
+        FaultAction::PacketLoss(20),
+        FaultAction::SlowDisk(4),
+        FaultAction::SlowDisk(8),
+        FaultAction::FullDisk(500),
+        FaultAction::FullDisk(100),
+        FaultAction::ClockDrift(3_000),
+        FaultAction::ClockDrift(-1_000),
     ];
-    let found = begin_and_end_faults(acts, vec![1; 12]);
+    let found = model_states_around_faults(acts, vec![1; 12]);
     let middle = &found[1];
     assert_eq!(middle.link_params, (13, Ratio(30), Some(Rate(800))));
     assert_eq!((middle.disk_speed, middle.free_space), (125_000, 100));

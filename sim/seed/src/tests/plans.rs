@@ -12,7 +12,7 @@ use crate::event::KernelEvent;
 use crate::fault::{Fault, FaultControl};
 use crate::outcome::{FailureClass, NoEffectReason};
 use crate::plan::Plan;
-use crate::registry::{NoParams, Registry, fault};
+use crate::registry::{NoParams, Registry, define_fault};
 use crate::run::{Options, leak, run};
 
 /// A test fault: a process crash, a power loss with torn writes, or a disk wipe (which
@@ -38,7 +38,7 @@ impl Fault for TestFault {
     fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         for host in hosts {
             match self {
-                TestFault::WipeDisk => control.unwipe(*host),
+                TestFault::WipeDisk => control.boot_after_wipe(*host),
                 TestFault::Crash | TestFault::TornPowerLoss => control.boot(*host),
             }
         }
@@ -52,9 +52,9 @@ fn test_registry() -> Registry {
         }
     };
     let faults = vec![
-        fault("crash", "For tests.", |_: NoParams| TestFault::Crash),
-        fault("wipe", "For tests.", |_: NoParams| TestFault::WipeDisk),
-        fault("tear", "For tests.", |_: NoParams| TestFault::TornPowerLoss),
+        define_fault("crash", "For tests.", |_: NoParams| TestFault::Crash),
+        define_fault("wipe", "For tests.", |_: NoParams| TestFault::WipeDisk),
+        define_fault("tear", "For tests.", |_: NoParams| TestFault::TornPowerLoss),
     ];
     Registry { faults, ..registry_with_node(node) }
 }

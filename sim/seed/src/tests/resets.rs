@@ -16,9 +16,9 @@ const MESSAGE_CLASS: IoClass = IoClass("talk");
 fn set_return_path_connected(connected: bool) {
     with_world(|w| {
         if connected {
-            w.network.heal(&mut w.env, (1, 0), 0)
+            w.network.heal_link(&mut w.env, (1, 0), 0)
         } else {
-            w.network.partition(&mut w.env, (1, 0), 0)
+            w.network.cut_link(&mut w.env, (1, 0), 0)
         }
     });
 }

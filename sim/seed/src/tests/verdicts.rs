@@ -206,12 +206,12 @@ impl Check for StubCheck {
 
 /// Returns a check whose liveness condition never holds. `recovered` is the check's report on
 /// whether the cluster has recovered.
-fn never_holding_check(recovered: Option<bool>) -> StubCheck {
+fn failing_liveness_check(recovered: Option<bool>) -> StubCheck {
     StubCheck { liveness_never_holds: true, cluster_recovered: recovered, ..StubCheck::default() }
 }
 
 /// A liveness check that fails first, and a safety check that then finds acknowledged data lost.
-const FAILING_CHECKS: [(&str, PropertyKind, MakeCheck); 2] = [
+const FAILING_TEST_CHECKS: [(&str, PropertyKind, MakeCheck); 2] = [
     ("kept", PropertyKind::Always, |_| {
         let gone = |view: &CheckView<'_>| {
             assert!(view.is_recovery_overdue(), "the liveness check should have failed first");
@@ -219,14 +219,14 @@ const FAILING_CHECKS: [(&str, PropertyKind, MakeCheck); 2] = [
         };
         Ok(Box::new(StubCheck { on_read_back: Some(gone), ..StubCheck::default() }))
     }),
-    ("soon", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
+    ("soon", PropertyKind::Eventually, |_| Ok(Box::new(failing_liveness_check(None)))),
 ];
 
 #[test]
 fn safety_violation_outranks_liveness_violation() {
     let text = BASE_SCENARIO.replace("waits", "idle") + "[check]\neventually = [\"soon\"]\n";
     let both = text.clone() + "always = [\"kept\"]\n";
-    let registry = leak(registry_with_checks(&FAILING_CHECKS));
+    let registry = leak(registry_with_checks(&FAILING_TEST_CHECKS));
     let run_of = |text: &str| {
         let scenario = parse_scenario(registry, text);
         run(&scenario, registry, &Options::seed(3)).unwrap()
@@ -256,9 +256,9 @@ fn liveness_violation_does_not_hide_data_loss_after_recovery() {
             };
             Ok(Box::new(StubCheck { on_read_back: Some(lost), ..StubCheck::default() }))
         }),
-        ("soon", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(None)))),
-        ("back", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(Some(true))))),
-        ("away", PropertyKind::Eventually, |_| Ok(Box::new(never_holding_check(Some(false))))),
+        ("soon", PropertyKind::Eventually, |_| Ok(Box::new(failing_liveness_check(None)))),
+        ("back", PropertyKind::Eventually, |_| Ok(Box::new(failing_liveness_check(Some(true))))),
+        ("away", PropertyKind::Eventually, |_| Ok(Box::new(failing_liveness_check(Some(false))))),
     ]));
     let class = |liveness_check: &str, expected: bool| {
         let checks = format!("[check]\nalways = [\"kept\"]\neventually = [\"{liveness_check}\"]\n");
@@ -291,7 +291,7 @@ fn liveness_violation_does_not_hide_data_loss_after_recovery() {
 
 #[test]
 fn scenario_without_checks_uses_the_nodes_default_checks() {
-    let registry = registry_with_checks(&FAILING_CHECKS);
+    let registry = registry_with_checks(&FAILING_TEST_CHECKS);
     let nodes = registry
         .nodes
         .into_iter()
@@ -335,13 +335,15 @@ fn check_receives_only_the_events_it_subscribes_to() {
             self.1
         }
     }
-    const KERNEL_EVENTS_ONLY: EventFilter =
+    const SIM_KERNEL_EVENTS_ONLY: EventFilter =
         EventFilter::Only(&[std::any::TypeId::of::<KernelEvent>()]);
     let registry = registry_with_checks(&[
         ("all", PropertyKind::Sometimes, |_| {
             Ok(Box::new(EventCounter(EventFilter::Everything, 0)))
         }),
-        ("kernels", PropertyKind::Sometimes, |_| Ok(Box::new(EventCounter(KERNEL_EVENTS_ONLY, 0)))),
+        ("kernels", PropertyKind::Sometimes, |_| {
+            Ok(Box::new(EventCounter(SIM_KERNEL_EVENTS_ONLY, 0)))
+        }),
         ("nothing", PropertyKind::Sometimes, |_| {
             Ok(Box::new(EventCounter(EventFilter::Only(&[]), 0)))
         }),

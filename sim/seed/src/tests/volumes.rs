@@ -10,7 +10,7 @@ use host::{File, Host, IoClass, OpenMode};
 use super::{reboot, run_and_collect_reports, with_world};
 
 /// The run's duration, host count, seed and profile constants.
-const RUN_PARAMS: (&str, u64, u64, &str) = ("20s", 1, 0, "");
+const TEST_RUN_PARAMS: (&str, u64, u64, &str) = ("20s", 1, 0, "");
 const WAL_CLASS: IoClass = IoClass("wal");
 const FILE_BYTES: usize = 20_000_000;
 
@@ -28,7 +28,7 @@ fn time_concurrent_fsyncs(
     constants: &str,
 ) -> Duration {
     let elapsed = run_and_collect_reports(
-        (RUN_PARAMS.0, RUN_PARAMS.1, RUN_PARAMS.2, constants),
+        (TEST_RUN_PARAMS.0, TEST_RUN_PARAMS.1, TEST_RUN_PARAMS.2, constants),
         move |host: Host, results| async move {
             let files =
                 [write_file(&host, first, bytes).await?, write_file(&host, second, bytes).await?];
@@ -78,7 +78,7 @@ fn devices_do_not_wait_for_each_other() {
 
 #[test]
 fn fsync_on_an_additional_device_ends_with_its_boot() {
-    let boots = run_and_collect_reports(RUN_PARAMS, |host: Host, results| async move {
+    let boots = run_and_collect_reports(TEST_RUN_PARAMS, |host: Host, results| async move {
         let names = host.disk().list("volumes/").await?;
         results.lock().unwrap().push(names.len());
         let file = write_file(&host, "volumes/index/segment", FILE_BYTES).await?;
@@ -99,7 +99,7 @@ fn fsync_on_an_additional_device_ends_with_its_boot() {
 
 #[test]
 fn rename_across_devices_fails() {
-    let kinds = run_and_collect_reports(RUN_PARAMS, |host: Host, results| async move {
+    let kinds = run_and_collect_reports(TEST_RUN_PARAMS, |host: Host, results| async move {
         let disk = host.disk();
         drop(disk.open("volumes/a/x", OpenMode::Fresh).await?);
         for to in ["x", "volumes/b/x", "volumes/a/y"] {

@@ -39,7 +39,7 @@ impl Clocks {
 
     /// Returns how far the host's wall clock is ahead of true time.
     pub(super) fn wall_error_ns(&self, now: Time, host: usize) -> i64 {
-        self.by_host[host].raw_clock.wall(now).0 as i64 - (self.wall_base_ns + now) as i64
+        self.by_host[host].full_resolution.wall(now).0 as i64 - (self.wall_base_ns + now) as i64
     }
 
     /// Completes a sleep, unless it has ended already or its clock has been slowed since the timer
@@ -75,20 +75,20 @@ impl IndexMut<usize> for Clocks {
 #[derive(Default)]
 pub(crate) struct Clock {
     host: usize,
-    raw_clock: HostClock,
+    full_resolution: HostClock,
     /// The drift without any fault.
     base_drift_ppm: i64,
     drifts_ppm: ActiveFaultValues<i64>,
     /// Steps of the wall clock.
     wall_steps_ns: ActiveFaultValues<i64>,
-    stop_faults: ActiveFaultValues<()>,
+    freeze_faults: ActiveFaultValues<()>,
     /// Faults that suspend the host. Its timers stop while its clocks keep running.
     suspend_faults: ActiveFaultValues<()>,
     resolutions_ns: ActiveFaultValues<u64>,
     /// The monotonic clock's reading when it became coarse. Later readings are never lower.
     mono_floor: Mono,
     /// Upper bounds of the delay that faults add to timers.
-    timer_delays_ns: ActiveFaultValues<u64>,
+    max_timer_delays_ns: ActiveFaultValues<u64>,
     fault_delay_jitter: JitterStream,
     /// Samples the lateness that the profile adds to every timer.
     lateness_jitter: JitterStream,
@@ -101,22 +101,27 @@ impl Clock {
         let mut rng = env.rng_streams.stream("clock", env.hosts.rng_key(host), 0);
         let origin = rng.between(1, 3_600) * 1_000_000_000;
         let mut sample_signed = |max: u64| rng.between(0, 2 * max) as i64 - max as i64;
-        let mut raw_clock =
+        let mut full_resolution =
             HostClock::new(origin, wall_base_ns, sample_signed(nanos(hardware.clock_offset)));
-        raw_clock.set_drift(0, sample_signed(hardware.clock_drift_ppm));
-        Clock { host, base_drift_ppm: raw_clock.drift_ppm(), raw_clock, ..Clock::default() }
+        full_resolution.set_drift(0, sample_signed(hardware.clock_drift_ppm));
+        Clock {
+            host,
+            base_drift_ppm: full_resolution.drift_ppm(),
+            full_resolution,
+            ..Clock::default()
+        }
     }
 
     /// The clocks at full resolution. Reading them does not count as a fault's effect.
-    pub fn raw_clock(&self) -> &HostClock {
-        &self.raw_clock
+    pub fn full_resolution(&self) -> &HostClock {
+        &self.full_resolution
     }
 
     /// The monotonic clock as the node reads it.
     pub fn read_mono(&self, env: &mut Env) -> Mono {
         self.count_rate_fault_effect(env);
-        env.faults.count_effect(self.resolutions_ns.latest_entry());
-        self.round_down(self.raw_clock.mono(env.now()))
+        env.faults.count_effect(self.resolutions_ns.latest_plan_entry());
+        self.round_down(self.full_resolution.mono(env.now()))
     }
 
     /// The monotonic clock as the node reads it, excluding the time that the host was suspended.
@@ -129,15 +134,15 @@ impl Clock {
     pub fn read_wall(&self, env: &mut Env) -> Wall {
         self.count_rate_fault_effect(env);
         let is_stepped = |_: &usize| self.wall_steps_ns.all().sum::<i64>() != 0;
-        env.faults.count_effect(self.wall_steps_ns.latest_entry().filter(is_stepped));
+        env.faults.count_effect(self.wall_steps_ns.latest_plan_entry().filter(is_stepped));
         let resolution = self.resolution_ns();
-        Wall(self.raw_clock.wall(env.now()).0 / resolution * resolution)
+        Wall(self.full_resolution.wall(env.now()).0 / resolution * resolution)
     }
 
     /// Returns the virtual time at which the node first reads `mono` or more, if the clock keeps
     /// its current rate.
     pub fn virtual_time_at(&self, mono: Mono) -> Time {
-        self.raw_clock.true_time(self.round_up(mono))
+        self.full_resolution.true_time(self.round_up(mono))
     }
 
     /// Submits a request that completes when the monotonic clock reaches `until`.
@@ -146,14 +151,14 @@ impl Clock {
         let until = self.mono_to_awake(now, until);
         let ticket = env.scheduler.open_request(self.host, WaitReason::Sleep(until));
         self.count_rate_fault_effect(env);
-        let at = self.add_timer_lateness(env, self.timer_expiry(now, until).max(now));
+        let at = self.sample_timer_delivery(env, self.timer_expiry(now, until).max(now));
         env.scheduler.schedule(at, ScheduledEvent::Timer(ticket));
         ticket
     }
 
     /// Returns the delivery time of a timer that expires at `at`. Takes no random sample if neither
     /// the profile nor a fault delays timers.
-    pub fn add_timer_lateness(&mut self, env: &mut Env, mut at: Time) -> Time {
+    pub fn sample_timer_delivery(&mut self, env: &mut Env, mut at: Time) -> Time {
         let now = env.now();
         let key = env.hosts.rng_key(self.host);
         let lateness = &env.profile.hardware.timer_lateness;
@@ -161,8 +166,8 @@ impl Clock {
             let sample = self.lateness_jitter.sample(&env.rng_streams, "lateness", key, now);
             at = at.saturating_add(lateness.sample_ns(sample));
         }
-        let Some(plan_entry) = self.timer_delays_ns.latest_entry() else { return at };
-        let max = self.timer_delays_ns.all().max().unwrap_or(0);
+        let Some(plan_entry) = self.max_timer_delays_ns.latest_plan_entry() else { return at };
+        let max = self.max_timer_delays_ns.all().max().unwrap_or(0);
         let delay = self.fault_delay_jitter.sample(&env.rng_streams, "timer", key, now)
             % max.saturating_add(1);
         env.faults.add_effects(plan_entry, u64::from(delay > 0));
@@ -196,19 +201,19 @@ impl Clock {
     fn mono_to_awake(&self, now: Time, mono: Mono) -> Mono {
         match mono {
             Mono::NEVER => mono,
-            _ => Mono(mono.0.saturating_sub(self.raw_clock.total_suspended_ns(now))),
+            _ => Mono(mono.0.saturating_sub(self.full_resolution.total_suspended_ns(now))),
         }
     }
 
     /// The inverse of [`Clock::mono_to_awake`].
     fn awake_to_mono(&self, now: Time, awake: Mono) -> Mono {
-        Mono(awake.0.saturating_add(self.raw_clock.total_suspended_ns(now)))
+        Mono(awake.0.saturating_add(self.full_resolution.total_suspended_ns(now)))
     }
 
     /// Returns the virtual time at which a timer expires, if the host is not suspended or resumed
     /// before then.
     fn timer_expiry(&self, now: Time, until: Mono) -> Time {
-        if self.raw_clock.is_suspended() {
+        if self.full_resolution.is_suspended() {
             Time::MAX
         } else {
             self.virtual_time_at(self.awake_to_mono(now, until))
@@ -216,15 +221,16 @@ impl Clock {
     }
 
     fn timer_has_expired(&self, now: Time, until: Mono) -> bool {
-        self.round_down(self.raw_clock.mono(now)) >= self.awake_to_mono(now, until)
+        self.round_down(self.full_resolution.mono(now)) >= self.awake_to_mono(now, until)
     }
 
     /// Counts a clock reading or a new timer as an effect of the fault that stops the clock or
     /// makes it drift.
     fn count_rate_fault_effect(&self, env: &mut Env) {
-        let drift =
-            || self.drifts_ppm.latest_entry().filter(|_| self.drifts_ppm.all().sum::<i64>() != 0);
-        env.faults.count_effect(self.stop_faults.latest_entry().or_else(drift));
+        let drift = || {
+            self.drifts_ppm.latest_plan_entry().filter(|_| self.drifts_ppm.all().sum::<i64>() != 0)
+        };
+        env.faults.count_effect(self.freeze_faults.latest_plan_entry().or_else(drift));
     }
 
     /// Schedules a new timer for every sleep after the clock's rate has changed, and returns the
@@ -250,19 +256,19 @@ impl Clock {
     }
 
     fn apply_drifts(&mut self, env: &mut Env) -> u64 {
-        self.raw_clock
+        self.full_resolution
             .set_drift(env.now(), self.base_drift_ppm + self.drifts_ppm.all().sum::<i64>());
         self.reschedule_sleeps(env)
     }
 
     pub fn step_wall(&mut self, plan_entry: usize, ns: i64) {
         self.wall_steps_ns.put(plan_entry, ns);
-        self.raw_clock.step_wall(ns);
+        self.full_resolution.step_wall(ns);
     }
 
     pub fn undo_wall_step(&mut self, plan_entry: usize) {
         if let Some(ns) = self.wall_steps_ns.take(plan_entry) {
-            self.raw_clock.step_wall(-ns);
+            self.full_resolution.step_wall(-ns);
         }
     }
 
@@ -275,24 +281,24 @@ impl Clock {
         }
     }
 
-    pub fn begin_stop_fault(&mut self, env: &mut Env, plan_entry: usize) {
-        self.stop_faults.put(plan_entry, ());
-        self.raw_clock.stop(env.now());
+    pub fn begin_clock_stop(&mut self, env: &mut Env, plan_entry: usize) {
+        self.freeze_faults.put(plan_entry, ());
+        self.full_resolution.stop(env.now());
         let sleeps = self.reschedule_sleeps(env);
         env.faults.add_effects(plan_entry, sleeps);
     }
 
-    pub fn end_stop_fault(&mut self, env: &mut Env, plan_entry: usize) {
-        self.stop_faults.take(plan_entry);
-        if self.stop_faults.is_empty() {
-            self.raw_clock.unstop(env.now());
+    pub fn end_clock_stop(&mut self, env: &mut Env, plan_entry: usize) {
+        self.freeze_faults.take(plan_entry);
+        if self.freeze_faults.is_empty() {
+            self.full_resolution.unstop(env.now());
         }
         self.reschedule_sleeps(env);
     }
 
     pub fn suspend_host(&mut self, env: &mut Env, plan_entry: usize) {
         self.suspend_faults.put(plan_entry, ());
-        self.raw_clock.suspend(env.now());
+        self.full_resolution.suspend(env.now());
         let sleeps = self.reschedule_sleeps(env);
         env.faults.add_effects(plan_entry, sleeps);
     }
@@ -300,13 +306,13 @@ impl Clock {
     pub fn resume_host(&mut self, env: &mut Env, plan_entry: usize) {
         self.suspend_faults.take(plan_entry);
         if self.suspend_faults.is_empty() {
-            self.raw_clock.resume(env.now());
+            self.full_resolution.resume_from_suspend(env.now());
         }
         self.reschedule_sleeps(env);
     }
 
     pub fn coarsen(&mut self, env: &mut Env, plan_entry: usize, resolution_ns: u64) {
-        self.mono_floor = self.round_down(self.raw_clock.mono(env.now()));
+        self.mono_floor = self.round_down(self.full_resolution.mono(env.now()));
         self.resolutions_ns.put(plan_entry, resolution_ns);
         self.reschedule_sleeps(env);
     }
@@ -316,11 +322,11 @@ impl Clock {
         self.reschedule_sleeps(env);
     }
 
-    pub fn delay_timers(&mut self, plan_entry: usize, max_ns: u64) {
-        self.timer_delays_ns.put(plan_entry, max_ns);
+    pub fn begin_timer_delay(&mut self, plan_entry: usize, max_ns: u64) {
+        self.max_timer_delays_ns.put(plan_entry, max_ns);
     }
 
-    pub fn undelay_timers(&mut self, plan_entry: usize) {
-        self.timer_delays_ns.take(plan_entry);
+    pub fn end_timer_delay(&mut self, plan_entry: usize) {
+        self.max_timer_delays_ns.take(plan_entry);
     }
 }

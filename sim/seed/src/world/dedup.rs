@@ -16,11 +16,11 @@ const CACHED_BUFFER_LEN_MIN: usize = 4096;
 
 /// A cache of the most recently added buffers.
 #[derive(Default)]
-pub(super) struct DedupCache {
+pub(super) struct BufferInterner {
     recent_buffers: VecDeque<Bytes>,
 }
 
-impl DedupCache {
+impl BufferInterner {
     /// Returns a cached buffer with the same contents if there is one. Otherwise returns `bytes`.
     pub(super) fn dedup(&mut self, bytes: Bytes) -> Bytes {
         if bytes.len() < CACHED_BUFFER_LEN_MIN {
@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn only_equal_buffers_are_deduplicated() {
-        let mut cache = DedupCache::default();
+        let mut cache = BufferInterner::default();
         let filled = |byte: u8, len: usize| Bytes::from(vec![byte; len]);
         let first = cache.dedup(filled(1, CACHED_BUFFER_LEN_MIN));
         let again = cache.dedup(filled(1, CACHED_BUFFER_LEN_MIN));

@@ -1,6 +1,6 @@
 //! The services that all components of the world need. None of them depends on a component.
 
-use host::DigestWriter;
+use host::DigestInputBuffer;
 
 use super::faults::{DiskEvent, Faults};
 use super::hosts::Hosts;
@@ -8,12 +8,12 @@ use super::observation::{OptionalObserver, current_wake_cause};
 use super::outbox::KernelEventOutbox;
 use super::scheduler::Scheduler;
 use super::stats::RunStats;
-use super::status::TerminationStatus;
+use super::status::RunStopState;
 use crate::Time;
 use crate::digest::Digest;
 use crate::draw::RandomStreams;
 use crate::event::KernelEvent;
-use crate::observe::{Actor, RunActivity};
+use crate::observe::{Actor, ObservedActivity};
 use crate::profile::Profile;
 
 /// The services that are passed to the network, storage, CPU, clock and memory components.
@@ -25,7 +25,7 @@ pub(crate) struct Env {
     pub scheduler: Scheduler,
     pub faults: Faults,
     pub stats: RunStats,
-    pub termination: TerminationStatus,
+    pub termination: RunStopState,
     pub digest: Digest,
     pub event_outbox: KernelEventOutbox,
     pub observer: OptionalObserver,
@@ -54,18 +54,18 @@ impl Env {
         let now = self.now();
         let is_recorded = self.digest.add(|buffer| {
             buffer.extend_from_slice(name.as_bytes());
-            DigestWriter::new(buffer).num(now).num(a).num(b);
+            DigestInputBuffer::new(buffer).num(now).num(a).num(b);
         });
         if is_recorded {
             let task = self.scheduler.current_task().map(|id| self.scheduler.task(id));
             let host = task.map_or("kernel", |task| self.hosts[task.host()].name());
-            self.digest.record_text(now, host, format!("{name} {a} {b}"));
+            self.digest.set_last_entry_text(now, host, format!("{name} {a} {b}"));
         }
     }
 
     /// Reports an event to the observer, if there is one.
     #[inline]
-    pub fn notify_observer<'a>(&self, make_event: impl FnOnce() -> RunActivity<'a>) {
+    pub fn notify_observer<'a>(&self, make_event: impl FnOnce() -> ObservedActivity<'a>) {
         self.observer.notify(self.now(), make_event);
     }
 
@@ -77,7 +77,7 @@ impl Env {
     }
 
     /// Requests a graceful shutdown of the node on `host`, on behalf of a planned fault.
-    pub fn request_stop(&mut self, host: usize, plan_entry: usize) {
+    pub fn request_node_stop(&mut self, host: usize, plan_entry: usize) {
         if self.hosts[host].request_stop(&mut self.scheduler, plan_entry) {
             self.event_outbox.push(host, KernelEvent::StopAsked);
         }
@@ -94,7 +94,7 @@ impl Env {
     }
 
     /// Reports an fsync or a rename on `host` to the triggers that wait for one.
-    pub fn report_disk_event(&mut self, event: DiskEvent, host: usize) {
+    pub fn notify_disk_triggers(&mut self, event: DiskEvent, host: usize) {
         let from = self.now() + event.trigger_offset_ns();
         for (plan_entry, after) in self.faults.on_disk_event(event, host, from) {
             self.trigger_fault(plan_entry, host, from, after);

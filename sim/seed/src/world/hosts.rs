@@ -115,7 +115,7 @@ impl Hosts {
     }
 
     /// Submits a request that completes when the node receives a stop request.
-    pub fn submit_stop_wait(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
+    pub fn submit_stop_signal_wait(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
         let state = &mut self.hosts[host];
         if state.stop_requested_by.is_some() {
             return scheduler.open_completed_request(host, Ok(OpOutput::Unit));
@@ -159,14 +159,14 @@ pub(crate) struct Host {
     stop_requested_by: Option<usize>,
     stop_waiters: Vec<Ticket>,
     /// When this boot last got an injected error or a failed allocation.
-    last_error_at: Option<Time>,
+    last_injected_error_at: Option<Time>,
     panic_injected: bool,
     /// The node exited because its disk is damaged, and is not restarted.
     refused_to_serve: bool,
     /// The state that the previous boot left in memory.
-    previous_boot_memory: Option<RetainedState>,
+    retained_state: Option<RetainedState>,
     /// The boot that the last power loss ended. That boot cannot leave state in memory.
-    power_loss_boot: u32,
+    boot_ended_by_power_loss: u32,
     /// The node settings that faults have overridden.
     setting_overrides: BTreeMap<String, String>,
 }
@@ -251,14 +251,14 @@ impl Host {
 
     /// Stores the in-memory state that `boot` leaves for the next boot, unless the host has lost
     /// power since.
-    pub fn retain_memory(&mut self, boot: u32, remains: RetainedState) {
-        if self.boot_number == boot && self.power_loss_boot != boot {
-            self.previous_boot_memory = Some(remains);
+    pub fn retain_for_next_boot(&mut self, boot: u32, remains: RetainedState) {
+        if self.boot_number == boot && self.boot_ended_by_power_loss != boot {
+            self.retained_state = Some(remains);
         }
     }
 
-    pub fn take_retained_memory(&mut self) -> Option<RetainedState> {
-        self.previous_boot_memory.take()
+    pub fn take_retained_state(&mut self) -> Option<RetainedState> {
+        self.retained_state.take()
     }
 
     /// Records that a fault makes a task of this boot panic.
@@ -271,13 +271,13 @@ impl Host {
     }
 
     /// Records that the process got an injected error or a failed allocation.
-    pub(super) fn note_error(&mut self, now: Time) {
-        self.last_error_at = Some(now);
+    pub(super) fn note_induced_error(&mut self, now: Time) {
+        self.last_injected_error_at = Some(now);
     }
 
     /// Whether an injected error or a failed allocation is recent enough to excuse an exit.
-    pub(super) fn has_recent_error(&self, now: Time) -> bool {
-        self.last_error_at.is_some_and(|at| now - at <= INJECTED_ERROR_GRACE_NS)
+    pub(super) fn has_recent_injected_error(&self, now: Time) -> bool {
+        self.last_injected_error_at.is_some_and(|at| now - at <= INJECTED_ERROR_GRACE_NS)
     }
 
     /// Wakes the tasks that wait for a stop request. Returns false if there is no process or a stop
@@ -294,12 +294,12 @@ impl Host {
     }
 
     /// The plan entry that requested a stop of the process.
-    pub(super) fn stop_requested_by(&self) -> Option<usize> {
+    pub(super) fn stopping_plan_entry(&self) -> Option<usize> {
         self.stop_requested_by
     }
 
     /// The plan entry that paused the process.
-    pub(super) fn paused_by(&self) -> Option<usize> {
+    pub(super) fn pausing_plan_entry(&self) -> Option<usize> {
         self.current_pause.map(|(_, plan_entry)| plan_entry)
     }
 
@@ -331,8 +331,8 @@ impl Host {
 
     pub(super) fn power_off(&mut self) {
         self.powered = false;
-        self.previous_boot_memory = None;
-        self.power_loss_boot = self.boot_number;
+        self.retained_state = None;
+        self.boot_ended_by_power_loss = self.boot_number;
     }
 
     /// Begins the next boot and returns its number. Returns `None` if a process exists or is not
@@ -341,7 +341,7 @@ impl Host {
         if self.has_process || !self.powered || self.is_kept_down() || self.refused_to_serve {
             return None;
         }
-        self.last_error_at = None;
+        self.last_injected_error_at = None;
         self.panic_injected = false;
         self.boot_number += 1;
         self.has_process = true;

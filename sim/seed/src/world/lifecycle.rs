@@ -52,7 +52,7 @@ impl World {
     /// allowed to start.
     pub(crate) fn start_process(&mut self, host: usize) -> Option<u32> {
         let boot = self.env.hosts[host].start_process()?;
-        self.storage.disk_mut(host).start_process();
+        self.storage.disk_mut(host).on_process_start();
         self.env.hosts.request_madsim_sync();
         Some(boot)
     }
@@ -122,7 +122,7 @@ impl World {
     }
 
     /// Handles a memory request, which may start a garbage collection or get the process killed.
-    pub(crate) fn request_memory(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
+    pub(crate) fn handle_memory_op(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
         let shortage = match self.memory.handle_request(&mut self.env, &mut self.cpus, host, op) {
             Ok(value) => return Ok(value),
             Err(shortage) => shortage,
@@ -136,7 +136,7 @@ impl World {
         match shortage {
             AllocError::Refused => {
                 self.env.add_to_digest("memory_refused", self.env.hosts.rng_key(host), bytes);
-                self.env.hosts[host].note_error(now);
+                self.env.hosts[host].note_induced_error(now);
             }
             AllocError::Ended { held } => {
                 self.kill_live_process(host);
@@ -156,8 +156,8 @@ impl World {
         if !state.is_alive_in_boot(boot) {
             return;
         }
-        let stopped_by = state.stop_requested_by();
-        let failure = if state.has_recent_error(self.now()) {
+        let stopped_by = state.stopping_plan_entry();
+        let failure = if state.has_recent_injected_error(self.now()) {
             NodeFailureCause::Injected
         } else if self.storage.disk(host).losses().may_refuse_to_serve() {
             NodeFailureCause::DamagedDisk
@@ -224,7 +224,7 @@ impl World {
         let env = &mut self.env;
         env.hosts.request_madsim_sync();
         let tasks = env.scheduler.end_host_tasks(host);
-        env.observer.end_process(host);
+        env.observer.on_process_ended(host);
         self.network.end_process(env, host, send_resets);
         env.hosts[host].end_process();
         self.cpus.end_process(env, host);

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use host::arm::{MemoryOp, OpOutput, Ticket};
 
 use super::cpus::Cpus;
-use super::dedup::DedupCache;
+use super::dedup::BufferInterner;
 use super::env::Env;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
@@ -38,7 +38,7 @@ struct HostMemory {
 #[derive(Default)]
 pub(crate) struct Memory {
     by_host: Vec<HostMemory>,
-    dedup_cache: DedupCache,
+    dedup_cache: BufferInterner,
 }
 
 impl Memory {
@@ -51,7 +51,7 @@ impl Memory {
         };
         Memory {
             by_host: (0..env.hosts.len()).map(host).collect(),
-            dedup_cache: DedupCache::default(),
+            dedup_cache: BufferInterner::default(),
         }
     }
 
@@ -76,8 +76,8 @@ impl Memory {
         let heap = &mut self.by_host[host].heap;
         let result = match op {
             MemoryOp::Claim { what, bytes } => heap.claim(what, bytes),
-            MemoryOp::Resize { claim, bytes } => heap.resize(claim, bytes).map(|()| 0),
-            MemoryOp::Allocate { bytes, .. } => heap.allocate(bytes).map(|()| 0),
+            MemoryOp::Resize { claim, bytes } => heap.resize_claim(claim, bytes).map(|()| 0),
+            MemoryOp::Allocate { bytes, .. } => heap.allocate_garbage(bytes).map(|()| 0),
             MemoryOp::Release { claim } => {
                 heap.release(claim);
                 return Ok(0);
@@ -112,7 +112,7 @@ impl Memory {
     ) -> &mut GcPause {
         let pause = match &mut self.by_host[host].gc_pause {
             Some(pause) => {
-                pause.collection = pause.collection.then(collection);
+                pause.collection = pause.collection.merge_with_next(collection);
                 pause.ends_at += collection.ns;
                 pause
             }

@@ -46,21 +46,21 @@ use host::arm::{OpOutput, Ticket};
 use crate::Time;
 
 use clocks::Clocks;
-pub(crate) use cpus::CpuSteal;
+pub(crate) use cpus::CpuStealSpec;
 use cpus::Cpus;
 pub(crate) use env::Env;
 pub(crate) use faults::{DiskEvent, FaultFiring, Faults};
-pub use faults::{EACH_OCCURRENCE, FaultRecurrence, RetryHint, RetryHints, Trigger};
+pub use faults::{EACH_OCCURRENCE, FaultRecurrence, RetryOverride, RetryOverrides, Trigger};
 use memory::Memory;
 use network::Network;
 pub(crate) use network::{LinkSlowdown, MessageFault, MessageFaultKind};
 pub(crate) use observation::{OptionalObserver, RequestKind, TracingWaker};
-use progress::RunProgress;
+use progress::RunStatus;
 pub(crate) use scheduled_event::{EngineEvent, ScheduledEvent};
 pub(crate) use scheduler::TaskFuture;
 use scheduler::WaitReason;
-pub(crate) use snapshot_types::LastEvents;
-pub use snapshot_types::{HostSnapshot, WorldSnapshot};
+pub(crate) use snapshot_types::LastEventByKind;
+pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
 use storage::Storage;
 pub(crate) use storage::TornWriteParams;
@@ -74,7 +74,7 @@ pub struct World {
     pub(crate) cpus: Cpus,
     pub(crate) clocks: Clocks,
     pub(crate) memory: Memory,
-    pub(crate) progress: RunProgress,
+    pub(crate) run_status: RunStatus,
 }
 
 impl World {
@@ -87,7 +87,7 @@ impl World {
             cpus: Cpus::new(&env),
             clocks: Clocks::new(&env, wall_base_ns),
             memory: Memory::new(&env),
-            progress: RunProgress::default(),
+            run_status: RunStatus::default(),
             env,
         }
     }
@@ -101,7 +101,9 @@ impl World {
     /// The bytes that count towards `limits.memory`: file contents, buffered messages and the
     /// trace.
     pub(crate) fn memory_usage_bytes(&self) -> u64 {
-        self.network.buffered_bytes() + self.env.stats.trace_bytes() + self.storage.memory_bytes()
+        self.network.buffered_bytes()
+            + self.env.stats.trace_bytes()
+            + self.storage.simulator_memory_bytes()
     }
 
     /// Passes a due event to the component that handles it. An engine event is returned to the
@@ -145,11 +147,11 @@ impl World {
     /// exclusive use of the thread.
     pub(crate) fn free_request(&mut self, ticket: Ticket) {
         let Some(freed) = self.env.scheduler.free_request(ticket) else { return };
-        if let Some(thread) = freed.held_thread {
+        if let Some(thread) = freed.held_thread_id {
             if matches!(freed.wait_reason, Some(WaitReason::CpuWork(_))) {
                 self.cpus.cancel_work(&mut self.env, freed.host, thread, ticket);
             }
-            self.cpus.release_thread(&mut self.env, freed.host, thread, freed.task, 1);
+            self.cpus.release_thread_holds(&mut self.env, freed.host, thread, freed.task, 1);
         }
         if let Some(WaitReason::Recv(end)) = freed.wait_reason {
             self.network.cancel_recv(end, ticket);
@@ -165,7 +167,7 @@ impl World {
         let host = task.host();
         let thread = task.thread();
         self.env.scheduler.finish_task(id);
-        self.cpus.release_thread(&mut self.env, host, thread, id, u32::MAX);
+        self.cpus.release_thread_holds(&mut self.env, host, thread, id, u32::MAX);
     }
 
     /// Cancels a task, unless it has ended already.
@@ -183,12 +185,12 @@ pub use self::EACH_OCCURRENCE as EACH;
 #[doc(hidden)]
 pub use self::FaultRecurrence as Each;
 #[doc(hidden)]
-pub use self::HostSnapshot as HostSight;
+pub use self::HostStateSnapshot as HostSight;
 #[doc(hidden)]
 pub use self::IoFaultKind as Trouble;
 #[doc(hidden)]
-pub use self::RetryHint as Urge;
+pub use self::RetryOverride as Urge;
 #[doc(hidden)]
-pub use self::RetryHints as Urges;
+pub use self::RetryOverrides as Urges;
 #[doc(hidden)]
 pub use self::WorldSnapshot as Sight;

@@ -16,7 +16,7 @@ use host::IoClass;
 use host::arm::{BoxFuture, Op, OpOutput, Ticket};
 
 use crate::Time;
-use crate::observe::{Actor, BusyReason, DeliveryStep, Observer, RunActivity, TaskCause};
+use crate::observe::{Actor, BusyReason, DeliveryStep, ObservedActivity, Observer, TaskCause};
 
 const LOST_UNREAD: DeliveryStep = DeliveryStep::Lost("it arrived and was never read");
 
@@ -103,7 +103,7 @@ impl Wake for TracingWaker {
 pub(crate) enum RequestKind {
     Sleep,
     Recv(usize),
-    Busy(BusyReason),
+    WorkOrDiskIo(BusyReason),
     Other,
 }
 
@@ -112,10 +112,10 @@ impl RequestKind {
         match op {
             Op::Sleep { .. } => RequestKind::Sleep,
             Op::Recv { conn } => RequestKind::Recv(*conn as usize),
-            Op::Hold { work, .. } => RequestKind::Busy(BusyReason::Work(work.kind)),
-            Op::Block { .. } => RequestKind::Busy(BusyReason::Work("blocked")),
-            Op::Sync { class, .. } => RequestKind::Busy(BusyReason::Sync(class.0)),
-            Op::SyncDir => RequestKind::Busy(BusyReason::Sync("directory")),
+            Op::Hold { work, .. } => RequestKind::WorkOrDiskIo(BusyReason::Work(work.kind)),
+            Op::Block { .. } => RequestKind::WorkOrDiskIo(BusyReason::Work("blocked")),
+            Op::Sync { class, .. } => RequestKind::WorkOrDiskIo(BusyReason::Sync(class.0)),
+            Op::SyncDir => RequestKind::WorkOrDiskIo(BusyReason::Sync("directory")),
             _ => RequestKind::Other,
         }
     }
@@ -134,7 +134,7 @@ struct ObserverState {
 impl ObserverState {
     #[cold]
     #[inline(never)]
-    fn notify(&self, now: Time, event: &RunActivity<'_>) {
+    fn notify(&self, now: Time, event: &ObservedActivity<'_>) {
         lock_ignoring_poison(&self.observer).see(now, event);
     }
 }
@@ -167,7 +167,7 @@ impl OptionalObserver {
     }
 
     #[inline]
-    pub(super) fn notify<'a>(&self, now: Time, make_event: impl FnOnce() -> RunActivity<'a>) {
+    pub(super) fn notify<'a>(&self, now: Time, make_event: impl FnOnce() -> ObservedActivity<'a>) {
         if let Some(observed) = &self.0 {
             observed.notify(now, &make_event());
         }
@@ -186,21 +186,23 @@ impl OptionalObserver {
         let Some(observed) = &mut self.0 else { return 0 };
         observed.messages_sent += 1;
         let message_id = observed.messages_sent;
-        observed
-            .notify(now, &RunActivity::Sent { by, frame: message_id, to, class: class.0, bytes });
+        observed.notify(
+            now,
+            &ObservedActivity::Sent { by, frame: message_id, to, class: class.0, bytes },
+        );
         message_id
     }
 
     /// Records that a message is waiting to be read at endpoint `end`.
     #[inline]
-    pub(super) fn push_unread(&mut self, end: usize, message: u64) {
+    pub(super) fn push_unread_message(&mut self, end: usize, message: u64) {
         if let Some(observed) = &mut self.0 {
             observed.unread_message_ids.entry(end).or_default().push_back(message);
         }
     }
 
     /// Reports the last `count` unread messages at endpoint `end` as lost.
-    pub(super) fn discard_unread(&mut self, now: Time, end: usize, count: usize) {
+    pub(super) fn report_unread_lost(&mut self, now: Time, end: usize, count: usize) {
         let Some(observed) = &mut self.0 else { return };
         let Some(mut unread) = observed.unread_message_ids.remove(&end) else { return };
         let lost = unread.split_off(unread.len().saturating_sub(count));
@@ -208,7 +210,7 @@ impl OptionalObserver {
             observed.unread_message_ids.insert(end, unread);
         }
         for message_id in lost {
-            observed.notify(now, &RunActivity::Frame { frame: message_id, step: LOST_UNREAD });
+            observed.notify(now, &ObservedActivity::Frame { frame: message_id, step: LOST_UNREAD });
         }
     }
 
@@ -224,9 +226,9 @@ impl OptionalObserver {
     ) {
         let Some(observed) = &mut self.0 else { return };
         match kind {
-            RequestKind::Busy(_) | RequestKind::Other if !is_pending => return,
-            RequestKind::Busy(what) => {
-                observed.notify(now, &RunActivity::Began { by, ticket, what })
+            RequestKind::WorkOrDiskIo(_) | RequestKind::Other if !is_pending => return,
+            RequestKind::WorkOrDiskIo(what) => {
+                observed.notify(now, &ObservedActivity::Began { by, ticket, what })
             }
             _ => {}
         }
@@ -256,12 +258,12 @@ impl OptionalObserver {
                     return;
                 };
                 let step = DeliveryStep::Read(by.thread.unwrap_or("main"));
-                observed.notify(now, &RunActivity::Frame { frame: message_id, step });
+                observed.notify(now, &ObservedActivity::Frame { frame: message_id, step });
                 TaskCause::Frame(message_id)
             }
             (RequestKind::Recv(_), _) => TaskCause::Other,
-            (RequestKind::Busy(_), _) => {
-                observed.notify(now, &RunActivity::Ended { host, ticket });
+            (RequestKind::WorkOrDiskIo(_), _) => {
+                observed.notify(now, &ObservedActivity::Ended { host, ticket });
                 before
             }
             (RequestKind::Other, _) => before,
@@ -291,18 +293,20 @@ impl OptionalObserver {
                     .get_mut(&end)
                     .filter(|unread| unread.len() > waiting);
                 if let Some(message_id) = unread.and_then(VecDeque::pop_front) {
-                    observed
-                        .notify(now, &RunActivity::Frame { frame: message_id, step: LOST_UNREAD });
+                    observed.notify(
+                        now,
+                        &ObservedActivity::Frame { frame: message_id, step: LOST_UNREAD },
+                    );
                 }
             }
-            Some((RequestKind::Busy(_), _)) => {
-                observed.notify(now, &RunActivity::Ended { host, ticket })
+            Some((RequestKind::WorkOrDiskIo(_), _)) => {
+                observed.notify(now, &ObservedActivity::Ended { host, ticket })
             }
             _ => {}
         }
     }
 
-    pub(super) fn end_process(&mut self, host: usize) {
+    pub(super) fn on_process_ended(&mut self, host: usize) {
         if let Some(observed) = &mut self.0 {
             observed.pending_requests.retain(|key, _| key.0 != host);
         }

@@ -32,7 +32,7 @@ pub(crate) struct Syn {
     pub connect_ticket: Ticket,
     pub from_host: usize,
     pub to_host: usize,
-    pub port: Port,
+    pub to_port: Port,
     pub delivery_mode: DeliveryMode,
     /// The number of retransmissions so far.
     pub retransmissions: u32,

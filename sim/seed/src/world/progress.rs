@@ -7,14 +7,14 @@ use crate::event::PhaseTimes;
 
 /// The phases that have passed, and the state of the clients.
 #[derive(Default)]
-pub(crate) struct RunProgress {
+pub(crate) struct RunStatus {
     phase_times: PhaseTimes,
     recovery_overdue: bool,
     unfinished_clients: usize,
     declared_topics: BTreeSet<String>,
 }
 
-impl RunProgress {
+impl RunStatus {
     pub fn phase_times(&self) -> PhaseTimes {
         self.phase_times
     }

@@ -62,7 +62,7 @@ pub(crate) enum NetworkEvent {
         endpoint: usize,
     },
     /// A sender whose window is full checks whether its peer is still reading.
-    WindowProbe {
+    ZeroWindowTimeout {
         endpoint: usize,
     },
     /// A reset arrives.
@@ -74,10 +74,10 @@ pub(crate) enum NetworkEvent {
         endpoint: usize,
         plan_entry: usize,
     },
-    /// A slow reader can read its next message, unless its rate has changed since `rate_epoch`.
+    /// A slow reader can read its next message, unless its rate has changed since `rate_generation`.
     ThrottledReadDue {
         endpoint: usize,
-        rate_epoch: u64,
+        rate_generation: u64,
     },
 }
 

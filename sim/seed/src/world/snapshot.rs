@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::World;
 use super::scheduler::{PendingRequest, WaitReason};
-use super::snapshot_types::{HostSnapshot, LastEvents, WorldSnapshot};
+use super::snapshot_types::{HostStateSnapshot, LastEventByKind, WorldSnapshot};
 
 impl World {
     /// Describes each blocked task and its wait reason.
@@ -19,7 +19,7 @@ impl World {
     }
 
     /// Returns the current state of all hosts and links.
-    pub(crate) fn snapshot(&self, phase: &str, last_events: &LastEvents) -> WorldSnapshot {
+    pub(crate) fn snapshot(&self, phase: &str, last_events: &LastEventByKind) -> WorldSnapshot {
         let mut waits: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         for request in self.env.scheduler.pending_requests() {
             waits.entry(request.task).or_default().push(describe_wait(self, request));
@@ -63,8 +63,8 @@ fn host_snapshot(
     world: &World,
     host: usize,
     waits: &BTreeMap<u64, Vec<String>>,
-    last_events: &LastEvents,
-) -> HostSnapshot {
+    last_events: &LastEventByKind,
+) -> HostStateSnapshot {
     let env = &world.env;
     let host_state = &env.hosts[host];
     let state = match host_state {
@@ -85,13 +85,16 @@ fn host_snapshot(
     let now = env.now();
     let heap = world.memory.heap(host);
     let events = last_events.range((host, "", "")..).take_while(|((h, _, _), _)| *h == host);
-    HostSnapshot {
+    HostStateSnapshot {
         name: host_state.name().to_string(),
         boots: host_state.boot_number(),
         state,
-        clock: (world.clocks[host].raw_clock().mono(now).0, world.clocks.wall_error_ns(now, host)),
+        clock: (
+            world.clocks[host].full_resolution().mono(now).0,
+            world.clocks.wall_error_ns(now, host),
+        ),
         tasks: tasks.into_iter().map(|((a, b, c), n)| (a, b, c, n)).collect(),
-        files: world.storage.disk(host).describe_files(),
+        files: world.storage.disk(host).file_stats(),
         connections: world.network.connection_stats_by_peer(env, host),
         memory: (heap.live(), heap.garbage(), heap.peak()),
         claims: (heap.claim_totals_by_name().into_iter())

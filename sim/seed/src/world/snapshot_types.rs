@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use crate::Time;
 
 /// The time and text of the last event, by host, source and name.
-pub(crate) type LastEvents = BTreeMap<(usize, &'static str, &'static str), (Time, String)>;
+pub(crate) type LastEventByKind = BTreeMap<(usize, &'static str, &'static str), (Time, String)>;
 
 /// The state of a run at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,14 +22,14 @@ pub struct WorldSnapshot {
     /// The name of the current phase.
     pub phase: String,
     /// Every host, nodes first.
-    pub hosts: Vec<HostSnapshot>,
+    pub hosts: Vec<HostStateSnapshot>,
     /// The directed links that have faults, as (from, to, description of the faults).
     pub links: Vec<(String, String, String)>,
 }
 
 /// The state of one host in a [`WorldSnapshot`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostSnapshot {
+pub struct HostStateSnapshot {
     /// The host's name.
     pub name: String,
     /// The number of boots so far. Always 1 for a client.

@@ -12,7 +12,7 @@ pub(crate) struct RunTotals {
     /// Completed fsyncs of files.
     pub fsyncs: u64,
     /// Nodes that failed because of a fault and were restarted.
-    pub excused_failures: u64,
+    pub excused_node_failures: u64,
     /// Nodes that refused to serve from a damaged disk.
     pub refusals_to_serve: u64,
 }
@@ -40,7 +40,7 @@ impl RunStats {
     }
 
     pub(super) fn count_excused_failure(&mut self) {
-        self.totals.excused_failures += 1;
+        self.totals.excused_node_failures += 1;
     }
 
     pub(super) fn count_refusal_to_serve(&mut self) {

@@ -3,14 +3,14 @@
 
 /// Whether the run has to end, and why.
 #[derive(Default)]
-pub(crate) struct TerminationStatus {
+pub(crate) struct RunStopState {
     stop_requested: bool,
     livelock_message: Option<String>,
     panic_message: Option<String>,
     tolerates_node_failures: bool,
 }
 
-impl TerminationStatus {
+impl RunStopState {
     /// Ends the run at its next phase step. Called once the verdict is known.
     pub fn request_stop(&mut self) {
         self.stop_requested = true;

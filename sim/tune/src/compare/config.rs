@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::network::LinkMode;
-use crate::machine::ClusterLoad;
+use super::network::NetworkMode;
+use crate::machine::ClusterAndWriteLoad;
 use crate::systems::TunableSystem;
 
 /// The cluster and workload to run, both with real processes and in simulation.
@@ -16,9 +16,9 @@ pub struct CompareConfig {
     /// The profile to predict from. If `None`, the host is measured.
     pub profile: Option<String>,
     /// The cluster size and write load.
-    pub load: ClusterLoad,
+    pub load: ClusterAndWriteLoad,
     /// The system that the store is configured to resemble.
-    pub system: &'static TunableSystem,
+    pub imitated_system: &'static TunableSystem,
     /// The members' settings (`--now`), where they differ from the system's defaults.
     pub current_member_settings: Vec<(String, String)>,
     /// The number of real runs per configuration, and also of simulated ones. At least 2.
@@ -33,5 +33,5 @@ pub struct CompareConfig {
     /// configuration.
     pub added_link_delay: Duration,
     /// How members are connected. The default is network namespaces, if they are available.
-    pub link_mode: Option<LinkMode>,
+    pub network_mode: Option<NetworkMode>,
 }

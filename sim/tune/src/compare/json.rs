@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::outcome::{CompareResult, MetricComparison, PairedRuns};
+use super::outcome::{CompareResult, MetricComparison, RealAndSimulatedRuns};
 use super::script::METRIC_NAMES_AND_UNITS;
 
 #[derive(Serialize)]
@@ -52,19 +52,19 @@ impl CompareResult {
     /// Formats the result as one line of JSON.
     pub fn to_json(&self) -> String {
         kernel::json::to_json_line(&CompareJson {
-            links: self.link_mode.name(),
+            links: self.network_mode.name(),
             missed: self.out_of_tolerance_count(),
-            compared: self.paired_runs.iter().map(table_json).collect(),
+            compared: self.runs_by_configuration.iter().map(table_json).collect(),
             profile: self.profile.to_toml(""),
         })
     }
 }
 
-fn table_json(runs: &PairedRuns) -> TableJson {
+fn table_json(runs: &RealAndSimulatedRuns) -> TableJson {
     let figures = METRIC_NAMES_AND_UNITS.into_iter().zip(runs.compare_metrics());
     let [real, simulated] = runs.median_write_rates();
     TableJson {
-        change: runs.change_from_baseline.describe(),
+        change: runs.added_delays.describe(),
         figures: figures.map(|((name, unit), row)| (name, metric_json(unit, row))).collect(),
         rate: WriteRateJson { real, simulated },
         cores_ms: runs

@@ -3,35 +3,36 @@
 
 use host::unit::{show_duration, show_duration_range};
 use kernel::study::column::format_significant;
-use report::glossary::glossary_heading;
+use report::glossary::checked_glossary_term;
 use report::html::VerdictSeverity;
 use report::layout::{MISSED_CELL_TEXT, ReportDocument, SectionPart};
 use report::table::table_row;
 
 use super::config::CompareConfig;
 use super::outcome::{
-    BASELINE_TOLERANCE_FACTOR, CHANGE_TOLERANCE_FRACTION, CompareResult, PairedRuns, median,
+    BASELINE_TOLERANCE_SPREADS, CompareResult, RealAndSimulatedRuns, VARIANT_TOLERANCE_FRACTION,
+    median,
 };
 use super::script::{AddedDelays, METRIC_NAMES_AND_UNITS};
 use crate::machine::describe_latencies;
-use crate::systems::STORE;
+use crate::systems::WAVETANK_STORE;
 
 /// With fewer runs, or fewer kills in total, the output warns that the verdicts are unreliable.
-const MIN_RELIABLE_RUNS: u64 = 5;
-const MIN_RELIABLE_KILLS: u64 = 50;
+const MIN_RUNS_FOR_VERDICT: u64 = 5;
+const MIN_KILLS_FOR_VERDICT: u64 = 50;
 
-impl PairedRuns {
+impl RealAndSimulatedRuns {
     /// Returns the table for this configuration, with notes on the values that get no verdict.
-    fn report_parts(&self) -> Vec<SectionPart> {
+    fn table_and_notes(&self) -> Vec<SectionPart> {
         let [real, simulated] = self.median_write_rates().map(format_significant);
         let mut parts = vec![
             self.comparison_table(),
             SectionPart::Text(format!("Writes per second: {real} real, {simulated} simulated.")),
         ];
-        if self.change_from_baseline != AddedDelays::default() {
+        if self.added_delays != AddedDelays::default() {
             let predicted = format!(
                 "With {}. The simulation ran before the real cluster.",
-                self.change_from_baseline.describe()
+                self.added_delays.describe()
             );
             parts.insert(0, SectionPart::Text(predicted));
         }
@@ -98,56 +99,55 @@ impl CompareResult {
             ..
         } = &self.config;
         let missed = self.out_of_tolerance_count();
-        let total = self.paired_runs.len() * METRIC_NAMES_AND_UNITS.len();
+        let total = self.runs_by_configuration.len() * METRIC_NAMES_AND_UNITS.len();
         let tone = if missed == 0 { VerdictSeverity::Good } else { VerdictSeverity::Warn };
         layout.verdict =
             Some((tone, format!("{} of {total} metrics within tolerance", total - missed)));
-        let heartbeat = show_duration(self.raft_timing.heartbeat);
-        let election = show_duration_range(self.raft_timing.election_timeout);
+        let heartbeat = show_duration(self.raft_timing_settings.heartbeat);
+        let election = show_duration_range(self.raft_timing_settings.election_timeout);
         layout.add_intro(&format!(
             "{}, heartbeat {heartbeat}, election timeout {election}, over {}",
             self.load.describe(),
-            self.link_mode.name()
+            self.network_mode.name()
         ));
         layout.add_intro(&format!(
             "{}: {}",
             profile.as_deref().unwrap_or("measured"),
             describe_latencies(&self.profile.hardware)
         ));
-        if self.config.system.name != STORE.name {
-            let word = self.config.system.name;
+        if self.config.imitated_system.name != WAVETANK_STORE.name {
+            let word = self.config.imitated_system.name;
             layout.add_intro(&format!(
                 "The real and simulated runs both use Wavetank's store, configured as in `tune \
                  --for {word}`."
             ));
         }
-        if *runs < MIN_RELIABLE_RUNS || runs * u64::from(*leader_kills_per_run) < MIN_RELIABLE_KILLS
+        if *runs < MIN_RUNS_FOR_VERDICT
+            || runs * u64::from(*leader_kills_per_run) < MIN_KILLS_FOR_VERDICT
         {
             layout.add_intro(&format!(
-                "Too few samples: with fewer than {MIN_RELIABLE_RUNS} runs or {MIN_RELIABLE_KILLS} kills in \
+                "Too few samples: with fewer than {MIN_RUNS_FOR_VERDICT} runs or {MIN_KILLS_FOR_VERDICT} kills in \
                  total, metrics meet or miss their tolerance by chance."
             ));
         }
-        for table in &self.paired_runs {
-            let heading = match (
-                table.change_from_baseline.syncs.is_zero(),
-                table.change_from_baseline.links.is_zero(),
-            ) {
-                (true, true) => const { glossary_heading("baseline") },
-                (false, _) => const { glossary_heading("slower fsyncs") },
-                (_, false) => const { glossary_heading("slower links") },
-            };
-            layout.add_section(heading, table.report_parts());
+        for table in &self.runs_by_configuration {
+            let heading =
+                match (table.added_delays.syncs.is_zero(), table.added_delays.links.is_zero()) {
+                    (true, true) => const { checked_glossary_term("baseline") },
+                    (false, _) => const { checked_glossary_term("slower fsyncs") },
+                    (_, false) => const { checked_glossary_term("slower links") },
+                };
+            layout.add_section(heading, table.table_and_notes());
         }
         let method = format!(
             "Each value is the median of {runs} runs, followed by the minimum and maximum. A run \
              first writes for {} to measure latency. It then kills the leader {}; no_leader is \
              the time without a leader per kill. The spread is the mean difference between two \
-             real runs. The tolerance is {BASELINE_TOLERANCE_FACTOR} times the spread for the baseline, and {}% \
+             real runs. The tolerance is {BASELINE_TOLERANCE_SPREADS} times the spread for the baseline, and {}% \
              after a change.",
             show_duration(*steady_duration),
-            host::human::format_count(leader_kills_per_run, "times"),
-            100.0 * CHANGE_TOLERANCE_FRACTION
+            host::human::count_with_noun(leader_kills_per_run, "times"),
+            100.0 * VARIANT_TOLERANCE_FRACTION
         );
         let profile_caveat = profile.as_ref().map(|_| {
             "The real members share one disk and have no physical network between them. A \
@@ -156,7 +156,7 @@ impl CompareResult {
                 .to_string()
         });
         layout.add_section(
-            const { glossary_heading("method") },
+            const { checked_glossary_term("method") },
             [method].into_iter().chain(profile_caveat).map(SectionPart::Text),
         );
         layout

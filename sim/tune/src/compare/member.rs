@@ -57,8 +57,9 @@ fn print_role_change(event: &dyn Event) {
 pub fn member_main(session: &Session, dir: &Path, spec: &MemberProcessArgs) -> Result<(), Error> {
     exit_with_parent();
     let scenario = session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &[])?;
-    let boot =
-        scenario.boot(session.registry, &RandomStreams::new(0)).map_err(Error::invalid_data)?;
+    let boot = scenario
+        .node_boot_fn(session.registry, &RandomStreams::new(0))
+        .map_err(Error::invalid_data)?;
     let name = format!("n{}", spec.me);
     let data_dir = dir.join(&name);
     let failed = |why| Error::io(&data_dir, &why);

@@ -20,36 +20,36 @@ const SUBNET_PREFIX: &str = "10.77.0";
 
 /// How members reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LinkMode {
+pub enum NetworkMode {
     /// One network namespace per member, all on one bridge.
     Namespaces,
     /// Ports on 127.0.0.1.
     Loopback,
 }
 
-impl LinkMode {
+impl NetworkMode {
     /// Returns the requested mode, or an error if it is unavailable. By default, uses namespaces if
     /// they work, and otherwise loopback.
     pub(crate) fn choose(
         session: &Session,
-        requested: Option<LinkMode>,
-    ) -> Result<LinkMode, Error> {
-        if requested == Some(LinkMode::Loopback) {
-            return Ok(LinkMode::Loopback);
+        requested: Option<NetworkMode>,
+    ) -> Result<NetworkMode, Error> {
+        if requested == Some(NetworkMode::Loopback) {
+            return Ok(NetworkMode::Loopback);
         }
         let script = "ip link add name hub type bridge && ip link add name one type veth peer name two && \
                       nsenter --target $$ --net true";
         match (
-            run_checked(LinkMode::Namespaces.isolated_command("sh").args(["-c", script])),
+            run_checked(NetworkMode::Namespaces.isolated_command("sh").args(["-c", script])),
             requested,
         ) {
-            (Ok(()), _) => Ok(LinkMode::Namespaces),
+            (Ok(()), _) => Ok(NetworkMode::Namespaces),
             (Err(why), Some(_)) => Err(Error::io(Path::new("--links namespaces"), &why)),
             (Err(why), None) => {
                 session.emit_diagnostic(&format!(
                     "network namespaces are unavailable, so members use loopback: {why}\n"
                 ));
-                Ok(LinkMode::Loopback)
+                Ok(NetworkMode::Loopback)
             }
         }
     }
@@ -57,15 +57,15 @@ impl LinkMode {
     /// The mode's name, as `--links` accepts it.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            LinkMode::Namespaces => "namespaces",
-            LinkMode::Loopback => "loopback",
+            NetworkMode::Namespaces => "namespaces",
+            NetworkMode::Loopback => "loopback",
         }
     }
 
     /// Returns a command that runs `program` in a new network namespace, or directly in loopback
     /// mode.
     pub(crate) fn isolated_command(self, program: impl AsRef<OsStr>) -> Command {
-        if self == LinkMode::Loopback {
+        if self == NetworkMode::Loopback {
             return Command::new(program);
         }
         let mut command = Command::new("unshare");
@@ -86,7 +86,7 @@ fn run_checked(command: &mut Command) -> io::Result<()> {
 }
 
 /// The members' addresses and network namespaces.
-pub struct MemberNetwork {
+pub struct ClusterNetwork {
     /// The peer address and then the client address of each member.
     pub addresses: Vec<String>,
     /// The IP address at which all members can reach this process.
@@ -96,18 +96,18 @@ pub struct MemberNetwork {
     namespace_holders: Vec<Child>,
 }
 
-impl MemberNetwork {
+impl ClusterNetwork {
     /// Sets up the network for `members` members. This process must have been started by
-    /// [`LinkMode::isolated_command`].
-    pub fn new(links: LinkMode, members: usize) -> io::Result<MemberNetwork> {
-        if links == LinkMode::Loopback {
-            return Ok(MemberNetwork {
+    /// [`NetworkMode::isolated_command`].
+    pub fn new(links: NetworkMode, members: usize) -> io::Result<ClusterNetwork> {
+        if links == NetworkMode::Loopback {
+            return Ok(ClusterNetwork {
                 addresses: free_loopback_addresses(2 * members)?,
                 bridge_ip: "127.0.0.1".into(),
                 namespace_holders: Vec::new(),
             });
         }
-        let mut network = MemberNetwork {
+        let mut network = ClusterNetwork {
             addresses: Vec::new(),
             bridge_ip: format!("{SUBNET_PREFIX}.254"),
             namespace_holders: Vec::new(),

@@ -6,35 +6,35 @@ use kernel::outcome::exit;
 use kernel::study::column::format_significant;
 
 use super::config::CompareConfig;
-use super::network::LinkMode;
+use super::network::NetworkMode;
 use super::script::{AddedDelays, RunMetrics};
-use crate::machine::ClusterLoad;
+use crate::machine::ClusterAndWriteLoad;
 use crate::machine::constants::ProfileConstants;
 use crate::systems::RaftTiming;
 
 /// The tolerance in the baseline, as a multiple of the spread.
-pub const BASELINE_TOLERANCE_FACTOR: f64 = 1.5;
+pub const BASELINE_TOLERANCE_SPREADS: f64 = 1.5;
 /// The tolerance after a change, as a fraction of the real value.
-pub const CHANGE_TOLERANCE_FRACTION: f64 = 0.25;
+pub const VARIANT_TOLERANCE_FRACTION: f64 = 0.25;
 
 /// The result of a comparison.
 pub struct CompareResult {
     pub(super) config: CompareConfig,
     /// The load, with the write rate that the clients were actually set to.
-    pub(super) load: ClusterLoad,
+    pub(super) load: ClusterAndWriteLoad,
     /// The members' heartbeat interval and election timeout.
-    pub(super) raft_timing: RaftTiming,
-    pub(super) link_mode: LinkMode,
+    pub(super) raft_timing_settings: RaftTiming,
+    pub(super) network_mode: NetworkMode,
     /// The profile that the predictions are based on.
     pub(super) profile: ProfileConstants,
     /// The baseline, followed by each change.
-    pub(super) paired_runs: Vec<PairedRuns>,
+    pub(super) runs_by_configuration: Vec<RealAndSimulatedRuns>,
 }
 
 impl CompareResult {
     /// Whether the comparison was stopped before its first table was complete.
     pub fn is_empty(&self) -> bool {
-        self.paired_runs.is_empty()
+        self.runs_by_configuration.is_empty()
     }
 
     /// Returns 0 if every metric is within its tolerance.
@@ -44,18 +44,18 @@ impl CompareResult {
 
     /// The number of metrics that are outside their tolerance.
     pub(super) fn out_of_tolerance_count(&self) -> usize {
-        self.paired_runs
+        self.runs_by_configuration
             .iter()
-            .flat_map(PairedRuns::compare_metrics)
+            .flat_map(RealAndSimulatedRuns::compare_metrics)
             .filter(|row| !row.is_within_tolerance())
             .count()
     }
 }
 
 /// The real and the simulated runs of one configuration.
-pub struct PairedRuns {
+pub struct RealAndSimulatedRuns {
     /// How the configuration differs from the baseline.
-    pub change_from_baseline: AddedDelays,
+    pub added_delays: AddedDelays,
     /// The runs of real processes.
     pub real: Vec<RunMetrics>,
     /// One run per seed, starting at seed 0.
@@ -101,7 +101,7 @@ pub fn format_medians(runs: &[RunMetrics]) -> String {
     format!("write p50 {p50} ms, p99 {p99} ms, no leader {no_leader} ms")
 }
 
-impl PairedRuns {
+impl RealAndSimulatedRuns {
     pub fn compare_metrics(&self) -> [MetricComparison; 5] {
         std::array::from_fn(|index| {
             let real = sorted_metric_values(&self.real, index);
@@ -110,10 +110,10 @@ impl PairedRuns {
                 real.iter().flat_map(|a| real.iter().map(move |b| (a - b).abs())).sum();
             let real_mean_abs_difference =
                 total_difference / (real.len() * (real.len() - 1)) as f64;
-            let tolerance = if self.change_from_baseline == AddedDelays::default() {
-                BASELINE_TOLERANCE_FACTOR * real_mean_abs_difference
+            let tolerance = if self.added_delays == AddedDelays::default() {
+                BASELINE_TOLERANCE_SPREADS * real_mean_abs_difference
             } else {
-                CHANGE_TOLERANCE_FRACTION * median(&real)
+                VARIANT_TOLERANCE_FRACTION * median(&real)
             };
             MetricComparison {
                 median_difference: median(&simulated) - median(&real),
@@ -151,12 +151,13 @@ mod tests {
         let run = |figures| RunMetrics { figures, ..RunMetrics::default() };
         let real = [[98.0; 5], [104.0; 5], [100.0; 5]].map(run).to_vec();
         let simulated = vec![run([94.0, 106.1, 125.0, 74.0, 100.0])];
-        let mut runs = PairedRuns { change_from_baseline: AddedDelays::default(), real, simulated };
+        let mut runs =
+            RealAndSimulatedRuns { added_delays: AddedDelays::default(), real, simulated };
         assert_eq!(
             runs.compare_metrics().map(|row| row.is_within_tolerance()),
             [true, false, false, false, true]
         );
-        runs.change_from_baseline.syncs = Duration::from_millis(8);
+        runs.added_delays.syncs = Duration::from_millis(8);
         assert_eq!(
             runs.compare_metrics().map(|row| row.is_within_tolerance()),
             [true, true, true, false, true]

@@ -30,10 +30,10 @@ use serde::{Deserialize, Serialize};
 
 use super::cores::ThreadCpuTimes;
 use super::member::{self, MemberProcessArgs, exit_with_parent, members_from_addresses};
-use super::network::{LinkMode, MemberNetwork};
+use super::network::{ClusterNetwork, NetworkMode};
 use super::relay::start_delay_proxy;
-use super::script::{AddedDelays, RunMetrics, RunSchedule, SCENARIO_FILE};
-use crate::machine::shape::{P50, P99};
+use super::script::{AddedDelays, LeaderKillSchedule, RunMetrics, SCENARIO_FILE};
+use crate::machine::shape::{P50_PPM, P99_PPM};
 use crate::probe::samples::LatencySamples;
 use kernel::error::Error;
 use kernel::session::Session;
@@ -46,10 +46,10 @@ pub const REAL_RUN_SUBCOMMAND: &str = "real-run";
 /// The arguments of a real run's process.
 #[derive(Serialize, Deserialize)]
 pub struct RealRunArgs {
-    pub script: RunSchedule,
+    pub script: LeaderKillSchedule,
     pub change: AddedDelays,
     /// How the members are connected.
-    pub between: LinkMode,
+    pub between: NetworkMode,
 }
 
 impl RealRunArgs {
@@ -58,7 +58,7 @@ impl RealRunArgs {
     pub fn run_in_child(&self, dir: &Path, stop: ShouldStopFn<'_>) -> Result<RunMetrics, Error> {
         let failed = |why| Error::io(Path::new("real run"), &why);
         let mut command = self.between.isolated_command(std::env::current_exe().map_err(failed)?);
-        command.arg(REAL_RUN_SUBCOMMAND).arg(dir).arg(json::to_string(self));
+        command.arg(REAL_RUN_SUBCOMMAND).arg(dir).arg(json::to_json_string(self));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.process_group(0).spawn().map_err(failed)?;
         let mut child_stdin = child.stdin.take();
@@ -114,7 +114,7 @@ impl RealRunObservations {
     }
 }
 
-fn record_client_event(event: &dyn Event) {
+fn record_write_latency(event: &dyn Event) {
     let now = Instant::now();
     let mut observed = OBSERVATIONS.lock();
     match (event as &dyn Any).downcast_ref() {
@@ -143,7 +143,7 @@ pub fn real_run_main(session: &Session, dir: &Path, spec: &RealRunArgs) -> Resul
 fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::Result<RunMetrics> {
     let script = spec.script;
     let count = scenario.cluster.hosts as usize;
-    let network = MemberNetwork::new(spec.between, count)?;
+    let network = ClusterNetwork::new(spec.between, count)?;
     let advertise = |address: &String| match spec.change.links {
         Duration::ZERO => Ok(address.clone()),
         delay => start_delay_proxy(&network.bridge_ip, address.clone(), delay),
@@ -154,10 +154,10 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
     let mut running: Vec<Child> = (0..count).map(start).collect::<io::Result<_>>()?;
     let workload = &scenario.workloads[0];
     let machine =
-        |number| Machine::diskless(&format!("c{number}")).on_event(record_client_event).start();
+        |number| Machine::diskless(&format!("c{number}")).on_event(record_write_latency).start();
     let clients: Vec<Machine> = (1..=workload.clients()).map(machine).collect::<io::Result<_>>()?;
     let load = workload.start();
-    thread::sleep(script.boot_time());
+    thread::sleep(script.startup_duration());
     let processes: Vec<u32> = running.iter().map(Child::id).chain([std::process::id()]).collect();
     let idle = ThreadCpuTimes::read(&processes);
     let load_start = Instant::now();
@@ -201,7 +201,7 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
         fs::remove_dir_all(data_dir)?;
     }
     let [p50, p99, no_leader] =
-        [writes.quantile(P50), writes.quantile(P99), nanos(no_leader / kills.max(1))]
+        [writes.quantile(P50_PPM), writes.quantile(P99_PPM), nanos(no_leader / kills.max(1))]
             .map(|ns| ns as f64 / 1e6);
     let count = steady.len() as f64;
     Ok(RunMetrics {
@@ -216,7 +216,7 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
 fn spawn_member(
     dir: &Path,
     spec: &RealRunArgs,
-    network: &MemberNetwork,
+    network: &ClusterNetwork,
     advertised: &[String],
     member: usize,
 ) -> io::Result<Child> {
@@ -229,7 +229,7 @@ fn spawn_member(
         syncs: spec.change.syncs,
         addresses: (0..advertised.len()).map(address).cloned().collect(),
     };
-    command.arg(member::MEMBER_SUBCOMMAND).arg(dir).arg(json::to_string(&member_spec));
+    command.arg(member::MEMBER_SUBCOMMAND).arg(dir).arg(json::to_json_string(&member_spec));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let lines = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
     thread::spawn(move || {

@@ -12,13 +12,13 @@ use kernel::parallel::ShouldStopFn;
 use kernel::session::Session;
 
 use super::config::CompareConfig;
-use super::network::LinkMode;
-use super::outcome::{CompareResult, PairedRuns, format_medians};
+use super::network::NetworkMode;
+use super::outcome::{CompareResult, RealAndSimulatedRuns, format_medians};
 use super::real::RealRunArgs;
-use super::script::{AddedDelays, RunMetrics, RunSchedule, SCENARIO_FILE};
+use super::script::{AddedDelays, LeaderKillSchedule, RunMetrics, SCENARIO_FILE};
 use crate::machine::constants::ProfileConstants;
 use crate::machine::load::require_store_node;
-use crate::machine::{ClusterLoad, MachineSpec};
+use crate::machine::{ClusterAndWriteLoad, MachineProfileSpec};
 use crate::probe::disk::ScratchDir;
 use crate::probe::link::{EchoServer, free_loopback_addresses};
 use crate::probe::survey::{HostMeasurements, MeasurementConfig};
@@ -36,7 +36,7 @@ pub struct RealVsSimComparison<'a> {
     config: CompareConfig,
     raft_timing: RaftTiming,
     profile: ProfileConstants,
-    link_mode: LinkMode,
+    network_mode: NetworkMode,
     log_dir: PathBuf,
 }
 
@@ -47,12 +47,13 @@ impl<'a> RealVsSimComparison<'a> {
         config: CompareConfig,
     ) -> Result<RealVsSimComparison<'a>, Error> {
         require_store_node(session)?;
-        let raft_timing = (config.system.to_store_timing)(
-            config.system.parse_current_timing(&config.current_member_settings)?,
+        let raft_timing = (config.imitated_system.to_store_timing)(
+            config.imitated_system.parse_current_timing(&config.current_member_settings)?,
         );
-        let machine = MachineSpec { profile: config.profile.clone(), ..MachineSpec::default() }
-            .load_constants(session)?;
-        let link_mode = LinkMode::choose(session, config.link_mode)?;
+        let machine =
+            MachineProfileSpec { profile: config.profile.clone(), ..MachineProfileSpec::default() }
+                .load_constants(session)?;
+        let network_mode = NetworkMode::choose(session, config.network_mode)?;
         let log_dir = config.log_dir.clone().unwrap_or_else(|| session.state_dir("compare"));
         if config.log_dir.is_none() {
             std::fs::create_dir_all(&log_dir).map_err(|why| Error::io(&log_dir, &why))?;
@@ -62,7 +63,7 @@ impl<'a> RealVsSimComparison<'a> {
             config,
             raft_timing,
             profile: machine,
-            link_mode,
+            network_mode,
             log_dir,
         })
     }
@@ -80,10 +81,10 @@ impl<'a> RealVsSimComparison<'a> {
             config,
             raft_timing,
             profile: mut machine,
-            link_mode,
+            network_mode,
             log_dir,
         } = self;
-        let schedule = RunSchedule {
+        let schedule = LeaderKillSchedule {
             steady: config.steady_duration,
             election: raft_timing.election_timeout.max,
             kills: config.leader_kills_per_run,
@@ -105,23 +106,30 @@ impl<'a> RealVsSimComparison<'a> {
         let clients = load.client_pacing(&slowest.hardware);
         write_atomically(
             &scratch.path.join(SCENARIO_FILE),
-            &schedule.scenario_toml(&load, clients, config.system, raft_timing),
+            &schedule.scenario_toml(&load, clients, config.imitated_system, raft_timing),
         )?;
-        let mut paired_runs = Vec::new();
+        let mut runs_by_configuration = Vec::new();
         let result = ComparisonRunner {
             session,
             config: &config,
             scratch,
             schedule,
-            link_mode,
+            network_mode,
             should_stop: stop,
         }
-        .run_all_configurations(&mut machine, &mut paired_runs);
+        .run_all_configurations(&mut machine, &mut runs_by_configuration);
         if !stop() {
             result?;
         }
-        let load = ClusterLoad { writes_per_sec: clients.total_writes_per_sec, ..load };
-        Ok(CompareResult { config, load, raft_timing, link_mode, profile: machine, paired_runs })
+        let load = ClusterAndWriteLoad { writes_per_sec: clients.total_writes_per_sec, ..load };
+        Ok(CompareResult {
+            config,
+            load,
+            raft_timing_settings: raft_timing,
+            network_mode,
+            profile: machine,
+            runs_by_configuration,
+        })
     }
 }
 
@@ -130,8 +138,8 @@ struct ComparisonRunner<'a> {
     session: &'a Session,
     config: &'a CompareConfig,
     scratch: ScratchDir,
-    schedule: RunSchedule,
-    link_mode: LinkMode,
+    schedule: LeaderKillSchedule,
+    network_mode: NetworkMode,
     should_stop: ShouldStopFn<'a>,
 }
 
@@ -140,7 +148,7 @@ impl ComparisonRunner<'_> {
     fn run_all_configurations(
         &self,
         machine: &mut ProfileConstants,
-        tables: &mut Vec<PairedRuns>,
+        tables: &mut Vec<RealAndSimulatedRuns>,
     ) -> Result<(), Error> {
         let config = self.config;
         let baseline = AddedDelays::default();
@@ -151,7 +159,7 @@ impl ComparisonRunner<'_> {
         changes.retain(|change| *change != baseline);
         let runs = (1 + changes.len() as u64) * config.runs_per_configuration;
         let secs_per_run =
-            (self.schedule.boot_time() + self.schedule.load_duration()).as_secs() + 1;
+            (self.schedule.startup_duration() + self.schedule.load_duration()).as_secs() + 1;
         self.session.emit_diagnostic(&format!(
             "{runs} real runs of {secs_per_run} s each, about {} min in total\n",
             (runs * secs_per_run).div_ceil(60)
@@ -161,21 +169,21 @@ impl ComparisonRunner<'_> {
             Some(_) => self.run_all_real(baseline)?,
             None => self.probe_and_run_baseline(machine)?,
         };
-        tables.push(PairedRuns {
-            change_from_baseline: baseline,
+        tables.push(RealAndSimulatedRuns {
+            added_delays: baseline,
             real,
             simulated: self.run_all_simulated(machine)?,
         });
-        for change_from_baseline in changes {
-            let simulated = self.run_all_simulated(&change_from_baseline.apply_to(machine))?;
+        for added_delays in changes {
+            let simulated = self.run_all_simulated(&added_delays.apply_to(machine))?;
             self.session.emit_diagnostic(&format!(
                 "{}: predicted {}\n",
-                change_from_baseline.describe(),
+                added_delays.describe(),
                 format_medians(&simulated)
             ));
-            tables.push(PairedRuns {
-                change_from_baseline,
-                real: self.run_all_real(change_from_baseline)?,
+            tables.push(RealAndSimulatedRuns {
+                added_delays,
+                real: self.run_all_real(added_delays)?,
                 simulated,
             });
         }
@@ -191,7 +199,7 @@ impl ComparisonRunner<'_> {
         let peers =
             free_loopback_addresses(1).map_err(|why| Error::io(Path::new("loopback"), &why))?;
         let _echo = EchoServer::listen(&peers[0])?;
-        let ClusterLoad { member_count, value_size: value, writes_per_sec: rate } =
+        let ClusterAndWriteLoad { member_count, value_size: value, writes_per_sec: rate } =
             self.config.load;
         let plan = MeasurementConfig {
             scratch_dir: Some(&self.scratch),
@@ -199,7 +207,7 @@ impl ComparisonRunner<'_> {
             peers: &peers,
             max_bytes: MAX_PROBE_WRITE_BYTES,
             record_size: value,
-            fsyncs_per_sec: rate,
+            writer_fsyncs_per_sec: rate,
         };
         let mut survey = HostMeasurements::default();
         let mut real = Vec::new();
@@ -218,7 +226,7 @@ impl ComparisonRunner<'_> {
 
     fn run_one_real(&self, change: AddedDelays, run: u64) -> Result<RunMetrics, Error> {
         self.check_interrupt()?;
-        let spec = RealRunArgs { script: self.schedule, change, between: self.link_mode };
+        let spec = RealRunArgs { script: self.schedule, change, between: self.network_mode };
         let metrics = spec.run_in_child(&self.scratch.path, self.should_stop)?;
         self.session.emit_diagnostic(&format!(
             "{}: real run {} of {}: {}\n",
@@ -234,7 +242,7 @@ impl ComparisonRunner<'_> {
         self.write_profile(machine)?;
         let run_seed = |seed| {
             self.check_interrupt()
-                .and_then(|()| self.schedule.simulate(self.session, &self.scratch.path, seed))
+                .and_then(|()| self.schedule.simulate_seed(self.session, &self.scratch.path, seed))
         };
         (0..self.config.runs_per_configuration).map(run_seed).collect()
     }

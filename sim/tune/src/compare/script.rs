@@ -13,7 +13,7 @@ use kernel::run::Options;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::constants::ProfileConstants;
-use crate::machine::load::{ClientPacing, ClusterLoad};
+use crate::machine::load::{ClientPacing, ClusterAndWriteLoad};
 use crate::systems::{RaftTiming, TunableSystem};
 use kernel::error::Error;
 use kernel::session::Session;
@@ -43,7 +43,7 @@ pub struct RunMetrics {
 
 /// The schedule of a run.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct RunSchedule {
+pub struct LeaderKillSchedule {
     /// The time from the start of the load phase to the first kill.
     pub steady: Duration,
     /// The maximum election timeout, from which the other times are derived.
@@ -80,9 +80,9 @@ impl AddedDelays {
     }
 }
 
-impl RunSchedule {
+impl LeaderKillSchedule {
     /// The time from starting the members to starting the workload.
-    pub fn boot_time(&self) -> Duration {
+    pub fn startup_duration(&self) -> Duration {
         Duration::from_millis(300) + 3 * self.election
     }
 
@@ -104,13 +104,13 @@ impl RunSchedule {
     /// Returns the text of the scenario file.
     pub fn scenario_toml(
         &self,
-        load: &ClusterLoad,
+        load: &ClusterAndWriteLoad,
         clients: ClientPacing,
         system: &TunableSystem,
         timing: RaftTiming,
     ) -> String {
         let [boot, duration, down, heartbeat, tick] = [
-            self.boot_time(),
+            self.startup_duration(),
             self.load_duration(),
             self.downtime(),
             timing.heartbeat,
@@ -142,13 +142,18 @@ snapshot_every = 1000000000
     }
 
     /// Simulates one seed of the scenario in `dir`, and returns its metrics.
-    pub fn simulate(&self, session: &Session, dir: &Path, seed: u64) -> Result<RunMetrics, Error> {
+    pub fn simulate_seed(
+        &self,
+        session: &Session,
+        dir: &Path,
+        seed: u64,
+    ) -> Result<RunMetrics, Error> {
         let run = |duration: Duration| {
             let sets = [("duration".to_string(), show_duration(duration))];
             let scenario =
                 session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &sets)?;
             let outcome = kernel::run::run(&scenario, session.registry, &Options::seed(seed));
-            let outcome = outcome.map_err(|why| Error::run_failed("compare", why))?;
+            let outcome = outcome.map_err(|why| Error::no_outcome("compare", why))?;
             let text = format!(
                 "the simulation of seed {seed} ended with verdict `{}`",
                 outcome.verdict.word()

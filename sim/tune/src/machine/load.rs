@@ -10,8 +10,8 @@ use std::time::Duration;
 use host::unit::{Size, parse_duration_with_hint, show_duration, show_size};
 use kernel::profile::Hardware;
 
-use super::latency::{fsync_latency, round_trip_time};
-use super::shape::{P50, P99};
+use super::latency::{fsync_latency_at_quantile, round_trip_at_quantile};
+use super::shape::{P50_PPM, P99_PPM};
 use kernel::error::Error;
 use kernel::session::Session;
 
@@ -24,7 +24,7 @@ pub const VALUE_BYTES_MAX: u64 = 16_000_000;
 
 /// A cluster and the writes that it serves.
 #[derive(Clone, Copy, Debug)]
-pub struct ClusterLoad {
+pub struct ClusterAndWriteLoad {
     /// The number of members, from 3 to 9.
     pub member_count: u64,
     /// The size of each written value, up to 16 MB.
@@ -37,7 +37,7 @@ pub struct ClusterLoad {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientPacing {
     /// The number of clients.
-    pub count: u64,
+    pub client_count: u64,
     /// The mean interval between one client's writes.
     pub write_interval: Duration,
     /// The total writes per second. It is lower than requested if that would need more than
@@ -45,7 +45,7 @@ pub struct ClientPacing {
     pub total_writes_per_sec: u64,
 }
 
-impl ClusterLoad {
+impl ClusterAndWriteLoad {
     /// A short description for the output.
     pub(crate) fn describe(&self) -> String {
         format!(
@@ -65,16 +65,17 @@ impl ClusterLoad {
         // A write takes two round trips and two fsyncs (its own and the previous one). Add a 50%
         // margin.
         let write_secs = |p| {
-            3.0 * ((round_trip_time(machine, p) + fsync_latency(machine, p)).as_secs_f64()
+            3.0 * ((round_trip_at_quantile(machine, p) + fsync_latency_at_quantile(machine, p))
+                .as_secs_f64()
                 + transfer)
         };
         let total_writes_per_sec =
-            self.writes_per_sec.min((CLIENTS_MAX as f64 / write_secs(P50)) as u64).max(1);
-        let count = ((total_writes_per_sec as f64 * write_secs(P99)).ceil() as u64)
+            self.writes_per_sec.min((CLIENTS_MAX as f64 / write_secs(P50_PPM)) as u64).max(1);
+        let client_count = ((total_writes_per_sec as f64 * write_secs(P99_PPM)).ceil() as u64)
             .clamp(total_writes_per_sec.min(4), CLIENTS_MAX);
         ClientPacing {
-            count,
-            write_interval: Duration::from_micros(count * 1_000_000 / total_writes_per_sec),
+            client_count,
+            write_interval: Duration::from_micros(client_count * 1_000_000 / total_writes_per_sec),
             total_writes_per_sec,
         }
     }
@@ -84,7 +85,7 @@ impl ClusterLoad {
     pub(crate) fn scenario_tables(&self, clients: ClientPacing, writes: u64) -> String {
         let [soonest, pace, latest] =
             [3, 4, 5].map(|quarters| show_duration(clients.write_interval * quarters / 4));
-        let count = clients.count;
+        let count = clients.client_count;
         let value = show_size(self.value_size);
         let members = self.member_count;
         format!(

@@ -23,13 +23,13 @@ use host::unit::{
 /// The quantiles that a completed distribution always has, in parts per million.
 const STANDARD_QUANTILES: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
 /// The median, in parts per million.
-pub const P50: u32 = 500_000;
+pub const P50_PPM: u32 = 500_000;
 /// The 99th percentile, in parts per million.
-pub const P99: u32 = 990_000;
+pub const P99_PPM: u32 = 990_000;
 /// The 99.9th percentile, in parts per million.
-pub const P999: u32 = 999_000;
+pub const P999_PPM: u32 = 999_000;
 /// The maximum, in parts per million.
-pub const P100: u32 = 1_000_000;
+pub const P100_PPM: u32 = 1_000_000;
 
 /// How quantiles outside the known range are extrapolated from the base distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,14 +59,15 @@ impl KnownQuantiles {
         };
         if let Some((low, high)) = text.split_once("..") {
             parse_quantiles(text)?;
-            let uniform = KnownQuantiles::from_points([(0, bounded(low)?), (P100, bounded(high)?)])
-                .to_quantiles();
+            let uniform =
+                KnownQuantiles::from_points([(0, bounded(low)?), (P100_PPM, bounded(high)?)])
+                    .to_quantiles();
             return Ok(KnownQuantiles::from_points(
                 STANDARD_QUANTILES.map(|p| (p, uniform.at_ppm(u64::from(p)))),
             ));
         }
         if !text.trim_start().starts_with(['p', 'P']) {
-            return Ok(KnownQuantiles(BTreeMap::from([(P50, bounded(text)?)])));
+            return Ok(KnownQuantiles(BTreeMap::from([(P50_PPM, bounded(text)?)])));
         }
         for part in text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty()) {
             let rest = part.strip_prefix(['p', 'P']).unwrap_or_default();
@@ -107,7 +108,7 @@ impl KnownQuantiles {
     /// Fills in the lower quantiles from `base`, if only a longer tail is known: the first known
     /// quantile must be at or above `from`, and its value at least the base's. Otherwise returns
     /// `self` unchanged.
-    pub fn with_base_below(self, from: u32, base: impl Fn(u32) -> u64) -> KnownQuantiles {
+    pub fn fill_lower_quantiles(self, from: u32, base: impl Fn(u32) -> u64) -> KnownQuantiles {
         let ((first, ns), _) = self.first_and_last();
         if first < from || ns < base(first) {
             return self;
@@ -126,8 +127,8 @@ impl KnownQuantiles {
     pub fn with_derived_median(mut self, one_way: &Quantiles) -> KnownQuantiles {
         let median = self
             .fill_missing_from(&one_way.map(|ns| 2 * ns), TailExtrapolation::KeepDifferences)
-            .at_ppm(u64::from(P50));
-        self.0.insert(P50, median);
+            .at_ppm(u64::from(P50_PPM));
+        self.0.insert(P50_PPM, median);
         self
     }
 
@@ -135,12 +136,10 @@ impl KnownQuantiles {
     /// the median are halved. A slower round trip is assumed to be delayed in only one direction,
     /// so a one-way trip gets all of the extra delay, half as often.
     pub fn to_one_way(&self) -> KnownQuantiles {
-        let half = self.0[&P50] / 2;
-        KnownQuantiles::from_points(
-            self.0
-                .iter()
-                .map(|(p, ns)| if *p > P50 { (p.midpoint(P100), ns - half) } else { (*p, ns / 2) }),
-        )
+        let half = self.0[&P50_PPM] / 2;
+        KnownQuantiles::from_points(self.0.iter().map(|(p, ns)| {
+            if *p > P50_PPM { (p.midpoint(P100_PPM), ns - half) } else { (*p, ns / 2) }
+        }))
     }
 
     /// Returns the full distribution, with the missing quantiles derived from `base`.
@@ -148,11 +147,14 @@ impl KnownQuantiles {
         let mut all = self.0.clone();
         if tail == TailExtrapolation::KeepDifferences
             && self.0.len() > 1
-            && !all.contains_key(&P100)
+            && !all.contains_key(&P100_PPM)
         {
             let (first, last) = self.first_and_last();
             let jitter = last.1 - first.1;
-            all.insert(P100, last.1 + jitter.max(extrapolate(base, last, P100, tail) - last.1));
+            all.insert(
+                P100_PPM,
+                last.1 + jitter.max(extrapolate(base, last, P100_PPM, tail) - last.1),
+            );
         }
         let known = KnownQuantiles(all.clone());
         for p in STANDARD_QUANTILES {
@@ -201,7 +203,7 @@ impl KnownQuantiles {
 /// inverse of [`KnownQuantiles::to_one_way`].
 pub fn round_trip_ns(one_way: &Quantiles, p: u32) -> u64 {
     let at = |p: u32| one_way.at_ppm(u64::from(p));
-    if p > P50 { at(P50) + at(p.midpoint(P100)) } else { 2 * at(p) }
+    if p > P50_PPM { at(P50_PPM) + at(p.midpoint(P100_PPM)) } else { 2 * at(p) }
 }
 
 /// Extrapolates quantile `p` from the nearest known quantile and its value.
@@ -236,40 +238,40 @@ mod tests {
     const ANY_LATENCY_RANGE: (Duration, Duration) =
         (Duration::from_nanos(1), Duration::from_secs(60));
 
-    fn base_quantiles() -> Quantiles {
+    fn example_quantiles() -> Quantiles {
         parse_quantiles("p0 30us, p50 60us, p90 100us, p99 250us, p99.9 1ms, p100 5ms").unwrap()
     }
 
-    fn complete_and_format(text: &str, tail: TailExtrapolation) -> String {
+    fn format_filled_quantiles(text: &str, tail: TailExtrapolation) -> String {
         show_quantiles(
             &KnownQuantiles::parse(text, ANY_LATENCY_RANGE)
                 .unwrap()
-                .fill_missing_from(&base_quantiles(), tail),
+                .fill_missing_from(&example_quantiles(), tail),
         )
     }
 
     #[test]
     fn distance_adds_delay_but_no_jitter() {
         let far = "p0 14970us, p50 15ms, p90 15040us, p99 15190us, p99.9 15940us, p100 19940us";
-        assert_eq!(complete_and_format("15ms", TailExtrapolation::KeepDifferences), far);
+        assert_eq!(format_filled_quantiles("15ms", TailExtrapolation::KeepDifferences), far);
         let near = "p0 15us, p50 30us, p90 50us, p99 125us, p99.9 500us, p100 2500us";
-        assert_eq!(complete_and_format("30us", TailExtrapolation::KeepDifferences), near);
+        assert_eq!(format_filled_quantiles("30us", TailExtrapolation::KeepDifferences), near);
     }
 
     #[test]
     fn a_slower_disk_is_slower_at_everything() {
         let slow = "p0 300us, p50 600us, p90 1ms, p99 2500us, p99.9 10ms, p100 50ms";
-        assert_eq!(complete_and_format("600us", TailExtrapolation::KeepRatios), slow);
+        assert_eq!(format_filled_quantiles("600us", TailExtrapolation::KeepRatios), slow);
     }
 
     #[test]
     fn given_jitter_extends_to_the_maximum() {
         // The maximum is as far above p99 as p99 is above the median.
-        let text = complete_and_format("p50 5ms, p99 20ms", TailExtrapolation::KeepDifferences);
+        let text = format_filled_quantiles("p50 5ms, p99 20ms", TailExtrapolation::KeepDifferences);
         assert!(text.starts_with("p0 4970us, p50 5ms, p90 8157894ns, p99 20ms"), "{text}");
         assert!(text.ends_with("p100 35ms"), "{text}");
         assert!(
-            complete_and_format("p50 2ms, p99 40ms", TailExtrapolation::KeepRatios)
+            format_filled_quantiles("p50 2ms, p99 40ms", TailExtrapolation::KeepRatios)
                 .ends_with("p99.9 160ms, p100 800ms")
         );
     }
@@ -279,8 +281,11 @@ mod tests {
         let known = KnownQuantiles::parse("p50 10ms, p99 40ms", ANY_LATENCY_RANGE).unwrap();
         let one_way = known
             .to_one_way()
-            .fill_missing_from(&base_quantiles(), TailExtrapolation::KeepDifferences);
-        assert_eq!([P50, P99].map(|p| round_trip_ns(&one_way, p)), [10_000_000, 40_000_000]);
+            .fill_missing_from(&example_quantiles(), TailExtrapolation::KeepDifferences);
+        assert_eq!(
+            [P50_PPM, P99_PPM].map(|p| round_trip_ns(&one_way, p)),
+            [10_000_000, 40_000_000]
+        );
         let one_way_samples: Vec<u64> =
             (0..1_000).map(|i| one_way.at_ppm(i * 1_000 + 500)).collect();
         let mut trips: Vec<u64> = one_way_samples
@@ -298,16 +303,16 @@ mod tests {
         let ms = |text, p| {
             let trip = KnownQuantiles::parse(text, ANY_LATENCY_RANGE)
                 .unwrap()
-                .with_derived_median(&base_quantiles());
+                .with_derived_median(&example_quantiles());
             round_trip_ns(
                 &trip
                     .to_one_way()
-                    .fill_missing_from(&base_quantiles(), TailExtrapolation::KeepDifferences),
+                    .fill_missing_from(&example_quantiles(), TailExtrapolation::KeepDifferences),
                 p,
             ) / 1_000_000
         };
-        assert_eq!([0, P50, P100].map(|p| ms("10ms..40ms", p)), [10, 25, 40]);
-        assert_eq!([900_000, P99].map(|p| ms("p90 10ms, p99 100ms", p)), [10, 100]);
+        assert_eq!([0, P50_PPM, P100_PPM].map(|p| ms("10ms..40ms", p)), [10, 25, 40]);
+        assert_eq!([900_000, P99_PPM].map(|p| ms("p90 10ms, p99 100ms", p)), [10, 100]);
     }
 
     #[test]
@@ -321,7 +326,7 @@ mod tests {
             );
         }
         assert_eq!(
-            complete_and_format("30ms..40ms", TailExtrapolation::KeepDifferences)
+            format_filled_quantiles("30ms..40ms", TailExtrapolation::KeepDifferences)
                 .split(", ")
                 .next(),
             Some("p0 30ms")
@@ -341,14 +346,14 @@ mod tests {
     proptest! {
         #[test]
         fn completed_distribution_keeps_the_known_quantiles(
-            known in proptest::collection::btree_map(0u32..=P100, 1u64..60_000_000_000, 1..5),
+            known in proptest::collection::btree_map(0u32..=P100_PPM, 1u64..60_000_000_000, 1..5),
             links in any::<bool>(),
         ) {
             let mut values: Vec<u64> = known.values().copied().collect();
             values.sort_unstable();
             let known = KnownQuantiles(known.into_keys().zip(values).collect());
             let tail = if links { TailExtrapolation::KeepDifferences } else { TailExtrapolation::KeepRatios };
-            let all = known.fill_missing_from(&base_quantiles(), tail);
+            let all = known.fill_missing_from(&example_quantiles(), tail);
             for (p, ns) in &known.0 {
                 prop_assert_eq!(all.at_ppm(u64::from(*p)), *ns);
             }
@@ -357,7 +362,7 @@ mod tests {
         #[test]
         fn no_input_panics(text in "[p0-9 .,=msu]{0,30}") {
             if let Ok(known) = KnownQuantiles::parse(&text, ANY_LATENCY_RANGE) {
-                known.fill_missing_from(&base_quantiles(), TailExtrapolation::KeepDifferences);
+                known.fill_missing_from(&example_quantiles(), TailExtrapolation::KeepDifferences);
             }
         }
     }

@@ -10,17 +10,17 @@ use kernel::scenario::Scenario;
 use kernel::session::Session;
 
 use super::constants::ProfileConstants;
-use super::latency::{describe_latencies, fsync_latency, round_trip_time};
-use super::shape::{KnownQuantiles, P50, P100, TailExtrapolation};
+use super::latency::{describe_latencies, fsync_latency_at_quantile, round_trip_at_quantile};
+use super::shape::{KnownQuantiles, P50_PPM, P100_PPM, TailExtrapolation};
 
-const DEFAULT_PROFILE: &str = "ssd_lan";
+const DEFAULT_HARDWARE_PROFILE: &str = "ssd_lan";
 /// The allowed range for a round-trip time or an fsync latency.
 const ALLOWED_LATENCY_RANGE: (Duration, Duration) =
     (Duration::from_micros(1), Duration::from_secs(60));
 
 /// A base profile, and optional overrides for its latencies.
 #[derive(Clone, Debug, Default)]
-pub struct MachineSpec {
+pub struct MachineProfileSpec {
     /// A profile's name or path.
     pub profile: Option<String>,
     /// The round-trip time between two members, such as `30ms` or `p50 10ms, p99 40ms`.
@@ -29,10 +29,10 @@ pub struct MachineSpec {
     pub fsync_latency: Option<String>,
 }
 
-impl MachineSpec {
+impl MachineProfileSpec {
     /// The name or path of the base profile.
-    pub(crate) fn profile_name(&self) -> &str {
-        self.profile.as_deref().unwrap_or(DEFAULT_PROFILE)
+    pub(crate) fn base_profile_name_or_path(&self) -> &str {
+        self.profile.as_deref().unwrap_or(DEFAULT_HARDWARE_PROFILE)
     }
 
     /// Whether any of the three options was given.
@@ -45,7 +45,7 @@ impl MachineSpec {
     pub(crate) fn tail_estimate_note(&self) -> Option<String> {
         let lacks_max =
             |text: &String| !text.to_lowercase().contains("p100") && !text.contains("..");
-        let name = self.profile_name();
+        let name = self.base_profile_name_or_path();
         self.rtt.iter().chain(&self.fsync_latency).any(lacks_max).then(|| {
             format!(
                 "Percentiles that you did not give are estimated from {name}. Add `p100 TIME` to \
@@ -58,17 +58,17 @@ impl MachineSpec {
     /// Describes the latencies and their source in one line.
     pub(crate) fn describe(&self, machine: &Hardware) -> String {
         let is_changed = self.rtt.is_some() || self.fsync_latency.is_some();
-        let source = if is_changed { "as given" } else { self.profile_name() };
+        let source = if is_changed { "as given" } else { self.base_profile_name_or_path() };
         format!("{source}: {}", describe_latencies(machine))
     }
 
     /// Loads the base profile and applies the overrides.
     pub(crate) fn load_constants(&self, session: &Session) -> Result<ProfileConstants, Error> {
-        let mut constants = ProfileConstants::load(session, self.profile_name())?;
+        let mut constants = ProfileConstants::load(session, self.base_profile_name_or_path())?;
         for (name, value, flag) in self.latency_overrides(&constants.hardware)? {
             let origin = format!(
                 "Given as {flag}; the other percentiles are derived from {}.",
-                self.profile_name()
+                self.base_profile_name_or_path()
             );
             constants.set(name, &value, &origin);
         }
@@ -90,7 +90,7 @@ impl MachineSpec {
             .copied()
             .collect();
         if !missing_costs.is_empty() {
-            let profile = self.profile_name();
+            let profile = self.base_profile_name_or_path();
             let missing_costs = missing_costs.join(", ");
             session.emit_diagnostic(&format!(
                 "warning: {profile} has no CPU cost for {missing_costs}, so that work takes no time\n"
@@ -110,7 +110,7 @@ impl MachineSpec {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
             let trip = self
-                .parse_latency_flag("--rtt", text, |p| round_trip_time(base, p))?
+                .parse_latency_flag("--rtt", text, |p| round_trip_at_quantile(base, p))?
                 .with_derived_median(&base.link_latency);
             let all = trip
                 .to_one_way()
@@ -118,7 +118,8 @@ impl MachineSpec {
             given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));
         }
         if let Some(text) = &self.fsync_latency {
-            let known = self.parse_latency_flag("--fsync", text, |p| fsync_latency(base, p))?;
+            let known =
+                self.parse_latency_flag("--fsync", text, |p| fsync_latency_at_quantile(base, p))?;
             let all = known.fill_missing_from(&base.disk_sync, TailExtrapolation::KeepRatios);
             given.push(("disk_sync", show_quantiles(&all), format!("--fsync {text}")));
         }
@@ -136,8 +137,8 @@ impl MachineSpec {
     ) -> Result<KnownQuantiles, Error> {
         let known = KnownQuantiles::parse(text, ALLOWED_LATENCY_RANGE)
             .map_err(|why| Error::usage(format!("{flag}: {why}")))?;
-        let from = if self.profile.is_some() { P50 + 1 } else { P100 };
-        Ok(known.with_base_below(from, |p| nanos(base(p))))
+        let from = if self.profile.is_some() { P50_PPM + 1 } else { P100_PPM };
+        Ok(known.fill_lower_quantiles(from, |p| nanos(base(p))))
     }
 }
 
@@ -151,7 +152,7 @@ mod tests {
     use host::settings::Settings;
 
     use super::*;
-    use crate::machine::shape::P99;
+    use crate::machine::shape::P99_PPM;
 
     #[test]
     fn longer_tail_leaves_the_lower_percentiles_unchanged() {
@@ -161,12 +162,13 @@ mod tests {
         let ms = |profile: Option<&str>, text: &str| {
             let profile = profile.map(String::from);
             let given = Some(text.to_string());
-            let args = MachineSpec { profile, rtt: given.clone(), fsync_latency: given };
+            let args = MachineProfileSpec { profile, rtt: given.clone(), fsync_latency: given };
             let mut new = base.clone();
             for (name, value, _) in args.latency_overrides(&base).unwrap() {
                 new.set(name, &value).unwrap();
             }
-            [fsync_latency, round_trip_time].map(|of| [P50, P99].map(|p| of(&new, p).as_millis()))
+            [fsync_latency_at_quantile, round_trip_at_quantile]
+                .map(|of| [P50_PPM, P99_PPM].map(|p| of(&new, p).as_millis()))
         };
         assert_eq!(ms(None, "p100 1s"), [[2, 8], [40, 41]]);
         assert_eq!(ms(Some("mine.toml"), "p99 80ms"), [[2, 80], [40, 80]]);

@@ -16,7 +16,7 @@ use host::unit::show_quantiles;
 use super::fio::parse_last_report;
 use super::samples::{LatencySamples, round_to_three_digits};
 use crate::machine::constants::ProfileConstants;
-use crate::machine::shape::{KnownQuantiles, P50, P100, TailExtrapolation};
+use crate::machine::shape::{KnownQuantiles, P50_PPM, P100_PPM, TailExtrapolation};
 use kernel::error::Error;
 
 /// The maximum size of an input file, enough for a week of `ping` output.
@@ -56,7 +56,8 @@ fn read_quantiles_file(
     parse: fn(&str) -> ParsedQuantiles,
 ) -> Result<(KnownQuantiles, String), Error> {
     let mut bytes = Vec::new();
-    let file = File::open(path).and_then(|file| host::text::utf8_reader(BufReader::new(file)));
+    let file =
+        File::open(path).and_then(|file| host::text::transcode_to_utf8(BufReader::new(file)));
     let length = file.and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes));
     let parsed = match length.map_err(|why| Error::unreadable_input(path, &why))? as u64 {
         0..=INPUT_BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),
@@ -65,14 +66,14 @@ fn read_quantiles_file(
     parsed.map_err(|why| Error::invalid_data(format!("{}: {why}", path.display())))
 }
 
-fn checked_latency_ns(number: f64) -> Option<u64> {
+fn rounded_latency_ns(number: f64) -> Option<u64> {
     (0.0..=LATENCY_NS_MAX).contains(&number).then(|| round_to_three_digits(number.round() as u64))
 }
 
 fn describe_sample_count(count: u64, what: &str) -> String {
     let few =
         if count < 1_000 { ", too few to estimate the tail (it needs thousands)" } else { "" };
-    format!("{}{few}", host::human::format_count(count, what))
+    format!("{}{few}", host::human::count_with_noun(count, what))
 }
 
 fn parse_fio(text: &str) -> ParsedQuantiles {
@@ -108,8 +109,8 @@ fn parse_fio(text: &str) -> ParsedQuantiles {
     }
     let syncs = &job.sync.lat_ns;
     let (Some(min), Some(max), Some(percentiles)) = (
-        syncs.min.and_then(checked_latency_ns),
-        checked_latency_ns(syncs.max as f64),
+        syncs.min.and_then(rounded_latency_ns),
+        rounded_latency_ns(syncs.max as f64),
         &syncs.percentile,
     ) else {
         return Err(format!("job {name} has no fsync percentiles; run: {FIO_COMMAND}"));
@@ -117,10 +118,10 @@ fn parse_fio(text: &str) -> ParsedQuantiles {
     // fio reports a percentile as the middle of a histogram bucket, which may exceed the maximum.
     let point = |(p, ns): (&String, &f64)| {
         let p = p.parse::<f64>().ok().filter(|p| (0.0..=100.0).contains(p))?;
-        Some(((p * 1e4).round() as u32, checked_latency_ns(*ns)?.min(max)))
+        Some(((p * 1e4).round() as u32, rounded_latency_ns(*ns)?.min(max)))
     };
     let known = KnownQuantiles::from_points(
-        percentiles.iter().filter_map(point).chain([(0, min), (P100, max)]),
+        percentiles.iter().filter_map(point).chain([(0, min), (P100_PPM, max)]),
     );
     let count = syncs.count.unwrap_or(job.write.total_ios);
     let block_size = options.bs.as_deref().unwrap_or("4k");
@@ -131,7 +132,7 @@ fn parse_fio(text: &str) -> ParsedQuantiles {
 fn parse_ms_as_ns(text: &str) -> Option<u64> {
     let number =
         text.trim_start().split(|c: char| !(c.is_ascii_digit() || c == '.' || c == ',')).next()?;
-    checked_latency_ns(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
+    rounded_latency_ns(number.replace(',', ".").parse::<f64>().ok()? * 1e6)
 }
 
 /// Returns the round-trip time in nanoseconds if `line` reports a reply.
@@ -196,7 +197,10 @@ fn parse_ping(text: &str) -> ParsedQuantiles {
         Some(&[min, mean, max]) => {
             let sample_note =
                 format!("only the summary line, with the mean used as the median{loss_note}");
-            Ok((KnownQuantiles::from_points([(0, min), (P50, mean), (P100, max)]), sample_note))
+            Ok((
+                KnownQuantiles::from_points([(0, min), (P50_PPM, mean), (P100_PPM, max)]),
+                sample_note,
+            ))
         }
         _ if loss_percent == Some(100.0) => Err("no ping received a reply".to_string()),
         _ => Err("no round-trip times found; run: LC_ALL=C ping -c 1000 -i 0.2 HOST".to_string()),

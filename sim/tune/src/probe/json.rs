@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::run::ProbeResult;
 use super::samples::LatencySamples;
-use crate::machine::shape::{P50, P99, P100, P999};
+use crate::machine::shape::{P50_PPM, P99_PPM, P100_PPM, P999_PPM};
 
 #[derive(Serialize)]
 struct ProbeJson<'a> {
@@ -56,7 +56,8 @@ impl ProbeResult {
 
 fn sample_summary_json(samples: &LatencySamples) -> SampleSummaryJson {
     let ms = |ns: u64| ns as f64 / 1e6;
-    let [p50, p99, p999, max] = [P50, P99, P999, P100].map(|p| ms(samples.quantile(p)));
-    let p99_ci = samples.confidence_interval(P99).map(|bounds| bounds.map(ms));
+    let [p50, p99, p999, max] =
+        [P50_PPM, P99_PPM, P999_PPM, P100_PPM].map(|p| ms(samples.quantile(p)));
+    let p99_ci = samples.quantile_interval(P99_PPM).map(|bounds| bounds.map(ms));
     SampleSummaryJson { samples: samples.count(), p50, p99, p999, max, p99_ci }
 }

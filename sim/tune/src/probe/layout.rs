@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use host::text::shell_quote;
 use host::unit::nanos;
-use report::glossary::glossary_heading;
+use report::glossary::checked_glossary_term;
 use report::layout::{ReportDocument, SectionPart};
 use report::table::table_row;
 use report::text::format_thousands;
@@ -16,8 +16,10 @@ use super::run::ProbeResult;
 use super::samples::LatencySamples;
 use super::survey::SampleKind;
 use crate::machine::constants::ProfileConstant;
-use crate::machine::shape::{P50, P99, P100, P999};
-use crate::machine::{describe_latencies, format_ns, fsync_latency, round_trip_time};
+use crate::machine::shape::{P50_PPM, P99_PPM, P100_PPM, P999_PPM};
+use crate::machine::{
+    describe_latencies, format_ns, fsync_latency_at_quantile, round_trip_at_quantile,
+};
 
 /// The limit that etcd's FAQ recommends for the 99th percentile of the log's fsync latency.
 const ADVISED_FSYNC_P99_MAX: Duration = Duration::from_millis(10);
@@ -33,7 +35,8 @@ impl ProbeResult {
         layout.add_intro(&describe_latencies(&self.constants.hardware));
         let mut rows = vec![table_row(["", "samples", "p50", "p99", "p99.9", "max"])];
         for (kind, samples) in self.measurements.sorted_samples() {
-            let times = [P50, P99, P999, P100].map(|p| format_ns(samples.quantile(p)));
+            let times =
+                [P50_PPM, P99_PPM, P999_PPM, P100_PPM].map(|p| format_ns(samples.quantile(p)));
             rows.push(
                 [kind.label(), format_thousands(samples.count())]
                     .into_iter()
@@ -42,15 +45,15 @@ impl ProbeResult {
             );
         }
         layout.add_section(
-            const { glossary_heading("measured") },
+            const { checked_glossary_term("measured") },
             (rows.len() > 1).then_some(SectionPart::Table(rows, 1)),
         );
         layout.add_section(
-            const { glossary_heading("confidence") },
+            const { checked_glossary_term("confidence") },
             self.confidence_notes().into_iter().map(SectionPart::Text),
         );
         layout.add_section(
-            const { glossary_heading("findings") },
+            const { checked_glossary_term("findings") },
             self.findings().into_iter().map(SectionPart::Text),
         );
         let new = self.changed_constants();
@@ -64,10 +67,10 @@ impl ProbeResult {
         };
         let mut parts = vec![SectionPart::Text(format!(
             "New constants: {list}. All others come from {}.",
-            self.config.machine_spec.profile_name()
+            self.config.base_machine_spec.base_profile_name_or_path()
         ))];
         let lacks = |name: &str| {
-            self.config.machine_spec.profile.is_none() && new.iter().all(|c| c.name != name)
+            self.config.base_machine_spec.profile.is_none() && new.iter().all(|c| c.name != name)
         };
         for (name, what, how) in [
             ("link_latency", "link latency", "--peer, --ping or --rtt"),
@@ -85,7 +88,7 @@ impl ProbeResult {
                 shell_quote(&path.to_string_lossy())
             )));
         }
-        layout.add_section(const { glossary_heading("profile") }, parts);
+        layout.add_section(const { checked_glossary_term("profile") }, parts);
         layout
     }
 
@@ -101,7 +104,7 @@ impl ProbeResult {
             .into_iter()
             .filter(|(kind, _)| !matches!(kind, SampleKind::Append | SampleKind::ThreadWakeup))
         {
-            let [p99, p999] = [P99, P999].map(|p| match samples.confidence_interval(p) {
+            let [p99, p999] = [P99_PPM, P999_PPM].map(|p| match samples.quantile_interval(p) {
                 Some([low, high]) => format!("{} to {}", format_ns(low), format_ns(high)),
                 None => "needs more samples".to_string(),
             });
@@ -112,8 +115,8 @@ impl ProbeResult {
                 |(a, b)| {
                     format!(
                         "; p99 was {} in the first half and {} in the second",
-                        format_ns(a.quantile(P99)),
-                        format_ns(b.quantile(P99))
+                        format_ns(a.quantile(P99_PPM)),
+                        format_ns(b.quantile(P99_PPM))
                     )
                 },
             );
@@ -141,18 +144,20 @@ impl ProbeResult {
                     .to_string(),
             );
         }
-        if fsync_latency(machine, P99) > ADVISED_FSYNC_P99_MAX {
+        if fsync_latency_at_quantile(machine, P99_PPM) > ADVISED_FSYNC_P99_MAX {
             lines.push(format!(
                 "The p99 fsync latency is {}. That can delay 1 write in 100, and the writes \
                  queued behind it, by as much. etcd recommends less than {}.",
-                time(fsync_latency(machine, P99)),
+                time(fsync_latency_at_quantile(machine, P99_PPM)),
                 time(ADVISED_FSYNC_P99_MAX)
             ));
         }
-        let max_timer_delay = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(P100)));
-        let max_link_delay = round_trip_time(machine, P100) - round_trip_time(machine, P50);
+        let max_timer_delay =
+            Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(P100_PPM)));
+        let max_link_delay =
+            round_trip_at_quantile(machine, P100_PPM) - round_trip_at_quantile(machine, P50_PPM);
         let worst = [
-            (fsync_latency(machine, P100), "disk"),
+            (fsync_latency_at_quantile(machine, P100_PPM), "disk"),
             (max_link_delay, "link"),
             (max_timer_delay, "process"),
         ];
@@ -165,8 +170,8 @@ impl ProbeResult {
                 time(stall)
             ));
         }
-        let trip = round_trip_time(machine, P50);
-        let sync = fsync_latency(machine, P50);
+        let trip = round_trip_at_quantile(machine, P50_PPM);
+        let sync = fsync_latency_at_quantile(machine, P50_PPM);
         lines.push(format!(
             "A commit takes one round trip and one fsync, typically {} in total. The {} accounts \
              for most of that.",

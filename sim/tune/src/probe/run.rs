@@ -14,17 +14,17 @@ use super::disk::ScratchDir;
 use super::import;
 use super::survey::{HostMeasurements, MeasurementConfig};
 use crate::machine::constants::{ProfileConstant, ProfileConstants};
-use crate::machine::{MachineSpec, describe_latencies};
+use crate::machine::{MachineProfileSpec, describe_latencies};
 
 /// The inputs from which a profile is built.
 #[derive(Clone, Debug)]
 pub struct ProbeConfig {
     /// The base profile, and overrides for its latencies.
-    pub machine_spec: MachineSpec,
+    pub base_machine_spec: MachineProfileSpec,
     /// A file with the JSON output of `fio`.
-    pub fio_output_file: Option<PathBuf>,
+    pub fio_report_file: Option<PathBuf>,
     /// A file with the output of `ping`.
-    pub ping_output_file: Option<PathBuf>,
+    pub ping_transcript_file: Option<PathBuf>,
     /// A directory on the disk to measure.
     pub disk_dir: Option<PathBuf>,
     /// The addresses of peers that run an [`EchoServer`](super::EchoServer).
@@ -53,13 +53,14 @@ pub struct ProbeResult {
 impl ProbeResult {
     /// Builds a profile from the inputs in `config` that need no measurement.
     pub fn new(session: &Session, config: ProbeConfig) -> Result<ProbeResult, Error> {
-        let base_profile = ProfileConstants::load(session, config.machine_spec.profile_name())?;
-        let mut constants = config.machine_spec.load_constants(session)?;
-        let mut notes = Vec::from_iter(config.machine_spec.tail_estimate_note());
-        if let Some(path) = &config.fio_output_file {
+        let base_profile =
+            ProfileConstants::load(session, config.base_machine_spec.base_profile_name_or_path())?;
+        let mut constants = config.base_machine_spec.load_constants(session)?;
+        let mut notes = Vec::from_iter(config.base_machine_spec.tail_estimate_note());
+        if let Some(path) = &config.fio_report_file {
             notes.push(import::import_fio(path, &mut constants)?);
         }
-        if let Some(path) = &config.ping_output_file {
+        if let Some(path) = &config.ping_transcript_file {
             notes.push(import::import_ping(path, &mut constants)?);
         }
         Ok(ProbeResult {
@@ -93,7 +94,7 @@ impl ProbeResult {
             peers,
             max_bytes,
             record_size,
-            fsyncs_per_sec,
+            writer_fsyncs_per_sec: fsyncs_per_sec,
         };
         // Reserve an eighth of the time for the bandwidth tests.
         self.measurements.measure_latencies(&plan, duration * 7 / 8, stop)?;

@@ -5,13 +5,13 @@
 //!
 //! Nothing is extrapolated beyond the largest sample.
 
-use crate::machine::shape::{KnownQuantiles, P100};
+use crate::machine::shape::{KnownQuantiles, P100_PPM};
 
 /// The quantiles that are written to a profile, in parts per million. They are close enough for
 /// linear interpolation.
 const PROFILE_QUANTILES: [u32; 15] = [
     0, 10_000, 100_000, 250_000, 500_000, 750_000, 900_000, 950_000, 980_000, 990_000, 995_000,
-    999_000, 999_900, 999_990, P100,
+    999_000, 999_900, 999_990, P100_PPM,
 ];
 
 /// A sorted, non-empty list of times in nanoseconds.
@@ -38,9 +38,9 @@ impl LatencySamples {
 
     /// Returns the 95% confidence interval of quantile `p`, or `None` if there are too few samples
     /// beyond it.
-    pub fn confidence_interval(&self, p: u32) -> Option<[u64; 2]> {
+    pub fn quantile_interval(&self, p: u32) -> Option<[u64; 2]> {
         let n = self.0.len() as f64;
-        let p = f64::from(p) / f64::from(P100);
+        let p = f64::from(p) / f64::from(P100_PPM);
         let margin = 1.96 * (n * p * (1.0 - p)).sqrt();
         let low = ((n * p - margin) as usize).checked_sub(1)?;
         Some([self.0[low], *self.0.get((n * p + margin).ceil() as usize)?])
@@ -67,14 +67,17 @@ mod tests {
     use host::Rng;
 
     use super::*;
-    use crate::machine::shape::{P50, P99};
+    use crate::machine::shape::{P50_PPM, P99_PPM};
 
     #[test]
     fn quantiles_are_observed_values() {
         let samples = LatencySamples::new(&(1..=200).rev().collect::<Vec<_>>()).unwrap();
-        assert_eq!([0, P50, P99, P100].map(|p| samples.quantile(p)), [1, 100, 198, 200]);
         assert_eq!(
-            samples.confidence_interval(P99),
+            [0, P50_PPM, P99_PPM, P100_PPM].map(|p| samples.quantile(p)),
+            [1, 100, 198, 200]
+        );
+        assert_eq!(
+            samples.quantile_interval(P99_PPM),
             None,
             "two samples above p99 are too few for an interval"
         );
@@ -87,7 +90,7 @@ mod tests {
         let covers = |_: &u32| {
             let values: Vec<u64> = (0..2_000).map(|_| rng.below(1_000_000)).collect();
             let [low, high] =
-                LatencySamples::new(&values).unwrap().confidence_interval(P99).unwrap();
+                LatencySamples::new(&values).unwrap().quantile_interval(P99_PPM).unwrap();
             (low..=high).contains(&990_000)
         };
         let covered = (0..400).filter(covers).count();

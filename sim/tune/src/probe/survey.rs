@@ -22,7 +22,7 @@ use super::disk::{self, FsyncProbeLog, ScratchDir};
 use super::link::EchoConnection;
 use super::samples::{LatencySamples, round_to_three_digits};
 use crate::machine::constants::ProfileConstants;
-use crate::machine::shape::P50;
+use crate::machine::shape::P50_PPM;
 use kernel::date::today;
 use kernel::error::Error;
 use kernel::parallel::ShouldStopFn;
@@ -50,7 +50,7 @@ pub struct MeasurementConfig<'a> {
     /// The size of the record that is appended before each fsync.
     pub record_size: Size,
     /// The fsyncs per second of each writer.
-    pub fsyncs_per_sec: u64,
+    pub writer_fsyncs_per_sec: u64,
 }
 
 /// The operation that a sample measures.
@@ -108,7 +108,7 @@ pub struct HostMeasurements {
 struct MeasurementTasks<T> {
     /// Each running task's label for error messages, and the channel for its result.
     result_receivers: Vec<(String, mpsc::Receiver<io::Result<T>>)>,
-    machines: Vec<Machine>,
+    task_runtimes: Vec<Machine>,
     /// Set on drop, to stop the tasks that block their thread.
     stopped: Arc<AtomicBool>,
 }
@@ -117,7 +117,7 @@ impl<T: Send + 'static> MeasurementTasks<T> {
     fn new() -> MeasurementTasks<T> {
         MeasurementTasks {
             result_receivers: Vec::new(),
-            machines: Vec::new(),
+            task_runtimes: Vec::new(),
             stopped: Arc::default(),
         }
     }
@@ -140,7 +140,7 @@ impl<T: Send + 'static> MeasurementTasks<T> {
         let task = task(machine.host());
         machine.host().thread("probe").spawn("probe", async move { drop(done.send(task.await)) });
         self.result_receivers.push((label.to_string(), result));
-        self.machines.push(machine);
+        self.task_runtimes.push(machine);
         Ok(())
     }
 
@@ -175,7 +175,7 @@ impl<T> Drop for MeasurementTasks<T> {
     /// Stops all tasks, so that none is still writing when the scratch directory is removed.
     fn drop(&mut self) {
         self.stopped.store(true, Ordering::SeqCst);
-        self.machines.drain(..).for_each(Machine::shutdown);
+        self.task_runtimes.drain(..).for_each(Machine::shutdown);
     }
 }
 
@@ -296,7 +296,7 @@ impl HostMeasurements {
         if let Some(scratch) = config.scratch_dir {
             self.is_in_memory_fs = scratch.is_in_memory();
             let interval = Duration::from_nanos(
-                (1_000_000_000 / config.fsyncs_per_sec).max(nanos(time) / records),
+                (1_000_000_000 / config.writer_fsyncs_per_sec).max(nanos(time) / records),
             );
             let label = scratch.parent.display().to_string();
             for _ in 0..config.writer_count {
@@ -427,7 +427,7 @@ impl HostMeasurements {
                 show_size(config.record_size),
                 scratch.parent.display()
             );
-            let ns = appends.quantile(P50).saturating_sub(transfer_ns(machine.cache_bandwidth));
+            let ns = appends.quantile(P50_PPM).saturating_sub(transfer_ns(machine.cache_bandwidth));
             let time = Duration::from_nanos(round_to_three_digits(ns).min(1_000_000_000));
             constants.set("cache_operation", &show_duration(time), &origin(appends, &what));
             constants.set("disk_operation", "0ns", "Included in the measured disk_sync.");
@@ -440,7 +440,7 @@ impl HostMeasurements {
             .peers
             .iter()
             .filter_map(|peer| Some((peer, all.get(&SampleKind::RoundTrip(peer.clone()))?)));
-        if let Some((peer, trips)) = links.max_by_key(|(_, trips)| trips.quantile(P50)) {
+        if let Some((peer, trips)) = links.max_by_key(|(_, trips)| trips.quantile(P50_PPM)) {
             let one_way = trips.quantiles_minus(0).to_one_way().to_quantiles();
             let origin = origin(trips, &format!("round trips to {peer}"));
             constants.set(

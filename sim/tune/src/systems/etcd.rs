@@ -10,10 +10,10 @@ use host::unit::Size;
 use kernel::profile::Hardware;
 
 use super::system::{
-    CANDIDATE_TIMEOUTS_MS, RaftTiming, TimingOverrides, TunableSystem, VendorAdvice, ceil_ms,
+    CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem, VendorAdvice, ceil_ms,
 };
-use crate::machine::round_trip_time;
-use crate::machine::shape::P50;
+use crate::machine::round_trip_at_quantile;
+use crate::machine::shape::P50_PPM;
 
 const ELECTION_TIMEOUT_MAX_MS: u64 = 50_000;
 /// The minimum number of heartbeat intervals per election timeout.
@@ -24,8 +24,8 @@ pub const ETCD: TunableSystem = TunableSystem {
     name: "etcd",
     default_timing: etcd_timing(100, 1_000),
     value_size_max: Size(1_572_864),
-    candidate_timings: || {
-        CANDIDATE_TIMEOUTS_MS
+    timings_to_try: || {
+        TIMEOUTS_TO_TRY_MS
             .iter()
             .flat_map(|ms| {
                 [10, HEARTBEATS_PER_TIMEOUT_MIN].map(|beats| etcd_timing(ms / beats, *ms))
@@ -66,7 +66,7 @@ const fn etcd_timing(heartbeat: u64, election: u64) -> RaftTiming {
 }
 
 fn parse_timing(
-    overrides: &mut TimingOverrides,
+    overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
 ) -> Result<RaftTiming, String> {
     let heartbeat =
@@ -83,7 +83,7 @@ fn parse_timing(
 }
 
 fn vendor_advice(machine: &Hardware) -> VendorAdvice {
-    let trip = ceil_ms(round_trip_time(machine, P50));
+    let trip = ceil_ms(round_trip_at_quantile(machine, P50_PPM));
     let text = format!(
         "etcd's tuning guide recommends a heartbeat interval of about one round trip, and an \
          election timeout of at least ten: here, {trip} ms and {} ms.",

@@ -8,16 +8,16 @@
 
 use host::unit::Size;
 
-use super::system::{RaftTiming, TimingOverrides, TunableSystem, VendorAdvice};
+use super::system::{CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice};
 
 const RAFT_MULTIPLIER_RANGE: std::ops::RangeInclusive<u64> = 1..=10;
 
 /// `--for consul`.
 pub const CONSUL: TunableSystem = TunableSystem {
     name: "consul",
-    default_timing: timing_for_multiplier(5),
+    default_timing: timing_for_raft_multiplier(5),
     value_size_max: Size(512 << 10),
-    candidate_timings: || RAFT_MULTIPLIER_RANGE.map(timing_for_multiplier).collect(),
+    timings_to_try: || RAFT_MULTIPLIER_RANGE.map(timing_for_raft_multiplier).collect(),
     parse_timing,
     setting_columns: |t| vec![("raft_multiplier", raft_multiplier_of(t).to_string())],
     format_settings: |t| format!("performance {{ raft_multiplier = {} }}", raft_multiplier_of(t)),
@@ -29,7 +29,7 @@ pub const CONSUL: TunableSystem = TunableSystem {
     },
     store_config: &[("heartbeat_answer", "at_once"), ("disk_patience", "1h")],
     vendor_advice: |_| {
-        advise_multiplier_one(
+        raft_multiplier_one_advice(
             "Consul's server performance guide recommends 1 in production. The default of 5 is \
              meant for the smallest machines.",
         )
@@ -55,10 +55,10 @@ pub const CONSUL: TunableSystem = TunableSystem {
 /// `--for nomad`.
 pub const NOMAD: TunableSystem = TunableSystem {
     name: "nomad",
-    default_timing: timing_for_multiplier(1),
+    default_timing: timing_for_raft_multiplier(1),
     format_settings: |t| format!("server {{ raft_multiplier = {} }}", raft_multiplier_of(t)),
     vendor_advice: |_| {
-        advise_multiplier_one(
+        raft_multiplier_one_advice(
             "Nomad's manual recommends 1 for servers that are less than 10 ms apart, and more \
              for slow or unreliable networks.",
         )
@@ -66,7 +66,7 @@ pub const NOMAD: TunableSystem = TunableSystem {
     ..CONSUL
 };
 
-const fn timing_for_multiplier(multiplier: u64) -> RaftTiming {
+const fn timing_for_raft_multiplier(multiplier: u64) -> RaftTiming {
     RaftTiming::from_ms(1, 200 * multiplier, [1_000 * multiplier, 2_000 * multiplier])
 }
 
@@ -75,15 +75,15 @@ fn raft_multiplier_of(timing: RaftTiming) -> u64 {
 }
 
 fn parse_timing(
-    overrides: &mut TimingOverrides,
+    overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
 ) -> Result<RaftTiming, String> {
     Ok(overrides
         .take_integer("raft_multiplier", RAFT_MULTIPLIER_RANGE)?
-        .map_or(defaults, timing_for_multiplier))
+        .map_or(defaults, timing_for_raft_multiplier))
 }
 
 /// Returns advice that recommends a multiplier of 1.
-fn advise_multiplier_one(text: &str) -> VendorAdvice {
-    VendorAdvice { text: text.to_string(), shortest_timing: Some(timing_for_multiplier(1)) }
+fn raft_multiplier_one_advice(text: &str) -> VendorAdvice {
+    VendorAdvice { text: text.to_string(), shortest_timing: Some(timing_for_raft_multiplier(1)) }
 }

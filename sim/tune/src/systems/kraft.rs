@@ -6,7 +6,7 @@
 use host::unit::Size;
 
 use super::system::{
-    CANDIDATE_TIMEOUTS_MS, RaftTiming, TimingOverrides, TunableSystem, VendorAdvice,
+    CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem, VendorAdvice,
 };
 
 /// How long the leader delays its response to a fetch when it has no new data.
@@ -18,8 +18,8 @@ pub const KRAFT: TunableSystem = TunableSystem {
     name: "kraft",
     default_timing: kraft_timing(2_000),
     value_size_max: Size(8 << 20),
-    candidate_timings: || {
-        CANDIDATE_TIMEOUTS_MS
+    timings_to_try: || {
+        TIMEOUTS_TO_TRY_MS
             .into_iter()
             .filter(|ms| *ms >= 2 * FETCH_WAIT_MS)
             .map(kraft_timing)
@@ -59,7 +59,7 @@ const fn kraft_timing(fetch: u64) -> RaftTiming {
 }
 
 fn parse_timing(
-    overrides: &mut TimingOverrides,
+    overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
 ) -> Result<RaftTiming, String> {
     match overrides

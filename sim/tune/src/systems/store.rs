@@ -8,20 +8,20 @@ use host::unit::{Size, show_duration, show_duration_range};
 use kernel::profile::Hardware;
 
 use super::system::{
-    CANDIDATE_TIMEOUTS_MS, RaftTiming, TimingOverrides, TunableSystem, VendorAdvice, ceil_ms,
+    CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem, VendorAdvice, ceil_ms,
     parse_timeout_ms,
 };
 use crate::machine::load::VALUE_BYTES_MAX;
-use crate::machine::shape::P50;
-use crate::machine::{fsync_latency, round_trip_time};
+use crate::machine::shape::P50_PPM;
+use crate::machine::{fsync_latency_at_quantile, round_trip_at_quantile};
 
 /// `--for store`.
-pub const STORE: TunableSystem = TunableSystem {
+pub const WAVETANK_STORE: TunableSystem = TunableSystem {
     name: "store",
     default_timing: timing_from_ms(75, 150),
     value_size_max: Size(VALUE_BYTES_MAX),
-    candidate_timings: || {
-        CANDIDATE_TIMEOUTS_MS
+    timings_to_try: || {
+        TIMEOUTS_TO_TRY_MS
             .iter()
             .flat_map(|ms| [10, 5].map(|beats| timing_from_ms(ms / beats, *ms)))
             .collect()
@@ -53,7 +53,7 @@ const fn timing_from_ms(heartbeat: u64, election: u64) -> RaftTiming {
 }
 
 fn parse_timing(
-    overrides: &mut TimingOverrides,
+    overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
 ) -> Result<RaftTiming, String> {
     let heartbeat = overrides.take_millis(&["heartbeat"], defaults.heartbeat)?;
@@ -75,7 +75,9 @@ fn parse_timing(
 }
 
 fn vendor_advice(machine: &Hardware) -> VendorAdvice {
-    let broadcast = ceil_ms(round_trip_time(machine, P50) + fsync_latency(machine, P50));
+    let broadcast = ceil_ms(
+        round_trip_at_quantile(machine, P50_PPM) + fsync_latency_at_quantile(machine, P50_PPM),
+    );
     let text = format!(
         "The Raft paper (section 5.6) recommends an election timeout an order of magnitude above \
          the broadcast time, including its fsync: here, at least {} ms.",

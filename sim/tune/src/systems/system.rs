@@ -10,12 +10,12 @@ use kernel::changes::parse_setting;
 use kernel::error::Error;
 
 /// The election timeouts to try, in milliseconds. Each system uses those that it allows.
-pub const CANDIDATE_TIMEOUTS_MS: [u64; 20] = [
+pub const TIMEOUTS_TO_TRY_MS: [u64; 20] = [
     50, 100, 150, 200, 300, 400, 500, 750, 1_000, 1_500, 2_000, 3_000, 4_000, 5_000, 7_500, 10_000,
     15_000, 20_000, 30_000, 50_000,
 ];
 /// The longest timeout that `--now` accepts.
-pub const TIMEOUT_MAX_MS: u64 = 120_000;
+pub const CURRENT_TIMEOUT_MAX_MS: u64 = 120_000;
 
 /// The timing settings of a Raft implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,9 +71,10 @@ pub struct TunableSystem {
     /// The largest value that the system accepts by default.
     pub(crate) value_size_max: Size,
     /// Returns the settings to try, in ascending order of election timeout.
-    pub(crate) candidate_timings: fn() -> Vec<RaftTiming>,
+    pub(crate) timings_to_try: fn() -> Vec<RaftTiming>,
     /// Parses `--now`. Its second argument has the defaults for settings that are not given.
-    pub(super) parse_timing: fn(&mut TimingOverrides, RaftTiming) -> Result<RaftTiming, String>,
+    pub(super) parse_timing:
+        fn(&mut CurrentSettingsReader, RaftTiming) -> Result<RaftTiming, String>,
     /// Returns the settings' names and values, for table columns.
     pub(crate) setting_columns: fn(RaftTiming) -> Vec<(&'static str, String)>,
     /// Formats the settings in the syntax of the system's configuration.
@@ -109,7 +110,7 @@ impl TunableSystem {
         let now: Vec<String> = now.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let remaining = now.iter().flat_map(|one| one.split(" --")).map(parse_setting);
         let remaining = remaining.collect::<Result<_, _>>().map_err(usage_error)?;
-        let mut overrides = TimingOverrides { remaining, known_names: Vec::new() };
+        let mut overrides = CurrentSettingsReader { remaining, known_names: Vec::new() };
         let timing =
             (self.parse_timing)(&mut overrides, self.default_timing).map_err(usage_error)?;
         match overrides.remaining.first() {
@@ -128,12 +129,12 @@ impl TunableSystem {
 
 /// The settings from `--now`, which a system's parser takes one by one.
 #[derive(Debug)]
-pub struct TimingOverrides {
+pub struct CurrentSettingsReader {
     remaining: Vec<(String, String)>,
     known_names: Vec<&'static str>,
 }
 
-impl TimingOverrides {
+impl CurrentSettingsReader {
     /// Removes the setting that has one of `names`, and returns its key and value.
     pub fn take_setting(&mut self, names: &[&'static str]) -> Option<(String, String)> {
         self.known_names.extend(names);
@@ -175,12 +176,12 @@ impl TimingOverrides {
 pub fn parse_timeout_ms(text: &str) -> Result<u64, String> {
     let time = text.parse().map(Duration::from_millis).or_else(|_| parse_duration(text))?;
     let ms = time.as_millis() as u64;
-    if Duration::from_millis(ms) == time && (1..=TIMEOUT_MAX_MS).contains(&ms) {
+    if Duration::from_millis(ms) == time && (1..=CURRENT_TIMEOUT_MAX_MS).contains(&ms) {
         return Ok(ms);
     }
     Err(format!(
         "expected a whole number of milliseconds from 1ms to {}",
-        show_duration(Duration::from_millis(TIMEOUT_MAX_MS))
+        show_duration(Duration::from_millis(CURRENT_TIMEOUT_MAX_MS))
     ))
 }
 

@@ -9,7 +9,8 @@
 use host::unit::{Size, show_duration};
 
 use super::system::{
-    CANDIDATE_TIMEOUTS_MS, RaftTiming, TIMEOUT_MAX_MS, TimingOverrides, TunableSystem, VendorAdvice,
+    CURRENT_TIMEOUT_MAX_MS, CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem,
+    VendorAdvice,
 };
 
 const TICK_INTERVAL_KEY: &str = "raft-base-tick-interval";
@@ -21,8 +22,8 @@ pub const TIKV: TunableSystem = TunableSystem {
     name: "tikv",
     default_timing: tikv_timing(1_000, 2, 10),
     value_size_max: Size(8 << 20),
-    candidate_timings: || {
-        CANDIDATE_TIMEOUTS_MS
+    timings_to_try: || {
+        TIMEOUTS_TO_TRY_MS
             .iter()
             .filter(|ms| **ms >= 1_000)
             .map(|ms| tikv_timing(ms / 10, 2, 10))
@@ -30,7 +31,7 @@ pub const TIKV: TunableSystem = TunableSystem {
     },
     parse_timing,
     setting_columns: |t| vec![(TICK_INTERVAL_KEY, show_duration(t.tick))],
-    format_settings,
+    format_settings: format_tikv_config,
     to_store_timing: |timing| timing,
     store_config: &[("missed_ticks", "drop"), ("disk_patience", "1h")],
     vendor_advice: |_| VendorAdvice {
@@ -59,7 +60,7 @@ const fn tikv_timing(tick: u64, heartbeat: u64, election: u64) -> RaftTiming {
     RaftTiming::from_ms(tick, heartbeat * tick, [election * tick, (2 * election - 1) * tick])
 }
 
-fn format_settings(timing: RaftTiming) -> String {
+fn format_tikv_config(timing: RaftTiming) -> String {
     let [tick, heartbeat, election] =
         [timing.tick, timing.heartbeat, timing.election_timeout.min].map(|t| t.as_millis());
     format!(
@@ -72,7 +73,7 @@ fn format_settings(timing: RaftTiming) -> String {
 }
 
 fn parse_timing(
-    overrides: &mut TimingOverrides,
+    overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
 ) -> Result<RaftTiming, String> {
     let tick = overrides.take_millis(&[TICK_INTERVAL_KEY], defaults.tick)?;
@@ -81,7 +82,7 @@ fn parse_timing(
     if heartbeat >= election {
         return Err("TiKV requires fewer heartbeat ticks than election timeout ticks".to_string());
     }
-    if tick > 10_000 || election * tick > TIMEOUT_MAX_MS {
+    if tick > 10_000 || election * tick > CURRENT_TIMEOUT_MAX_MS {
         return Err(
             "a tick above 10s or an election timeout above 2min cannot be simulated".to_string()
         );

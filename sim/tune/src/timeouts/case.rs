@@ -10,11 +10,11 @@ use std::time::Duration;
 use host::unit::{Size, show_duration, show_duration_range, show_size};
 use kernel::text::quote_toml_string;
 
-use super::disruption::Disruption;
+use super::disruption::TolerableFault;
 use crate::machine::constants::ProfileConstants;
-use crate::machine::load::{ClientPacing, ClusterLoad};
-use crate::machine::shape::{P50, P100};
-use crate::machine::{fsync_latency, round_trip_time};
+use crate::machine::load::{ClientPacing, ClusterAndWriteLoad};
+use crate::machine::shape::{P50_PPM, P100_PPM};
+use crate::machine::{fsync_latency_at_quantile, round_trip_at_quantile};
 use crate::systems::{RaftTiming, TunableSystem};
 
 /// The limit on the median round trip, because the store's client has a connect timeout of 500 ms.
@@ -29,15 +29,15 @@ pub const STUDY_CELL_KEYS: [&str; 5] =
 
 /// The cluster to find timeouts for.
 #[derive(Clone)]
-pub struct TuningTarget {
+pub struct ClusterToTune {
     /// The system that the store is configured to resemble.
     pub system: &'static TunableSystem,
     /// The profile of every host.
     pub host_profile: ProfileConstants,
     /// The cluster size and write load.
-    pub load: ClusterLoad,
+    pub load: ClusterAndWriteLoad,
     /// The disruptions given with `--survive`.
-    pub user_disruptions: Vec<Disruption>,
+    pub user_disruptions: Vec<TolerableFault>,
 }
 
 /// A condition under which settings are tested. Each has its own scenario.
@@ -47,8 +47,8 @@ pub enum TestCondition {
     NoFaults,
     /// The leader crashes.
     LeaderCrash,
-    /// A disruption, with its index in [`TuningTarget::all_disruptions`].
-    Disruption(usize, Disruption),
+    /// A disruption, with its index in [`ClusterToTune::all_disruptions`].
+    Disruption(usize, TolerableFault),
 }
 
 impl TestCondition {
@@ -64,7 +64,7 @@ impl TestCondition {
     }
 }
 
-impl TuningTarget {
+impl ClusterToTune {
     /// Rejects inputs that are outside the limits of the system or of the search.
     pub fn validate(&self) -> Result<(), String> {
         let machine = &self.host_profile.hardware;
@@ -75,8 +75,8 @@ impl TuningTarget {
                 show_size(*value_size_max)
             ));
         }
-        if round_trip_time(machine, P50) > MEDIAN_ROUND_TRIP_MAX
-            || fsync_latency(machine, P50) > MEDIAN_FSYNC_MAX
+        if round_trip_at_quantile(machine, P50_PPM) > MEDIAN_ROUND_TRIP_MAX
+            || fsync_latency_at_quantile(machine, P50_PPM) > MEDIAN_FSYNC_MAX
         {
             let [trip, sync] = [MEDIAN_ROUND_TRIP_MAX, MEDIAN_FSYNC_MAX].map(show_duration);
             return Err(format!(
@@ -91,8 +91,8 @@ impl TuningTarget {
 
     /// Returns the disruptions from `--survive`, followed by the default ones that none of those
     /// covers.
-    pub fn all_disruptions(&self) -> Vec<Disruption> {
-        let mut assumed = Disruption::defaults(&self.host_profile.hardware);
+    pub fn all_disruptions(&self) -> Vec<TolerableFault> {
+        let mut assumed = TolerableFault::defaults(&self.host_profile.hardware);
         assumed.retain(|one| {
             !self.user_disruptions.iter().any(|named| named.is_at_least_as_severe(one))
         });
@@ -100,7 +100,7 @@ impl TuningTarget {
     }
 
     /// Returns all tests, in this order: no faults, a leader crash, then each disruption.
-    pub fn test_conditions(&self) -> Vec<TestCondition> {
+    pub fn conditions_to_test(&self) -> Vec<TestCondition> {
         let disruptions = self
             .all_disruptions()
             .into_iter()
@@ -119,11 +119,13 @@ impl TuningTarget {
 
     /// Returns the variants for the sensitivity checks, each with one input changed, as
     /// `(directory suffix, description, case)`.
-    pub fn sensitivity_variants(&self) -> Vec<(&'static str, String, TuningTarget)> {
-        let with_profile = |host_profile| TuningTarget { host_profile, ..self.clone() };
-        let with_load = |load| TuningTarget { load, ..self.clone() };
-        let doubled =
-            |disruption: Disruption| Disruption { duration: 2 * disruption.duration, ..disruption };
+    pub fn sensitivity_variants(&self) -> Vec<(&'static str, String, ClusterToTune)> {
+        let with_profile = |host_profile| ClusterToTune { host_profile, ..self.clone() };
+        let with_load = |load| ClusterToTune { load, ..self.clone() };
+        let doubled = |disruption: TolerableFault| TolerableFault {
+            duration: 2 * disruption.duration,
+            ..disruption
+        };
         let user_disruptions = self.all_disruptions().into_iter().map(doubled).collect();
         let disk =
             self.host_profile.map_fsync_latency("Four times the original latency.", |ns| 4 * ns);
@@ -136,19 +138,19 @@ impl TuningTarget {
             (
                 "troubles",
                 "disruptions twice as long".to_string(),
-                TuningTarget { user_disruptions, ..self.clone() },
+                ClusterToTune { user_disruptions, ..self.clone() },
             ),
             ("disk", "fsyncs 4 times as slow".to_string(), with_profile(disk)),
             ("link", "round trip 50 ms longer".to_string(), with_profile(link)),
             (
                 "values",
                 format!("values of {}", show_size(value_size)),
-                with_load(ClusterLoad { value_size, ..self.load }),
+                with_load(ClusterAndWriteLoad { value_size, ..self.load }),
             ),
             (
                 "members",
                 format!("{members} members"),
-                with_load(ClusterLoad { member_count: members, ..self.load }),
+                with_load(ClusterAndWriteLoad { member_count: members, ..self.load }),
             ),
         ];
         all.retain(|(.., case)| case.validate().is_ok());
@@ -158,7 +160,7 @@ impl TuningTarget {
     /// Returns the name and text of the profile and of each scenario.
     pub fn generate_files(&self) -> Vec<(String, String)> {
         let scenarios = self
-            .test_conditions()
+            .conditions_to_test()
             .into_iter()
             .map(|test| (test.scenario_name(), self.scenario_toml(&test)));
         let profile = (
@@ -171,16 +173,17 @@ impl TuningTarget {
     /// The time that clients need to find the leader and reach their steady rate.
     fn warm_up_time(&self) -> Duration {
         let machine = &self.host_profile.hardware;
-        let find_leader = 6 * round_trip_time(machine, P50) + 3 * fsync_latency(machine, P50);
+        let find_leader = 6 * round_trip_at_quantile(machine, P50_PPM)
+            + 3 * fsync_latency_at_quantile(machine, P50_PPM);
         Duration::from_millis(
             50 + (find_leader + self.client_pacing().write_interval).as_millis() as u64,
         )
     }
 
-    fn write_count(&self, test: &TestCondition) -> u64 {
-        let ClientPacing { count, total_writes_per_sec, .. } = self.client_pacing();
+    fn writes_to_issue(&self, test: &TestCondition) -> u64 {
+        let ClientPacing { client_count, total_writes_per_sec, .. } = self.client_pacing();
         let during = |time: Duration| total_writes_per_sec * time.as_millis() as u64 / 1_000;
-        3 * count
+        3 * client_count
             + match test {
                 TestCondition::NoFaults => (10 * total_writes_per_sec).clamp(200, 1_000),
                 TestCondition::LeaderCrash => during(self.warm_up_time()),
@@ -196,7 +199,7 @@ impl TuningTarget {
         let election =
             ELECTION_ROUNDS_ALLOWED * store_timing.election_timeout.max + self.warm_up_time();
         let writing = Duration::from_millis(
-            self.write_count(test) * 1_000 / self.client_pacing().total_writes_per_sec,
+            self.writes_to_issue(test) * 1_000 / self.client_pacing().total_writes_per_sec,
         );
         [
             show_duration(store_timing.heartbeat),
@@ -232,9 +235,11 @@ impl TuningTarget {
         };
         let mut text =
             format!("title = {}\nprofile = \"machine.toml\"\n\n", quote_toml_string(&title));
-        text += &self.load.scenario_tables(self.client_pacing(), self.write_count(test));
+        text += &self.load.scenario_tables(self.client_pacing(), self.writes_to_issue(test));
         let connect_timeout_ms =
-            (2 * round_trip_time(&self.host_profile.hardware, P100)).as_millis().clamp(200, 60_000);
+            (2 * round_trip_at_quantile(&self.host_profile.hardware, P100_PPM))
+                .as_millis()
+                .clamp(200, 60_000);
         text += &format!("dial_timeout = \"{connect_timeout_ms}ms\"\n");
         text += &self.system.format_store_config();
         if !fault.is_empty() {

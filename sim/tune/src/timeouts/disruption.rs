@@ -16,8 +16,8 @@ use host::unit::show_duration;
 use kernel::profile::Hardware;
 
 use crate::machine::load::parse_duration_in_range;
-use crate::machine::shape::P100;
-use crate::machine::{fsync_latency, round_trip_time};
+use crate::machine::shape::P100_PPM;
+use crate::machine::{fsync_latency_at_quantile, round_trip_at_quantile};
 
 /// The length of a month in all estimates.
 pub const DAYS_PER_MONTH: f64 = 30.0;
@@ -35,7 +35,7 @@ const RESERVED_FAULT_KEYS: [&str; 5] = ["kind", "when", "lasts", "chance", "time
 
 /// A temporary fault that must not cause an election, and how often it occurs.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Disruption {
+pub struct TolerableFault {
     /// The name of the fault.
     pub(crate) fault_name: String,
     /// The duration of the fault.
@@ -48,9 +48,9 @@ pub struct Disruption {
     pub(crate) reason: &'static str,
 }
 
-impl Disruption {
-    fn daily(kind: &str, duration: Duration, reason: &'static str) -> Disruption {
-        Disruption {
+impl TolerableFault {
+    fn daily(kind: &str, duration: Duration, reason: &'static str) -> TolerableFault {
+        TolerableFault {
             fault_name: kind.to_string(),
             duration,
             fault_params: Vec::new(),
@@ -60,7 +60,7 @@ impl Disruption {
     }
 
     /// Parses `FAULT TIME`, optionally followed by `N/month` and `KEY=VALUE` in any order.
-    pub fn parse(text: &str) -> Result<Disruption, String> {
+    pub fn parse(text: &str) -> Result<TolerableFault, String> {
         let mut words = text.split_whitespace();
         let (Some(kind), Some(lasts)) = (words.next(), words.next()) else {
             return Err("expected a fault and its duration, in quotes: 'disk_stall 1s'".to_string());
@@ -71,7 +71,7 @@ impl Disruption {
         if !is_name(kind) {
             return Err(format!("`{kind}` is not a fault name; run `list` to see the faults"));
         }
-        let mut disruption = Disruption::daily(
+        let mut disruption = TolerableFault::daily(
             kind,
             parse_duration_in_range(lasts, 1, DISRUPTION_MAX_MS)?,
             "--survive",
@@ -94,26 +94,31 @@ impl Disruption {
     }
 
     /// Whether surviving `self` implies surviving `other`.
-    pub(crate) fn is_at_least_as_severe(&self, other: &Disruption) -> bool {
+    pub(crate) fn is_at_least_as_severe(&self, other: &TolerableFault) -> bool {
         self.fault_name == other.fault_name
             && self.fault_params == other.fault_params
             && self.duration >= other.duration
     }
 
     /// Returns the default disruptions for the given hardware.
-    pub(crate) fn defaults(machine: &Hardware) -> Vec<Disruption> {
-        let max_timer_delay = Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(P100)));
+    pub(crate) fn defaults(machine: &Hardware) -> Vec<TolerableFault> {
+        let max_timer_delay =
+            Duration::from_nanos(machine.timer_lateness.at_ppm(u64::from(P100_PPM)));
         let all = [
-            ("disk_stall", 2 * fsync_latency(machine, P100), "twice the slowest fsync"),
+            (
+                "disk_stall",
+                2 * fsync_latency_at_quantile(machine, P100_PPM),
+                "twice the slowest fsync",
+            ),
             (
                 "link_holds",
-                machine.link_retransmit + round_trip_time(machine, P100),
+                machine.link_retransmit + round_trip_at_quantile(machine, P100_PPM),
                 "one TCP retransmission",
             ),
             ("pause", 2 * max_timer_delay, "twice the largest timer delay"),
         ];
         let rounded = all.map(|(kind, lasts, why)| {
-            Disruption::daily(
+            TolerableFault::daily(
                 kind,
                 Duration::from_millis((lasts.as_millis() as u64).min(DISRUPTION_MAX_MS)),
                 why,
@@ -129,7 +134,7 @@ fn parse_monthly_frequency(word: &str) -> Option<f64> {
     Some(count * MONTHLY_COUNT_BY_PERIOD.iter().find(|(name, _)| *name == period)?.1)
 }
 
-impl fmt::Display for Disruption {
+impl fmt::Display for TolerableFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.fault_name, show_duration(self.duration))?;
         self.fault_params.iter().try_for_each(|(key, value)| write!(f, " {key}={value}"))
@@ -144,7 +149,7 @@ mod tests {
 
     #[test]
     fn disruption_has_a_fault_a_duration_and_a_frequency() {
-        let slow = Disruption::parse("link_slow 2s 2/day bandwidth=1MB/s").unwrap();
+        let slow = TolerableFault::parse("link_slow 2s 2/day bandwidth=1MB/s").unwrap();
         assert_eq!(
             (slow.to_string().as_str(), slow.per_month),
             ("link_slow 2s bandwidth=1MB/s", 60.0)
@@ -152,15 +157,15 @@ mod tests {
         for invalid in
             ["pause", "pause 1", "pause 2min", "pause 1s often", "pause 1s chance=0%", "../x 1s"]
         {
-            assert!(Disruption::parse(invalid).is_err(), "{invalid}");
+            assert!(TolerableFault::parse(invalid).is_err(), "{invalid}");
         }
     }
 
     proptest! {
         #[test]
         fn display_round_trips_through_parse(text in "[a-c_]{1,3} [0-9]{1,3}m?s( [a-c=/1é]{1,5}){0,2}") {
-            if let Ok(disruption) = Disruption::parse(&text) {
-                prop_assert_eq!(Disruption::parse(&disruption.to_string()), Ok(disruption));
+            if let Ok(disruption) = TolerableFault::parse(&text) {
+                prop_assert_eq!(TolerableFault::parse(&disruption.to_string()), Ok(disruption));
             }
         }
     }

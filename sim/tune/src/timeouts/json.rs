@@ -6,8 +6,8 @@ use host::unit::{show_duration, show_duration_range};
 use kernel::study::statistics::SummaryStatistics;
 use serde::Serialize;
 
-use super::disruption::Disruption;
-use super::outcome::TuneResult;
+use super::disruption::TolerableFault;
+use super::outcome::TimeoutTuningResult;
 use super::trial::TimingEvaluation;
 
 #[derive(Serialize)]
@@ -65,13 +65,13 @@ struct SensitivityJson<'a> {
     recommended: Option<EvaluationJson<'a>>,
 }
 
-impl TuneResult {
+impl TimeoutTuningResult {
     /// Formats the result as one line of JSON.
     pub fn to_json(&self) -> String {
         let round = &self.last_round;
         let system = self.target.system;
         let to_json = |evaluation| self.evaluation_json(evaluation);
-        let trouble = |t: &Disruption| DisruptionJson {
+        let trouble = |t: &TolerableFault| DisruptionJson {
             trouble: t.to_string(),
             per_month: t.per_month,
             why: t.reason,
@@ -112,7 +112,7 @@ impl TuneResult {
             max: s.max,
             seeds: s.seeds,
         };
-        let tests = self.target.test_conditions().into_iter().zip(&evaluation.condition_results);
+        let tests = self.target.conditions_to_test().into_iter().zip(&evaluation.condition_results);
         let lost = tests.filter(|(_, result)| !result.unstable_seeds.is_empty());
         EvaluationJson {
             settings: (self.target.system.format_settings)(evaluation.timing),

@@ -4,17 +4,17 @@
 
 use kernel::study::column::format_significant;
 use report::chart::scatter::{PlotPoint, ScatterPlot};
-use report::glossary::glossary_heading;
+use report::glossary::checked_glossary_term;
 use report::html::VerdictSeverity;
 use report::layout::{ReportDocument, SectionPart};
 use report::study::format_mean_with_interval;
 use report::table::table_row;
 
 use super::case::TestCondition;
-use super::outcome::{MIN_RELIABLE_SEEDS, TuneResult};
+use super::outcome::{MIN_RELIABLE_SEEDS, TimeoutTuningResult};
 use super::search::{SearchRoundResult, recovery_ms_with_bounds};
-use super::trial::{ConditionResult, TimingEvaluation};
-use crate::machine::ClusterLoad;
+use super::trial::{TestConditionResult, TimingEvaluation};
+use crate::machine::ClusterAndWriteLoad;
 
 /// The minimum number of fault-free runs for a confidence interval. Fewer do not sample enough of
 /// the tail.
@@ -27,30 +27,36 @@ fn format_approximate(number: f64) -> String {
     format!("~{}", format!("{number:.0e}").parse().unwrap_or(number))
 }
 
-impl TuneResult {
+impl TimeoutTuningResult {
     /// Lays out the result for the terminal or an HTML report. `arguments` are the command-line
     /// arguments that reproduce it.
-    pub fn report_layout(&self, arguments: &str) -> ReportDocument {
-        let TuneResult { target, last_round, .. } = self;
+    pub fn to_report_document(&self, arguments: &str) -> ReportDocument {
+        let TimeoutTuningResult { target, last_round, .. } = self;
         let mut layout = ReportDocument::new(&format!("tune for {}", target.system.name));
         layout.verdict =
             self.is_provisional().then(|| (VerdictSeverity::Warn, "provisional".to_string()));
-        let load = ClusterLoad {
+        let load = ClusterAndWriteLoad {
             writes_per_sec: target.client_pacing().total_writes_per_sec,
             ..target.load
         };
         layout.add_intro(&format!("{}, --seeds {:?}", load.describe(), last_round.seed_range));
         layout.add_intro(&self.machine_spec.describe(&target.host_profile.hardware));
         self.machine_spec.tail_estimate_note().inspect(|note| layout.add_intro(note));
+        layout.add_section(
+            const { checked_glossary_term("recommended") },
+            self.recommendation_section(),
+        );
         layout
-            .add_section(const { glossary_heading("recommended") }, self.recommendation_section());
-        layout.add_section(const { glossary_heading("trade-offs") }, self.trade_offs_section());
-        layout.add_section(const { glossary_heading("disruptions") }, self.disruptions_section());
+            .add_section(const { checked_glossary_term("trade-offs") }, self.trade_offs_section());
+        layout.add_section(
+            const { checked_glossary_term("disruptions") },
+            self.disruptions_section(),
+        );
         let marks =
             "> recommended, t current, o stable, x unstable, * unstable but on the Pareto front"
                 .to_string();
         layout.add_section(
-            const { glossary_heading("Pareto front") },
+            const { checked_glossary_term("Pareto front") },
             [SectionPart::Scatter(self.trade_off_plot()), SectionPart::Legend(marks)],
         );
         let variants = last_round
@@ -64,10 +70,10 @@ impl TuneResult {
             variants.iter_mut().for_each(|row| drop(row.pop()));
         }
         let variants = last_round.best().map(|_| SectionPart::Table(variants, 1));
-        layout.add_section(const { glossary_heading("what would change it") }, variants);
-        layout.add_section(const { glossary_heading("advice") }, self.vendor_advice_section());
+        layout.add_section(const { checked_glossary_term("what would change it") }, variants);
+        layout.add_section(const { checked_glossary_term("advice") }, self.vendor_advice_section());
         layout.add_section(
-            const { glossary_heading("model differences") },
+            const { checked_glossary_term("model differences") },
             target.system.fidelity_notes.iter().map(|text| SectionPart::Text((*text).to_string())),
         );
         let all = last_round
@@ -79,10 +85,10 @@ impl TuneResult {
         let cells = [
             SectionPart::Table(self.metrics_table_rows(all), 1),
             SectionPart::Text(marks.to_string()),
-            SectionPart::Code(format!("{} {arguments}", self.program_name)),
+            SectionPart::Code(format!("{} {arguments}", self.simulator_command)),
         ];
         layout.add_section(
-            const { glossary_heading("cells") },
+            const { checked_glossary_term("cells") },
             cells.map(SectionPart::into_html_only),
         );
         layout
@@ -196,7 +202,7 @@ impl TuneResult {
                 many => format_mean_with_interval(many.as_ref(), 1.0),
             };
             let needless = if evaluation.monthly_fault_free_elections > 0.0 {
-                format_approximate(evaluation.total_monthly_elections()[0])
+                format_approximate(evaluation.monthly_needless_elections()[0])
             } else {
                 format_mean_with_interval(Some(&evaluation.monthly_disruption_elections), 1.0)
             };
@@ -263,7 +269,7 @@ impl TuneResult {
         let named = self.labelled_settings();
         let mut rows = vec![table_row(["", "reason", "per month"])];
         rows[0].extend(named.iter().map(|(name, _)| (*name).to_string()));
-        for (index, test) in self.target.test_conditions().iter().enumerate() {
+        for (index, test) in self.target.conditions_to_test().iter().enumerate() {
             let mut line = match test {
                 TestCondition::NoFaults => {
                     table_row(["none", "the hosts' own tail latencies", "-"])
@@ -275,11 +281,11 @@ impl TuneResult {
                     &format_significant(disruption.per_month),
                 ]),
             };
-            let format_result = |ConditionResult {
+            let format_result = |TestConditionResult {
                                      unstable_seeds: lost,
                                      seed_count: seeds,
                                      longest_ack_gap_ms: no_ack,
-                                 }: &ConditionResult| {
+                                 }: &TestConditionResult| {
                 let no_ack_secs =
                     no_ack.as_ref().map_or("-".into(), |s| format!("{:.2}", s.mean / 1e3));
                 format!("{}/{seeds} ({no_ack_secs} s)", lost.len())
@@ -310,8 +316,8 @@ impl TuneResult {
     fn trade_off_plot(&self) -> ScatterPlot {
         let spot = |evaluation: &TimingEvaluation| PlotPoint {
             x_with_ci: recovery_ms_with_bounds(evaluation).map(|ms| ms / 1e3),
-            y_with_ci: evaluation.total_monthly_elections(),
-            marks: self.plot_marker_chars(evaluation),
+            y_with_ci: evaluation.monthly_needless_elections(),
+            table_marks: self.plot_marker_chars(evaluation),
             label: (self.target.system.format_settings)(evaluation.timing),
         };
         let x_label = if self.target.system.no_leader_caveat.is_none() {

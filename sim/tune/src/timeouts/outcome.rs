@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use host::text::shell_quote;
 use kernel::outcome::exit;
 
-use super::case::{STUDY_CELL_KEYS, TestCondition, TuningTarget};
+use super::case::{ClusterToTune, STUDY_CELL_KEYS, TestCondition};
 use super::search::SearchRoundResult;
 use super::trial::TimingEvaluation;
-use crate::machine::MachineSpec;
+use crate::machine::MachineProfileSpec;
 use crate::systems::RaftTiming;
 
 /// The number of seeds needed to observe, with 95% confidence, an event that occurs in 1 seed
@@ -17,19 +17,19 @@ use crate::systems::RaftTiming;
 pub const MIN_RELIABLE_SEEDS: u64 = 60;
 
 /// The result of a search.
-pub struct TuneResult {
-    pub(super) machine_spec: MachineSpec,
+pub struct TimeoutTuningResult {
+    pub(super) machine_spec: MachineProfileSpec,
     /// Whether the current settings are the system's defaults because none were given.
     pub(super) current_is_default: bool,
-    pub(super) target: TuningTarget,
+    pub(super) target: ClusterToTune,
     pub(super) last_round: SearchRoundResult,
     /// The directory of the scenarios.
     pub(super) scenario_dir: PathBuf,
     /// The name of this program, for commands that rerun a seed.
-    pub(super) program_name: &'static str,
+    pub(super) simulator_command: &'static str,
 }
 
-impl TuneResult {
+impl TimeoutTuningResult {
     /// Returns 0 if any setting is stable.
     pub fn exit_code(&self) -> i32 {
         if self.last_round.best().is_some() { exit::OK } else { exit::NOT_SHOWN }
@@ -46,7 +46,7 @@ impl TuneResult {
         &self,
         evaluation: &TimingEvaluation,
     ) -> Option<(String, String)> {
-        let tests = self.target.test_conditions();
+        let tests = self.target.conditions_to_test();
         let (test, result) = tests
             .iter()
             .zip(&evaluation.condition_results)
@@ -71,7 +71,7 @@ impl TuneResult {
         let sets: Vec<String> = sets.map(|(key, value)| format!("{key}={value}")).collect();
         format!(
             "{} run {} --seed {seed} --set {}",
-            self.program_name,
+            self.simulator_command,
             shell_quote(&file),
             sets.join(" ")
         )

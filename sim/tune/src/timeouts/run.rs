@@ -13,13 +13,13 @@ use kernel::result_store::lock_directory;
 use kernel::session::Session;
 use report::progress::{ProgressLine, run_with_progress_updates};
 
-use super::case::TuningTarget;
-use super::disruption::Disruption;
-use super::outcome::TuneResult;
+use super::case::ClusterToTune;
+use super::disruption::TolerableFault;
+use super::outcome::TimeoutTuningResult;
 use super::search::{self, SearchRoundResult};
-use super::trial::{RoundAbort, TimingEvaluator};
+use super::trial::{TimingEvaluator, TuningAbortReason};
 use crate::machine::load::require_store_node;
-use crate::machine::{ClusterLoad, MachineSpec};
+use crate::machine::{ClusterAndWriteLoad, MachineProfileSpec};
 use crate::systems::{RaftTiming, TunableSystem};
 
 /// The number of seeds in each round.
@@ -29,15 +29,15 @@ const SEEDS_PER_ROUND: [u64; 4] = [8, 32, 64, 100];
 #[derive(Clone, Debug)]
 pub struct TuneConfig {
     /// The hardware of the hosts.
-    pub machine_spec: MachineSpec,
+    pub machine_spec: MachineProfileSpec,
     /// The cluster size and write load.
-    pub load: ClusterLoad,
+    pub load: ClusterAndWriteLoad,
     /// The system whose settings are recommended.
     pub system: &'static TunableSystem,
     /// The current settings (`--now`), where they differ from the system's defaults.
     pub current_settings: Vec<(String, String)>,
     /// The disruptions that must not cause an election.
-    pub user_disruptions: Vec<Disruption>,
+    pub tolerated_disruptions: Vec<TolerableFault>,
     /// How long to refine the result. The first round always finishes.
     pub time_budget: Duration,
     /// If set, runs a single round with these seeds, and ignores `time_budget`.
@@ -46,14 +46,14 @@ pub struct TuneConfig {
     pub jobs: usize,
     /// The parent directory, in which each distinct set of inputs gets a subdirectory. The default
     /// is under [`Session::state_dir`].
-    pub parent_dir: Option<PathBuf>,
+    pub results_parent_dir: Option<PathBuf>,
 }
 
 /// A search whose inputs have been validated. It holds the lock on its directory.
 pub struct TimeoutTuner<'a> {
     session: &'a Session,
     config: TuneConfig,
-    target: TuningTarget,
+    target: ClusterToTune,
     current_timing: RaftTiming,
     dir: PathBuf,
     _lock: FileLock,
@@ -65,11 +65,11 @@ impl<'a> TimeoutTuner<'a> {
         require_store_node(session)?;
         let current_timing = config.system.parse_current_timing(&config.current_settings)?;
         let host_profile = config.machine_spec.load_constants(session)?;
-        let target = TuningTarget {
+        let target = ClusterToTune {
             system: config.system,
             host_profile,
             load: config.load,
-            user_disruptions: config.user_disruptions.clone(),
+            user_disruptions: config.tolerated_disruptions.clone(),
         };
         target.validate().map_err(Error::usage)?;
         if config.seed_range.as_ref().is_some_and(|seeds| seeds.end - seeds.start > 100_000) {
@@ -79,7 +79,11 @@ impl<'a> TimeoutTuner<'a> {
         // valid when they change.
         let files = short_hash(format!("{:?}", target.generate_files()).as_bytes());
         let name = format!("{}-{}", config.system.name, &files[..8]);
-        let dir = config.parent_dir.clone().unwrap_or_else(|| session.state_dir("tune")).join(name);
+        let dir = config
+            .results_parent_dir
+            .clone()
+            .unwrap_or_else(|| session.state_dir("tune"))
+            .join(name);
         std::fs::create_dir_all(&dir).map_err(|why| Error::io(&dir, &why))?;
         let _lock = lock_directory(&dir)?;
         Ok(TimeoutTuner { session, config, target, current_timing, dir, _lock })
@@ -87,19 +91,19 @@ impl<'a> TimeoutTuner<'a> {
 
     /// Runs the rounds. Returns `None` if `stop` interrupted the search before the first round was
     /// complete.
-    pub fn run(&self, stop: ShouldStopFn<'_>) -> Result<Option<TuneResult>, Error> {
+    pub fn run(&self, stop: ShouldStopFn<'_>) -> Result<Option<TimeoutTuningResult>, Error> {
         let TimeoutTuner { session, config, target: case, dir, .. } = self;
         session.emit_diagnostic(&format!(
             "{}\n",
             config.machine_spec.describe(&case.host_profile.hardware)
         ));
-        Ok(self.run_rounds(stop)?.map(|result| TuneResult {
+        Ok(self.run_rounds(stop)?.map(|result| TimeoutTuningResult {
             machine_spec: config.machine_spec.clone(),
             current_is_default: config.current_settings.is_empty(),
             target: case.clone(),
             last_round: result,
             scenario_dir: dir.clone(),
-            program_name: session.registry.launch_command(),
+            simulator_command: session.registry.launch_command(),
         }))
     }
 
@@ -147,8 +151,8 @@ impl<'a> TimeoutTuner<'a> {
                     ));
                     latest = Some(result);
                 }
-                Err(RoundAbort::Stopped) => break,
-                Err(RoundAbort::Failed(error)) => return Err(error),
+                Err(TuningAbortReason::Stopped) => break,
+                Err(TuningAbortReason::Failed(error)) => return Err(error),
             }
         }
         Ok(latest)
@@ -156,7 +160,7 @@ impl<'a> TimeoutTuner<'a> {
 }
 
 /// Summarises a round in one line.
-fn format_round_summary(case: &TuningTarget, result: &SearchRoundResult) -> String {
+fn format_round_summary(case: &ClusterToTune, result: &SearchRoundResult) -> String {
     let summary = result.best().map_or("no stable setting".to_string(), |best| {
         (case.system.format_settings)(best.timing).replace('\n', "  ")
     });

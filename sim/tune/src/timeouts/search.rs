@@ -9,10 +9,10 @@
 
 use std::ops::Range;
 
-use super::case::TuningTarget;
-use super::trial::{RoundAbort, TimingEvaluation, TimingEvaluator};
-use crate::machine::round_trip_time;
-use crate::machine::shape::P50;
+use super::case::ClusterToTune;
+use super::trial::{TimingEvaluation, TimingEvaluator, TuningAbortReason};
+use crate::machine::round_trip_at_quantile;
+use crate::machine::shape::P50_PPM;
 use crate::systems::{RaftTiming, VendorAdvice};
 
 /// How many timeouts to evaluate on each side of the first stable one.
@@ -43,7 +43,7 @@ impl SearchRoundResult {
 
     /// Returns the index of an evaluation of the best, current or advised settings that has not yet
     /// used all seeds.
-    fn unconfirmed_index(&self) -> Option<usize> {
+    fn index_needing_more_seeds(&self) -> Option<usize> {
         let named = [
             self.best().map(|best| best.timing),
             Some(self.current_timing),
@@ -69,7 +69,7 @@ impl SearchRoundResult {
     /// other settings are at least as good in both, and better in one.
     pub fn is_on_pareto_front(&self, evaluation: &TimingEvaluation) -> bool {
         let objectives = |evaluation: &TimingEvaluation| {
-            [recovery_ms_with_bounds(evaluation)[0], evaluation.total_monthly_elections()[0]]
+            [recovery_ms_with_bounds(evaluation)[0], evaluation.monthly_needless_elections()[0]]
         };
         let own = objectives(evaluation);
         !self
@@ -90,16 +90,17 @@ pub fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
 /// Runs one round of the search.
 pub fn run_search_round(
     runner: &TimingEvaluator<'_>,
-    case: &TuningTarget,
+    case: &ClusterToTune,
     current_timing: RaftTiming,
-) -> Result<SearchRoundResult, RoundAbort> {
+) -> Result<SearchRoundResult, TuningAbortReason> {
     runner.write_input_files(case)?;
     runner.validate_disruptions(case)?;
     let machine = &case.host_profile.hardware;
-    let mut candidates = (case.system.candidate_timings)();
+    let mut candidates = (case.system.timings_to_try)();
     // Votes must arrive before the next election starts.
     candidates.retain(|timing| {
-        (case.system.to_store_timing)(*timing).election_timeout.min > round_trip_time(machine, P50)
+        (case.system.to_store_timing)(*timing).election_timeout.min
+            > round_trip_at_quantile(machine, P50_PPM)
     });
     let by_timeout: Vec<&[RaftTiming]> =
         candidates.chunk_by(|a, b| a.election_timeout.min == b.election_timeout.min).collect();
@@ -124,7 +125,7 @@ pub fn run_search_round(
     };
     // With all seeds, the best settings may turn out unstable. The next best then need all seeds
     // too.
-    while let Some(index) = result.unconfirmed_index() {
+    while let Some(index) = result.index_needing_more_seeds() {
         result.evaluations[index] =
             runner.evaluate(case, &[result.evaluations[index].timing])?.remove(0);
     }
@@ -151,11 +152,11 @@ pub fn run_search_round(
 /// Returns the first of `candidates` that is stable.
 fn first_stable_timing(
     runner: &TimingEvaluator<'_>,
-    case: &TuningTarget,
+    case: &ClusterToTune,
     candidates: &[RaftTiming],
-) -> Result<Option<RaftTiming>, RoundAbort> {
+) -> Result<Option<RaftTiming>, TuningAbortReason> {
     for timing in candidates {
-        let is_stable = |seeds| runner.is_stable(case, *timing, seeds);
+        let is_stable = |seeds| runner.keeps_leader_stable(case, *timing, seeds);
         if is_stable(2)? && is_stable(16)? && is_stable(u64::MAX)? {
             return Ok(Some(*timing));
         }

@@ -12,24 +12,24 @@ use kernel::run::Options;
 use kernel::study::advice::StudyCell;
 use kernel::study::statistics::SummaryStatistics;
 
-use super::case::{STUDY_CELL_KEYS, TestCondition, TuningTarget};
-use super::disruption::{DAYS_PER_MONTH, Disruption};
+use super::case::{ClusterToTune, STUDY_CELL_KEYS, TestCondition};
+use super::disruption::{DAYS_PER_MONTH, TolerableFault};
 use crate::systems::RaftTiming;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::parallel::ShouldStopFn;
 use kernel::session::Session;
-use kernel::study::{StudyConfig, StudyRunner};
+use kernel::study::{StudyConfig, ValidatedStudy};
 
 /// The study's columns, in the order of `STUDY_METRICS_TOML`.
 #[derive(Clone, Copy)]
-enum StudyColumn {
+enum TimingStudyColumn {
     Reelections,
-    NoLeaderTime,
-    NoAckTime,
-    Acks,
-    WriteMean,
-    WriteP99,
+    LongestLeaderGap,
+    LongestAckGap,
+    AckCount,
+    WriteLatencyMean,
+    WriteLatencyP99,
 }
 
 const STUDY_METRICS_TOML: &str = r#"
@@ -43,22 +43,22 @@ write_p99 = "write_p99"
 "#;
 
 /// The reason why a round has no result.
-pub enum RoundAbort {
+pub enum TuningAbortReason {
     /// The time is up, or a signal arrived.
     Stopped,
     /// An error occurred.
     Failed(Error),
 }
 
-impl From<Error> for RoundAbort {
-    fn from(failure: Error) -> RoundAbort {
-        RoundAbort::Failed(failure)
+impl From<Error> for TuningAbortReason {
+    fn from(failure: Error) -> TuningAbortReason {
+        TuningAbortReason::Failed(failure)
     }
 }
 
 /// The result of one test with one setting.
 #[derive(Clone, Debug)]
-pub struct ConditionResult {
+pub struct TestConditionResult {
     /// The seeds that had a needless election, or never had a leader.
     pub unstable_seeds: Vec<u64>,
     /// The number of seeds that were run.
@@ -83,15 +83,15 @@ pub struct TimingEvaluation {
     pub write_p99_ms: Option<SummaryStatistics>,
     /// Whether the cluster sustained the requested write rate.
     pub sustains_write_rate: bool,
-    /// The result of each test, in the order of [`TuningTarget::test_conditions`]. The election
+    /// The result of each test, in the order of [`ClusterToTune::conditions_to_test`]. The election
     /// after a crash does not count as needless.
-    pub condition_results: Vec<ConditionResult>,
+    pub condition_results: Vec<TestConditionResult>,
 }
 
 impl TimingEvaluation {
     /// Returns the total needless elections per month as `[mean, lower bound, upper bound]`. The
     /// interval reflects only the disruptions.
-    pub fn total_monthly_elections(&self) -> [f64; 3] {
+    pub fn monthly_needless_elections(&self) -> [f64; 3] {
         [
             self.monthly_disruption_elections.mean,
             self.monthly_disruption_elections.ci[0],
@@ -123,7 +123,7 @@ pub struct TimingEvaluator<'a> {
 
 impl TimingEvaluator<'_> {
     /// Writes the case's profile and scenarios.
-    pub fn write_input_files(&self, case: &TuningTarget) -> Result<(), Error> {
+    pub fn write_input_files(&self, case: &ClusterToTune) -> Result<(), Error> {
         std::fs::create_dir_all(&self.dir).map_err(|why| Error::io(&self.dir, &why))?;
         let file = |name: &str| self.dir.join(format!("{name}.toml"));
         for (name, text) in case.generate_files() {
@@ -134,8 +134,8 @@ impl TimingEvaluator<'_> {
 
     /// Rejects a `--survive` disruption that is not a valid fault, or that never fires, since any
     /// setting would survive it.
-    pub fn validate_disruptions(&self, case: &TuningTarget) -> Result<(), Error> {
-        let longest_timing = (case.system.candidate_timings)().pop().expect("there are candidates");
+    pub fn validate_disruptions(&self, case: &ClusterToTune) -> Result<(), Error> {
+        let longest_timing = (case.system.timings_to_try)().pop().expect("there are candidates");
         for (index, disruption) in case.user_disruptions.iter().enumerate() {
             let usage_error = |why: &str| {
                 let why = why.split_once("fault.0.").map_or(why, |(_, why)| why);
@@ -191,7 +191,7 @@ impl TimingEvaluator<'_> {
     }
 
     /// Returns the seeds to run for `test`.
-    fn seeds_of(&self, test: &TestCondition) -> Range<u64> {
+    fn seeds_for_condition(&self, test: &TestCondition) -> Range<u64> {
         match test {
             TestCondition::NoFaults => {
                 self.first_seeds_range((self.seed_range.end - self.seed_range.start).div_ceil(8))
@@ -202,11 +202,11 @@ impl TimingEvaluator<'_> {
 
     fn run_study(
         &self,
-        case: &TuningTarget,
+        case: &ClusterToTune,
         test: &TestCondition,
         timings: &[RaftTiming],
         seeds: Range<u64>,
-    ) -> Result<Vec<StudyCell>, RoundAbort> {
+    ) -> Result<Vec<StudyCell>, TuningAbortReason> {
         let name = test.scenario_name();
         let mut text = format!(
             "title = \"Timeouts in {name}\"\nscenario = \"{name}.toml\"\nseeds = \
@@ -232,8 +232,9 @@ impl TimingEvaluator<'_> {
         config.results_dir = Some(file.with_extension(""));
         config.discard_other_build = true;
         config.quiet = true;
-        let runner = StudyRunner::new(self.session, config)?;
-        let result = runner.run(self.should_stop, &mut |_| {})?.ok_or(RoundAbort::Stopped)?;
+        let runner = ValidatedStudy::new(self.session, config)?;
+        let result =
+            runner.run(self.should_stop, &mut |_| {})?.ok_or(TuningAbortReason::Stopped)?;
         if result.exit_code != exit::OK {
             let program = self.session.registry.launch_command();
             let file = host::text::shell_quote(&file.to_string_lossy());
@@ -245,13 +246,13 @@ impl TimingEvaluator<'_> {
 
     /// Returns whether `timing` is stable in the first `seeds` seeds. Tries the longest disruption
     /// first, and stops at the first test that has an election.
-    pub fn is_stable(
+    pub fn keeps_leader_stable(
         &self,
-        case: &TuningTarget,
+        case: &ClusterToTune,
         timing: RaftTiming,
         seeds: u64,
-    ) -> Result<bool, RoundAbort> {
-        let mut tests = case.test_conditions();
+    ) -> Result<bool, TuningAbortReason> {
+        let mut tests = case.conditions_to_test();
         let runner = TimingEvaluator { seed_range: self.first_seeds_range(seeds), ..self.clone() };
         tests.retain(|test| !matches!(test, TestCondition::LeaderCrash));
         tests.sort_by_key(|test| {
@@ -259,11 +260,14 @@ impl TimingEvaluator<'_> {
         });
         for test in tests.iter().rev() {
             let seeds = if matches!(test, TestCondition::NoFaults) {
-                runner.for_rough_estimate().seeds_of(test)
+                runner.for_rough_estimate().seeds_for_condition(test)
             } else {
                 runner.seed_range.clone()
             };
-            if !self.unstable_seeds(&self.run_study(case, test, &[timing], seeds)?[0]).is_empty() {
+            if !self
+                .unstable_leader_seeds(&self.run_study(case, test, &[timing], seeds)?[0])
+                .is_empty()
+            {
                 return Ok(false);
             }
         }
@@ -272,12 +276,13 @@ impl TimingEvaluator<'_> {
 
     /// Returns the seeds of `cell` that had an election after the first leader, even one that the
     /// leader won, or that never had a leader.
-    fn unstable_seeds(&self, cell: &StudyCell) -> Vec<u64> {
-        let is_positive = |column: StudyColumn, index: usize| {
+    fn unstable_leader_seeds(&self, cell: &StudyCell) -> Vec<u64> {
+        let is_positive = |column: TimingStudyColumn, index: usize| {
             cell.values[column as usize][index].is_some_and(|n| n > 0.0)
         };
         let is_unstable = |index: &usize| {
-            is_positive(StudyColumn::Reelections, *index) || !is_positive(StudyColumn::Acks, *index)
+            is_positive(TimingStudyColumn::Reelections, *index)
+                || !is_positive(TimingStudyColumn::AckCount, *index)
         };
         (0..cell.values[0].len())
             .filter(is_unstable)
@@ -288,30 +293,30 @@ impl TimingEvaluator<'_> {
     /// Runs all tests for each of `timings`, and returns their evaluations.
     pub fn evaluate(
         &self,
-        case: &TuningTarget,
+        case: &ClusterToTune,
         timings: &[RaftTiming],
-    ) -> Result<Vec<TimingEvaluation>, RoundAbort> {
-        let tests = case.test_conditions();
-        let run = |test| self.run_study(case, test, timings, self.seeds_of(test));
-        let tables = tests.iter().map(run).collect::<Result<Vec<_>, RoundAbort>>()?;
+    ) -> Result<Vec<TimingEvaluation>, TuningAbortReason> {
+        let tests = case.conditions_to_test();
+        let run = |test| self.run_study(case, test, timings, self.seeds_for_condition(test));
+        let tables = tests.iter().map(run).collect::<Result<Vec<_>, TuningAbortReason>>()?;
         let summary =
-            |cell: &StudyCell, column: StudyColumn| cell.summaries[column as usize].clone();
+            |cell: &StudyCell, column: TimingStudyColumn| cell.summaries[column as usize].clone();
         let evaluation = |(index, timing): (usize, &RaftTiming)| {
             let no_faults = &tables[0][index];
             let crash = &tables[1][index];
-            let result = |(test, cells): (&TestCondition, &Vec<StudyCell>)| ConditionResult {
+            let result = |(test, cells): (&TestCondition, &Vec<StudyCell>)| TestConditionResult {
                 unstable_seeds: if matches!(test, TestCondition::LeaderCrash) {
                     Vec::new()
                 } else {
-                    self.unstable_seeds(&cells[index])
+                    self.unstable_leader_seeds(&cells[index])
                 },
                 seed_count: cells[index].values[0].len(),
-                longest_ack_gap_ms: summary(&cells[index], StudyColumn::NoAckTime),
+                longest_ack_gap_ms: summary(&cells[index], TimingStudyColumn::LongestAckGap),
             };
-            let result: Vec<ConditionResult> = tests.iter().zip(&tables).map(result).collect();
-            let hourly = no_faults.mean(StudyColumn::Reelections as usize).unwrap_or(0.0);
+            let result: Vec<TestConditionResult> = tests.iter().zip(&tables).map(result).collect();
+            let hourly = no_faults.mean(TimingStudyColumn::Reelections as usize).unwrap_or(0.0);
             // Skip the runs that had no leader to kill, which measured nothing.
-            let outages = crash.values[StudyColumn::NoLeaderTime as usize]
+            let outages = crash.values[TimingStudyColumn::LongestLeaderGap as usize]
                 .iter()
                 .flatten()
                 .filter(|ms| **ms > 0.0);
@@ -321,15 +326,15 @@ impl TimingEvaluator<'_> {
                 no_leader_ms: SummaryStatistics::of(&outages.copied().collect::<Vec<_>>())
                     .filter(|_| case.system.no_leader_caveat.is_none()),
                 monthly_fault_free_elections: hourly * 24.0 * DAYS_PER_MONTH,
-                monthly_disruption_elections: monthly_elections(
+                monthly_disruption_elections: monthly_needless_elections(
                     &self.seed_range,
                     &case.all_disruptions(),
                     &result[2..],
                 ),
-                write_p99_ms: summary(no_faults, StudyColumn::WriteP99)
+                write_p99_ms: summary(no_faults, TimingStudyColumn::WriteLatencyP99)
                     .filter(|_| case.system.write_latency_caveat.is_none()),
                 sustains_write_rate: no_faults
-                    .mean(StudyColumn::WriteMean as usize)
+                    .mean(TimingStudyColumn::WriteLatencyMean as usize)
                     .is_some_and(|ms| ms < 0.9 * interval_ms),
                 condition_results: result,
             }
@@ -340,10 +345,10 @@ impl TimingEvaluator<'_> {
 
 /// Estimates the needless elections per month. Each seed contributes the monthly frequencies of the
 /// disruptions that caused an election in it.
-fn monthly_elections(
+fn monthly_needless_elections(
     seeds: &Range<u64>,
-    disruptions: &[Disruption],
-    results: &[ConditionResult],
+    disruptions: &[TolerableFault],
+    results: &[TestConditionResult],
 ) -> SummaryStatistics {
     let of_seed = |seed: u64| {
         let with_election = disruptions
@@ -362,12 +367,15 @@ mod tests {
     #[test]
     fn monthly_elections_are_frequency_times_fraction_of_unstable_seeds() {
         let disruptions =
-            ["pause 1s 8/month", "disk_stall 1s"].map(|text| Disruption::parse(text).unwrap());
-        let result = [vec![5], vec![5, 6]].map(|lost| ConditionResult {
+            ["pause 1s 8/month", "disk_stall 1s"].map(|text| TolerableFault::parse(text).unwrap());
+        let result = [vec![5], vec![5, 6]].map(|lost| TestConditionResult {
             unstable_seeds: lost,
             seed_count: 4,
             longest_ack_gap_ms: None,
         });
-        assert_eq!(monthly_elections(&(4..8), &disruptions, &result).mean, 8.0 / 4.0 + 30.0 / 2.0);
+        assert_eq!(
+            monthly_needless_elections(&(4..8), &disruptions, &result).mean,
+            8.0 / 4.0 + 30.0 / 2.0
+        );
     }
 }

@@ -1,6 +1,6 @@
 //! Checks a [`ClientHistory`]: passes it to `judge` at the end of the run, and converts the report
 //! to a conclusion and evidence. `acked_durable`, `linearizable`, `read_fresh` and `consistent` all
-//! use this for the clients of unmodified programs, each with its own [`HistoryLevel`].
+//! use this for the clients of unmodified programs, each with its own [`RequiredGuarantee`].
 
 use judge::Ruling;
 use judge::recorded::{Consistency, Dialect, Model, Options, Recording, Report};
@@ -11,8 +11,8 @@ use seed::check::{
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 
-use super::explain::{ViolationExplainer, ViolationExplanation, format_seconds, missing_key_hint};
-use super::level::HistoryLevel;
+use super::explain::{ViolationExplainer, ViolationExplanation, absent_value_hint, format_seconds};
+use super::level::RequiredGuarantee;
 use super::prepare::PreparedHistory;
 use super::record::ClientHistory;
 use crate::common::entry::reject_argument;
@@ -22,7 +22,7 @@ const SEARCH_STEPS_MAX: u64 = 50_000_000;
 
 pub(crate) struct HistoryCheck {
     pub(super) history: ClientHistory,
-    required_level: HistoryLevel,
+    required_level: RequiredGuarantee,
     model: Option<Model>,
     /// Whether the scenario has this check only as its node's default.
     is_implicitly_enabled: bool,
@@ -32,7 +32,7 @@ pub(crate) struct HistoryCheck {
 }
 
 impl HistoryCheck {
-    pub(crate) fn new(required_level: HistoryLevel) -> HistoryCheck {
+    pub(crate) fn new(required_level: RequiredGuarantee) -> HistoryCheck {
         HistoryCheck {
             history: ClientHistory::default(),
             required_level,
@@ -56,7 +56,7 @@ impl HistoryCheck {
             let fallback = recording
                 .judge(&options)
                 .ok()
-                .filter(|_| self.required_level == HistoryLevel::Linearizable);
+                .filter(|_| self.required_level == RequiredGuarantee::Linearizable);
             fallback.filter(|report| report.model == Model::Kafka).ok_or(why)
         })
     }
@@ -71,7 +71,8 @@ impl HistoryCheck {
         if self.history.has_rejected_line || self.history.operations.is_empty() {
             return Conclusion::Holds;
         }
-        let prepared = self.history.prepare_for_judge(self.required_level == HistoryLevel::Durable);
+        let prepared =
+            self.history.prepare_for_judge(self.required_level == RequiredGuarantee::Durable);
         let report = match self.run_judge(&prepared) {
             Ok(report) => report,
             Err(why) => {
@@ -89,7 +90,7 @@ impl HistoryCheck {
             }
         };
         let explainer =
-            ViolationExplainer { history: &self.history, prepared: &prepared, host_name };
+            ViolationExplainer { history: &self.history, prepared_history: &prepared, host_name };
         let mut evidence = self.build_evidence(&report, &prepared);
         let unread =
             report.counts.first_unread_write.and_then(|index| explainer.operation_of_event(index));
@@ -102,7 +103,7 @@ impl HistoryCheck {
                 Some(explainer.explain(self.required_level, &report, violation))
             }
             (None, Some((host, key)))
-                if self.required_level == HistoryLevel::Durable && !is_overdue =>
+                if self.required_level == RequiredGuarantee::Durable && !is_overdue =>
             {
                 let text = format!(
                     "the service does not answer reads though all is healed; {} gave up on {key:?}",
@@ -125,7 +126,7 @@ impl HistoryCheck {
         } else if let Some(write) = unread {
             evidence = evidence.with_test_mistake(
                 TestMistakeKind::NoReadBack,
-                never_read_message(&explainer, &report, write),
+                describe_unread_writes(&explainer, &report, write),
             );
             Conclusion::Holds
         } else {
@@ -136,7 +137,7 @@ impl HistoryCheck {
     }
 
     fn build_evidence(&self, report: &Report, prepared: &PreparedHistory) -> CheckEvidence {
-        if self.required_level == HistoryLevel::Durable && report.model == Model::Mutex {
+        if self.required_level == RequiredGuarantee::Durable && report.model == Model::Mutex {
             // A lock leaves nothing to read back.
             return CheckEvidence::default();
         }
@@ -144,7 +145,7 @@ impl HistoryCheck {
         let mut evidence =
             CheckEvidence::default().with_count(counts.writes_acknowledged, "writes acknowledged");
         evidence = match self.required_level {
-            HistoryLevel::Durable => evidence.with_count(counts.writes_read_back, "read back"),
+            RequiredGuarantee::Durable => evidence.with_count(counts.writes_read_back, "read back"),
             _ if report.verdict == "linearizable" => {
                 evidence.with_count(counts.reads, "reads linearizable")
             }
@@ -161,7 +162,7 @@ impl HistoryCheck {
             evidence
         } else if counts.writes_acknowledged == 0 {
             evidence.with_vacuity_reason("no write was acknowledged, so there was nothing to check")
-        } else if self.required_level != HistoryLevel::Durable && !has_observed {
+        } else if self.required_level != RequiredGuarantee::Durable && !has_observed {
             let level = self.required_level.name();
             evidence.with_vacuity_reason(format!(
                 "no client read a key that was written, so any history is {level}"
@@ -172,7 +173,11 @@ impl HistoryCheck {
     }
 }
 
-fn never_read_message(explainer: &ViolationExplainer<'_>, report: &Report, write: usize) -> String {
+fn describe_unread_writes(
+    explainer: &ViolationExplainer<'_>,
+    report: &Report,
+    write: usize,
+) -> String {
     let counts = &report.counts;
     let advice = match report.model {
         Model::Queue => "`drain` the queue, or `dequeue` until it gets null",
@@ -192,13 +197,13 @@ fn never_read_message(explainer: &ViolationExplainer<'_>, report: &Report, write
 
 /// Returns the reason why a history without a violation still cannot pass, if there is one.
 fn undecided_reason(explainer: &ViolationExplainer<'_>, report: &Report) -> Option<String> {
-    let prepared = explainer.prepared;
-    if let Some(read) = prepared.first_unexcused_read {
+    let prepared = explainer.prepared_history;
+    if let Some(read) = prepared.first_unexplained_read {
         return Some(format!(
             "no client reported writing the value of {}{}, and failed or killed client runs do not account \
              for it (unreported values: {}); print an \"invoke\" line before each request, and flush stdout",
             explainer.describe_operation(read),
-            missing_key_hint(&prepared.operations[read].output),
+            absent_value_hint(&prepared.operations[read].output),
             prepared.synthetic_write_count
         ));
     }
@@ -234,7 +239,7 @@ impl Check for HistoryCheck {
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.model = parse_setting(Model::ALL, "model", settings.model_name.as_deref())?;
         self.is_implicitly_enabled = settings.uses_default_checks;
-        if let HistoryLevel::FromScenario(consistency) = &mut self.required_level {
+        if let RequiredGuarantee::FromScenario(consistency) = &mut self.required_level {
             *consistency =
                 parse_setting(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
             if *consistency == Some(Consistency::Durable) {
@@ -265,7 +270,7 @@ impl Check for HistoryCheck {
         let evidence = self.evidence.clone();
         // The final fault restarts a hung server, so the read-back would not reveal the hang.
         let stalled =
-            view.phase_times().load_ended.and_then(|ended| self.history.stalled_since(ended));
+            view.phase_times().load_ended.and_then(|ended| self.history.no_success_since(ended));
         if let Some(since) =
             stalled.filter(|_| !view.faults_had_effect() && !self.is_implicitly_enabled)
         {
@@ -275,7 +280,7 @@ impl Check for HistoryCheck {
                 format_seconds(since)
             ));
         }
-        if matches!(self.required_level, HistoryLevel::FromScenario(_))
+        if matches!(self.required_level, RequiredGuarantee::FromScenario(_))
             && self.history.operations.is_empty()
         {
             return evidence.with_vacuity_reason(
@@ -298,7 +303,7 @@ impl<V: Check + Default + 'static> ClientKindDispatch<V> {
     /// Creates the check, which takes no argument.
     pub(crate) fn make_check(
         argument: Option<&str>,
-        level: HistoryLevel,
+        level: RequiredGuarantee,
     ) -> Result<Box<dyn Check>, String> {
         reject_argument(argument)?;
         Ok(Box::new(ClientKindDispatch {
@@ -316,7 +321,8 @@ impl<V: Check> Check for ClientKindDispatch<V> {
     }
 
     fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if self.history_check.history.has_client(fact.host) || fact.get::<HistoryEvent>().is_some()
+        if self.history_check.history.is_reporting_client(fact.host)
+            || fact.get::<HistoryEvent>().is_some()
         {
             self.history_check.observe(fact, view)
         } else {
@@ -334,7 +340,7 @@ impl<V: Check> Check for ClientKindDispatch<V> {
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
-        if self.history_check.history.client_runs.is_empty() {
+        if self.history_check.history.command_runs.is_empty() {
             return self.versioned_check.evidence(view);
         }
         self.history_check.evidence(view)

@@ -9,7 +9,7 @@ use judge::recorded::{Report, Violation};
 use seed::Time;
 use seed::evidence;
 
-use super::level::HistoryLevel;
+use super::level::RequiredGuarantee;
 use super::prepare::{
     PreparedHistory, are_all_register_ops, is_register_read, looks_like_null, may_have_written,
     written_value,
@@ -21,7 +21,7 @@ const STALE_READ_LABEL: &str = "stale read";
 /// Describes the operations of one history.
 pub(super) struct ViolationExplainer<'a> {
     pub history: &'a ClientHistory,
-    pub prepared: &'a PreparedHistory,
+    pub prepared_history: &'a PreparedHistory,
     pub host_name: &'a dyn Fn(usize) -> String,
 }
 
@@ -41,8 +41,8 @@ pub(super) fn format_seconds(ns: Time) -> String {
 impl ViolationExplainer<'_> {
     /// Describes an operation with its completion time, as in `c1's write "k" = 1 at 2.301 s`.
     pub(super) fn describe_operation(&self, index: usize) -> String {
-        let operation = &self.prepared.operations[index];
-        let at = operation.completed.unwrap_or(operation.invoked);
+        let operation = &self.prepared_history.operations[index];
+        let at = operation.completion_position.unwrap_or(operation.invocation_position);
         let text = operation.request.describe_result(operation.outcome, &operation.output);
         format!(
             "{}'s {text} at {}",
@@ -53,7 +53,7 @@ impl ViolationExplainer<'_> {
 
     /// Returns the operation whose event has the given `:index`.
     pub(super) fn operation_of_event(&self, index: i64) -> Option<usize> {
-        Some(self.prepared.events.get(usize::try_from(index).ok()?)?.0)
+        Some(self.prepared_history.events.get(usize::try_from(index).ok()?)?.0)
     }
 
     /// Returns the operation whose result cannot be explained.
@@ -65,12 +65,12 @@ impl ViolationExplainer<'_> {
     }
 
     fn host_of_operation(&self, index: usize) -> usize {
-        self.history.client_runs[self.prepared.operations[index].client_run_index].host
+        self.history.command_runs[self.prepared_history.operations[index].client_run_index].host
     }
 
     pub(super) fn explain(
         &self,
-        level: HistoryLevel,
+        level: RequiredGuarantee,
         report: &Report,
         violation: &Violation,
     ) -> ViolationExplanation {
@@ -78,7 +78,7 @@ impl ViolationExplainer<'_> {
         let blamed = self.blamed_operation(violation);
         let counts = &report.counts;
         let headline = |otherwise: &str| match level {
-            HistoryLevel::Durable if counts.writes_lost > 0 => format!(
+            RequiredGuarantee::Durable if counts.writes_lost > 0 => format!(
                 "acknowledged writes lost: {} of {}",
                 counts.writes_lost, counts.writes_acknowledged
             ),
@@ -115,7 +115,7 @@ impl ViolationExplainer<'_> {
     /// If a single register read proves the violation, returns the kind of violation, its details
     /// and the writes involved.
     fn diagnose_register_read(&self, blamed: usize) -> Option<(&'static str, String, Vec<usize>)> {
-        let operations = &self.prepared.operations;
+        let operations = &self.prepared_history.operations;
         let read = &operations[blamed];
         if !is_register_read(&read.request) || !are_all_register_ops(operations) {
             return None;
@@ -128,13 +128,14 @@ impl ViolationExplainer<'_> {
                 .filter(move |(_, op)| on_key(op) && written_value(&op.request).is_some())
         };
         let wrote_it = |op: &RecordedOperation| written_value(&op.request) == Some(&read.output);
-        let earlier = |op: &RecordedOperation| Some(op.invoked) < read.completed;
+        let earlier =
+            |op: &RecordedOperation| Some(op.invocation_position) < read.completion_position;
         let sources: Vec<_> = writes()
             .filter(|(_, op)| wrote_it(op) && earlier(op) && may_have_written(op))
             .collect();
         let newer =
             writes().filter(|(_, op)| may_have_written(op) && !wrote_it(op) && op.precedes(read));
-        let newer = newer.max_by_key(|(_, op)| op.completed);
+        let newer = newer.max_by_key(|(_, op)| op.completion_position);
         let read_phrase = self.describe_operation(blamed);
         if sources.is_empty() && read.output != Datum::Absent {
             let failed = writes().find(|(_, op)| wrote_it(op) && !may_have_written(op));
@@ -156,7 +157,7 @@ impl ViolationExplainer<'_> {
                 }
                 None => "which no client wrote",
             };
-            let details = format!("{read_phrase}, {why}{}", missing_key_hint(&read.output));
+            let details = format!("{read_phrase}, {why}{}", absent_value_hint(&read.output));
             return Some(("a read returned an unwritten value", details, related));
         }
         let (write, newer) = newer?;
@@ -178,12 +179,12 @@ impl ViolationExplainer<'_> {
         related: &[usize],
         numbered: bool,
     ) -> ViolationExplanation {
-        let operations = &self.prepared.operations;
-        let first_excuse = operations.len() - self.prepared.synthetic_write_count;
+        let operations = &self.prepared_history.operations;
+        let first_excuse = operations.len() - self.prepared_history.synthetic_write_count;
         let mut involved: Vec<usize> =
             related.iter().copied().filter(|op| *op < first_excuse).collect();
         involved.push(blamed);
-        involved.sort_by_key(|op| (operations[*op].invoked, *op));
+        involved.sort_by_key(|op| (operations[*op].invocation_position, *op));
         involved.dedup();
         let mut hosts = vec![self.host_of_operation(blamed)];
         for host in involved.iter().map(|op| self.host_of_operation(*op)) {
@@ -195,16 +196,16 @@ impl ViolationExplainer<'_> {
             let operation = &operations[*index];
             let mut shown = evidence::ViolationOperation::default();
             shown.host = (self.host_name)(self.host_of_operation(*index));
-            shown.invoked_ns = operation.invoked.at_ns;
-            shown.completed_ns = operation.completed.map(|instant| instant.at_ns);
+            shown.invoked_ns = operation.invocation_position.at_ns;
+            shown.completed_ns = operation.completion_position.map(|instant| instant.at_ns);
             shown.text = operation.request.describe_result(operation.outcome, &operation.output);
-            let position = self.prepared.events.iter().position(|(op, _)| op == index);
+            let position = self.prepared_history.events.iter().position(|(op, _)| op == index);
             if let Some(position) = position.filter(|_| numbered) {
                 shown.text = format!("{position}: {}", shown.text);
             }
             shown.blamed = *index == blamed;
             shown.is_final =
-                self.history.client_runs[operation.client_run_index].is_read_back_phase;
+                self.history.command_runs[operation.client_run_index].is_read_back_phase;
             shown
         };
         ViolationExplanation { text, hosts, operations: involved.iter().map(show).collect() }
@@ -212,6 +213,6 @@ impl ViolationExplainer<'_> {
 }
 
 /// Returns advice if `value` probably stands for a missing key, and an empty string otherwise.
-pub(super) fn missing_key_hint(value: &Datum) -> &'static str {
+pub(super) fn absent_value_hint(value: &Datum) -> &'static str {
     if looks_like_null(value) { " (if the key is missing, the client must print null)" } else { "" }
 }

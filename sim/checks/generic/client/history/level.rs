@@ -4,7 +4,7 @@ use judge::recorded::Consistency;
 
 /// The property that a history must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HistoryLevel {
+pub(crate) enum RequiredGuarantee {
     /// The final reads reflect every acknowledged write.
     Durable,
     /// Linearizability, or strict serializability for transactions.
@@ -13,12 +13,12 @@ pub(crate) enum HistoryLevel {
     FromScenario(Option<Consistency>),
 }
 
-impl HistoryLevel {
+impl RequiredGuarantee {
     pub(super) fn name(self) -> &'static str {
         match self {
-            HistoryLevel::Durable => "durable",
-            HistoryLevel::Linearizable => "linearizable",
-            HistoryLevel::FromScenario(consistency) => {
+            RequiredGuarantee::Durable => "durable",
+            RequiredGuarantee::Linearizable => "linearizable",
+            RequiredGuarantee::FromScenario(consistency) => {
                 consistency.map_or("valid", Consistency::as_str)
             }
         }
@@ -26,9 +26,9 @@ impl HistoryLevel {
 
     pub(super) fn consistency(self) -> Option<Consistency> {
         match self {
-            HistoryLevel::Durable => Some(Consistency::Durable),
-            HistoryLevel::Linearizable => Some(Consistency::Linearizable),
-            HistoryLevel::FromScenario(consistency) => consistency,
+            RequiredGuarantee::Durable => Some(Consistency::Durable),
+            RequiredGuarantee::Linearizable => Some(Consistency::Linearizable),
+            RequiredGuarantee::FromScenario(consistency) => consistency,
         }
     }
 }

@@ -11,5 +11,5 @@ mod record;
 mod tests;
 
 pub(crate) use check::{ClientKindDispatch, HistoryCheck};
-pub(crate) use level::HistoryLevel;
+pub(crate) use level::RequiredGuarantee;
 pub(crate) use record::ClientHistory;

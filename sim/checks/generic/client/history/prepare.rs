@@ -26,7 +26,7 @@ pub(super) struct PreparedHistory {
     /// The number of synthetic writes at the end of `operations`.
     pub synthetic_write_count: usize,
     /// The first read of an unreported value that earlier failed client runs do not account for.
-    pub first_unexcused_read: Option<usize>,
+    pub first_unexplained_read: Option<usize>,
 }
 
 /// Returns the value that a write, compare-and-set or delete stores in its key.
@@ -95,7 +95,7 @@ impl ClientHistory {
             operations,
             events: Vec::new(),
             synthetic_write_count: 0,
-            first_unexcused_read: None,
+            first_unexplained_read: None,
         };
         if are_all_register_ops(&self.operations) {
             let writes = self.operations.iter().filter(|op| written_value(&op.request).is_some());
@@ -104,7 +104,7 @@ impl ClientHistory {
                 .operations
                 .retain(|op| op.request.key.is_none() || keys.contains(&op.request.key));
             if for_durability {
-                self.drop_reads_of_rewritten_keys(&mut prepared.operations);
+                self.drop_reads_after_late_write(&mut prepared.operations);
             }
             if self.operations.iter().any(|op| op.is_invoke_backdated) {
                 self.add_synthetic_writes(&mut prepared);
@@ -114,29 +114,33 @@ impl ClientHistory {
         prepared
     }
 
-    fn drop_reads_of_rewritten_keys(&self, operations: &mut Vec<RecordedOperation>) {
+    fn drop_reads_after_late_write(&self, operations: &mut Vec<RecordedOperation>) {
         let mut rewritten: BTreeMap<&Option<Datum>, HistoryPosition> = BTreeMap::new();
         for write in self.operations.iter().filter(|op| {
-            self.client_runs[op.client_run_index].is_read_back_phase && may_have_written(op)
+            self.command_runs[op.client_run_index].is_read_back_phase && may_have_written(op)
         }) {
-            let at = write.completed.filter(|_| write.is_invoke_backdated).unwrap_or(write.invoked);
+            let at = write
+                .completion_position
+                .filter(|_| write.is_invoke_backdated)
+                .unwrap_or(write.invocation_position);
             rewritten.entry(&write.request.key).or_insert(at);
         }
         operations.retain(|op| {
-            let is_late = rewritten.get(&op.request.key).is_some_and(|at| Some(*at) < op.completed);
+            let is_late =
+                rewritten.get(&op.request.key).is_some_and(|at| Some(*at) < op.completion_position);
             !(is_late && is_register_read(&op.request))
         });
     }
 
     /// Returns the index and start of each client run that failed or was killed during the load
     /// phase.
-    fn failed_runs(&self) -> Vec<(usize, HistoryPosition)> {
+    fn failed_client_runs(&self) -> Vec<(usize, HistoryPosition)> {
         let failed = self
-            .client_runs
+            .command_runs
             .iter()
             .enumerate()
             .filter(|(_, run)| !run.is_read_back_phase && run.exit_code != Some(0));
-        failed.map(|(index, run)| (index, run.started)).collect()
+        failed.map(|(index, run)| (index, run.start_position)).collect()
     }
 
     /// Whether an unreported write from a failed client run could explain the operation's result
@@ -144,9 +148,9 @@ impl ClientHistory {
     /// may have been deleted, or a cas did not swap.
     pub(super) fn may_reflect_unreported_write(&self, operation: &RecordedOperation) -> bool {
         let is_earlier = |(run, at): &(usize, HistoryPosition)| {
-            *run != operation.client_run_index && Some(*at) < operation.completed
+            *run != operation.client_run_index && Some(*at) < operation.completion_position
         };
-        if !operation.is_invoke_backdated || !self.failed_runs().iter().any(is_earlier) {
+        if !operation.is_invoke_backdated || !self.failed_client_runs().iter().any(is_earlier) {
             return false;
         }
         let writes = self
@@ -168,20 +172,21 @@ impl ClientHistory {
     }
 
     fn add_synthetic_writes(&self, prepared: &mut PreparedHistory) {
-        let failed_runs = self.failed_runs();
+        let failed_runs = self.failed_client_runs();
         let mut excuses = Vec::new();
-        for (read, value) in unreported_values(&prepared.operations) {
+        for (read, value) in values_without_writer(&prepared.operations) {
             let operation = &prepared.operations[read];
-            let available = failed_runs.partition_point(|(_, at)| Some(*at) < operation.completed);
+            let available =
+                failed_runs.partition_point(|(_, at)| Some(*at) < operation.completion_position);
             if available == 0 {
                 continue;
             }
             if excuses.len() >= available || looks_like_null(value) {
-                prepared.first_unexcused_read.get_or_insert(read);
+                prepared.first_unexplained_read.get_or_insert(read);
             }
             // It is unknown which run wrote which value, so every synthetic write starts with the
             // earliest failed run.
-            let (client_run_index, invoked) = failed_runs[0];
+            let (client_run_index, invocation_position) = failed_runs[0];
             let key = operation.request.key.clone();
             let mut request = Request::new("write", key, value.clone());
             request.process = format!("excuse {}", excuses.len());
@@ -190,8 +195,8 @@ impl ClientHistory {
                 request: Arc::new(request),
                 outcome: JepsenEventType::Info,
                 output: Datum::Absent,
-                invoked,
-                completed: None,
+                invocation_position,
+                completion_position: None,
                 is_invoke_backdated: false,
             });
         }
@@ -202,8 +207,8 @@ impl ClientHistory {
     fn build_events(&self, operations: &[RecordedOperation]) -> Vec<(usize, JepsenEvent)> {
         let mut events: Vec<(HistoryPosition, bool, usize)> = Vec::new();
         for (index, operation) in operations.iter().enumerate() {
-            events.push((operation.invoked, false, index));
-            events.extend(operation.completed.map(|completed| (completed, true, index)));
+            events.push((operation.invocation_position, false, index));
+            events.extend(operation.completion_position.map(|completed| (completed, true, index)));
         }
         events.sort_unstable();
         let processes = assign_process_numbers(operations);
@@ -228,9 +233,9 @@ impl ClientHistory {
             entry.value = value.clone();
             entry.index = Some(position);
             entry.time_ns = Some(instant.at_ns);
-            entry.is_final = self.client_runs[operation.client_run_index].is_read_back_phase;
+            entry.is_final = self.command_runs[operation.client_run_index].is_read_back_phase;
             if let Some(chain) = operation.ordering_chain_key().filter(|_| !is_completion) {
-                entry.after_index = chain_ends.get(&chain).copied();
+                entry.predecessor_index = chain_ends.get(&chain).copied();
                 if operation.outcome == JepsenEventType::Ok {
                     chain_ends.insert(chain, position);
                 }
@@ -243,7 +248,7 @@ impl ClientHistory {
 
 /// Returns each value that was observed in a key without any client reporting a write of it, with
 /// the first operation that observed it, in order of completion.
-fn unreported_values(operations: &[RecordedOperation]) -> Vec<(usize, &Datum)> {
+fn values_without_writer(operations: &[RecordedOperation]) -> Vec<(usize, &Datum)> {
     let writes = operations.iter().filter(|op| may_have_written(op));
     let mut known: BTreeSet<_> =
         writes.filter_map(|op| Some((&op.request.key, written_value(&op.request)?))).collect();
@@ -252,7 +257,7 @@ fn unreported_values(operations: &[RecordedOperation]) -> Vec<(usize, &Datum)> {
         .enumerate()
         .filter_map(|(i, op)| Some((i, observed_value(op)?)))
         .collect();
-    found.sort_by_key(|(read, _)| operations[*read].completed);
+    found.sort_by_key(|(read, _)| operations[*read].completion_position);
     found.retain(|(read, value)| {
         **value != Datum::Absent && known.insert((&operations[*read].request.key, value))
     });

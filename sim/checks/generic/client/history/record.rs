@@ -18,9 +18,9 @@ pub(super) struct HistoryPosition {
 
 /// One run of a client's command.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ClientRun {
+pub(super) struct ClientCommandRun {
     pub(super) host: usize,
-    pub(super) started: HistoryPosition,
+    pub(super) start_position: HistoryPosition,
     pub(super) is_read_back_phase: bool,
     /// `None` if the command was killed.
     pub(super) exit_code: Option<i32>,
@@ -34,9 +34,9 @@ pub(super) struct RecordedOperation {
     /// The outcome. `Info` while the operation is open.
     pub(super) outcome: JepsenEventType,
     pub(super) output: Datum,
-    pub(super) invoked: HistoryPosition,
-    pub(super) completed: Option<HistoryPosition>,
-    /// Whether the operation was reported only on completion. If so, `invoked` is the start of its
+    pub(super) invocation_position: HistoryPosition,
+    pub(super) completion_position: Option<HistoryPosition>,
+    /// Whether the operation was reported only on completion. If so, `invocation_position` is the start of its
     /// client run.
     pub(super) is_invoke_backdated: bool,
 }
@@ -44,12 +44,15 @@ pub(super) struct RecordedOperation {
 impl RecordedOperation {
     /// Whether this operation certainly took effect before `later`.
     pub(super) fn precedes(&self, later: &RecordedOperation) -> bool {
-        let Some(completed) = self.completed.filter(|_| self.outcome == JepsenEventType::Ok) else {
+        let Some(completed) =
+            self.completion_position.filter(|_| self.outcome == JepsenEventType::Ok)
+        else {
             return false;
         };
         let same_chain = self.ordering_chain_key().is_some()
             && self.ordering_chain_key() == later.ordering_chain_key();
-        completed < later.invoked || (same_chain && Some(completed) < later.completed)
+        completed < later.invocation_position
+            || (same_chain && Some(completed) < later.completion_position)
     }
 
     /// Returns the chain of a backdated operation: (run, process, key). The operations of one chain
@@ -64,9 +67,9 @@ impl RecordedOperation {
 #[derive(Default)]
 pub(crate) struct ClientHistory {
     event_count: u64,
-    pub(super) client_runs: Vec<ClientRun>,
+    pub(super) command_runs: Vec<ClientCommandRun>,
     /// The index of each host's latest client run.
-    latest_run_by_host: BTreeMap<usize, usize>,
+    last_client_run_by_host: BTreeMap<usize, usize>,
     pub(super) operations: Vec<RecordedOperation>,
     /// Open operations by host and id.
     open_operations: BTreeMap<(usize, u64), usize>,
@@ -76,35 +79,35 @@ pub(crate) struct ClientHistory {
 
 impl ClientHistory {
     /// Whether this host's client reports its history through [`HistoryEvent`]s.
-    pub(crate) fn has_client(&self, host: usize) -> bool {
-        self.latest_run_by_host.contains_key(&host)
+    pub(crate) fn is_reporting_client(&self, host: usize) -> bool {
+        self.last_client_run_by_host.contains_key(&host)
     }
 
     pub(crate) fn record(&mut self, host: usize, at_ns: Time, event: &HistoryEvent) {
         self.event_count += 1;
         let now = HistoryPosition { sequence: self.event_count, at_ns };
         if let HistoryEvent::RunStarted { is_final } = event {
-            self.latest_run_by_host.insert(host, self.client_runs.len());
-            self.client_runs.push(ClientRun {
+            self.last_client_run_by_host.insert(host, self.command_runs.len());
+            self.command_runs.push(ClientCommandRun {
                 host,
-                started: now,
+                start_position: now,
                 is_read_back_phase: *is_final,
                 exit_code: None,
             });
         }
-        let Some(&client_run_index) = self.latest_run_by_host.get(&host) else { return };
+        let Some(&client_run_index) = self.last_client_run_by_host.get(&host) else { return };
         let open = |request: &Arc<Request>| RecordedOperation {
             client_run_index,
             request: request.clone(),
             outcome: JepsenEventType::Info,
             output: Datum::Absent,
-            invoked: now,
-            completed: None,
+            invocation_position: now,
+            completion_position: None,
             is_invoke_backdated: false,
         };
         match event {
             HistoryEvent::RunExited { code } => {
-                self.client_runs[client_run_index].exit_code = Some(*code)
+                self.command_runs[client_run_index].exit_code = Some(*code)
             }
             HistoryEvent::Invoked { id, request } => {
                 self.open_operations.insert((host, *id), self.operations.len());
@@ -115,14 +118,14 @@ impl ClientHistory {
                 let operation = &mut self.operations[index];
                 operation.outcome = *kind;
                 operation.output = output.clone();
-                operation.completed = Some(now);
+                operation.completion_position = Some(now);
             }
             HistoryEvent::Reported { request, kind, output } => {
                 self.operations.push(RecordedOperation {
                     outcome: *kind,
                     output: output.clone(),
-                    invoked: self.client_runs[client_run_index].started,
-                    completed: Some(now),
+                    invocation_position: self.command_runs[client_run_index].start_position,
+                    completion_position: Some(now),
                     is_invoke_backdated: true,
                     ..open(request)
                 })
@@ -134,11 +137,11 @@ impl ClientHistory {
 
     /// Returns the time at which operations stopped succeeding, if none succeeded in the second
     /// half of the load phase.
-    pub(super) fn stalled_since(&self, load_ended_ns: Time) -> Option<Time> {
+    pub(super) fn no_success_since(&self, load_ended_ns: Time) -> Option<Time> {
         let load = self
             .operations
             .iter()
-            .filter(|op| !self.client_runs[op.client_run_index].is_read_back_phase);
+            .filter(|op| !self.command_runs[op.client_run_index].is_read_back_phase);
         // Failure is a normal response to a cas, a dequeue, a lock or a transaction.
         let is_plain = |op: &RecordedOperation| {
             matches!(op.request.f.as_str(), "read" | "get" | "write" | "put")
@@ -147,11 +150,13 @@ impl ClientHistory {
             op.outcome == JepsenEventType::Ok
                 || (op.outcome == JepsenEventType::Fail && !is_plain(op))
         };
-        let last_answer = load.clone().filter(is_answered).filter_map(|op| op.completed).max()?;
-        let unanswered =
-            load.filter(|op| !is_answered(op) && op.completed.is_none_or(|at| at > last_answer));
-        let since_ns = unanswered.map(|op| op.invoked.max(last_answer).at_ns).min()?;
-        let began_ns = self.client_runs.first()?.started.at_ns;
+        let last_answer =
+            load.clone().filter(is_answered).filter_map(|op| op.completion_position).max()?;
+        let unanswered = load.filter(|op| {
+            !is_answered(op) && op.completion_position.is_none_or(|at| at > last_answer)
+        });
+        let since_ns = unanswered.map(|op| op.invocation_position.max(last_answer).at_ns).min()?;
+        let began_ns = self.command_runs.first()?.start_position.at_ns;
         (load_ended_ns.saturating_sub(since_ns) > since_ns - began_ns).then_some(since_ns)
     }
 }

@@ -12,7 +12,7 @@ use seed::check::Conclusion;
 use seed::evidence::TestMistakeKind;
 
 use super::check::HistoryCheck;
-use super::level::HistoryLevel;
+use super::level::RequiredGuarantee;
 
 /// A sequence of (host, client event) pairs, one millisecond apart.
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl HistoryScript {
         self.push_event(host, HistoryEvent::RunExited { code })
     }
 
-    fn report_write(&mut self, host: usize, value: i64) -> &mut HistoryScript {
+    fn add_reported_write(&mut self, host: usize, value: i64) -> &mut HistoryScript {
         let request = request_on_test_key("write", Datum::Int(value));
         self.push_event(
             host,
@@ -48,7 +48,7 @@ impl HistoryScript {
         )
     }
 
-    fn report_read(&mut self, host: usize, value: Option<i64>) -> &mut HistoryScript {
+    fn add_reported_read(&mut self, host: usize, value: Option<i64>) -> &mut HistoryScript {
         let request = request_on_test_key("read", Datum::Absent);
         self.push_event(
             host,
@@ -79,11 +79,11 @@ impl HistoryScript {
 
     fn read_back(&mut self, value: Option<i64>) -> &mut HistoryScript {
         self.push_event(1, HistoryEvent::RunStarted { is_final: true })
-            .report_read(1, value)
+            .add_reported_read(1, value)
             .exit_client_run(1, 0)
     }
 
-    fn check(&self, level: HistoryLevel) -> (Conclusion, HistoryCheck) {
+    fn check(&self, level: RequiredGuarantee) -> (Conclusion, HistoryCheck) {
         let mut check = HistoryCheck::new(level);
         for (ms, (host, event)) in (1..).zip(&self.0) {
             check.history.record(*host, ms * 1_000_000, event);
@@ -92,7 +92,7 @@ impl HistoryScript {
     }
 
     /// Returns "holds", the violation text, or the reason why the history is undecided.
-    fn verdict_text(&self, level: HistoryLevel) -> String {
+    fn verdict_text(&self, level: RequiredGuarantee) -> String {
         match self.check(level).0 {
             Conclusion::Holds => "holds".to_string(),
             Conclusion::Violated(finding) => finding.text,
@@ -106,17 +106,17 @@ fn lost_write_is_reported_with_key_value_host_and_time() {
     let mut script = HistoryScript::default();
     script
         .start_client_run(1)
-        .report_write(1, 1)
-        .report_write(1, 2)
-        .report_write(1, 3)
+        .add_reported_write(1, 1)
+        .add_reported_write(1, 2)
+        .add_reported_write(1, 3)
         .exit_client_run(1, 0)
         .read_back(Some(1));
     assert_eq!(
-        script.verdict_text(HistoryLevel::Durable),
+        script.verdict_text(RequiredGuarantee::Durable),
         "acknowledged writes lost: 2 of 3; c1's write \"k\" = 3 at 0.004 s was acknowledged before \
          c1's read \"k\" -> 1 at 0.007 s"
     );
-    let operations = script.check(HistoryLevel::Durable).1.evidence.violation_operations;
+    let operations = script.check(RequiredGuarantee::Durable).1.evidence.violation_operations;
     let shown: Vec<_> = operations.iter().map(|op| (op.text.as_str(), op.blamed)).collect();
     let expected =
         [("write \"k\" = 1", false), ("write \"k\" = 3", false), ("read \"k\" -> 1", true)];
@@ -126,9 +126,12 @@ fn lost_write_is_reported_with_key_value_host_and_time() {
 #[test]
 fn output_is_ordered_within_a_client_but_not_across_clients() {
     let mut own = HistoryScript::default();
-    own.start_client_run(1).report_write(1, 1).report_write(1, 2).report_read(1, Some(1));
+    own.start_client_run(1)
+        .add_reported_write(1, 1)
+        .add_reported_write(1, 2)
+        .add_reported_read(1, Some(1));
     assert!(
-        own.verdict_text(HistoryLevel::Linearizable)
+        own.verdict_text(RequiredGuarantee::Linearizable)
             .starts_with("stale read; c1's write \"k\" = 2")
     );
 
@@ -136,21 +139,21 @@ fn output_is_ordered_within_a_client_but_not_across_clients() {
     buffered
         .start_client_run(1)
         .start_client_run(2)
-        .report_write(1, 1)
-        .report_write(1, 2)
-        .report_read(2, None)
-        .report_read(2, Some(1))
-        .report_read(2, Some(2));
-    assert_eq!(buffered.verdict_text(HistoryLevel::Linearizable), "holds");
+        .add_reported_write(1, 1)
+        .add_reported_write(1, 2)
+        .add_reported_read(2, None)
+        .add_reported_read(2, Some(1))
+        .add_reported_read(2, Some(2));
+    assert_eq!(buffered.verdict_text(RequiredGuarantee::Linearizable), "holds");
 
     let mut later_run = HistoryScript::default();
     later_run
         .start_client_run(1)
-        .report_write(1, 1)
-        .report_write(1, 2)
+        .add_reported_write(1, 1)
+        .add_reported_write(1, 2)
         .start_client_run(2)
-        .report_read(2, Some(1));
-    assert!(later_run.verdict_text(HistoryLevel::Linearizable).starts_with("stale read"));
+        .add_reported_read(2, Some(1));
+    assert!(later_run.verdict_text(RequiredGuarantee::Linearizable).starts_with("stale read"));
 }
 
 #[test]
@@ -160,12 +163,12 @@ fn either_of_two_concurrent_writers_may_be_last() {
         script
             .start_client_run(1)
             .start_client_run(2)
-            .report_write(1, 1)
-            .report_write(2, 2)
+            .add_reported_write(1, 1)
+            .add_reported_write(2, 2)
             .exit_client_run(1, 0)
             .exit_client_run(2, 0)
             .read_back(Some(last));
-        assert_eq!(script.verdict_text(HistoryLevel::Durable), "holds");
+        assert_eq!(script.verdict_text(RequiredGuarantee::Durable), "holds");
     }
 }
 
@@ -175,16 +178,16 @@ fn each_failed_run_excuses_one_unreported_value() {
         let mut script = HistoryScript::default();
         script
             .start_client_run(1)
-            .report_write(1, 1)
+            .add_reported_write(1, 1)
             .exit_client_run(1, exit_code)
             .start_client_run(2);
         for value in values {
-            script.report_read(2, Some(*value));
+            script.add_reported_read(2, Some(*value));
         }
         script.exit_client_run(2, 0);
         (
-            script.verdict_text(HistoryLevel::Linearizable),
-            script.check(HistoryLevel::Linearizable).1.evidence.checked_counts.len(),
+            script.verdict_text(RequiredGuarantee::Linearizable),
+            script.check(RequiredGuarantee::Linearizable).1.evidence.checked_counts.len(),
         )
     };
     assert!(verdict(0, &[7]).0.starts_with("a read returned an unwritten value"));
@@ -195,14 +198,14 @@ fn each_failed_run_excuses_one_unreported_value() {
 #[test]
 fn failed_read_back_attempts_excuse_nothing() {
     let mut script = HistoryScript::default();
-    script.start_client_run(1).report_write(1, 1).exit_client_run(1, 0);
+    script.start_client_run(1).add_reported_write(1, 1).exit_client_run(1, 0);
     script
         .push_event(1, HistoryEvent::RunStarted { is_final: true })
         .exit_client_run(1, 1)
         .read_back(Some(7));
     assert!(
         script
-            .verdict_text(HistoryLevel::Durable)
+            .verdict_text(RequiredGuarantee::Durable)
             .starts_with("a read returned an unwritten value")
     );
 }
@@ -212,7 +215,7 @@ fn empty_string_for_missing_key_is_never_excused() {
     let mut script = HistoryScript::default();
     script
         .start_client_run(1)
-        .report_write(1, 1)
+        .add_reported_write(1, 1)
         .exit_client_run(1, 1)
         .push_event(1, HistoryEvent::RunStarted { is_final: true });
     let request = request_on_test_key("read", Datum::Absent);
@@ -224,7 +227,7 @@ fn empty_string_for_missing_key_is_never_excused() {
             output: Datum::Text(String::new()),
         },
     );
-    let verdict = script.verdict_text(HistoryLevel::Durable);
+    let verdict = script.verdict_text(RequiredGuarantee::Durable);
     assert!(verdict.starts_with("unknown") && verdict.contains("must print null"), "{verdict}");
 }
 
@@ -234,25 +237,28 @@ fn killed_run_may_have_rewritten_a_value() {
         let mut script = HistoryScript::default();
         script
             .start_client_run(1)
-            .report_write(1, 0)
-            .report_write(1, 1)
-            .report_write(1, 0)
+            .add_reported_write(1, 0)
+            .add_reported_write(1, 1)
+            .add_reported_write(1, 0)
             .exit_client_run(1, exit_code)
             .read_back(Some(1));
-        assert!(script.verdict_text(HistoryLevel::Durable).starts_with(expected), "{exit_code}");
+        assert!(
+            script.verdict_text(RequiredGuarantee::Durable).starts_with(expected),
+            "{exit_code}"
+        );
     }
 }
 
 #[test]
 fn cas_may_be_first_to_observe_unreported_value() {
     let mut script = HistoryScript::default();
-    script.start_client_run(1).report_write(1, 1).exit_client_run(1, 1).start_client_run(1);
+    script.start_client_run(1).add_reported_write(1, 1).exit_client_run(1, 1).start_client_run(1);
     let request = request_on_test_key("cas", Datum::List(vec![Datum::Int(2), Datum::Int(3)]));
     script.push_event(
         1,
         HistoryEvent::Reported { request, kind: JepsenEventType::Ok, output: Datum::Bool(true) },
     );
-    assert_eq!(script.verdict_text(HistoryLevel::Linearizable), "holds");
+    assert_eq!(script.verdict_text(RequiredGuarantee::Linearizable), "holds");
 }
 
 #[test]
@@ -270,7 +276,7 @@ fn client_that_prints_invocations_is_not_excused() {
     );
     assert!(
         script
-            .verdict_text(HistoryLevel::Linearizable)
+            .verdict_text(RequiredGuarantee::Linearizable)
             .starts_with("a read returned an unwritten value")
     );
 }
@@ -288,7 +294,10 @@ fn operation_open_at_client_death_may_take_effect() {
             JepsenEventType::Ok,
             Datum::Int(1),
         );
-        assert!(script.verdict_text(HistoryLevel::Linearizable).starts_with(expected), "{kind:?}");
+        assert!(
+            script.verdict_text(RequiredGuarantee::Linearizable).starts_with(expected),
+            "{kind:?}"
+        );
     }
 }
 
@@ -297,22 +306,22 @@ fn reads_of_unwritten_key_pass_vacuously() {
     let mut script = HistoryScript::default();
     script
         .start_client_run(1)
-        .report_read(1, Some(7))
-        .report_read(1, Some(8))
+        .add_reported_read(1, Some(7))
+        .add_reported_read(1, Some(8))
         .exit_client_run(1, 0);
-    let (conclusion, check) = script.check(HistoryLevel::Linearizable);
+    let (conclusion, check) = script.check(RequiredGuarantee::Linearizable);
     assert_eq!((conclusion, check.evidence.vacuity_reasons.len()), (Conclusion::Holds, 1));
 }
 
 #[test]
 fn write_that_is_never_read_back_is_a_mistake() {
     let mut script = HistoryScript::default();
-    script.start_client_run(1).report_write(1, 1).exit_client_run(1, 0);
-    let mistake = script.check(HistoryLevel::Durable).1.evidence.test_mistake.unwrap();
+    script.start_client_run(1).add_reported_write(1, 1).exit_client_run(1, 0);
+    let mistake = script.check(RequiredGuarantee::Durable).1.evidence.test_mistake.unwrap();
     assert_eq!(mistake.kind, TestMistakeKind::NoReadBack);
     assert!(mistake.text.contains("first c1's write \"k\" = 1"), "{}", mistake.text);
     assert_eq!(
-        script.read_back(Some(1)).check(HistoryLevel::Durable).1.evidence.test_mistake,
+        script.read_back(Some(1)).check(RequiredGuarantee::Durable).1.evidence.test_mistake,
         None
     );
 }
@@ -322,11 +331,11 @@ fn key_rewritten_before_read_back_does_not_count_as_read_back() {
     let mut script = HistoryScript::default();
     script
         .start_client_run(1)
-        .report_write(1, 1)
+        .add_reported_write(1, 1)
         .exit_client_run(1, 0)
         .push_event(1, HistoryEvent::RunStarted { is_final: true });
-    script.report_write(1, 2).report_read(1, Some(2));
-    let mistake = script.check(HistoryLevel::Durable).1.evidence.test_mistake;
+    script.add_reported_write(1, 2).add_reported_read(1, Some(2));
+    let mistake = script.check(RequiredGuarantee::Durable).1.evidence.test_mistake;
     assert_eq!(mistake.map(|mistake| mistake.kind), Some(TestMistakeKind::NoReadBack));
 }
 
@@ -342,10 +351,11 @@ fn verdict_depends_on_configured_consistency() {
     script.invoke(1, "read", None).complete(1, JepsenEventType::Ok, elements(&[]));
     script.invoke(1, "read", None).complete(1, JepsenEventType::Ok, elements(&[1]));
     assert_eq!(
-        script.verdict_text(HistoryLevel::FromScenario(Some(Consistency::Eventual))),
+        script.verdict_text(RequiredGuarantee::FromScenario(Some(Consistency::Eventual))),
         "holds"
     );
-    let strict = script.verdict_text(HistoryLevel::FromScenario(Some(Consistency::Linearizable)));
+    let strict =
+        script.verdict_text(RequiredGuarantee::FromScenario(Some(Consistency::Linearizable)));
     assert!(strict.starts_with("the set history is not linearizable (stale)"), "{strict}");
 }
 
@@ -357,15 +367,15 @@ proptest! {
         steps in prop::collection::vec((1usize..4, any::<bool>(), any::<bool>()), 1..60),
     ) {
         let mut script = HistoryScript::default();
-        script.start_client_run(1).start_client_run(2).start_client_run(3).report_write(1, 0);
+        script.start_client_run(1).start_client_run(2).start_client_run(3).add_reported_write(1, 0);
         let mut register = 0;
         let mut buffers: [HistoryScript; 4] = Default::default();
         for (value, (host, writes, flushes)) in (1..).zip(steps) {
             if writes {
                 register = value;
-                buffers[host].report_write(host, value);
+                buffers[host].add_reported_write(host, value);
             } else {
-                buffers[host].report_read(host, Some(register));
+                buffers[host].add_reported_read(host, Some(register));
             }
             if flushes {
                 script.0.append(&mut buffers[host].0);
@@ -376,11 +386,11 @@ proptest! {
             script.exit_client_run(host, 0);
         }
         script.read_back(Some(register));
-        prop_assert_eq!(script.verdict_text(HistoryLevel::Durable), "holds");
-        prop_assert_eq!(script.verdict_text(HistoryLevel::Linearizable), "holds");
+        prop_assert_eq!(script.verdict_text(RequiredGuarantee::Durable), "holds");
+        prop_assert_eq!(script.verdict_text(RequiredGuarantee::Linearizable), "holds");
 
         let mut recording = Recording::new(Dialect::Edn);
-        for (_, line) in script.check(HistoryLevel::Linearizable).1.history.to_edn_lines() {
+        for (_, line) in script.check(RequiredGuarantee::Linearizable).1.history.to_edn_lines() {
             recording.line(&(line + "\n")).unwrap();
         }
         prop_assert_eq!(recording.judge(&Options::default()).unwrap().verdict, "linearizable");

@@ -23,14 +23,14 @@ use tokio_real::sync::{OwnedSemaphorePermit, Semaphore};
 use super::super::lock_ignoring_poison;
 
 /// A connection that a [`ConnLimiter`] tracks and can evict.
-pub(super) trait Evictable {
+pub(super) trait EvictableConn {
     fn limiter_slot(&self) -> &ConnSlot;
     /// Resets the connection.
     fn evict(&self);
 }
 
 pub(super) struct ConnLimiter<C> {
-    usage: Arc<LimiterUsage>,
+    usage: Arc<LimiterState>,
     eviction_candidates: Mutex<VecDeque<Weak<C>>>,
     rejected_count: AtomicU64,
 }
@@ -48,27 +48,27 @@ const BYTES_PER_PERMIT: u64 = 4 << 10;
 pub(super) type LargeFramePermit = OwnedSemaphorePermit;
 
 /// Limits on the total buffered bytes of incomplete frames.
-pub(super) struct BufferLimits {
+pub(super) struct PartialFrameLimits {
     /// The limit for connections that have not yet sent a complete frame.
-    pub(super) total_unverified_bytes: u64,
+    pub(super) unverified_conn_total_bytes: u64,
     /// The limit for connections that have sent a complete frame.
-    pub(super) total_verified_bytes: u64,
+    pub(super) verified_conn_total_bytes: u64,
     /// The limit for large frames that hold a permit, or `None` if they need no permit.
-    pub(super) total_large_frame_bytes: Option<u64>,
+    pub(super) large_frame_total_bytes: Option<u64>,
 }
 
-struct LimiterUsage {
-    max_connections: usize,
-    buffer_limits: BufferLimits,
+struct LimiterState {
+    connection_limit: usize,
+    buffer_limits: PartialFrameLimits,
     large_frame_permits: Option<Arc<Semaphore>>,
     conn_count: AtomicUsize,
-    unverified_bytes: AtomicU64,
-    verified_bytes: AtomicU64,
+    unverified_conn_bytes: AtomicU64,
+    verified_conn_bytes: AtomicU64,
 }
 
 /// A connection's slot in a [`ConnLimiter`]. It is released by `release` or when dropped.
 pub(super) struct ConnSlot {
-    usage: Arc<LimiterUsage>,
+    usage: Arc<LimiterState>,
     is_unverified: AtomicBool,
     buffered_bytes: AtomicU64,
     is_released: AtomicBool,
@@ -78,22 +78,25 @@ fn permits_for_bytes(bytes: u64) -> u32 {
     u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX)
 }
 
-impl<C: Evictable> ConnLimiter<C> {
-    pub(super) fn new(max_connections: usize, buffer_limits: BufferLimits) -> ConnLimiter<C> {
-        let unverified_bytes = AtomicU64::new(0);
-        let verified_bytes = AtomicU64::new(0);
+impl<C: EvictableConn> ConnLimiter<C> {
+    pub(super) fn new(
+        connection_limit: usize,
+        buffer_limits: PartialFrameLimits,
+    ) -> ConnLimiter<C> {
+        let unverified_conn_bytes = AtomicU64::new(0);
+        let verified_conn_bytes = AtomicU64::new(0);
         let conn_count = AtomicUsize::new(0);
         let large_frame_permits = buffer_limits
-            .total_large_frame_bytes
+            .large_frame_total_bytes
             .map(|bytes| Arc::new(Semaphore::new(permits_for_bytes(bytes) as usize)));
         ConnLimiter {
-            usage: Arc::new(LimiterUsage {
-                max_connections,
+            usage: Arc::new(LimiterState {
+                connection_limit,
                 buffer_limits,
                 large_frame_permits,
                 conn_count,
-                unverified_bytes,
-                verified_bytes,
+                unverified_conn_bytes,
+                verified_conn_bytes,
             }),
             eviction_candidates: Mutex::default(),
             rejected_count: AtomicU64::new(0),
@@ -113,7 +116,7 @@ impl<C: Evictable> ConnLimiter<C> {
     /// Records a newly admitted connection as a candidate for eviction.
     pub(super) fn track_unverified(&self, conn: &Arc<C>) {
         let mut unverified = lock_ignoring_poison(&self.eviction_candidates);
-        if unverified.len() >= 2 * self.usage.max_connections {
+        if unverified.len() >= 2 * self.usage.connection_limit {
             unverified.retain(|c| c.upgrade().is_some_and(|c| c.limiter_slot().is_unverified()));
         }
         unverified.push_back(Arc::downgrade(conn));
@@ -127,7 +130,7 @@ impl<C: Evictable> ConnLimiter<C> {
     }
 
     fn is_full(&self) -> bool {
-        self.usage.conn_count.load(Ordering::Relaxed) >= self.usage.max_connections
+        self.usage.conn_count.load(Ordering::Relaxed) >= self.usage.connection_limit
     }
 
     fn allocate_slot(&self, unverified: bool) -> ConnSlot {
@@ -195,10 +198,11 @@ impl ConnSlot {
     /// Returns the shared byte counter and the limit for this connection's class (verified or
     /// unverified).
     fn shared_usage_and_limit(&self) -> (&AtomicU64, u64) {
-        let LimiterUsage { buffer_limits, unverified_bytes, verified_bytes, .. } = &*self.usage;
+        let LimiterState { buffer_limits, unverified_conn_bytes, verified_conn_bytes, .. } =
+            &*self.usage;
         match self.is_unverified.load(Ordering::Relaxed) {
-            true => (unverified_bytes, buffer_limits.total_unverified_bytes),
-            false => (verified_bytes, buffer_limits.total_verified_bytes),
+            true => (unverified_conn_bytes, buffer_limits.unverified_conn_total_bytes),
+            false => (verified_conn_bytes, buffer_limits.verified_conn_total_bytes),
         }
     }
 
@@ -231,7 +235,7 @@ mod tests {
 
     struct TestConn(ConnSlot);
 
-    impl Evictable for TestConn {
+    impl EvictableConn for TestConn {
         fn limiter_slot(&self) -> &ConnSlot {
             &self.0
         }
@@ -250,10 +254,10 @@ mod tests {
     fn only_the_oldest_unverified_connection_is_evicted() {
         let limiter = ConnLimiter::new(
             3,
-            BufferLimits {
-                total_unverified_bytes: 100,
-                total_verified_bytes: 100,
-                total_large_frame_bytes: None,
+            PartialFrameLimits {
+                unverified_conn_total_bytes: 100,
+                verified_conn_total_bytes: 100,
+                large_frame_total_bytes: None,
             },
         );
         let conns: Vec<_> = (0..3).map(|_| admit_test_conn(&limiter).unwrap()).collect();
@@ -276,10 +280,10 @@ mod tests {
     fn unverified_connections_share_a_limit_and_release_bytes() {
         let limiter = ConnLimiter::new(
             9,
-            BufferLimits {
-                total_unverified_bytes: 100,
-                total_verified_bytes: 2_000_000,
-                total_large_frame_bytes: None,
+            PartialFrameLimits {
+                unverified_conn_total_bytes: 100,
+                verified_conn_total_bytes: 2_000_000,
+                large_frame_total_bytes: None,
             },
         );
         let a = admit_test_conn(&limiter).unwrap();
@@ -293,18 +297,18 @@ mod tests {
         );
         assert!(b.0.charge_buffered_bytes(59));
         drop((a, b));
-        assert_eq!(limiter.usage.unverified_bytes.load(Ordering::Relaxed), 0);
-        assert_eq!(limiter.usage.verified_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(limiter.usage.unverified_conn_bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(limiter.usage.verified_conn_bytes.load(Ordering::Relaxed), 0);
     }
 
     #[test]
     fn large_incomplete_frames_do_not_block_small_ones() {
         let limiter = ConnLimiter::new(
             9,
-            BufferLimits {
-                total_unverified_bytes: 0,
-                total_verified_bytes: 200_000,
-                total_large_frame_bytes: None,
+            PartialFrameLimits {
+                unverified_conn_total_bytes: 0,
+                verified_conn_total_bytes: 200_000,
+                large_frame_total_bytes: None,
             },
         );
         let a = admit_test_conn(&limiter).unwrap();
@@ -324,10 +328,10 @@ mod tests {
     fn rejections_are_logged_at_powers_of_two() {
         let limiter: ConnLimiter<TestConn> = ConnLimiter::new(
             0,
-            BufferLimits {
-                total_unverified_bytes: 0,
-                total_verified_bytes: 0,
-                total_large_frame_bytes: None,
+            PartialFrameLimits {
+                unverified_conn_total_bytes: 0,
+                verified_conn_total_bytes: 0,
+                large_frame_total_bytes: None,
             },
         );
         let logged: Vec<u64> = (0..1000).filter_map(|_| limiter.count_rejection()).collect();

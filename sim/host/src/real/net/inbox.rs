@@ -41,12 +41,12 @@ pub(super) struct Inbox {
 }
 
 /// A guard that measures a reader's wait for more bytes, and adds it to the total when dropped.
-pub(super) struct WaitTimer<'a> {
+pub(super) struct WaitStopwatch<'a> {
     total_wait: &'a mut Duration,
     started_at: Instant,
 }
 
-impl Drop for WaitTimer<'_> {
+impl Drop for WaitStopwatch<'_> {
     fn drop(&mut self) {
         *self.total_wait += self.started_at.elapsed();
     }
@@ -79,7 +79,7 @@ impl Inbox {
     }
 
     /// The length of the next frame including its prefix, or 0 if not yet known.
-    pub(super) fn frame_len(&self) -> u64 {
+    pub(super) fn next_frame_len(&self) -> u64 {
         self.frame_len as u64
     }
 
@@ -90,9 +90,9 @@ impl Inbox {
     }
 
     /// If a frame has started, returns a guard that counts waiting time until it is dropped.
-    pub(super) fn start_frame_wait_timer(&mut self) -> Option<WaitTimer<'_>> {
+    pub(super) fn start_frame_wait_timer(&mut self) -> Option<WaitStopwatch<'_>> {
         let begun = !self.buffer.is_empty();
-        begun.then(|| WaitTimer {
+        begun.then(|| WaitStopwatch {
             total_wait: &mut self.frame_wait_time,
             started_at: Instant::now(),
         })

@@ -21,7 +21,7 @@ use crate::history::Status;
 use crate::recorded::cycle::{DependencyEdge, DependencyKind};
 use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::options::Consistency;
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 struct TxnAppend<'a> {
     txn_index: usize,
@@ -51,14 +51,14 @@ struct ListAppendChecker<'a, 'b> {
     views: &'a [OpView<'a>],
     level: Consistency,
     edges: Vec<DependencyEdge<'a>>,
-    outcome: &'b mut ModelCheckOutcome,
+    outcome: &'b mut ConsistencyOutcome,
 }
 
 /// Checks list-append transactions.
 pub(super) fn check_list_append(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let mut lists =
         ListAppendChecker { views, level: txn::level_to_check(case), edges: Vec::new(), outcome };
@@ -184,7 +184,7 @@ impl<'a> ListAppendChecker<'a, '_> {
         };
         let mut unread: Vec<&TxnAppend<'a>> = key.appends.iter().filter(unread).collect();
         // The earliest acknowledged are the ones that a later read must not miss.
-        unread.sort_by_key(|append| self.views[append.txn_index].ret);
+        unread.sort_by_key(|append| self.views[append.txn_index].return_position);
         unread.truncate(MAX_UNORDERED_WRITERS);
         self.add_dependency_edges(name, key, &order, &unread);
     }
@@ -219,7 +219,8 @@ impl<'a> ListAppendChecker<'a, '_> {
                 continue;
             };
             let readers = key.reads.iter().filter(|read| collection_items(read.list).len() > at);
-            let Some(first) = readers.min_by_key(|read| self.views[read.txn_index].ret) else {
+            let Some(first) = readers.min_by_key(|read| self.views[read.txn_index].return_position)
+            else {
                 continue;
             };
             let by: Vec<usize> = [first.txn_index]

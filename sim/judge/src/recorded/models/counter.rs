@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::options::Consistency;
-use crate::recorded::order::{self, MapStep, MapTask};
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::order::{self, AtomicMapOp, ModelStep};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 /// Whether only the final reads are checked.
 pub(super) fn checks_final_reads_only(case: &ResolvedHistory<'_>) -> bool {
@@ -43,7 +43,7 @@ pub(super) fn check_counter(
     case: &ResolvedHistory<'_>,
     (views, eventual): (&[OpView<'_>], bool),
     budget: &mut u64,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let init = match case.initial_value(views[0].key) {
         Datum::Absent => 0,
@@ -53,7 +53,7 @@ pub(super) fn check_counter(
     let mut adds = Vec::new();
     let mut reads = Vec::new();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
-        match (view.f(), view.input, view.output) {
+        match (view.function_name(), view.input, view.output) {
             ("add", Datum::Int(amount), _) => adds.push((view, *amount)),
             ("read", _, Some(Datum::Int(found))) => reads.push((view, *found)),
             ("read", _, Some(Datum::Absent)) if !case.options.nil_reads_any => {
@@ -68,7 +68,10 @@ pub(super) fn check_counter(
     }
     if eventual {
         let marked = views.iter().any(|view| view.op.is_final);
-        let last_add = adds.iter().map(|(view, _)| view.ret.unwrap_or(view.op.call)).max();
+        let last_add = adds
+            .iter()
+            .map(|(view, _)| view.return_position.unwrap_or(view.op.invoke_position))
+            .max();
         let all = reads.len();
         retain_final_reads(&mut reads, marked, last_add);
         outcome.skipped_reads += (all - reads.len()) as u64;
@@ -76,7 +79,8 @@ pub(super) fn check_counter(
     let linear = case.options.consistency == Some(Consistency::Linearizable);
     let [(invoked_up, done_up), (invoked_down, done_down)] = [1, -1].map(|sign| {
         let those = adds.iter().filter(|(_, amount)| amount.signum() == sign);
-        let invoked = PrefixSums::of(those.clone().map(|(view, amount)| (view.op.call, *amount)));
+        let invoked =
+            PrefixSums::of(those.clone().map(|(view, amount)| (view.op.invoke_position, *amount)));
         (
             invoked,
             PrefixSums::of(those.map(|(view, amount)| (view.latest_effect_position(), *amount))),
@@ -85,10 +89,10 @@ pub(super) fn check_counter(
     let mut within = true;
     for (view, found) in &reads {
         let min = i128::from(init)
-            + done_up.sum_before(view.op.call)
+            + done_up.sum_before(view.op.invoke_position)
             + invoked_down.sum_before(view.latest_effect_position());
         let max = i128::from(init)
-            + done_down.sum_before(view.op.call)
+            + done_down.sum_before(view.op.invoke_position)
             + invoked_up.sum_before(view.latest_effect_position());
         if !(min..=max).contains(&i128::from(*found)) {
             within = false;
@@ -107,10 +111,10 @@ pub(super) fn check_counter(
         let key = || Datum::Absent;
         let adds = adds
             .iter()
-            .map(|(view, amount)| MapTask::new(view, vec![MapStep::Add(key(), *amount)]));
-        let reads = reads
-            .iter()
-            .map(|(view, n)| MapTask::new(view, vec![MapStep::ExpectEqual(key(), Datum::Int(*n))]));
+            .map(|(view, amount)| AtomicMapOp::new(view, vec![ModelStep::Add(key(), *amount)]));
+        let reads = reads.iter().map(|(view, n)| {
+            AtomicMapOp::new(view, vec![ModelStep::ExpectEqual(key(), Datum::Int(*n))])
+        });
         order::check_linearizable(
             adds.chain(reads).collect(),
             (&BTreeMap::new(), &Datum::Int(init)),
@@ -130,6 +134,6 @@ fn retain_final_reads(reads: &mut Vec<(&OpView<'_>, i64)>, marked: bool, last_ad
     let last: BTreeMap<&str, usize> =
         reads.iter().map(|(view, _)| (&*view.op.process, view.op_index)).collect();
     reads.retain(|(view, _)| {
-        last[&*view.op.process] == view.op_index && Some(view.op.call) > last_add
+        last[&*view.op.process] == view.op_index && Some(view.op.invoke_position) > last_add
     });
 }

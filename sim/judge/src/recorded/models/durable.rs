@@ -14,21 +14,21 @@ use crate::history::Status;
 use crate::recorded::counts;
 use crate::recorded::options::Model;
 use crate::recorded::precedence::PrecedenceIndex;
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory, WriteStatus};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory, WriteStatus};
 
 /// The durability check of one object. Operations are named by their position in `views`.
 struct DurabilityChecker<'a> {
     history: &'a ResolvedHistory<'a>,
     views: &'a [OpView<'a>],
     precedence: PrecedenceIndex,
-    outcome: &'a mut ModelCheckOutcome,
+    outcome: &'a mut ConsistencyOutcome,
 }
 
 /// Checks the durability of one object.
 pub(super) fn check_durability(
     history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let mut audit = DurabilityChecker {
         history,
@@ -48,7 +48,7 @@ pub(super) fn check_durability(
         _ => audit.check_keys(),
     }?;
     let unread = |view: &&OpView<'_>| {
-        outcome.write_statuses.get(&view.op_index) == Some(&WriteStatus::Unread)
+        outcome.write_statuses.get(&view.op_index) == Some(&WriteStatus::Unverified)
     };
     for _ in 0..views.iter().filter(unread).count() {
         outcome.is_inconclusive = true;
@@ -60,11 +60,11 @@ pub(super) fn check_durability(
 impl DurabilityChecker<'_> {
     /// Records whether a final read covers a write. Only acknowledged writes have a fate, and a
     /// final write need not be read back.
-    fn record_coverage(&mut self, write: usize, covered: bool) {
+    fn record_read_back(&mut self, write: usize, covered: bool) {
         if covered {
             self.record_write_status(write, WriteStatus::ReadBack);
         } else if !self.views[write].op.is_final {
-            self.record_write_status(write, WriteStatus::Unread);
+            self.record_write_status(write, WriteStatus::Unverified);
         }
     }
 
@@ -109,7 +109,7 @@ impl DurabilityChecker<'_> {
         let mut adds = Vec::new();
         let mut reads = Vec::new();
         for (i, view) in self.views.iter().enumerate() {
-            match (view.f(), view.input, view.output) {
+            match (view.function_name(), view.input, view.output) {
                 ("add", ..) if view.status == Status::Fail => {}
                 ("add", Datum::Int(amount), _) => adds.push((i, i128::from(*amount))),
                 ("read", ..) if !view.op.is_final || !counts::is_read(self.history, view) => {}
@@ -123,7 +123,7 @@ impl DurabilityChecker<'_> {
             }
         }
         for &(add, _) in &adds {
-            self.record_coverage(
+            self.record_read_back(
                 add,
                 reads.iter().any(|(read, _)| self.precedence.precedes(add, *read)),
             );
@@ -136,9 +136,9 @@ impl DurabilityChecker<'_> {
 
     /// Checks a read that returned `init + sum`.
     fn check_counter_read(&mut self, read: usize, sum: i128, init: i64, adds: &[(usize, i128)]) {
-        let invoked = adds
-            .iter()
-            .filter(|(add, _)| self.views[*add].op.call < self.precedence.completed_at[read]);
+        let invoked = adds.iter().filter(|(add, _)| {
+            self.views[*add].op.invoke_position < self.precedence.completed_at[read]
+        });
         let (required, optional): (Vec<&(usize, i128)>, Vec<_>) =
             invoked.partition(|(add, _)| self.precedence.precedes(*add, read));
         let certain: i128 = required.iter().map(|(_, amount)| amount).sum();
@@ -165,11 +165,11 @@ impl DurabilityChecker<'_> {
     }
 
     /// Records a fate for each of `writes`, given those that are covered.
-    fn record_coverage_of_each(
+    fn record_read_back_of_each(
         &mut self,
         writes: impl Iterator<Item = usize>,
         covered: &BTreeSet<usize>,
     ) {
-        writes.for_each(|write| self.record_coverage(write, covered.contains(&write)));
+        writes.for_each(|write| self.record_read_back(write, covered.contains(&write)));
     }
 }

@@ -7,25 +7,25 @@ use super::{registers, txn};
 use crate::datum::Datum;
 use crate::history::{Action, Status};
 use crate::recorded::edn::{as_pair, collection_items};
-use crate::recorded::order::{self, MapStep, MapTask};
-use crate::recorded::view::{ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::order::{self, AtomicMapOp, ModelStep};
+use crate::recorded::view::{ConsistencyOutcome, OpView, ResolvedHistory};
 
 /// Checks multi-register transactions.
 pub(super) fn check_multi_register(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let mut tasks = Vec::new();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         let step = |step: txn::MicroOp<'_>| match (step.is_write, step.value) {
-            (true, value) => Some(MapStep::Put(step.key.clone(), value.clone())),
+            (true, value) => Some(ModelStep::Put(step.key.clone(), value.clone())),
             (false, Datum::Absent) if case.options.nil_reads_any => None,
-            (false, value) => Some(MapStep::ExpectEqual(step.key.clone(), value.clone())),
+            (false, value) => Some(ModelStep::ExpectEqual(step.key.clone(), value.clone())),
         };
         let steps = txn::parse_micro_ops(view, &["w", "write"])?.into_iter().filter_map(step);
-        tasks.push(MapTask::new(view, steps.collect()));
+        tasks.push(AtomicMapOp::new(view, steps.collect()));
     }
     order::check_linearizable(
         tasks,
@@ -41,7 +41,7 @@ pub(super) fn check_kv_with_ranges(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     if case.default_value != Datum::Absent {
         return Err(
@@ -51,7 +51,7 @@ pub(super) fn check_kv_with_ranges(
     let mut tasks = Vec::new();
     for view in views {
         if view.is_range_read() {
-            tasks.extend(range_read_step(view)?.map(|step| MapTask::new(view, vec![step])));
+            tasks.extend(range_read_step(view)?.map(|step| AtomicMapOp::new(view, vec![step])));
             continue;
         }
         let key =
@@ -60,15 +60,15 @@ pub(super) fn check_kv_with_ranges(
         let steps = match op.action {
             _ if op.status == Status::Fail => continue,
             Action::Read(None) => continue,
-            Action::Read(Some(found)) => vec![MapStep::ExpectEqual(key, found)],
-            Action::Write(value) => vec![MapStep::Put(key, value)],
-            Action::Append(item, _) => vec![MapStep::Append(key, item)],
-            Action::Cas(old, _, Some(false)) => vec![MapStep::ExpectNotEqual(key, old)],
+            Action::Read(Some(found)) => vec![ModelStep::ExpectEqual(key, found)],
+            Action::Write(value) => vec![ModelStep::Put(key, value)],
+            Action::Append(item, _) => vec![ModelStep::Append(key, item)],
+            Action::Cas(old, _, Some(false)) => vec![ModelStep::ExpectNotEqual(key, old)],
             Action::Cas(old, new, _) => {
-                vec![MapStep::ExpectEqual(key.clone(), old), MapStep::Put(key, new)]
+                vec![ModelStep::ExpectEqual(key.clone(), old), ModelStep::Put(key, new)]
             }
         };
-        tasks.push(MapTask::new(&OpView { status: op.status, ..*view }, steps));
+        tasks.push(AtomicMapOp::new(&OpView { status: op.status, ..*view }, steps));
     }
     order::check_linearizable(
         tasks,
@@ -79,7 +79,7 @@ pub(super) fn check_kv_with_ranges(
     Ok(())
 }
 
-fn range_read_step(view: &OpView<'_>) -> Result<Option<MapStep>, String> {
+fn range_read_step(view: &OpView<'_>) -> Result<Option<ModelStep>, String> {
     let wrong =
         || view.op.invalid_op_error("a range must take [from to] and return [[key value] ..]");
     let (from, to) = as_pair(view.input).ok_or_else(wrong)?;
@@ -91,5 +91,5 @@ fn range_read_step(view: &OpView<'_>) -> Result<Option<MapStep>, String> {
     let mut found: Vec<_> =
         collection_items(output).iter().map(entry).collect::<Option<_>>().ok_or_else(wrong)?;
     found.sort();
-    Ok(Some(MapStep::ExpectRange(from.clone(), to.clone(), found)))
+    Ok(Some(ModelStep::ExpectRange(from.clone(), to.clone(), found)))
 }

@@ -11,13 +11,13 @@ use crate::datum::Datum;
 use crate::history::{Op, Status};
 use crate::kafka::{Action, anomalies};
 use crate::recorded::edn::{as_pair, collection_items, symbol_text, to_edn};
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 /// Checks all partitions.
-pub(super) fn check_partitions(
+pub(super) fn check_kafka_partitions(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     // For each process: the operation at which its current consumer started, and whether it uses
     // `subscribe`.
@@ -27,10 +27,13 @@ pub(super) fn check_partitions(
         let process = view.op.process.as_str();
         let consumer = consumers.entry(process).or_default();
         let actions = parse_kafka_actions(view)?;
-        if matches!(view.f(), "assign" | "subscribe" | "crash") {
-            if view.status != Status::Fail || view.f() == "crash" {
-                *consumer =
-                    (view.op_index, view.f() == "subscribe" || view.f() == "crash" && consumer.1);
+        if matches!(view.function_name(), "assign" | "subscribe" | "crash") {
+            if view.status != Status::Fail || view.function_name() == "crash" {
+                *consumer = (
+                    view.op_index,
+                    view.function_name() == "subscribe"
+                        || view.function_name() == "crash" && consumer.1,
+                );
             }
             continue;
         }
@@ -56,7 +59,7 @@ pub(super) fn check_partitions(
             continue;
         }
         let by = |view: &&OpView<'_>| {
-            view.op.id == anomaly.op && view.ret.is_some_and(|ret| ret <= anomaly.at)
+            view.op.id == anomaly.op && view.return_position.is_some_and(|ret| ret <= anomaly.at)
         };
         let Some(view) = views.iter().rfind(by) else { continue };
         // A later poll may still return a missing record.
@@ -72,7 +75,7 @@ pub(super) fn check_partitions(
 
 /// The sends and polls of an operation. One that only manages the consumer has none.
 pub(super) fn parse_kafka_actions(view: &OpView<'_>) -> Result<Vec<Action>, String> {
-    match view.f() {
+    match view.function_name() {
         "send" | "poll" | "txn" => {}
         "assign" | "subscribe" | "crash" | "debug-topic-partitions" => return Ok(Vec::new()),
         _ => return view.unsupported_op_error("send, poll, txn, assign, subscribe, crash"),

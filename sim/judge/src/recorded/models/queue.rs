@@ -13,14 +13,14 @@ use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::options::Consistency;
-use crate::recorded::order::{self, MapStep, MapTask};
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::order::{self, AtomicMapOp, ModelStep};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 /// The operations on a queue, grouped by effect.
 #[derive(Default)]
 struct QueueHistory<'a> {
     enqueued: BTreeMap<&'a Datum, Vec<&'a OpView<'a>>>,
-    dequeued: BTreeMap<&'a Datum, Vec<&'a OpView<'a>>>,
+    dequeues_by_value: BTreeMap<&'a Datum, Vec<&'a OpView<'a>>>,
     empty_dequeues: Vec<&'a OpView<'a>>,
     /// Dequeues and drains of unknown outcome.
     indeterminate_dequeues: Vec<&'a OpView<'a>>,
@@ -31,11 +31,11 @@ pub(super) fn check_queue(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let mut queue = QueueHistory::default();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
-        match (view.f(), view.output) {
+        match (view.function_name(), view.output) {
             ("enqueue", _) if *view.input == Datum::Absent => {
                 return Err(view.op.invalid_op_error(
                     "cannot enqueue nil, because nil is the result of dequeuing from an empty \
@@ -45,11 +45,13 @@ pub(super) fn check_queue(
             ("enqueue", _) => queue.enqueued.entry(view.input).or_default().push(view),
             ("dequeue" | "drain", None) => queue.indeterminate_dequeues.push(view),
             ("dequeue", Some(Datum::Absent)) => queue.empty_dequeues.push(view),
-            ("dequeue", Some(value)) => queue.dequeued.entry(value).or_default().push(view),
+            ("dequeue", Some(value)) => {
+                queue.dequeues_by_value.entry(value).or_default().push(view)
+            }
             ("drain", Some(all @ (Datum::List(_) | Datum::Absent))) => {
                 collection_items(all)
                     .iter()
-                    .for_each(|value| queue.dequeued.entry(value).or_default().push(view));
+                    .for_each(|value| queue.dequeues_by_value.entry(value).or_default().push(view));
                 queue.empty_dequeues.push(view);
             }
             ("drain", _) => return Err(view.op.invalid_op_error("a drain must return a list")),
@@ -84,7 +86,9 @@ impl<'a> QueueHistory<'a> {
             let mut dequeues = dequeues.clone();
             dequeues.sort_by_key(|view| view.latest_effect_position());
             let short = |i: &usize| {
-                enqueued.get(*i).is_none_or(|by| by.op.call > dequeues[*i].latest_effect_position())
+                enqueued
+                    .get(*i)
+                    .is_none_or(|by| by.op.invoke_position > dequeues[*i].latest_effect_position())
             };
             Some(match (0..dequeues.len()).find(short)? {
                 0 => dequeues[0].make_finding(
@@ -103,16 +107,20 @@ impl<'a> QueueHistory<'a> {
                 }
             })
         };
-        self.dequeued.iter().filter_map(wrong).collect()
+        self.dequeues_by_value.iter().filter_map(wrong).collect()
     }
 
     /// Returns the earliest and latest positions at which `value` can leave the queue.
     fn dequeue_window(&self, value: &Datum) -> (i64, i64) {
-        match (self.enqueued[value].len(), self.dequeued.get(value)) {
+        match (self.enqueued[value].len(), self.dequeues_by_value.get(value)) {
             (2.., _) => (i64::MIN, i64::MAX),
-            (_, Some(dequeues)) => (dequeues[0].op.call, dequeues[0].latest_effect_position()),
+            (_, Some(dequeues)) => {
+                (dequeues[0].op.invoke_position, dequeues[0].latest_effect_position())
+            }
             (_, None) => (
-                self.indeterminate_dequeues.first().map_or(i64::MAX, |view| view.op.call),
+                self.indeterminate_dequeues
+                    .first()
+                    .map_or(i64::MAX, |view| view.op.invoke_position),
                 i64::MAX,
             ),
         }
@@ -138,9 +146,11 @@ impl<'a> QueueHistory<'a> {
             (*until > to).then_some(*by)
         };
         let mut found = Vec::new();
-        for view in self.empty_dequeues.iter().filter(|view| ordered || view.f() == "drain") {
+        for view in
+            self.empty_dequeues.iter().filter(|view| ordered || view.function_name() == "drain")
+        {
             let Some(by) = queued_throughout(
-                view.op.call,
+                view.op.invoke_position,
                 if ordered { view.latest_effect_position() } else { i64::MAX - 1 },
             ) else {
                 continue;
@@ -155,9 +165,10 @@ impl<'a> QueueHistory<'a> {
                 ..view.make_finding("lost", text)
             });
         }
-        for (value, dequeues) in self.dequeued.iter().filter(|_| ordered) {
+        for (value, dequeues) in self.dequeues_by_value.iter().filter(|_| ordered) {
             let Some(own) = self.enqueued.get(value).map(|by| by[0]) else { continue };
-            let Some(by) = queued_throughout(own.op.call, dequeues[0].latest_effect_position())
+            let Some(by) =
+                queued_throughout(own.op.invoke_position, dequeues[0].latest_effect_position())
             else {
                 continue;
             };
@@ -177,10 +188,10 @@ impl<'a> QueueHistory<'a> {
     /// Reports a loss if more values enqueued before the last drain were never dequeued than
     /// indeterminate dequeues can explain.
     fn find_undrained_values(&self) -> Option<Finding> {
-        let drain = self.empty_dequeues.iter().rfind(|view| view.f() == "drain")?;
+        let drain = self.empty_dequeues.iter().rfind(|view| view.function_name() == "drain")?;
         let stays = |(value, by): &(&&Datum, &Vec<&OpView<'_>>)| {
-            !self.dequeued.contains_key(*value)
-                && by.iter().any(|by| by.latest_effect_position() < drain.op.call)
+            !self.dequeues_by_value.contains_key(*value)
+                && by.iter().any(|by| by.latest_effect_position() < drain.op.invoke_position)
         };
         let left = self.enqueued.iter().filter(stays).count();
         let indeterminate = self.indeterminate_dequeues.len();
@@ -188,41 +199,41 @@ impl<'a> QueueHistory<'a> {
             "{left} values were never dequeued, and only {indeterminate} dequeues were indeterminate"
         );
         let lost = left > indeterminate
-            && self.indeterminate_dequeues.iter().all(|view| view.f() != "drain");
+            && self.indeterminate_dequeues.iter().all(|view| view.function_name() != "drain");
         lost.then(|| drain.make_finding("lost", text))
     }
 
-    fn linearization_tasks(&self) -> Vec<MapTask<'a>> {
+    fn linearization_tasks(&self) -> Vec<AtomicMapOp<'a>> {
         let mut tasks = Vec::new();
         let mut left = 0;
         for (value, views) in &self.enqueued {
-            let dequeued = self.dequeued.get(value).map_or(0, Vec::len);
+            let dequeued = self.dequeues_by_value.get(value).map_or(0, Vec::len);
             // An indeterminate enqueue whose value was never dequeued is treated as not having
             // happened.
             for (i, view) in
                 views.iter().filter(|view| dequeued > 0 || view.status == Status::Ok).enumerate()
             {
-                let task = MapTask::new(view, vec![MapStep::Enqueue((*value).clone())]);
-                tasks.push(MapTask { dequeue_interval: self.dequeue_window(value), ..task });
+                let task = AtomicMapOp::new(view, vec![ModelStep::Enqueue((*value).clone())]);
+                tasks.push(AtomicMapOp { dequeued_between: self.dequeue_window(value), ..task });
                 left += usize::from(i >= dequeued);
             }
         }
-        for (value, views) in &self.dequeued {
-            tasks.extend(
-                views
-                    .iter()
-                    .map(|view| MapTask::new(view, vec![MapStep::Dequeue(Some((*value).clone()))])),
-            );
+        for (value, views) in &self.dequeues_by_value {
+            tasks.extend(views.iter().map(|view| {
+                AtomicMapOp::new(view, vec![ModelStep::Dequeue(Some((*value).clone()))])
+            }));
         }
-        let nothing = || vec![MapStep::ExpectRange(Datum::Absent, Datum::Absent, Vec::new())];
-        tasks.extend(self.empty_dequeues.iter().map(|view| MapTask::new(view, nothing())));
+        let nothing = || vec![ModelStep::ExpectRange(Datum::Absent, Datum::Absent, Vec::new())];
+        tasks.extend(self.empty_dequeues.iter().map(|view| AtomicMapOp::new(view, nothing())));
         // The earliest indeterminate dequeues suffice, since they can take effect whenever later
         // ones can.
         let times = |view: &'_ &'a OpView<'a>| {
-            std::iter::repeat_n(*view, if view.f() == "drain" { left } else { 1 })
+            std::iter::repeat_n(*view, if view.function_name() == "drain" { left } else { 1 })
         };
         let indeterminate = self.indeterminate_dequeues.iter().flat_map(times).take(left);
-        tasks.extend(indeterminate.map(|view| MapTask::new(view, vec![MapStep::Dequeue(None)])));
+        tasks.extend(
+            indeterminate.map(|view| AtomicMapOp::new(view, vec![ModelStep::Dequeue(None)])),
+        );
         tasks
     }
 }

@@ -8,12 +8,12 @@
 use crate::account::legal_results;
 use crate::datum::Datum;
 use crate::history::{Action, Op, Status, Subhistory};
-use crate::judgement::{Failure, first_failure};
+use crate::judgement::{Failure, first_non_linearizable_op};
 use crate::recorded::edn::as_pair;
 use crate::recorded::options::Model;
 use crate::recorded::picture::escape_and_truncate;
-use crate::recorded::precedence::program_order;
-use crate::recorded::view::{ModelCheckOutcome, NO_LINEARIZATION_TEXT, OpView, ResolvedHistory};
+use crate::recorded::precedence::after_edge_order;
+use crate::recorded::view::{ConsistencyOutcome, NO_LINEARIZATION_TEXT, OpView, ResolvedHistory};
 use crate::ways::{SearchResult, search_linearization};
 
 /// Checks the operations on one object.
@@ -21,7 +21,7 @@ pub(super) fn check_register(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let init = match (case.model, case.initial_value(views[0].key)) {
         (Model::Log, Datum::Absent) => Datum::List(Vec::new()),
@@ -30,16 +30,17 @@ pub(super) fn check_register(
     };
     let ops = views.iter().map(|view| to_register_op(case, view)).collect::<Result<_, _>>()?;
     let part = Subhistory { key: None, init, ops };
-    let order = program_order(case, views);
+    let order = after_edge_order(case, views);
     let reached = match search_linearization(&part, &order, budget) {
         SearchResult::Linearizable(_) => return Ok(()),
         SearchResult::BudgetExhausted => {
             outcome.budget_exhausted = true;
             return Ok(());
         }
-        SearchResult::NotLinearizable { furthest_position } => furthest_position,
+        SearchResult::NotLinearizable { linearizable_until } => linearizable_until,
     };
-    let (op, at) = first_failure(&part, &order, reached, &mut case.options.budget.clone());
+    let (op, at) =
+        first_non_linearizable_op(&part, &order, reached, &mut case.options.budget.clone());
     let failure = Failure { part: 0, op, at };
     if outcome.findings.iter().any(|known| known.estimated_onset_event < failure.at) {
         return Ok(());
@@ -48,7 +49,7 @@ pub(super) fn check_register(
     let possible: Vec<String> =
         possible.iter().map(|result| escape_and_truncate(result, 60)).collect();
     let failing = &views[failure.op];
-    let text = match (failing.f(), possible.as_slice()) {
+    let text = match (failing.function_name(), possible.as_slice()) {
         ("acquire", _) => "the lock was held for the entire operation".to_string(),
         ("release", _) => "the lock was free for the entire operation".to_string(),
         (_, []) => NO_LINEARIZATION_TEXT.to_string(),
@@ -68,11 +69,11 @@ pub(super) fn to_register_op(case: &ResolvedHistory<'_>, view: &OpView<'_>) -> R
         Model::Mutex => "acquire, release",
         _ => "get, put, append, delete, cas, read, write, range",
     };
-    if !known.split(", ").any(|f| f == view.f()) {
+    if !known.split(", ").any(|f| f == view.function_name()) {
         return view.unsupported_op_error(known);
     }
     let log = case.model == Model::Log;
-    let action = match view.f() {
+    let action = match view.function_name() {
         "read" | "get" => Action::Read(match view.output {
             Some(Datum::Absent) if case.options.nil_reads_any => None,
             Some(Datum::Absent) if log => Some(Datum::List(Vec::new())),

@@ -16,11 +16,11 @@ use crate::history::Status;
 use crate::recorded::cycle::{DependencyEdge, DependencyKind};
 use crate::recorded::edn::abbreviated_edn;
 use crate::recorded::options::Consistency;
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 /// The transactions that wrote or read one value of a key.
 #[derive(Default)]
-struct RegisterVersion<'a> {
+struct VersionAccesses<'a> {
     /// Each writer, and whether this was its last write to the key.
     writers: Vec<(usize, bool)>,
     readers: Vec<usize>,
@@ -28,13 +28,13 @@ struct RegisterVersion<'a> {
     overwriters: Vec<(usize, &'a Datum)>,
 }
 
-type VersionsByValue<'a> = BTreeMap<&'a Datum, RegisterVersion<'a>>;
+type VersionsByValue<'a> = BTreeMap<&'a Datum, VersionAccesses<'a>>;
 
 /// Checks rw-register transactions.
 pub(super) fn check_rw_register(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let mut keys: BTreeMap<&Datum, VersionsByValue<'_>> = BTreeMap::new();
     for (by, view) in views.iter().enumerate() {
@@ -65,7 +65,7 @@ pub(super) fn check_rw_register(
     let not_failed = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     for (name, key) in &keys {
         let init = case.initial_value(Some(name));
-        let times = |(value, version): (&&Datum, &RegisterVersion<'_>)| {
+        let times = |(value, version): (&&Datum, &VersionAccesses<'_>)| {
             version.writers.iter().filter(not_failed).count() + usize::from(*value == init)
         };
         if key.iter().map(times).any(|times| times > 1) {
@@ -125,7 +125,7 @@ fn add_dependency_edges<'a>(
     (name, init): (&'a Datum, &Datum),
     key: &VersionsByValue<'a>,
     (nodes, edges): (&mut usize, &mut Vec<DependencyEdge<'a>>),
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Vec<(usize, &'a Datum)> {
     let not_failed = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     let mut edge = |kind, (from, x), (to, y)| {
@@ -206,7 +206,7 @@ fn add_timed_version_edges<'a>(
     let span = |(by, value): &(usize, &Datum)| {
         let users = key[value].readers.iter().chain([by]).filter_map(|op| views.get(*op));
         let first_end = users.clone().map(OpView::latest_effect_position).min().unwrap_or(i64::MAX);
-        (first_end, users.map(|view| view.op.call).max().unwrap_or(i64::MIN))
+        (first_end, users.map(|view| view.op.invoke_position).max().unwrap_or(i64::MIN))
     };
     let spans: Vec<(i64, i64)> = written.iter().map(span).collect();
     let mut by_last_call: Vec<usize> = (0..written.len()).collect();

@@ -14,8 +14,8 @@ use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::options::Consistency;
-use crate::recorded::order::{self, MapStep, MapTask};
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::order::{self, AtomicMapOp, ModelStep};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 /// An index of the adds and reads of one set.
 struct SetIndex<'a> {
@@ -28,7 +28,7 @@ struct SetIndex<'a> {
     reads: Vec<(&'a OpView<'a>, BTreeSet<&'a Datum>)>,
 }
 
-fn index_set<'a>(
+fn build_set_index<'a>(
     case: &ResolvedHistory<'_>,
     views: &'a [OpView<'a>],
 ) -> Result<SetIndex<'a>, String> {
@@ -37,10 +37,10 @@ fn index_set<'a>(
     let mut last_seen_at: BTreeMap<&Datum, i64> = BTreeMap::new();
     let mut reads = Vec::new();
     for view in views {
-        let elements = match (view.f(), view.output) {
+        let elements = match (view.function_name(), view.output) {
             ("add" | "broadcast", _) if view.status == Status::Fail => continue,
             ("add" | "broadcast", _) => {
-                first_add_invoked_at.entry(view.input).or_insert(view.op.call);
+                first_add_invoked_at.entry(view.input).or_insert(view.op.invoke_position);
                 std::slice::from_ref(view.input)
             }
             ("read", None) => continue,
@@ -75,11 +75,11 @@ pub(super) fn check_set(
     case: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let linearizable = case.options.consistency == Some(Consistency::Linearizable);
     let SetIndex { first_add_invoked_at, known_present_at, last_seen_at, reads } =
-        index_set(case, views)?;
+        build_set_index(case, views)?;
     let before = outcome.findings.len();
     for (i, (view, found)) in reads.iter().enumerate() {
         if let Some(unexpected) = found.iter().find(|e| {
@@ -102,11 +102,12 @@ pub(super) fn check_set(
                 ),
             );
         }
-        let expected = known_present_at.iter().take_while(|(at, ..)| *at < view.op.call);
+        let expected = known_present_at.iter().take_while(|(at, ..)| *at < view.op.invoke_position);
         let mut missing = expected.filter(|(.., element)| !found.contains(element));
         let Some((_, by, element)) = missing.clone().next() else { continue };
-        let gone =
-            |(.., element): &&(i64, usize, &Datum)| last_seen_at.get(element) < Some(&view.op.call);
+        let gone = |(.., element): &&(i64, usize, &Datum)| {
+            last_seen_at.get(element) < Some(&view.op.invoke_position)
+        };
         if linearizable {
             let text = format!(
                 "stale read: {} was added before this read but is missing from it",
@@ -138,7 +139,7 @@ pub(super) fn check_set(
         outcome.add_remark("sets that were never read");
     } else if linearizable && outcome.findings.len() == before {
         order::check_linearizable(
-            linearization_tasks(views, &reads),
+            set_ops_to_map_tasks(views, &reads),
             (&BTreeMap::new(), &Datum::Absent),
             budget,
             outcome,
@@ -147,18 +148,20 @@ pub(super) fn check_set(
     Ok(())
 }
 
-fn linearization_tasks<'a>(
+fn set_ops_to_map_tasks<'a>(
     views: &[OpView<'a>],
     reads: &[(&OpView<'a>, BTreeSet<&Datum>)],
-) -> Vec<MapTask<'a>> {
-    let adds = views.iter().filter(|view| view.f() != "read" && view.status != Status::Fail);
-    let adds = adds
-        .map(|view| MapTask::new(view, vec![MapStep::Put(view.input.clone(), Datum::Bool(true))]));
+) -> Vec<AtomicMapOp<'a>> {
+    let adds =
+        views.iter().filter(|view| view.function_name() != "read" && view.status != Status::Fail);
+    let adds = adds.map(|view| {
+        AtomicMapOp::new(view, vec![ModelStep::Put(view.input.clone(), Datum::Bool(true))])
+    });
     let reads = reads.iter().map(|(view, found)| {
         let found = found.iter().map(|element| ((*element).clone(), Datum::Bool(true)));
-        MapTask::new(
+        AtomicMapOp::new(
             view,
-            vec![MapStep::ExpectRange(Datum::Absent, Datum::Absent, found.collect())],
+            vec![ModelStep::ExpectRange(Datum::Absent, Datum::Absent, found.collect())],
         )
     });
     adds.chain(reads).collect()

@@ -11,7 +11,7 @@ use crate::history::Status;
 use crate::recorded::cycle::{DependencyEdge, DependencyKind, find_forbidden_cycles};
 use crate::recorded::edn::{abbreviated_edn, collection_items, symbol_text};
 use crate::recorded::options::{Consistency, Model};
-use crate::recorded::view::{Finding, ModelCheckOutcome, OpView, ResolvedHistory};
+use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 /// The maximum number of a key's unordered writers that get an edge from a reader that saw none of
 /// them.
@@ -62,7 +62,7 @@ pub(super) fn level_to_check(case: &ResolvedHistory<'_>) -> Consistency {
 }
 
 /// Describes which properties are checked and which are not.
-pub(super) fn describe_checks(case: &ResolvedHistory<'_>) -> String {
+pub(super) fn describe_checked_properties(case: &ResolvedHistory<'_>) -> String {
     let (checked, not) = match level_to_check(case) {
         Consistency::Linearizable => ("strict serializability (G0 to G2, with real time)", None),
         Consistency::SnapshotIsolation => ("snapshot isolation (all but G2)", Some("real time")),
@@ -91,7 +91,7 @@ pub(super) fn find_lost_update(
     updaters: impl Iterator<Item = usize>,
 ) -> Option<Finding> {
     let mut updaters: Vec<&OpView<'_>> = updaters.map(|by| &views[by]).collect();
-    updaters.sort_by_key(|view| view.ret);
+    updaters.sort_by_key(|view| view.return_position);
     updaters.dedup_by_key(|view| view.op_index);
     let [first, second, ..] = updaters[..] else { return None };
     let key = abbreviated_edn(key);
@@ -109,14 +109,14 @@ pub(super) fn find_lost_update(
 fn add_real_time_edges(views: &[OpView<'_>], edges: &mut Vec<DependencyEdge<'_>>) {
     let happened = views.iter().enumerate().filter(|(_, view)| view.status != Status::Fail);
     let mut events: Vec<(i64, usize)> = happened
-        .flat_map(|(i, view)| [(view.op.call, i), (view.latest_effect_position(), i)])
+        .flat_map(|(i, view)| [(view.op.invoke_position, i), (view.latest_effect_position(), i)])
         .collect();
     events.sort_unstable();
     // The frontier: completed transactions that no other completed transaction follows in real
     // time.
     let mut latest: Vec<usize> = Vec::new();
     for (at, to) in events.into_iter().filter(|(at, _)| *at != i64::MAX) {
-        if at == views[to].op.call {
+        if at == views[to].op.invoke_position {
             let key_and_values = [&Datum::Absent; 3];
             let some = latest.iter().rev().take(8 * MAX_UNORDERED_WRITERS);
             edges.extend(some.map(|from| DependencyEdge {
@@ -126,8 +126,9 @@ fn add_real_time_edges(views: &[OpView<'_>], edges: &mut Vec<DependencyEdge<'_>>
                 key_and_values,
             }));
         } else {
-            let covered = latest
-                .partition_point(|from| views[*from].latest_effect_position() < views[to].op.call);
+            let covered = latest.partition_point(|from| {
+                views[*from].latest_effect_position() < views[to].op.invoke_position
+            });
             latest.drain(..covered);
             latest.push(to);
         }
@@ -155,7 +156,7 @@ pub(super) fn report_cycles<'a>(
     nodes: usize,
     mut edges: Vec<DependencyEdge<'a>>,
     timed: Vec<DependencyEdge<'a>>,
-    outcome: &mut ModelCheckOutcome,
+    outcome: &mut ConsistencyOutcome,
 ) {
     if level_to_check(case) == Consistency::Linearizable {
         add_real_time_edges(views, &mut edges);
@@ -190,7 +191,7 @@ pub(super) fn report_cycles<'a>(
     }
     for (anomaly, cycle) in found {
         let members = || cycle.iter().filter_map(|edge| views.get(edge.from));
-        let Some(last) = members().max_by_key(|view| view.ret) else { continue };
+        let Some(last) = members().max_by_key(|view| view.return_position) else { continue };
         let head = format!("a cycle of {} transactions, each before the next", cycle.len());
         let mut finding = Finding {
             related_ops: members().map(|view| view.op_index).collect(),

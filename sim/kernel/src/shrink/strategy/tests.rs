@@ -7,24 +7,25 @@ use proptest::prelude::*;
 use super::*;
 
 /// A predicate that decides whether a case fails, given the operations that it issues.
-type FailurePredicate<'a> = &'a dyn Fn(&ShrinkCase, &BTreeSet<Op>) -> bool;
+type FailurePredicate<'a> = &'a dyn Fn(&ShrinkCase, &BTreeSet<ClientOpId>) -> bool;
 
 /// A judge that evaluates a predicate instead of running a simulation, and counts its runs.
-struct FakeJudge<'a> {
+struct FakeShrinkJudge<'a> {
     failure_predicate: FailurePredicate<'a>,
     concurrency: usize,
-    runs: usize,
+    run_count: usize,
     runs_max: usize,
 }
 
-impl<'a> FakeJudge<'a> {
-    fn new(failure_predicate: FailurePredicate<'a>, concurrency: usize) -> FakeJudge<'a> {
-        FakeJudge { failure_predicate, concurrency, runs: 0, runs_max: 100_000 }
+impl<'a> FakeShrinkJudge<'a> {
+    fn new(failure_predicate: FailurePredicate<'a>, concurrency: usize) -> FakeShrinkJudge<'a> {
+        FakeShrinkJudge { failure_predicate, concurrency, run_count: 0, runs_max: 100_000 }
     }
 
     fn evaluate(&self, case: &ShrinkCase) -> Option<FailingCase> {
-        let is_issued = |op: &Op| !case.plan.mask.skips(op.0, op.1);
-        let asked: BTreeSet<Op> = (0..200).map(|op| (op % 7, op)).filter(is_issued).collect();
+        let is_issued = |op: &ClientOpId| !case.plan.mask.skips(op.0, op.1);
+        let asked: BTreeSet<ClientOpId> =
+            (0..200).map(|op| (op % 7, op)).filter(is_issued).collect();
         (self.failure_predicate)(case, &asked).then(|| FailingCase {
             case: case.clone(),
             asked,
@@ -42,14 +43,15 @@ impl<'a> FakeJudge<'a> {
     }
 }
 
-impl ShrinkJudge for FakeJudge<'_> {
+impl ShrinkJudge for FakeShrinkJudge<'_> {
     fn width(&self) -> usize {
         self.concurrency
     }
 
     fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>> {
-        self.runs += cases.len();
-        (self.runs <= self.runs_max).then(|| cases.iter().map(|case| self.evaluate(case)).collect())
+        self.run_count += cases.len();
+        (self.run_count <= self.runs_max)
+            .then(|| cases.iter().map(|case| self.evaluate(case)).collect())
     }
 
     /// Returns a trigger for each fault whose recorded trigger has not been cleared.
@@ -83,7 +85,7 @@ fn fault_ids(case: &ShrinkCase) -> Vec<u64> {
 }
 
 /// Whether a case contains all of these fault ids.
-fn has_faults(case: &ShrinkCase, all: &BTreeSet<u64>) -> bool {
+fn has_all_fault_ids(case: &ShrinkCase, all: &BTreeSet<u64>) -> bool {
     all.is_subset(&fault_ids(case).into_iter().collect())
 }
 
@@ -94,9 +96,9 @@ proptest! {
         chosen in prop::collection::btree_set(0u64..200, 0..9),
         width in 1usize..5,
     ) {
-        let needed = chosen.iter().map(|op| (op % 7, *op)).collect::<BTreeSet<Op>>();
-        let fails = |case: &ShrinkCase, asked: &BTreeSet<Op>| has_faults(case, &needs) && needed.is_subset(asked);
-        let [a, b] = [1, width].map(|n| FakeJudge::new(&fails, n).shrink_faults((0..30).map(crash_fault).collect()));
+        let needed = chosen.iter().map(|op| (op % 7, *op)).collect::<BTreeSet<ClientOpId>>();
+        let fails = |case: &ShrinkCase, asked: &BTreeSet<ClientOpId>| has_all_fault_ids(case, &needs) && needed.is_subset(asked);
+        let [a, b] = [1, width].map(|n| FakeShrinkJudge::new(&fails, n).shrink_faults((0..30).map(crash_fault).collect()));
         prop_assert_eq!(fault_ids(&a.case), needs.iter().copied().collect::<Vec<_>>());
         prop_assert_eq!(&a.asked, &needed);
         prop_assert_eq!(&a.case.plan.exact, &b.case.plan.exact);
@@ -108,8 +110,8 @@ proptest! {
     fn result_still_fails_for_any_budget(runs_max in 0usize..300) {
         let needs = BTreeSet::from([3, 9]);
         let ops = BTreeSet::from([(5, 5), (0, 70)]);
-        let fails = |case: &ShrinkCase, asked: &BTreeSet<Op>| has_faults(case, &needs) && ops.is_subset(asked);
-        let mut judge = FakeJudge { runs_max, ..FakeJudge::new(&fails, 2) };
+        let fails = |case: &ShrinkCase, asked: &BTreeSet<ClientOpId>| has_all_fault_ids(case, &needs) && ops.is_subset(asked);
+        let mut judge = FakeShrinkJudge { runs_max, ..FakeShrinkJudge::new(&fails, 2) };
         let best = judge.shrink_faults((0..30).map(crash_fault).collect());
         prop_assert!(judge.evaluate(&best.case).is_some());
     }
@@ -119,13 +121,13 @@ proptest! {
 fn event_triggers_are_tried_before_times_are_rounded() {
     // Under interleaving 0 the plan always fails. Under the others it fails only if an event
     // triggers its fault.
-    let fails = |case: &ShrinkCase, _: &BTreeSet<Op>| match case.plan.exact.as_slice() {
+    let fails = |case: &ShrinkCase, _: &BTreeSet<ClientOpId>| match case.plan.exact.as_slice() {
         [line] => case.weave == 0 || line.when.is_some(),
         _ => false,
     };
     let trigger = "synced #3 + 1.234 ms (on n2)".to_string();
-    let best =
-        FakeJudge::new(&fails, 2).shrink_faults(vec![FiredFault { trigger, ..crash_fault(0) }]);
+    let best = FakeShrinkJudge::new(&fails, 2)
+        .shrink_faults(vec![FiredFault { trigger, ..crash_fault(0) }]);
     let word = "synced".to_string();
     let on = Some("n2".to_string());
     let when = When::Event { word, on, nth: 3, after: 0 };
@@ -140,10 +142,10 @@ fn event_triggers_are_tried_before_times_are_rounded() {
 fn shrinking_escapes_a_local_minimum_under_another_interleaving() {
     let needs = BTreeSet::from([1, 5, 7]);
     // Fault 9 is also necessary, except under interleaving 3.
-    let fails = |case: &ShrinkCase, _: &BTreeSet<Op>| {
-        has_faults(case, &needs) && (case.weave == 3 || fault_ids(case).contains(&9))
+    let fails = |case: &ShrinkCase, _: &BTreeSet<ClientOpId>| {
+        has_all_fault_ids(case, &needs) && (case.weave == 3 || fault_ids(case).contains(&9))
     };
-    let best = FakeJudge::new(&fails, 1).shrink_faults((0..30).map(crash_fault).collect());
+    let best = FakeShrinkJudge::new(&fails, 1).shrink_faults((0..30).map(crash_fault).collect());
     assert_eq!((fault_ids(&best.case), best.asked.len()), (vec![1, 5, 7], 0));
     assert_eq!(best.case.weave, 3);
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Adds a result with the given fields, and defaults for the others.
-fn add_result_with(tally: &mut SweepTally, fields: &Value) {
+fn add_result_with_fields(tally: &mut SweepTally, fields: &Value) {
     let mut line =
         json!(SeedResult { digest: "ab".into(), ..SeedResult::empty("swarm", 0, Verdict::Pass) });
     line.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
@@ -28,10 +28,10 @@ fn result_json(seed: u64, verdict: &str, class: Option<&str>, ms: f64) -> Value 
 #[test]
 fn results_are_aggregated() {
     let mut tally = SweepTally::default();
-    add_result_with(&mut tally, &result_json(0, "pass", None, 5.0));
+    add_result_with_fields(&mut tally, &result_json(0, "pass", None, 5.0));
     assert!((tally.failure_rate_bound().unwrap() - 0.95).abs() < 1e-9);
-    add_result_with(&mut tally, &result_json(1, "fail", Some("liveness"), 9.0));
-    add_result_with(&mut tally, &result_json(2, "not_shown", None, 7.0));
+    add_result_with_fields(&mut tally, &result_json(1, "fail", Some("liveness"), 9.0));
+    add_result_with_fields(&mut tally, &result_json(2, "not_shown", None, 7.0));
     assert_eq!((tally.seed_count, tally.failed_count, tally.failure_rate_bound()), (3, 1, None));
     assert_eq!(tally.listed_failures[0].class, "liveness");
     assert_eq!(tally.first_seeds_without_symptoms, [0, 1, 2]);
@@ -55,7 +55,7 @@ fn branch_totals_count_towards_their_seed() {
                    {"kind": "stop", "drawn": 1, "fired": 1, "effects": 1}],
     });
     let mut tally = SweepTally::default();
-    add_result_with(&mut tally, &line);
+    add_result_with_fields(&mut tally, &line);
     assert_eq!(
         tally.sometimes_counts["leader_changed"],
         SometimesCounts { times_reached: 10, seed_count: 1 }
@@ -69,22 +69,23 @@ fn branch_totals_count_towards_their_seed() {
 fn unknown_seeds_are_tolerated_up_to_the_limit() {
     let undecided = |seed| json!({"seed": seed, "verdict": "unknown", "digest": "ab"});
     let mut tally = SweepTally::default();
-    (0..99).for_each(|seed| add_result_with(&mut tally, &result_json(seed, "pass", None, 1.0)));
-    add_result_with(&mut tally, &undecided(99));
+    (0..99)
+        .for_each(|seed| add_result_with_fields(&mut tally, &result_json(seed, "pass", None, 1.0)));
+    add_result_with_fields(&mut tally, &undecided(99));
     assert_eq!(
-        (tally.unknown_seeds.count, tally.failed_count, tally.too_many_unknown()),
+        (tally.unknown_verdict_seeds.count, tally.failed_count, tally.too_many_unknown()),
         (1, 0, false)
     );
     let bound = tally.failure_rate_bound().unwrap();
     let bound_of_99 = 1.0 - 0.05f64.powf(1.0 / 99.0);
     assert!((bound - bound_of_99).abs() < 1e-12, "an unknown seed does not lower the bound");
-    add_result_with(&mut tally, &undecided(100));
+    add_result_with_fields(&mut tally, &undecided(100));
     assert!(tally.too_many_unknown());
     tally.tolerance.unknown_ratio_max = Ratio(20_000);
     assert!(!tally.too_many_unknown());
-    add_result_with(&mut tally, &json!({"seed": 101, "verdict": "unknown", "digest": ""}));
+    add_result_with_fields(&mut tally, &json!({"seed": 101, "verdict": "unknown", "digest": ""}));
     assert_eq!(
-        (tally.unknown_seeds.count, tally.failed_count),
+        (tally.unknown_verdict_seeds.count, tally.failed_count),
         (2, 1),
         "a seed that did not run is a failure"
     );
@@ -94,20 +95,22 @@ fn unknown_seeds_are_tolerated_up_to_the_limit() {
 fn vacuous_seeds_are_not_passes_and_are_tolerated_up_to_the_limit() {
     let vacuous = |seed| json!({"seed": seed, "verdict": "vacuous", "digest": "ab"});
     let mut tally = SweepTally::default();
-    add_result_with(&mut tally, &vacuous(0));
+    add_result_with_fields(&mut tally, &vacuous(0));
     assert!(tally.too_many_vacuous(), "no seed has tested anything");
-    (1..5).for_each(|seed| add_result_with(&mut tally, &result_json(seed, "pass", None, 1.0)));
+    (1..5)
+        .for_each(|seed| add_result_with_fields(&mut tally, &result_json(seed, "pass", None, 1.0)));
     assert_eq!((tally.passed_count(), tally.failed_count, tally.too_many_vacuous()), (4, 0, false));
-    add_result_with(&mut tally, &vacuous(5));
+    add_result_with_fields(&mut tally, &vacuous(5));
     assert!(tally.too_many_vacuous());
 }
 
 #[test]
 fn one_seed_with_a_mistake_in_the_test_fails_a_large_sweep() {
     let mut tally = SweepTally::default();
-    (0..999).for_each(|seed| add_result_with(&mut tally, &result_json(seed, "pass", None, 1.0)));
+    (0..999)
+        .for_each(|seed| add_result_with_fields(&mut tally, &result_json(seed, "pass", None, 1.0)));
     let mistake = json!({"kind": "client_output", "text": "not JSON"});
-    add_result_with(
+    add_result_with_fields(
         &mut tally,
         &json!({"seed": 999, "verdict": "unknown", "digest": "ab", "mistake": mistake}),
     );
@@ -123,7 +126,7 @@ fn flaky_and_died_seeds_have_distinct_exit_codes() {
         [("flaky", "nondeterminism", exit::NONDETERMINISM), ("fail", "died", exit::LIMIT)]
     {
         let mut tally = SweepTally::default();
-        add_result_with(
+        add_result_with_fields(
             &mut tally,
             &json!({
                 "seed": 4, "verdict": verdict, "class": class, "digest": "", "again": "differs",
@@ -131,7 +134,7 @@ fn flaky_and_died_seeds_have_distinct_exit_codes() {
             }),
         );
         assert_eq!(tally.failure_exit_codes().collect::<Vec<_>>(), [expected]);
-        assert_eq!(tally.listed_failures[0].reason.as_deref(), Some("two digests"));
+        assert_eq!(tally.listed_failures[0].unreplayable_reason.as_deref(), Some("two digests"));
         assert_eq!(tally.rerun_count, 1);
     }
 }
@@ -140,7 +143,7 @@ fn flaky_and_died_seeds_have_distinct_exit_codes() {
 fn count_metric_reports_its_nonzero_seeds() {
     let mut tally = SweepTally::default();
     for (seed, n) in [(0, 0), (1, 3), (2, 0), (3, 1)] {
-        add_result_with(
+        add_result_with_fields(
             &mut tally,
             &json!({
                 "seed": seed, "verdict": "pass", "class": null,

@@ -16,11 +16,11 @@ const RETAINED_ITEMS_MAX: usize = 80_000;
 const MARKS_PER_PRIORITY_MAX: usize = 16;
 /// The factor applied to an item's distance from a mark, by priority. A larger factor keeps fewer
 /// items around the mark.
-const MARK_DISTANCE_FACTORS: [u64; 3] = [1, 6, 30];
+const RETENTION_DISTANCE_WEIGHTS: [u64; 3] = [1, 6, 30];
 
 /// The priority of a marked time. More items are kept around marks of higher priority.
 #[derive(Clone, Copy)]
-pub enum MarkPriority {
+pub enum RetentionPriority {
     High,
     Medium,
     Low,
@@ -29,31 +29,31 @@ pub enum MarkPriority {
 /// A run of dropped items: (start time, end time, number of items).
 pub type DroppedRange = (Time, Time, u64);
 
-pub struct RetentionBuffer<T> {
+pub struct TrimmedTimelineBuffer<T> {
     /// The retained items, as (sequence number, time, item).
     items: Vec<(u64, Time, T)>,
     next_sequence: u64,
     last_push_ns: Time,
     /// The sequence numbers of the marks, by priority.
-    marks: [Vec<u64>; 3],
+    mark_sequences: [Vec<u64>; 3],
 }
 
-impl<T> Default for RetentionBuffer<T> {
-    fn default() -> RetentionBuffer<T> {
-        RetentionBuffer {
+impl<T> Default for TrimmedTimelineBuffer<T> {
+    fn default() -> TrimmedTimelineBuffer<T> {
+        TrimmedTimelineBuffer {
             items: Vec::new(),
             next_sequence: 0,
             last_push_ns: 0,
-            marks: Default::default(),
+            mark_sequences: Default::default(),
         }
     }
 }
 
-impl<T> RetentionBuffer<T> {
+impl<T> TrimmedTimelineBuffer<T> {
     /// Appends an item and returns its sequence number.
     pub fn push(&mut self, at_ns: Time, item: T) -> u64 {
         if self.items.len() >= 2 * RETAINED_ITEMS_MAX {
-            self.trim(MarkPriority::High, RETAINED_ITEMS_MAX, |_| 1);
+            self.trim(RetentionPriority::High, RETAINED_ITEMS_MAX, |_| 1);
         }
         self.items.push((self.next_sequence, at_ns, item));
         (self.next_sequence, self.last_push_ns) = (self.next_sequence + 1, at_ns);
@@ -67,9 +67,9 @@ impl<T> RetentionBuffer<T> {
     }
 
     /// Marks a time, so that the items around it are kept in preference to others.
-    pub fn retain_around(&mut self, at_ns: Time, mark: MarkPriority) {
+    pub fn retain_around(&mut self, at_ns: Time, mark: RetentionPriority) {
         let next = self.items.get(self.items.partition_point(|item| item.1 <= at_ns));
-        let marks = &mut self.marks[mark as usize];
+        let marks = &mut self.mark_sequences[mark as usize];
         if marks.len() == MARKS_PER_PRIORITY_MAX {
             marks.remove(MARKS_PER_PRIORITY_MAX / 2);
         }
@@ -80,14 +80,14 @@ impl<T> RetentionBuffer<T> {
     /// The end of the stream counts as a mark of priority `end`.
     pub fn trim(
         &mut self,
-        end: MarkPriority,
+        end: RetentionPriority,
         budget: usize,
         mut size: impl FnMut(&T) -> usize,
     ) -> usize {
-        let mut marks = self.marks.clone();
+        let mut marks = self.mark_sequences.clone();
         marks[end as usize].push(self.next_sequence);
         let rank = |sequence: u64| {
-            let priorities = marks.iter().zip(MARK_DISTANCE_FACTORS);
+            let priorities = marks.iter().zip(RETENTION_DISTANCE_WEIGHTS);
             let distances = priorities
                 .flat_map(|(all, factor)| all.iter().map(move |m| m.abs_diff(sequence) * factor));
             (distances.min(), sequence)
@@ -131,17 +131,17 @@ mod tests {
 
     #[test]
     fn trim_keeps_items_near_marks_and_counts_the_rest() {
-        let mut buffer = RetentionBuffer::default();
+        let mut buffer = TrimmedTimelineBuffer::default();
         for n in 0..300_000 {
             match n {
-                50_000 => buffer.retain_around(n, MarkPriority::Medium),
-                150_000 => buffer.retain_around(n, MarkPriority::High),
+                50_000 => buffer.retain_around(n, RetentionPriority::Medium),
+                150_000 => buffer.retain_around(n, RetentionPriority::High),
                 _ => {}
             }
             buffer.push(n, n);
             assert!(buffer.items.len() <= 2 * RETAINED_ITEMS_MAX);
         }
-        assert_eq!(buffer.trim(MarkPriority::Medium, 3_005, |_| 2), 3_004);
+        assert_eq!(buffer.trim(RetentionPriority::Medium, 3_005, |_| 2), 3_004);
         let want = (49_900..=50_100).chain(149_400..=150_600).chain(299_900..300_000);
         assert!(buffer.items().copied().eq(want));
         let gaps = [(0, 49_900, 49_900), (50_100, 149_400, 99_299), (150_600, 299_900, 149_299)];
@@ -152,11 +152,11 @@ mod tests {
 
     #[test]
     fn gap_appears_only_when_an_item_is_dropped() {
-        let mut buffer = RetentionBuffer::default();
+        let mut buffer = TrimmedTimelineBuffer::default();
         buffer.push(5, ());
-        buffer.trim(MarkPriority::High, 1, |()| 1);
+        buffer.trim(RetentionPriority::High, 1, |()| 1);
         assert_eq!(buffer.dropped_ranges(), []);
-        buffer.trim(MarkPriority::High, 0, |()| 1);
+        buffer.trim(RetentionPriority::High, 0, |()| 1);
         assert_eq!(buffer.dropped_ranges(), [(0, 5, 1)]);
     }
 }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kernel::Time;
 use kernel::event::{ClientEvent, KernelEvent, OpOutcome};
 use kernel::json;
-use kernel::observe::RunActivity;
+use kernel::observe::ObservedActivity;
 
 /// An event's sequence number and virtual time.
 type SequenceAndTime = (u64, Time);
@@ -32,15 +32,15 @@ struct KeyOperation {
     /// The value that was written or read.
     value: Option<u64>,
     expected_version: Option<u64>,
-    invoked_at: SequenceAndTime,
+    invoke_sequence_and_time: SequenceAndTime,
     completion: Option<(SequenceAndTime, OpOutcome)>,
 }
 
 /// Collects the client operations and faults of a run.
 #[derive(Default)]
 pub struct JepsenHistory {
-    sequence_and_time: SequenceAndTime,
-    final_fault_at: SequenceAndTime,
+    last_event_seq_and_time: SequenceAndTime,
+    final_power_loss_at: SequenceAndTime,
     /// Pending operations by (client, operation number), each with the reads that it has produced
     /// so far.
     pending_ops: BTreeMap<(u64, u64), (KeyOperation, Vec<KeyOperation>)>,
@@ -53,20 +53,20 @@ pub struct JepsenHistory {
 impl JepsenHistory {
     /// Records client operations, faults and the start of the final fault. Other events are
     /// ignored.
-    pub fn record_activity(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
-        let RunActivity::Event { event, .. } = seen else { return };
-        self.sequence_and_time = (self.sequence_and_time.0 + 1, at_ns);
+    pub fn record_op_or_fault(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
+        let ObservedActivity::Event { event, .. } = seen else { return };
+        self.last_event_seq_and_time = (self.last_event_seq_and_time.0 + 1, at_ns);
         let event: &dyn std::any::Any = *event;
         match event.downcast_ref() {
             Some(KernelEvent::Phase { name: "blackout" }) => {
-                self.final_fault_at = self.sequence_and_time
+                self.final_power_loss_at = self.last_event_seq_and_time
             }
             Some(KernelEvent::Fault { kind, text }) => {
                 let line = format!(
                     ":process :nemesis, :type :info, :f :{kind}, :value {}",
-                    json::to_string(text)
+                    json::to_json_string(text)
                 );
-                self.nemesis_lines.push((self.sequence_and_time, line));
+                self.nemesis_lines.push((self.last_event_seq_and_time, line));
             }
             _ => event.downcast_ref().into_iter().for_each(|event| self.on_client_event(event)),
         }
@@ -77,14 +77,14 @@ impl JepsenHistory {
             ClientEvent::Invoked { client, op, kind, key, value } => {
                 let value = Some(*value).filter(|_| *kind != "delete");
                 let key = key.clone();
-                let invoked_at = self.sequence_and_time;
+                let invoke_sequence_and_time = self.last_event_seq_and_time;
                 let invoked = KeyOperation {
                     client: *client,
                     kind,
                     key,
                     value,
                     expected_version: None,
-                    invoked_at,
+                    invoke_sequence_and_time,
                     completion: None,
                 };
                 self.pending_ops.entry((*client, *op)).or_insert((invoked, Vec::new()));
@@ -95,7 +95,10 @@ impl JepsenHistory {
                     .and_modify(|(op, _)| op.expected_version = Some(*version));
             }
             ClientEvent::Read { client, op, key, found } => {
-                let Some(call) = self.pending_ops.get(&(*client, *op)).map(|(op, _)| op.invoked_at)
+                let Some(call) = self
+                    .pending_ops
+                    .get(&(*client, *op))
+                    .map(|(op, _)| op.invoke_sequence_and_time)
                 else {
                     return;
                 };
@@ -103,9 +106,9 @@ impl JepsenHistory {
                 self.pending_ops.entry((*client, *op)).and_modify(|(_, reads)| reads.push(read));
             }
             ClientEvent::ReadBack { client, key, found } => {
-                let read = self.make_read_op(*client, key, *found, self.final_fault_at);
+                let read = self.make_read_op(*client, key, *found, self.final_power_loss_at);
                 self.completed_ops.push(KeyOperation {
-                    completion: Some((self.sequence_and_time, OpOutcome::Ok)),
+                    completion: Some((self.last_event_seq_and_time, OpOutcome::Ok)),
                     ..read
                 });
             }
@@ -116,7 +119,7 @@ impl JepsenHistory {
                 }
                 let ops = if is_write(&op) { vec![op] } else { reads };
                 self.completed_ops.extend(ops.into_iter().map(|op| KeyOperation {
-                    completion: Some((self.sequence_and_time, *end)),
+                    completion: Some((self.last_event_seq_and_time, *end)),
                     ..op
                 }));
             }
@@ -129,7 +132,7 @@ impl JepsenHistory {
         client: u64,
         key: &str,
         found: Option<(u64, u64)>,
-        invoked_at: SequenceAndTime,
+        invoke_sequence_and_time: SequenceAndTime,
     ) -> KeyOperation {
         self.values_by_version
             .extend(found.map(|(version, value)| ((key.to_string(), version), value)));
@@ -140,7 +143,7 @@ impl JepsenHistory {
             key: key.to_string(),
             value,
             expected_version: None,
-            invoked_at,
+            invoke_sequence_and_time,
             completion: None,
         }
     }
@@ -159,7 +162,7 @@ impl JepsenHistory {
             Some(old) => ("cas", [(); 2].map(|()| format!("[{} {value}]", edn(old)))),
             None => ("write", [value.clone(), value]),
         };
-        (f, values.map(|value| format!("[{} {value}]", json::to_string(&op.key))))
+        (f, values.map(|value| format!("[{} {value}]", json::to_json_string(&op.key))))
     }
 
     /// Renders the history as EDN, or returns `None` if no client accessed a key.
@@ -170,12 +173,13 @@ impl JepsenHistory {
         let clients = self.completed_ops.iter().map(|op| op.client).max()? + 1;
         let end = |op: &KeyOperation| {
             op.completion.unwrap_or((
-                (self.sequence_and_time.0 + 1, self.sequence_and_time.1),
+                (self.last_event_seq_and_time.0 + 1, self.last_event_seq_and_time.1),
                 OpOutcome::Unknown,
             ))
         };
-        let both =
-            |(i, op): (usize, &KeyOperation)| [(op.invoked_at, false, i), (end(op).0, true, i)];
+        let both = |(i, op): (usize, &KeyOperation)| {
+            [(op.invoke_sequence_and_time, false, i), (end(op).0, true, i)]
+        };
         let mut events: Vec<_> = self.completed_ops.iter().enumerate().flat_map(both).collect();
         events.sort_unstable();
         // For each client: its idle processes, and how many processes it has used.

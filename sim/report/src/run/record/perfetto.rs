@@ -14,7 +14,7 @@ use std::ops::Not;
 use std::path::{Path, PathBuf};
 
 use kernel::Time;
-use kernel::observe::{Actor, DeliveryStep, Observer, RunActivity, TaskCause};
+use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
 use kernel::outcome::Outcome;
 use serde::Serialize;
 
@@ -294,9 +294,9 @@ impl Observer for PerfettoWriter {
         }
     }
 
-    fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
+    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
         match *seen {
-            RunActivity::Event { by: actor, event } => {
+            ObservedActivity::Event { by: actor, event } => {
                 let track = if event.source() == "phase" {
                     (SIMULATOR_PID, "phases")
                 } else {
@@ -309,7 +309,7 @@ impl Observer for PerfettoWriter {
                 let event = PerfettoEvent::new(event.source(), event.word(), args);
                 self.write_slice(track, (at_ns, at_ns), event);
             }
-            RunActivity::Sent { by: actor, frame, to, class, bytes } => {
+            ObservedActivity::Sent { by: actor, frame, to, class, bytes } => {
                 self.in_flight_messages.insert(frame, (actor.host, to, class));
                 let name = format!("send {class}");
                 let to = self.host_names[to].clone();
@@ -326,7 +326,7 @@ impl Observer for PerfettoWriter {
                 };
                 self.write_slice(actor_track(actor), (at_ns, at_ns), event);
             }
-            RunActivity::Frame { frame, step } => self.write_message_step(at_ns, frame, step),
+            ObservedActivity::Frame { frame, step } => self.write_message_step(at_ns, frame, step),
             _ => {}
         }
     }

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 
 use host::{Event, EventWeight};
 use kernel::Time;
-use kernel::observe::{Actor, DeliveryStep, Observer, RunActivity, TaskCause};
+use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
 use kernel::outcome::Violation;
 use serde::Serialize;
 
-use super::buffer::{DroppedRange, MarkPriority, RetentionBuffer};
+use super::buffer::{DroppedRange, RetentionPriority, TrimmedTimelineBuffer};
 use super::spans::{HostSpan, SpanKind};
-use crate::html::embedded_json;
+use crate::html::script_safe_json;
 use crate::text::{humanise_units, truncate_with_ellipsis};
 
 /// The maximum length of a row's text.
@@ -34,16 +34,16 @@ struct RecordedMessage {
     disruption: &'static str,
 }
 
-enum RecordedRowKind {
-    Event { source: &'static str, name: &'static str, text: String, weight: EventWeight },
+enum TimelineRowKind {
+    Event { source: &'static str, name: &'static str, text: String, importance: EventWeight },
     Message(RecordedMessage),
     Span { kind: SpanKind, to_ns: Time, name: String, outcome: &'static str },
 }
 
-struct RecordedRow {
+struct RecordedTimelineRow {
     at_ns: Time,
     actor: Actor,
-    kind: RecordedRowKind,
+    kind: TimelineRowKind,
 }
 
 /// A recording in the form that the HTML report embeds.
@@ -106,15 +106,15 @@ enum RecordedRowJson<'a> {
 pub struct RunRecording {
     host_names: Vec<String>,
     node_count: usize,
-    role_rows: RetentionBuffer<RecordedRow>,
-    timeline_rows: RetentionBuffer<RecordedRow>,
-    operation_rows: RetentionBuffer<RecordedRow>,
-    detail_rows: RetentionBuffer<RecordedRow>,
-    /// The sequence numbers in `detail_rows` of messages that are neither read nor lost yet, by
+    role_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
+    timeline_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
+    operation_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
+    minor_event_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
+    /// The sequence numbers in `minor_event_rows` of messages that are neither read nor lost yet, by
     /// message id.
     in_flight_messages: BTreeMap<u64, u64>,
     /// Whether there has been a leader since the last marked election.
-    had_leader_since_mark: bool,
+    had_leader_since_election: bool,
 }
 
 impl Observer for RunRecording {
@@ -123,11 +123,11 @@ impl Observer for RunRecording {
         self.node_count = nodes;
     }
 
-    fn see(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
+    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
         match *seen {
-            RunActivity::Event { by, event } => self.record_event(at_ns, by, event),
-            RunActivity::Violated => self.retain_around(at_ns, MarkPriority::High),
-            RunActivity::Sent { by, frame, to, class, bytes } => {
+            ObservedActivity::Event { by, event } => self.record_event(at_ns, by, event),
+            ObservedActivity::Violated => self.retain_around(at_ns, RetentionPriority::High),
+            ObservedActivity::Sent { by, frame, to, class, bytes } => {
                 let (arrived_ns, read_ns, lost, trouble) = Default::default();
                 let sent = RecordedMessage {
                     id: frame,
@@ -139,13 +139,15 @@ impl Observer for RunRecording {
                     loss_reason: lost,
                     disruption: trouble,
                 };
-                let sequence = self.detail_rows.push(
+                let sequence = self.minor_event_rows.push(
                     at_ns,
-                    RecordedRow { at_ns, actor: by, kind: RecordedRowKind::Message(sent) },
+                    RecordedTimelineRow { at_ns, actor: by, kind: TimelineRowKind::Message(sent) },
                 );
                 self.in_flight_messages.insert(frame, sequence);
             }
-            RunActivity::Frame { frame, step } => self.record_message_step(at_ns, frame, step),
+            ObservedActivity::Frame { frame, step } => {
+                self.record_delivery_step(at_ns, frame, step)
+            }
             _ => {}
         }
     }
@@ -155,30 +157,30 @@ impl RunRecording {
     fn record_event(&mut self, at_ns: Time, by: Actor, event: &dyn Event) {
         let source = event.source();
         let name = event.word();
-        let weight = event.weight();
+        let importance = event.weight();
         let role = event.role().map(|role| role.mark);
-        self.had_leader_since_mark |= role == Some('L');
-        let election = role == Some('C') && std::mem::take(&mut self.had_leader_since_mark);
+        self.had_leader_since_election |= role == Some('L');
+        let election = role == Some('C') && std::mem::take(&mut self.had_leader_since_election);
         if source == "phase" {
             // Liveness violations are reported when a phase ends. Every run elects a leader after
             // the final power loss, so that election is not marked.
-            self.retain_around(at_ns, MarkPriority::Low);
-            self.had_leader_since_mark &= name != "blackout";
+            self.retain_around(at_ns, RetentionPriority::Low);
+            self.had_leader_since_election &= name != "blackout";
         } else if election || (source, name) == ("fault", "fault") {
-            self.retain_around(at_ns, MarkPriority::Medium);
+            self.retain_around(at_ns, RetentionPriority::Medium);
         }
-        let what = RecordedRowKind::Event {
+        let what = TimelineRowKind::Event {
             source,
             name,
             text: RunRecording::format_event_text(source, &event.text()),
-            weight,
+            importance,
         };
         let buffer = match source {
             "phase" => &mut self.role_rows,
-            _ if weight == EventWeight::Story => &mut self.timeline_rows,
-            _ => &mut self.detail_rows,
+            _ if importance == EventWeight::Story => &mut self.timeline_rows,
+            _ => &mut self.minor_event_rows,
         };
-        buffer.push(at_ns, RecordedRow { at_ns, actor: by, kind: what });
+        buffer.push(at_ns, RecordedTimelineRow { at_ns, actor: by, kind: what });
     }
 
     /// Truncates and formats an event's text for the HTML report.
@@ -187,13 +189,15 @@ impl RunRecording {
         if source == "fault" { humanise_units(&text) } else { text }
     }
 
-    fn record_message_step(&mut self, at_ns: Time, frame: u64, step: DeliveryStep) {
+    fn record_delivery_step(&mut self, at_ns: Time, frame: u64, step: DeliveryStep) {
         let sequence = match step {
             DeliveryStep::Read(_) | DeliveryStep::Lost(_) => self.in_flight_messages.remove(&frame),
             _ => self.in_flight_messages.get(&frame).copied(),
         };
-        let row = sequence.and_then(|sequence| self.detail_rows.get_mut(sequence));
-        let Some(RecordedRow { kind: RecordedRowKind::Message(message), .. }) = row else { return };
+        let row = sequence.and_then(|sequence| self.minor_event_rows.get_mut(sequence));
+        let Some(RecordedTimelineRow { kind: TimelineRowKind::Message(message), .. }) = row else {
+            return;
+        };
         match step {
             DeliveryStep::Held => message.disruption = "delayed",
             DeliveryStep::Damaged => message.disruption = "corrupted",
@@ -211,30 +215,34 @@ impl RunRecording {
             SpanKind::Role | SpanKind::DiskStall => &mut self.role_rows,
             SpanKind::Pause => &mut self.timeline_rows,
             SpanKind::Operation => &mut self.operation_rows,
-            SpanKind::CpuWork | SpanKind::Fsync => &mut self.detail_rows,
+            SpanKind::CpuWork | SpanKind::Fsync => &mut self.minor_event_rows,
         };
-        let what = RecordedRowKind::Span {
+        let what = TimelineRowKind::Span {
             kind,
             to_ns,
             name: truncate_with_ellipsis(&name, ROW_CHARS_MAX),
             outcome,
         };
-        buffer.push(to_ns, RecordedRow { at_ns: from_ns, actor: by, kind: what });
+        buffer.push(to_ns, RecordedTimelineRow { at_ns: from_ns, actor: by, kind: what });
     }
 
     /// Returns the buffers as (JSON name, divisor, buffer). Each may use 1/divisor of the space
     /// that the earlier ones leave.
-    fn buffers(&mut self) -> [(&'static str, usize, &mut RetentionBuffer<RecordedRow>); 4] {
+    fn buffers_with_shares(
+        &mut self,
+    ) -> [(&'static str, usize, &mut TrimmedTimelineBuffer<RecordedTimelineRow>); 4] {
         [
             ("roles", 8, &mut self.role_rows),
             ("story", 6, &mut self.timeline_rows),
             ("operations", 5, &mut self.operation_rows),
-            ("detail", 1, &mut self.detail_rows),
+            ("detail", 1, &mut self.minor_event_rows),
         ]
     }
 
-    fn retain_around(&mut self, at_ns: Time, mark: MarkPriority) {
-        self.buffers().into_iter().for_each(|(.., buffer)| buffer.retain_around(at_ns, mark));
+    fn retain_around(&mut self, at_ns: Time, mark: RetentionPriority) {
+        self.buffers_with_shares()
+            .into_iter()
+            .for_each(|(.., buffer)| buffer.retain_around(at_ns, mark));
     }
 
     /// Trims the recording so that its JSON takes at most `free_bytes`, and returns it for
@@ -246,15 +254,17 @@ impl RunRecording {
     ) -> RecordingJson<'_> {
         violations
             .iter()
-            .for_each(|violation| self.retain_around(violation.at_ns, MarkPriority::High));
+            .for_each(|violation| self.retain_around(violation.at_ns, RetentionPriority::High));
         let cluster = ClusterHostsJson { hosts: self.host_names.clone(), nodes: self.node_count };
         let mut free_bytes =
-            free_bytes.saturating_sub(embedded_json(&cluster).len() + RESERVED_JSON_BYTES);
+            free_bytes.saturating_sub(script_safe_json(&cluster).len() + RESERVED_JSON_BYTES);
         let mut words = vec![""];
         let mut reels = BTreeMap::new();
-        for (name, divisor, buffer) in self.buffers() {
-            let bytes = |row: &RecordedRow| embedded_json(&row.to_json_row(&mut words)).len() + 1;
-            free_bytes -= buffer.trim(MarkPriority::Low, free_bytes / divisor, bytes);
+        for (name, divisor, buffer) in self.buffers_with_shares() {
+            let bytes = |row: &RecordedTimelineRow| {
+                script_safe_json(&row.to_json_row(&mut words)).len() + 1
+            };
+            free_bytes -= buffer.trim(RetentionPriority::Low, free_bytes / divisor, bytes);
             let gaps = buffer.dropped_ranges();
             let rows = buffer.items().map(|row| row.to_json_row(&mut words)).collect();
             reels.insert(name, RowBufferJson { rows, gaps });
@@ -263,7 +273,7 @@ impl RunRecording {
     }
 }
 
-impl RecordedRow {
+impl RecordedTimelineRow {
     /// Converts the row to its embedded form. New strings are appended to the string table `words`.
     fn to_json_row(&self, words: &mut Vec<&'static str>) -> RecordedRowJson<'_> {
         let mut intern = |word: &'static str| {
@@ -281,7 +291,7 @@ impl RecordedRow {
             TaskCause::Other => 0,
         };
         match &self.kind {
-            RecordedRowKind::Event { source, name: word, text, weight } => {
+            TimelineRowKind::Event { source, name: word, text, importance } => {
                 let [kind, source, word] = ["event", source, word].map(intern);
                 RecordedRowJson::Event(
                     kind,
@@ -292,10 +302,10 @@ impl RecordedRow {
                     source,
                     word,
                     text,
-                    *weight as u8,
+                    *importance as u8,
                 )
             }
-            RecordedRowKind::Message(m) => {
+            TimelineRowKind::Message(m) => {
                 let [kind, class, lost, trouble] =
                     ["message", m.class, m.loss_reason, m.disruption].map(intern);
                 let [arrived, read] =
@@ -316,7 +326,7 @@ impl RecordedRow {
                     trouble,
                 )
             }
-            RecordedRowKind::Span { kind, to_ns, name, outcome } => {
+            TimelineRowKind::Span { kind, to_ns, name, outcome } => {
                 let [kind, end] = [kind.name(), outcome].map(intern);
                 RecordedRowJson::Span(kind, at, host, thread, cause, to_ns - at, name, end)
             }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use host::Event;
 use kernel::Time;
 use kernel::event::{ClientEvent, KernelEvent, OpOutcome};
-use kernel::observe::{Actor, BusyReason, RunActivity};
+use kernel::observe::{Actor, BusyReason, ObservedActivity};
 use kernel::outcome::Outcome;
 use kernel::plan::FiredFault;
 
@@ -68,8 +68,8 @@ pub struct SpanBuilder {
 
 /// Returns whether an event is fully represented by a span, so that it need not be recorded
 /// separately.
-pub fn is_covered_by_span(seen: &RunActivity<'_>) -> bool {
-    let RunActivity::Event { event, .. } = *seen else { return false };
+pub fn is_covered_by_span(seen: &ObservedActivity<'_>) -> bool {
+    let ObservedActivity::Event { event, .. } = *seen else { return false };
     let client_event = (event as &dyn Any).downcast_ref();
     matches!(client_event, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
 }
@@ -84,12 +84,12 @@ pub fn faults_with_end_times(outcome: &Outcome) -> impl Iterator<Item = (&FiredF
 }
 
 impl SpanBuilder {
-    pub fn record_activity(&mut self, at_ns: Time, seen: &RunActivity<'_>) {
+    pub fn record_activity(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
         match *seen {
-            RunActivity::Event { by, event } => {
+            ObservedActivity::Event { by, event } => {
                 let any: &dyn Any = event;
                 if let Some(event) = any.downcast_ref() {
-                    self.on_kernel_event(at_ns, by, event);
+                    self.on_simulator_event(at_ns, by, event);
                 } else if let Some(event) = any.downcast_ref() {
                     self.on_client_event(at_ns, by, event);
                 } else if let Some(role) = event.role() {
@@ -99,13 +99,13 @@ impl SpanBuilder {
                     self.begin(at_ns, by, (SpanKind::Role, 0), name);
                 }
             }
-            RunActivity::Began { by, ticket, what: BusyReason::Work(kind) } => {
+            ObservedActivity::Began { by, ticket, what: BusyReason::Work(kind) } => {
                 self.begin(at_ns, by, (SpanKind::CpuWork, ticket), kind.into());
             }
-            RunActivity::Began { by, ticket, what: BusyReason::Sync(class) } => {
+            ObservedActivity::Began { by, ticket, what: BusyReason::Sync(class) } => {
                 self.begin(at_ns, by, (SpanKind::Fsync, ticket), format!("fsync {class}"));
             }
-            RunActivity::Ended { host, ticket } => {
+            ObservedActivity::Ended { host, ticket } => {
                 self.end(at_ns, (host, SpanKind::CpuWork, ticket), "");
                 self.end(at_ns, (host, SpanKind::Fsync, ticket), "");
             }
@@ -113,7 +113,7 @@ impl SpanBuilder {
         }
     }
 
-    fn on_kernel_event(&mut self, at_ns: Time, by: Actor, event: &KernelEvent) {
+    fn on_simulator_event(&mut self, at_ns: Time, by: Actor, event: &KernelEvent) {
         let mut begin = |kind, name: &str| self.begin(at_ns, by, (kind, 0), name.into());
         match event {
             KernelEvent::Booted { .. } => begin(SpanKind::Role, "up"),
@@ -221,17 +221,17 @@ mod tests {
         let on = |host| Actor { host, ..Actor::default() };
         spans.record_activity(
             1,
-            &RunActivity::Event { by: on(0), event: &KernelEvent::DiskStalled },
+            &ObservedActivity::Event { by: on(0), event: &KernelEvent::DiskStalled },
         );
         for host in [0, 1] {
             spans.record_activity(
                 2,
-                &RunActivity::Began { by: on(host), ticket: 7, what: BusyReason::Sync("wal") },
+                &ObservedActivity::Began { by: on(host), ticket: 7, what: BusyReason::Sync("wal") },
             );
         }
         spans.record_activity(
             3,
-            &RunActivity::Event { by: on(0), event: &KernelEvent::Crashed { tasks: 1 } },
+            &ObservedActivity::Event { by: on(0), event: &KernelEvent::Crashed { tasks: 1 } },
         );
         spans.end_all(9);
         let actual: Vec<_> = spans.ended.iter().map(|s| (&*s.name, s.to_ns, s.outcome)).collect();

@@ -11,7 +11,7 @@ use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
 use crate::run::idle;
 use crate::table::{render_table, table_row, wrap_text};
 use crate::terminal::ColourMode;
-use crate::text::{format_count, format_seconds, truncate_with_ellipsis};
+use crate::text::{count_with_noun, format_seconds, truncate_with_ellipsis};
 
 /// The width at which sentences wrap.
 const WRAP_WIDTH: usize = 100;
@@ -23,7 +23,7 @@ const QUOTED_LINE_CHARS_MAX: usize = 200;
 
 /// Renders what a run that did not fail has tested: the operations checked, the faults that had an
 /// effect, and the checks that held. For any verdict, also lists the excused violations.
-pub fn render_checked_summary(
+pub fn render_what_was_tested(
     outcome: &Outcome,
     evidence: &CheckEvidence,
     paint: ColourMode,
@@ -33,7 +33,8 @@ pub fn render_checked_summary(
     if !matches!(outcome.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown) {
         return excused;
     }
-    let counts = evidence.checked_counts.iter().map(|count| format_count(count.count, count.what));
+    let counts =
+        evidence.checked_counts.iter().map(|count| count_with_noun(count.count, count.what));
     let checked: Vec<String> = counts.chain([describe_faults_injected(outcome, paint)]).collect();
     format!(
         "  {}\n  {}\n{excused}",
@@ -48,7 +49,7 @@ fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, paint: Colo
     }
     let violated: BTreeSet<&str> = outcome.violations.iter().map(|v| v.check.as_str()).collect();
     let idle = &evidence.unexercised_checks;
-    let held = format_count(
+    let held = count_with_noun(
         outcome.watched.saturating_sub((violated.len() + idle.len()) as u64),
         "checks",
     );
@@ -65,7 +66,7 @@ fn describe_faults_injected(outcome: &Outcome, paint: ColourMode) -> String {
             "no fault had an effect: {}",
             idle::describe_no_effect_reasons(outcome)
         )),
-        injected => format_count(injected, "faults injected"),
+        injected => count_with_noun(injected, "faults injected"),
     }
 }
 

@@ -15,30 +15,30 @@ use crate::Time;
 use crate::madsim_clock::MadsimClock;
 
 /// About 10 ms, and prime so that probes do not stay in step with a node's own timers.
-const SPIN_PROBE_INTERVAL_NS: Time = 9_999_991;
+const PROBE_INTERVAL_NS: Time = 9_999_991;
 /// The number of consecutive busy probes that counts as a livelock. That is over a million polls,
 /// the same limit as for a host task.
-const BUSY_PROBES_MAX: u32 = 10;
+const LIVELOCK_PROBE_COUNT: u32 = 10;
 /// The number of probes between two cleanups of madsim's task list.
-const PROBES_PER_CLEANUP: Time = 100;
+const PROBES_PER_TASK_CLEANUP: Time = 100;
 
-/// Sets a timer every [`SPIN_PROBE_INTERVAL_NS`], and counts those that find madsim busy.
-pub(super) struct SpinDetector {
+/// Sets a timer every [`PROBE_INTERVAL_NS`], and counts those that find madsim busy.
+pub(super) struct LivelockDetector {
     clock: MadsimClock,
     /// The deadline of the pending probe.
     probe_deadline: Time,
     consecutive_busy_probes: Arc<AtomicU32>,
 }
 
-struct SpinProbe {
+struct LivelockProbe {
     clock: MadsimClock,
     deadline: Time,
     consecutive_busy_probes: Arc<AtomicU32>,
     waker: Waker,
 }
 
-impl Wake for SpinProbe {
-    fn wake(self: Arc<SpinProbe>) {
+impl Wake for LivelockProbe {
+    fn wake(self: Arc<LivelockProbe>) {
         if self.clock.now() < self.deadline {
             self.consecutive_busy_probes.store(0, Ordering::Relaxed);
         } else {
@@ -48,9 +48,9 @@ impl Wake for SpinProbe {
     }
 }
 
-impl SpinDetector {
-    pub fn new(clock: MadsimClock) -> SpinDetector {
-        SpinDetector { clock, probe_deadline: 0, consecutive_busy_probes: Arc::default() }
+impl LivelockDetector {
+    pub fn new(clock: MadsimClock) -> LivelockDetector {
+        LivelockDetector { clock, probe_deadline: 0, consecutive_busy_probes: Arc::default() }
     }
 
     /// If the pending probe has fired, sets the next one, which wakes `waker`. Returns the
@@ -59,20 +59,20 @@ impl SpinDetector {
         if now < self.probe_deadline {
             return None;
         }
-        let number = now / SPIN_PROBE_INTERVAL_NS + 1;
-        if number.is_multiple_of(PROBES_PER_CLEANUP) {
+        let number = now / PROBE_INTERVAL_NS + 1;
+        if number.is_multiple_of(PROBES_PER_TASK_CLEANUP) {
             // madsim remembers every finished task until the tasks are counted.
             handle.metrics().num_tasks();
         }
-        self.probe_deadline = number * SPIN_PROBE_INTERVAL_NS;
-        let probe = SpinProbe {
+        self.probe_deadline = number * PROBE_INTERVAL_NS;
+        let probe = LivelockProbe {
             clock: self.clock.clone(),
             deadline: self.probe_deadline,
             consecutive_busy_probes: self.consecutive_busy_probes.clone(),
             waker: waker.clone(),
         };
         self.clock.wake_at(self.probe_deadline, &Waker::from(Arc::new(probe)));
-        (self.consecutive_busy_probes.load(Ordering::Relaxed) >= BUSY_PROBES_MAX).then(|| {
+        (self.consecutive_busy_probes.load(Ordering::Relaxed) >= LIVELOCK_PROBE_COUNT).then(|| {
             "madsim tasks ran for 100 ms of virtual time without ever waiting; look for a loop around \
              `yield_now`, or tasks that keep waking each other"
                 .to_string()

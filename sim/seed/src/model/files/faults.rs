@@ -13,7 +13,7 @@ use super::damage_report::DamageReport;
 use super::{FileNo, Files, SyncMark};
 use crate::model::Time;
 use crate::model::inode::{Inode, RevealedDamage};
-use crate::model::latent::{DamageCause, DamageVisibility, DeviceContents};
+use crate::model::latent::{DamageCause, DamageOnset, DeviceContents};
 
 impl Files {
     /// Returns the damage that has become visible since the last call.
@@ -27,7 +27,7 @@ impl Files {
         self.take_damage_report()
     }
 
-    pub(super) fn reveal_damage(&mut self, when: DamageVisibility) {
+    pub(super) fn reveal_damage(&mut self, when: DamageOnset) {
         for inode in self.inodes.values_mut() {
             self.pending_damage_report.add(inode.reveal_damage(when));
         }
@@ -40,7 +40,7 @@ impl Files {
 
     /// Completes an fsync that lies: it reports success, but the data becomes durable only at `at`,
     /// unless a power loss comes first.
-    pub fn sync_lies(&mut self, mark: SyncMark, at: Time) {
+    pub fn ack_lying_fsync(&mut self, mark: SyncMark, at: Time) {
         match mark.file {
             Some(file) => {
                 if let Some(inode) = self.inodes.get_mut(&file) {
@@ -51,15 +51,21 @@ impl Files {
         }
     }
 
+    /// The released name of [`Self::ack_lying_fsync`].
+    #[doc(hidden)]
+    pub fn sync_lies(&mut self, mark: SyncMark, at: Time) {
+        self.ack_lying_fsync(mark, at)
+    }
+
     /// Makes the data of lying file fsyncs durable if their time has come.
-    pub fn complete_lying_fsyncs(&mut self, now: Time) {
+    pub fn persist_due_lying_fsyncs(&mut self, now: Time) {
         self.inodes.values_mut().for_each(|inode| inode.complete_lying_fsyncs(now));
     }
 
-    /// The released name of [`Self::complete_lying_fsyncs`].
+    /// The released name of [`Self::persist_due_lying_fsyncs`].
     #[doc(hidden)]
     pub fn settle(&mut self, now: Time) {
-        self.complete_lying_fsyncs(now)
+        self.persist_due_lying_fsyncs(now)
     }
 
     /// Makes the operations covered by lying directory fsyncs durable.
@@ -88,7 +94,7 @@ impl Files {
 
     /// Fails an fsync of a file. The changes that it covered count as clean, but never reach the
     /// device.
-    pub fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) {
+    pub fn fail_sync(&mut self, mark: SyncMark, cause: DamageCause) {
         let Some(file) = mark.file else { return };
         let mut revealed = RevealedDamage::default();
         // A deleted file has nothing to lose.
@@ -98,11 +104,23 @@ impl Files {
         self.update_has_bad_ranges();
     }
 
+    /// The released name of [`Self::fail_sync`].
+    #[doc(hidden)]
+    pub fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) {
+        self.fail_sync(mark, cause)
+    }
+
     /// Drops the file's last `count` changes on their way to the device (lost writes).
-    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) {
+    pub fn lose_last_writes(&mut self, file: FileNo, count: usize, cause: DamageCause) {
         if let Some(inode) = self.inodes.get_mut(&file) {
             inode.lose_last_changes(count, cause);
         }
+    }
+
+    /// The released name of [`Self::lose_last_writes`].
+    #[doc(hidden)]
+    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) {
+        self.lose_last_writes(file, count, cause)
     }
 
     /// The offset and length of the file's last write.
@@ -147,7 +165,7 @@ impl Files {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         let bytes = inode.read_with_flipped_bits(at, len, seed);
         inode.add_latent_damage(at, len, DeviceContents::Bytes(bytes), cause);
-        self.reveal_if_immediate(file, cause);
+        self.reveal_immediate_damage(file, cause);
     }
 
     /// The released name of [`Self::flip_bits`].
@@ -160,7 +178,7 @@ impl Files {
     pub fn make_unreadable(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         inode.add_latent_damage(at, len, DeviceContents::Unreadable, cause);
-        self.reveal_if_immediate(file, cause);
+        self.reveal_immediate_damage(file, cause);
     }
 
     /// The released name of [`Self::make_unreadable`].
@@ -169,12 +187,12 @@ impl Files {
         self.make_unreadable(file, (at, len), cause)
     }
 
-    fn reveal_if_immediate(&mut self, file: FileNo, cause: DamageCause) {
-        if cause.shows == DamageVisibility::Now {
+    fn reveal_immediate_damage(&mut self, file: FileNo, cause: DamageCause) {
+        if cause.shows == DamageOnset::Now {
             let mut revealed = RevealedDamage::default();
             // Cannot fail, because the caller has just found the file.
-            let _ = self
-                .modify_inode(file, |inode| revealed = inode.reveal_damage(DamageVisibility::Now));
+            let _ =
+                self.modify_inode(file, |inode| revealed = inode.reveal_damage(DamageOnset::Now));
             self.pending_damage_report.add(revealed);
             self.update_has_bad_ranges();
         }
@@ -185,7 +203,7 @@ impl Files {
         if !self.has_bad_ranges {
             return None;
         }
-        self.inodes.get(&file)?.unreadable_cause(at, at.saturating_add(len))
+        self.inodes.get(&file)?.fault_making_unreadable(at, at.saturating_add(len))
     }
 
     /// The released name of [`Self::unreadable_cause`].
@@ -217,7 +235,7 @@ impl Files {
     pub fn corruptible_len(&self, path: &str, spare_end: bool) -> u64 {
         let durable = self.durable_len(path);
         let inode = self.dir_entries.get(path).map(|file| &self.inodes[file]);
-        inode.map_or(0, |inode| inode.corruptible_len(spare_end).min(durable))
+        inode.map_or(0, |inode| inode.detectable_prefix_len(spare_end).min(durable))
     }
 
     /// The released name of [`Self::corruptible_len`].
@@ -241,13 +259,19 @@ impl Files {
     }
 
     /// Replaces this disk with `with`. File numbers keep counting up, so that none is reused.
-    pub fn replace(&mut self, with: Files) {
+    pub fn replace_all_files(&mut self, with: Files) {
         let next_file_no = self.next_file_no.max(with.next_file_no);
         *self = Files { next_file_no, fault_limit_bytes: self.fault_limit_bytes, ..with };
     }
 
+    /// The released name of [`Self::replace_all_files`].
+    #[doc(hidden)]
+    pub fn replace(&mut self, with: Files) {
+        self.replace_all_files(with)
+    }
+
     /// Erases the disk.
     pub fn wipe(&mut self) {
-        self.replace(Files::new(host::unit::Size(self.capacity_bytes)));
+        self.replace_all_files(Files::new(host::unit::Size(self.capacity_bytes)));
     }
 }

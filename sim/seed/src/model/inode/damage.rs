@@ -30,20 +30,20 @@ pub(crate) struct RevealedDamage {
     pub causing_plan_entries: Vec<usize>,
 }
 
-/// A range whose contents differ from what was acknowledged as durable. `repair_log_position` is
+/// A range whose contents differ from what was acknowledged as durable. `overwritten_at_change` is
 /// the log position just after the change that overwrote it, if any. Until that change is durable,
 /// a power loss may bring the corruption back.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CorruptRange {
     pub start_offset: u64,
     pub end_offset: u64,
-    pub repair_log_position: Option<u64>,
+    pub overwritten_at_change: Option<u64>,
 }
 
 impl CorruptRange {
     /// Whether a change before `mark` has overwritten this range.
     pub(super) fn is_repaired_by(&self, mark: u64) -> bool {
-        self.repair_log_position.is_some_and(|repaired_at| repaired_at <= mark)
+        self.overwritten_at_change.is_some_and(|repaired_at| repaired_at <= mark)
     }
 
     /// Splits this range so that its overlap with `from..to` counts as repaired at `mark`.
@@ -53,7 +53,7 @@ impl CorruptRange {
         to: u64,
         mark: u64,
     ) -> impl Iterator<Item = CorruptRange> {
-        let (a, b) = match self.repair_log_position {
+        let (a, b) = match self.overwritten_at_change {
             None => (
                 self.start_offset.max(from).min(self.end_offset),
                 self.end_offset.min(to).max(self.start_offset),
@@ -62,7 +62,7 @@ impl CorruptRange {
         };
         let parts = [
             CorruptRange { end_offset: a, ..self },
-            CorruptRange { start_offset: a, end_offset: b, repair_log_position: Some(mark) },
+            CorruptRange { start_offset: a, end_offset: b, overwritten_at_change: Some(mark) },
             CorruptRange { start_offset: a.max(b), ..self },
         ];
         parts.into_iter().filter(|part| part.start_offset < part.end_offset)

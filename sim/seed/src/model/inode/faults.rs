@@ -17,7 +17,7 @@ use super::damage::{CorruptRange, RevealedDamage, SectorOutcome, SectorTearing};
 use super::{Inode, Time, UndoRecord, clip_extents};
 use crate::model::extents::ExtentList;
 use crate::model::latent::{
-    DamageCause, DamageKind, DamageVisibility, DeviceContents, LatentRange,
+    DamageCause, DamageKind, DamageOnset, DeviceContents, LatentDamageRange,
 };
 
 impl Inode {
@@ -30,9 +30,9 @@ impl Inode {
 
     /// Whether this range contains fault damage that has not been overwritten.
     pub fn overlaps_corruption(&self, from: u64, to: u64) -> bool {
-        self.corrupt_ranges
-            .iter()
-            .any(|h| h.repair_log_position.is_none() && h.start_offset < to && from < h.end_offset)
+        self.corrupt_ranges.iter().any(|h| {
+            h.overwritten_at_change.is_none() && h.start_offset < to && from < h.end_offset
+        })
     }
 
     /// Whether any read could hit an unreadable or corrupt range, now or after a power loss.
@@ -45,7 +45,7 @@ impl Inode {
         let durable = self.log_first_seq;
         self.corrupt_ranges.retain(|range| !range.is_repaired_by(durable));
         for range in &mut self.corrupt_ranges {
-            range.repair_log_position = None;
+            range.overwritten_at_change = None;
         }
     }
 
@@ -82,7 +82,7 @@ impl Inode {
         let due =
             self.lying_fsyncs.iter().filter(|(at, _)| *at <= now).map(|(_, mark)| *mark).max();
         if let Some(mark) = due {
-            self.sync_up_to(mark);
+            self.make_durable_before(mark);
         }
     }
 
@@ -101,7 +101,7 @@ impl Inode {
         let failed: Vec<UndoRecord> = self.undo_log.drain(..count).collect();
         for undo in &failed {
             self.log_first_seq += 1;
-            self.subtract_from_counters(undo);
+            self.subtract_undo_from_totals(undo);
         }
         // The oldest contents must win, so the oldest change is applied last.
         for undo in failed.iter().rev() {
@@ -120,7 +120,7 @@ impl Inode {
         for (at, len, _) in later_changes {
             self.latent_damage.clear_range(at, at + len);
         }
-        self.reveal_damage(DamageVisibility::Now)
+        self.reveal_damage(DamageOnset::Now)
     }
 
     /// Reads past the page cache: where an fsync failed, the device still has the old contents.
@@ -170,28 +170,30 @@ impl Inode {
         contents: DeviceContents,
         cause: DamageCause,
     ) {
-        self.latent_damage.insert(LatentRange { offset, len, contents, cause });
+        self.latent_damage.insert(LatentDamageRange { offset, len, contents, cause });
     }
 
     /// The length of the prefix in which corruption is detectable by checksums. This is all durable
     /// data or, with `spare_end`, only data that was followed by several later fsyncs.
-    pub fn corruptible_len(&self, spare_end: bool) -> u64 {
+    pub fn detectable_prefix_len(&self, spare_end: bool) -> u64 {
         let sealed = if spare_end { self.recent_synced_lens[0] } else { u64::MAX };
         sealed.min(self.durable_len()).min(self.len)
     }
 
     /// The plan entry that made part of this range unreadable, if any.
-    pub fn unreadable_cause(&self, from: u64, to: u64) -> Option<usize> {
+    pub fn fault_making_unreadable(&self, from: u64, to: u64) -> Option<usize> {
         self.unreadable_ranges.iter().find(|(a, b, _)| *a < to && from < *b).map(|bad| bad.2)
     }
 
     /// Applies the latent damage that becomes visible by `when`, as the cached pages are dropped.
-    pub fn reveal_damage(&mut self, when: DamageVisibility) -> RevealedDamage {
+    pub fn reveal_damage(&mut self, when: DamageOnset) -> RevealedDamage {
         let mut out = RevealedDamage::default();
         if self.latent_damage.is_empty() {
             return out;
         }
-        for LatentRange { offset, len, contents, cause } in self.latent_damage.take_visible(when) {
+        for LatentDamageRange { offset, len, contents, cause } in
+            self.latent_damage.take_visible(when)
+        {
             let end = (offset + len).min(self.len);
             if offset >= end {
                 continue;
@@ -212,7 +214,7 @@ impl Inode {
                 self.corrupt_ranges.push(CorruptRange {
                     start_offset: offset,
                     end_offset: end,
-                    repair_log_position: None,
+                    overwritten_at_change: None,
                 });
             }
         }
@@ -281,7 +283,7 @@ impl Inode {
 
 impl UndoRecord {
     /// Shortens the record of a write to its first `len` bytes.
-    pub(super) fn truncated(self, len: u64) -> UndoRecord {
+    pub(super) fn shortened_to(self, len: u64) -> UndoRecord {
         match self {
             UndoRecord::Append { offset, .. } => UndoRecord::Append { offset, len },
             UndoRecord::Overwrite(mut o) => {

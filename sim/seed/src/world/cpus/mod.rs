@@ -31,7 +31,7 @@ use thread::Thread;
 
 /// The parameters of a CPU steal fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct CpuSteal {
+pub(crate) struct CpuStealSpec {
     /// The fraction of quanta that are stolen.
     pub fraction: Ratio,
     pub quantum_ns: Time,
@@ -43,7 +43,7 @@ pub(crate) struct CpuSteal {
 struct HostThreads {
     /// The threads of the current boot, indexed by id.
     threads: Vec<Thread>,
-    steals: ActiveFaultValues<CpuSteal>,
+    cpu_steal_faults: ActiveFaultValues<CpuStealSpec>,
     /// The hashes of the names of stalled threads.
     stalled_name_hashes: ActiveFaultValues<u64>,
 }
@@ -81,16 +81,17 @@ impl Cpus {
     pub fn admit_or_enqueue_task(&mut self, env: &mut Env, task: u64) -> bool {
         let host = env.scheduler.task(task).host();
         let id = env.scheduler.task(task).thread();
-        let HostThreads { threads, steals, stalled_name_hashes } = &mut self.threads_by_host[host];
+        let HostThreads { threads, cpu_steal_faults, stalled_name_hashes } =
+            &mut self.threads_by_host[host];
         let thread = &mut threads[id as usize];
         if env.hosts[host].is_paused_or_in_gc() || thread.is_held_by_other(task) {
             if thread.enqueue(&mut env.scheduler, task) {
-                env.faults.count_effect(env.hosts[host].paused_by());
+                env.faults.count_effect(env.hosts[host].pausing_plan_entry());
             }
             return false;
         }
         if !stalled_name_hashes.is_empty()
-            && let Some(plan_entry) = stalled_name_hashes.latest_entry_with(thread.name_hash())
+            && let Some(plan_entry) = stalled_name_hashes.latest_plan_entry_with(thread.name_hash())
         {
             if thread.enqueue(&mut env.scheduler, task) {
                 env.faults.add_effects(plan_entry, 1);
@@ -101,10 +102,10 @@ impl Cpus {
             let boot = env.hosts[host].boot_number();
             ScheduledEvent::ThreadRunnable { host, boot, thread: id }
         };
-        if !steals.is_empty()
-            && let Some(at) = stolen_until(env, steals, host, thread)
+        if !cpu_steal_faults.is_empty()
+            && let Some(at) = stolen_until(env, cpu_steal_faults, host, thread)
         {
-            env.faults.count_effect(steals.latest_entry());
+            env.faults.count_effect(cpu_steal_faults.latest_plan_entry());
             if thread.enqueue(&mut env.scheduler, task) {
                 env.scheduler.schedule(at, runnable(env));
             }
@@ -128,19 +129,19 @@ impl Cpus {
             return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
         }
         env.stats.record_cpu_work_kind(work.kind);
-        self.hold_thread(env, host, thread);
+        self.acquire_thread(env, host, thread);
         let ticket = env.scheduler.open_request(host, WaitReason::CpuWork(thread));
         self.cores.submit_work(&mut env.scheduler, host, thread, ticket, demand_ns);
         ticket
     }
 
     /// Holds a thread, and no core, until the request is freed.
-    pub fn submit_thread_block(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
-        self.hold_thread(env, host, thread);
+    pub fn block_thread(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
+        self.acquire_thread(env, host, thread);
         env.scheduler.open_request(host, WaitReason::BlockedThread(thread))
     }
 
-    fn hold_thread(&mut self, env: &Env, host: usize, id: u32) {
+    fn acquire_thread(&mut self, env: &Env, host: usize, id: u32) {
         let current = env.scheduler.current_task().expect(unsupported::THREAD_RUN_UNSUPPORTED);
         let task = env.scheduler.task(current);
         let thread = &mut self.threads_by_host[host].threads[id as usize];
@@ -151,7 +152,7 @@ impl Cpus {
             task.name(),
             thread.name()
         );
-        thread.hold(current);
+        thread.hold_for_task(current);
     }
 
     /// Drops the CPU work of a hold that its task has abandoned.
@@ -161,7 +162,7 @@ impl Cpus {
 
     /// Releases up to `count` of a task's holds. Releasing the last one drops the thread's work and
     /// lets other tasks run.
-    pub(super) fn release_thread(
+    pub(super) fn release_thread_holds(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -220,15 +221,23 @@ impl Cpus {
         self.cores.cancel_host_work(&mut env.scheduler, host);
     }
 
-    pub fn begin_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize, steal: CpuSteal) {
-        self.threads_by_host[host].steals.put(plan_entry, steal);
+    pub fn begin_steal(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        plan_entry: usize,
+        steal: CpuStealSpec,
+    ) {
+        self.threads_by_host[host].cpu_steal_faults.put(plan_entry, steal);
         self.apply_steals(env, host);
     }
 
     pub fn end_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
-        self.threads_by_host[host].steals.take(plan_entry);
+        self.threads_by_host[host].cpu_steal_faults.take(plan_entry);
         self.apply_steals(env, host);
-        if self.threads_by_host[host].steals.is_empty() && !env.hosts[host].is_paused_or_in_gc() {
+        if self.threads_by_host[host].cpu_steal_faults.is_empty()
+            && !env.hosts[host].is_paused_or_in_gc()
+        {
             for thread in &mut self.threads_by_host[host].threads {
                 thread.wake_waiting_tasks(&mut env.scheduler);
             }
@@ -237,7 +246,7 @@ impl Cpus {
 
     fn apply_steals(&mut self, env: &mut Env, host: usize) {
         let stolen = self.threads_by_host[host]
-            .steals
+            .cpu_steal_faults
             .all()
             .map(|steal| steal.fraction.0)
             .max()
@@ -265,7 +274,7 @@ impl Cpus {
 /// Returns the end of the current quantum, if the quantum is stolen from the thread.
 fn stolen_until(
     env: &Env,
-    steals: &ActiveFaultValues<CpuSteal>,
+    steals: &ActiveFaultValues<CpuStealSpec>,
     host: usize,
     thread: &Thread,
 ) -> Option<Time> {

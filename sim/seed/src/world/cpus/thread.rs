@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
 use crate::draw::{JitterStream, hash_pair};
-use crate::ready::RunnerId;
+use crate::ready::RunnableId;
 use crate::world::env::Env;
 use crate::world::scheduler::Scheduler;
 
@@ -25,7 +25,7 @@ pub(super) struct Thread {
     /// Tasks that were woken and could not run.
     waiting_tasks: Vec<u64>,
     /// When the thread last ran, or when its current wake-up completes.
-    awake_at: Time,
+    last_active_at: Time,
     wake_jitter: JitterStream,
 }
 
@@ -47,7 +47,7 @@ impl Thread {
         self.holder.is_some_and(|(holder, _)| holder != task)
     }
 
-    pub fn hold(&mut self, task: u64) {
+    pub fn hold_for_task(&mut self, task: u64) {
         self.holder = Some((task, self.holder.map_or(0, |(_, holds)| holds) + 1));
     }
 
@@ -63,7 +63,7 @@ impl Thread {
 
     /// Queues the task on this thread. Returns false if it was already queued.
     pub fn enqueue(&mut self, scheduler: &mut Scheduler, task: u64) -> bool {
-        let is_new = !scheduler.task_mut(task).set_waits_for_thread(true);
+        let is_new = !scheduler.task_mut(task).set_queued_on_thread(true);
         if is_new {
             self.waiting_tasks.push(task);
         }
@@ -73,8 +73,8 @@ impl Thread {
     /// Wakes all tasks that wait for this thread.
     pub fn wake_waiting_tasks(&mut self, scheduler: &mut Scheduler) {
         for task in std::mem::take(&mut self.waiting_tasks) {
-            scheduler.task_mut(task).set_waits_for_thread(false);
-            RunnerId::for_task(task).wake();
+            scheduler.task_mut(task).set_queued_on_thread(false);
+            RunnableId::for_task(task).wake();
         }
     }
 
@@ -82,8 +82,8 @@ impl Thread {
     pub fn wake_runnable_tasks(&mut self, scheduler: &mut Scheduler) {
         let Some((holder, _)) = self.holder else { return self.wake_waiting_tasks(scheduler) };
         self.waiting_tasks.retain(|task| *task != holder);
-        if scheduler.task_mut(holder).set_waits_for_thread(false) {
-            RunnerId::for_task(holder).wake();
+        if scheduler.task_mut(holder).set_queued_on_thread(false) {
+            RunnableId::for_task(holder).wake();
         }
     }
 
@@ -91,18 +91,19 @@ impl Thread {
     pub fn begin_wake_up(&mut self, env: &mut Env, host: usize, task: u64) -> Option<Time> {
         let now = env.now();
         let latency = &env.profile.hardware.thread_wake;
-        let awake = self.awake_at..=self.awake_at.saturating_add(latency.at_ppm(500_000));
+        let awake =
+            self.last_active_at..=self.last_active_at.saturating_add(latency.at_ppm(500_000));
         let task = env.scheduler.task_mut(task);
         if task.take_woken_by_kernel() || awake.contains(&now) {
-            self.awake_at = now;
+            self.last_active_at = now;
             return None;
         }
-        if now > self.awake_at {
+        if now > self.last_active_at {
             let key = hash_pair(env.hosts.rng_key(host), self.name_hash());
             let sample = self.wake_jitter.sample(&env.rng_streams, "wake", key, now);
-            self.awake_at = now.saturating_add(latency.sample_ns(sample));
+            self.last_active_at = now.saturating_add(latency.sample_ns(sample));
         }
         task.set_woken_by_kernel();
-        Some(self.awake_at)
+        Some(self.last_active_at)
     }
 }

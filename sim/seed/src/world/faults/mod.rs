@@ -20,7 +20,7 @@ use crate::model::tolerance::{Budget, CorruptionBudgets};
 pub(crate) use repeating::FaultFiring;
 pub use repeating::FaultRecurrence;
 use repeating::RepeatingFaults;
-pub use retry_hints::{RetryHint, RetryHints};
+pub use retry_hints::{RetryOverride, RetryOverrides};
 pub(crate) use triggers::DiskEvent;
 use triggers::DiskTriggers;
 pub use triggers::{EACH_OCCURRENCE, Trigger};
@@ -35,11 +35,11 @@ pub(crate) struct Faults {
     pre_branch_streams: BTreeMap<usize, RandomStreams>,
     repeating: RepeatingFaults,
     disk_triggers: DiskTriggers,
-    tolerance: CorruptionBudgets,
+    corruption_budgets: CorruptionBudgets,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
     skipped_hosts: Vec<(usize, usize, Budget)>,
     /// The active retry hints, indexed by host.
-    retry_hints: Vec<ActiveFaultValues<RetryHint>>,
+    client_retry_hints: Vec<ActiveFaultValues<RetryOverride>>,
     injected_bugs: Vec<String>,
 }
 
@@ -47,12 +47,18 @@ impl Faults {
     pub fn new(
         plan_entries: usize,
         hosts: usize,
-        tolerance: CorruptionBudgets,
+        corruption_budgets: CorruptionBudgets,
         injected_bugs: Vec<String>,
     ) -> Faults {
         let effect_counts = vec![0; plan_entries + 1];
-        let retry_hints = vec![ActiveFaultValues::default(); hosts];
-        Faults { effect_counts, retry_hints, tolerance, injected_bugs, ..Faults::default() }
+        let client_retry_hints = vec![ActiveFaultValues::default(); hosts];
+        Faults {
+            effect_counts,
+            client_retry_hints,
+            corruption_budgets,
+            injected_bugs,
+            ..Faults::default()
+        }
     }
 
     /// Resizes the effect counters, so that tests can use entries that are not in the plan.
@@ -102,10 +108,10 @@ impl Faults {
 
     /// Charges the host to a `[tolerates]` budget. If the budget is exhausted, records that the
     /// fault skipped the host and returns false.
-    pub fn try_charge_tolerance(&mut self, plan_entry: usize, host: usize, budget: Budget) -> bool {
+    pub fn try_charge_budget(&mut self, plan_entry: usize, host: usize, budget: Budget) -> bool {
         let admitted = match budget {
-            Budget::Damages => self.tolerance.try_admit_damage(host),
-            Budget::Forgets => self.tolerance.try_admit_silent_loss(host),
+            Budget::Damages => self.corruption_budgets.try_admit_damage(host),
+            Budget::Forgets => self.corruption_budgets.try_admit_silent_loss(host),
         };
         if !admitted {
             self.skipped_hosts.push((plan_entry, host, budget));
@@ -119,22 +125,22 @@ impl Faults {
         own.map(|(_, host, budget)| (*host, *budget))
     }
 
-    pub fn tolerance(&self) -> &CorruptionBudgets {
-        &self.tolerance
+    pub fn corruption_budgets(&self) -> &CorruptionBudgets {
+        &self.corruption_budgets
     }
 
-    pub fn begin_retry_hint(&mut self, host: usize, plan_entry: usize, hint: RetryHint) {
-        self.retry_hints[host].put(plan_entry, hint);
+    pub fn add_retry_hint(&mut self, host: usize, plan_entry: usize, hint: RetryOverride) {
+        self.client_retry_hints[host].put(plan_entry, hint);
     }
 
-    pub fn end_retry_hint(&mut self, host: usize, plan_entry: usize) {
-        self.retry_hints[host].take(plan_entry);
+    pub fn remove_retry_hint(&mut self, host: usize, plan_entry: usize) {
+        self.client_retry_hints[host].take(plan_entry);
     }
 
     /// Returns the combined retry hints for the client on `host`. The call counts as an effect.
-    pub fn read_retry_hints(&mut self, host: usize) -> RetryHints {
-        self.count_effect(self.retry_hints[host].latest_entry());
-        RetryHints::combine(self.retry_hints[host].all())
+    pub fn observe_retry_hints(&mut self, host: usize) -> RetryOverrides {
+        self.count_effect(self.client_retry_hints[host].latest_plan_entry());
+        RetryOverrides::combine(self.client_retry_hints[host].all())
     }
 
     /// Makes the fault fire at each occurrence of its trigger event. `key` is the key of its random
@@ -145,13 +151,13 @@ impl Faults {
 
     /// The firings of repeating faults so far. Each has its own plan entry index, after the plan's
     /// entries.
-    pub fn firings(&self) -> &[FaultFiring] {
-        self.repeating.firings()
+    pub fn firing_log(&self) -> &[FaultFiring] {
+        self.repeating.firing_log()
     }
 
     /// Whether this repeating fault has fired, so that its firings replace its plan entry.
-    pub fn has_firings(&self, plan_entry: usize) -> bool {
-        self.firings().iter().any(|firing| firing.parent_plan_entry == plan_entry)
+    pub fn has_repeating_fault_fired(&self, plan_entry: usize) -> bool {
+        self.firing_log().iter().any(|firing| firing.parent_plan_entry == plan_entry)
     }
 
     /// Returns the event to schedule now that the trigger of `plan_entry` has occurred on `host`.
@@ -192,7 +198,7 @@ impl Faults {
     }
 
     /// Records all disk events from now on.
-    pub fn record_disk_events(&mut self) {
+    pub fn start_recording_disk_events(&mut self) {
         self.disk_triggers.start_recording();
     }
 

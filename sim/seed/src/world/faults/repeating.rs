@@ -43,7 +43,7 @@ pub(crate) struct FaultFiring {
 pub(super) struct RepeatingFaults {
     faults: Vec<(usize, u64, FaultRecurrence)>,
     /// All firings in order. Each has its own plan entry index, after the plan's entries.
-    firings: Vec<FaultFiring>,
+    firing_log: Vec<FaultFiring>,
 }
 
 impl RepeatingFaults {
@@ -52,8 +52,8 @@ impl RepeatingFaults {
         self.faults.push((plan_entry, key, recurrence));
     }
 
-    pub fn firings(&self) -> &[FaultFiring] {
-        &self.firings
+    pub fn firing_log(&self) -> &[FaultFiring] {
+        &self.firing_log
     }
 
     /// Whether the fault fires at each occurrence of its event.
@@ -74,7 +74,7 @@ impl RepeatingFaults {
         else {
             return Ok(None);
         };
-        let firings = &mut self.firings;
+        let firings = &mut self.firing_log;
         let occurrence = 1 + firings
             .iter()
             .rev()

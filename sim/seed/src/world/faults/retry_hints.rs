@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The retry behaviour that one fault requests from a client while the fault is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RetryHint {
+pub enum RetryOverride {
     /// Use a short response timeout, and retry immediately when it expires.
     Hurry {
         /// The response timeout.
@@ -25,7 +25,7 @@ pub enum RetryHint {
 
 /// The combined retry hints of all faults that are active on a client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RetryHints {
+pub struct RetryOverrides {
     /// The shortest requested response timeout. The client retries immediately when it expires.
     pub hurry: Option<Duration>,
     /// If set, send every request twice. Holds the shortest requested delay between the copies, and
@@ -33,16 +33,16 @@ pub struct RetryHints {
     pub repeat: Option<(Duration, bool)>,
 }
 
-impl RetryHints {
-    pub(super) fn combine(all: impl Iterator<Item = RetryHint>) -> RetryHints {
-        let mut combined = RetryHints::default();
+impl RetryOverrides {
+    pub(super) fn combine(all: impl Iterator<Item = RetryOverride>) -> RetryOverrides {
+        let mut combined = RetryOverrides::default();
         for hint in all {
             match hint {
-                RetryHint::Hurry { within } => {
+                RetryOverride::Hurry { within } => {
                     combined.hurry =
                         Some(combined.hurry.map_or(within, |shortest| shortest.min(within)));
                 }
-                RetryHint::Repeat { after, elsewhere } => {
+                RetryOverride::Repeat { after, elsewhere } => {
                     let requested = (after, elsewhere);
                     combined.repeat =
                         Some(combined.repeat.map_or(requested, |shortest| shortest.min(requested)));

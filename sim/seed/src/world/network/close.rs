@@ -50,19 +50,19 @@ impl Network {
         e.send_queue.push_back((None, Packet::Fin));
         self.flush_send_queue(env, end);
         if self.endpoints[end].is_closed() {
-            self.schedule_replay(env, end);
+            self.schedule_connection_replay(env, end);
         }
     }
 
     fn close_read(&mut self, env: &mut Env, end: usize) {
-        env.observer.discard_unread(env.now(), end, usize::MAX);
+        env.observer.report_unread_lost(env.now(), end, usize::MAX);
         let e = &mut self.endpoints[end];
         e.read_closed = true;
         let bytes: u64 = e.inbox.drain(..).map(|body| body.len()).sum();
         self.buffered_bytes -= bytes;
         self.open_window(env, end, bytes);
         if self.endpoints[end].is_closed() {
-            self.schedule_replay(env, end);
+            self.schedule_connection_replay(env, end);
         }
     }
 
@@ -70,7 +70,7 @@ impl Network {
     /// sent earlier.
     pub(super) fn send_control_packet(&mut self, env: &mut Env, end: usize, arrival: NetworkEvent) {
         let e = &self.endpoints[end];
-        let at = env.now() + self.links[e.route()].sample_latency(env, e.route());
+        let at = env.now() + self.links[e.route()].sample_control_latency(env, e.route());
         env.scheduler.schedule(at.max(e.last_sent_arrives_at), arrival);
     }
 
@@ -95,10 +95,10 @@ impl Network {
 
     /// Drops the endpoint's queued data, and fails its pending and future requests with `kind`.
     pub(super) fn fail_endpoint(&mut self, env: &mut Env, end: usize, kind: ErrorKind) {
-        self.schedule_replay(env, end);
+        self.schedule_connection_replay(env, end);
         let e = &mut self.endpoints[end];
         e.error = Some(kind);
-        e.readable_messages = 0;
+        e.readable_message_count = 0;
         let (senders, unsent): (Vec<_>, Vec<_>) = e.send_queue.drain(..).unzip();
         for packet in e.retransmit_queue.drain(..).chain(unsent) {
             report_delivery_step(
@@ -108,7 +108,7 @@ impl Network {
             );
             self.buffered_bytes -= packet.payload_len();
         }
-        env.observer.discard_unread(env.now(), end, e.inbox.len());
+        env.observer.report_unread_lost(env.now(), end, e.inbox.len());
         self.buffered_bytes -= e.inbox.drain(..).map(|body| body.len()).sum::<u64>();
         for ticket in e.pending_recv.take().into_iter().chain(senders.into_iter().flatten()) {
             env.scheduler.complete_request(ticket, Err(kind.into()));
@@ -126,7 +126,7 @@ impl Network {
             let intact = e.is_alive_without_error();
             self.fail_endpoint(env, end, ErrorKind::ConnectionAborted);
             self.endpoints[end].process_ended = true;
-            env.observer.discard_unread(env.now(), end, usize::MAX);
+            env.observer.report_unread_lost(env.now(), end, usize::MAX);
             if send_resets && intact {
                 self.send_reset(env, end);
             }

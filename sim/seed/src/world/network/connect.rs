@@ -25,12 +25,12 @@ use crate::world::scheduled_event::NetworkEvent;
 use crate::world::scheduler::WaitReason;
 
 /// The internal port number of `HOST:0/udp`.
-const FIRST_DATAGRAM_PORT: Port = 1 << 16;
+const UDP_PORT_OFFSET: Port = 1 << 16;
 
 fn resolve_addr(env: &Env, addr: &Addr) -> Result<(usize, Port)> {
     let bad = || Error::new(ErrorKind::InvalidInput, format!("`{addr}` is not HOST:PORT"));
     let (name, port) = addr.0.rsplit_once(':').ok_or_else(bad)?;
-    let (port, base) = port.strip_suffix("/udp").map_or((port, 0), |p| (p, FIRST_DATAGRAM_PORT));
+    let (port, base) = port.strip_suffix("/udp").map_or((port, 0), |p| (p, UDP_PORT_OFFSET));
     let port = Port::from(port.parse::<u16>().map_err(|_| bad())?) + base;
     match env.hosts.index_of(name) {
         Some(host) => Ok((host, port)),
@@ -65,7 +65,7 @@ impl Network {
         }
         self.last_listener_id += 1;
         let id = self.last_listener_id;
-        let listener = Listener { id, backlog: VecDeque::new(), pending_accepts: VecDeque::new() };
+        let listener = Listener { id, backlog: VecDeque::new(), accept_waiters: VecDeque::new() };
         self.listeners.insert((host, port), listener);
         Ok(OpOutput::Number(id))
     }
@@ -86,7 +86,7 @@ impl Network {
             );
         }
         let ticket = env.scheduler.open_request(host, WaitReason::Accept);
-        listener.pending_accepts.push_back(ticket);
+        listener.accept_waiters.push_back(ticket);
         ticket
     }
 
@@ -109,7 +109,7 @@ impl Network {
         timeout: Duration,
         delivery_mode: DeliveryMode,
     ) -> Ticket {
-        let (to_host, port) = match resolve_addr(env, addr) {
+        let (to_host, to_port) = match resolve_addr(env, addr) {
             Ok(target) => target,
             Err(error) => return env.scheduler.open_completed_request(host, Err(error)),
         };
@@ -122,7 +122,7 @@ impl Network {
                 connect_ticket,
                 from_host: host,
                 to_host,
-                port,
+                to_port,
                 delivery_mode,
                 retransmissions: 0,
             },
@@ -133,7 +133,7 @@ impl Network {
     fn send_syn(&mut self, env: &mut Env, syn: Syn) {
         let route = (syn.from_host, syn.to_host);
         let (delay, retransmissions) = if self.is_reachable(env, route) {
-            (self.links[route].sample_latency(env, route), syn.retransmissions)
+            (self.links[route].sample_control_latency(env, route), syn.retransmissions)
         } else {
             self.links[route].count_blocked_packet(env, None);
             (handshake_backoff(env, syn.retransmissions), syn.retransmissions + 1)
@@ -142,7 +142,7 @@ impl Network {
     }
 
     pub(super) fn on_syn(&mut self, env: &mut Env, syn: Syn) {
-        let Syn { connect_ticket, from_host, to_host, port, delivery_mode, .. } = syn;
+        let Syn { connect_ticket, from_host, to_host, to_port, delivery_mode, .. } = syn;
         if !env.scheduler.is_pending(connect_ticket) {
             return;
         }
@@ -150,17 +150,17 @@ impl Network {
         if !self.is_reachable(env, (from_host, to_host)) {
             return self.send_syn(env, syn);
         }
-        if !self.is_listening(env, to_host, port) {
+        if !self.is_listening(env, to_host, to_port) {
             let back = (to_host, from_host);
             if self.is_reachable(env, back) {
-                let latency = self.links[back].sample_latency(env, back);
+                let latency = self.links[back].sample_control_latency(env, back);
                 env.scheduler.schedule_in(latency, NetworkEvent::ConnectRefused(connect_ticket));
             }
             return;
         }
-        let end = self.establish_connection(env, (from_host, to_host), port, delivery_mode);
+        let end = self.establish_connection(env, (from_host, to_host), to_port, delivery_mode);
         if self.active_message_fault_count > 0 && delivery_mode == DeliveryMode::Stream {
-            self.maybe_start_replay_capture(env, end, port);
+            self.maybe_start_replay_capture(env, end, to_port);
         }
         self.send_syn_ack(env, connect_ticket, end, 0);
     }
@@ -192,7 +192,7 @@ impl Network {
             .listeners
             .get_mut(&(to, port))
             .expect("the caller checked that the host is listening");
-        match listener.pending_accepts.pop_front() {
+        match listener.accept_waiters.pop_front() {
             Some(acceptor) => {
                 env.scheduler.complete_request(acceptor, connection_result(env, accepted, from))
             }
@@ -205,7 +205,7 @@ impl Network {
     fn send_syn_ack(&mut self, env: &mut Env, connect_ticket: Ticket, end: usize, attempt: u32) {
         let back = (self.endpoints[end].peer_host, self.endpoints[end].host);
         let (delay, retransmissions) = if self.is_reachable(env, back) {
-            (self.links[back].sample_latency(env, back), 0)
+            (self.links[back].sample_control_latency(env, back), 0)
         } else {
             (handshake_backoff(env, attempt), attempt + 1)
         };

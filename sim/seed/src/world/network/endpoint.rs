@@ -10,7 +10,7 @@ use host::{Chunks, DeliveryMode, IoClass};
 use super::link::HostPair;
 use crate::Time;
 use crate::model::overlaps::ActiveFaultValues;
-use crate::observe::{DeliveryStep, RunActivity};
+use crate::observe::{DeliveryStep, ObservedActivity};
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
 
@@ -37,15 +37,15 @@ pub(super) struct Endpoint {
     /// listening host.
     pub connection_number: u64,
     /// The faults that make a middlebox forget this connection.
-    pub middlebox_faults: ActiveFaultValues<()>,
-    pub replay: Option<Box<ConnectionReplay>>,
+    pub blackhole_faults: ActiveFaultValues<()>,
+    pub saved_for_replay: Option<Box<ConnectionReplay>>,
     /// The process that owned the socket has ended.
     pub process_ended: bool,
     pub error: Option<ErrorKind>,
 
     pub inbox: VecDeque<Chunks>,
     /// The number of messages in the inbox that a slow reader may already read.
-    pub readable_messages: usize,
+    pub readable_message_count: usize,
     /// When the node last read a message, or when the first message in the inbox arrived.
     pub unread_since: Time,
     pub eof: bool,
@@ -114,6 +114,6 @@ impl Endpoint {
 #[inline]
 pub(super) fn report_delivery_step(env: &Env, packet: &Packet, step: DeliveryStep) {
     if let Packet::Message(_, _, message_id) = *packet {
-        env.notify_observer(|| RunActivity::Frame { frame: message_id, step });
+        env.notify_observer(|| ObservedActivity::Frame { frame: message_id, step });
     }
 }

@@ -38,9 +38,9 @@ pub(crate) enum MessageFaultKind {
     /// One byte of each affected message changes. The link layer's checksum detects the fraction
     /// `detected_fraction` of these.
     Corrupt { fraction: Ratio, detected_fraction: Ratio },
-    /// Affected messages of one class are dropped. `class_id` is an id from
+    /// Affected messages of one class are dropped. `message_class_id` is an id from
     /// `Network::intern_message_class`.
-    Drop { class_id: usize, fraction: Ratio },
+    Drop { message_class_id: usize, fraction: Ratio },
 }
 
 /// A fault that affects individual messages.
@@ -69,13 +69,13 @@ pub(super) struct Link {
     hold_faults: ActiveFaultValues<()>,
     parked_packets: VecDeque<ParkedPacket>,
     /// The faults that make a middlebox forget the connections that existed when they began.
-    middlebox_faults: ActiveFaultValues<()>,
+    blackhole_faults: ActiveFaultValues<()>,
     slowdowns: ActiveFaultValues<LinkSlowdown>,
     /// The loss rate and the end time of each loss fault.
     loss_faults: ActiveFaultValues<(Ratio, Time)>,
     message_faults: ActiveFaultValues<MessageFault>,
     /// The millisecond and the ordinal of the last message sent during a message fault.
-    last_message_key: (u64, u64),
+    last_message_ms_and_seq: (u64, u64),
 }
 
 /// Traffic. `route` is always this link's own route.
@@ -88,11 +88,11 @@ impl Link {
             partition_faults: ActiveFaultValues::default(),
             hold_faults: ActiveFaultValues::default(),
             parked_packets: VecDeque::new(),
-            middlebox_faults: ActiveFaultValues::default(),
+            blackhole_faults: ActiveFaultValues::default(),
             slowdowns: ActiveFaultValues::default(),
             loss_faults: ActiveFaultValues::default(),
             message_faults: ActiveFaultValues::default(),
-            last_message_key: (0, 0),
+            last_message_ms_and_seq: (0, 0),
         }
     }
 
@@ -111,7 +111,7 @@ impl Link {
     }
 
     /// Samples the latency of a control packet.
-    pub fn sample_latency(&mut self, env: &Env, route: HostPair) -> Time {
+    pub fn sample_control_latency(&mut self, env: &Env, route: HostPair) -> Time {
         let sample = self.sample_jitter(env, route);
         self.model.law.latency.sample_ns(sample) + self.model.extra_latency_ns
     }
@@ -155,16 +155,20 @@ impl Link {
             return;
         }
         let now = env.now();
-        env.faults.count_effect(self.slowdowns.latest_entry());
-        env.faults
-            .count_effect(self.loss_faults.latest_entry().filter(|_| self.model.loses(now, loss)));
+        env.faults.count_effect(self.slowdowns.latest_plan_entry());
+        env.faults.count_effect(
+            self.loss_faults.latest_plan_entry().filter(|_| self.model.loses(now, loss)),
+        );
     }
 
     /// Counts a blocked packet as an effect. `forgotten` is the plan entry that made a middlebox
     /// forget the packet's connection, if any.
     pub fn count_blocked_packet(&self, env: &mut Env, forgotten: Option<usize>) {
         env.faults.count_effect(
-            self.partition_faults.latest_entry().or(forgotten).or(self.hold_faults.latest_entry()),
+            self.partition_faults
+                .latest_plan_entry()
+                .or(forgotten)
+                .or(self.hold_faults.latest_plan_entry()),
         );
     }
 
@@ -174,8 +178,12 @@ impl Link {
             return (Vec::new(), 0);
         }
         let ms = now / 1_000_000;
-        let ordinal = if self.last_message_key.0 == ms { self.last_message_key.1 + 1 } else { 0 };
-        self.last_message_key = (ms, ordinal);
+        let ordinal = if self.last_message_ms_and_seq.0 == ms {
+            self.last_message_ms_and_seq.1 + 1
+        } else {
+            0
+        };
+        self.last_message_ms_and_seq = (ms, ordinal);
         (self.message_faults.all().collect(), ms << 24 | ordinal)
     }
 }
@@ -192,10 +200,10 @@ impl Link {
     }
 
     pub fn has_forgotten_connections(&self) -> bool {
-        !self.middlebox_faults.is_empty()
+        !self.blackhole_faults.is_empty()
     }
 
-    pub fn partition(&mut self, plan_entry: usize) {
+    pub fn cut(&mut self, plan_entry: usize) {
         self.model.cut();
         self.partition_faults.put(plan_entry, ());
     }
@@ -220,12 +228,12 @@ impl Link {
         std::mem::take(&mut self.parked_packets)
     }
 
-    pub fn begin_middlebox_fault(&mut self, plan_entry: usize) {
-        self.middlebox_faults.put(plan_entry, ());
+    pub fn begin_blackhole(&mut self, plan_entry: usize) {
+        self.blackhole_faults.put(plan_entry, ());
     }
 
-    pub fn end_middlebox_fault(&mut self, plan_entry: usize) -> bool {
-        self.middlebox_faults.take(plan_entry).is_some()
+    pub fn end_blackhole(&mut self, plan_entry: usize) -> bool {
+        self.blackhole_faults.take(plan_entry).is_some()
     }
 
     pub fn begin_slowdown(&mut self, plan_entry: usize, slowdown: LinkSlowdown) {
@@ -247,12 +255,12 @@ impl Link {
             limits.min().map(|rate| if base.0 > 0 { rate.min(base) } else { rate });
     }
 
-    pub fn begin_loss(&mut self, plan_entry: usize, fraction: Ratio, until: Time) {
+    pub fn begin_packet_loss(&mut self, plan_entry: usize, fraction: Ratio, until: Time) {
         self.loss_faults.put(plan_entry, (fraction, until));
         self.model.lossy = self.loss_faults.all().collect();
     }
 
-    pub fn end_loss(&mut self, plan_entry: usize) {
+    pub fn end_packet_loss(&mut self, plan_entry: usize) {
         self.loss_faults.take(plan_entry);
         self.model.lossy = self.loss_faults.all().collect();
     }

@@ -27,12 +27,12 @@ fn emit_link_event(env: &mut Env, (from, to): HostPair, event: fn(usize, String)
 }
 
 impl Network {
-    pub fn partition(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
-        self.links[route].partition(plan_entry);
+    pub fn cut_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+        self.links[route].cut(plan_entry);
         emit_link_event(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
     }
 
-    pub fn heal(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+    pub fn heal_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         if self.links[route].heal(plan_entry) {
             self.emit_if_healed(env, route);
         }
@@ -105,22 +105,22 @@ impl Network {
         }
     }
 
-    pub fn begin_middlebox_fault(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
-        self.links[route].begin_middlebox_fault(plan_entry);
+    pub fn begin_blackhole(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+        self.links[route].begin_blackhole(plan_entry);
         for e in
             self.endpoints.iter_mut().filter(|e| e.route() == route && e.is_alive_without_error())
         {
-            e.middlebox_faults.put(plan_entry, ());
+            e.blackhole_faults.put(plan_entry, ());
         }
         emit_link_event(env, route, |to, to_name| KernelEvent::LinkForgot { to, to_name });
     }
 
-    pub fn end_middlebox_fault(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
-        if !self.links[route].end_middlebox_fault(plan_entry) {
+    pub fn end_blackhole(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+        if !self.links[route].end_blackhole(plan_entry) {
             return;
         }
         for e in self.endpoints.iter_mut().filter(|e| e.route() == route) {
-            e.middlebox_faults.take(plan_entry);
+            e.blackhole_faults.take(plan_entry);
         }
         if !self.links[route].has_forgotten_connections() {
             emit_link_event(env, route, |to, to_name| KernelEvent::LinkRemembers { to, to_name });
@@ -168,10 +168,10 @@ impl Network {
 
     /// Makes the link lose `fraction` of its packets, until `until` at the latest.
     pub fn begin_loss(&mut self, route: HostPair, plan_entry: usize, fraction: Ratio, until: Time) {
-        self.links[route].begin_loss(plan_entry, fraction, until);
+        self.links[route].begin_packet_loss(plan_entry, fraction, until);
     }
 
     pub fn end_loss(&mut self, route: HostPair, plan_entry: usize) {
-        self.links[route].end_loss(plan_entry);
+        self.links[route].end_packet_loss(plan_entry);
     }
 }

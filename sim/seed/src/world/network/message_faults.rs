@@ -46,7 +46,7 @@ impl Network {
         let route = self.endpoints[end].route();
         let (faults, n) = self.links[route].faults_for_next_message(env.now());
         for fault in faults {
-            if let Kind::Drop { class_id: id, fraction } = fault.kind
+            if let Kind::Drop { message_class_id: id, fraction } = fault.kind
                 && self.message_classes[id] == class.0
                 && sample_fault_hit(env, fault, fraction, "class_lossy", route, n).is_some()
             {

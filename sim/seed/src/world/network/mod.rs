@@ -35,13 +35,13 @@ use endpoint::Endpoint;
 use link::{HostPair, Link};
 pub(crate) use link::{LinkSlowdown, MessageFault, MessageFaultKind};
 use per_link::PerLink;
-use reader::ReadThrottle;
+use reader::SocketReadThrottle;
 
 struct Listener {
     id: u64,
     /// Endpoints that have not been accepted.
     backlog: VecDeque<usize>,
-    pending_accepts: VecDeque<Ticket>,
+    accept_waiters: VecDeque<Ticket>,
 }
 
 /// The links, connections and listeners of all hosts.
@@ -54,7 +54,7 @@ pub(crate) struct Network {
     listeners: BTreeMap<(usize, Port), Listener>,
     last_listener_id: u64,
     /// Indexed by host.
-    read_throttles: Vec<ReadThrottle>,
+    read_throttles: Vec<SocketReadThrottle>,
     /// The number of [`MessageFault`]s on all links.
     active_message_fault_count: usize,
     /// The message classes that these faults refer to, indexed by class id.
@@ -77,7 +77,7 @@ impl Network {
             links: PerLink::new(hosts, Link::new(params), |link| {
                 Link::new(link.model().law.clone())
             }),
-            read_throttles: (0..hosts).map(|_| ReadThrottle::default()).collect(),
+            read_throttles: (0..hosts).map(|_| SocketReadThrottle::default()).collect(),
             ..Network::default()
         }
     }
@@ -101,13 +101,15 @@ impl Network {
                 self.on_arrival(env, endpoint, packet)
             }
             NetworkEvent::Retransmit { endpoint } => self.on_retransmit_timer(env, endpoint),
-            NetworkEvent::WindowProbe { endpoint } => self.on_window_probe(env, endpoint),
+            NetworkEvent::ZeroWindowTimeout { endpoint } => {
+                self.on_zero_window_timeout(env, endpoint)
+            }
             NetworkEvent::Reset { endpoint } => self.on_reset(env, endpoint),
             NetworkEvent::ReplayConnection { endpoint, plan_entry } => {
-                self.on_replay(env, endpoint, plan_entry)
+                self.on_connection_replay(env, endpoint, plan_entry)
             }
-            NetworkEvent::ThrottledReadDue { endpoint, rate_epoch } => {
-                self.on_throttled_read_due(env, endpoint, rate_epoch)
+            NetworkEvent::ThrottledReadDue { endpoint, rate_generation } => {
+                self.on_throttled_read_due(env, endpoint, rate_generation)
             }
         }
     }
@@ -189,6 +191,6 @@ impl Network {
     fn can_transmit(&self, env: &Env, end: usize) -> bool {
         let e = &self.endpoints[end];
         let open = env.hosts[e.peer_host].is_powered() && !self.link_model(e.route()).is_cut();
-        open && e.middlebox_faults.is_empty()
+        open && e.blackhole_faults.is_empty()
     }
 }

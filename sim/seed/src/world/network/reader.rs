@@ -11,27 +11,27 @@ use crate::world::scheduled_event::NetworkEvent;
 
 /// The read rate limit of one host's process.
 #[derive(Default)]
-pub(super) struct ReadThrottle {
+pub(super) struct SocketReadThrottle {
     /// The active rate limits. The lowest applies, and zero stops all reading.
     rate_limits: ActiveFaultValues<Rate>,
     /// When the process will have read all scheduled messages.
     busy_until: Time,
     /// Incremented on each change of `rate_limits`, which invalidates the scheduled reads.
-    rate_epoch: u64,
+    rate_generation: u64,
 }
 
-impl ReadThrottle {
+impl SocketReadThrottle {
     pub fn is_limited(&self) -> bool {
         !self.rate_limits.is_empty()
     }
 
     /// The most recent plan entry that slows this reader.
     pub fn limiting_plan_entry(&self) -> Option<usize> {
-        self.rate_limits.latest_entry()
+        self.rate_limits.latest_plan_entry()
     }
 
-    pub fn rate_epoch(&self) -> u64 {
-        self.rate_epoch
+    pub fn rate_generation(&self) -> u64 {
+        self.rate_generation
     }
 
     /// Sets a plan entry's rate limit, or removes it if `rate` is `None`.
@@ -40,7 +40,7 @@ impl ReadThrottle {
             Some(rate) => self.rate_limits.put(plan_entry, rate),
             None => _ = self.rate_limits.take(plan_entry),
         }
-        self.rate_epoch += 1;
+        self.rate_generation += 1;
         self.busy_until = now;
     }
 
@@ -50,7 +50,7 @@ impl ReadThrottle {
         self.busy_until = self.busy_until.max(env.now()).saturating_add(transfer_ns(bytes, rate));
         env.scheduler.schedule(
             self.busy_until,
-            NetworkEvent::ThrottledReadDue { endpoint: end, rate_epoch: self.rate_epoch },
+            NetworkEvent::ThrottledReadDue { endpoint: end, rate_generation: self.rate_generation },
         );
     }
 }

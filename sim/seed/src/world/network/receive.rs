@@ -9,7 +9,7 @@
 
 use host::arm::{OpOutput, Ticket};
 use host::unit::Rate;
-use host::{Chunks, DigestWriter};
+use host::{Chunks, DigestInputBuffer};
 
 use super::Network;
 use super::endpoint::report_delivery_step;
@@ -29,10 +29,10 @@ impl Network {
         self.buffered_bytes -= bytes;
         env.stats.count_packet(bytes);
         env.digest.add(|buffer| {
-            DigestWriter::new(buffer).num(now).num(end as u64).num(bytes);
+            DigestInputBuffer::new(buffer).num(now).num(end as u64).num(bytes);
             if let Packet::Message(class, body, _) = &packet {
                 buffer.extend_from_slice(class.0.as_bytes());
-                let head = body.part(0).map_or(&[][..], |head| head);
+                let head = body.part_at_index(0).map_or(&[][..], |head| head);
                 buffer.extend_from_slice(&head[..head.len().min(DIGEST_PREFIX_BYTES)]);
             }
         });
@@ -45,7 +45,7 @@ impl Network {
                 DeliveryStep::Lost("the receiver had closed the connection"),
             );
         } else if let Packet::Message(_, _, number) = packet {
-            env.observer.push_unread(end, number);
+            env.observer.push_unread_message(end, number);
         }
         if e.process_ended || e.is_closed() {
             return self.send_reset(env, end);
@@ -74,7 +74,7 @@ impl Network {
     fn on_message_arrival(&mut self, env: &mut Env, end: usize, body: Chunks, bytes: u64) {
         let e = &mut self.endpoints[end];
         // A connection that gets a response is not replayed.
-        e.replay.take_if(|replay| !replay.scheduled);
+        e.saved_for_replay.take_if(|replay| !replay.scheduled);
         if e.read_closed {
             return self.open_window(env, end, bytes);
         }
@@ -104,9 +104,9 @@ impl Network {
     /// Submits a request for the next message.
     pub fn submit_recv(&mut self, env: &mut Env, host: usize, end: usize) -> Ticket {
         let e = &mut self.endpoints[end];
-        let may_read = e.readable_messages > 0 || !self.read_throttles[e.host].is_limited();
+        let may_read = e.readable_message_count > 0 || !self.read_throttles[e.host].is_limited();
         if let Some(body) = e.inbox.pop_front_if(|_| may_read) {
-            e.readable_messages = e.readable_messages.saturating_sub(1);
+            e.readable_message_count = e.readable_message_count.saturating_sub(1);
             let bytes = body.len();
             self.buffered_bytes -= bytes;
             self.open_window(env, end, bytes);
@@ -128,8 +128,8 @@ impl Network {
     /// Lets a slow reader read the next message of this endpoint.
     pub(super) fn on_throttled_read_due(&mut self, env: &mut Env, end: usize, epoch: u64) {
         let e = &mut self.endpoints[end];
-        if self.read_throttles[e.host].rate_epoch() == epoch && !e.process_ended {
-            e.readable_messages += 1;
+        if self.read_throttles[e.host].rate_generation() == epoch && !e.process_ended {
+            e.readable_message_count += 1;
             self.complete_pending_recv(env, end);
         }
     }
@@ -140,7 +140,7 @@ impl Network {
         let Some(ticket) = e.pending_recv else { return };
         let Some(body) = e.inbox.pop_front() else { return };
         e.pending_recv = None;
-        e.readable_messages = e.readable_messages.saturating_sub(1);
+        e.readable_message_count = e.readable_message_count.saturating_sub(1);
         let bytes = body.len();
         self.buffered_bytes -= bytes;
         env.scheduler.complete_request(ticket, Ok(OpOutput::Frame(Some(body))));
@@ -164,11 +164,11 @@ impl Network {
             }
             let reader = &mut self.read_throttles[host];
             if reader.is_limited() {
-                for body in e.inbox.iter().skip(e.readable_messages) {
+                for body in e.inbox.iter().skip(e.readable_message_count) {
                     reader.schedule_read(env, end, body.len());
                 }
             } else {
-                e.readable_messages = 0;
+                e.readable_message_count = 0;
                 self.complete_pending_recv(env, end);
             }
         }

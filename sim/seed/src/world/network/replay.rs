@@ -50,7 +50,7 @@ impl Network {
                     delay_ns,
                     scheduled: false,
                 };
-                e.replay = Some(Box::new(replay));
+                e.saved_for_replay = Some(Box::new(replay));
                 return;
             }
         }
@@ -58,7 +58,7 @@ impl Network {
 
     pub(super) fn capture_for_replay(&mut self, end: usize, packet: &Packet) {
         if let (Some(replay), Packet::Message(class, body, _)) =
-            (&mut self.endpoints[end].replay, packet)
+            (&mut self.endpoints[end].saved_for_replay, packet)
             && replay.messages.len() < REPLAYED_MESSAGES_MAX
         {
             replay.messages.push((*class, body.clone()));
@@ -66,8 +66,8 @@ impl Network {
     }
 
     /// Schedules the replay, if any, of a connection that has ended at this endpoint.
-    pub(super) fn schedule_replay(&mut self, env: &mut Env, endpoint: usize) {
-        if let Some(replay) = &mut self.endpoints[endpoint].replay
+    pub(super) fn schedule_connection_replay(&mut self, env: &mut Env, endpoint: usize) {
+        if let Some(replay) = &mut self.endpoints[endpoint].saved_for_replay
             && !std::mem::replace(&mut replay.scheduled, true)
         {
             env.scheduler.schedule_in(
@@ -78,9 +78,9 @@ impl Network {
     }
 
     /// Replays a connection, if the fault is still active and the listener is reachable.
-    pub(super) fn on_replay(&mut self, env: &mut Env, end: usize, plan_entry: usize) {
+    pub(super) fn on_connection_replay(&mut self, env: &mut Env, end: usize, plan_entry: usize) {
         let route = self.endpoints[end].route();
-        let Some(replay) = self.endpoints[end].replay.take() else { return };
+        let Some(replay) = self.endpoints[end].saved_for_replay.take() else { return };
         let is_active = self.links[route].message_faults().has(plan_entry);
         let can_connect =
             self.is_listening(env, route.1, replay.port) && self.is_reachable(env, route);

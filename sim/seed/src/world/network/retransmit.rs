@@ -25,7 +25,12 @@ impl Network {
     }
 
     /// Queues a packet that would be lost in every retransmission, and schedules the timeout.
-    pub(super) fn queue_until_timeout(&mut self, env: &mut Env, endpoint: usize, packet: Packet) {
+    pub(super) fn queue_undeliverable_packet(
+        &mut self,
+        env: &mut Env,
+        endpoint: usize,
+        packet: Packet,
+    ) {
         report_delivery_step(env, &packet, DeliveryStep::Held);
         self.buffered_bytes += packet.payload_len();
         let e = &mut self.endpoints[endpoint];
@@ -40,7 +45,7 @@ impl Network {
         report_delivery_step(env, &packet, DeliveryStep::Held);
         self.buffered_bytes += packet.payload_len();
         let e = &mut self.endpoints[end];
-        self.links[e.route()].count_blocked_packet(env, e.middlebox_faults.latest_entry());
+        self.links[e.route()].count_blocked_packet(env, e.blackhole_faults.latest_plan_entry());
         e.retransmit_queue.push_back(packet);
         if e.retransmit_queue.len() == 1 {
             e.retransmitting_since = env.now();
@@ -78,24 +83,24 @@ impl Network {
 
     /// If a user timeout is set, schedules a check after that time of whether the peer is reading.
     /// Called when a send blocks on the window.
-    pub(super) fn arm_window_probe(&mut self, env: &mut Env, endpoint: usize) {
+    pub(super) fn arm_zero_window_timeout(&mut self, env: &mut Env, endpoint: usize) {
         let e = &mut self.endpoints[endpoint];
         if let Some(timeout) = e.user_timeout.filter(|_| !e.probing_window) {
             e.probing_window = true;
             let at = env.now().saturating_add(timeout);
-            env.scheduler.schedule(at, NetworkEvent::WindowProbe { endpoint });
+            env.scheduler.schedule(at, NetworkEvent::ZeroWindowTimeout { endpoint });
         }
     }
 
     /// Breaks the connection if its window is full and the peer has read nothing for the user
     /// timeout.
-    pub(super) fn on_window_probe(&mut self, env: &mut Env, end: usize) {
+    pub(super) fn on_zero_window_timeout(&mut self, env: &mut Env, end: usize) {
         let e = &mut self.endpoints[end];
         e.probing_window = false;
         let Some(timeout) = e.user_timeout.filter(|_| !e.send_queue.is_empty()) else { return };
         let peer = &self.endpoints[self.endpoints[end].peer_endpoint];
         if peer.inbox.is_empty() || env.now() - peer.unread_since < timeout {
-            return self.arm_window_probe(env, end);
+            return self.arm_zero_window_timeout(env, end);
         }
         self.fail_endpoint(env, end, ErrorKind::TimedOut);
     }

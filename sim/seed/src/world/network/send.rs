@@ -27,14 +27,14 @@ impl Network {
         if let Some(kind) = self.endpoints[end].send_error() {
             return env.scheduler.open_completed_request(host, Err(kind.into()));
         }
-        let Some(body) = self.send_now(env, end, class, body) else {
+        let Some(body) = self.send_if_window_allows(env, end, class, body) else {
             return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
         };
         let packet = self.endpoints[end].build_packet(env, class, body);
         let ticket = env.scheduler.open_request(host, WaitReason::Send(end));
         self.buffered_bytes += packet.payload_len();
         self.endpoints[end].send_queue.push_back((Some(ticket), packet));
-        self.arm_window_probe(env, end);
+        self.arm_zero_window_timeout(env, end);
         ticket
     }
 
@@ -48,11 +48,12 @@ impl Network {
         if self.endpoints[end].send_error().is_some() {
             return Err(TrySendError::Closed);
         }
-        self.send_now(env, end, class, body).map_or(Ok(()), |_| Err(TrySendError::Full))
+        self.send_if_window_allows(env, end, class, body)
+            .map_or(Ok(()), |_| Err(TrySendError::Full))
     }
 
     /// Sends a message, or returns it if it has to wait for the window.
-    fn send_now(
+    fn send_if_window_allows(
         &mut self,
         env: &mut Env,
         end: usize,
@@ -101,7 +102,7 @@ impl Network {
     /// Charges a packet to the window, and sends it.
     pub(super) fn send_on_stream(&mut self, env: &mut Env, end: usize, packet: Packet) {
         self.endpoints[end].window_used_bytes += packet.payload_len();
-        if self.endpoints[end].replay.is_some() {
+        if self.endpoints[end].saved_for_replay.is_some() {
             self.capture_for_replay(end, &packet);
         }
         self.transmit_in_order(env, end, packet);
@@ -139,7 +140,7 @@ impl Network {
             Some(TransmitOutcome::Held | TransmitOutcome::Lost) => {
                 self.retransmit_later(env, end, packet)
             }
-            None => self.queue_until_timeout(env, end, packet),
+            None => self.queue_undeliverable_packet(env, end, packet),
         }
     }
 
@@ -151,8 +152,10 @@ impl Network {
                 &packet,
                 DeliveryStep::Lost("the link was partitioned, or the host had no power"),
             );
-            return self.links[route]
-                .count_blocked_packet(env, self.endpoints[end].middlebox_faults.latest_entry());
+            return self.links[route].count_blocked_packet(
+                env,
+                self.endpoints[end].blackhole_faults.latest_plan_entry(),
+            );
         }
         if self.links[route].is_held() {
             return self.park_packet(env, end, packet);

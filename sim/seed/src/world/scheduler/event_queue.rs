@@ -64,7 +64,7 @@ impl EventQueue {
     }
 
     /// Drops the events that match, which must all be bookkeeping.
-    pub fn drop_bookkeeping(&mut self, predicate: impl Fn(&ScheduledEvent) -> bool) {
+    pub fn drop_bookkeeping_events_if(&mut self, predicate: impl Fn(&ScheduledEvent) -> bool) {
         self.keys.retain(|Reverse(key)| {
             let removed = self.slots[key.slot].take_if(|event| predicate(event)).is_some();
             self.free_slots.extend(removed.then_some(key.slot));
@@ -97,7 +97,7 @@ mod tests {
                 queue.push(at, if fires { fire.into() } else { ScheduledEvent::CoresDue(index) });
                 expected.extend((!(fires && dropped)).then_some((at, fires, index)));
             }
-            queue.drop_bookkeeping(|event| dropped && event.is_fault_event());
+            queue.drop_bookkeeping_events_if(|event| dropped && event.is_fault_event());
             expected.sort();
             let describe = |(at, event)| match event {
                 ScheduledEvent::Engine(EngineEvent::FaultBegin { plan_entry: index, .. }) => (at, true, index),

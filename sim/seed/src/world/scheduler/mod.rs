@@ -18,7 +18,7 @@ use host::arm::{OpOutput, Ticket};
 use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{RUN_QUEUE, RunQueue, RunnerId};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, RunnableId};
 use event_queue::EventQueue;
 use requests::RequestTable;
 pub(crate) use requests::{FreedRequest, PendingRequest, WaitReason};
@@ -45,7 +45,7 @@ pub(crate) struct Scheduler {
     engine_alarm_times: Vec<Time>,
     /// An event scheduled before this time needs a new alarm. No alarm is needed before the
     /// engine's first step.
-    armed_for: Time,
+    next_alarm_time: Time,
     requests: RequestTable,
     /// Indexed by task id.
     tasks: Vec<Task>,
@@ -73,7 +73,7 @@ impl Scheduler {
     #[inline]
     pub fn schedule(&mut self, at: Time, event: impl Into<ScheduledEvent>) {
         self.event_queue.push(at, event.into());
-        if at < self.armed_for {
+        if at < self.next_alarm_time {
             self.arm_engine_alarm(at);
         }
     }
@@ -89,9 +89,9 @@ impl Scheduler {
     }
 
     fn arm_engine_alarm(&mut self, at: Time) {
-        self.armed_for = at;
+        self.next_alarm_time = at;
         if at <= self.now {
-            return RunnerId::ENGINE.wake();
+            return RunnableId::ENGINE.wake();
         }
         let later = self.engine_alarm_times.iter().rposition(|alarm| *alarm >= at);
         if later.is_none_or(|later| self.engine_alarm_times[later] != at) {
@@ -100,12 +100,12 @@ impl Scheduler {
     }
 
     /// Lets events wake the engine from now on. Called at the start of the engine's first step.
-    pub fn enable_alarms(&mut self) {
-        self.armed_for = Time::MAX;
+    pub fn enable_engine_alarms(&mut self) {
+        self.next_alarm_time = Time::MAX;
     }
 
     /// The engine's next wake-up time.
-    pub fn next_alarm(&self) -> Option<Time> {
+    pub fn next_engine_alarm(&self) -> Option<Time> {
         self.engine_alarm_times.last().copied()
     }
 
@@ -113,7 +113,7 @@ impl Scheduler {
     pub fn advance_to(&mut self, now: Time) {
         self.now = now;
         while self.engine_alarm_times.pop_if(|alarm| *alarm <= now).is_some() {
-            RunnerId::ENGINE.wake();
+            RunnableId::ENGINE.wake();
         }
     }
 
@@ -136,7 +136,7 @@ impl Scheduler {
     fn sync_with_madsim_slow(&mut self) {
         let now = self.madsim_clock.as_ref().map_or(0, MadsimClock::now);
         self.advance_to(now.max(self.now));
-        RUN_QUEUE.with_borrow_mut(RunQueue::wake_executor);
+        CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::wake_executor);
     }
 
     /// Removes and returns the next due event, with its scheduled time. If no event is due, arms
@@ -145,23 +145,23 @@ impl Scheduler {
         match self.event_queue.peek_time() {
             Some(at) if at <= self.now => return self.event_queue.pop(),
             Some(at) => self.arm_engine_alarm(at),
-            None => self.armed_for = Time::MAX,
+            None => self.next_alarm_time = Time::MAX,
         }
         None
     }
 
     /// Drops all scheduled events of planned faults.
     pub fn drop_fault_events(&mut self) {
-        self.event_queue.drop_bookkeeping(ScheduledEvent::is_fault_event);
+        self.event_queue.drop_bookkeeping_events_if(ScheduledEvent::is_fault_event);
     }
 
     /// Drops the planned faults that have not begun.
     pub fn drop_unstarted_faults(&mut self) {
-        self.event_queue.drop_bookkeeping(ScheduledEvent::is_fault_begin);
+        self.event_queue.drop_bookkeeping_events_if(ScheduledEvent::is_fault_begin);
     }
 
     /// Whether only the simulator's own bookkeeping events are scheduled.
-    pub fn is_idle(&self) -> bool {
+    pub fn has_only_bookkeeping(&self) -> bool {
         self.event_queue.has_only_bookkeeping()
     }
 }
@@ -170,12 +170,12 @@ impl Scheduler {
 impl Scheduler {
     /// Creates a pending request for the current task.
     pub fn open_request(&mut self, host: usize, reason: WaitReason) -> Ticket {
-        self.requests.open(host, self.current_task.unwrap_or(u64::MAX), reason)
+        self.requests.insert_pending(host, self.current_task.unwrap_or(u64::MAX), reason)
     }
 
     /// Creates a request that is already complete.
     pub fn open_completed_request(&mut self, host: usize, outcome: io::Result<OpOutput>) -> Ticket {
-        self.requests.open_completed(host, self.current_task.unwrap_or(u64::MAX), outcome)
+        self.requests.insert_completed(host, self.current_task.unwrap_or(u64::MAX), outcome)
     }
 
     pub fn is_pending(&self, ticket: Ticket) -> bool {
@@ -290,11 +290,11 @@ impl Scheduler {
         host: usize,
         thread: (u32, &'static str),
         name: &'static str,
-        body: impl FnOnce(RunnerId) -> TaskFuture,
+        body: impl FnOnce(RunnableId) -> TaskFuture,
     ) -> u64 {
         let id = self.tasks.len() as u64;
-        RUN_QUEUE.with_borrow_mut(|ready| ready.add_task(RunnerId::for_task(id)));
-        self.tasks.push(Task::new(host, thread, name, body(RunnerId::for_task(id))));
+        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.add_task(RunnableId::for_task(id)));
+        self.tasks.push(Task::new(host, thread, name, body(RunnableId::for_task(id))));
         self.host_tasks[host].live_ids.insert(id);
         self.host_tasks[host].spawn_count += 1;
         id
@@ -338,7 +338,7 @@ impl Scheduler {
     /// time. If the task is being polled, its future is dropped at that last wake-up instead.
     pub(super) fn discard_task(&mut self, id: u64) {
         self.discarded_futures.extend(self.tasks[id as usize].take_future());
-        RunnerId::for_task(id).wake();
+        RunnableId::for_task(id).wake();
     }
 
     pub fn has_discarded_futures(&self) -> bool {

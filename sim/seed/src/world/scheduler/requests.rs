@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 use host::Mono;
 use host::arm::{OpOutput, Ticket};
 
-use crate::ready::RunnerId;
+use crate::ready::RunnableId;
 
 /// The reason why a request is pending. Deadlock reports include it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(crate) struct FreedRequest {
     /// `None` if the request had completed.
     pub wait_reason: Option<WaitReason>,
     /// The thread that the request held.
-    pub held_thread: Option<u32>,
+    pub held_thread_id: Option<u32>,
 }
 
 #[derive(Default)]
@@ -71,7 +71,7 @@ struct RequestSlot {
     scheduled_outcome: Option<OpOutput>,
     state: RequestState,
     /// The thread that is held until the slot is freed.
-    held_thread: Option<u32>,
+    occupied_thread: Option<u32>,
 }
 
 impl RequestSlot {
@@ -87,7 +87,7 @@ impl RequestSlot {
             host: self.host,
             task: self.task,
             wait_reason,
-            held_thread: self.held_thread.take(),
+            held_thread_id: self.occupied_thread.take(),
         }
     }
 }
@@ -104,7 +104,7 @@ pub(super) struct RequestTable {
 }
 
 impl RequestTable {
-    pub fn open(&mut self, host: usize, task: u64, reason: WaitReason) -> Ticket {
+    pub fn insert_pending(&mut self, host: usize, task: u64, reason: WaitReason) -> Ticket {
         let held_thread = match reason {
             WaitReason::CpuWork(thread) | WaitReason::BlockedThread(thread) => Some(thread),
             _ => None,
@@ -112,7 +112,7 @@ impl RequestTable {
         self.insert(host, task, RequestState::Pending(reason), held_thread)
     }
 
-    pub fn open_completed(
+    pub fn insert_completed(
         &mut self,
         host: usize,
         task: u64,
@@ -137,7 +137,7 @@ impl RequestTable {
         slot.host = host;
         slot.task = task;
         slot.state = state;
-        slot.held_thread = held_thread;
+        slot.occupied_thread = held_thread;
         self.ticket_at(index)
     }
 
@@ -171,7 +171,7 @@ impl RequestTable {
             self.slot_mut(ticket).filter(|slot| matches!(slot.state, RequestState::Pending(_)))?;
         slot.state = RequestState::Done(outcome);
         match slot.waiter.take()? {
-            RequestWaiter::Task(id) => RunnerId::for_task(id).wake(),
+            RequestWaiter::Task(id) => RunnableId::for_task(id).wake(),
             RequestWaiter::Waker(waker) => waker.wake(),
         }
         Some(slot.task)

@@ -27,7 +27,7 @@ pub(crate) struct Task {
     future: Option<TaskFuture>,
     done: bool,
     /// The task was woken and is waiting for its thread.
-    waits_for_thread: bool,
+    is_queued_on_thread: bool,
     woken_by_kernel: bool,
     join_tickets: Vec<Ticket>,
     /// The plan entry that makes the task's next poll panic.
@@ -102,8 +102,8 @@ impl Task {
     }
 
     /// Sets whether the task is waiting for its thread. Returns the previous value.
-    pub(in crate::world) fn set_waits_for_thread(&mut self, queued: bool) -> bool {
-        std::mem::replace(&mut self.waits_for_thread, queued)
+    pub(in crate::world) fn set_queued_on_thread(&mut self, queued: bool) -> bool {
+        std::mem::replace(&mut self.is_queued_on_thread, queued)
     }
 
     /// Marks the task as woken by the kernel rather than by another task, so its next poll has no

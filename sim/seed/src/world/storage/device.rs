@@ -7,7 +7,7 @@ use host::arm::{OpOutput, Ticket};
 
 use crate::Time;
 use crate::event::KernelEvent;
-use crate::model::MILLION;
+use crate::model::PPM_SCALE;
 use crate::model::files::{FileNo, SyncMark};
 use crate::model::overlaps::ActiveFaultValues;
 use crate::model::share::RoundRobin;
@@ -31,12 +31,12 @@ pub(super) enum DeviceJobKind {
     Fsync {
         ticket: Ticket,
         boot_number: u32,
-        mark: SyncMark,
+        sync_mark: SyncMark,
     },
     DirFsync {
         ticket: Ticket,
         boot_number: u32,
-        mark: SyncMark,
+        sync_mark: SyncMark,
     },
     Read {
         ticket: Ticket,
@@ -89,7 +89,7 @@ impl BlockDevice {
         job: DeviceJob,
     ) {
         env.faults.count_effect((self.stall_depth > 0).then_some(self.stall_plan_entry));
-        env.faults.count_effect(self.slowdown_factors.latest_entry());
+        env.faults.count_effect(self.slowdown_factors.latest_plan_entry());
         self.fair_queue.submit(
             env.now(),
             (job.host, class, job.file % self.lane_count),
@@ -106,7 +106,7 @@ impl BlockDevice {
         done
     }
 
-    pub(super) fn take_job(&mut self, id: u64) -> Option<DeviceJob> {
+    pub(super) fn take_finished_job(&mut self, id: u64) -> Option<DeviceJob> {
         self.jobs.remove(&id)
     }
 
@@ -165,8 +165,8 @@ impl BlockDevice {
         } else {
             self.slowdown_factors.take(plan_entry);
         }
-        let worst = self.slowdown_factors.all().max().unwrap_or(1).clamp(1, MILLION);
-        self.fair_queue.set_speed(env.now(), (MILLION / worst) as u32);
+        let worst = self.slowdown_factors.all().max().unwrap_or(1).clamp(1, PPM_SCALE);
+        self.fair_queue.set_speed(env.now(), (PPM_SCALE / worst) as u32);
     }
 
     /// The device's speed, in parts per million.

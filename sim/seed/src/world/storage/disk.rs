@@ -33,7 +33,7 @@ pub(crate) struct PowerLossOutcome {
 
 /// The file system of a host.
 #[derive(Default)]
-pub(crate) struct Disk {
+pub(crate) struct HostFileSystem {
     host: usize,
     files: Files,
     /// The open files, by handle.
@@ -50,21 +50,21 @@ pub(crate) struct Disk {
     capacity_limits: ActiveFaultValues<u64>,
     /// A copy of the files from the start of a fault, to be restored when it ends. Keyed by plan
     /// entry.
-    backups: Vec<(usize, Files)>,
+    pre_fault_copies: Vec<(usize, Files)>,
     /// The active plan entries that have wiped this disk.
     active_wipes: ActiveFaultValues<()>,
     losses: DiskLosses,
 }
 
 /// File operations.
-impl Disk {
-    pub(super) fn new(host: usize, capacity: Size, params: &DiskParams) -> Disk {
-        Disk {
+impl HostFileSystem {
+    pub(super) fn new(host: usize, capacity: Size, params: &DiskParams) -> HostFileSystem {
+        HostFileSystem {
             host,
             files: Files::new(capacity),
             dirty_pages: DirtyPageTracker::new(params),
             io_faults: IoFaults::new(host),
-            ..Disk::default()
+            ..HostFileSystem::default()
         }
     }
 
@@ -82,7 +82,7 @@ impl Disk {
     }
 
     /// Returns the path, length, durable bytes and dirty bytes of each file.
-    pub(in crate::world) fn describe_files(&self) -> Vec<(String, u64, u64, u64)> {
+    pub(in crate::world) fn file_stats(&self) -> Vec<(String, u64, u64, u64)> {
         let describe = |path: String| {
             let file = self.files.find(&path)?;
             let durable = self.files.durable_len(&path);
@@ -158,12 +158,12 @@ impl Disk {
 
     pub(super) fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
         env.faults.count_effect(
-            self.capacity_limits.latest_entry().filter(|_| kind == ErrorKind::StorageFull),
+            self.capacity_limits.latest_plan_entry().filter(|_| kind == ErrorKind::StorageFull),
         );
     }
 
     /// Returns the file if a read of this range succeeds.
-    pub(super) fn check_read(
+    pub(super) fn file_if_readable(
         &mut self,
         env: &mut Env,
         handle: u64,
@@ -191,7 +191,7 @@ impl Disk {
 
     /// Finishes a read that the device has served. Unless it is `direct`, the file is cached
     /// afterwards.
-    pub(super) fn read_from_device(
+    pub(super) fn finish_device_read(
         &mut self,
         file: FileNo,
         offset: u64,
@@ -238,7 +238,7 @@ impl Disk {
 }
 
 /// The page cache.
-impl Disk {
+impl HostFileSystem {
     pub(super) fn is_cached(&self, file: FileNo) -> bool {
         self.cached_files.contains(&file)
     }
@@ -263,7 +263,7 @@ impl Disk {
         self.dirty_pages.start_writeback(file)
     }
 
-    /// Records that a job with bytes from [`Disk::take_dirty_bytes`] has finished or was dropped.
+    /// Records that a job with bytes from [`HostFileSystem::take_dirty_bytes`] has finished or was dropped.
     pub(super) fn end_device_write(&mut self, file: FileNo, bytes: u64) {
         self.dirty_pages.finish_writeback(file, bytes);
     }
@@ -290,8 +290,8 @@ impl Disk {
 }
 
 /// Boots, crashes and power losses.
-impl Disk {
-    pub(in crate::world) fn start_process(&mut self) {
+impl HostFileSystem {
+    pub(in crate::world) fn on_process_start(&mut self) {
         self.losses.clear_corrupt_read();
     }
 
@@ -301,7 +301,7 @@ impl Disk {
 
     /// Handles a process crash. The page cache survives.
     pub(in crate::world) fn handle_process_crash(&mut self, env: &mut Env) {
-        self.files.crash();
+        self.files.process_crash();
         self.losses.collect_new_damage(env, self.host, &mut self.files);
     }
 
@@ -316,7 +316,7 @@ impl Disk {
     ) -> PowerLossOutcome {
         self.dirty_pages.clear();
         self.cached_files.clear();
-        self.files.complete_lying_fsyncs(env.now());
+        self.files.persist_due_lying_fsyncs(env.now());
         let identity = env.hosts.rng_key(self.host);
         let streams = env.rng_streams;
         let mut torn_sectors = 0;
@@ -364,7 +364,7 @@ impl Disk {
     pub(in crate::world) fn replace_files_or_wipe(&mut self, env: &mut Env, files: Option<Files>) {
         self.losses.note_disk_replaced();
         match files {
-            Some(files) => self.files.replace(files),
+            Some(files) => self.files.replace_all_files(files),
             None => self.files.wipe(),
         }
         env.add_to_digest("disk_changed", env.hosts.rng_key(self.host), self.files.used());
@@ -372,7 +372,7 @@ impl Disk {
 }
 
 /// Disk faults. `plan_entry` is the index of the planned fault.
-impl Disk {
+impl HostFileSystem {
     /// Leaves room for only `room` more bytes.
     pub fn limit_free_space(&mut self, plan_entry: usize, room: Size) {
         self.capacity_limits.put(plan_entry, self.files.used().saturating_add(room.0));
@@ -410,13 +410,13 @@ impl Disk {
         self.active_wipes.take(plan_entry).is_some()
     }
 
-    pub fn save_backup(&mut self, plan_entry: usize) {
-        self.backups.push((plan_entry, self.files.durable_copy()));
+    pub fn save_pre_fault_copy(&mut self, plan_entry: usize) {
+        self.pre_fault_copies.push((plan_entry, self.files.durable_copy()));
     }
 
-    pub fn remove_backup(&mut self, plan_entry: usize) -> Option<Files> {
-        let index = self.backups.iter().position(|(owner, _)| *owner == plan_entry)?;
-        Some(self.backups.remove(index).1)
+    pub fn take_pre_fault_copy(&mut self, plan_entry: usize) -> Option<Files> {
+        let index = self.pre_fault_copies.iter().position(|(owner, _)| *owner == plan_entry)?;
+        Some(self.pre_fault_copies.remove(index).1)
     }
 
     /// Returns the files under `prefix` that have corruptible sectors, each with the number of such
@@ -429,7 +429,7 @@ impl Disk {
         self.files.list(prefix).into_iter().filter_map(sectors).collect()
     }
 
-    /// Picks `count` random sectors from the result of [`Disk::corruptible_files`], and makes them
+    /// Picks `count` random sectors from the result of [`HostFileSystem::corruptible_files`], and makes them
     /// unreadable or flips bits in them.
     pub fn corrupt_random_sectors(
         &mut self,

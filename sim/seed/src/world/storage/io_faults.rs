@@ -20,7 +20,7 @@ use super::losses::DiskLosses;
 use crate::Time;
 use crate::draw::hash_pair;
 use crate::model::files::{FileNo, Files, SyncMark};
-use crate::model::latent::{DamageCause, DamageKind, DamageVisibility};
+use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
 use crate::world::env::Env;
 
 /// The unit of corruption and of misdirected writes, in bytes.
@@ -52,9 +52,9 @@ pub enum IoFaultKind {
         synced: bool,
     },
     /// Writes never reach the device.
-    LoseWrite(Ratio, DamageVisibility),
+    LoseWrite(Ratio, DamageOnset),
     /// Writes go to the wrong location.
-    Misdirect(Ratio, DamageVisibility),
+    Misdirect(Ratio, DamageOnset),
     /// The device alternates between slow and normal periods. Each period lasts between a tenth of
     /// its maximum duration and the maximum.
     Episodes {
@@ -163,7 +163,7 @@ impl IoFaults {
         };
         self.faults.remove(index);
         if !self.faults.iter().any(|fault| matches!(fault.kind, IoFaultKind::SyncLies(_))) {
-            files.complete_lying_fsyncs(Time::MAX);
+            files.persist_due_lying_fsyncs(Time::MAX);
         }
         if !self.faults.iter().any(|fault| fault.kind.fakes_dir_fsync()) {
             files.complete_lying_dir_fsyncs();
@@ -173,7 +173,7 @@ impl IoFaults {
     /// Returns the first fault that hits this operation, as (plan entry, kind, random stream).
     /// `fraction` returns the probability for the kinds that apply.
     #[inline]
-    fn sample_hit(
+    fn sample_fault_for_op(
         &mut self,
         env: &Env,
         files: &Files,
@@ -210,7 +210,7 @@ impl IoFaults {
     ) -> Result<()> {
         let now = env.now();
         env.faults.add_effects(plan_entry, 1);
-        env.hosts[self.host].note_error(now);
+        env.hosts[self.host].note_induced_error(now);
         env.add_to_digest(name, env.hosts.rng_key(self.host), file);
         Err(eio_error())
     }
@@ -218,7 +218,7 @@ impl IoFaults {
     pub fn check_read(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
         let fraction =
             |kind| if let IoFaultKind::ReadError(fraction) = kind { Some(fraction) } else { None };
-        match self.sample_hit(env, files, file, fraction) {
+        match self.sample_fault_for_op(env, files, file, fraction) {
             Some((plan_entry, ..)) => self.inject_error(env, plan_entry, "read_error", file),
             None => Ok(()),
         }
@@ -227,7 +227,7 @@ impl IoFaults {
     pub fn check_write(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
         let fraction =
             |kind| if let IoFaultKind::WriteError(fraction) = kind { Some(fraction) } else { None };
-        match self.sample_hit(env, files, file, fraction) {
+        match self.sample_fault_for_op(env, files, file, fraction) {
             Some((plan_entry, ..)) => self.inject_error(env, plan_entry, "write_error", file),
             None => Ok(()),
         }
@@ -250,7 +250,9 @@ impl IoFaults {
             }
             _ => None,
         };
-        let Some((plan_entry, kind, mut rng)) = self.sample_hit(env, files, file, fraction) else {
+        let Some((plan_entry, kind, mut rng)) =
+            self.sample_fault_for_op(env, files, file, fraction)
+        else {
             return;
         };
         let (IoFaultKind::LoseWrite(_, shows) | IoFaultKind::Misdirect(_, shows)) = kind else {
@@ -259,7 +261,7 @@ impl IoFaults {
         let cause = DamageCause { line: plan_entry, shows, counts: DamageKind::Forgot };
         env.add_to_digest("astray", env.hosts.rng_key(self.host), file);
         let written = files.last_write(file).map(|(at, len)| files.read_at(file, at, len));
-        files.lose_last(file, changes, cause);
+        files.lose_last_writes(file, changes, cause);
         if let (IoFaultKind::Misdirect(..), Some(data)) = (kind, written) {
             self.misdirect_write(files, &data, cause, &mut rng);
         }
@@ -309,7 +311,8 @@ impl IoFaults {
             IoFaultKind::SyncLies(_) => Some(Ratio(1_000_000)),
             _ => None,
         };
-        let Some((plan_entry, kind, _)) = self.sample_hit(env, files, file, fraction) else {
+        let Some((plan_entry, kind, _)) = self.sample_fault_for_op(env, files, file, fraction)
+        else {
             files.sync_end(mark);
             return Ok(());
         };
@@ -317,14 +320,13 @@ impl IoFaults {
             IoFaultKind::SyncLies(delay) => {
                 env.faults.add_effects(plan_entry, 1);
                 env.add_to_digest("sync_lies", env.hosts.rng_key(self.host), file);
-                files.sync_lies(mark, delay.map_or(Time::MAX, |ns| env.now() + ns));
+                files.ack_lying_fsync(mark, delay.map_or(Time::MAX, |ns| env.now() + ns));
                 return Ok(());
             }
             IoFaultKind::SyncErrorClean(_) | IoFaultKind::SyncErrorReverts(_) => {
                 let reverts = matches!(kind, IoFaultKind::SyncErrorReverts(_));
-                let shows =
-                    if reverts { DamageVisibility::Now } else { DamageVisibility::PowerLoss };
-                files.sync_failed(
+                let shows = if reverts { DamageOnset::Now } else { DamageOnset::PowerLoss };
+                files.fail_sync(
                     mark,
                     DamageCause { line: plan_entry, shows, counts: DamageKind::Told },
                 );
@@ -340,7 +342,7 @@ impl IoFaults {
         match self.faults.iter().find(|fault| fault.kind.fakes_dir_fsync()) {
             None => files.sync_end(mark),
             Some(fault) => {
-                files.sync_lies(mark, Time::MAX);
+                files.ack_lying_fsync(mark, Time::MAX);
                 env.faults
                     .add_effects(fault.plan_entry, u64::from(files.falsely_acked_dir_ops() > 0));
             }

@@ -8,7 +8,7 @@ use crate::world::env::Env;
 /// The ways in which a disk has lost durable data.
 #[derive(Default)]
 pub(crate) struct DiskLosses {
-    damaged: bool,
+    has_damage: bool,
     lost_silently: bool,
     /// Some of the loss cannot be detected by any read: directory entries, file tails or the whole
     /// disk are missing.
@@ -20,7 +20,7 @@ pub(crate) struct DiskLosses {
 impl DiskLosses {
     /// Whether durable bytes are missing or changed.
     pub fn is_damaged(&self) -> bool {
-        self.damaged
+        self.has_damage
     }
 
     /// Whether durable bytes or directory entries are lost without a trace.
@@ -43,7 +43,7 @@ impl DiskLosses {
 
     /// Records that the whole disk was replaced, which also removes its damaged data.
     pub(super) fn note_disk_replaced(&mut self) {
-        self.damaged = false;
+        self.has_damage = false;
         self.lost_silently = true;
         self.has_missing_data = true;
     }
@@ -52,7 +52,7 @@ impl DiskLosses {
     /// an event.
     pub(super) fn collect_new_damage(&mut self, env: &mut Env, host: usize, files: &mut Files) {
         let damage = files.take_damage_report();
-        self.damaged |= damage.damaged;
+        self.has_damage |= damage.damaged;
         self.lost_silently |= damage.forgot;
         self.has_missing_data |= damage.gone;
         for plan_entry in &damage.lines {

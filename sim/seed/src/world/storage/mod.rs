@@ -18,7 +18,7 @@ use std::io::Result;
 
 use host::arm::{OpOutput, Ticket};
 use host::unit::nanos;
-use host::{Chunks, DigestWriter, IoClass, OpenMode};
+use host::{Chunks, DigestInputBuffer, IoClass, OpenMode};
 
 use super::env::Env;
 use super::faults::DiskEvent;
@@ -27,7 +27,7 @@ use crate::Time;
 use crate::model::disk::DiskParams;
 use crate::model::files::FileNo;
 use device::{BlockDevice, DeviceJob, DeviceJobKind};
-use disk::Disk;
+use disk::HostFileSystem;
 pub use io_faults::IoFaultKind;
 use locks::FileLocks;
 pub(crate) use tearing::TornWriteParams;
@@ -38,7 +38,7 @@ use volumes::DeviceTable;
 pub(crate) struct Storage {
     params: DiskParams,
     /// Indexed by host.
-    disks: Vec<Disk>,
+    disks: Vec<HostFileSystem>,
     device_table: DeviceTable,
     locks: FileLocks,
     /// The last id of a file handle or a device job.
@@ -58,16 +58,16 @@ impl Storage {
             dirty_limit: hardware.dirty_limit,
             writeback_after_ns: nanos(hardware.writeback_after),
         };
-        let disk = |host| Disk::new(host, hardware.disk_capacity, &params);
+        let disk = |host| HostFileSystem::new(host, hardware.disk_capacity, &params);
         let disks = (0..env.hosts.len()).map(disk).collect();
         Storage { params, disks, device_table: DeviceTable::new(env), ..Storage::default() }
     }
 
-    pub fn disk(&self, host: usize) -> &Disk {
+    pub fn disk(&self, host: usize) -> &HostFileSystem {
         &self.disks[host]
     }
 
-    pub fn disk_mut(&mut self, host: usize) -> &mut Disk {
+    pub fn disk_mut(&mut self, host: usize) -> &mut HostFileSystem {
         &mut self.disks[host]
     }
 
@@ -78,7 +78,7 @@ impl Storage {
     }
 
     /// The bytes that all files hold in the simulator's memory.
-    pub(super) fn memory_bytes(&self) -> u64 {
+    pub(super) fn simulator_memory_bytes(&self) -> u64 {
         self.disks.iter().map(|disk| disk.files().memory_bytes()).sum()
     }
 
@@ -110,7 +110,7 @@ impl Storage {
     pub fn rename(&mut self, env: &mut Env, host: usize, from: &str, to: &str) -> Result<OpOutput> {
         volumes::check_same_volume(from, to)?;
         self.disks[host].rename(from, to)?;
-        env.report_disk_event(DiskEvent::Renamed, host);
+        env.notify_disk_triggers(DiskEvent::Renamed, host);
         Ok(OpOutput::Unit)
     }
 
@@ -187,7 +187,7 @@ impl Storage {
         direct: bool,
     ) -> Ticket {
         let disk = &mut self.disks[host];
-        let file = match disk.check_read(env, handle, offset, len) {
+        let file = match disk.file_if_readable(env, handle, offset, len) {
             Ok(file) => file,
             Err(error) => return env.scheduler.open_completed_request(host, Err(error)),
         };
@@ -217,11 +217,11 @@ impl Storage {
             Err(error) => return env.scheduler.open_completed_request(host, Err(error)),
         };
         let sample = disk.sample_fsync_jitter(env);
-        let mark = disk.begin_fsync(file);
+        let sync_mark = disk.begin_fsync(file);
         let dirty_bytes = disk.take_dirty_bytes(file);
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
         let kind =
-            DeviceJobKind::Fsync { ticket, boot_number: env.hosts[host].boot_number(), mark };
+            DeviceJobKind::Fsync { ticket, boot_number: env.hosts[host].boot_number(), sync_mark };
         let demand = self.params.sync_demand(dirty_bytes, sample);
         self.submit_job(env, class.0, demand, DeviceJob { host, file, dirty_bytes, kind });
         ticket
@@ -230,10 +230,13 @@ impl Storage {
     pub fn submit_dir_fsync(&mut self, env: &mut Env, host: usize) -> Ticket {
         let disk = &mut self.disks[host];
         let demand = self.params.sync_demand(0, disk.sample_fsync_jitter(env));
-        let mark = disk.begin_dir_fsync();
+        let sync_mark = disk.begin_dir_fsync();
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
-        let kind =
-            DeviceJobKind::DirFsync { ticket, boot_number: env.hosts[host].boot_number(), mark };
+        let kind = DeviceJobKind::DirFsync {
+            ticket,
+            boot_number: env.hosts[host].boot_number(),
+            sync_mark,
+        };
         self.submit_job(env, "dir", demand, DeviceJob { host, file: 0, dirty_bytes: 0, kind });
         ticket
     }
@@ -258,7 +261,7 @@ impl Storage {
     /// Completes the jobs that the device has finished by now, and schedules its next event.
     pub(super) fn advance_device(&mut self, env: &mut Env, device: usize) {
         for id in self.device_table[device].advance(env.now()) {
-            if let Some(job) = self.device_table[device].take_job(id) {
+            if let Some(job) = self.device_table[device].take_finished_job(id) {
                 self.finish_job(env, job);
             }
         }
@@ -273,29 +276,29 @@ impl Storage {
         let disk = &mut self.disks[host];
         disk.end_device_write(file, dirty_bytes);
         match kind {
-            DeviceJobKind::Fsync { ticket, boot_number, mark } => {
+            DeviceJobKind::Fsync { ticket, boot_number, sync_mark } => {
                 let now = env.now();
                 env.stats.count_fsync();
                 env.digest.add(|buffer| {
-                    DigestWriter::new(buffer).num(now).num(host as u64).num(dirty_bytes);
+                    DigestInputBuffer::new(buffer).num(now).num(host as u64).num(dirty_bytes);
                 });
                 let same_boot = env.hosts[host].boot_number() == boot_number;
-                let outcome = if same_boot { disk.end_fsync(env, file, mark) } else { Ok(()) };
+                let outcome = if same_boot { disk.end_fsync(env, file, sync_mark) } else { Ok(()) };
                 if outcome.is_ok() {
-                    env.report_disk_event(DiskEvent::FileSynced, host);
+                    env.notify_disk_triggers(DiskEvent::FileSynced, host);
                 }
                 env.scheduler.complete_request(ticket, outcome.map(|()| OpOutput::Unit));
             }
-            DeviceJobKind::DirFsync { ticket, boot_number, mark } => {
+            DeviceJobKind::DirFsync { ticket, boot_number, sync_mark } => {
                 env.add_to_digest("sync_dir", env.hosts.rng_key(host), 0);
                 if env.hosts[host].boot_number() == boot_number {
-                    disk.end_dir_fsync(env, mark);
+                    disk.end_dir_fsync(env, sync_mark);
                 }
-                env.report_disk_event(DiskEvent::DirSynced, host);
+                env.notify_disk_triggers(DiskEvent::DirSynced, host);
                 env.scheduler.complete_request(ticket, Ok(OpOutput::Unit));
             }
             DeviceJobKind::Read { ticket, offset, len, direct } => {
-                let data = disk.read_from_device(file, offset, len, direct);
+                let data = disk.finish_device_read(file, offset, len, direct);
                 env.scheduler.complete_request(ticket, Ok(OpOutput::Data(data)));
             }
             DeviceJobKind::ThrottledWrite { ticket, outcome: done } => {

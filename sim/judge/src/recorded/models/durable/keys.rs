@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::DurabilityChecker;
-use super::overwrites::OverwriteIndex;
+use super::overwrites::AckedWriteIndex;
 use crate::datum::Datum;
 use crate::history::{Action, Status};
 use crate::recorded::counts;
@@ -41,27 +41,27 @@ impl<'a> DurabilityChecker<'a> {
         for (i, view) in self.views.iter().enumerate() {
             match self.history.model {
                 Model::MultiRegister | Model::RwRegister | Model::ListAppend => {
-                    self.expand_transaction(i, &mut keys)?;
+                    self.collect_txn_accesses(i, &mut keys)?;
                 }
                 Model::Kv if view.is_range_read() => {}
-                _ => self.expand_operation(i, keys.entry(view.key).or_default())?,
+                _ => self.collect_op_accesses(i, keys.entry(view.key).or_default())?,
             }
         }
         for (i, view) in self.views.iter().enumerate() {
             if view.is_range_read() && view.op.is_final {
-                expand_range_read(i, view, &mut keys)?;
+                collect_range_accesses(i, view, &mut keys)?;
             }
         }
         for (key, accesses) in &keys {
-            self.check_writes(*key, accesses);
-            self.check_appends(*key, accesses);
+            self.check_reads_of_writes(*key, accesses);
+            self.check_reads_of_appends(*key, accesses);
         }
         Ok(())
     }
 
-    fn expand_operation(&self, i: usize, key: &mut KeyAccesses<'a>) -> Result<(), String> {
+    fn collect_op_accesses(&self, i: usize, key: &mut KeyAccesses<'a>) -> Result<(), String> {
         let view = &self.views[i];
-        let action = match (self.history.model, view.f()) {
+        let action = match (self.history.model, view.function_name()) {
             (Model::Set, "add" | "broadcast") => Action::Append(Datum::Absent, None),
             (Model::Set, "read") => Action::Read(None),
             (Model::Set, _) => return view.unsupported_op_error("add, read"),
@@ -79,7 +79,9 @@ impl<'a> DurabilityChecker<'a> {
                 key.final_reads.extend(view.output.map(|found| (i, found)));
             }
             Action::Read(_) | Action::Cas(_, _, Some(false)) => {}
-            Action::Write(_) if view.f() == "delete" => key.writes.push((i, &Datum::Absent)),
+            Action::Write(_) if view.function_name() == "delete" => {
+                key.writes.push((i, &Datum::Absent))
+            }
             Action::Write(_) => key.writes.push((i, view.input)),
             Action::Cas(..) => key.writes.extend(as_pair(view.input).map(|(_, new)| (i, new))),
             Action::Append(..) => key.appends.push((i, view.input)),
@@ -87,7 +89,7 @@ impl<'a> DurabilityChecker<'a> {
         Ok(())
     }
 
-    fn expand_transaction(&self, i: usize, keys: &mut AccessesByKey<'a>) -> Result<(), String> {
+    fn collect_txn_accesses(&self, i: usize, keys: &mut AccessesByKey<'a>) -> Result<(), String> {
         let view = &self.views[i];
         let appends = self.history.model == Model::ListAppend;
         let steps =
@@ -111,17 +113,17 @@ impl<'a> DurabilityChecker<'a> {
 
     /// Whether `write` was invoked before `read` completed.
     fn may_be_visible_to(&self, write: usize, read: usize) -> bool {
-        self.views[write].op.call < self.precedence.completed_at[read]
+        self.views[write].op.invoke_position < self.precedence.completed_at[read]
     }
 
     /// Each final read returns the value of a write that is not definitely overwritten.
-    fn check_writes(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
+    fn check_reads_of_writes(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
         let KeyAccesses { writes, appends, final_reads } = accesses;
         let is_ok = |op: &usize| self.views[*op].status == Status::Ok;
         let acknowledged: BTreeSet<usize> =
             writes.iter().map(|(op, _)| *op).filter(is_ok).collect();
         let reads: Vec<usize> = final_reads.iter().map(|(op, _)| *op).collect();
-        let index = OverwriteIndex::new(&self.precedence, &acknowledged, &reads);
+        let index = AckedWriteIndex::new(&self.precedence, &acknowledged, &reads);
         let mut by_value: BTreeMap<&Datum, Vec<KeyAccess<'_>>> = BTreeMap::new();
         writes.iter().for_each(|write| by_value.entry(write.1).or_default().push(*write));
         let lists = matches!(self.history.model, Model::Set | Model::Log | Model::ListAppend);
@@ -150,7 +152,7 @@ impl<'a> DurabilityChecker<'a> {
         covered.extend(
             acknowledged.iter().filter(|op| Some(self.precedence.completed_at[**op]) < last_read),
         );
-        self.record_coverage_of_each(acknowledged.iter().copied(), &covered);
+        self.record_read_back_of_each(acknowledged.iter().copied(), &covered);
         for (StaleRead { read_op, source_write }, found, initial) in stale {
             let follows =
                 |write: usize| source_write.is_none_or(|op| self.precedence.precedes(op, write));
@@ -175,7 +177,7 @@ impl<'a> DurabilityChecker<'a> {
 
     /// Checks that each final read contains the appends that precede it, and no element that was
     /// never appended.
-    fn check_appends(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
+    fn check_reads_of_appends(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
         let KeyAccesses { writes, appends, final_reads } = accesses;
         let is_set = self.history.model == Model::Set;
         let mut covered = BTreeSet::new();
@@ -218,14 +220,14 @@ impl<'a> DurabilityChecker<'a> {
                 self.outcome.add_finding(finding);
             }
             if writes.is_empty() {
-                self.check_elements(key, (read, found), appends);
+                self.check_no_phantom_elements(key, (read, found), appends);
             }
         }
-        self.record_coverage_of_each(appends.iter().map(|(op, _)| *op), &covered);
+        self.record_read_back_of_each(appends.iter().map(|(op, _)| *op), &covered);
     }
 
     /// Each element that a final read found is initial or was appended.
-    fn check_elements(
+    fn check_no_phantom_elements(
         &mut self,
         key: Option<&Datum>,
         access: KeyAccess<'_>,
@@ -250,7 +252,7 @@ impl<'a> DurabilityChecker<'a> {
 }
 
 /// A final range read is a read of every key in its range.
-fn expand_range_read<'a>(
+fn collect_range_accesses<'a>(
     i: usize,
     view: &OpView<'a>,
     keys: &mut AccessesByKey<'a>,

@@ -24,19 +24,19 @@ struct QueueOps<'a> {
     /// How many messages indeterminate dequeues and drains may have taken.
     max_indeterminate_taken: usize,
     /// How many of those are single dequeues before the final reads, which any fault may interrupt.
-    interrupted_dequeue_count: usize,
+    non_final_indeterminate: usize,
 }
 
 impl<'a> DurabilityChecker<'a> {
     fn collect_queue_ops(&self) -> Result<QueueOps<'a>, String> {
         let mut log = QueueOps::default();
         for (i, view) in self.views.iter().enumerate() {
-            match (view.f(), view.output) {
+            match (view.function_name(), view.output) {
                 ("enqueue" | "dequeue" | "drain", _) if view.status == Status::Fail => {}
                 ("enqueue", _) => log.enqueues.push(i),
                 ("dequeue", None) => {
                     log.max_indeterminate_taken = log.max_indeterminate_taken.saturating_add(1);
-                    log.interrupted_dequeue_count += usize::from(!view.op.is_final);
+                    log.non_final_indeterminate += usize::from(!view.op.is_final);
                 }
                 ("drain", None) => log.max_indeterminate_taken = usize::MAX,
                 ("dequeue", Some(Datum::Absent)) => {
@@ -62,11 +62,11 @@ impl<'a> DurabilityChecker<'a> {
             deliveries,
             emptying_final_reads,
             max_indeterminate_taken,
-            interrupted_dequeue_count,
+            non_final_indeterminate,
         } = self.collect_queue_ops()?;
         let mut first_call = BTreeMap::new();
         for enqueue in enqueues.iter().map(|i| &self.views[*i]) {
-            first_call.entry(enqueue.input).or_insert(enqueue.op.call);
+            first_call.entry(enqueue.input).or_insert(enqueue.op.invoke_position);
         }
         let mut unclaimed: BTreeMap<&Datum, usize> = BTreeMap::new();
         for (i, value) in deliveries {
@@ -86,14 +86,14 @@ impl<'a> DurabilityChecker<'a> {
         for enqueue in enqueues {
             if let Some(count @ 1..) = unclaimed.get_mut(self.views[enqueue].input) {
                 *count -= 1;
-                self.record_coverage(enqueue, true);
+                self.record_read_back(enqueue, true);
                 continue;
             }
             let read = emptying_final_reads
                 .iter()
                 .rfind(|read| self.precedence.precedes(enqueue, **read))
                 .copied();
-            self.record_coverage(enqueue, read.is_some());
+            self.record_read_back(enqueue, read.is_some());
             missing.extend(read.map(|_| enqueue));
             blamed = blamed.max(read);
         }
@@ -103,7 +103,7 @@ impl<'a> DurabilityChecker<'a> {
             self.outcome
                 .add_remark("undelivered values that an indeterminate dequeue may have taken");
         }
-        if excused.len() > interrupted_dequeue_count {
+        if excused.len() > non_final_indeterminate {
             // One failed attempt at reading back would otherwise excuse the loss of the whole
             // queue.
             self.outcome.is_inconclusive = true;
@@ -145,12 +145,12 @@ impl<'a> DurabilityChecker<'a> {
         let mut lost: BTreeMap<&'static str, (usize, Vec<usize>)> = BTreeMap::new();
         for (send, record, offset) in sends {
             if polled.contains(&record) {
-                self.record_coverage(send, true);
+                self.record_read_back(send, true);
                 continue;
             }
             let poll =
                 final_polls.iter().rfind(|poll| self.precedence.precedes(send, **poll)).copied();
-            self.record_coverage(send, poll.is_some());
+            self.record_read_back(send, poll.is_some());
             let Some(poll) = poll else { continue };
             let skipped = offset.is_some_and(|offset| highest.get(&record.0) >= Some(&offset));
             let (blamed, sends) =

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::recorded::precedence::PrecedenceIndex;
 
 /// An index of the acknowledged writes to one key.
-pub(super) struct OverwriteIndex<'a> {
+pub(super) struct AckedWriteIndex<'a> {
     precedence: &'a PrecedenceIndex,
     /// The completions of the writes, ascending, each with the latest start of the writes up to it.
     latest_start_by_end: Vec<(i64, i64)>,
@@ -26,7 +26,7 @@ pub(super) struct PrecedingWrites {
     nearest_ancestor: Option<usize>,
 }
 
-impl<'a> OverwriteIndex<'a> {
+impl<'a> AckedWriteIndex<'a> {
     pub(super) fn new(
         precedence: &'a PrecedenceIndex,
         writes: &BTreeSet<usize>,
@@ -60,7 +60,7 @@ impl<'a> OverwriteIndex<'a> {
                 ancestors.push(op);
             }
         }
-        OverwriteIndex {
+        AckedWriteIndex {
             precedence,
             latest_start_by_end,
             nearest_ancestor_write,
