@@ -94,7 +94,7 @@ impl SessionTable {
     pub(crate) fn open(&mut self, index: u64, limit: u64) {
         while self.by_id.len() as u64 >= limit.max(1) {
             let (_, oldest) =
-                self.ids_by_last_use.pop_first().expect("every session is in `by_use`");
+                self.ids_by_last_use.pop_first().expect("every session is in `ids_by_last_use`");
             self.remove(oldest);
         }
         self.insert(

@@ -26,7 +26,7 @@ fn fsync_event_texts(fixture: &LogFixture) -> Vec<String> {
 }
 
 fn format_fsync_event(end: i64, batches: u64) -> String {
-    format!("t-0 durable before {end}, {batches} batches")
+    format!("t-0 durable before {end}, {}", host::human::count_with_noun(batches, "batches"))
 }
 
 #[test]

@@ -342,7 +342,7 @@ fn deleting_closed_segments_keeps_their_producer_state() {
     let again = LogFixture::open(&machine.after_crash(true), &small_segment_settings()).unwrap();
     assert_eq!(
         again.machine.event_texts()[0],
-        "opens t-0 with offsets 42..42, 1 batches read, 0 bytes dropped"
+        "opens t-0 with offsets 42..42, 1 batch read, 0 bytes dropped"
     );
     let next = again.append(3, &make_batch(2, 10, Some((7, 0, 40)))).unwrap();
     assert_eq!((next.first, next.is_duplicate), (42, false));

@@ -82,7 +82,7 @@ impl RaftGroup {
         let count = self.pending_request_count();
         assert!(
             count > 0 || self.pending_proposal_bytes == 0,
-            "`waiting_bytes` is nonzero but no request is pending"
+            "`pending_proposal_bytes` is nonzero but no request is pending"
         );
         if count >= self.reported_waiter_peak + WAITERS_REPORT_STEP {
             self.reported_waiter_peak = count;

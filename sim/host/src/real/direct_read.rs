@@ -27,7 +27,7 @@ pub(super) fn read_direct(file: &File, offset: u64, len: u64) -> io::Result<Opti
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) fn read(_: &File, _: u64, _: u64) -> io::Result<Option<Vec<u8>>> {
+pub(super) fn read_direct(_: &File, _: u64, _: u64) -> io::Result<Option<Vec<u8>>> {
     Ok(None)
 }
 
