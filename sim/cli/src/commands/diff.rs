@@ -30,7 +30,7 @@ pub struct DiffArgs {
 
 /// The arguments of one of the two runs.
 #[derive(Debug, Parser)]
-#[command(no_binary_name = true)]
+#[command(name = "diff", no_binary_name = true)]
 struct DiffSideArgs {
     what: String,
     #[command(flatten)]
@@ -81,7 +81,13 @@ fn parse_both_sides(words: &[String]) -> Result<[DiffSideArgs; 2], Error> {
             return Err(Error::usage(format!("`{word}` must follow the run that it applies to")));
         };
         side.push(word);
-        if !word.contains('=') && !is_switch(word) {
+        let has_separate_value = !word.contains('=')
+            && match takes_value(word) {
+                Some(takes_value) => takes_value,
+                // Keep the next run out of an unknown option, so that the error names the option.
+                None => rest.as_slice().first().is_some_and(|next| !next.contains('@')),
+            };
+        if has_separate_value {
             side.extend(rest.next());
         }
     }
@@ -99,11 +105,11 @@ fn parse_both_sides(words: &[String]) -> Result<[DiffSideArgs; 2], Error> {
     Ok([a?, b?])
 }
 
-/// Whether `option` is a known option that takes no value.
-fn is_switch(option: &str) -> bool {
-    DiffSideArgs::command()
-        .get_arguments()
-        .any(|arg| arg.get_long() == option.strip_prefix("--") && !arg.get_action().takes_values())
+/// Whether `option` takes a value, or `None` if it is unknown.
+fn takes_value(option: &str) -> Option<bool> {
+    let command = DiffSideArgs::command();
+    let arg = command.get_arguments().find(|arg| arg.get_long() == option.strip_prefix("--"))?;
+    Some(arg.get_action().takes_values())
 }
 
 fn load_diff_side(session: &Session, run_args: &DiffSideArgs) -> Result<DiffSide, Error> {
@@ -142,6 +148,8 @@ mod tests {
         assert_eq!((b.what.as_str(), b.changes.interleaving), ("swarm@8", 2));
         let [a, b] = parse_both_sides(&split_on_spaces("a@1 --set k=v l=w b@1 --set k=v")).unwrap();
         assert_eq!((a.changes.settings.len(), b.changes.settings.len()), (2, 1));
+        let unknown = parse_both_sides(&split_on_spaces("a@1 --json b@1")).unwrap_err().message;
+        assert!(unknown.contains("--json"), "{unknown}");
         let [a, b] = parse_both_sides(&split_on_spaces("a@1 --allow-stale-reads b@1")).unwrap();
         assert_eq!(
             (a.changes.muted_checks.clone(), b.changes.muted_checks.len()),
