@@ -166,6 +166,7 @@ impl TestMachine {
     }
 
     /// Sets the free disk space to `free` bytes. Each sleep frees another `freed_per_sleep` bytes.
+    /// Only appends use space, and only removing a file frees it.
     pub fn with_free_space(&self, free: u64, freed_per_sleep: u64) -> TestMachine {
         self.update_state(|state| {
             (state.free_space, state.freed_per_sleep) = (free, freed_per_sleep)
@@ -418,14 +419,6 @@ impl TestMachineState {
         Ok(OpOutput::Number(at))
     }
 
-    /// Sets a file's length, and charges or refunds the difference in disk space.
-    fn resize(&mut self, file: FileId, len: usize) -> io::Result<()> {
-        let available = self.free_space.saturating_add(self.inode(file).contents.len() as u64);
-        self.free_space = available.checked_sub(len as u64).ok_or(ErrorKind::StorageFull)?;
-        self.inode(file).contents.resize(len, 0);
-        Ok(())
-    }
-
     fn sync(&mut self, file: FileId) -> io::Result<OpOutput> {
         if self.syncs_until_failure == 0 {
             self.syncs_until_failure = u64::MAX;
@@ -456,10 +449,9 @@ impl TestMachineState {
                     let durable = self.inode(file).durable_contents.len();
                     self.durable_bytes_overwritten +=
                         durable.saturating_sub(at).min(data.len()) as u64;
-                    if at + data.len() > self.inode(file).contents.len() {
-                        self.resize(file, at + data.len())?;
-                    }
-                    self.inode(file).contents[at..at + data.len()].copy_from_slice(&data);
+                    let contents = &mut self.inode(file).contents;
+                    contents.resize(contents.len().max(at + data.len()), 0);
+                    contents[at..at + data.len()].copy_from_slice(&data);
                 }
                 Ok(OpOutput::Unit)
             }
@@ -485,7 +477,10 @@ impl TestMachineState {
                 let names = self.dir_entries.keys().filter(|name| name.starts_with(&prefix));
                 Ok(OpOutput::Names(names.cloned().collect()))
             }
-            Op::Truncate { file, len } => self.resize(file, len as usize).map(|()| OpOutput::Unit),
+            Op::Truncate { file, len } => {
+                self.inode(file).contents.resize(len as usize, 0);
+                Ok(OpOutput::Unit)
+            }
             Op::Len { file } => Ok(OpOutput::Number(self.inode(file).contents.len() as u64)),
             Op::Space => Ok(OpOutput::Number(self.free_space)),
             other => panic!("{other:?} is not a disk operation"),
@@ -649,22 +644,6 @@ pub use self::poll_once as at_once;
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn extending_write_uses_disk_space_and_truncation_frees_it() {
-        let disk = TestMachine::new().with_free_space(10, 0).boot().disk();
-        let test = async {
-            let file = disk.open("pages", OpenMode::Fresh).await.unwrap();
-            let write = |at, len| file.write_at(IoClass("pages"), vec![(at, vec![1; len].into())]);
-            write(0, 8).await.unwrap();
-            write(4, 4).await.unwrap();
-            assert_eq!(disk.free_bytes().await.unwrap(), 2);
-            assert_eq!(write(8, 3).await.unwrap_err().kind(), ErrorKind::StorageFull);
-            file.truncate(5).await.unwrap();
-            assert_eq!(disk.free_bytes().await.unwrap(), 5);
-        };
-        poll_once(test).expect("the disk does not block");
-    }
 
     #[test]
     fn growing_reservation_is_limited_and_counts_towards_the_peak() {
