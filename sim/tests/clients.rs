@@ -286,7 +286,7 @@ fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
     );
     dir.write_file("test.toml", &text)
         .run_wavetank("run test.toml")
-        .assert_exit_and_phrases(1, &["does not answer reads"]);
+        .assert_exit_and_phrases(1, &["reads still fail"]);
 }
 
 #[test]

@@ -249,9 +249,9 @@ impl Library {
                 names.extend(incidents);
             }
             let kind = if dir == "studies" { "study" } else { dir.trim_end_matches('s') };
-            let local_file = format!("{name}.toml");
-            let hint = if dir != "profiles" && Path::new(&local_file).is_file() {
-                format!("; did you mean the file `{local_file}`?")
+            let local_file = Path::new(name).with_extension("toml");
+            let hint = if dir != "profiles" && local_file.is_file() {
+                format!("; did you mean the file `{}`?", local_file.display())
             } else {
                 unknown_name_hint(name, &names)
             };
@@ -407,6 +407,7 @@ fn unknown_name_hint(name: &str, names: &[String]) -> String {
             "; a file path must end in .toml".to_string()
         }
         None if names.is_empty() => "; none are defined".to_string(),
+        None if names.len() > LISTED_NAMES_MAX => "; `list` shows all names".to_string(),
         None => format!("; expected one of: {}", names.join(", ")),
     }
 }
@@ -417,6 +418,9 @@ fn read_text_file(path: &Path) -> Result<String, LoadError> {
         ReadError::Data(problem) => LoadError::Data(vec![problem]),
     })
 }
+
+/// The largest number of scenarios, studies or profiles that an error lists.
+const LISTED_NAMES_MAX: usize = 40;
 
 /// The largest number of keys that an error about `--set` lists.
 const LISTED_KEYS_MAX: usize = 8;

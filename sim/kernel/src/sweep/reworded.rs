@@ -65,6 +65,7 @@ const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
     ("", "which was never appended", "which nobody appended"),
     ("", "the transaction read {}, {}", "it read {}, {}"),
     ("", "all tasks are blocked: {}", "nothing is to come: {}"),
+    ("", "reads still fail after all faults were healed", "the service does not answer reads though all is healed"),
     ("", "memory allocation of {} bytes failed", "{} bytes do not fit"),
     ("", "cannot be checked", "cannot be judged"),
     ("", "an incoming connection", "somebody to connect"),

@@ -288,6 +288,12 @@ impl SweepSummary<'_> {
             };
             let what = match fired {
                 0 => format!("{kind} was planned {} and never fired", times(*drawn)),
+                // The reasons that follow also cover the faults that did not fire.
+                _ if fired < drawn => format!(
+                    "{kind} was planned {}, fired {} and never had an effect",
+                    times(*drawn),
+                    times(*fired)
+                ),
                 _ => format!("{kind} fired {} and never had an effect", times(*fired)),
             };
             let reasons = self.tally.no_effect_faults.get(kind).into_iter().flatten();

@@ -33,8 +33,9 @@ pub(crate) fn format_verdict_totals(rows: &[&ScoredRow]) -> String {
     }
     let orders =
         with_role(ClaimRole::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
+    let orderings = if orders == 1 { "an ordering" } else { "orderings" };
     let mut text = format!(
-        "{}, {} fitted on {}, {} predicted, {} inside (orderings: {orders}){}\n",
+        "{}, {} fitted on {}, {} predicted, {} inside ({orders} of them {orderings}){}\n",
         host::human::count_with_noun(rows.len(), "rows"),
         host::human::count_with_noun(fitted.len(), "constants"),
         host::human::count_with_noun(with_role(ClaimRole::Fitted).count(), "rows"),

@@ -106,7 +106,7 @@ impl HistoryCheck {
                 if self.required_level == RequiredGuarantee::Durable && !is_overdue =>
             {
                 let text = format!(
-                    "the service does not answer reads though all is healed; {} gave up on {key:?}",
+                    "reads still fail after all faults were healed; {} gave up on {key:?}",
                     host_name(*host)
                 );
                 Some(ViolationExplanation { text, hosts: vec![*host], operations: Vec::new() })
