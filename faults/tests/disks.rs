@@ -129,7 +129,7 @@ async fn log_writer_node(
 const DISK_SCENARIO: TestScenario<'_> =
     TestScenario { durations_toml: "duration = \"1s\"\nsettle = \"500ms\"", ..IDLE_SCENARIO };
 
-fn log_writer_registry(tolerates_errors: bool) -> (&'static Registry, SharedObservations) {
+fn registry_with_log_writer(tolerates_errors: bool) -> (&'static Registry, SharedObservations) {
     registry_with_shared_state(move |host, observations| {
         log_writer_node(host, observations, tolerates_errors)
     })
@@ -141,7 +141,7 @@ fn run_log_writer(
     seed: u64,
     tolerates_errors: bool,
 ) -> (Outcome, DiskAtBoot, DiskObservations) {
-    let (registry, observations) = log_writer_registry(tolerates_errors);
+    let (registry, observations) = registry_with_log_writer(tolerates_errors);
     let outcome = DISK_SCENARIO.run_expecting_pass(registry, faults, seed);
     let observations = std::mem::take(&mut *observations.lock().unwrap());
     for other in observations.disk_at_each_boot.iter().filter(|f| f.host != "n1") {
@@ -244,7 +244,7 @@ fn bit_rot_and_sector_errors_appear_and_stay_within_the_budget() {
 
 #[test]
 fn a_budget_is_a_number_of_hosts() {
-    let (registry, _) = log_writer_registry(true);
+    let (registry, _) = registry_with_log_writer(true);
     for (budget, fits) in [("\"minority\"", true), ("3", true), ("4", false), ("\"most\"", false)] {
         let problems =
             DISK_SCENARIO.try_build(registry, &format!("[tolerates]\ndamages = {budget}\n")).err();
@@ -441,7 +441,7 @@ proptest! {
 
     #[test]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
-        let (registry, _) = log_writer_registry(true);
+        let (registry, _) = registry_with_log_writer(true);
         let scenario = DISK_SCENARIO.build(registry, &format!("{TWO_BAD_DISKS_TOML}{}", faults_toml("when=0ms..800ms", ALL_DISK_FAULTS)));
         let drawn = run(&scenario, registry, &Options::seed(seed)).unwrap();
         let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 13);

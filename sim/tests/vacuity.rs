@@ -24,7 +24,7 @@ fn write_scenario(name: &str, tables: &[&str]) -> String {
 
 /// Asserts that the scenario passes unchanged, and is vacuous with each of the `--set` arguments in
 /// `changes`.
-fn assert_vacuous_with(path: &str, changes: &[&str]) {
+fn assert_overrides_make_vacuous(path: &str, changes: &[&str]) {
     assert_eq!(run_scenario(path)["verdict"], "pass", "{path}");
     for change in changes {
         assert_eq!(
@@ -48,21 +48,21 @@ fn consumers_that_read_nothing_are_vacuous() {
     for kind in ["kafka_group", "kafka_consumer"] {
         let readers = format!("[[workload]]\nkind = '{kind}'\ntopic = 'orders'\n");
         let path = write_scenario(kind, &[BROKER_TOML, &readers]);
-        assert_vacuous_with(&path, &["workload.1.topic=ordres"]);
+        assert_overrides_make_vacuous(&path, &["workload.1.topic=ordres"]);
         let output = run_wavetank(&["run", &path, "--set", "workload.1.topic=ordres"]);
         assert_eq!(output.status.code(), Some(6));
         // Consumers that are starved by faults do not make the run vacuous, but a topic that no
         // workload writes to does.
         let starved =
             write_scenario(kind, &[BROKER_TOML, &readers, "stagger = '1h'\n", CRASH_FAULT_TOML]);
-        assert_vacuous_with(&starved, &["workload.1.topic=ordres", "fault.0.chance=0%"]);
+        assert_overrides_make_vacuous(&starved, &["workload.1.topic=ordres", "fault.0.chance=0%"]);
     }
 }
 
 #[test]
 fn busy_workload_does_not_hide_an_idle_one() {
     let second = "[[workload]]\nkind = 'kafka_async'\ntopic = 'events'\nrate = 10\nreplicas = 1\n";
-    assert_vacuous_with(
+    assert_overrides_make_vacuous(
         &write_scenario("producers", &[BROKER_TOML, second]),
         &["workload.1.replicas=3"],
     );
@@ -82,9 +82,9 @@ fn operation_that_cannot_take_effect_is_vacuous() {
         "workload.1.act=transfer",
         "workload.1.member=n2",
     ];
-    assert_vacuous_with(&write_scenario("operate", &[STORE_TOML, add]), &never);
+    assert_overrides_make_vacuous(&write_scenario("operate", &[STORE_TOML, add]), &never);
     let changes = "[[workload]]\nkind = 'reconfigure'\nleast = 2\n";
-    assert_vacuous_with(
+    assert_overrides_make_vacuous(
         &write_scenario("reconfigure", &[STORE_TOML, changes]),
         &["workload.1.least=3"],
     );
@@ -104,7 +104,7 @@ fn operation_starved_by_faults_is_not_vacuous() {
 #[test]
 fn check_with_nothing_to_check_is_vacuous() {
     let once = "idempotent = 'on'\n[check]\nalways = ['acked_never_lost', 'idempotent_once']\n";
-    assert_vacuous_with(
+    assert_overrides_make_vacuous(
         &write_scenario("idempotent", &[BROKER_TOML, once]),
         &["workload.0.idempotent=off"],
     );
@@ -117,7 +117,7 @@ fn check_with_nothing_to_check_is_vacuous() {
         ),
     ] {
         let check = format!("[check]\neventually = ['{name}']\n");
-        assert_vacuous_with(
+        assert_overrides_make_vacuous(
             &write_scenario("recovery", &["recovery = '4s'\n", node, more, &check]),
             &["recovery=0s"],
         );

@@ -62,32 +62,32 @@ pub const CALIBRATIONS: &[Microbenchmark] = &[
         ],
         prepare: record_encode_benchmark_fn,
     },
-    compression_benchmark(
+    define_compression_benchmark(
         "gzip_compress",
         "Compressing JSON events with gzip at its default level.",
         |_, bytes| compression_benchmark_fn(Codec::Gzip, generate_json_events(bytes)),
     ),
-    compression_benchmark(
+    define_compression_benchmark(
         "snappy_compress",
         "Compressing JSON events with Snappy, in xerial framing.",
         |_, bytes| compression_benchmark_fn(Codec::Snappy, generate_json_events(bytes)),
     ),
-    compression_benchmark(
+    define_compression_benchmark(
         "lz4_compress",
         "Compressing JSON events in the LZ4 frame format.",
         |_, bytes| compression_benchmark_fn(Codec::Lz4, generate_json_events(bytes)),
     ),
-    compression_benchmark(
+    define_compression_benchmark(
         "lz4_compress_noise",
         "Compressing incompressible bytes in the LZ4 frame format.",
         |_, bytes| compression_benchmark_fn(Codec::Lz4, incompressible_bytes(bytes)),
     ),
-    compression_benchmark(
+    define_compression_benchmark(
         "zstd_compress",
         "Compressing JSON events with zstd at its default level.",
         |_, bytes| compression_benchmark_fn(Codec::Zstd, generate_json_events(bytes)),
     ),
-    compression_benchmark(
+    define_compression_benchmark(
         "zstd_compress_noise",
         "Compressing incompressible bytes with zstd at its default level.",
         |_, bytes| compression_benchmark_fn(Codec::Zstd, incompressible_bytes(bytes)),
@@ -103,7 +103,7 @@ pub const CALIBRATIONS: &[Microbenchmark] = &[
 ];
 
 /// Defines a compression benchmark, sized by input bytes.
-const fn compression_benchmark(
+const fn define_compression_benchmark(
     kind: &'static str,
     about: &'static str,
     prepare: fn(&Host, u64) -> BenchmarkFn,

@@ -19,7 +19,7 @@ use crate::Config;
 use crate::PAGE_BYTES;
 use crate::event::GridEvent;
 use crate::page_contents::FilePageContents;
-use crate::placement::THREAD_STRIPE_COUNT;
+use crate::placement::THREADS_PER_POOL;
 use crate::region::{PageCache, PageEffects};
 use crate::store::{NewOrReplay, PageAccessor};
 use crate::throttle::{
@@ -280,7 +280,7 @@ impl PageMemory {
             capacity_pages: self.capacity_pages,
             copied_pages: inner.cache.checkpoint_buffer_pages(),
             checkpoint_buffer_pages: self.checkpoint_buffer_pages,
-            writer_count: THREAD_STRIPE_COUNT as u32,
+            writer_count: THREADS_PER_POOL as u32,
         };
         let wait = inner.throttle.park_duration(
             now,
@@ -294,7 +294,7 @@ impl PageMemory {
             .is_none_or(|stated| now.since(stated) >= THROTTLE_EVENT_INTERVAL);
         if elapsed >= THROTTLED_TIME_SAMPLE_PERIOD && event_allowed {
             let fraction = inner.writers_parked_time.as_micros() * 1_000
-                / (elapsed.as_micros() * THREAD_STRIPE_COUNT as u128);
+                / (elapsed.as_micros() * THREADS_PER_POOL as u128);
             (inner.writers_parked_time, inner.last_throttle_check) = (Duration::ZERO, now);
             if fraction as u64 > THROTTLE_EVENT_PERMILLE {
                 inner.last_throttle_event = Some(now);

@@ -35,7 +35,7 @@ use crate::liveness::FailureDetector;
 use crate::memory::PageMemory;
 use crate::meta::{LocalLeases, Metastorage};
 use crate::placement::{
-    self, META_GROUP_ID, PartitionLayout, THREAD_STRIPE_COUNT, group_of_partition,
+    self, META_GROUP_ID, PartitionLayout, THREADS_PER_POOL, group_of_partition,
 };
 use crate::rows::{self, Rows};
 use crate::state_machine::{CommandResult, LocalPartition, PartitionCommand};
@@ -43,10 +43,10 @@ use crate::updater::LeaseUpdater;
 use crate::wire::{GridRequest, Refusal, Reply};
 
 /// The names of the request threads, one per stripe. The log, Raft and apply threads follow.
-const REQUEST_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["serve1", "serve2", "serve3", "serve4"];
-const LOG_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["log1", "log2", "log3", "log4"];
-const RAFT_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["raft1", "raft2", "raft3", "raft4"];
-const APPLY_THREAD_NAMES: [&str; THREAD_STRIPE_COUNT] = ["apply1", "apply2", "apply3", "apply4"];
+const REQUEST_THREAD_NAMES: [&str; THREADS_PER_POOL] = ["serve1", "serve2", "serve3", "serve4"];
+const LOG_THREAD_NAMES: [&str; THREADS_PER_POOL] = ["log1", "log2", "log3", "log4"];
+const RAFT_THREAD_NAMES: [&str; THREADS_PER_POOL] = ["raft1", "raft2", "raft3", "raft4"];
+const APPLY_THREAD_NAMES: [&str; THREADS_PER_POOL] = ["apply1", "apply2", "apply3", "apply4"];
 /// The number of rows that each `BuildIndex` command indexes.
 const ROWS_PER_INDEX_COMMAND: u32 = 100;
 /// How often a request that waits for a primary checks for one.

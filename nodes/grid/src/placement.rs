@@ -10,7 +10,7 @@ use host::{Addr, Member, Members};
 
 /// The number of threads of each kind. It equals the core count of the hosts in the `datastreamer`
 /// report.
-pub(crate) const THREAD_STRIPE_COUNT: usize = 4;
+pub(crate) const THREADS_PER_POOL: usize = 4;
 /// The id of the metastorage's Raft group, which stores leases and table metadata.
 pub const META_GROUP_ID: u32 = 1;
 /// The first port used by Raft drivers.
@@ -28,7 +28,7 @@ pub fn partition_of_group(group: u32) -> Option<u32> {
 
 /// The stripe that serves a partition.
 pub(crate) fn stripe_of_partition(partition: u32) -> usize {
-    partition as usize % THREAD_STRIPE_COUNT
+    partition as usize % THREADS_PER_POOL
 }
 
 /// The placement of partitions on nodes.
@@ -87,9 +87,8 @@ impl PartitionLayout {
 impl RaftDriverAssignment {
     /// Returns the members of this driver's groups, addressed at the driver's port.
     pub(crate) fn members(&self, layout: PartitionLayout, members: &Members) -> Members {
-        let port = RAFT_BASE_PORT
-            + self.first_node_index * THREAD_STRIPE_COUNT as u64
-            + self.stripe as u64;
+        let port =
+            RAFT_BASE_PORT + self.first_node_index * THREADS_PER_POOL as u64 + self.stripe as u64;
         let holds = |m: &&Member| layout.replicas_of(self.partitions[0]).any(|id| id == m.id);
         let with_port = |m: &Member| {
             let peer_addr = Addr(format!("{}:{port}", m.name));

@@ -170,7 +170,7 @@ pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, Error> {
 }
 
 /// Parses `envelope.json`. An invalid file yields the default envelope, which matches no other.
-pub(crate) fn parse_sweep_envelope<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
+pub(crate) fn parse_envelope_json<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
     serde_json::from_slice(bytes).unwrap_or_default()
 }
 
@@ -182,7 +182,7 @@ pub fn check_schema_version(dir: &Path, envelope: &[u8], latest: u64) -> Result<
         schema: Option<u64>,
         tool: Option<String>,
     }
-    let header: EnvelopeHeader = parse_sweep_envelope(envelope);
+    let header: EnvelopeHeader = parse_envelope_json(envelope);
     let schema = header.schema.unwrap_or(1);
     if schema <= latest {
         return Ok(());

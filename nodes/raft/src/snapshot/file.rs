@@ -226,7 +226,7 @@ pub(crate) struct SnapshotStreamVerifier<'a> {
     /// The length of the whole file.
     pub(crate) announced_len: u64,
     /// The offset of the current section.
-    section_offset: u64,
+    section_start_offset: u64,
     /// The index of the snapshot that the current section must be based on.
     expected_base_index: u64,
     /// The current section's header and membership, as received so far.
@@ -251,7 +251,7 @@ impl<'a> SnapshotStreamVerifier<'a> {
             announced_position,
             announced_conf,
             announced_len,
-            section_offset: 0,
+            section_start_offset: 0,
             expected_base_index: 0,
             header_buffer: front,
             section_header: None,
@@ -305,7 +305,7 @@ impl<'a> SnapshotStreamVerifier<'a> {
     fn check_section_header(&self, head: &SnapshotSectionHeader) -> Result<u64, &'static str> {
         let (header, members) = self.header_buffer.split_at(SECTION_HEADER_LEN);
         let conf = head.verify(header, members)?;
-        let front = self.section_offset + self.header_buffer.len() as u64;
+        let front = self.section_start_offset + self.header_buffer.len() as u64;
         let end = head.image_len.checked_add(front);
         if end.is_none_or(|end| end > self.announced_len) {
             return Err("the length does not match the announcement");
@@ -323,7 +323,7 @@ impl<'a> SnapshotStreamVerifier<'a> {
     /// Verifies the image checksum of a fully received section and moves on to the next.
     fn finish_section(&mut self) -> Result<(), &'static str> {
         let head = self.section_header.take().expect("the header was received");
-        self.section_offset += self.header_buffer.len() as u64 + head.image_len;
+        self.section_start_offset += self.header_buffer.len() as u64 + head.image_len;
         self.expected_base_index = head.log_position.index;
         self.header_buffer.clear();
         let fits = std::mem::take(&mut self.image_hasher).finalize() == head.image_crc;
@@ -332,7 +332,7 @@ impl<'a> SnapshotStreamVerifier<'a> {
 
     /// Checks that the snapshot is complete, after all announced bytes were pushed.
     pub(crate) fn finish(self) -> Result<(), &'static str> {
-        let complete = self.section_offset == self.announced_len
+        let complete = self.section_start_offset == self.announced_len
             && self.expected_base_index == self.announced_position.index;
         if complete { Ok(()) } else { Err("the snapshot is truncated") }
     }

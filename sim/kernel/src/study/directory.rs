@@ -22,7 +22,7 @@ use crate::hash::executable_hash;
 use crate::json;
 use crate::result_store::{
     OnResultsMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
-    parse_checksummed_lines, parse_sweep_envelope, read_if_exists,
+    parse_checksummed_lines, parse_envelope_json, read_if_exists,
 };
 
 /// The format that is written, and the latest that is read.
@@ -73,7 +73,7 @@ impl StudyStore {
         let stored = read_if_exists(&dir.join("envelope.json"))?;
         let is_same_build = stored
             .as_ref()
-            .is_none_or(|bytes| parse_sweep_envelope::<StudyEnvelopeJson>(bytes) == envelope);
+            .is_none_or(|bytes| parse_envelope_json::<StudyEnvelopeJson>(bytes) == envelope);
         let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
         if !is_same_build && foreign != OnResultsMismatch::DiscardResults && !bytes.is_empty() {
             check_schema_version(dir, &stored.unwrap_or_default(), SCHEMA_VERSION)?;

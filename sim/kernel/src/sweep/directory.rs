@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::result::SeedResult;
 use crate::result_store::{
     LinesBySeed, OnResultsMismatch, ResultFile, check_schema_version, format_checksummed_lines,
-    lock_directory, parse_results_by_seed, parse_sweep_envelope, read_if_exists,
+    lock_directory, parse_envelope_json, parse_results_by_seed, read_if_exists,
 };
 
 /// A directory that is open for writing.
@@ -40,7 +40,7 @@ pub fn open_sweep_directory(
     if stored_bytes.is_none() && foreign == OnResultsMismatch::RequireExisting {
         return Err(no_sweep_error());
     }
-    let stored: Option<SweepManifest> = stored_bytes.as_deref().map(parse_sweep_envelope);
+    let stored: Option<SweepManifest> = stored_bytes.as_deref().map(parse_envelope_json);
     let same_inputs = stored.as_ref().is_none_or(|stored| stored.same_inputs(envelope));
     let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
     if let Some(stored) = stored.filter(|_| !same_inputs && !bytes.is_empty())
