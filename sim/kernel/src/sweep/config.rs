@@ -60,7 +60,7 @@ impl SweepConfig {
             && self.worker_config.isolation == SeedIsolation::Threads
         {
             return Err(Error::usage(
-                "`seed_timeout` requires `Isolation::Processes`, because a thread cannot be killed",
+                "`seed_timeout` requires `SeedIsolation::Processes`, because a thread cannot be killed",
             ));
         }
         Ok(())
