@@ -4,7 +4,7 @@
 //! wavetank::Storm::new("target/debug/shop")
 //!     .args(|host| ["--data", "/data", "--name", &host.name].map(String::from))
 //!     .client(|client| async move {
-//!         let answer = ask(&client.address(8080), "buy").await;
+//!         let answer = ask(&client.first_host_address(8080), "buy").await;
 //!         assert_eq!(answer, "sold");
 //!     })
 //!     .seeds(0..100)

@@ -35,8 +35,9 @@ struct PerturbedChildOutput {
     entries: Vec<TraceLine>,
 }
 
-/// The child's side of [`verify`](super::verify). Runs the seed in a perturbed environment and
-/// returns the line to print, which includes the digest entries in `window`.
+/// The child's side of [`verify_determinism`](super::verify_determinism). Runs the seed in a
+/// perturbed environment and returns the line to print, which includes the digest entries in
+/// `window`.
 pub fn run_as_perturbed_child(
     session: &Session,
     name_or_path: &str,

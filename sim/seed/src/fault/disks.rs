@@ -119,7 +119,7 @@ impl FaultControl<'_> {
     }
 
     /// Cuts the host's power and replaces its disk with an empty one. Returns false if
-    /// `[tolerates]` spares the host. End the fault with `unwipe`.
+    /// `[tolerates]` spares the host. End the fault with [`Self::boot_after_wipe`].
     pub fn wipe_disk(&mut self, host: usize) -> bool {
         if !self.try_admit_to_budget(host, Budget::Forgets) {
             return false;

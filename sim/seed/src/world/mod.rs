@@ -8,7 +8,7 @@
 //! | `cpus` | cores and threads |
 //! | `clocks` | each host's clocks and timers |
 //! | `memory` | heaps and garbage collections |
-//! | `progress` | the phases that have passed and the state of the clients |
+//! | `run_status` | the phases that have passed and the state of the clients |
 //!
 //! The services that all components need are in `env`, which is passed to their methods: the
 //! scheduler, the hosts, fault accounting, statistics, the digest and the random streams. A fault's
