@@ -230,7 +230,7 @@ pub(crate) struct Applier {
     pub(crate) snapshot_written_notify: Option<Arc<Notify>>,
 }
 
-/// Snapshots are due at indices where `index % every == offset`.
+/// Snapshots are due at indices where `index % interval_entries == index_remainder`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SnapshotSchedule {
     pub(crate) interval_entries: u64,

@@ -32,7 +32,7 @@
 //! let directory = std::env::temp_dir().join(format!("sweep-{}", std::process::id()));
 //! let mut config = SweepConfig::new("election");
 //! config.seeds = Some(0..20);
-//! config.directory = ResultsDirectory::At(directory.clone());
+//! config.results_dir = ResultsDirectory::At(directory.clone());
 //! let result = Sweep::new(&session, config)?.run()?;
 //!
 //! assert_eq!(result.tally.passed_count(), 20);
