@@ -28,8 +28,8 @@ pub fn clone_recorded<T: Clone>(told: &Recorder<T>) -> Vec<T> {
 /// A sample of a client's retry hints: (client number, milliseconds since it started, hints).
 pub type RetryOverrideSample = (u64, u64, RetryOverrides);
 
-/// A workload that runs until the scenario ends. If `retry_hint_samples` is set, each client records its retry
-/// hints every 10 ms.
+/// A workload that runs until the scenario ends. If `retry_hint_samples` is set, each client
+/// records its retry hints every 10 ms.
 #[derive(Clone)]
 struct IdleWorkload {
     client_count: u64,

@@ -159,8 +159,8 @@ impl PartitionRowStore {
         &self.row_numbers_by_batch
     }
 
-    /// Adds rows and returns those that are new. The caller must then call `add_row_to_pages` for each, in
-    /// order.
+    /// Adds rows and returns those that are new. The caller must then call `add_row_to_pages` for
+    /// each, in order.
     pub(crate) fn add_rows(&mut self, batch: &Rows, body: &Bytes) -> Option<Rows> {
         let new = self.filter_new_rows(batch)?;
         self.batch_bodies.push(batch.subset_body(&new, body));

@@ -27,8 +27,8 @@ const RATE_WINDOW: Duration = Duration::from_millis(250);
 /// The fraction of a page's progress that writing accounts for (the rest is fsync), until a
 /// checkpoint has measured it.
 const DEFAULT_PAGE_WRITE_SHARE: f64 = 5.0 / 6.0;
-/// The initial park time when the checkpoint buffer is nearly full. It grows by `PARK_GROWTH_FACTOR`
-/// per page.
+/// The initial park time when the checkpoint buffer is nearly full. It grows by
+/// `PARK_GROWTH_FACTOR` per page.
 const INITIAL_PARK_NS: f64 = 4_000.0;
 const PARK_GROWTH_FACTOR: f64 = 1.05;
 /// The maximum park time per page, in nanoseconds.

@@ -23,8 +23,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 
 /// The grade is poor above this number of lease update failures, or of repeated appends.
 const GOOD_GRADE_FAILURES_MAX: u64 = 100;
-/// A checkpoint is slow below this speed in bytes per second, given `SPEED_BASIS_MEMORY_BYTES` bytes
-/// of memory.
+/// A checkpoint is slow below this speed in bytes per second, given `SPEED_BASIS_MEMORY_BYTES`
+/// bytes of memory.
 const CHECKPOINT_BYTES_PER_SEC_MIN: u64 = 10_000_000;
 const SPEED_BASIS_MEMORY_BYTES: u64 = 130_048 * 16 * 1024;
 

@@ -5,9 +5,9 @@
 //!
 //! A test runner must create a new bench for each case, and poll the case's future in a task on
 //! host `n1`. Work for `n2` runs in tasks on `n2`. In simulation, the profile must give the work
-//! kind [`EXCLUSIVITY_TEST_WORK_KIND`] a cost of [`EXCLUSIVITY_TEST_WORK_COST`], the links must be healthy, and a
-//! round trip must take at most a few milliseconds. The cases tolerate a slow backend, but never
-//! one that completes a wait early.
+//! kind [`EXCLUSIVITY_TEST_WORK_KIND`] a cost of [`EXCLUSIVITY_TEST_WORK_COST`], the links must be
+//! healthy, and a round trip must take at most a few milliseconds. The cases tolerate a slow
+//! backend, but never one that completes a wait early.
 //!
 //! Not covered: performance, and durability across a power loss, which is tested on the disk model.
 

@@ -19,7 +19,8 @@ use host::backend::{
 use host::conformance::{CASES, CaseResult, ConformanceCase, EXCLUSIVITY_TEST_WORK_COST};
 use host::{Chunks, Event, IoClass, Mono, Wall};
 
-/// Declares the mutations as variants of `BackendMutation`, with the cases that must detect each one.
+/// Declares the mutations as variants of `BackendMutation`, with the cases that must detect each
+/// one.
 macro_rules! mutations {
     ($($wrong:ident: $($case:ident),+;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use crate::{study, sweep};
 /// Runs seeds if this process was started as a worker. Otherwise returns `None` immediately.
 ///
 /// A program that runs a study, or a sweep with
-/// [`SeedIsolation::Processes`](sweep::SeedIsolation::Processes), spawns its own executable as the workers.
-/// Its `main` must therefore call this function first, and exit if it returns `Some`.
+/// [`SeedIsolation::Processes`](sweep::SeedIsolation::Processes), spawns its own executable as the
+/// workers. Its `main` must therefore call this function first, and exit if it returns `Some`.
 pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
     let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
     let [name, command, subject, memory, rest @ ..] = args.as_slice() else { return None };

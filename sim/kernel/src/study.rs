@@ -14,8 +14,8 @@
 //! - `[turns]` finds the parameters that decide whether a bound is met (`turns`).
 //! - `[map]` defines a heat map.
 //!
-//! [`ValidatedStudy`] runs the cells in worker processes. Each finished run is stored immediately, so
-//! rerunning an interrupted study resumes it, with the same result as an uninterrupted one. Runs
+//! [`ValidatedStudy`] runs the cells in worker processes. Each finished run is stored immediately,
+//! so rerunning an interrupted study resumes it, with the same result as an uninterrupted one. Runs
 //! that end early through a safety violation, a panic, a limit or a worker crash are excluded from
 //! the statistics, and determine the exit code. A run that lacks its symptoms, does not recover in
 //! time or is vacuous still counts as a measurement.

@@ -1,7 +1,8 @@
 //! Checks that a seed always produces the same run.
 //!
-//! [`verify_determinism`] runs a seed twice in this process and once in a perturbed child process, which calls
-//! [`witness`]. [`compare`] and [`find_divergence`] compare any two runs.
+//! [`verify_determinism`] runs a seed twice in this process and once in a perturbed child process,
+//! which calls [`run_as_perturbed_child`]. [`compare()`] and [`find_divergence`] compare any two
+//! runs.
 
 mod compare;
 mod run;

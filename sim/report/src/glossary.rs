@@ -1,6 +1,6 @@
 //! Definitions of the verdicts, reasons, headings and column names in the output, which `explain`
-//! prints. Reports pass their headings through [`checked_glossary_term`] or [`require_defined_headings`], so a
-//! heading without a definition is a compile error.
+//! prints. Reports pass their headings through [`checked_glossary_term`] or
+//! [`require_defined_headings`], so a heading without a definition is a compile error.
 //!
 //! Metrics and checks are described where they are declared.
 

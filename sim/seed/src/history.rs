@@ -168,7 +168,8 @@ pub struct History {
     pub(crate) acked_op_count: u64,
     pub(crate) metrics: Vec<Measure>,
     paused_or_disk_stalled_hosts: BTreeSet<usize>,
-    /// The name of the `sometimes` check whose first occurrence is recorded in `sometimes_reached_at`.
+    /// The name of the `sometimes` check whose first occurrence is recorded in
+    /// `sometimes_reached_at`.
     pub(crate) target_sometimes_check: Option<String>,
     pub(crate) sometimes_reached_at: Option<Time>,
     /// Each host's last event of each name. Recorded only if a snapshot was requested.

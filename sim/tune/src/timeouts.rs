@@ -1,7 +1,7 @@
 //! Finds a heartbeat interval and an election timeout for the user's hosts. Settings are *stable*
 //! if no seed has an election, either from the hosts' own tail latencies or from any
-//! [`TolerableFault`]. Among the stable settings, those with the shortest time without a leader after a
-//! crash are recommended, in the syntax of one of the [`systems`](crate::systems).
+//! [`TolerableFault`]. Among the stable settings, those with the shortest time without a leader
+//! after a crash are recommended, in the syntax of one of the [`systems`](crate::systems).
 //!
 //! The inputs are turned into ordinary scenarios and studies in a directory (`case`, `trial`), and
 //! `search` chooses their cells. The search runs in rounds with increasing numbers of seeds until

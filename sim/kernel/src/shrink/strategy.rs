@@ -267,7 +267,8 @@ impl ShrinkState<'_> {
 
     /// Drops whole clients first, then single operations.
     fn drop_ops(&mut self) -> bool {
-        // An operation that a `SkippedOps::Keeps` omits is never issued, and all others are in this set.
+        // An operation that a `SkippedOps::Keeps` omits is never issued, and all others are in this
+        // set.
         self.issued_ops.extend(self.smallest_case.asked.iter().copied());
         let known = self.issued_ops.clone();
         let build = |plan: &Plan, groups: &[BTreeSet<ClientOpId>]| {

@@ -15,8 +15,8 @@ use crate::session::Session;
 
 /// The options of a sweep of one scenario. Start from [`SweepConfig::new`] and change the fields.
 ///
-/// Options that change a seed's result belong in [`ScenarioRunSpec`], which is stored and sent to workers.
-/// Options for evaluating results belong in [`FailurePolicy`], and resource limits in
+/// Options that change a seed's result belong in [`ScenarioRunSpec`], which is stored and sent to
+/// workers. Options for evaluating results belong in [`FailurePolicy`], and resource limits in
 /// [`WorkerConfig`]. All others belong here.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]

@@ -231,8 +231,8 @@ impl LockedSweep<'_> {
         self.sweep.seeds.count() - self.seeds_with_results.len() as u64
     }
 
-    /// Returns a handle for collecting the result after [`LockedSweep::run`], or for ending the sweep
-    /// from another thread.
+    /// Returns a handle for collecting the result after [`LockedSweep::run`], or for ending the
+    /// sweep from another thread.
     pub fn shared_handle(&self) -> SweepHandle {
         SweepHandle(self.state.clone())
     }
@@ -240,8 +240,8 @@ impl LockedSweep<'_> {
     /// Runs the missing seeds until all have finished or `stop` returns true. Every finished seed
     /// is stored, even if an error ends the sweep.
     ///
-    /// The `observer` runs while the state is locked, so it must not call [`SweepHandle::close_and_collect`].
-    /// To end the sweep, it sets a flag that `stop` reads.
+    /// The `observer` runs while the state is locked, so it must not call
+    /// [`SweepHandle::close_and_collect`]. To end the sweep, it sets a flag that `stop` reads.
     pub fn run(
         self,
         stop: ShouldStopFn<'_>,

@@ -72,8 +72,8 @@ pub struct Divergence {
 /// `name_or_path` with these `changes`.
 ///
 /// The child process is this executable, started with the arguments
-/// `witness NAME_OR_PATH --seed N`. It must print the result of [`witness`](super::witness()), as
-/// the command line does.
+/// `witness NAME_OR_PATH --seed N`. It must print the result of [`super::run_as_perturbed_child`],
+/// as the command line does.
 pub fn verify_determinism(
     session: &Session,
     name_or_path: &str,

@@ -74,7 +74,8 @@ pub(crate) enum NetworkEvent {
         endpoint: usize,
         plan_entry: usize,
     },
-    /// A slow reader can read its next message, unless its rate has changed since `rate_generation`.
+    /// A slow reader can read its next message, unless its rate has changed since
+    /// `rate_generation`.
     ThrottledReadDue {
         endpoint: usize,
         rate_generation: u64,

@@ -36,8 +36,8 @@ pub(super) struct RecordedOperation {
     pub(super) output: Datum,
     pub(super) invocation_position: HistoryPosition,
     pub(super) completion_position: Option<HistoryPosition>,
-    /// Whether the operation was reported only on completion. If so, `invocation_position` is the start of its
-    /// client run.
+    /// Whether the operation was reported only on completion. If so, `invocation_position` is the
+    /// start of its client run.
     pub(super) is_invoke_backdated: bool,
 }
 

@@ -110,8 +110,8 @@ pub struct RunRecording {
     timeline_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
     operation_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
     minor_event_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
-    /// The sequence numbers in `minor_event_rows` of messages that are neither read nor lost yet, by
-    /// message id.
+    /// The sequence numbers in `minor_event_rows` of messages that are neither read nor lost yet,
+    /// by message id.
     in_flight_messages: BTreeMap<u64, u64>,
     /// Whether there has been a leader since the last marked election.
     had_leader_since_election: bool,

@@ -263,7 +263,8 @@ impl HostFileSystem {
         self.dirty_pages.start_writeback(file)
     }
 
-    /// Records that a job with bytes from [`HostFileSystem::take_dirty_bytes`] has finished or was dropped.
+    /// Records that a job with bytes from [`HostFileSystem::take_dirty_bytes`] has finished or was
+    /// dropped.
     pub(super) fn end_device_write(&mut self, file: FileNo, bytes: u64) {
         self.dirty_pages.finish_writeback(file, bytes);
     }
@@ -429,8 +430,8 @@ impl HostFileSystem {
         self.files.list(prefix).into_iter().filter_map(sectors).collect()
     }
 
-    /// Picks `count` random sectors from the result of [`HostFileSystem::corruptible_files`], and makes them
-    /// unreadable or flips bits in them.
+    /// Picks `count` random sectors from the result of [`HostFileSystem::corruptible_files`], and
+    /// makes them unreadable or flips bits in them.
     pub fn corrupt_random_sectors(
         &mut self,
         env: &mut Env,
