@@ -14,7 +14,7 @@ const MAX_NESTING_DEPTH: usize = 64;
 /// The maximum number of forms in the input.
 const MAX_INPUT_FORMS: u64 = 50_000_000;
 
-/// A collection that is not closed yet.
+/// A list, vector, map or set whose closing bracket has not been read yet.
 struct OpenCollection {
     /// `(`, `[`, `{`, or `#` for a set.
     opening_delimiter: char,

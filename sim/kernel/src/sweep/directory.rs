@@ -85,7 +85,11 @@ pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed
     let bytes = read_if_exists(&path)?.unwrap_or_default();
     check_schema_version(dir, &bytes, SCHEMA_VERSION)?;
     let envelope = serde_json::from_slice(&bytes).map_err(|_| {
-        Error::invalid_data(format!("{}: missing, or not a valid sweep envelope", path.display()))
+        Error::invalid_data(format!(
+            "{}: missing or invalid; a sweep's directory needs this file, which records the build, \
+             scenario and seeds",
+            path.display()
+        ))
     })?;
     let (lines, damaged) =
         parse_results_by_seed(&read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default());

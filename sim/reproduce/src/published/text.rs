@@ -104,8 +104,8 @@ fn render_fitted_constants(fit: &ProfileFit) -> String {
     text
 }
 
-/// Renders the table of a report's rows. Each row is followed by its claim, because the name alone
-/// is not descriptive.
+/// Renders the table that compares a published report's figures with the simulated ones. Each row
+/// is followed by its claim, because the name alone is not descriptive.
 fn render_row_table(rows: &[&ScoredRow], paint: ColourMode) -> String {
     let mut cells = vec![table_row(
         const { require_defined_headings(["row", "report", "simulated", "p5..p95", "role", "verdict"]) },
