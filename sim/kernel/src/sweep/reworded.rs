@@ -110,8 +110,8 @@ const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
     ("exactly_once", "{} applied op {} of session {} at index {}, {}", "{} did op {} of session {} at index {}, {}"),
     ("goodput_back", "goodput did not return to {} of its rate before the first fault ({} acknowledgements per second): the last {} ms of the recovery had {} per second", "{} of the goodput before the first fault, {} acknowledgements per second: the last {} ms of the recovery had {}"),
     ("group_settles", "client {} is still waiting for its assignment", "client {} waits for its part"),
+    ("group_settles", "group {} did not stabilise: {} has no owner", "{} to come to rest: nobody reads {}"),
     ("group_settles", "group {} did not stabilise: {}", "{} to come to rest: {}"),
-    ("group_settles", "{} has no owner", "nobody reads {}"),
     ("high_watermark_monotonic", "{} exposed an out-of-order high watermark for {}: {} in epoch {}; {}", "{} shows {} up to {} in epoch {}; {}"),
     ("idempotent_once", "are out of order: record {} is at offset {}, record {} at offset {}", "is there in another order: record {} at {}, record {} at {}"),
     ("idempotent_once", "contain a duplicate: record {} is at offsets {} and {}", "is there twice: record {} at {} and at {}"),
@@ -126,6 +126,10 @@ const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
     ("isr_rules", "acknowledged offset {} with an ISR of size {}; min.insync.replicas is {}", "acknowledges {} with {} in sync; {} have to be"),
     ("isr_rules", "became leader but was not in the previous ISR; that ISR was {}", "leads and was not in sync; {} were"),
     ("isr_rules", "became leader but is not in its own ISR; the ISR is {}", "leads and is not in sync; {} are"),
+    ("kernel", "cannot load snapshot {}: {}", "{} does not serve: {}"),
+    ("kernel", "cannot recover the log of group", "the log of group"),
+    ("kernel", "record header checksum mismatch", "a header's checksum is wrong"),
+    ("kernel", "the header is truncated", "its header is cut short"),
     ("leader_append_only", "{}, leader of term {}{} with last index {}, wrote entries {} to {}", "{} leads term {}{} with a log to {} and writes {} to {}"),
     ("leader_append_only", "{}, leader of term {}{}, installed a snapshot at index {}", "{} leads term {}{} and installs snapshot {}"),
     ("leader_completeness", "has an entry that differs from", "holds another entry than"),
@@ -176,6 +180,36 @@ mod tests {
                 violation_signature(&former.replace("{}", "7")),
                 "{check}: {current}"
             );
+        }
+    }
+
+    /// Each pair is what this build and the last release print for the same injected bug.
+    #[test]
+    fn real_violations_map_back_to_the_released_text() {
+        let cases = [
+            (
+                "group_settles",
+                "group readers did not stabilise: orders-3 has no owner",
+                "readers to come to rest: nobody reads orders-3",
+            ),
+            (
+                "kernel",
+                "n1 gave up: cannot load snapshot snap/1-152: the header is truncated",
+                "n1 gave up: snap/1-152 does not serve: its header is cut short",
+            ),
+            (
+                "kernel",
+                "n4 gave up: cannot recover the log of group 1: the log begins at 65",
+                "n4 gave up: the log of group 1: the log begins at 65",
+            ),
+            (
+                "kernel",
+                "n3 gave up: wal/00000009 is damaged at byte 25366: record header checksum mismatch",
+                "n3 gave up: wal/00000009 is damaged at byte 25366: a header's checksum is wrong",
+            ),
+        ];
+        for (check, current, released) in cases {
+            assert_eq!(legacy_violation_text(check, current), released);
         }
     }
 
