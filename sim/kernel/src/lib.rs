@@ -37,7 +37,7 @@ pub use seed::{
 /// The simulated world of a run, and the state that its components share.
 pub mod world {
     #[doc(hidden)]
-    pub use seed::shared::{MadsimPlugin, RunHandle};
+    pub use seed::shared::{Plugin, Shared};
     pub use seed::world::*;
 }
 
