@@ -9,7 +9,7 @@ const CHANGE_THRESHOLD_PERCENT: f64 = 3.0;
 
 /// The table's header.
 pub const TABLE_HEADER: &str = "\
-| a seed of | processor time | budget | thousand instructions | per frame | per sync | per poll |
+| one seed of | CPU time | budget | instructions (thousands) | per message | per fsync | per poll |
 | --- | ---: | ---: | ---: | ---: | ---: | ---: |";
 
 /// The cost of one seed.
