@@ -152,8 +152,12 @@ fn run_attacks(ports: &[&Addr], idle_count: usize, report: impl Fn(&str)) {
         bytes.resize(1 << 20, at as u8);
         bytes
     };
-    wait_until_closed("connections with partial frames to close", send_to_ports(300, &half));
-    report("300 frames of 60 MiB that end after 1 MiB");
+    // It takes a second wave to show reliably whether heap buffers stay resident. glibc gives each
+    // large allocation its own mapping at first, and raises `M_MMAP_THRESHOLD` when one is freed.
+    for _ in 0..2 {
+        wait_until_closed("connections with partial frames to close", send_to_ports(300, &half));
+        report("300 frames of 60 MiB that end after 1 MiB");
+    }
     wait_until_closed("idle connections to close", send_to_ports(idle_count, &|_| Vec::new()));
     report(&format!("{idle_count} idle connections"));
 }

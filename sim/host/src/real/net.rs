@@ -31,6 +31,7 @@
 mod accept_error;
 mod admission;
 mod inbox;
+mod mapped_buffer;
 mod outbox;
 
 use std::collections::HashMap;
@@ -455,8 +456,7 @@ impl TcpConn {
                 }
             }
             drop(wait_timer);
-            inbox.reserve_for_read();
-            match read.try_read_buf(&mut inbox.buffer) {
+            match inbox.read_from(|mut space| read.try_read_buf(&mut space)) {
                 Ok(0) => self.handle_eof(&mut inbox)?,
                 Ok(_) if inbox.large_frame_permit.is_some() => {}
                 Ok(read) if self.limiter_slot.charge_buffered_bytes(read) => {}
@@ -495,7 +495,7 @@ impl TcpConn {
         if let Some(kind) = failed.filter(|kind| *kind != io::ErrorKind::BrokenPipe) {
             return Err(kind.into());
         }
-        if !inbox.buffer.is_empty() {
+        if inbox.has_partial_frame() {
             let text = "the connection closed in the middle of a frame";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
         }

@@ -6,15 +6,22 @@
 //! that holds a permit ([`super::admission`]) gets its full size immediately. A negative or
 //! excessive length is rejected as soon as its four bytes arrive.
 //!
+//! A connection's first frame may come from any peer, and may never end. If it does not fit in the
+//! initial buffer, the rest is kept in a [`MappedBuffer`] until the frame is complete. Dropping the
+//! connection therefore returns that memory to the kernel, whichever allocator the program uses.
+//! Later frames use the heap, which avoids a copy and new page faults for each. The allocator may
+//! keep their memory for reuse.
+//!
 //! The frame timeout counts only the time that readers spend waiting for the rest of a frame. There
 //! is no timeout between frames. That is left to the node, which knows when to expect one.
 
 use std::io;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 
 use super::admission::LargeFramePermit;
+use super::mapped_buffer::MappedBuffer;
 use crate::Chunks;
 
 /// The initial buffer size, used before a frame's length is known.
@@ -28,10 +35,12 @@ const MIN_SPARE_CAPACITY: usize = 512;
 
 #[derive(Default)]
 pub(super) struct Inbox {
-    pub(super) buffer: BytesMut,
+    buffer: BytesMut,
+    /// The bytes of a long first frame that follow those in `buffer`.
+    first_frame_tail: MappedBuffer,
     /// The length of the next frame including its prefix, or 0 if not yet known.
     frame_len: usize,
-    /// The length of the previous frame including its prefix.
+    /// The length of the previous frame including its prefix, or 0 before the first frame.
     previous_frame_len: usize,
     /// How long readers have waited for the rest of the next frame.
     frame_wait_time: Duration,
@@ -63,9 +72,10 @@ impl Inbox {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         };
         self.frame_len = 4 + len as usize;
-        if self.buffer.len() < self.frame_len {
+        if self.buffered_len() < self.frame_len {
             return Ok(None);
         }
+        std::mem::take(&mut self.first_frame_tail).move_into(&mut self.buffer);
         self.previous_frame_len = std::mem::take(&mut self.frame_len);
         self.frame_wait_time = Duration::ZERO;
         self.buffer.advance(4);
@@ -78,6 +88,15 @@ impl Inbox {
         Ok(Some(frame.into()))
     }
 
+    fn buffered_len(&self) -> usize {
+        self.buffer.len() + self.first_frame_tail.len()
+    }
+
+    /// Returns whether any bytes of the next frame have arrived.
+    pub(super) fn has_partial_frame(&self) -> bool {
+        self.buffered_len() > 0
+    }
+
     /// The length of the next frame including its prefix, or 0 if not yet known.
     pub(super) fn next_frame_len(&self) -> u64 {
         self.frame_len as u64
@@ -86,20 +105,34 @@ impl Inbox {
     /// Returns the time left until the frame timeout `within` expires, or `None` if no frame has
     /// started.
     pub(super) fn frame_time_left(&self, within: Duration) -> Option<Duration> {
-        (!self.buffer.is_empty()).then(|| within.saturating_sub(self.frame_wait_time))
+        self.has_partial_frame().then(|| within.saturating_sub(self.frame_wait_time))
     }
 
     /// If a frame has started, returns a guard that counts waiting time until it is dropped.
     pub(super) fn start_frame_wait_timer(&mut self) -> Option<WaitStopwatch<'_>> {
-        let begun = !self.buffer.is_empty();
-        begun.then(|| WaitStopwatch {
+        self.has_partial_frame().then(|| WaitStopwatch {
             total_wait: &mut self.frame_wait_time,
             started_at: Instant::now(),
         })
     }
 
-    /// Reserves buffer space for the next read. Called once the socket is readable.
-    pub(super) fn reserve_for_read(&mut self) {
+    /// Calls `read` once to append bytes, and returns their number. Called when the socket is
+    /// readable and [`Self::take_frame`] has found no complete frame.
+    pub(super) fn read_from(
+        &mut self,
+        read: impl FnOnce(&mut dyn BufMut) -> io::Result<usize>,
+    ) -> io::Result<usize> {
+        let is_first_frame = self.previous_frame_len == 0;
+        if is_first_frame && self.frame_len > INITIAL_BUFFER_LEN {
+            let missing = self.frame_len - self.buffered_len();
+            return self.first_frame_tail.append_from(missing, |mut space| read(&mut space));
+        }
+        self.reserve_for_read();
+        read(&mut self.buffer)
+    }
+
+    /// Reserves buffer space for the next read.
+    fn reserve_for_read(&mut self) {
         let buffered = self.buffer.len();
         let step = match self.frame_len {
             0 => INITIAL_BUFFER_LEN,
@@ -126,23 +159,53 @@ mod tests {
 
     use super::*;
 
+    /// Reads at most `piece` bytes from `input`, like a socket that has no more ready.
+    fn read_piece(inbox: &mut Inbox, input: &mut &[u8], piece: usize) {
+        let count = inbox.read_from(|space| {
+            let count = input.len().min(piece).min(space.chunk_mut().len());
+            space.put_slice(&input[..count]);
+            Ok(count)
+        });
+        input.advance(count.unwrap());
+    }
+
+    /// Returns an inbox that has received one empty frame.
+    fn inbox_after_first_frame() -> Inbox {
+        let mut inbox = Inbox::default();
+        read_piece(&mut inbox, &mut &[0; 4][..], 4);
+        assert!(inbox.take_frame(0).unwrap().is_some());
+        inbox
+    }
+
     proptest! {
+        #[test]
+        fn incomplete_first_frame_does_not_grow_the_heap(
+            received in 0usize..300_000, piece in 1usize..70_000,
+        ) {
+            let mut inbox = Inbox::default();
+            prop_assert_eq!(inbox.buffer.capacity(), 0);
+            let mut sent = (60u32 << 20).to_be_bytes().to_vec();
+            sent.resize(4 + received, 7);
+            let mut rest = &sent[..];
+            while !rest.is_empty() {
+                read_piece(&mut inbox, &mut rest, piece);
+                prop_assert_eq!(inbox.take_frame(64 << 20).unwrap(), None);
+            }
+            prop_assert!(inbox.has_partial_frame());
+            prop_assert_eq!(inbox.buffer.capacity(), INITIAL_BUFFER_LEN);
+        }
+
         #[test]
         fn memory_depends_on_received_bytes_not_declared_length(
             announced in 0u32..64 << 20, received in 0usize..300_000, piece in 1usize..70_000,
         ) {
-            let mut inbox = Inbox::default();
-            prop_assert_eq!(inbox.buffer.capacity(), 0);
+            let mut inbox = inbox_after_first_frame();
             let mut sent = announced.to_be_bytes().to_vec();
             sent.resize(4 + received.min(announced as usize), 7);
             let mut rest = &sent[..];
             while !rest.is_empty() {
                 prop_assert_eq!(inbox.take_frame(64 << 20).unwrap(), None);
-                inbox.reserve_for_read();
-                let spare = inbox.buffer.capacity() - inbox.buffer.len();
-                let (now, later) = rest.split_at(rest.len().min(piece).min(spare));
-                inbox.buffer.extend_from_slice(now);
-                rest = later;
+                read_piece(&mut inbox, &mut rest, piece);
                 let max_capacity = 3 * inbox.buffer.len() + INITIAL_BUFFER_LEN + BUFFER_GROWTH_STEP;
                 prop_assert!(inbox.buffer.capacity() <= max_capacity, "{}", inbox.buffer.capacity());
             }
@@ -179,7 +242,7 @@ mod tests {
 
         #[test]
         fn frames_round_trip(
-            frames in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..9000), 1..6),
+            frames in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40_000), 1..6),
             piece in 1usize..6000,
         ) {
             let mut sent = Vec::new();
@@ -189,10 +252,10 @@ mod tests {
             }
             let mut inbox = Inbox::default();
             let mut got = Vec::new();
-            for part in sent.chunks(piece) {
-                inbox.reserve_for_read();
-                inbox.buffer.extend_from_slice(part);
-                while let Some(frame) = inbox.take_frame(9000).unwrap() {
+            let mut rest = &sent[..];
+            while !rest.is_empty() {
+                read_piece(&mut inbox, &mut rest, piece);
+                while let Some(frame) = inbox.take_frame(40_000).unwrap() {
                     got.push(frame.to_bytes().to_vec());
                 }
             }
