@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use host::unit::Ratio;
 use host::{Host, Work};
 
 use super::{run_and_collect_reports, with_world};
+use crate::fault::FaultControl;
 use crate::world::World;
 
 const SHARED_CORES_PROFILE: &str = "[cores]\nvalue = \"1\"\n[processors]\nvalue = \"shared\"\nabout = \"a\"\n\
@@ -77,4 +79,21 @@ fn crashed_host_frees_shared_cores() {
     // The heal phase restarts n2 much later.
     one.retain(|(_, ms)| *ms < 1000);
     assert!(one.len() == 1 && one[0].1 <= 26, "{one:?}");
+}
+
+#[test]
+fn ending_one_hosts_steal_keeps_anothers_on_shared_cores() {
+    let both = cpu_work_finish_times(
+        SHARED_CORES_PROFILE,
+        |world| {
+            world.env.faults.set_plan_len(2);
+            FaultControl::new(world, 0, 0, 0).steal_cores(0, Ratio(500_000), 1_000);
+            FaultControl::new(world, 1, 1, 0).steal_cores(1, Ratio(100_000), 1_000);
+            FaultControl::new(world, 1, 1, 0).return_cores(1);
+        },
+        |_| (),
+    );
+    // After 5 ms, the remaining 35 ms of work run at half speed.
+    let last_ms = both.iter().map(|(_, ms)| *ms).max().unwrap();
+    assert!((74..=77).contains(&last_ms), "{both:?}");
 }

@@ -47,7 +47,8 @@ impl Cores {
         }
     }
 
-    fn machine_of(&self, host: usize) -> usize {
+    /// The index of the machine whose cores the host uses.
+    pub fn machine_of(&self, host: usize) -> usize {
         if self.is_shared_by_hosts { 0 } else { host }
     }
 

@@ -244,10 +244,12 @@ impl Cpus {
         }
     }
 
+    /// Slows the host's cores by the largest steal on any host that uses them.
     fn apply_steals(&mut self, env: &mut Env, host: usize) {
-        let stolen = self.threads_by_host[host]
-            .cpu_steal_faults
-            .all()
+        let machine = self.cores.machine_of(host);
+        let stolen = (0..self.threads_by_host.len())
+            .filter(|other| self.cores.machine_of(*other) == machine)
+            .flat_map(|other| self.threads_by_host[other].cpu_steal_faults.all())
             .map(|steal| steal.fraction.0)
             .max()
             .unwrap_or(0);
