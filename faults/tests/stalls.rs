@@ -1,11 +1,13 @@
 //! Tests of disk stalls and network partitions. n1 repeatedly sends a request to n2 and fsyncs a
 //! file, and records how long each takes.
 
+use seed::history::Trace;
 use seed::outcome::Outcome;
+use seed::run::Options;
 
 use crate::bench::{
-    IterationTiming, clone_recorded, echo_and_fsync, effect_count, fault_toml,
-    registry_with_shared_state, run_retry_hint_scenario,
+    IterationTiming, RETRY_HINT_SCENARIO, clone_recorded, echo_and_fsync, effect_count, fault_toml,
+    registry_with_shared_state, run_expecting_pass, run_retry_hint_scenario,
 };
 
 /// Runs the nodes under `faults` and returns the outcome and n1's timings in milliseconds.
@@ -39,6 +41,25 @@ fn disk_stall_blocks_one_fsync_and_then_recovers() {
         run_echo_and_fsync(&fault_toml("disk_stall", &format_fault_params("n3", 200, 300, "")));
     assert_eq!(slow_timings(&timings), (vec![], vec![]), "another host's device");
     assert_eq!(effect_count(&outcome, "disk_stall"), 0, "n3 does not use its disk");
+}
+
+#[test]
+fn timeline_marks_a_stalled_disk_after_an_overlapping_fault_ends() {
+    for kind in ["pause", "crash"] {
+        let stall = fault_toml("disk_stall", &format_fault_params("n3", 200, 500, ""));
+        let other = fault_toml(kind, &format_fault_params("n3", 300, 100, ""));
+        // Adds timeline events at 500 ms, during the stall, and at 800 ms, after it.
+        let probe = fault_toml("pause", &format_fault_params("n2", 500, 300, ""));
+        let (registry, _) = registry_with_shared_state(echo_and_fsync);
+        let scenario = RETRY_HINT_SCENARIO.build(registry, &format!("{stall}{other}{probe}"));
+        let options = Options { trace: Trace::Full, ..Options::seed(1) };
+        let outcome = run_expecting_pass(&scenario, registry, &options);
+        let n3_mark_after = |ms: u64| {
+            let at = outcome.fired[0].at + ms * 1_000_000;
+            outcome.trace.iter().find(|line| line.at >= at).expect("a later event").marks[2]
+        };
+        assert_eq!((n3_mark_after(250), n3_mark_after(550)), ('~', '.'), "{kind}");
+    }
 }
 
 #[test]

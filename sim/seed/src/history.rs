@@ -3,7 +3,6 @@
 //! chooses to keep is stored, so a run of a million events needs no more memory than a run of ten.
 
 use std::any::{Any, TypeId};
-use std::collections::BTreeSet;
 use std::task::{Context, Poll, Waker};
 
 use host::{DigestInputBuffer, Event, EventWeight, Role};
@@ -167,7 +166,6 @@ pub struct History {
     pub(crate) in_prepare_phase: bool,
     pub(crate) acked_op_count: u64,
     pub(crate) metrics: Vec<Measure>,
-    paused_or_disk_stalled_hosts: BTreeSet<usize>,
     /// The name of the `sometimes` check whose first occurrence is recorded in
     /// `sometimes_reached_at`.
     pub(crate) target_sometimes_check: Option<String>,
@@ -212,7 +210,7 @@ impl History {
             self.role_since[host] = now;
             self.had_leader |= role.word == "leader";
         }
-        self.track_builtin_event(host, event);
+        self.track_client_event(event);
         self.fire_matching_triggers(host, event_name);
         self.event_waiters.notify(event_name);
         self.write_trace_line(world, host, now, event);
@@ -262,7 +260,7 @@ impl History {
         }
     }
 
-    fn track_builtin_event(&mut self, host: usize, event: &dyn Event) {
+    fn track_client_event(&mut self, event: &dyn Event) {
         let any: &dyn std::any::Any = event;
         match any.downcast_ref() {
             Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) if !self.in_prepare_phase => {
@@ -270,22 +268,6 @@ impl History {
             }
             Some(ClientEvent::Invoked { client, op, .. }) if self.trace_level == Trace::Ops => {
                 self.invoked_op_ids.push((*client, *op));
-            }
-            _ => {}
-        }
-        match any.downcast_ref() {
-            Some(KernelEvent::Paused | KernelEvent::DiskStalled) => {
-                self.paused_or_disk_stalled_hosts.insert(host);
-            }
-            Some(KernelEvent::Resumed { .. } | KernelEvent::DiskGoesOn { .. }) => {
-                self.paused_or_disk_stalled_hosts.remove(&host);
-            }
-            Some(
-                KernelEvent::Crashed { .. }
-                | KernelEvent::OutOfMemory { .. }
-                | KernelEvent::PowerLost { .. },
-            ) => {
-                self.paused_or_disk_stalled_hosts.remove(&host);
             }
             _ => {}
         }
@@ -325,9 +307,8 @@ impl History {
         if self.trace.len() >= TRACE_LINES_MAX {
             compact_trace(&mut self.trace);
         }
-        let is_stalled = |h: usize| {
-            self.paused_or_disk_stalled_hosts.contains(&h) || world.env.hosts[h].is_in_gc_pause()
-        };
+        let is_stalled =
+            |h: usize| world.env.hosts[h].is_paused_or_in_gc() || world.storage.is_stalled(h);
         let mark = |h: usize| match self.host_roles[h] {
             Some(role) if role.mark != '#' && is_stalled(h) => '~',
             Some(role) => role.mark,
