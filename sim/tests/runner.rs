@@ -99,12 +99,29 @@ fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
 }
 
 #[test]
+fn resumed_sweep_retries_seeds_that_exceeded_the_memory_limit() {
+    let sweep = |out: &Path, memory: &str| {
+        let out = out.display().to_string();
+        let args = ["sweep", "interval_bloats_json_log", "--seeds=0..1", "--format=json"];
+        parse_sweep(&run_wavetank(&[&args[..], &["--memory", memory, "--out", &out]].concat()))
+    };
+    let out = scratch_dir("runner-raised-limit");
+    assert_eq!(sweep(&out, "64MiB").results_by_seed[&0]["class"], "memory");
+    let resumed = sweep(&out, "4GiB");
+    assert!(resumed.stderr.contains("retrying 1 seed whose worker died"), "{}", resumed.stderr);
+    assert_eq!(resumed.results_by_seed[&0]["class"], Value::Null);
+    let stored = fs::read_to_string(out.join("results.jsonl")).unwrap();
+    assert_eq!(stored.lines().count(), 1);
+    assert!(!stored.contains("worker died"), "{stored}");
+}
+
+#[test]
 fn seed_that_kills_its_worker_fails_alone() {
     let cases: [(&str, &str, &str, &[&str]); 5] = [
         ("aborts", "died", "worker died (signal 6: SIGABRT), twice", &[]),
         ("overflows_stack", "died", "worker died (signal 6: SIGABRT): stack overflow, twice", &[]),
-        ("takes_memory", "memory", "more memory than the sweep's --memory", &["--memory=256MiB"]),
-        ("hangs", "time", "no result after 1s of wall time, twice", &["--patience=1s"]),
+        ("takes_memory", "memory", "out of memory (--memory)", &["--memory=256MiB"]),
+        ("hangs", "time", "after 1s of wall time (--seed-timeout), twice", &["--patience=1s"]),
         ("exits", "died", "worker died (exit code 0), twice", &[]),
     ];
     let mut fatal = Vec::new();

@@ -254,6 +254,20 @@ fn failed_runs_are_listed_with_a_rerun_command() {
 }
 
 #[test]
+fn run_that_exceeded_the_memory_limit_is_retried() {
+    let out = scratch_dir("study-raised-limit");
+    let failed_runs = |memory: &str| {
+        let out = out.display().to_string();
+        let args = ["study", "interval_bloats_json_log", "--vary=snapshot_every=100000"];
+        let options = ["--seeds=0..1", "--format=json", "--memory", memory, "--out", &out];
+        let output = wavetank_command(project_root(), &[&args[..], &options].concat()).output();
+        parse_json_lines(&output.unwrap().stdout).remove(0)["failed"].take()
+    };
+    assert_eq!(failed_runs("64MiB"), serde_json::json!([1]));
+    assert_eq!(failed_runs("4GiB"), serde_json::json!([0]));
+}
+
+#[test]
 fn fresh_drops_runs_of_another_build() {
     let out = scratch_dir("study-foreign");
     let one = ["--seeds", "0..1", "--set", "heartbeat=25ms", "election_timeout=1s..2s"];

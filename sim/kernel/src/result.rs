@@ -256,6 +256,13 @@ impl SeedResult {
         !self.digest.is_empty()
     }
 
+    /// Whether the seed's worker died or timed out. Such a result depends on the machine and on the
+    /// worker's limits, not only on the seed.
+    pub(crate) fn killed_its_worker(&self) -> bool {
+        use FailureClass::{Died, Memory, Time};
+        !self.has_run() && matches!(self.class, Some(Died | Memory | Time))
+    }
+
     /// The exit code of this seed alone.
     pub fn exit_code(&self) -> i32 {
         self.verdict.exit_code(self.class)

@@ -82,7 +82,7 @@ const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
         "The run used more memory than `limits.memory`, or its process used more than the \
          sweep's --memory.",
     ),
-    ("time", "The run exceeded `limits.polls`, or the sweep's limit on wall-clock time."),
+    ("time", "The run exceeded `limits.polls`, or took more wall time than --seed-timeout."),
     ("died", "The worker process died while running the seed, on both attempts."),
 ];
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use host::unit::{Ratio, Size};
+use host::unit::{Ratio, Size, parse_duration};
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::seeds::{Shard, parse_shard};
 use kernel::sweep::{
@@ -35,8 +35,8 @@ pub struct SweepRunnerArgs {
     #[command(flatten)]
     pub tolerance: InconclusiveLimitArgs,
     /// The wall-clock timeout per seed [default: 60s; 1h for external programs].
-    #[arg(long, hide = true, value_parser = host::unit::parse_duration)]
-    pub patience: Option<Duration>,
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = parse_duration)]
+    pub seed_timeout: Option<Duration>,
     /// Write a self-contained HTML report of the failures.
     #[arg(long, value_name = "FILE.html")]
     pub report: Option<PathBuf>,
@@ -50,7 +50,7 @@ impl SweepRunnerArgs {
         config.worker_config.jobs = jobs_or_cpu_count(self.jobs);
         config.worker_config.isolation = SeedIsolation::Processes;
         config.worker_config.memory_limit = self.memory;
-        config.worker_config.seed_timeout = self.patience;
+        config.worker_config.seed_timeout = self.seed_timeout;
         config.results_dir =
             self.out.clone().map_or(ResultsDirectory::Default, ResultsDirectory::At);
         config.resume_mode = if self.resume { ResumeMode::Required } else { ResumeMode::Auto };

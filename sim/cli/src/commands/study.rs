@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use host::unit::Size;
+use host::unit::{Size, parse_duration};
 use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
@@ -66,8 +66,9 @@ pub struct StudyArgs {
     #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, default_value = "4GiB")]
     pub memory: Size,
     /// The wall-clock timeout per seed.
-    #[arg(long, hide = true, value_parser = host::unit::parse_duration, default_value = "60s")]
-    pub patience: Duration,
+    #[arg(long, alias = "patience", value_name = "DURATION")]
+    #[arg(value_parser = parse_duration, default_value = "60s")]
+    pub seed_timeout: Duration,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: StudyFormat,
@@ -156,7 +157,7 @@ fn build_study_config(session: &Session, args: &StudyArgs) -> Result<StudyConfig
     config.seeds = args.seeds.clone();
     config.jobs = jobs_or_cpu_count(args.jobs);
     config.worker_memory_limit = args.memory;
-    config.seed_timeout = args.patience;
+    config.seed_timeout = args.seed_timeout;
     config.results_dir = args.out.clone();
     config.discard_stored_results = args.fresh;
     Ok(config)

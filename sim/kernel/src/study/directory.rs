@@ -4,9 +4,9 @@
 //!
 //! As in a sweep, each line is appended in a single write and has a checksum, so an interrupt or a
 //! full disk loses at most the last line. The hash covers everything that a cell's results depend
-//! on: the scenario's effective values and the metrics. Stored results can therefore always be
-//! reused. Running a study again runs only the missing seeds, and adding a parameter value runs
-//! only the new cells.
+//! on: the scenario's effective values and the metrics. Stored results can therefore be
+//! reused. Running a study again runs only the seeds that are missing or whose worker died or timed
+//! out, and adding a parameter value runs only the new cells.
 //!
 //! When a study ends, the lines are sorted by hash and seed, so the file does not depend on how
 //! often the study was interrupted.

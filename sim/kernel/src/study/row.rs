@@ -77,6 +77,13 @@ impl StudyRunRow {
         }
     }
 
+    /// Whether this is a row from [`Self::for_dead_worker`]. Such a row depends on the machine and
+    /// on the worker's limits, not only on the cell and the seed.
+    pub(super) fn killed_its_worker(&self) -> bool {
+        use FailureClass::{Died, Memory, Time};
+        self.data.is_empty() && matches!(self.class, Some(Died | Memory | Time))
+    }
+
     /// Parses a stored line or a worker's response.
     pub fn parse(text: &str) -> Option<StudyRunRow> {
         let StoredStudyRunRow { cell, seed, verdict, class, load_ns, values, units } =

@@ -178,7 +178,10 @@ impl<'a> ValidatedStudy<'a> {
         let mut tasks: VecDeque<CellSeedRange> = VecDeque::new();
         for cell_index in cells {
             let key = &self.cell_hashes[cell_index];
-            for seed in self.seeds.clone().filter(|s| store.stored_result(key, *s).is_none()) {
+            let needs_run = |seed: &u64| {
+                store.stored_result(key, *seed).is_none_or(|row| row.killed_its_worker())
+            };
+            for seed in self.seeds.clone().filter(needs_run) {
                 let fits = |t: &&mut CellSeedRange| {
                     t.cell_index == cell_index
                         && t.seeds.end == seed

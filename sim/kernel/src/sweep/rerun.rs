@@ -30,6 +30,10 @@ fn is_sampled_for_rerun(seed: u64) -> bool {
 
 /// Combines the two runs of a seed into one result, which is flaky if they differ.
 pub fn combine_with_rerun_result(first: SeedResult, second: &SeedResult) -> SeedResult {
+    if second.killed_its_worker() && second.class == Some(FailureClass::Time) {
+        // A busy machine can cause a timeout, so it is no evidence of nondeterminism.
+        return if first.verdict == Verdict::Fail { first } else { second.clone() };
+    }
     if first == *second {
         return SeedResult { again: Some(RerunComparison::Same), ..first };
     }
@@ -83,6 +87,18 @@ mod tests {
             (0..100).all(|seed| !needs_rerun(&seed_result(seed, Verdict::Fail, ""))),
             "a seed that killed its worker is not rerun"
         );
+    }
+
+    #[test]
+    fn timeout_in_the_second_run_is_not_nondeterminism() {
+        let worker_death = |class| SeedResult { class, ..seed_result(3, Verdict::Fail, "") };
+        let timeout = worker_death(Some(FailureClass::Time));
+        let pass = seed_result(3, Verdict::Pass, "ab");
+        assert_eq!(combine_with_rerun_result(pass.clone(), &timeout), timeout);
+        let failure = seed_result(3, Verdict::Fail, "ab");
+        assert_eq!(combine_with_rerun_result(failure.clone(), &timeout), failure);
+        let crash = worker_death(Some(FailureClass::Died));
+        assert_eq!(combine_with_rerun_result(pass, &crash).verdict, Verdict::Flaky);
     }
 
     #[test]

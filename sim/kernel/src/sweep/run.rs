@@ -23,6 +23,7 @@ use crate::external_programs::has_external_programs;
 use crate::hash::short_hash;
 use crate::origin::RunProvenance;
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
+use crate::result::SeedResult;
 use crate::result_store::{LinesBySeed, OnResultsMismatch};
 use crate::saved_plans;
 use crate::seeds::SeedSet;
@@ -109,6 +110,8 @@ impl<'a> Sweep<'a> {
         if let Some(other) = &build_mismatch {
             self.require_all_results(&dir, &result_lines_by_seed)?;
             session.emit_diagnostic(&other.format_note(&dir, &scenario.name));
+        } else {
+            self.forget_worker_deaths(&path, &mut result_lines_by_seed);
         }
         self.print_resume_note(&path, &result_lines_by_seed);
 
@@ -167,6 +170,20 @@ impl<'a> Sweep<'a> {
                 }
                 self.session.state_dir("sweeps").join(dir_name)
             }
+        }
+    }
+
+    /// Removes the seeds whose worker died or timed out, so that they run again under the current
+    /// limits. Their stored lines remain until new results replace them.
+    fn forget_worker_deaths(&self, path: &Path, lines: &mut LinesBySeed) {
+        let stored_count = lines.len();
+        lines.retain(|_, line| !SeedResult::parse(line).is_ok_and(|run| run.killed_its_worker()));
+        if lines.len() < stored_count {
+            let seeds = host::human::count_with_noun(stored_count - lines.len(), "seeds");
+            self.session.emit_diagnostic(&format!(
+                "{}: retrying {seeds} whose worker died or timed out\n",
+                path.display()
+            ));
         }
     }
 

@@ -182,7 +182,7 @@ impl WorkerProcess {
                 Err(RecvTimeoutError::Timeout) if started.elapsed() >= timeout => {
                     self.kill();
                     let limit = host::unit::show_duration(timeout);
-                    let why = format!("no result after {limit} of wall time");
+                    let why = format!("no result after {limit} of wall time (--seed-timeout)");
                     return Err(NoResponseReason::Died(FailureClass::Time, why));
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -200,11 +200,9 @@ impl WorkerProcess {
     fn reap_and_diagnose(&mut self) -> NoResponseReason {
         let status = self.kill();
         let reason = self.stderr_thread.take().and_then(|thread| thread.join().ok().flatten());
-        let how = status.map_or("in some way".to_string(), describe_exit_status);
+        let how = status.map_or("exit status unknown".to_string(), describe_exit_status);
         let (class, why) = match reason {
-            Some(DeathCause::OutOfMemory) => {
-                (FailureClass::Memory, ": more memory than the sweep's --memory")
-            }
+            Some(DeathCause::OutOfMemory) => (FailureClass::Memory, ": out of memory (--memory)"),
             Some(DeathCause::StackOverflow) => (FailureClass::Died, ": stack overflow"),
             None => (FailureClass::Died, ""),
         };
