@@ -184,13 +184,13 @@ fn io_fault(
     kind: &'static str,
     detail: impl Into<String>,
     under: &Text,
-    trouble: IoFaultKind,
+    fault_kind: IoFaultKind,
 ) -> PerTargetFault<SelectedHosts> {
     let under = under.0.clone();
     per_target_fault(
         SelectedHosts,
         detail,
-        move |c, h| c.inject_io_fault(h, &under, trouble),
+        move |c, h| c.inject_io_fault(h, &under, fault_kind),
         |c, h| c.clear_io_fault(h),
     )
     .with_end_event(kind)

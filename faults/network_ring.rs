@@ -74,10 +74,10 @@ mod tests {
             let ring: Vec<usize> = (0..nodes).rev().collect();
             let cut: BTreeSet<(usize, usize)> = non_neighbour_links(&ring).into_iter().collect();
             assert!(cut.iter().all(|(a, b)| cut.contains(&(*b, *a))));
-            let sees = |a: usize| -> Vec<usize> {
+            let visible_from = |a: usize| -> Vec<usize> {
                 (0..nodes).filter(|b| !cut.contains(&(a, *b))).collect()
             };
-            let seen: BTreeSet<Vec<usize>> = (0..nodes).map(sees).collect();
+            let seen: BTreeSet<Vec<usize>> = (0..nodes).map(visible_from).collect();
             assert_eq!(seen.len(), nodes);
             assert!(seen.iter().all(|s| s.len() > nodes / 2 && s.len() < nodes), "{seen:?}");
         }

@@ -47,10 +47,10 @@ pub fn make_fault(p: SyncErrorParams) -> impl Fault {
         format_of_path_phrase(&p.under),
         p.after.word()
     );
-    let trouble = match p.after {
+    let fault_kind = match p.after {
         PagesAfterFailure::MarkedClean => IoFaultKind::SyncErrorClean(p.share),
         PagesAfterFailure::Reverted => IoFaultKind::SyncErrorReverts(p.share),
         PagesAfterFailure::StayDirty => IoFaultKind::SyncErrorStays(p.share),
     };
-    io_fault("sync_error", detail, &p.under, trouble)
+    io_fault("sync_error", detail, &p.under, fault_kind)
 }

@@ -63,7 +63,7 @@ async fn log_writer_node(
     let fsynced_len =
         observations.lock().unwrap().fsynced_len_by_host.get(&me).copied().unwrap_or(0);
     let error = read.is_err();
-    let bytes = read.map(|rope| rope.to_bytes()).unwrap_or_default();
+    let bytes = read.map(|chunks| chunks.to_bytes()).unwrap_or_default();
     let expected_byte = |i: usize| (i / RECORD_LEN) as u8 | 1;
     let corrupt_bytes =
         bytes.iter().enumerate().filter(|(i, b)| **b != expected_byte(*i)).count() as u64;
@@ -188,15 +188,15 @@ fn torn_write_loses_only_unsynced_sectors() {
 #[test]
 fn lost_writes_appear_when_the_page_cache_is_dropped() {
     let rest = format!("{LONG_FAULT_TIMING} share=30%");
-    for (shows, ends, hidden) in [
+    for (onset, ends, hidden) in [
         ("restart", CRASH_TOML, false),
         ("power_loss", CRASH_TOML, true),
         ("power_loss", POWER_LOSS_TOML, false),
     ] {
-        let lost = n1_fault_toml("write_lost", &format!("{rest} shows={shows}"));
+        let lost = n1_fault_toml("write_lost", &format!("{rest} shows={onset}"));
         let (outcome, boot, _) =
             run_log_writer(&format!("{TOLERATE_ONE_NODE_DATA_LOSS}{lost}{ends}"), 1, false);
-        assert_eq!(boot.corrupt_bytes == 0, hidden, "{shows}: {boot:?}");
+        assert_eq!(boot.corrupt_bytes == 0, hidden, "{onset}: {boot:?}");
         let lost = boot.corrupt_bytes / RECORD_LEN as u64;
         assert_eq!(effect_count(&outcome, "write_lost"), lost, "whole records read as zeroes");
         assert!(hidden || (8..40).contains(&lost), "{lost} of about 60 records");
@@ -331,27 +331,27 @@ fn failed_fsync_follows_the_after_mode() {
 
 #[test]
 fn power_loss_exposes_a_lying_fsync() {
-    let lies = |rest: &str, ends: &str, seed| {
-        let lies = n1_fault_toml("sync_lies", &format!("{LONG_FAULT_TIMING}\n{rest}"));
-        run_log_writer(&format!("{TOLERATE_ONE_NODE_DATA_LOSS}{lies}{ends}"), seed, false)
+    let sync_lies = |rest: &str, ends: &str, seed| {
+        let sync_lies = n1_fault_toml("sync_lies", &format!("{LONG_FAULT_TIMING}\n{rest}"));
+        run_log_writer(&format!("{TOLERATE_ONE_NODE_DATA_LOSS}{sync_lies}{ends}"), seed, false)
     };
-    let (outcome, boot, _) = lies("", CRASH_TOML, 1);
+    let (outcome, boot, _) = sync_lies("", CRASH_TOML, 1);
     assert!(boot.log_len >= boot.fsynced_len, "a crash must not lose data");
     assert!(effect_count(&outcome, "sync_lies") > 50);
     let lost = (0..12).filter(|seed| {
-        let boot = lies("", POWER_LOSS_TOML, *seed).1;
+        let boot = sync_lies("", POWER_LOSS_TOML, *seed).1;
         boot.log_len < boot.fsynced_len
     });
     assert!(lost.count() > 4);
     // Data fsynced more than 20 ms ago is durable.
     for seed in 0..12 {
-        let boot = lies("delay=20ms", POWER_LOSS_TOML, seed).1;
+        let boot = sync_lies("delay=20ms", POWER_LOSS_TOML, seed).1;
         assert!(boot.log_len + 8 * RECORD_LEN as u64 > boot.fsynced_len, "{boot:?}");
     }
     // All data is durable once the fault has ended.
     let later = POWER_LOSS_TOML.replace("600ms", "850ms");
     assert!((0..6).all(|seed| {
-        let boot = lies("", &later, seed).1;
+        let boot = sync_lies("", &later, seed).1;
         boot.log_len >= boot.fsynced_len
     }));
 }
@@ -443,9 +443,9 @@ proptest! {
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let (registry, _) = registry_with_log_writer(true);
         let scenario = DISK_SCENARIO.build(registry, &format!("{TWO_BAD_DISKS_TOML}{}", faults_toml("when=0ms..800ms", ALL_DISK_FAULTS)));
-        let drawn = run(&scenario, registry, &Options::seed(seed)).unwrap();
-        let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 13);
-        prop_assert_eq!(again.digest, drawn.digest);
-        prop_assert_eq!(&again.violations, &drawn.violations);
+        let sampled = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        let again = replay_saved_plan(&scenario, registry, (&sampled, seed), 13);
+        prop_assert_eq!(again.digest, sampled.digest);
+        prop_assert_eq!(&again.violations, &sampled.violations);
     }
 }

@@ -42,7 +42,7 @@ async fn exiting_node(host: Host, behaviour: BadReadReaction) -> Result<()> {
     for _ in 0..180 {
         clock.sleep(ms(10)).await;
         let read = file.read_at(0, 8_000).await;
-        if !read.is_ok_and(|rope| rope.to_bytes().iter().all(|b| *b == 7)) {
+        if !read.is_ok_and(|chunks| chunks.to_bytes().iter().all(|b| *b == 7)) {
             clock.sleep(ms(behaviour.exit_delay_ms)).await;
             break;
         }

@@ -91,12 +91,12 @@ async fn two_task_node(host: Host, recorder: Recorder<String>) -> std::io::Resul
     recorder.lock().unwrap().push(name.clone());
     drop(host.thread("a").spawn("sleeps", std::future::pending::<()>()));
     let clock = host.clock();
-    let works = async move {
+    let work = async move {
         loop {
             clock.sleep(ms(5)).await;
         }
     };
-    drop(host.thread("b").spawn("works", works));
+    drop(host.thread("b").spawn("works", work));
     std::future::pending().await
 }
 
@@ -128,7 +128,7 @@ fn task_does_not_panic_if_the_fault_ends_before_its_poll() {
 // Clients.
 
 fn run_and_record_hints(faults: &str, seed: u64) -> (Outcome, Vec<RetryOverrideSample>) {
-    RETRY_OVERRIDE_SAMPLES.with(|urged| urged.lock().unwrap().clear());
+    RETRY_OVERRIDE_SAMPLES.with(|overrides| overrides.lock().unwrap().clear());
     let outcome =
         run_retry_hint_scenario(registry_with_node(|_, _| std::future::pending()), faults, seed);
     (outcome, RETRY_OVERRIDE_SAMPLES.with(clone_recorded))

@@ -167,8 +167,8 @@ fn only_the_bridge_reaches_both_halves() {
         run_traffic(DATAGRAM_PATTERN, 5, &n1_fault_toml("network_bridge", ""), 1);
     assert!(total_effects(&outcome) > 100);
     let span = first_fault_window_us(&outcome);
-    let talks = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
-    let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
+    let delivers = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
+    let reach = |a: u64| (1..=5).filter(|b| a != *b && delivers(a, *b)).collect::<Vec<u64>>();
     assert_eq!(reach(1), [2, 3, 4, 5]);
     for other in 2..=5 {
         let near = reach(other);
@@ -183,8 +183,8 @@ fn each_node_in_the_ring_reaches_two_neighbours() {
     let (received, outcome) =
         run_traffic(DATAGRAM_PATTERN, 5, &n1_fault_toml("network_ring", ""), 1);
     let span = first_fault_window_us(&outcome);
-    let talks = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
-    let reach = |a: u64| (1..=5).filter(|b| a != *b && talks(a, *b)).collect::<Vec<u64>>();
+    let delivers = |a, b| messages_sent_during(&received, (a, b), span).next().is_some();
+    let reach = |a: u64| (1..=5).filter(|b| a != *b && delivers(a, *b)).collect::<Vec<u64>>();
     let all: Vec<Vec<u64>> = (1..=5).map(reach).collect();
     assert!(all.iter().all(|near| near.len() == 2), "{all:?}");
     assert!(all.iter().enumerate().all(|(i, near)| all.iter().skip(i + 1).all(|n| n != near)));
@@ -417,9 +417,9 @@ proptest! {
         let lines = faults_toml("when=0ms..500ms lasts=10ms..200ms times=1..2", ALL_LINK_FAULTS_TOML);
         let (registry, _) = registry_with_traffic_node(RECONNECTING_PATTERN);
         let scenario = IDLE_SCENARIO.build(registry, &lines);
-        let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
-        let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 12);
-        prop_assert_eq!(total_effects(&again), total_effects(&drawn));
-        prop_assert_eq!(again.digest, drawn.digest);
+        let sampled = run_expecting_pass(&scenario, registry, &Options::seed(seed));
+        let again = replay_saved_plan(&scenario, registry, (&sampled, seed), 12);
+        prop_assert_eq!(total_effects(&again), total_effects(&sampled));
+        prop_assert_eq!(again.digest, sampled.digest);
     }
 }

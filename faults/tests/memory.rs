@@ -109,8 +109,8 @@ fn matching_trace_lines<'a>(outcome: &'a Outcome, host: &str, word: &str) -> Vec
 type Samples = Recorder<(String, &'static str, u64)>;
 
 fn record_duration(samples: &Samples, host: &Host, what: &'static str, from: Mono) {
-    let took = host.clock().now().since(from).as_micros() as u64;
-    samples.lock().unwrap().push((host.name().to_string(), what, took));
+    let elapsed = host.clock().now().since(from).as_micros() as u64;
+    samples.lock().unwrap().push((host.name().to_string(), what, elapsed));
 }
 
 fn sample_values(samples: &Samples, host: &str, what: &str) -> Vec<u64> {
@@ -196,13 +196,16 @@ fn a_collection_stops_every_thread_of_its_host_and_of_no_other() {
     // A clock may be off by 50 parts per million.
     let late = |spans: Vec<u64>| spans.iter().filter(|us| **us > 184_980).count();
     assert_eq!(late(sample_values(&samples, "n1", "beat")), collections.len());
-    let works = sample_values(&samples, "n1", "work");
+    let work_times = sample_values(&samples, "n1", "work");
     // A job in progress keeps its progress and takes longer by the pause. If the worker is idle
     // when the pause starts, no job is prolonged.
     let plain = 19_990..=20_010;
     let longer = 204_980..=205_010;
-    assert!(works.iter().all(|us| plain.contains(us) || longer.contains(us)), "{works:?}");
-    assert!((1..=collections.len()).contains(&late(works)));
+    assert!(
+        work_times.iter().all(|us| plain.contains(us) || longer.contains(us)),
+        "{work_times:?}"
+    );
+    assert!((1..=collections.len()).contains(&late(work_times)));
     assert!(sample_values(&samples, "n2", "beat").iter().all(|us| *us < 6_000));
     assert!(sample_values(&samples, "n2", "work").iter().all(|us| *us < 21_000));
     assert!(matching_trace_lines(&outcome, "n2", "collected").is_empty());
@@ -261,8 +264,11 @@ fn crash_during_a_collection_does_not_affect_the_next_boot() {
         let next = after[which];
         assert!(next.at > (at + 1_000 + 200) * 1_000_000, "{kind}: {after:?}");
         assert_eq!(gc_freed_and_live_bytes(&fault_toml(kind, &rest), which).0, 45 * MB, "{kind}");
-        let works = sample_values(&samples, "n1", "work");
-        assert!(works.iter().filter(|us| **us < 21_000).count() > 20, "{kind}: {works:?}");
+        let work_times = sample_values(&samples, "n1", "work");
+        assert!(
+            work_times.iter().filter(|us| **us < 21_000).count() > 20,
+            "{kind}: {work_times:?}"
+        );
     }
 }
 
@@ -405,10 +411,10 @@ proptest! {
             constants.push(("memory_collector", "v8"));
         }
         let scenario = scenario_with_overrides(&constants).build(registry, &faults_toml("", STORM_FAULT_LINES));
-        let drawn = run_expecting_pass(&scenario, registry, &Options::seed(seed));
+        let sampled = run_expecting_pass(&scenario, registry, &Options::seed(seed));
         let again = run(&scenario, registry, &Options::seed(seed)).unwrap();
-        prop_assert_eq!(&again.digest, &drawn.digest);
-        let replayed = replay_saved_plan(&scenario, registry, (&drawn, seed), 1);
-        prop_assert_eq!(replayed.digest, drawn.digest);
+        prop_assert_eq!(&again.digest, &sampled.digest);
+        let replayed = replay_saved_plan(&scenario, registry, (&sampled, seed), 1);
+        prop_assert_eq!(replayed.digest, sampled.digest);
     }
 }

@@ -24,9 +24,9 @@ fn format_fault_params(on: &str, when: u64, lasts: u64, rest: &str) -> String {
 
 /// Returns the round-trip times and the fsync times that exceed 50 ms.
 fn slow_timings(timings: &[IterationTiming]) -> (Vec<u64>, Vec<u64>) {
-    let over = |took: u64| (took > 50).then_some(took);
-    let round_trips = timings.iter().filter_map(|asked| over(asked.1)).collect();
-    (round_trips, timings.iter().filter_map(|asked| over(asked.2)).collect())
+    let over = |elapsed: u64| (elapsed > 50).then_some(elapsed);
+    let round_trips = timings.iter().filter_map(|timing| over(timing.1)).collect();
+    (round_trips, timings.iter().filter_map(|timing| over(timing.2)).collect())
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn disk_stall_blocks_one_fsync_and_then_recovers() {
         run_echo_and_fsync(&fault_toml("disk_stall", &format_fault_params("n1", 200, 300, "")));
     let (round_trips, syncs) = slow_timings(&timings);
     assert!(round_trips.is_empty(), "the network must be unaffected: {round_trips:?}");
-    assert!(matches!(syncs[..], [took] if (290..=310).contains(&took)), "{syncs:?}");
+    assert!(matches!(syncs[..], [elapsed] if (290..=310).contains(&elapsed)), "{syncs:?}");
     assert!(effect_count(&outcome, "disk_stall") >= 1);
     let (outcome, timings) =
         run_echo_and_fsync(&fault_toml("disk_stall", &format_fault_params("n3", 200, 300, "")));
@@ -69,7 +69,7 @@ fn stalls_that_overlap_end_with_the_last() {
         let two = fault_toml("disk_stall", &format_fault_params("n1", second.0, second.1, ""));
         let (outcome, timings) = run_echo_and_fsync(&format!("{one}{two}"));
         let (_, syncs) = slow_timings(&timings);
-        assert!(matches!(syncs[..], [took] if (490..=510).contains(&took)), "{syncs:?}");
+        assert!(matches!(syncs[..], [elapsed] if (490..=510).contains(&elapsed)), "{syncs:?}");
         assert!(
             effect_count(&outcome, "disk_stall") >= 2,
             "each stall must count the blocked fsync"
@@ -88,7 +88,7 @@ fn a_partition_cuts_off_its_side_and_heals() {
         let (round_trips, syncs) = slow_timings(&timings);
         // A lost message is retransmitted after 200 ms, and again after a further 400 ms.
         assert!(
-            matches!(round_trips[..], [took] if (290..=800).contains(&took)),
+            matches!(round_trips[..], [elapsed] if (290..=800).contains(&elapsed)),
             "{round_trips:?}"
         );
         assert!(syncs.is_empty() && timings.last().unwrap().0 > 900, "{direction}: {timings:?}");
@@ -109,7 +109,10 @@ fn partitions_that_overlap_heal_only_what_they_cut() {
         fault_toml("network_partition", &format_fault_params("n1,n3", 400, 300, "direction=both"));
     let (outcome, timings) = run_echo_and_fsync(&format!("{one}{two}"));
     let (round_trips, _) = slow_timings(&timings);
-    assert!(matches!(round_trips[..], [took] if (490..=1_200).contains(&took)), "{round_trips:?}");
+    assert!(
+        matches!(round_trips[..], [elapsed] if (490..=1_200).contains(&elapsed)),
+        "{round_trips:?}"
+    );
     assert!(timings.last().unwrap().1 < 50, "the network must recover");
     assert!(
         effect_count(&outcome, "network_partition") >= 1,

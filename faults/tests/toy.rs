@@ -293,11 +293,11 @@ proptest! {
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let registry = registry_with_node(tolerant_node);
         let lines = faults_toml("when=0ms..800ms times=1..3", COMBINED_FAULTS_TOML);
-        let drawn = run_idle_scenario(registry, &lines, seed);
+        let sampled = run_idle_scenario(registry, &lines, seed);
         let scenario = IDLE_SCENARIO.build(registry, &lines);
-        let again = replay_saved_plan(&scenario, registry, (&drawn, seed), 6);
+        let again = replay_saved_plan(&scenario, registry, (&sampled, seed), 6);
         prop_assert_eq!(&again.fired.iter().map(|f| &f.params).collect::<Vec<_>>(),
-            &drawn.fired.iter().map(|f| &f.params).collect::<Vec<_>>());
-        prop_assert_eq!(again.digest, drawn.digest);
+            &sampled.fired.iter().map(|f| &f.params).collect::<Vec<_>>());
+        prop_assert_eq!(again.digest, sampled.digest);
     }
 }

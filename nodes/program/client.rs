@@ -31,8 +31,8 @@ const VALUE_BYTES_MAX: u64 = 64 << 20;
 const DISCOVERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs a client command, prints its result and returns the exit code.
-pub fn run_client_command(ask: ClientCommand) -> Result<ExitCode, CliError> {
-    match ask {
+pub fn run_client_command(command: ClientCommand) -> Result<ExitCode, CliError> {
+    match command {
         ClientCommand::Put { key, value, whom: options } => {
             let value = read_value_argument(value)?;
             run_operation(&options, "put", move |mut client, within| async move {

@@ -161,10 +161,10 @@ pub fn members_for_client(options: &ClientOptions) -> Result<Members, CliError> 
             };
             let store = &NODE_TYPES[0];
             let others = &NODE_TYPES[1..];
-            let contents = parse_as(store).map_err(|why| {
+            let contents = parse_as(store).map_err(|error| {
                 match others.iter().find(|node| parse_as(node).is_ok()) {
                     Some(other) => wrong_node_type_error(path, store.name, other.name),
-                    None => why,
+                    None => error,
                 }
             });
             contents?.members
@@ -182,7 +182,7 @@ pub fn members_for_client(options: &ClientOptions) -> Result<Members, CliError> 
 }
 
 fn load_config_doc(path: &Path) -> Result<TomlDoc, CliError> {
-    let text = text::read_text_file(path).map_err(|why| match why {
+    let text = text::read_text_file(path).map_err(|error| match error {
         ReadError::Io(why) => CliError::io(why),
         ReadError::Data(problem) => CliError::bad_config_file(problem.to_string()),
     })?;

@@ -32,7 +32,7 @@ pub fn check_or_stamp_data_dir(
     formats: RangeInclusive<u32>,
 ) -> io::Result<()> {
     access(dir, Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|why| error_with_context("the directory is not writable", &why.into()))?;
+        .map_err(|errno| error_with_context("the directory is not writable", &errno.into()))?;
     match fs::read_to_string(dir.join(KIND_FILE)) {
         Ok(text) if parse_kind_file(&text, node_type, &formats)? == *formats.end() => return Ok(()),
         Ok(_) => {}

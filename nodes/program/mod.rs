@@ -217,7 +217,7 @@ fn init_stderr_logging(default: &str) -> Result<(), CliError> {
     let text = std::env::var("WAVETANK_LOG").unwrap_or_default();
     let directives = if text.trim().is_empty() { default } else { text.trim() };
     let filter = EnvFilter::try_new(directives)
-        .map_err(|why| CliError::usage(format!("WAVETANK_LOG=`{directives}`: {why}")))?;
+        .map_err(|error| CliError::usage(format!("WAVETANK_LOG=`{directives}`: {error}")))?;
     // Do not report a failed write to stderr on stderr, which would panic.
     let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
     subscriber.log_internal_errors(false).init();

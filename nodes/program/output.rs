@@ -148,12 +148,12 @@ impl CommandResult {
 /// Prints a command's result, and returns the exit code.
 pub fn print_result(
     command: &str,
-    answer: &CommandResult,
+    result: &CommandResult,
     format: OutputFormat,
 ) -> Result<ExitCode, CliError> {
-    match (format, answer) {
+    match (format, result) {
         (OutputFormat::Json, _) => {
-            write_stdout(format!("{}\n", answer.to_json(command)).as_bytes())?
+            write_stdout(format!("{}\n", result.to_json(command)).as_bytes())?
         }
         (OutputFormat::Human, CommandResult::Done { version: None }) => write_stdout(b"done\n")?,
         (OutputFormat::Human, CommandResult::Done { version: Some(version) }) => {
@@ -187,7 +187,7 @@ pub fn print_result(
             print_stderr(format_args!("no answer: {why}"))
         }
     }
-    Ok(ExitCode::from(answer.keyword_and_exit_code().1))
+    Ok(ExitCode::from(result.keyword_and_exit_code().1))
 }
 
 /// Formats one line each for the voters, old voters and learners, omitting empty groups.

@@ -164,7 +164,7 @@ async fn wait_for_shutdown_timeout(host: &Host) {
 fn raise_fd_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    if let Err(why) = setrlimit(Resource::Nofile, limit) {
-        warn!(target: "wavetank", "cannot raise the limit on open files: {why}");
+    if let Err(errno) = setrlimit(Resource::Nofile, limit) {
+        warn!(target: "wavetank", "cannot raise the limit on open files: {errno}");
     }
 }

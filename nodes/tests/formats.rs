@@ -155,8 +155,8 @@ fn with_client<T>(node: &FixtureNode, query: impl AsyncFnOnce(&Cluster, &Consume
 async fn fetch_topic_lines(cluster: &Cluster, consumer: &Consumer, topic: &str) -> String {
     let lines = Mutex::new(String::new());
     for partition in 0..cluster.wait_for_partition_count(topic).await {
-        let place = PartitionId::new(topic, partition);
-        let read = consumer.read_all(&place, WAIT_TIMEOUT, |fetched| {
+        let partition_id = PartitionId::new(topic, partition);
+        let read = consumer.read_all(&partition_id, WAIT_TIMEOUT, |fetched| {
             for (offset, value) in fetched.records {
                 let line = format!("{partition} {offset} {}\n", String::from_utf8_lossy(&value));
                 lines.lock().unwrap().push_str(&line);
@@ -179,8 +179,8 @@ fn records_and_new_producer_id(node: &FixtureNode) -> (String, i64) {
 fn read_recreated_topic(node: &FixtureNode) -> (String, Option<i64>) {
     with_client(node, async |cluster, consumer| {
         let lines = fetch_topic_lines(cluster, consumer, "again").await;
-        let place = PartitionId::new("again", 0);
-        let offset = cluster.committed("readers", &[place], WAIT_TIMEOUT).await;
+        let partition_id = PartitionId::new("again", 0);
+        let offset = cluster.committed("readers", &[partition_id], WAIT_TIMEOUT).await;
         (lines, offset.map(|all| all[0].1))
     })
 }

@@ -9,14 +9,16 @@ pub(crate) mod producer {
     use seed::check::ObservedEvent;
 
     /// The number of records that the event adds to the queue.
-    pub(crate) fn submitted_record_count(fact: &ObservedEvent<'_>) -> Option<u64> {
-        let ProducerBacklogEvent::Submitted { count } = fact.get()? else { return None };
+    pub(crate) fn submitted_record_count(observed: &ObservedEvent<'_>) -> Option<u64> {
+        let ProducerBacklogEvent::Submitted { count } = observed.get()? else { return None };
         Some(*count)
     }
 
     /// The number of records that the event drops from the queue unsent.
-    pub(crate) fn dropped_record_count(fact: &ObservedEvent<'_>) -> Option<u64> {
-        let ProducerBacklogEvent::OmittedByShrunkPlan { count } = fact.get()? else { return None };
+    pub(crate) fn dropped_record_count(observed: &ObservedEvent<'_>) -> Option<u64> {
+        let ProducerBacklogEvent::OmittedByShrunkPlan { count } = observed.get()? else {
+            return None;
+        };
         Some(*count)
     }
 }
@@ -44,8 +46,10 @@ pub(crate) mod partition_lease {
 
     /// The partition, fencing token and expiry (on the host's monotonic clock) of the lease that
     /// the event reports.
-    pub(crate) fn lease_from_event(fact: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
-        let GridEvent::LeaseHeld { partition, token, until_ns } = fact.get()? else { return None };
+    pub(crate) fn lease_from_event(observed: &ObservedEvent<'_>) -> Option<(u32, u64, u64)> {
+        let GridEvent::LeaseHeld { partition, token, until_ns } = observed.get()? else {
+            return None;
+        };
         Some((*partition, *token, *until_ns))
     }
 }

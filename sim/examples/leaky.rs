@@ -36,8 +36,8 @@ impl Event for DecidedEvent {
     fn text(&self) -> String {
         format!("decided {}", self.0)
     }
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
-        facts.num(self.0);
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>) {
+        fields.num(self.0);
     }
 }
 

@@ -42,8 +42,8 @@ impl Event for BugResultEvent {
     fn text(&self) -> String {
         format!("seen {}", self.0)
     }
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
-        facts.num(self.0);
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>) {
+        fields.num(self.0);
     }
 }
 

@@ -238,8 +238,8 @@ fn injected_bug_is_caught_with_several_groups() {
     let registry = leak(registry());
     let scenario = Library::discover(registry).load("sim/tests/groups.toml", &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")));
-    let plants = vec!["ack_before_fsync".to_string()];
-    let outcome = run(&scenario, registry, &Options { plants, ..Options::seed(0) }).unwrap();
+    let bugs = vec!["ack_before_fsync".to_string()];
+    let outcome = run(&scenario, registry, &Options { plants: bugs, ..Options::seed(0) }).unwrap();
     let found: Vec<&str> = outcome.violations.iter().map(|v| v.check.as_str()).collect();
     assert!(found.contains(&"fsync_before_ack"), "{:?}", outcome.violations);
 }

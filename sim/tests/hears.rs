@@ -101,7 +101,7 @@ fn unsubscribed_events_do_not_affect_any_check() {
         Arc::new(found.unwrap_or_else(|problems| panic!("{name}: {problems:?}")))
     };
     let mut failed = 0;
-    for (name, seeds, plants) in [
+    for (name, seeds, bugs) in [
         ("swarm", 12, &[""][..]),
         ("sim/tests/members.toml", 3, &[""]),
         ("sim/tests/judged.toml", 2, &["", "cas_blind", "stale_get"]),
@@ -126,10 +126,10 @@ fn unsubscribed_events_do_not_affect_any_check() {
     ] {
         let with_filter = load(filtered, name);
         let without_filter = load(unfiltered, name);
-        for bug in plants {
+        for bug in bugs {
             for seed in 0..seeds {
-                let plants = if bug.is_empty() { vec![] } else { vec![bug.to_string()] };
-                let options = || Options { plants: plants.clone(), ..Options::seed(seed) };
+                let bugs = if bug.is_empty() { vec![] } else { vec![bug.to_string()] };
+                let options = || Options { plants: bugs.clone(), ..Options::seed(seed) };
                 let with_filter =
                     run(&with_filter, filtered, &options()).expect("the scenario runs");
                 let without_filter =

@@ -51,8 +51,8 @@ impl Event for GracefulStopEvent {
             self.final_proposals_ok
         )
     }
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
-        facts.num(self.final_proposals_ok);
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>) {
+        fields.num(self.final_proposals_ok);
     }
 }
 
@@ -239,8 +239,8 @@ fn lease_kept_during_a_transfer_is_caught() {
     let registry = leak(registry());
     let scenario = load_leases_scenario(registry, &[]);
     let caught = (0..SEED_COUNT).any(|seed| {
-        let plants = vec!["lease_survives_transfer".to_string()];
-        let outcome = run(&scenario, registry, &Options { plants, ..Options::seed(seed) });
+        let bugs = vec!["lease_survives_transfer".to_string()];
+        let outcome = run(&scenario, registry, &Options { plants: bugs, ..Options::seed(seed) });
         outcome.unwrap().violations.iter().any(|v| v.check == "exclusive")
     });
     assert!(caught);

@@ -34,7 +34,9 @@ fn crates_depend_downwards_only() {
         let directory = manifest.parent().unwrap().strip_prefix(PROJECT_ROOT).unwrap();
         // Programs put the libraries together, and may use any.
         let programs = ["sim/examples", "sim/benches", "sim/tests"];
-        if directory == Path::new("") || programs.iter().any(|place| directory.starts_with(place)) {
+        if directory == Path::new("")
+            || programs.iter().any(|program_dir| directory.starts_with(program_dir))
+        {
             continue;
         }
         libraries += 1;

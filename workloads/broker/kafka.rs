@@ -267,8 +267,10 @@ impl CommonProducerParams {
         let producer = Producer::new(&host, thread, cluster, options, Arc::new(recorder));
         // Another client may have created the topic with fewer partitions.
         let partitions = cluster.partition_count(&self.topic.0).unwrap_or(u32::MAX);
-        let places = (0..partitions.min(self.partitions as u32)).map(|at| self.topic_partition(at));
-        let lanes = places.map(|place| producer.partition_index(&place)).collect();
+        let partition_ids =
+            (0..partitions.min(self.partitions as u32)).map(|at| self.topic_partition(at));
+        let lanes =
+            partition_ids.map(|partition_id| producer.partition_index(&partition_id)).collect();
         TopicProducer { producer: Arc::new(producer), lane_by_partition: Arc::new(lanes) }
     }
 }
@@ -375,15 +377,15 @@ impl CommonProducerParams {
         let read_partition = |partition| {
             let consumer = Consumer::new(&client.host, &thread, &cluster, FetchOptions::default());
             let client = client.clone();
-            let place = self.topic_partition(partition);
+            let partition_id = self.topic_partition(partition);
             async move {
                 let sink = |fetched: Fetched<'_>| emit_reads(&client, &fetched, true);
-                match consumer.read_all(&place, READ_BACK_TIMEOUT, sink).await {
+                match consumer.read_all(&partition_id, READ_BACK_TIMEOUT, sink).await {
                     Ok((start, end)) => {
-                        client.host.emit(RecordEvent::ReadAll { place, start, end });
+                        client.host.emit(RecordEvent::ReadAll { place: partition_id, start, end });
                     }
                     Err(PartitionReadError::Late(_) | PartitionReadError::Damaged) => {
-                        client.host.emit(RecordEvent::ReadAllFailed { place });
+                        client.host.emit(RecordEvent::ReadAllFailed { place: partition_id });
                     }
                 }
             }

@@ -162,7 +162,7 @@ impl ProducerLoad<KafkaAsyncParams> {
                 thread.run_job(Work { kind: "interpreter_alone", bytes: len }, || ()).await;
             }
             let at = partition as usize % topic_producer.lane_by_partition.len();
-            let room = topic_producer.producer.reserve_buffer(len).await;
+            let reservation = topic_producer.producer.reserve_buffer(len).await;
             let time = kafka::record_timestamp_ms(client.host.now());
             let value = |sequence| {
                 let number = make_record_number(self.content_kind, at as u32, sequence);
@@ -173,7 +173,12 @@ impl ProducerLoad<KafkaAsyncParams> {
                     len - VALUE_HEADER_LEN,
                 )
             };
-            topic_producer.producer.put(topic_producer.lane_by_partition[at], room, time, value);
+            topic_producer.producer.put(
+                topic_producer.lane_by_partition[at],
+                reservation,
+                time,
+                value,
+            );
         }
     }
 }

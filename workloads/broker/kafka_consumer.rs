@@ -76,8 +76,8 @@ impl KafkaConsumerLoad {
         } else {
             StartPosition::Start
         };
-        let place = |partition| (PartitionId::new(&self.params.topic.0, partition), begin);
-        (0..self.params.partitions as u32).map(place).collect()
+        let start_of = |partition| (PartitionId::new(&self.params.topic.0, partition), begin);
+        (0..self.params.partitions as u32).map(start_of).collect()
     }
 
     fn fetch_options(&self) -> FetchOptions {

@@ -144,13 +144,13 @@ impl KafkaGroupLoad {
     /// Samples the processing time and stall time for batch number `batch`.
     fn sample_processing_time(&self, client: &Client, began: Mono, batch: u64) -> ProcessingTime {
         let mut rng = client.host.rng("group_work", batch);
-        let works = timing::sample_duration(self.params.work, &mut rng);
+        let work_time = timing::sample_duration(self.params.work, &mut rng);
         match rng.chance(self.params.stalls.0) && !self.has_churn_ended(client, began) {
             true => ProcessingTime {
-                works,
+                works: work_time,
                 stands: timing::sample_duration(self.params.stall, &mut rng),
             },
-            false => ProcessingTime { works, stands: Duration::ZERO },
+            false => ProcessingTime { works: work_time, stands: Duration::ZERO },
         }
     }
 }
@@ -169,8 +169,8 @@ impl WorkloadRun for KafkaGroupLoad {
             let mut member =
                 Member::new(&client.host, &thread, &cluster, self.member_config(&client));
             let batches = AtomicU64::new(0);
-            for life in 0.. {
-                let mut rng = client.host.rng("group_life", life);
+            for incarnation in 0.. {
+                let mut rng = client.host.rng("group_life", incarnation);
                 let stays = timing::sample_duration(self.params.stays, &mut rng);
                 let stays = if stays.is_zero() || self.has_churn_ended(&client, began) {
                     Duration::MAX
@@ -200,21 +200,29 @@ impl WorkloadRun for KafkaGroupLoad {
             let thread = client.host.thread(kafka::IO_THREAD);
             let cluster = Cluster::new(&client.host, &thread, &client.members, client.number);
             let group: Arc<str> = self.params.group.0.as_str().into();
-            let place = |partition| PartitionId::new(&self.params.topic.0, partition);
+            let partition_id = |partition| PartitionId::new(&self.params.topic.0, partition);
             // Members commit offsets for all partitions of the topic, regardless of `partitions`.
             let partitions =
                 self.partition_count.load(Ordering::Relaxed).max(self.params.partitions as u32);
-            let places: Vec<PartitionId> = (0..partitions).map(place).collect();
-            for place in &places {
-                client.host.emit(GroupEvent::Asks { place: place.clone(), group: group.clone() });
+            let partition_ids: Vec<PartitionId> = (0..partitions).map(partition_id).collect();
+            for partition_id in &partition_ids {
+                client
+                    .host
+                    .emit(GroupEvent::Asks { place: partition_id.clone(), group: group.clone() });
             }
-            let committed = cluster.committed(&group, &places, READ_BACK_TIMEOUT).await;
+            let committed = cluster.committed(&group, &partition_ids, READ_BACK_TIMEOUT).await;
             match committed {
-                Some(committed) => committed.into_iter().for_each(|(place, offset)| {
-                    client.host.emit(GroupEvent::Found { place, group: group.clone(), offset });
+                Some(committed) => committed.into_iter().for_each(|(partition_id, offset)| {
+                    client.host.emit(GroupEvent::Found {
+                        place: partition_id,
+                        group: group.clone(),
+                        offset,
+                    });
                 }),
-                None => places.into_iter().for_each(|place| {
-                    client.host.emit(GroupEvent::Unread { place, group: group.clone() });
+                None => partition_ids.into_iter().for_each(|partition_id| {
+                    client
+                        .host
+                        .emit(GroupEvent::Unread { place: partition_id, group: group.clone() });
                 }),
             }
         })

@@ -131,25 +131,39 @@ impl ProducerHooks for BatchRecorder {
         }
         let client = self.writer_id();
         let first = make_record_number(self.content_kind, place.partition, batch.first);
-        let place = place.clone();
+        let partition_id = place.clone();
         let acks = self.acks;
-        let (event, end, version) = match outcome {
+        let (event, op_outcome, version) = match outcome {
             BatchOutcome::Acked { offset } => {
                 self.topic_writes.success_tracker.record_outcome(true);
-                let acked =
-                    RecordEvent::Told { place, client, first, count, offset, acks, attempts };
+                let acked = RecordEvent::Told {
+                    place: partition_id,
+                    client,
+                    first,
+                    count,
+                    offset,
+                    acks,
+                    attempts,
+                };
                 (acked, OpOutcome::Ok, offset.max(0) as u64)
             }
             BatchOutcome::Failed { code, unknown } => {
-                let end = if unknown { OpOutcome::Unknown } else { OpOutcome::Fail };
-                let failed =
-                    RecordEvent::Failed { place, client, first, count, unknown, code, attempts };
-                (failed, end, 0)
+                let op_outcome = if unknown { OpOutcome::Unknown } else { OpOutcome::Fail };
+                let failed = RecordEvent::Failed {
+                    place: partition_id,
+                    client,
+                    first,
+                    count,
+                    unknown,
+                    code,
+                    attempts,
+                };
+                (failed, op_outcome, 0)
             }
             BatchOutcome::LeftOut => return,
         };
         self.client.host.emit(event);
-        self.client.record_return(self.op_id(batch.number), end, version, count);
+        self.client.record_return(self.op_id(batch.number), op_outcome, version, count);
     }
 
     fn skipped(&self, batch: &BatchInfo<'_>) {
@@ -157,8 +171,8 @@ impl ProducerHooks for BatchRecorder {
     }
 
     fn urged(&self) -> RetryOverrides {
-        let urges = self.client.read_retry_overrides();
-        RetryOverrides { hurry: urges.hurry, repeat: urges.repeat.map(|(after, _)| after) }
+        let overrides = self.client.read_retry_overrides();
+        RetryOverrides { hurry: overrides.hurry, repeat: overrides.repeat.map(|(after, _)| after) }
     }
 }
 

@@ -128,7 +128,7 @@ impl SyncSendWorker {
             self.thread.run_job(Work { kind: "interpreter", bytes }, || ()).await;
         }
         kafka_records::emit_submitted(&self.client, 1);
-        let room = self.producer.reserve_buffer(bytes).await;
+        let reservation = self.producer.reserve_buffer(bytes).await;
         let at = record.partition as usize % self.lane_by_partition.len();
         let load = &self.load;
         let writer = self.writer_id;
@@ -143,8 +143,10 @@ impl SyncSendWorker {
             )
         };
         let time = kafka::record_timestamp_ms(clock.now());
-        let outcome =
-            self.producer.put_with_receiver(self.lane_by_partition[at], room, time, value).await;
+        let outcome = self
+            .producer
+            .put_with_receiver(self.lane_by_partition[at], reservation, time, value)
+            .await;
         if outcome == Ok(BatchOutcome::LeftOut) {
             clock.sleep(SKIPPED_RECORD_DELAY).await;
         } else if clock.now() == began {

@@ -294,7 +294,7 @@ impl NodeJsWorker {
         let bytes = load.params.value.0;
         let at = (self.submitted_records % made.lane_by_partition.len() as u64) as usize;
         self.submitted_records += 1;
-        let room = made.producer.reserve_buffer(bytes).await;
+        let reservation = made.producer.reserve_buffer(bytes).await;
         let time = kafka::record_timestamp_ms(self.client.host.now());
         let writer = self.writer_id;
         let value = |sequence| {
@@ -309,12 +309,12 @@ impl NodeJsWorker {
         if wants_outcome {
             return Some(made.producer.put_with_receiver(
                 made.lane_by_partition[at],
-                room,
+                reservation,
                 time,
                 value,
             ));
         }
-        made.producer.put(made.lane_by_partition[at], room, time, value);
+        made.producer.put(made.lane_by_partition[at], reservation, time, value);
         None
     }
 }

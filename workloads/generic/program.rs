@@ -89,8 +89,8 @@ impl ClientProgramLoad {
             client.record_invocation(op, COMMAND_RUN_OP_KIND, &self.params.run.0, 0);
         }
         let transcript = Arc::new(Mutex::new(ClientOutputRecorder::new(reporter, op)));
-        let listening = transcript.clone();
-        let listener = Arc::new(move |line: OutputLine<'_>| lock(&listening).process_line(line));
+        let recorder = transcript.clone();
+        let listener = Arc::new(move |line: OutputLine<'_>| lock(&recorder).process_line(line));
         let exit = match self.build_program(client, phase, op) {
             Ok(program) => run_with_listener(client.host.clone(), program, listener).await,
             Err(why) => Err(std::io::Error::other(why)),

@@ -88,11 +88,11 @@ impl HistoryRecorder {
         if self.is_read_back {
             return;
         }
-        let end = match kind {
+        let outcome = match kind {
             JepsenEventType::Ok => OpOutcome::Ok,
             JepsenEventType::Fail => OpOutcome::Fail,
             JepsenEventType::Invoke | JepsenEventType::Info => OpOutcome::Unknown,
         };
-        self.client.record_return(id, end, 0, id);
+        self.client.record_return(id, outcome, 0, id);
     }
 }

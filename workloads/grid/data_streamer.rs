@@ -203,10 +203,10 @@ impl ClientRowStream {
     fn buffer_row(self: &Arc<Self>, row: u64) {
         let mut state = lock(&self.state);
         let partition = rows::partition(row, state.partitions.len() as u32) as usize;
-        let lane = &mut state.partitions[partition];
-        lane.buffer.push(row);
-        let full = u64::from(lane.buffer.count()) >= self.load.params.page;
-        if !std::mem::replace(&mut lane.has_had_rows, true) {
+        let queue = &mut state.partitions[partition];
+        queue.buffer.push(row);
+        let full = u64::from(queue.buffer.count()) >= self.load.params.page;
+        if !std::mem::replace(&mut queue.has_had_rows, true) {
             state.used_partition_count += 1;
         }
         state.rows_in_flight += 1;
@@ -221,11 +221,11 @@ impl ClientRowStream {
         let mut state = lock(&self.state);
         let now = self.client.host.now();
         let op = state.next_op_id;
-        let lane = &mut state.partitions[partition];
-        let Some(batch) = lane.buffer.take() else { return };
-        lane.last_flush = now;
+        let queue = &mut state.partitions[partition];
+        let Some(batch) = queue.buffer.take() else { return };
+        queue.last_flush = now;
         let rows = u64::from(batch.count());
-        lane.queued_batches.push_back((op, batch));
+        queue.queued_batches.push_back((op, batch));
         state.next_op_id += 1;
         let in_flight = state.rows_in_flight;
         let allowed = self.max_rows_in_flight(&state);
@@ -243,11 +243,11 @@ impl ClientRowStream {
             if params.order == BatchConcurrency::Sequential { 1 } else { params.operations };
         loop {
             let next = {
-                let lane = &mut lock(&self.state).partitions[partition];
-                let next = (lane.batches_in_flight < limit)
-                    .then(|| lane.queued_batches.pop_front())
+                let queue = &mut lock(&self.state).partitions[partition];
+                let next = (queue.batches_in_flight < limit)
+                    .then(|| queue.queued_batches.pop_front())
                     .flatten();
-                lane.batches_in_flight += u64::from(next.is_some());
+                queue.batches_in_flight += u64::from(next.is_some());
                 next
             };
             let Some((op, batch)) = next else { return };
@@ -287,20 +287,20 @@ impl ClientRowStream {
             _ => rows::placeholder_body_sized(batch.count(), self.load.params.row.0),
         };
         let outcome = self.grid_client.upsert(partition, batch, body).await;
-        let end = match outcome.done {
+        let op_outcome = match outcome.done {
             Ok(()) => OpOutcome::Ok,
             Err(Refusal::Nonsense) => OpOutcome::Fail,
             Err(_) => OpOutcome::Unknown,
         };
         {
             let outcomes = &mut lock(&self.load.outcomes_by_partition)[partition as usize];
-            match end {
+            match op_outcome {
                 OpOutcome::Ok => outcomes.acked_batches.push(batch.clone()),
                 _ => outcomes.indeterminate_batches.push(batch.clone()),
             }
         }
-        self.client.record_return(op, end, 0, rows);
-        let done = end == OpOutcome::Ok;
+        self.client.record_return(op, op_outcome, 0, rows);
+        let done = op_outcome == OpOutcome::Ok;
         let attempts = outcome.attempts.into();
         self.client.host.emit(TableLoaderEvent::Over { partition, rows, done, attempts });
         outcome.done
@@ -323,10 +323,10 @@ impl ClientRowStream {
         loop {
             clock.sleep(every).await;
             let now = clock.now();
-            let is_due = |lane: &PartitionQueue| {
-                lane.batches_in_flight == 0
-                    && lane.buffer.count() > 0
-                    && now.since(lane.last_flush) >= every
+            let is_due = |queue: &PartitionQueue| {
+                queue.batches_in_flight == 0
+                    && queue.buffer.count() > 0
+                    && now.since(queue.last_flush) >= every
             };
             let due: Vec<usize> = {
                 let state = lock(&self.state);
@@ -382,19 +382,24 @@ impl DataStreamerLoad {
                 )
             };
             let missing = count_absent(&done, &[&stored]);
-            let strange = count_absent(&stored, &[&done, &unknown]);
+            let unexpected = count_absent(&stored, &[&done, &unknown]);
             let rows = stored.len() as u64;
-            client.host.emit(TableLoaderEvent::Compared { partition, rows, missing, strange });
+            client.host.emit(TableLoaderEvent::Compared {
+                partition,
+                rows,
+                missing,
+                strange: unexpected,
+            });
         }
     }
 
     fn new_grid_client(&self, client: &Client) -> Grid {
-        let ways = ClientOptions {
+        let options = ClientOptions {
             all: self.params.connections == NodesToConnect::AllNodes,
             retries: self.params.retries as u32,
             insists: self.params.refused == RejectedBatchPolicy::Retry,
         };
-        Grid::new(&client.host, &client.host.thread("main"), &client.members, ways)
+        Grid::new(&client.host, &client.host.thread("main"), &client.members, options)
     }
 }
 
@@ -425,14 +430,14 @@ impl WorkloadRun for DataStreamerLoad {
                 indexed = self.build_index(&client, &grid, partitions).await;
             }
             let thread = client.host.thread("main");
-            let lanes = (0..partitions).map(|_| PartitionQueue::default()).collect();
+            let queues = (0..partitions).map(|_| PartitionQueue::default()).collect();
             let stream = Arc::new(ClientRowStream {
                 load: self.clone(),
                 client: client.clone(),
                 grid_client: grid.clone(),
                 thread: thread.clone(),
                 state: Mutex::new(RowStreamState {
-                    partitions: lanes,
+                    partitions: queues,
                     ..RowStreamState::default()
                 }),
                 batch_done_notify: Notify::new(),

@@ -43,12 +43,13 @@ pub(crate) fn client_op_numbers(
 pub(crate) fn new_store_client(client: &Client, default_policy: RetryPolicy) -> Store {
     let handle = client.clone();
     let current_policy = move || {
-        let urges = handle.read_retry_overrides();
-        let pauses = if urges.hurry.is_some() { Backoff::None } else { default_policy.pauses };
-        let twice = urges.repeat.map(|(after, elsewhere)| DuplicateSendPlan { after, elsewhere });
+        let overrides = handle.read_retry_overrides();
+        let backoff = if overrides.hurry.is_some() { Backoff::None } else { default_policy.pauses };
+        let twice =
+            overrides.repeat.map(|(after, elsewhere)| DuplicateSendPlan { after, elsewhere });
         RetryPolicy {
-            each: urges.hurry.or(default_policy.each),
-            pauses,
+            each: overrides.hurry.or(default_policy.each),
+            pauses: backoff,
             twice,
             once: default_policy.once,
         }

@@ -236,9 +236,9 @@ impl KvMixedWorker<'_> {
                 store.put(key.as_bytes(), op, value, within).await
             }
         };
-        let (end, version) = kv::outcome_and_version(&outcome);
-        self.load.success_tracker.record_outcome(end == OpOutcome::Ok);
-        self.client.record_return(op, end, version, id);
+        let (op_outcome, version) = kv::outcome_and_version(&outcome);
+        self.load.success_tracker.record_outcome(op_outcome == OpOutcome::Ok);
+        self.client.record_return(op, op_outcome, version, id);
         match outcome {
             Outcome::Ok { .. } if sampled.kind == KvOpKind::Delete => {
                 self.last_seen_versions.insert(key, 0)
@@ -305,9 +305,9 @@ impl KvMixedWorker<'_> {
         self.client.record_invocation(sampled.op_number, "transfer", &member.name, 0);
         let outcome =
             self.store_client.transfer_leadership(member.id, self.load.params.within).await;
-        let (end, version) = kv::outcome_and_version(&outcome);
-        self.load.success_tracker.record_outcome(end == OpOutcome::Ok);
-        self.client.record_return(sampled.op_number, end, version, 0);
+        let (op_outcome, version) = kv::outcome_and_version(&outcome);
+        self.load.success_tracker.record_outcome(op_outcome == OpOutcome::Ok);
+        self.client.record_return(sampled.op_number, op_outcome, version, 0);
     }
 }
 

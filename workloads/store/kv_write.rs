@@ -151,9 +151,9 @@ impl KvWriteLoad {
         client.record_invocation(put.op_number, "put", &put.key, id);
         let within = self.params.within;
         let outcome = store.put(put.key.as_bytes(), put.op_number, put.value.clone(), within).await;
-        let (end, version) = kv::outcome_and_version(&outcome);
-        self.success_tracker.record_outcome(end == OpOutcome::Ok);
-        client.record_return(put.op_number, end, version, id);
+        let (op_outcome, version) = kv::outcome_and_version(&outcome);
+        self.success_tracker.record_outcome(op_outcome == OpOutcome::Ok);
+        client.record_return(put.op_number, op_outcome, version, id);
     }
 }
 

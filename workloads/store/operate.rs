@@ -66,8 +66,8 @@ impl Event for OperatorActionEvent {
         self.0.clone()
     }
 
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
-        facts.text(&self.0);
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>) {
+        fields.text(&self.0);
     }
 
     fn weight(&self) -> EventWeight {
@@ -179,7 +179,7 @@ impl WorkloadRun for OperatorActionLoad {
                 .perform_action(&client, &mut kv::new_store_client(&client, Default::default()))
                 .await;
             self.request_tracker.record_outcome(&outcome);
-            let (end, version, summary) = match outcome {
+            let (op_outcome, version, summary) = match outcome {
                 Outcome::Ok { version } => (OpOutcome::Ok, version, "done"),
                 Outcome::Unknown => (OpOutcome::Unknown, 0, "no answer in time"),
                 Outcome::Fail(why) => (OpOutcome::Fail, 0, why),
@@ -189,7 +189,7 @@ impl WorkloadRun for OperatorActionLoad {
                 "operator: {}, {summary}",
                 self.params.describe_action()
             )));
-            client.record_return(0, end, version, 0);
+            client.record_return(0, op_outcome, version, 0);
         })
     }
 

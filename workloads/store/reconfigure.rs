@@ -235,12 +235,12 @@ impl ReconfigureLoad {
         if differs {
             self.request_tracker.record_outcome(&outcome);
         }
-        let (end, version) = match outcome {
+        let (op_outcome, version) = match outcome {
             Outcome::Ok { version } => (OpOutcome::Ok, version),
             Outcome::Unknown => (OpOutcome::Unknown, 0),
             Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpOutcome::Fail, 0),
         };
-        client.record_return(op, end, version, bits);
+        client.record_return(op, op_outcome, version, bits);
     }
 }
 

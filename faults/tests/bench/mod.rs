@@ -21,8 +21,8 @@ pub fn ms(n: u64) -> Duration {
 
 pub type Recorder<T> = Arc<Mutex<Vec<T>>>;
 
-pub fn clone_recorded<T: Clone>(told: &Recorder<T>) -> Vec<T> {
-    told.lock().unwrap().clone()
+pub fn clone_recorded<T: Clone>(recorder: &Recorder<T>) -> Vec<T> {
+    recorder.lock().unwrap().clone()
 }
 
 /// A sample of a client's retry hints: (client number, milliseconds since it started, hints).
@@ -255,8 +255,9 @@ pub async fn echo_and_fsync(host: Host, timings: Recorder<IterationTiming>) -> s
             let answered = clock.now();
             file.append(TOY_CLASS, vec![0; 100].into()).await?;
             file.sync(TOY_CLASS).await?;
-            let took = |a: Mono, b: Mono| b.since(a).as_micros() as u64;
-            let timing = (took(started, start), took(start, answered), took(answered, clock.now()));
+            let elapsed = |a: Mono, b: Mono| b.since(a).as_micros() as u64;
+            let timing =
+                (elapsed(started, start), elapsed(start, answered), elapsed(answered, clock.now()));
             timings.lock().unwrap().push(timing);
             clock.sleep(ms(5)).await;
         }

@@ -151,19 +151,17 @@ async fn run_node(
 ) -> std::io::Result<()> {
     let now = host.clock().now().0;
     let clock_origin_ns = now - now % 1_000_000_000;
-    let chatter =
+    let node =
         TrafficNode { host: host.clone(), node_id: members.me, traffic, clock_origin_ns, received };
     let listener = host.net().listen(&Addr(format!("{}:1", host.name()))).await?;
     for member in members.all.iter().filter(|m| m.id != members.me) {
-        drop(host.thread("talk").spawn("talk", chatter.clone().send_loop(member.name.clone())));
+        drop(host.thread("talk").spawn("talk", node.clone().send_loop(member.name.clone())));
     }
     for accepted in 0.. {
         let conn = listener.accept().await?;
         let from = conn.peer()[1..].parse().expect("a node");
         let (tx, rx) = conn.split();
-        drop(
-            host.thread("hear").spawn("hear", chatter.clone().receive_loop(from, accepted, rx, tx)),
-        );
+        drop(host.thread("hear").spawn("hear", node.clone().receive_loop(from, accepted, rx, tx)));
     }
     Ok(())
 }

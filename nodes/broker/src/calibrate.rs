@@ -138,20 +138,20 @@ fn task_spawn_benchmark_fn(host: &Host, _: u64) -> BenchmarkFn {
 }
 
 /// Formats a log line of typical length.
-fn format_typical_log_line(out: &mut String, place: &PartitionId) {
+fn format_typical_log_line(out: &mut String, partition_id: &PartitionId) {
     let at = Wall(1_767_225_600_123_456_789);
-    hot_log::format_hot_path_line(out, at, 4, place, (1_234_567, 256));
+    hot_log::format_hot_path_line(out, at, 4, partition_id, (1_234_567, 256));
 }
 
 fn log_line_benchmark_fn(_: &Host, bytes: u64) -> BenchmarkFn {
     let lines = bytes / TYPICAL_LOG_LINE_BYTES;
-    let place = PartitionId::new("bench-test", 1);
+    let partition_id = PartitionId::new("bench-test", 1);
     let mut text = String::new();
     benchmark_fn_from_sync(move || {
         let mut written = 0;
         for _ in 0..lines {
             text.clear();
-            format_typical_log_line(&mut text, black_box(&place));
+            format_typical_log_line(&mut text, black_box(&partition_id));
             written += black_box(text.len()) as u64;
         }
         written

@@ -41,11 +41,11 @@ pub(crate) struct ResponseQueue {
 }
 
 impl ResponseQueue {
-    fn push(&self, turn: QueuedRequest, bytes: u64) {
+    fn push(&self, request: QueuedRequest, bytes: u64) {
         let mut state = self.state.lock();
         state.unanswered_requests += 1;
         state.unanswered_bytes += bytes;
-        state.requests.push_back((turn, bytes));
+        state.requests.push_back((request, bytes));
         drop(state);
         self.request_added.notify_one();
     }
@@ -61,7 +61,7 @@ impl ResponseQueue {
             {
                 let mut state = self.state.lock();
                 match state.requests.pop_front() {
-                    Some(turn) => return Some(turn),
+                    Some(request) => return Some(request),
                     None if state.closed => return None,
                     None => {}
                 }
@@ -121,7 +121,7 @@ pub(crate) async fn receive_requests(
         let Some(frame) = frame else { return };
         let bytes = frame.len();
         match decode_and_begin_request(&broker, &thread, frame).await {
-            RequestAction::Queue(turn) => queue.push(*turn, bytes),
+            RequestAction::Queue(request) => queue.push(*request, bytes),
             RequestAction::NoResponse => {}
             RequestAction::CloseConnection => return,
         }
@@ -160,8 +160,8 @@ pub(crate) async fn send_responses(
     queue: Arc<ResponseQueue>,
 ) {
     let caller = ConnectedClient { host_name, fetch_wakeup: Arc::default() };
-    while let Some((turn, bytes)) = queue.pop().await {
-        match serve::build_response(&broker, &thread, turn, &caller).await {
+    while let Some((request, bytes)) = queue.pop().await {
+        match serve::build_response(&broker, &thread, request, &caller).await {
             Ok(Some((class, frame))) => {
                 let work = Work { kind: "response", bytes: frame.len() };
                 thread.run_job(work, || ()).await;
@@ -190,11 +190,11 @@ mod tests {
     }
 
     fn try_pop_message_class(queue: &ResponseQueue) -> Option<Option<&'static str>> {
-        let class_name = |turn| match turn {
+        let class_name = |request| match request {
             QueuedRequest::EncodedResponse(class, _) => class.0,
             QueuedRequest::ProduceAwaitingAck(_) | QueuedRequest::Unprocessed(_) => "other",
         };
-        poll_once(queue.pop()).map(|next| next.map(|(turn, _)| class_name(turn)))
+        poll_once(queue.pop()).map(|next| next.map(|(request, _)| class_name(request)))
     }
 
     #[test]

@@ -88,16 +88,16 @@ enum ReplicaFetchOutcome {
 impl ReplicaFetcher {
     /// Starts a fetcher for `leader`, initially with no partitions.
     pub(crate) fn start(
-        common: &Arc<ReplicaContext>,
+        context: &Arc<ReplicaContext>,
         settings: &BrokerSettings,
         leader: i32,
     ) -> Arc<ReplicaFetcher> {
-        let member = u64::try_from(leader).ok().and_then(|id| common.cluster_members.get(id));
+        let member = u64::try_from(leader).ok().and_then(|id| context.cluster_members.get(id));
         let fetcher = Arc::new(ReplicaFetcher {
-            context: common.clone(),
+            context: context.clone(),
             leader,
             leader_addr: member.map(|member| member.client_addr.clone()),
-            thread: common.thread.clone(),
+            thread: context.thread.clone(),
             max_wait: settings.replica_fetch_wait,
             timeout_after_max_wait: settings.replica_lag_max,
             max_bytes: i32::try_from(settings.fetch_max.0).unwrap_or(i32::MAX),
@@ -106,7 +106,7 @@ impl ReplicaFetcher {
             followed_replicas: Mutex::default(),
             followed_change_notify: Notify::new(),
         });
-        drop(common.thread.spawn("follow", fetcher.clone().run()));
+        drop(context.thread.spawn("follow", fetcher.clone().run()));
         fetcher
     }
 

@@ -50,11 +50,11 @@ impl HotPathLogger {
         }
     }
 
-    /// Logs the lines for one request that wrote `bytes` bytes to `place` at `offset`.
+    /// Logs the lines for one request that wrote `bytes` bytes to `partition_id` at `offset`.
     pub(crate) async fn log_request(
         &self,
         thread: &Thread,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         offset: i64,
         bytes: u64,
     ) {
@@ -64,7 +64,7 @@ impl HotPathLogger {
         let wall = self.clock.wall();
         let mut written = 0;
         for step in 0..self.lines_per_request {
-            written += self.push_line(wall, step, place, offset, bytes);
+            written += self.push_line(wall, step, partition_id, offset, bytes);
         }
         thread.run_job(Work { kind: "log_line", bytes: written }, || ()).await;
     }
@@ -73,14 +73,14 @@ impl HotPathLogger {
     /// charge. Returns `None` if logging is disabled.
     pub(crate) fn log_line_uncharged(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         offset: i64,
         bytes: u64,
     ) -> Option<Work> {
         if self.lines_per_request == 0 {
             return None;
         }
-        let bytes = self.push_line(self.clock.wall(), 4, place, offset, bytes);
+        let bytes = self.push_line(self.clock.wall(), 4, partition_id, offset, bytes);
         Some(Work { kind: "log_line", bytes })
     }
 
@@ -90,7 +90,7 @@ impl HotPathLogger {
         &self,
         wall: Wall,
         step: u64,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         offset: i64,
         bytes: u64,
     ) -> u64 {
@@ -100,7 +100,7 @@ impl HotPathLogger {
             false => ring.pop_front().unwrap_or_default(),
         };
         text.clear();
-        format_hot_path_line(&mut text, wall, step, place, (offset, bytes));
+        format_hot_path_line(&mut text, wall, step, partition_id, (offset, bytes));
         let len = text.len() as u64;
         ring.push_back(text);
         len
@@ -112,7 +112,7 @@ pub(crate) fn format_hot_path_line(
     out: &mut String,
     at: Wall,
     step: u64,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     offset_and_bytes: (i64, u64),
 ) {
     let micros = at.0 / 1_000 % 1_000_000;
@@ -122,7 +122,7 @@ pub(crate) fn format_hot_path_line(
     let minute = seconds / 60 % 60;
     let second = seconds % 60;
     let stage = REQUEST_STAGE_NAMES[(step % REQUEST_STAGE_NAMES.len() as u64) as usize];
-    let PartitionId { topic, partition } = place;
+    let PartitionId { topic, partition } = partition_id;
     let (offset, bytes) = offset_and_bytes;
     write!(
         out,

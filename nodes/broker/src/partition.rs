@@ -124,7 +124,7 @@ impl Partition {
 
     /// Whether this broker is the leader and `broker` is one of its followers.
     pub(crate) fn is_followed_by(&self, broker: i32) -> bool {
-        matches!(&self.role, ReplicaRole::Leader(leading) if leading.followers.contains_key(&broker))
+        matches!(&self.role, ReplicaRole::Leader(leader_state) if leader_state.followers.contains_key(&broker))
     }
 
     /// The high watermark, even if it is still hidden from consumers.
@@ -135,10 +135,12 @@ impl Partition {
     /// Returns the offset up to which consumers may read (exclusive).
     pub(crate) fn consumer_fetch_limit(&self) -> Result<i64, ResponseError> {
         match &self.role {
-            ReplicaRole::Leader(leading) if self.rules.injected_bugs.fetch_beyond_watermark => {
-                Ok(leading.local_end_offsets.log_end)
+            ReplicaRole::Leader(leader_state)
+                if self.rules.injected_bugs.fetch_beyond_watermark =>
+            {
+                Ok(leader_state.local_end_offsets.log_end)
             }
-            ReplicaRole::Leader(leading) if self.exposes_watermark(leading) => {
+            ReplicaRole::Leader(leader_state) if self.exposes_watermark(leader_state) => {
                 Ok(self.high_watermark)
             }
             ReplicaRole::Leader(_) => Err(ResponseError::OffsetNotAvailable),
@@ -146,23 +148,22 @@ impl Partition {
         }
     }
 
-    fn exposes_watermark(&self, leading: &LeaderState) -> bool {
-        self.rules.watermark_from_metadata || self.high_watermark >= leading.epoch_start_offset
+    fn exposes_watermark(&self, leader_state: &LeaderState) -> bool {
+        self.rules.watermark_from_metadata || self.high_watermark >= leader_state.epoch_start_offset
     }
 
     /// Returns how many follower acknowledgements acks=all needs when they are counted
     /// individually, or `None` if there is no follower to wait for.
     pub(crate) fn required_follower_acks(&self) -> Option<u32> {
-        let ReplicaRole::Leader(leading) = &self.role else { return None };
-        let isr = leading.isr.len().saturating_sub(1) as u32;
+        let ReplicaRole::Leader(leader_state) = &self.role else { return None };
+        let isr = leader_state.isr.len().saturating_sub(1) as u32;
         let needed = if self.rules.needs_two_followers { 2 } else { isr };
         (self.replica_count > 1 && needed > 0).then_some(needed)
     }
 
     /// Whether an ISR change proposed at this leader epoch and partition epoch is still pending.
     pub(crate) fn has_pending_isr(&self, epoch: i32, partition_epoch: i32) -> bool {
-        let pending =
-            matches!(&self.role, ReplicaRole::Leader(leading) if leading.pending_isr.is_some());
+        let pending = matches!(&self.role, ReplicaRole::Leader(leader_state) if leader_state.pending_isr.is_some());
         pending && (epoch, partition_epoch) == (self.leader_epoch, self.partition_epoch)
     }
 
@@ -179,7 +180,7 @@ impl Partition {
     /// Returns the size of the confirmed ISR and the minimum size that acks=all needs.
     pub(crate) fn isr_size_and_min(&self) -> (u32, u32) {
         let isr = match &self.role {
-            ReplicaRole::Leader(leading) => leading.isr.len(),
+            ReplicaRole::Leader(leader_state) => leader_state.isr.len(),
             _ => 0,
         };
         (isr as u32, self.min_isr() as u32)
@@ -219,7 +220,7 @@ impl Partition {
     /// The offset below which acks=1 requests can be acknowledged.
     pub(crate) fn durable_offset(&self) -> i64 {
         match &self.role {
-            ReplicaRole::Leader(leading) => leading.local_end_offsets.durable_end,
+            ReplicaRole::Leader(leader_state) => leader_state.local_end_offsets.durable_end,
             // An epoch that has ended guarantees nothing. A waiter that outlives it uses the later
             // high watermark.
             _ => self.high_watermark,
@@ -228,15 +229,15 @@ impl Partition {
 
     /// The offset below which acks=all requests can be acknowledged.
     pub(crate) fn acks_all_offset(&self) -> i64 {
-        let ReplicaRole::Leader(leading) = &self.role else { return self.high_watermark };
+        let ReplicaRole::Leader(leader_state) = &self.role else { return self.high_watermark };
         let nth_highest_end = |n: usize, isr_only: bool| {
-            let followers = leading.followers.iter();
+            let followers = leader_state.followers.iter();
             let mut ends: Vec<i64> = match isr_only {
                 true => {
-                    let in_sync = followers.filter(|(id, _)| leading.isr.contains(id));
+                    let in_sync = followers.filter(|(id, _)| leader_state.isr.contains(id));
                     in_sync
                         .map(|(_, f)| f.end_offset)
-                        .chain([leading.local_end_offsets.durable_end])
+                        .chain([leader_state.local_end_offsets.durable_end])
                         .collect()
                 }
                 false => followers.map(|(_, f)| f.end_offset).collect(),
@@ -245,7 +246,7 @@ impl Partition {
             ends.get(n - 1).copied().unwrap_or(-1)
         };
         if self.rules.needs_two_followers && self.replica_count > 1 {
-            return leading.local_end_offsets.durable_end.min(nth_highest_end(2, false));
+            return leader_state.local_end_offsets.durable_end.min(nth_highest_end(2, false));
         }
         if self.rules.injected_bugs.all_means_min_isr {
             return self.high_watermark.max(nth_highest_end(self.min_isr(), true));
@@ -268,8 +269,8 @@ impl Partition {
         self.replica_count = state.replicas.len();
         let same = state.leader_epoch == self.leader_epoch;
         match &mut self.role {
-            ReplicaRole::Leader(leading) if same => {
-                leading.fenced_replicas = fenced.to_vec();
+            ReplicaRole::Leader(leader_state) if same => {
+                leader_state.fenced_replicas = fenced.to_vec();
                 if state.partition_epoch > self.partition_epoch {
                     self.apply_isr(state.isr.clone(), state.partition_epoch, &mut effects);
                 }
@@ -279,9 +280,9 @@ impl Partition {
             ReplicaRole::Leaderless if same && state.leader < 0 => return effects,
             ReplicaRole::Leader(_) => {
                 effects.leader_epoch_ended = true;
-                let place = self.id.clone();
+                let partition_id = self.id.clone();
                 let epoch = self.leader_epoch;
-                effects.events.push(Event::LeaderEnds { place, epoch });
+                effects.events.push(Event::LeaderEnds { place: partition_id, epoch });
             }
             _ => {}
         }
@@ -303,18 +304,18 @@ impl Partition {
         let mut effects = PartitionEffects::default();
         if self.is_leader() {
             effects.leader_epoch_ended = true;
-            let place = self.id.clone();
+            let partition_id = self.id.clone();
             let epoch = self.leader_epoch;
-            effects.events.push(Event::LeaderEnds { place, epoch });
+            effects.events.push(Event::LeaderEnds { place: partition_id, epoch });
         }
         self.role = ReplicaRole::Leaderless;
         effects
     }
 
     fn become_follower(&self, leader: i32, effects: &mut PartitionEffects) -> ReplicaRole {
-        let place = self.id.clone();
+        let partition_id = self.id.clone();
         let epoch = self.leader_epoch;
-        effects.events.push(Event::FollowerBegins { place, epoch, leader });
+        effects.events.push(Event::FollowerBegins { place: partition_id, epoch, leader });
         ReplicaRole::Follower { leader }
     }
 
@@ -355,18 +356,20 @@ impl Partition {
 
     /// Records a new log end offset after an append.
     pub(crate) fn on_append(&mut self, end: i64) {
-        if let ReplicaRole::Leader(leading) = &mut self.role {
-            leading.local_end_offsets.log_end = leading.local_end_offsets.log_end.max(end);
+        if let ReplicaRole::Leader(leader_state) = &mut self.role {
+            leader_state.local_end_offsets.log_end =
+                leader_state.local_end_offsets.log_end.max(end);
         }
     }
 
     /// Records that the local log is durable up to offset `durable`.
     pub(crate) fn on_fsync(&mut self, durable: i64) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
-        if let ReplicaRole::Leader(leading) = &mut self.role {
-            leading.local_end_offsets.durable_end =
-                leading.local_end_offsets.durable_end.max(durable);
-            leading.local_end_offsets.log_end = leading.local_end_offsets.log_end.max(durable);
+        if let ReplicaRole::Leader(leader_state) = &mut self.role {
+            leader_state.local_end_offsets.durable_end =
+                leader_state.local_end_offsets.durable_end.max(durable);
+            leader_state.local_end_offsets.log_end =
+                leader_state.local_end_offsets.log_end.max(durable);
             self.advance_watermark(&mut effects);
         }
         effects
@@ -381,11 +384,11 @@ impl Partition {
         now: Mono,
     ) -> Result<PartitionEffects, ResponseError> {
         let mut effects = PartitionEffects::default();
-        let ReplicaRole::Leader(leading) = &mut self.role else {
+        let ReplicaRole::Leader(leader_state) = &mut self.role else {
             return Err(ResponseError::NotLeaderOrFollower);
         };
-        let end = leading.local_end_offsets.log_end;
-        let Some(known) = leading.followers.get_mut(&follower) else {
+        let end = leader_state.local_end_offsets.log_end;
+        let Some(known) = leader_state.followers.get_mut(&follower) else {
             return Err(ResponseError::NotLeaderOrFollower);
         };
         if (broker_epoch, offset) < (known.broker_epoch, known.end_offset) {
@@ -400,7 +403,7 @@ impl Partition {
         }
         known.last_fetch_time_and_log_end = (now, end);
         if known.end_offset != offset {
-            let in_sync = leading.isr.contains(&follower);
+            let in_sync = leader_state.isr.contains(&follower);
             effects.received_follower_ack = Some((known.end_offset, offset, in_sync));
             known.end_offset = offset;
             self.advance_watermark(&mut effects);
@@ -414,15 +417,15 @@ impl Partition {
     fn maybe_expand_isr(&mut self, follower: i32, effects: &mut PartitionEffects) {
         let watermark = self.high_watermark;
         let early = self.rules.injected_bugs.joins_isr_early;
-        let ReplicaRole::Leader(leading) = &mut self.role else { return };
-        let can_join =
-            !leading.isr.contains(&follower) && !leading.fenced_replicas.contains(&follower);
-        if !can_join || leading.pending_isr.is_some() {
+        let ReplicaRole::Leader(leader_state) = &mut self.role else { return };
+        let can_join = !leader_state.isr.contains(&follower)
+            && !leader_state.fenced_replicas.contains(&follower);
+        if !can_join || leader_state.pending_isr.is_some() {
             return;
         }
-        let end = leading.followers[&follower].end_offset;
-        if early || (end >= watermark && end >= leading.epoch_start_offset) {
-            let mut isr = leading.isr.clone();
+        let end = leader_state.followers[&follower].end_offset;
+        if early || (end >= watermark && end >= leader_state.epoch_start_offset) {
+            let mut isr = leader_state.isr.clone();
             isr.push(follower);
             isr.sort_unstable();
             self.propose_isr(isr, effects);
@@ -435,20 +438,20 @@ impl Partition {
         let mut effects = PartitionEffects::default();
         let me = self.rules.broker_id;
         let lag_max = self.rules.follower_lag_max;
-        let ReplicaRole::Leader(leading) = &mut self.role else { return effects };
-        if leading.pending_isr.is_some() {
+        let ReplicaRole::Leader(leader_state) = &mut self.role else { return effects };
+        if leader_state.pending_isr.is_some() {
             return effects;
         }
-        let end = leading.local_end_offsets.log_end;
+        let end = leader_state.local_end_offsets.log_end;
         let lags = |id: &i32| {
-            leading
+            leader_state
                 .followers
                 .get(id)
                 .is_some_and(|f| f.end_offset < end && now.since(f.last_caught_up) > lag_max)
         };
         let isr: Vec<i32> =
-            leading.isr.iter().copied().filter(|id| *id == me || !lags(id)).collect();
-        if isr.len() < leading.isr.len() {
+            leader_state.isr.iter().copied().filter(|id| *id == me || !lags(id)).collect();
+        if isr.len() < leader_state.isr.len() {
             self.propose_isr(isr, &mut effects);
         }
         effects
@@ -456,17 +459,17 @@ impl Partition {
 
     fn propose_isr(&mut self, isr: Vec<i32>, effects: &mut PartitionEffects) {
         let locally = self.rules.injected_bugs.isr_shrunk_locally;
-        let place = self.id.clone();
+        let partition_id = self.id.clone();
         let epoch = self.leader_epoch;
-        let ReplicaRole::Leader(leading) = &mut self.role else { return };
-        let shrinks = isr.len() < leading.isr.len();
-        effects.events.push(Event::IsrAsked { place, epoch, isr: isr.clone() });
-        leading.pending_isr = Some(isr.clone());
+        let ReplicaRole::Leader(leader_state) = &mut self.role else { return };
+        let shrinks = isr.len() < leader_state.isr.len();
+        effects.events.push(Event::IsrAsked { place: partition_id, epoch, isr: isr.clone() });
+        leader_state.pending_isr = Some(isr.clone());
         let partition_epoch = self.partition_epoch;
         effects.isr_proposal =
             Some(IsrProposal { leader_epoch: epoch, partition_epoch, isr: isr.clone() });
         if shrinks && locally {
-            leading.isr = isr;
+            leader_state.isr = isr;
             self.advance_watermark(effects);
         }
     }
@@ -486,10 +489,10 @@ impl Partition {
     }
 
     fn apply_isr(&mut self, isr: Vec<i32>, partition_epoch: i32, effects: &mut PartitionEffects) {
-        let ReplicaRole::Leader(leading) = &mut self.role else { return };
-        (leading.isr, leading.pending_isr) = (isr.clone(), None);
+        let ReplicaRole::Leader(leader_state) = &mut self.role else { return };
+        (leader_state.isr, leader_state.pending_isr) = (isr.clone(), None);
         self.partition_epoch = partition_epoch;
-        let ends = leading.followers.iter().map(|(id, f)| (*id, f.end_offset)).collect();
+        let ends = leader_state.followers.iter().map(|(id, f)| (*id, f.end_offset)).collect();
         // Emit the event before advancing, so that it has the high watermark at which the ISR
         // changed.
         effects.events.push(Event::IsrChanged {
@@ -522,13 +525,14 @@ impl Partition {
 
     /// Advances the high watermark as far as the ISR allows.
     fn advance_watermark(&mut self, effects: &mut PartitionEffects) {
-        let ReplicaRole::Leader(leading) = &self.role else { return };
+        let ReplicaRole::Leader(leader_state) = &self.role else { return };
         let end_of = |id: &i32| match *id == self.rules.broker_id {
-            true => leading.local_end_offsets.durable_end,
-            false => leading.followers.get(id).map_or(-1, |f| f.end_offset),
+            true => leader_state.local_end_offsets.durable_end,
+            false => leader_state.followers.get(id).map_or(-1, |f| f.end_offset),
         };
-        let pending = leading.pending_isr.iter().flatten();
-        let counted = leading.isr.iter().chain(pending).chain([&self.rules.broker_id]).map(end_of);
+        let pending = leader_state.pending_isr.iter().flatten();
+        let counted =
+            leader_state.isr.iter().chain(pending).chain([&self.rules.broker_id]).map(end_of);
         let reached = match self.rules.injected_bugs.watermark_is_furthest {
             true => counted.max(),
             false => counted.min(),
@@ -536,13 +540,14 @@ impl Partition {
         let reached = reached.unwrap_or(-1);
         // In the brokers of the report `chronik_releases`, only a produced batch advances the high
         // watermark (`update_partition_offset`).
-        let held_back = self.rules.watermark_from_metadata && reached <= leading.epoch_start_offset;
         let held_back =
-            held_back || (self.rules.strict_min_isr && leading.isr.len() < self.min_isr());
+            self.rules.watermark_from_metadata && reached <= leader_state.epoch_start_offset;
+        let held_back =
+            held_back || (self.rules.strict_min_isr && leader_state.isr.len() < self.min_isr());
         if reached > self.high_watermark && !held_back {
             self.high_watermark = reached;
         }
-        if self.exposes_watermark(leading) {
+        if self.exposes_watermark(leader_state) {
             self.emit_watermark(effects);
         }
     }

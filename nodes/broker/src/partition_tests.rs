@@ -208,8 +208,12 @@ fn acks_all_requires_min_isr() {
     assert!(leader_partition(&[1, 2], 0).has_min_isr());
     assert!(!leader_partition(&[1], 0).has_min_isr());
     let mut alone = Partition::new(PartitionId::new("t", 0), default_rules(), 0);
-    let said = PartitionState { replicas: vec![1], ..partition_state(1, 0, 0, &[1]) };
-    alone.apply_metadata((&said, &[]), EndOffsets { log_end: 0, durable_end: 0 }, mono_from_ms(0));
+    let reported_state = PartitionState { replicas: vec![1], ..partition_state(1, 0, 0, &[1]) };
+    alone.apply_metadata(
+        (&reported_state, &[]),
+        EndOffsets { log_end: 0, durable_end: 0 },
+        mono_from_ms(0),
+    );
     assert!(alone.has_min_isr(), "the minimum ISR size is capped at the replica count");
 }
 
@@ -285,7 +289,7 @@ fn arbitrary_steps() -> impl Strategy<Value = Vec<PartitionTestStep>> {
     let step = prop_oneof![
         4 => (1i64..5).prop_map(PartitionTestStep::Append),
         4 => (0i64..5).prop_map(PartitionTestStep::Fsync),
-        8 => (2i32..4, 0i64..6).prop_map(|(who, back)| PartitionTestStep::FollowerFetch(who, back)),
+        8 => (2i32..4, 0i64..6).prop_map(|(follower, back)| PartitionTestStep::FollowerFetch(follower, back)),
         1 => Just(PartitionTestStep::CheckLag),
         2 => Just(PartitionTestStep::ControllerResponse(true)),
         1 => Just(PartitionTestStep::ControllerResponse(false)),
@@ -308,7 +312,7 @@ proptest! {
         let mut log_end = 0i64;
         let mut durable_end = 0i64;
         let mut ends = [0i64; 4];
-        let mut asked = None::<IsrProposal>;
+        let mut proposal = None::<IsrProposal>;
         let mut shown = 0i64;
         let mut now = 0u64;
         for step in steps {
@@ -325,15 +329,15 @@ proptest! {
                     durable_end = durable_end.max(log_end - back);
                     partition.on_fsync(durable_end)
                 }
-                PartitionTestStep::FollowerFetch(who, back) if partition.is_leader() => {
-                    let at_least = ends[who as usize];
+                PartitionTestStep::FollowerFetch(follower, back) if partition.is_leader() => {
+                    let at_least = ends[follower as usize];
                     let offset = at_least.max(log_end - back);
-                    ends[who as usize] = offset;
-                    partition.on_follower_fetch((who, 1), offset, mono_from_ms(now)).unwrap()
+                    ends[follower as usize] = offset;
+                    partition.on_follower_fetch((follower, 1), offset, mono_from_ms(now)).unwrap()
                 }
                 PartitionTestStep::FollowerFetch(..) => PartitionEffects::default(),
                 PartitionTestStep::CheckLag => partition.maybe_shrink_isr(mono_from_ms(now)),
-                PartitionTestStep::ControllerResponse(agrees) => match asked.take() {
+                PartitionTestStep::ControllerResponse(agrees) => match proposal.take() {
                     Some(ask) => {
                         version += 1;
                         isr = if agrees { ask.isr } else { isr };
@@ -342,14 +346,14 @@ proptest! {
                     None => PartitionEffects::default(),
                 },
                 PartitionTestStep::ElectLeader(leader) => {
-                    (epoch, version, asked) = (epoch + 1, version + 1, None);
+                    (epoch, version, proposal) = (epoch + 1, version + 1, None);
                     let ends = EndOffsets { log_end, durable_end };
                     partition.apply_metadata((&partition_state(leader, epoch, version, &isr), &[]), ends, mono_from_ms(now))
                 }
             };
             if let Some(ask) = effects.isr_proposal {
-                prop_assert!(ask.isr.contains(&1) && asked.is_none());
-                asked = Some(ask);
+                prop_assert!(ask.isr.contains(&1) && proposal.is_none());
+                proposal = Some(ask);
             }
             let least = isr.iter().map(|id| if *id == 1 { durable_end } else { ends[*id as usize] });
             prop_assert!(partition.high_watermark() <= least.min().unwrap());

@@ -24,8 +24,8 @@ impl PartitionId {
 }
 
 impl DigestField for PartitionId {
-    fn note(&self, facts: &mut DigestInputBuffer<'_>) {
-        facts.text(&self.topic).num(u64::from(self.partition));
+    fn note(&self, fields: &mut DigestInputBuffer<'_>) {
+        fields.text(&self.topic).num(u64::from(self.partition));
     }
 }
 

@@ -176,8 +176,8 @@ impl Replica {
             self.follower_fetch_limit(),
             partition.consumer_fetch_limit().unwrap_or(i64::MIN),
         );
-        if let Some(ask) = effects.isr_proposal {
-            self.spawn_isr_proposal(ask);
+        if let Some(proposal) = effects.isr_proposal {
+            self.spawn_isr_proposal(proposal);
         }
     }
 
@@ -201,12 +201,12 @@ impl Replica {
 
     /// Spawns a task that sends an ISR proposal until the controller accepts or rejects it, or it
     /// becomes obsolete.
-    fn spawn_isr_proposal(&self, ask: IsrProposal) {
+    fn spawn_isr_proposal(&self, proposal: IsrProposal) {
         let Some(replica) = self.weak_self.upgrade() else { return };
         drop(
             self.context
                 .thread
-                .spawn("isr_ask", async move { replica.send_isr_proposal(ask).await }),
+                .spawn("isr_ask", async move { replica.send_isr_proposal(proposal).await }),
         );
     }
 
@@ -242,12 +242,12 @@ impl Replica {
     /// Applies the partition's state from the metadata.
     pub(crate) async fn apply_metadata(
         &self,
-        said: &PartitionState,
+        reported_state: &PartitionState,
         fenced: &[i32],
     ) -> io::Result<()> {
         let role_changes = {
             let partition = &self.state.lock().partition;
-            partition.changes_role(said.leader, said.leader_epoch)
+            partition.changes_role(reported_state.leader, reported_state.leader_epoch)
         };
         let _exclusive = match role_changes {
             true => Some(self.role_lock.write().await),
@@ -260,7 +260,7 @@ impl Replica {
                 log_end: self.log.end_offset(),
                 durable_end: self.log.durable_end_offset(),
             };
-            partition.apply_metadata((said, fenced), ends, now)
+            partition.apply_metadata((reported_state, fenced), ends, now)
         });
         if role_changes && self.rules().injected_bugs.truncates_to_watermark {
             let (follows, watermark) =
@@ -426,11 +426,12 @@ impl Replica {
     ) -> Result<(), (ResponseError, &'static str)> {
         let state = self.state.lock();
         let partition = &state.partition;
-        let leads = partition.is_leader() && partition.leader_epoch() == batch_info.leader_epoch;
-        if !leads && !self.rules().injected_bugs.wait_outlives_epoch {
+        let is_leader =
+            partition.is_leader() && partition.leader_epoch() == batch_info.leader_epoch;
+        if !is_leader && !self.rules().injected_bugs.wait_outlives_epoch {
             return Err((ResponseError::NotLeaderOrFollower, "leads_no_more"));
         }
-        if leads && acks < 0 && !partition.has_min_isr() {
+        if is_leader && acks < 0 && !partition.has_min_isr() {
             return Err((
                 ResponseError::NotEnoughReplicasAfterAppend,
                 "not_enough_replicas_after_append",
@@ -616,9 +617,13 @@ impl Replica {
         self.log.truncate(end).await?;
         let mut state = self.state.lock();
         state.partition.on_truncate(self.log.end_offset());
-        let place = self.partition_id.clone();
+        let partition_id = self.partition_id.clone();
         let epoch = state.partition.leader_epoch();
-        self.context.host.emit(Event::Truncated { place, end: self.log.end_offset(), epoch });
+        self.context.host.emit(Event::Truncated {
+            place: partition_id,
+            end: self.log.end_offset(),
+            epoch,
+        });
         Ok(())
     }
 }

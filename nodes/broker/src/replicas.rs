@@ -74,11 +74,11 @@ impl ReplicaManager {
         self.by_topic.lock().values().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    async fn open_replica(&self, place: PartitionId, mark: u64) -> io::Result<Arc<Replica>> {
-        let replica = Replica::open(&self.context, &self.settings, place.clone()).await?;
+    async fn open_replica(&self, partition_id: PartitionId, mark: u64) -> io::Result<Arc<Replica>> {
+        let replica = Replica::open(&self.context, &self.settings, partition_id.clone()).await?;
         let mut all = self.by_topic.lock();
-        let topic = all.entry(place.topic).or_default();
-        Ok(topic.entry(place.partition).or_insert((replica, mark)).0.clone())
+        let topic = all.entry(partition_id.topic).or_default();
+        Ok(topic.entry(partition_id.partition).or_insert((replica, mark)).0.clone())
     }
 
     /// Opens every log on disk. Returns whether the previous shutdown was clean, and removes the
@@ -91,20 +91,20 @@ impl ReplicaManager {
             disk.remove(CLEAN_SHUTDOWN_FILE).await?;
             disk.sync_dir().await?;
         }
-        let mut places: Vec<(PartitionId, u64)> = Vec::new();
+        let mut partitions: Vec<(PartitionId, u64)> = Vec::new();
         for name in names {
-            let Some((place, file)) = parse_log_path(&name) else { continue };
-            if places.last().is_none_or(|(last, _)| *last != place) {
-                places.push((place, 0));
+            let Some((partition_id, file)) = parse_log_path(&name) else { continue };
+            if partitions.last().is_none_or(|(last, _)| *last != partition_id) {
+                partitions.push((partition_id, 0));
             }
             if let (Some(mark), Some((_, known))) =
-                (parse_topic_marker_name(file), places.last_mut())
+                (parse_topic_marker_name(file), partitions.last_mut())
             {
                 *known = mark;
             }
         }
-        for (place, mark) in places {
-            self.open_replica(place, mark).await?;
+        for (partition_id, mark) in partitions {
+            self.open_replica(partition_id, mark).await?;
         }
         Ok(clean_shutdown)
     }
@@ -112,25 +112,25 @@ impl ReplicaManager {
     /// Creates and opens a new replica of a partition.
     async fn create_replica(
         &self,
-        place: PartitionId,
+        partition_id: PartitionId,
         topic: &TopicImage,
     ) -> io::Result<Arc<Replica>> {
         let mark = topic.incarnation();
         if mark != 0 {
             let host = &self.context.host;
             let epoch = topic.initial_leader_epoch;
-            host.emit(Event::Deleted { place: place.clone(), epoch });
+            host.emit(Event::Deleted { place: partition_id.clone(), epoch });
             // The marker file is empty and its name holds the id. Make it durable before the
             // directory has any other file.
             host.disk()
                 .open(
-                    &format!("log/{place}/{mark}{TOPIC_MARKER_SUFFIX}"),
+                    &format!("log/{partition_id}/{mark}{TOPIC_MARKER_SUFFIX}"),
                     OpenMode::CreateIfMissing,
                 )
                 .await?;
             host.disk().sync_dir().await?;
         }
-        self.open_replica(place, mark).await
+        self.open_replica(partition_id, mark).await
     }
 
     /// Removes the replicas of topics that were deleted, or replaced by a new topic with the same
@@ -138,19 +138,19 @@ impl ReplicaManager {
     async fn remove_deleted_topics(&self, image: &MetadataImage) -> io::Result<()> {
         let mut removed = Vec::new();
         for (replica, mark) in self.all_with_incarnations() {
-            let place = &replica.partition_id;
-            let topic = image.topics.get(&place.topic);
+            let partition_id = &replica.partition_id;
+            let topic = image.topics.get(&partition_id.topic);
             if topic.is_some_and(|topic| topic.incarnation() == mark) {
                 continue;
             }
-            if let Some(partitions) = self.by_topic.lock().get_mut(&place.topic) {
-                partitions.remove(&place.partition);
+            if let Some(partitions) = self.by_topic.lock().get_mut(&partition_id.topic) {
+                partitions.remove(&partition_id.partition);
             }
             replica.close_as_deleted().await;
             let epoch =
                 topic.map_or(image.initial_leader_epoch, |topic| topic.initial_leader_epoch);
-            self.context.host.emit(Event::Deleted { place: place.clone(), epoch });
-            removed.push(place.to_string());
+            self.context.host.emit(Event::Deleted { place: partition_id.clone(), epoch });
+            removed.push(partition_id.to_string());
         }
         self.by_topic.lock().retain(|_, partitions| !partitions.is_empty());
         self.assign_fetchers();
@@ -206,8 +206,9 @@ impl ReplicaManager {
                 let replica = match existing {
                     Some(replica) => replica,
                     None => {
-                        let place = PartitionId { topic: name.clone(), partition: number as u32 };
-                        self.create_replica(place, topic).await?
+                        let partition_id =
+                            PartitionId { topic: name.clone(), partition: number as u32 };
+                        self.create_replica(partition_id, topic).await?
                     }
                 };
                 let before = known.filter(|_| !is_new).map(|known| &known.settings);
@@ -295,8 +296,8 @@ mod tests {
 
     #[test]
     fn log_paths_and_topic_markers_are_parsed() {
-        let place = parse_log_path("log/a-b.c-12/00000000000000000000.log");
-        assert_eq!(place, Some((PartitionId::new("a-b.c", 12), "00000000000000000000.log")));
+        let partition_id = parse_log_path("log/a-b.c-12/00000000000000000000.log");
+        assert_eq!(partition_id, Some((PartitionId::new("a-b.c", 12), "00000000000000000000.log")));
         assert_eq!(
             (
                 parse_topic_marker_name("17.topic"),

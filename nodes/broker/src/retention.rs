@@ -39,15 +39,15 @@ impl RetentionWatchList {
     }
 
     /// Registers a replica's log for retention checks. The first call starts the retention task.
-    pub(crate) fn watch(common: &Arc<ReplicaContext>, replica: &Weak<Replica>) {
-        let mut watched = common.retention_watch_list.replicas.lock();
+    pub(crate) fn watch(context: &Arc<ReplicaContext>, replica: &Weak<Replica>) {
+        let mut watched = context.retention_watch_list.replicas.lock();
         let is_first = watched.is_none();
         let watched = watched.get_or_insert_default();
         if !watched.iter().any(|known| known.ptr_eq(replica)) {
             watched.push(replica.clone());
         }
         if is_first {
-            drop(common.thread.spawn("retention", enforce_retention(common.clone())));
+            drop(context.thread.spawn("retention", enforce_retention(context.clone())));
         }
     }
 
@@ -59,24 +59,24 @@ impl RetentionWatchList {
     }
 }
 
-async fn enforce_retention(common: Arc<ReplicaContext>) {
-    let clock = common.host.clock();
-    let disk = common.host.disk();
+async fn enforce_retention(context: Arc<ReplicaContext>) {
+    let clock = context.host.clock();
+    let disk = context.host.disk();
     let mut ages = SegmentAges::read(&disk).await;
     let mut last_check = clock.now();
     loop {
-        clock.sleep(common.retention_watch_list.check_interval).await;
+        clock.sleep(context.retention_watch_list.check_interval).await;
         let now = clock.now();
         let elapsed = now.since(std::mem::replace(&mut last_check, now));
         let mut next = SegmentAges::default();
-        for replica in common.retention_watch_list.undropped_replicas() {
+        for replica in context.retention_watch_list.undropped_replicas() {
             let policy = replica.log.policy();
             if !policy.has_retention_limit() {
                 continue;
             }
             let (closed, bytes) = replica.log.closed_segments();
             let closed = next.age_closed_segments(&ages, elapsed, &replica.partition_id, closed);
-            let delete_limit = match common.rules.injected_bugs.deleted_too_early {
+            let delete_limit = match context.rules.injected_bugs.deleted_too_early {
                 true => i64::MAX,
                 // A new leader may hold records that are not yet visible, so no consumer has read
                 // them.
@@ -108,10 +108,10 @@ impl SegmentAges {
         &mut self,
         before: &SegmentAges,
         elapsed: Duration,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         closed: Vec<ClosedSegment>,
     ) -> Vec<(ClosedSegment, Duration)> {
-        let known = before.0.get(place);
+        let known = before.0.get(partition_id);
         let age = |segment: &ClosedSegment| {
             known
                 .and_then(|known| known.get(&segment.salt))
@@ -120,7 +120,7 @@ impl SegmentAges {
         let aged: Vec<_> = closed.into_iter().map(|segment| (segment, age(&segment))).collect();
         if !aged.is_empty() {
             let ages = aged.iter().map(|(segment, age)| (segment.salt, *age)).collect();
-            self.0.insert(place.clone(), ages);
+            self.0.insert(partition_id.clone(), ages);
         }
         aged
     }
@@ -129,8 +129,8 @@ impl SegmentAges {
     /// segment's salt and age in milliseconds.
     fn encode(&self) -> String {
         let mut lines = String::new();
-        for (place, ages) in &self.0 {
-            lines += &format!("{} {}", place.topic, place.partition);
+        for (partition_id, ages) in &self.0 {
+            lines += &format!("{} {}", partition_id.topic, partition_id.partition);
             for (salt, age) in ages {
                 lines += &format!(" {salt} {}", age.as_millis());
             }
@@ -147,13 +147,13 @@ impl SegmentAges {
         let mut all = BTreeMap::new();
         for line in lines.lines() {
             let mut words = line.split(' ');
-            let place = PartitionId::new(words.next()?, words.next()?.parse().ok()?);
+            let partition_id = PartitionId::new(words.next()?, words.next()?.parse().ok()?);
             let mut ages = BTreeMap::new();
             while let Some(salt) = words.next() {
                 let age = Duration::from_millis(words.next()?.parse().ok()?);
                 ages.insert(salt.parse().ok()?, age);
             }
-            all.insert(place, ages);
+            all.insert(partition_id, ages);
         }
         Some(SegmentAges(all))
     }
@@ -197,30 +197,31 @@ mod tests {
         let t = PartitionId::new("t", 0);
         let u = PartitionId::new("u.v_w-x", 1);
         let mut first = SegmentAges::default();
-        let aged =
+        let segment =
             first.age_closed_segments(&SegmentAges::default(), SECOND, &t, vec![closed_segment(0)]);
-        assert_eq!(aged, [(closed_segment(0), Duration::ZERO)]);
+        assert_eq!(segment, [(closed_segment(0), Duration::ZERO)]);
         assert_eq!(first.age_closed_segments(&SegmentAges::default(), SECOND, &u, Vec::new()), []);
         let mut second = SegmentAges::default();
-        let aged = second.age_closed_segments(
+        let segment = second.age_closed_segments(
             &first,
             SECOND,
             &t,
             vec![closed_segment(0), closed_segment(10)],
         );
-        assert_eq!(aged, [(closed_segment(0), SECOND), (closed_segment(10), Duration::ZERO)]);
+        assert_eq!(segment, [(closed_segment(0), SECOND), (closed_segment(10), Duration::ZERO)]);
         second.age_closed_segments(&first, SECOND, &u, vec![closed_segment(7)]);
         assert_eq!(SegmentAges::decode(&second.encode()), Some(second.clone()));
         let recreated = ClosedSegment { salt: 99, ..closed_segment(0) };
-        let aged = SegmentAges::default().age_closed_segments(&second, SECOND, &t, vec![recreated]);
+        let segment =
+            SegmentAges::default().age_closed_segments(&second, SECOND, &t, vec![recreated]);
         assert_eq!(
-            aged,
+            segment,
             [(recreated, Duration::ZERO)],
             "a recreated topic's segment starts at age zero"
         );
         let mut third = SegmentAges::default();
-        let aged = third.age_closed_segments(&second, SECOND / 2, &t, vec![closed_segment(10)]);
-        assert_eq!(aged, [(closed_segment(10), SECOND / 2)]);
+        let segment = third.age_closed_segments(&second, SECOND / 2, &t, vec![closed_segment(10)]);
+        assert_eq!(segment, [(closed_segment(10), SECOND / 2)]);
         assert_eq!(third.0.len(), 1, "deleted segments are dropped");
     }
 

@@ -107,7 +107,7 @@ async fn wait_for_leader_replica(
     deadline: Mono,
 ) -> Result<Arc<Replica>, ResponseError> {
     let replicas = &broker.replicas;
-    let leads = || {
+    let replica_if_leader = || {
         let replica = replicas.get(topic, partition);
         replica.filter(|replica| replica.with_partition(|partition| partition.is_leader()))
     };
@@ -125,7 +125,7 @@ async fn wait_for_leader_replica(
     let clock = broker.host.clock();
     loop {
         let applied = replicas.wait_metadata_applied();
-        if let Some(replica) = leads() {
+        if let Some(replica) = replica_if_leader() {
             return Ok(replica);
         }
         let left = deadline.since(clock.now());

@@ -88,7 +88,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         control::start_control_plane(&host, &config, &members, Box::new(peers)).await?;
     let listener = host.net().listen(&me.client_addr).await?;
     let hot_path_logger = HotPathLogger::new(&host, settings.hot_log_lines);
-    let common = Arc::new(ReplicaContext {
+    let context = Arc::new(ReplicaContext {
         host: host.clone(),
         cluster_members: members.clone(),
         control_plane: control_plane.clone(),
@@ -104,7 +104,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         .split(' ')
         .take(settings.workers as usize)
         .map(|name| host.thread(name));
-    let replicas = Arc::new(ReplicaManager::new(common, &settings));
+    let replicas = Arc::new(ReplicaManager::new(context, &settings));
     let weak_replicas = Arc::downgrade(&replicas);
     let pressure = move || {
         weak_replicas.upgrade().map_or((0, 1), |replicas| replicas.max_queue_len_and_capacity())
@@ -177,12 +177,12 @@ impl Broker {
 
     /// Completes when a log has failed.
     async fn wait_for_log_failure(&self) -> io::Error {
-        let common = &self.replicas.context;
+        let context = &self.replicas.context;
         loop {
-            let failed = common.first_log_failure.lock().take();
+            let failed = context.first_log_failure.lock().take();
             match failed {
                 Some(why) => return why,
-                None => common.failure_signal.notified().await,
+                None => context.failure_signal.notified().await,
             }
         }
     }

@@ -37,15 +37,15 @@ const PROPOSAL_TASK_BYTES: u64 = 512;
 pub(crate) trait WatermarkMetadataStore: Send + Sync + 'static {
     /// Stores the high watermark in this broker's memory immediately. A value below the current one
     /// is ignored.
-    fn raise_in_memory(&self, place: &PartitionId, end: i64);
+    fn raise_in_memory(&self, partition_id: &PartitionId, end: i64);
     /// Submits all of `ends` in one proposal. Completes when it is committed to the metadata.
     fn propose(&self, ends: Vec<(PartitionId, i64)>)
     -> impl Future<Output = io::Result<()>> + Send;
 }
 
 impl WatermarkMetadataStore for ControlPlane {
-    fn raise_in_memory(&self, place: &PartitionId, end: i64) {
-        self.metadata().raise_local_watermark(place, end);
+    fn raise_in_memory(&self, partition_id: &PartitionId, end: i64) {
+        self.metadata().raise_local_watermark(partition_id, end);
     }
 
     async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
@@ -122,7 +122,7 @@ impl<M: WatermarkMetadataStore> WatermarkPropagator<M> {
     pub(crate) async fn update(
         &self,
         thread: &Thread,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         end: i64,
     ) -> io::Result<()> {
         let inner = &self.0;
@@ -131,38 +131,38 @@ impl<M: WatermarkMetadataStore> WatermarkPropagator<M> {
         }
         let started_at = inner.host.now();
         if inner.mode == How::Logged {
-            inner.propose_and_wait(place, end).await?;
+            inner.propose_and_wait(partition_id, end).await?;
         } else {
             let apply = Work { kind: "metadata_apply", bytes: 0 };
-            thread.run_job(apply, || inner.store.raise_in_memory(place, end)).await;
+            thread.run_job(apply, || inner.store.raise_in_memory(partition_id, end)).await;
         }
         match inner.mode {
             How::Spawned => {
-                inner.clone().spawn_proposal_task(thread, place.clone(), end).await;
+                inner.clone().spawn_proposal_task(thread, partition_id.clone(), end).await;
                 return Ok(());
             }
-            How::Background => inner.add_pending(place.clone(), end),
+            How::Background => inner.add_pending(partition_id.clone(), end),
             _ => {}
         }
-        inner.emit_updated(place.clone(), end, started_at);
+        inner.emit_updated(partition_id.clone(), end, started_at);
         Ok(())
     }
 }
 
 impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
     /// Emits `WatermarkNoted` with the duration of the blocking part of the update.
-    fn emit_updated(&self, place: PartitionId, end: i64, started_at: Mono) {
-        let took = self.host.now().since(started_at);
-        let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.host.emit(BrokerEvent::WatermarkNoted { place, end, ns });
+    fn emit_updated(&self, partition_id: PartitionId, end: i64, started_at: Mono) {
+        let elapsed = self.host.now().since(started_at);
+        let ns = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
+        self.host.emit(BrokerEvent::WatermarkNoted { place: partition_id, end, ns });
     }
 
     /// Queues the update and waits until the proposal that includes it is committed.
-    async fn propose_and_wait(&self, place: &PartitionId, end: i64) -> io::Result<()> {
+    async fn propose_and_wait(&self, partition_id: &PartitionId, end: i64) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         {
             let mut pending = self.pending.lock();
-            raise_watermark(&mut pending.by_partition, place.clone(), end);
+            raise_watermark(&mut pending.by_partition, partition_id.clone(), end);
             pending.waiters.push(tx);
         }
         self.pending_notify.notify_one();
@@ -189,8 +189,8 @@ impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
         }
     }
 
-    fn add_pending(&self, place: PartitionId, end: i64) {
-        raise_watermark(&mut self.pending.lock().by_partition, place, end);
+    fn add_pending(&self, partition_id: PartitionId, end: i64) {
+        raise_watermark(&mut self.pending.lock().by_partition, partition_id, end);
     }
 
     /// Proposes the changed watermarks once per `interval`. Failed updates are retried in the next
@@ -201,13 +201,19 @@ impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
             let ends: Vec<_> =
                 std::mem::take(&mut self.pending.lock().by_partition).into_iter().collect();
             if !ends.is_empty() && self.store.propose(ends.clone()).await.is_err() {
-                ends.into_iter().for_each(|(place, end)| self.add_pending(place, end));
+                ends.into_iter()
+                    .for_each(|(partition_id, end)| self.add_pending(partition_id, end));
             }
         }
     }
 
     /// Spawns a detached task that proposes the update.
-    async fn spawn_proposal_task(self: Arc<Self>, thread: &Thread, place: PartitionId, end: i64) {
+    async fn spawn_proposal_task(
+        self: Arc<Self>,
+        thread: &Thread,
+        partition_id: PartitionId,
+        end: i64,
+    ) {
         self.adjust_proposal_tasks(1);
         let task_thread = thread.clone();
         let start = Work { kind: "task_spawn", bytes: 0 };
@@ -219,9 +225,9 @@ impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
                     task_thread.run_job(Work { kind: "metadata_propose", bytes: 0 }, || ()).await;
                 };
                 task_thread.block_on(held).await;
-                self.emit_updated(place.clone(), end, started_at);
+                self.emit_updated(partition_id.clone(), end, started_at);
                 // A failed proposal is ignored.
-                let _ = self.store.propose(vec![(place, end)]).await;
+                let _ = self.store.propose(vec![(partition_id, end)]).await;
                 self.adjust_proposal_tasks(-1);
             })
         };
@@ -242,8 +248,8 @@ impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
     }
 }
 
-fn raise_watermark(ends: &mut BTreeMap<PartitionId, i64>, place: PartitionId, end: i64) {
-    let known = ends.entry(place).or_insert(end);
+fn raise_watermark(ends: &mut BTreeMap<PartitionId, i64>, partition_id: PartitionId, end: i64) {
+    let known = ends.entry(partition_id).or_insert(end);
     *known = end.max(*known);
 }
 

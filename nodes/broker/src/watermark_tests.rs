@@ -24,8 +24,8 @@ struct MockWatermarkStore {
 }
 
 impl WatermarkMetadataStore for MockWatermarkStore {
-    fn raise_in_memory(&self, place: &PartitionId, end: i64) {
-        self.calls.lock().set_local_args.push((place.clone(), end));
+    fn raise_in_memory(&self, partition_id: &PartitionId, end: i64) {
+        self.calls.lock().set_local_args.push((partition_id.clone(), end));
     }
 
     async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
@@ -61,14 +61,14 @@ impl WatermarkFixture {
     }
 
     /// Updates the high watermark on the worker thread. The returned receiver yields the result.
-    fn update(&self, place: &PartitionId, end: i64) -> oneshot::Receiver<io::Result<()>> {
+    fn update(&self, partition_id: &PartitionId, end: i64) -> oneshot::Receiver<io::Result<()>> {
         let (tx, rx) = oneshot::channel();
         let watermarks = self.updater.clone();
-        let place = place.clone();
+        let partition_id = partition_id.clone();
         let thread = self.machine.host().thread("worker");
         let task_thread = thread.clone();
         thread.spawn("note", async move {
-            let _ = tx.send(watermarks.update(&task_thread, &place, end).await);
+            let _ = tx.send(watermarks.update(&task_thread, &partition_id, end).await);
         });
         rx
     }
@@ -94,84 +94,84 @@ fn test_partition_id(partition: u32) -> PartitionId {
 
 #[test]
 fn none_mode_sends_no_update() {
-    let bench = WatermarkFixture::new(&[("watermark_update", "none")]);
-    bench.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
-    assert!(bench.proposals().is_empty() && bench.store.calls.lock().set_local_args.is_empty());
+    let fixture = WatermarkFixture::new(&[("watermark_update", "none")]);
+    fixture.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
+    assert!(fixture.proposals().is_empty() && fixture.store.calls.lock().set_local_args.is_empty());
 }
 
 #[test]
 fn direct_mode_updates_memory_and_never_proposes() {
-    let bench = WatermarkFixture::new(&[("watermark_update", "direct")]);
-    bench.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
-    assert_eq!(bench.store.calls.lock().set_local_args, [(test_partition_id(0), 5)]);
-    assert!(bench.proposals().is_empty());
+    let fixture = WatermarkFixture::new(&[("watermark_update", "direct")]);
+    fixture.update(&test_partition_id(0), 5).blocking_recv().unwrap().unwrap();
+    assert_eq!(fixture.store.calls.lock().set_local_args, [(test_partition_id(0), 5)]);
+    assert!(fixture.proposals().is_empty());
 }
 
 #[test]
 fn logged_mode_waits_for_commit_and_batches_pending_updates() {
-    let bench = WatermarkFixture::new(&[("watermark_update", "logged")]);
-    let mut first = bench.update(&test_partition_id(0), 1);
-    bench.wait_until("the first proposal", |calls| calls.propose_args.len() == 1);
+    let fixture = WatermarkFixture::new(&[("watermark_update", "logged")]);
+    let mut first = fixture.update(&test_partition_id(0), 1);
+    fixture.wait_until("the first proposal", |calls| calls.propose_args.len() == 1);
     let rest: Vec<_> =
-        (2..=9).map(|end| bench.update(&test_partition_id(end as u32 % 2), end)).collect();
+        (2..=9).map(|end| fixture.update(&test_partition_id(end as u32 % 2), end)).collect();
     // The worker is a single thread, so all updates are pending once this marker task has run.
     let (tx, rx) = oneshot::channel::<()>();
-    bench.machine.host().thread("worker").spawn("marker", async move {
+    fixture.machine.host().thread("worker").spawn("marker", async move {
         let _ = tx.send(());
     });
     rx.blocking_recv().unwrap();
     assert!(first.try_recv().is_err(), "acknowledged before the metadata commit");
-    bench.store.proposal_permits.add_permits(2);
+    fixture.store.proposal_permits.add_permits(2);
     first.blocking_recv().unwrap().unwrap();
     rest.into_iter().for_each(|rx| rx.blocking_recv().unwrap().unwrap());
     let expected = [
         vec![(test_partition_id(0), 1)],
         vec![(test_partition_id(0), 8), (test_partition_id(1), 9)],
     ];
-    assert_eq!(bench.proposals(), expected);
+    assert_eq!(fixture.proposals(), expected);
 }
 
 #[test]
 fn logged_mode_returns_a_failed_proposal_to_the_caller() {
-    let bench = WatermarkFixture::new(&[("watermark_update", "logged")]);
-    *bench.store.rejections_left.lock() = 1;
-    bench.store.proposal_permits.add_permits(2);
-    let error = bench.update(&test_partition_id(0), 1).blocking_recv().unwrap().unwrap_err();
+    let fixture = WatermarkFixture::new(&[("watermark_update", "logged")]);
+    *fixture.store.rejections_left.lock() = 1;
+    fixture.store.proposal_permits.add_permits(2);
+    let error = fixture.update(&test_partition_id(0), 1).blocking_recv().unwrap().unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-    bench.update(&test_partition_id(0), 2).blocking_recv().unwrap().unwrap();
+    fixture.update(&test_partition_id(0), 2).blocking_recv().unwrap().unwrap();
 }
 
 #[test]
 fn spawned_mode_proposes_each_batch_without_waiting() {
-    let bench = WatermarkFixture::new(&[("watermark_update", "spawned")]);
+    let fixture = WatermarkFixture::new(&[("watermark_update", "spawned")]);
     for end in 1..=20 {
-        bench.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
+        fixture.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
     }
     // No proposal is committed yet, and each has a task that holds memory.
-    bench.wait_until("all proposals", |calls| calls.propose_args.len() == 20);
-    assert_eq!(bench.machine.host().memory().used(), 20 * PROPOSAL_TASK_BYTES);
-    assert_eq!(bench.store.calls.lock().set_local_args.len(), 20);
-    bench.store.proposal_permits.add_permits(20);
-    bench.wait_until("finished tasks to release their memory", |_| {
-        bench.machine.host().memory().used() == 0
+    fixture.wait_until("all proposals", |calls| calls.propose_args.len() == 20);
+    assert_eq!(fixture.machine.host().memory().used(), 20 * PROPOSAL_TASK_BYTES);
+    assert_eq!(fixture.store.calls.lock().set_local_args.len(), 20);
+    fixture.store.proposal_permits.add_permits(20);
+    fixture.wait_until("finished tasks to release their memory", |_| {
+        fixture.machine.host().memory().used() == 0
     });
 }
 
 #[test]
 fn background_mode_proposes_the_latest_value_and_retries() {
-    let bench = WatermarkFixture::new(&[
+    let fixture = WatermarkFixture::new(&[
         ("watermark_update", "background"),
         ("watermark_interval", "30ms"),
     ]);
-    *bench.store.rejections_left.lock() = 1;
+    *fixture.store.rejections_left.lock() = 1;
     for end in 1..=20 {
-        bench.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
+        fixture.update(&test_partition_id(0), end).blocking_recv().unwrap().unwrap();
     }
-    bench.wait_until("a proposal", |calls| !calls.propose_args.is_empty());
-    bench.store.proposal_permits.add_permits(10);
-    bench.wait_until("a retry after the rejection", |calls| calls.propose_args.len() >= 2);
-    let first = bench.proposals()[0].clone();
-    let last = bench.proposals().pop().unwrap();
+    fixture.wait_until("a proposal", |calls| !calls.propose_args.is_empty());
+    fixture.store.proposal_permits.add_permits(10);
+    fixture.wait_until("a retry after the rejection", |calls| calls.propose_args.len() >= 2);
+    let first = fixture.proposals()[0].clone();
+    let last = fixture.proposals().pop().unwrap();
     assert!(first.len() == 1 && first[0].1 <= 20, "{first:?}");
     assert_eq!(last, [(test_partition_id(0), 20)]);
 }

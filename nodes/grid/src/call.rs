@@ -76,7 +76,7 @@ pub(crate) struct RaftGroupClient {
 
 impl RaftGroupClient {
     pub(crate) fn new(
-        (host, me, links): (&Host, u64, &Arc<ConnectionPool>),
+        (host, me, pool): (&Host, u64, &Arc<ConnectionPool>),
         config: &Config,
         group: u32,
         replica_ids: Vec<u64>,
@@ -97,7 +97,7 @@ impl RaftGroupClient {
             failover_count,
         });
         let host = host.clone();
-        let connection_pool = links.clone();
+        let connection_pool = pool.clone();
         RaftGroupClient {
             host,
             me,

@@ -130,7 +130,7 @@ impl Client {
     fn reply_to_outcome((reply, attempts): (Reply, u32)) -> RequestOutcome {
         let done = match reply {
             Reply::Done => Ok(()),
-            Reply::Refused(why) => Err(why),
+            Reply::Refused(refusal) => Err(refusal),
             _ => Err(Refusal::Nonsense),
         };
         RequestOutcome { done, attempts }

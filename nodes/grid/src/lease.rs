@@ -59,8 +59,9 @@ impl LeaseRenewalInputs<'_> {
     fn pick_candidate(&self, partition: u32, last: Option<u64>) -> u64 {
         let is_alive = |id: &u64| (self.is_alive)(*id);
         let replicas = (self.replicas_of)(partition);
-        let living = last.filter(is_alive).or_else(|| replicas.iter().copied().find(is_alive));
-        living.or(last).unwrap_or(replicas[0])
+        let live_replica =
+            last.filter(is_alive).or_else(|| replicas.iter().copied().find(is_alive));
+        live_replica.or(last).unwrap_or(replicas[0])
     }
 }
 

@@ -46,7 +46,7 @@ impl FailureDetector {
         self: &Arc<Self>,
         now: Mono,
         nodes: impl Iterator<Item = u64>,
-        (thread, links): (&Thread, &Arc<ConnectionPool>),
+        (thread, pool): (&Thread, &Arc<ConnectionPool>),
     ) {
         {
             let mut state = self.state.lock();
@@ -60,9 +60,9 @@ impl FailureDetector {
                 continue;
             }
             let this = self.clone();
-            let links = links.clone();
+            let pool = pool.clone();
             drop(thread.spawn("grid_alive", async move {
-                let response = links.request(node, &GridRequest::GetPrimaries, Bytes::new()).await;
+                let response = pool.request(node, &GridRequest::GetPrimaries, Bytes::new()).await;
                 let mut state = this.state.lock();
                 state.awaiting_reply.remove(&node);
                 if response.is_ok() {

@@ -169,11 +169,11 @@ impl PageMemory {
         let mut step = 0;
         while step < steps {
             let guard = self.checkpoint_lock.read().await;
-            let room = self.space_notify.notified();
+            let space_freed = self.space_notify.notified();
             if self.must_block_writers(&self.state.lock()) {
                 drop(guard);
                 self.checkpoint_due_notify.notify_one();
-                room.await;
+                space_freed.await;
                 continue;
             }
             let effects = thread.run_job(work, || {

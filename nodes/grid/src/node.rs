@@ -198,7 +198,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     host.emit(GridEvent::SeedFiltered);
     let warnings = (config.startup_warnings + node_count - 1 - me.id % node_count) / node_count;
     (0..warnings).for_each(|_| host.emit(GridEvent::GroupNoted));
-    let common = SharedPartitionContext {
+    let context = SharedPartitionContext {
         host: &host,
         config: &config,
         members: &members,
@@ -213,9 +213,9 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
     let mut local_replicas = BTreeMap::new();
     let mut logs = Vec::new();
     for assignment in &assignments {
-        logs.push(common.start_driver(assignment, &mut local_replicas).await?);
+        logs.push(context.start_driver(assignment, &mut local_replicas).await?);
     }
-    let SharedPartitionContext { page_memory, applied_indices, connection_pool, .. } = common;
+    let SharedPartitionContext { page_memory, applied_indices, connection_pool, .. } = context;
     let checkpoints =
         Checkpointer::new(&page_memory, &applied_indices, config.checkpoint_interval, logs);
     let updater = LeaseUpdater {

@@ -92,15 +92,15 @@ impl LeaseUpdater {
         let clock = self.host.clock();
         let began = clock.now();
         let outcome = self.meta_client.submit(&Proposal::without_body(swap)).await;
-        let took = clock.now().since(began);
-        let took_ns = nanos(took);
+        let elapsed = clock.now().since(began);
+        let took_ns = nanos(elapsed);
         let interval_ns = nanos(self.config.lease_interval);
         let succeeded = outcome.as_ref().is_ok_and(|response| meta::swap_succeeded(response));
         let known_ns = succeeded.then(|| nanos(self.leases.last_change_time().since(began)));
         self.host.emit(GridEvent::LeaseAsked { took_ns, known_ns });
         match outcome {
             Ok(_) => {
-                if took > self.config.lease_interval {
+                if elapsed > self.config.lease_interval {
                     self.host.emit(GridEvent::LeaseSlow { took_ns, interval_ns });
                 }
                 if !succeeded {

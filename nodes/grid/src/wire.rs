@@ -158,12 +158,12 @@ impl Reply {
                 out.put_u8(1);
                 nodes.iter().for_each(|node| out.put_u64_le(*node));
             }
-            Reply::Refused(why) => {
+            Reply::Refused(refusal) => {
                 out.put_u8(2);
                 out.put_u8(
                     REFUSALS_BY_CODE
                         .iter()
-                        .position(|r| r == why)
+                        .position(|r| r == refusal)
                         .expect("`REFUSALS_BY_CODE` lists every variant") as u8,
                 );
             }

@@ -253,7 +253,7 @@ fn spawn_driver_tasks(
             .then(|| attempt_done_notify.clone()),
     };
     driver.apply_task = Some(apply_thread.spawn("raft_apply", applier.run()));
-    let taker = Snapshotter {
+    let snapshotter = Snapshotter {
         host: host.clone(),
         injected_bugs: driver.injected_bugs,
         thread: snapshot_thread.clone(),
@@ -266,7 +266,7 @@ fn spawn_driver_tasks(
         jobs: driver.snapshot_jobs.clone(),
         driver_inbox: driver.inbox.clone(),
     };
-    driver.background_tasks.push(snapshot_thread.spawn("raft_snapshot", taker.run()));
+    driver.background_tasks.push(snapshot_thread.spawn("raft_snapshot", snapshotter.run()));
     for peer in &driver.peers {
         let task = link::run_link(peer.link.clone(), peer.link_config.clone());
         driver.background_tasks.push(raft_thread.spawn("raft_send", task));
@@ -293,7 +293,7 @@ fn new_tick_clock(host: &Host, config: &Config) -> TickClock {
 async fn restore_replicas(
     host: &Host,
     config: &Config,
-    plants: InjectedBugs,
+    bugs: InjectedBugs,
     logs: &BTreeMap<u32, LogStore>,
     machines: &impl Fn(u32) -> Box<dyn StateMachine>,
 ) -> io::Result<BTreeMap<u32, SharedReplica>> {
@@ -316,8 +316,7 @@ async fn restore_replicas(
                 settling.await?;
             }
         }
-        let position =
-            if plants.applied_forgotten { log.position_before_first() } else { position };
+        let position = if bugs.applied_forgotten { log.position_before_first() } else { position };
         let next = snapshot_schedule(host, config).next_after(position.index);
         let replica = ReplicaState {
             snapshot_files,
@@ -358,7 +357,7 @@ async fn remove_orphan_snapshots(
 fn build_raft_groups(
     host: &Host,
     config: &Config,
-    plants: InjectedBugs,
+    bugs: InjectedBugs,
     me: u64,
     logs: BTreeMap<u32, LogStore>,
 ) -> io::Result<Vec<RaftGroup>> {
@@ -372,14 +371,11 @@ fn build_raft_groups(
         // data only from 3.0 on, and applied entries twice before that (CockroachDB issue 3843 is
         // another example). Here the log starts slightly before the snapshot, so the injected bug
         // reapplies entries.
-        let applied = if plants.applied_forgotten {
-            log.position_before_first().index
-        } else {
-            snapshot_index
-        };
+        let applied =
+            if bugs.applied_forgotten { log.position_before_first().index } else { snapshot_index };
         // Injected bug: the tail of a log may exist only on this disk, and the next leader may
         // overwrite it.
-        if plants.log_end_taken_for_committed {
+        if bugs.log_end_taken_for_committed {
             log.treat_all_as_committed();
         }
         let first = log.first_entry_index();
@@ -392,7 +388,7 @@ fn build_raft_groups(
             heartbeat_tick: config.duration_to_ticks(config.heartbeat_interval()) as usize,
             applied,
             max_size_per_msg: config.max_append.0,
-            max_inflight_msgs: max_inflight_msgs(config, plants),
+            max_inflight_msgs: max_inflight_msgs(config, bugs),
             check_quorum: config.check_quorum,
             pre_vote: config.pre_vote,
             read_only_option: ReadOnlyOption::Safe,
@@ -402,7 +398,7 @@ fn build_raft_groups(
         };
         let raw = RawNode::new(&raft_config, log, &logger)
             .map_err(|e| invalid_input_error(e.to_string()))?;
-        let mut group = RaftGroup::new(id, raw, config, plants, now);
+        let mut group = RaftGroup::new(id, raw, config, bugs, now);
         group.resample_election_timeout(host);
         let raft = &group.raw_node.raft;
         let last_term = raft.raft_log.last_term();
@@ -428,8 +424,8 @@ fn build_raft_groups(
 
 /// Returns the maximum number of in-flight append messages per follower. It is effectively
 /// unlimited with the injected bug `window_ignored`.
-fn max_inflight_msgs(config: &Config, plants: InjectedBugs) -> usize {
-    match plants.window_ignored {
+fn max_inflight_msgs(config: &Config, bugs: InjectedBugs) -> usize {
+    match bugs.window_ignored {
         true => 1 << 14,
         false => (config.max_inflight.0 / config.max_append.0).max(1) as usize,
     }
@@ -438,11 +434,11 @@ fn max_inflight_msgs(config: &Config, plants: InjectedBugs) -> usize {
 fn build_peers(
     host: &Host,
     config: &Config,
-    plants: InjectedBugs,
+    bugs: InjectedBugs,
     members: &Members,
     inbox: &Mailbox<DriverInput>,
 ) -> Vec<PeerOutbound> {
-    let target_frame_bytes = if plants.neutral_frame_per_message { 1 } else { TARGET_FRAME_BYTES };
+    let target_frame_bytes = if bugs.neutral_frame_per_message { 1 } else { TARGET_FRAME_BYTES };
     let request = config.transport == Transport::Request;
     let others = members.all.iter().filter(|m| m.id != members.me);
     let peer = |m: &host::Member| {
@@ -457,7 +453,7 @@ fn build_peers(
             max_backoff: config.election_timeout.min / 2,
             rpc_timeout: request.then(|| config.rpc_timeout()),
             target_frame_bytes,
-            max_queued_bytes: if plants.window_ignored {
+            max_queued_bytes: if bugs.window_ignored {
                 u64::MAX
             } else {
                 config.max_inflight.0 * 2

@@ -272,7 +272,7 @@ impl Driver {
                 DriverInput::WalPersisted(seq) => self.on_wal_persisted(seq),
                 DriverInput::WalWritten(seq) => self.on_wal_written(seq),
                 DriverInput::Applied { group, index } => self.on_applied(group, index),
-                DriverInput::SnapshotTaken(taken) => self.on_snapshot_taken(taken),
+                DriverInput::SnapshotTaken(snapshot) => self.on_snapshot_taken(snapshot),
                 DriverInput::SnapshotFailed { group } => {
                     self.replica_states[&group]
                         .lock()

@@ -75,28 +75,28 @@ impl Driver {
         if ready.snapshot().is_empty() {
             return None;
         }
-        let mark =
+        let position =
             decode_snapshot_position(ready.snapshot()).expect("checked when it was received");
         let conf = ready.snapshot().get_metadata().get_conf_state().clone();
         let group = &mut self.groups[group_index];
-        self.wal_layout.add_snapshot_mark(group.id, mark, &conf);
-        let membership = Membership::new(mark.index, &conf);
-        group.raw_node.mut_store().install_snapshot(mark, conf);
+        self.wal_layout.add_snapshot_mark(group.id, position, &conf);
+        let membership = Membership::new(position.index, &conf);
+        group.raw_node.mut_store().install_snapshot(position, conf);
         group.set_membership(&self.host, membership);
         group.is_installing_snapshot = true;
         // If the old log is removed first, a restart finds it missing. This is why CockroachDB and
         // TiKV write a snapshot's state, hard state and log in one batch.
         if self.injected_bugs.snapshot_installed_before_durable {
-            group.raw_node.mut_store().set_durable_snapshot_position(mark);
+            group.raw_node.mut_store().set_durable_snapshot_position(position);
             self.compact_wal_and_snapshots(group_index);
         }
         let group = &mut self.groups[group_index];
         // The outcome of proposals covered by the snapshot is unknown, and later entries are gone
         // from this log. Dropping the waiters reports the outcome as unknown.
         group.fail_commit_waiters();
-        self.unsent_apply_jobs.push(ApplyJob::InstallSnapshot { group: group.id, position: mark });
+        self.unsent_apply_jobs.push(ApplyJob::InstallSnapshot { group: group.id, position });
         self.shared.set_membership(group_index, &group.membership);
-        Some(mark)
+        Some(position)
     }
 
     /// Appends entries and hard state to the log and the WAL. Returns `false` if there was nothing
@@ -123,8 +123,8 @@ impl Driver {
             let index = entry.index;
             let chain = group.raw_node.mut_store().append(entry);
             let slot = group.raw_node.store().stored_entry(index).expect("appended above");
-            let place = self.wal_layout.add_entry(id, &slot.entry, chain);
-            group.raw_node.mut_store().set_wal_location(index, place);
+            let location = self.wal_layout.add_entry(id, &slot.entry, chain);
+            group.raw_node.mut_store().set_wal_location(index, location);
         }
         let commits = self.injected_bugs.neutral_commit_synced && ready.hs().is_some();
         let must_sync = ready.must_sync() || commits;
@@ -212,12 +212,12 @@ impl Driver {
             }
         }
         let Some(last) = entries.last() else { return };
-        let mark = group
+        let position = group
             .raw_node
             .store()
             .position_at(last.index)
             .expect("committed entries are in the log");
-        let proposals = group.take_waiters_up_to(mark.index);
+        let proposals = group.take_waiters_up_to(position.index);
         let new_conf_state = group.apply_committed_conf_changes(&self.host, &entries);
         if new_conf_state.is_some() {
             self.shared.set_membership(group_index, &group.membership);
@@ -225,7 +225,7 @@ impl Driver {
         self.unsent_apply_jobs.push(ApplyJob::CommittedEntries {
             group: group.id,
             entries,
-            end_position: mark,
+            end_position: position,
             new_conf_state,
             proposals,
         });
@@ -240,7 +240,7 @@ impl Driver {
         number: u64,
         messages: Vec<Message>,
     ) -> Vec<Message> {
-        let plants = self.injected_bugs;
+        let bugs = self.injected_bugs;
         let disk_timeout = self.config.disk_stall_timeout();
         let disk_stalled = self
             .pending_writes
@@ -249,16 +249,16 @@ impl Driver {
         let send_vote_requests =
             !disk_stalled && self.groups[group_index].try_begin_early_vote(number, &messages);
         let bug_injected =
-            plants.vote_before_fsync || plants.ack_before_fsync || plants.request_before_fsync;
+            bugs.vote_before_fsync || bugs.ack_before_fsync || bugs.request_before_fsync;
         let send_heartbeat_responses = self.groups[group_index].sends_heartbeat_responses_early();
         if !send_vote_requests && !send_heartbeat_responses && !bug_injected {
             return messages;
         }
         let can_send_now = |m: &Message| match m.get_msg_type() {
-            MessageType::MsgRequestVoteResponse => plants.vote_before_fsync,
+            MessageType::MsgRequestVoteResponse => bugs.vote_before_fsync,
             // A vote request implies that the sender has voted for itself.
-            MessageType::MsgRequestVote => send_vote_requests || plants.request_before_fsync,
-            MessageType::MsgAppendResponse => plants.ack_before_fsync,
+            MessageType::MsgRequestVote => send_vote_requests || bugs.request_before_fsync,
+            MessageType::MsgAppendResponse => bugs.ack_before_fsync,
             MessageType::MsgHeartbeatResponse => send_heartbeat_responses,
             _ => false,
         };
@@ -277,8 +277,8 @@ impl Driver {
             m.get_msg_type() == MessageType::MsgAppendResponse && !m.reject && m.index > 0
         });
         let ack = |m: &Message| {
-            let place = store.wal_location(m.index, m.term)?;
-            Some(AppendAck { term: m.term, index: m.index, to: m.to, wal_location: place })
+            let location = store.wal_location(m.index, m.term)?;
+            Some(AppendAck { term: m.term, index: m.index, to: m.to, wal_location: location })
         };
         acks.filter_map(ack).max_by_key(|a| a.index)
     }
@@ -289,9 +289,9 @@ impl Driver {
         messages: Vec<Message>,
         ack: Option<AppendAck>,
     ) {
-        if let Some(AppendAck { term, index, to, wal_location: place }) = ack {
-            let wal_segment = place.segment;
-            let wal_end = place.end_offset;
+        if let Some(AppendAck { term, index, to, wal_location: location }) = ack {
+            let wal_segment = location.segment;
+            let wal_end = location.end_offset;
             let group = &mut self.groups[group_index];
             // Emit no event for an exact repeat of the previous acknowledgement.
             if std::mem::replace(&mut group.last_append_acked_event, (term, index, to))
@@ -329,12 +329,12 @@ impl Driver {
                 self.groups[group_index].raw_node.on_persist_ready(number);
                 self.groups[group_index].step_held_vote_responses(&self.host, self.now, number);
                 self.emit_ack_and_queue_messages(group_index, messages, ack);
-                if let Some(mark) = installed_snapshot {
-                    self.finish_snapshot_install(group_index, mark);
+                if let Some(position) = installed_snapshot {
+                    self.finish_snapshot_install(group_index, position);
                 }
             }
-            WalCompletion::SnapshotRecord(taken) => {
-                self.on_snapshot_record_durable(group_index, taken)
+            WalCompletion::SnapshotRecord(snapshot) => {
+                self.on_snapshot_record_durable(group_index, snapshot)
             }
         }
         self.groups[group_index].update_durable_term();
@@ -344,33 +344,33 @@ impl Driver {
     /// Finishes installing a peer's snapshot, after which the log restarts. Raft treats the
     /// snapshot as applied immediately. This is safe because the apply task preserves order, and
     /// Raft uses the applied index only for membership changes.
-    fn finish_snapshot_install(&mut self, group_index: usize, mark: LogPosition) {
+    fn finish_snapshot_install(&mut self, group_index: usize, position: LogPosition) {
         let group = &mut self.groups[group_index];
-        group.raw_node.mut_store().set_durable_snapshot_position(mark);
+        group.raw_node.mut_store().set_durable_snapshot_position(position);
         // If another snapshot has arrived in the meantime, installation continues.
-        group.is_installing_snapshot = group.raw_node.store().snapshot_position() != mark;
-        group.advance_applied(mark.index);
+        group.is_installing_snapshot = group.raw_node.store().snapshot_position() != position;
+        group.advance_applied(position.index);
         self.compact_wal_and_snapshots(group_index);
     }
 
     /// Handles a local snapshot whose file is complete. It must be recorded in the WAL before
     /// anything is removed.
-    pub(crate) fn on_snapshot_taken(&mut self, taken: CompletedSnapshot) {
+    pub(crate) fn on_snapshot_taken(&mut self, snapshot: CompletedSnapshot) {
         let group_slot = self
             .groups
-            .binary_search_by_key(&taken.group, |g| g.id)
+            .binary_search_by_key(&snapshot.group, |g| g.id)
             .expect("the group is hosted on this node");
         let store = self.groups[group_slot].raw_node.store();
-        if taken.position.index <= store.snapshot_position().index {
-            self.replica_states[&taken.group].lock().is_snapshotting = false;
+        if snapshot.position.index <= store.snapshot_position().index {
+            self.replica_states[&snapshot.group].lock().is_snapshotting = false;
             return;
         }
-        self.wal_layout.add_snapshot_mark(taken.group, taken.position, &taken.conf_state);
+        self.wal_layout.add_snapshot_mark(snapshot.group, snapshot.position, &snapshot.conf_state);
         self.wal_layout.close_batch(FsyncUrgency::Now);
         self.report_segment_rolls();
         let seq = self.wal_layout.last_batch_seq();
         self.groups[group_slot].pending_wal_batches += 1;
-        let completes = WalCompletion::SnapshotRecord(taken);
+        let completes = WalCompletion::SnapshotRecord(snapshot);
         let queued_at = self.now;
         self.pending_writes.push_back(PendingWalWrite {
             seq,
@@ -380,7 +380,7 @@ impl Driver {
         });
     }
 
-    fn on_snapshot_record_durable(&mut self, group_index: usize, taken: CompletedSnapshot) {
+    fn on_snapshot_record_durable(&mut self, group_index: usize, snapshot: CompletedSnapshot) {
         let CompletedSnapshot {
             group,
             position,
@@ -388,7 +388,7 @@ impl Driver {
             file_len: bytes,
             started_at,
             serialized_at,
-        } = taken;
+        } = snapshot;
         self.replica_states[&group].lock().is_snapshotting = false;
         let state = &mut self.groups[group_index];
         // The state machine had reached this index when it was serialised. Raft must no longer read
@@ -416,11 +416,11 @@ impl Driver {
         let durable = group.raw_node.store().durable_snapshot_position().index;
         let before_index = durable.min(group.applied_index);
         let groups = &self.groups;
-        let plants = self.injected_bugs;
+        let bugs = self.injected_bugs;
         let durable = |id: u32| match groups.binary_search_by_key(&id, |g| g.id) {
             // Applied state is only in memory, and a restart begins at the snapshot. The `raft`
             // crate's example compacts to the applied index because it stores nothing on disk.
-            Ok(group_index) if plants.log_compacted_to_applied => groups[group_index].applied_index,
+            Ok(group_index) if bugs.log_compacted_to_applied => groups[group_index].applied_index,
             Ok(group_index) => {
                 groups[group_index].raw_node.store().durable_snapshot_position().index
             }

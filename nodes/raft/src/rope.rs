@@ -16,10 +16,16 @@ pub struct RopeReader<'a> {
 }
 
 impl<'a> RopeReader<'a> {
-    /// Creates a reader at the start of `rope`.
+    /// Creates a reader at the start of `chunks`.
     #[inline]
-    pub fn new(rope: &'a Chunks) -> RopeReader<'a> {
-        RopeReader { rope, part_index: 0, offset_in_part: 0, bytes_left: rope.len(), bytes_read: 0 }
+    pub fn new(chunks: &'a Chunks) -> RopeReader<'a> {
+        RopeReader {
+            rope: chunks,
+            part_index: 0,
+            offset_in_part: 0,
+            bytes_left: chunks.len(),
+            bytes_read: 0,
+        }
     }
 
     /// Bytes not read yet.
@@ -164,17 +170,17 @@ mod tests {
             takes in prop::collection::vec(0u64..8, 0..12),
         ) {
             let flat: Vec<u8> = parts.concat();
-            let mut rope = Chunks::new();
+            let mut chunks = Chunks::new();
             for part in parts {
-                rope.push(part.into());
+                chunks.push(part.into());
             }
-            let mut reader = RopeReader::new(&rope);
+            let mut reader = RopeReader::new(&chunks);
             let mut at = 0usize;
             for n in takes {
                 let few = |few: [u8; 3]| Bytes::copy_from_slice(&few);
                 let taken = match n {
                     3 => reader.take_array().map(few),
-                    5.. => reader.take_rope(n).map(|rope| rope.to_bytes()),
+                    5.. => reader.take_rope(n).map(|chunks| chunks.to_bytes()),
                     _ => reader.take(n),
                 };
                 match taken {

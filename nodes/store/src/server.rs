@@ -320,8 +320,8 @@ fn change_membership(node: &StoreNode, outbox: &Outbox, id: u64, target: TargetM
             id,
             match outcome {
                 Ok(MembershipOutcome::Done { index }) => Reply::Done { version: index },
-                Ok(MembershipOutcome::Refused(why)) => {
-                    Reply::Rejected { reason: RejectReason::MembershipChangeFailed(why) }
+                Ok(MembershipOutcome::Refused(refusal)) => {
+                    Reply::Rejected { reason: RejectReason::MembershipChangeFailed(refusal) }
                 }
                 Err(error) => error_reply(error),
             },

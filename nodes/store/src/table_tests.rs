@@ -24,8 +24,8 @@ fn encode_write_command(
 }
 
 /// Returns a table in which session 1 is open.
-fn table_with_session(plants: InjectedBugs) -> KvTable {
-    let mut table = KvTable::new(plants);
+fn table_with_session(bugs: InjectedBugs) -> KvTable {
+    let mut table = KvTable::new(bugs);
     let outcome =
         table.apply(1, &LogEntryCommand::OpenSession { max_sessions: 3 }.encode(), &Bytes::new());
     assert_eq!(outcome, ApplyOutcome::without_event(ApplyResult::SessionOpened));

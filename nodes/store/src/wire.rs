@@ -137,7 +137,7 @@ impl RejectReason {
             RejectReason::NoSuchMember => "refused: there is no such member",
             RejectReason::MalformedCommand => "refused: the command is malformed",
             RejectReason::UnreadableValue => "refused: the stored value cannot be decompressed",
-            RejectReason::MembershipChangeFailed(why) => why.text(),
+            RejectReason::MembershipChangeFailed(refusal) => refusal.text(),
         }
     }
 }

@@ -578,8 +578,8 @@ impl Backend for TestMachine {
         Err(TrySendError::Closed)
     }
 
-    fn close(&self, _: ConnId, how: CloseMode) {
-        if how == CloseMode::Abort {
+    fn close(&self, _: ConnId, mode: CloseMode) {
+        if mode == CloseMode::Abort {
             self.lock().0.events.push(("aborted".to_string(), "aborted".to_string()));
         }
     }

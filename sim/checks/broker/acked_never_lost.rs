@@ -244,26 +244,31 @@ struct AckedNeverLost {
 
 impl AckedNeverLost {
     fn on_client_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), Finding> {
-        let place = partition_of(event);
-        let result = get_or_default(&mut self.partitions, place).on_record_event(host, event);
-        result.map_err(|why| Finding::on_host(host, format!("{place}: {why}")))
+        let partition_id = partition_of(event);
+        let result =
+            get_or_default(&mut self.partitions, partition_id).on_record_event(host, event);
+        result.map_err(|why| Finding::on_host(host, format!("{partition_id}: {why}")))
     }
 
     /// Returns the first partition with unexcused records for which no reader reported a result.
     fn first_unread_partition(&mut self) -> Option<PartitionId> {
         let unread =
             self.partitions.iter_mut().filter(|(_, partition)| !partition.is_read_finished);
-        unread
-            .into_iter()
-            .find_map(|(place, p)| p.on_partition_unreadable().is_err().then(|| place.clone()))
+        unread.into_iter().find_map(|(partition_id, p)| {
+            p.on_partition_unreadable().is_err().then(|| partition_id.clone())
+        })
     }
 }
 
 impl Check for AckedNeverLost {
     hears!(KernelEvent, BrokerEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get::<RecordEvent>() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some(event) = observed.get::<RecordEvent>() {
             if let RecordEvent::ReadAllFailed { place } = event {
                 let partition = get_or_default(&mut self.partitions, place);
                 if view.is_recovery_overdue() {
@@ -279,22 +284,22 @@ impl Check for AckedNeverLost {
                         .get_or_insert("all in-sync replicas refuse to serve from corrupted disks");
                 }
             }
-            return self.on_client_event(fact.host, event);
+            return self.on_client_event(observed.host, event);
         }
-        self.is_reading_back |= starts_phase(fact, "read_back_begins");
-        if let Some((place, _)) = detect_history_reset(fact, view) {
-            let (is_checked, why) = match fact.get() {
+        self.is_reading_back |= starts_phase(observed, "read_back_begins");
+        if let Some((partition_id, _)) = detect_history_reset(observed, view) {
+            let (is_checked, why) = match observed.get() {
                 Some(BrokerEvent::Deleted { .. }) => (false, "its topic was deleted"),
-                _ if has_corrupted_disk(view, fact.host) => {
+                _ if has_corrupted_disk(view, observed.host) => {
                     (self.fails_on_corruption_loss, "a fault had corrupted the disk of a leader")
                 }
                 _ => (self.fails_on_unclean_loss, "an out-of-sync replica became leader"),
             };
             if !is_checked {
-                get_or_default(&mut self.partitions, place).loss_excuse.get_or_insert(why);
+                get_or_default(&mut self.partitions, partition_id).loss_excuse.get_or_insert(why);
             }
         }
-        match fact.get() {
+        match observed.get() {
             Some(
                 BrokerEvent::LogStarts { place, start }
                 | BrokerEvent::LogOpened { place, start: start @ 1.., .. },
@@ -312,7 +317,7 @@ impl Check for AckedNeverLost {
                 self.fenced_brokers.remove(broker);
             }
             Some(BrokerEvent::Registered { .. }) => {
-                self.fenced_brokers.remove(&(fact.host as i32 + 1));
+                self.fenced_brokers.remove(&(observed.host as i32 + 1));
             }
             _ => {}
         }
@@ -321,7 +326,7 @@ impl Check for AckedNeverLost {
             | BrokerEvent::FollowerBegins { place, .. }
             | BrokerEvent::IsrChanged { place, .. }
             | BrokerEvent::IsrAsked { place, .. }),
-        ) = fact.get()
+        ) = observed.get()
         {
             get_or_default(&mut self.partitions, place)
                 .electable_replicas
@@ -350,21 +355,21 @@ impl Check for AckedNeverLost {
         let evidence = CheckEvidence::default()
             .with_count(acked, "records acknowledged with acks=all")
             .with_count(found, "records read back");
-        let Some(place) = &self.unread_partition else { return evidence };
-        let text = format!("{place} has acknowledged records, but no client read it back");
+        let Some(partition_id) = &self.unread_partition else { return evidence };
+        let text = format!("{partition_id} has acknowledged records, but no client read it back");
         evidence.with_test_mistake(TestMistakeKind::NoReadBack, text)
     }
 
     fn excused(&self) -> Option<ExcusedViolations> {
-        let describe = |(place, p): (&PartitionId, &PartitionRecords)| {
+        let describe = |(partition_id, p): (&PartitionId, &PartitionRecords)| {
             let (count, why) = p.max_excused_loss;
-            (count > 0).then(|| format!("{count} in {place}, because {why}"))
+            (count > 0).then(|| format!("{count} in {partition_id}, because {why}"))
         };
-        let places: Vec<String> = self.partitions.iter().filter_map(describe).collect();
+        let partitions: Vec<String> = self.partitions.iter().filter_map(describe).collect();
         let count = self.partitions.values().map(|p| p.max_excused_loss.0).sum();
         let text = format!(
             "acknowledged records were not read back, but are excused: {}",
-            places.join("; ")
+            partitions.join("; ")
         );
         Some(ExcusedViolations { name: "records_excused", count, text })
     }
@@ -386,34 +391,34 @@ mod tests {
     }
 
     fn sent_event(client: u64, first: u64, count: u64) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let acks = -1;
         let idempotent = true;
         let since_ns = 0;
-        RecordEvent::Sent { place, client, first, count, acks, idempotent, since_ns }
+        RecordEvent::Sent { place: partition_id, client, first, count, acks, idempotent, since_ns }
     }
 
     fn ack_event(client: u64, first: u64, count: u64, acks: i16) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let offset = -1;
         let attempts = 1;
-        RecordEvent::Told { place, client, first, count, offset, acks, attempts }
+        RecordEvent::Told { place: partition_id, client, first, count, offset, acks, attempts }
     }
 
     fn send_failed_event(client: u64, first: u64, unknown: bool) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let count = 1;
         let code = 0;
         let attempts = 1;
-        RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
+        RecordEvent::Failed { place: partition_id, client, first, count, unknown, code, attempts }
     }
 
     fn read_back_event(client: u64, first: u64, count: u64) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let offset = 0;
         let watermark = 0;
         let back = true;
-        RecordEvent::Read { place, client, first, count, offset, watermark, back }
+        RecordEvent::Read { place: partition_id, client, first, count, offset, watermark, back }
     }
 
     fn read_all_event() -> RecordEvent {
@@ -490,15 +495,22 @@ mod tests {
         let run = |deleted, start, first| {
             let mut check = AckedNeverLost::default();
             get_or_default(&mut check.partitions, &test_partition()).max_log_start = deleted;
-            let place = test_partition();
+            let partition_id = test_partition();
             let client = 7;
             let count = 10;
             let offset = 20;
             let acks = -1;
             let attempts = 1;
-            let all = RecordEvent::ReadAll { place: place.clone(), start, end: 30 };
-            let acked_event =
-                RecordEvent::Told { place, client, first: 0, count, offset, acks, attempts };
+            let all = RecordEvent::ReadAll { place: partition_id.clone(), start, end: 30 };
+            let acked_event = RecordEvent::Told {
+                place: partition_id,
+                client,
+                first: 0,
+                count,
+                offset,
+                acks,
+                attempts,
+            };
             let events =
                 [sent_event(7, 0, 10), acked_event, read_back_event(7, first, 10 - first), all];
             events.iter().try_for_each(|event| check.on_client_event(9, event)).is_ok()

@@ -90,10 +90,10 @@ impl BrokerMetrics {
     fn record_task_counts(&mut self, at: Time, tasks: Vec<u64>) {
         match &self.tasks_at_load_start {
             None => self.tasks_at_load_start = Some((at, tasks)),
-            Some((began, before)) => {
+            Some((started_at, before)) => {
                 let max = tasks.iter().zip(before).map(|(now, then)| now - then).max();
                 self.load_time_and_task_spawns =
-                    self.load_time_and_task_spawns.or(Some((at - began, max.unwrap_or(0))));
+                    self.load_time_and_task_spawns.or(Some((at - started_at, max.unwrap_or(0))));
             }
         }
     }
@@ -128,14 +128,18 @@ impl BrokerMetrics {
 impl Check for BrokerMetrics {
     hears!(KernelEvent, BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
-            self.on_broker_event(fact.host, fact.at, event);
-        } else if let Some(KernelEvent::Booted { boot }) = fact.get() {
-            self.on_boot(fact.host, fact.at, *boot);
-        } else if starts_phase(fact, "load") || ends_load(fact, view) {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
+            self.on_broker_event(observed.host, observed.at, event);
+        } else if let Some(KernelEvent::Booted { boot }) = observed.get() {
+            self.on_boot(observed.host, observed.at, *boot);
+        } else if starts_phase(observed, "load") || ends_load(observed, view) {
             let tasks = (0..view.node_count()).map(|host| view.spawned_task_count(host)).collect();
-            self.record_task_counts(fact.at, tasks);
+            self.record_task_counts(observed.at, tasks);
         }
         Ok(())
     }

@@ -57,8 +57,9 @@ impl CommitsNeverLost {
         }
         let evidence = CheckEvidence::default()
             .with_count(self.acked_commit_count, "offset commits acknowledged");
-        let Some((group, place)) = self.unfetched_commits.first() else { return evidence };
-        let text = format!("`{group}` committed an offset for {place}, but no client read it back");
+        let Some((group, partition_id)) = self.unfetched_commits.first() else { return evidence };
+        let text =
+            format!("`{group}` committed an offset for {partition_id}, but no client read it back");
         evidence.with_test_mistake(TestMistakeKind::NoReadBack, text)
     }
 
@@ -129,16 +130,16 @@ impl CommitsNeverLost {
 impl Check for CommitsNeverLost {
     hears!(KernelEvent, BrokerEvent, GroupEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(BrokerEvent::Deleted { place, .. }) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(BrokerEvent::Deleted { place, .. }) = observed.get() {
             self.acked_commits.retain(|(_, at), _| at != place);
             self.acked_at_fetch.retain(|(_, (_, at)), _| at != place);
         }
-        if starts_phase(fact, "read_back_begins") {
+        if starts_phase(observed, "read_back_begins") {
             self.begin_read_back();
         }
-        let result = fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event));
-        result.map_err(|text| Finding::on_host(fact.host, text))
+        let result = observed.get().map_or(Ok(()), |event| self.check_event(observed.host, event));
+        result.map_err(|text| Finding::on_host(observed.host, text))
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
@@ -151,23 +152,31 @@ mod tests {
     use super::*;
 
     fn committed_event(
-        place: &PartitionId,
+        partition_id: &PartitionId,
         group: &Arc<str>,
         generation: i32,
         offset: i64,
     ) -> GroupEvent {
-        GroupEvent::Committed { place: place.clone(), group: group.clone(), generation, offset }
+        GroupEvent::Committed {
+            place: partition_id.clone(),
+            group: group.clone(),
+            generation,
+            offset,
+        }
     }
 
     #[test]
     fn fetch_must_return_previously_acked_commit() {
-        let place: PartitionId = PartitionId::new("t", 0);
+        let partition_id: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
-        let fetch = GroupEvent::Asks { place: place.clone(), group: group.clone() };
-        let found =
-            |offset| GroupEvent::Found { place: place.clone(), group: group.clone(), offset };
-        let acked = |offset| committed_event(&place, &group, 1, offset);
+        let fetch = GroupEvent::Asks { place: partition_id.clone(), group: group.clone() };
+        let found = |offset| GroupEvent::Found {
+            place: partition_id.clone(),
+            group: group.clone(),
+            offset,
+        };
+        let acked = |offset| committed_event(&partition_id, &group, 1, offset);
         check.check_event(1, &fetch).unwrap();
         check.check_event(2, &acked(5)).unwrap();
         check.check_event(1, &found(-1)).expect("the fetch was sent before the acknowledgement");
@@ -181,20 +190,23 @@ mod tests {
 
     #[test]
     fn unanswered_commit_may_apply_until_later_generation_commits() {
-        let place: PartitionId = PartitionId::new("t", 0);
+        let partition_id: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
         let mut observe = |event: GroupEvent| check.check_event(1, &event);
         let sent = |generation, offset| GroupEvent::Commits {
-            place: place.clone(),
+            place: partition_id.clone(),
             group: group.clone(),
             generation,
             offset,
         };
-        let acked = |generation, offset| committed_event(&place, &group, generation, offset);
-        let fetch = || GroupEvent::Asks { place: place.clone(), group: group.clone() };
-        let found =
-            |offset| GroupEvent::Found { place: place.clone(), group: group.clone(), offset };
+        let acked = |generation, offset| committed_event(&partition_id, &group, generation, offset);
+        let fetch = || GroupEvent::Asks { place: partition_id.clone(), group: group.clone() };
+        let found = |offset| GroupEvent::Found {
+            place: partition_id.clone(),
+            group: group.clone(),
+            offset,
+        };
         for event in [sent(1, 5), sent(1, 9), acked(1, 9), fetch(), found(5)] {
             observe(event).expect("the first commit was applied late");
         }
@@ -207,12 +219,12 @@ mod tests {
 
     #[test]
     fn commit_that_is_not_read_back_is_a_mistake() {
-        let place = PartitionId::new("t", 0);
+        let partition_id = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = CommitsNeverLost::default();
         check.check_event(5, &GroupEvent::Joins { group: group.clone() }).unwrap();
         let committed = GroupEvent::Committed {
-            place: place.clone(),
+            place: partition_id.clone(),
             group: group.clone(),
             generation: 1,
             offset: 9,
@@ -224,7 +236,7 @@ mod tests {
             check.build_evidence().test_mistake.map(|m| m.kind),
             Some(TestMistakeKind::NoReadBack)
         );
-        check.check_event(5, &GroupEvent::Asks { place, group }).unwrap();
+        check.check_event(5, &GroupEvent::Asks { place: partition_id, group }).unwrap();
         assert_eq!(check.build_evidence().test_mistake, None);
     }
 }

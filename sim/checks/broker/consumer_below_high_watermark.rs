@@ -100,12 +100,16 @@ impl ConsumerBelowHighWatermark {
 impl Check for ConsumerBelowHighWatermark {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let Some(event) = fact.get() else { return Ok(()) };
-        if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            self.isr_tracker.forget_epochs_before(place, epoch);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(event) = observed.get() else { return Ok(()) };
+        if let Some((partition_id, epoch)) = detect_history_reset(observed, view) {
+            self.isr_tracker.forget_epochs_before(partition_id, epoch);
         }
-        self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
+        self.check_event(observed.host, event, |host| has_corrupted_disk(view, host))
     }
 }
 

@@ -97,10 +97,14 @@ impl DeletedStaysDeleted {
 impl Check for DeletedStaysDeleted {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let event = fact.get();
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let event = observed.get();
         event.map_or(Ok(()), |event| {
-            self.check_event(fact.host, event, has_corrupted_disk(view, fact.host))
+            self.check_event(observed.host, event, has_corrupted_disk(view, observed.host))
         })
     }
 }

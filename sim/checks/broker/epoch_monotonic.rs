@@ -147,10 +147,12 @@ fn partition_and_verb(event: &BrokerEvent) -> Option<(&PartitionId, &'static str
 
 impl EpochMonotonic {
     fn check_event(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), Finding> {
-        let Some((place, verb)) = partition_and_verb(event) else { return Ok(()) };
-        let result = get_or_default(&mut self.partitions, place).check_event(host, boot, event);
+        let Some((partition_id, verb)) = partition_and_verb(event) else { return Ok(()) };
+        let result =
+            get_or_default(&mut self.partitions, partition_id).check_event(host, boot, event);
         result.map_err(|(epoch, why)| {
-            let text = format!("{} {verb} {place} in epoch {epoch}, but {why}", node_name(host));
+            let text =
+                format!("{} {verb} {partition_id} in epoch {epoch}, but {why}", node_name(host));
             Finding::on_host(host, text)
         })
     }
@@ -159,8 +161,8 @@ impl EpochMonotonic {
 impl Check for EpochMonotonic {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, fact.boot, event))
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        observed.get().map_or(Ok(()), |event| self.check_event(observed.host, observed.boot, event))
     }
 }
 

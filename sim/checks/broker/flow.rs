@@ -62,24 +62,24 @@ pub(crate) struct InFlightTracker {
 
 impl InFlightTracker {
     /// Updates the state from an event.
-    pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) {
-        match fact.get() {
+    pub(crate) fn observe(&mut self, observed: &ObservedEvent<'_>, view: &CheckView<'_>) {
+        match observed.get() {
             Some(RecordEvent::Sent { place, client, first, count, since_ns, .. }) => {
-                let submitted_at = view.virtual_time_at_mono(fact.host, *since_ns);
-                self.on_sent(fact.at, (place.clone(), *client, *first), *count, submitted_at);
+                let submitted_at = view.virtual_time_at_mono(observed.host, *since_ns);
+                self.on_sent(observed.at, (place.clone(), *client, *first), *count, submitted_at);
             }
             Some(RecordEvent::Told { place, client, first, .. }) => {
-                self.on_completed(fact.at, &(place.clone(), *client, *first), true);
+                self.on_completed(observed.at, &(place.clone(), *client, *first), true);
             }
             Some(RecordEvent::Failed { count, attempts: 0, .. }) if self.is_load_running() => {
                 self.records_failed += count;
             }
             Some(RecordEvent::Failed { place, client, first, .. }) => {
-                self.on_completed(fact.at, &(place.clone(), *client, *first), false);
+                self.on_completed(observed.at, &(place.clone(), *client, *first), false);
             }
             Some(_) => {}
-            None if starts_phase(fact, "load") => self.start_load_phase(fact.at),
-            None if ends_load(fact, view) => self.end_load_phase(fact.at),
+            None if starts_phase(observed, "load") => self.start_load_phase(observed.at),
+            None if ends_load(observed, view) => self.end_load_phase(observed.at),
             None => {}
         }
     }
@@ -150,7 +150,7 @@ impl InFlightTracker {
 
     /// Returns the duration of the load phase, or its duration so far if it is still running.
     pub(crate) fn load_duration(&self, now: Time) -> Time {
-        self.load_started_at.map_or(0, |began| self.load_ended_at.unwrap_or(now) - began)
+        self.load_started_at.map_or(0, |started_at| self.load_ended_at.unwrap_or(now) - started_at)
     }
 
     /// Whether no batch was ever sent.
@@ -192,8 +192,8 @@ pub(crate) mod tests {
         batches: &[(u64, u64, [Time; 3])],
         duration: Time,
     ) -> InFlightTracker {
-        let mut flow = InFlightTracker::default();
-        flow.start_load_phase(0);
+        let mut tracker = InFlightTracker::default();
+        tracker.start_load_phase(0);
         let mut events = Vec::new();
         for (number, (client, count, [submitted_at, sent, acked])) in batches.iter().enumerate() {
             events.push((*sent, 1, number, *client, *count, *submitted_at));
@@ -205,26 +205,26 @@ pub(crate) mod tests {
         {
             let key = (test_partition(), client, number as u64);
             match is_send {
-                1 => flow.on_sent(at * MS, key, count, submitted_at * MS),
-                _ => flow.on_completed(at * MS, &key, true),
+                1 => tracker.on_sent(at * MS, key, count, submitted_at * MS),
+                _ => tracker.on_completed(at * MS, &key, true),
             }
         }
-        flow.end_load_phase(duration * MS);
-        flow
+        tracker.end_load_phase(duration * MS);
+        tracker
     }
 
     #[test]
     fn records_are_in_flight_from_submission() {
         // 10 records for 40 ms and 5 for 20 ms, over 100 ms: 5 on average.
-        let flow = tracker_from_batches(&[(1, 10, [10, 20, 50]), (1, 5, [30, 35, 50])], 100);
-        assert_eq!(flow.mean_in_flight_milli(0), Some((5_000, 5_000)));
-        assert_eq!(flow.records_acked, 15);
+        let tracker = tracker_from_batches(&[(1, 10, [10, 20, 50]), (1, 5, [30, 35, 50])], 100);
+        assert_eq!(tracker.mean_in_flight_milli(0), Some((5_000, 5_000)));
+        assert_eq!(tracker.records_acked, 15);
     }
 
     #[test]
     fn unanswered_batch_is_in_flight_but_has_no_latency() {
-        let flow = tracker_from_batches(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
-        assert_eq!(flow.mean_in_flight_milli(0), Some((9_000, 4_000)));
+        let tracker = tracker_from_batches(&[(1, 10, [10, 20, 50]), (2, 10, [50, 60, 900])], 100);
+        assert_eq!(tracker.mean_in_flight_milli(0), Some((9_000, 4_000)));
     }
 
     #[test]

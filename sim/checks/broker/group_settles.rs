@@ -65,9 +65,10 @@ impl ConsumerGroupMembers {
             return Some(format!("not all members are in generation {newest}"));
         }
         let owned: BTreeSet<&PartitionId> =
-            assignments.iter().flat_map(|(_, places)| places).collect();
-        let unowned = self.known_partitions.iter().find(|place| !owned.contains(place));
-        unowned.map(|place| format!("{place} has no owner"))
+            assignments.iter().flat_map(|(_, partitions)| partitions).collect();
+        let unowned =
+            self.known_partitions.iter().find(|partition_id| !owned.contains(partition_id));
+        unowned.map(|partition_id| format!("{partition_id} has no owner"))
     }
 }
 
@@ -102,7 +103,7 @@ impl GroupSettles {
                 members.hosts_active_since_heal.insert(host);
                 members
                     .known_partitions
-                    .extend(assignment.iter().flat_map(|(_, places)| places.clone()));
+                    .extend(assignment.iter().flat_map(|(_, partitions)| partitions.clone()));
                 members.assignments.insert(host, assignment);
             }
             None => drop(members.assignments.remove(&host)),
@@ -132,11 +133,11 @@ impl GroupSettles {
 impl Check for GroupSettles {
     hears!(KernelEvent, GroupEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if starts_phase(fact, "heal") {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if starts_phase(observed, "heal") {
             self.on_heal();
         }
-        fact.get().into_iter().for_each(|event| self.on_group_event(fact.host, event));
+        observed.get().into_iter().for_each(|event| self.on_group_event(observed.host, event));
         Ok(())
     }
 

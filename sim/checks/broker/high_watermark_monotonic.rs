@@ -122,11 +122,15 @@ impl HighWatermarkMonotonic {
 impl Check for HighWatermarkMonotonic {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).forget_epochs_before(epoch);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some((partition_id, epoch)) = detect_history_reset(observed, view) {
+            get_or_default(&mut self.partitions, partition_id).forget_epochs_before(epoch);
         }
-        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
+        observed.get().map_or(Ok(()), |event| self.check_event(observed.host, event))
     }
 }
 

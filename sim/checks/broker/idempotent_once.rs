@@ -97,8 +97,8 @@ struct IdempotentOnce {
 
 impl IdempotentOnce {
     fn on_record_event(&mut self, event: &RecordEvent) -> Result<(), String> {
-        let place = partition_of(event);
-        let partition = get_or_default(&mut self.partitions, place);
+        let partition_id = partition_of(event);
+        let partition = get_or_default(&mut self.partitions, partition_id);
         let idempotent = |client| partition.records_by_client.contains_key(client);
         match event {
             RecordEvent::Read { client, .. } => self.any_idempotent_read |= idempotent(client),
@@ -121,8 +121,9 @@ impl IdempotentOnce {
                 let offset = u64::try_from(*offset);
                 if let (Some(records), Ok(offset)) = (records, offset) {
                     let outcome = records.check_and_record_offsets(*first, *count, offset);
-                    return outcome
-                        .map_err(|why| format!("{place}: the records of client {client} {why}"));
+                    return outcome.map_err(|why| {
+                        format!("{partition_id}: the records of client {client} {why}")
+                    });
                 }
             }
             _ => {}
@@ -143,18 +144,22 @@ impl IdempotentOnce {
 impl Check for IdempotentOnce {
     hears!(BrokerEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some((place, _)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).may_have_lost_records = true;
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some((partition_id, _)) = detect_history_reset(observed, view) {
+            get_or_default(&mut self.partitions, partition_id).may_have_lost_records = true;
         }
-        let outcome = match (fact.get(), fact.get()) {
+        let outcome = match (observed.get(), observed.get()) {
             (Some(event), _) => self.on_record_event(event),
             (_, Some(BrokerEvent::ProducerBegins { producer })) => {
-                self.on_producer_id_assigned(fact.host, *producer)
+                self.on_producer_id_assigned(observed.host, *producer)
             }
             _ => Ok(()),
         };
-        outcome.map_err(|text| Finding::on_host(fact.host, text))
+        outcome.map_err(|text| Finding::on_host(observed.host, text))
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
@@ -177,28 +182,28 @@ mod tests {
     use crate::broker::in_sync::tests::test_partition;
 
     fn sent_event(client: u64, idempotent: bool) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let first = 0;
         let count = 100;
         let acks = -1;
         let since_ns = 0;
-        RecordEvent::Sent { place, client, first, count, acks, idempotent, since_ns }
+        RecordEvent::Sent { place: partition_id, client, first, count, acks, idempotent, since_ns }
     }
 
     fn unknown_outcome_event(first: u64, count: u64) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let client = 7;
         let unknown = true;
         let code = 0;
         let attempts = 3;
-        RecordEvent::Failed { place, client, first, count, unknown, code, attempts }
+        RecordEvent::Failed { place: partition_id, client, first, count, unknown, code, attempts }
     }
 
     fn records_read_event(client: u64, first: u64, count: u64, offset: i64) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let watermark = 0;
         let back = false;
-        RecordEvent::Read { place, client, first, count, offset, watermark, back }
+        RecordEvent::Read { place: partition_id, client, first, count, offset, watermark, back }
     }
 
     /// Client 7 is idempotent, client 8 is not.

@@ -37,8 +37,8 @@ struct LeaderIsrView {
 
 impl IsrTracker {
     /// Ignores epochs before `epoch`, whose leader may lack previously committed records.
-    pub(crate) fn forget_epochs_before(&mut self, place: &PartitionId, epoch: i32) {
-        get_or_default(&mut self.partitions, place).first_checked_epoch.raise(epoch);
+    pub(crate) fn forget_epochs_before(&mut self, partition_id: &PartitionId, epoch: i32) {
+        get_or_default(&mut self.partitions, partition_id).first_checked_epoch.raise(epoch);
     }
 
     /// Updates the state from an event that the broker on `host` emitted.
@@ -84,8 +84,8 @@ impl IsrTracker {
     }
 
     /// Returns the first offset that is not durable in `broker`'s log.
-    pub(crate) fn durable_end(&self, place: &PartitionId, broker: i32) -> i64 {
-        let replicas = self.partitions.get(place);
+    pub(crate) fn durable_end(&self, partition_id: &PartitionId, broker: i32) -> i64 {
+        let replicas = self.partitions.get(partition_id);
         replicas
             .and_then(|c| c.durable_end_by_host.get(&host_of_broker(broker)))
             .copied()
@@ -95,11 +95,11 @@ impl IsrTracker {
     /// Returns the ISR according to `host`, if it is the leader in `epoch`.
     pub(crate) fn leader_isr(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         host: usize,
         epoch: i32,
     ) -> Option<&[i32]> {
-        let leader = self.partitions.get(place)?.isr_views_by_leader.get(&host)?;
+        let leader = self.partitions.get(partition_id)?.isr_views_by_leader.get(&host)?;
         (leader.epoch == epoch).then_some(leader.isr.as_slice())
     }
 
@@ -107,15 +107,16 @@ impl IsrTracker {
     /// log end. Hosts with corrupted disks are ignored.
     pub(crate) fn isr_member_not_durable_to(
         &self,
-        (place, host, epoch): (&PartitionId, usize, i32),
+        (partition_id, host, epoch): (&PartitionId, usize, i32),
         end: i64,
         is_corrupted: impl Fn(usize) -> bool,
     ) -> Option<(i32, i64)> {
-        if !self.partitions.get(place)?.first_checked_epoch.is_checked(epoch) {
+        if !self.partitions.get(partition_id)?.first_checked_epoch.is_checked(epoch) {
             return None;
         }
-        let isr = self.leader_isr(place, host, epoch)?;
-        let durable_ends = isr.iter().map(|broker| (*broker, self.durable_end(place, *broker)));
+        let isr = self.leader_isr(partition_id, host, epoch)?;
+        let durable_ends =
+            isr.iter().map(|broker| (*broker, self.durable_end(partition_id, *broker)));
         durable_ends
             .filter(|(_, durable)| *durable < end)
             .find(|(broker, _)| !is_corrupted(host_of_broker(*broker)))
@@ -174,9 +175,9 @@ pub(crate) mod tests {
         let producer_epoch = -1;
         let sequence = -1;
         let leads = true;
-        let place = test_partition();
+        let partition_id = test_partition();
         BrokerEvent::Appended {
-            place,
+            place: partition_id,
             epoch,
             first,
             last,
@@ -203,8 +204,17 @@ pub(crate) mod tests {
         let isr = 2;
         let min_isr = 2;
         let repeated = false;
-        let place = test_partition();
-        BrokerEvent::Acked { place, epoch, first: last, last, acks, isr, min_isr, repeated }
+        let partition_id = test_partition();
+        BrokerEvent::Acked {
+            place: partition_id,
+            epoch,
+            first: last,
+            last,
+            acks,
+            isr,
+            min_isr,
+            repeated,
+        }
     }
 
     fn tracker_with_two_replicas() -> IsrTracker {

@@ -117,9 +117,9 @@ struct IsrRules {
 }
 
 impl IsrRules {
-    fn forget_epochs_before(&mut self, place: &broker::PartitionId, epoch: i32) {
-        self.isr_tracker.forget_epochs_before(place, epoch);
-        let partition = get_or_default(&mut self.partitions, place);
+    fn forget_epochs_before(&mut self, partition_id: &broker::PartitionId, epoch: i32) {
+        self.isr_tracker.forget_epochs_before(partition_id, epoch);
+        let partition = get_or_default(&mut self.partitions, partition_id);
         partition.first_checked_epoch.raise(epoch);
         partition.max_watermark = 0;
     }
@@ -240,12 +240,16 @@ impl IsrRules {
 impl Check for IsrRules {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let Some(event) = fact.get() else { return Ok(()) };
-        if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            self.forget_epochs_before(place, epoch);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(event) = observed.get() else { return Ok(()) };
+        if let Some((partition_id, epoch)) = detect_history_reset(observed, view) {
+            self.forget_epochs_before(partition_id, epoch);
         }
-        self.check_event(fact.host, event, |host| has_corrupted_disk(view, host))
+        self.check_event(observed.host, event, |host| has_corrupted_disk(view, host))
     }
 }
 
@@ -305,14 +309,23 @@ mod tests {
     #[test]
     fn acks_all_requires_min_insync_replicas() {
         let acked = |isr| {
-            let place = test_partition();
+            let partition_id = test_partition();
             let epoch = 3;
             let first = 0;
             let last = 0;
             let acks = -1;
             let min_isr = 2;
             let repeated = false;
-            BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated }
+            BrokerEvent::Acked {
+                place: partition_id,
+                epoch,
+                first,
+                last,
+                acks,
+                isr,
+                min_isr,
+                repeated,
+            }
         };
         run_check_after_setup(&[(0, acked(2))]).unwrap();
         let text = run_check_after_setup(&[(0, acked(1))]).unwrap_err();
@@ -397,9 +410,15 @@ mod tests {
         let run = |unclean| {
             let mut check = IsrRules { allows_unclean_election: unclean, ..IsrRules::default() };
             check.check_event(0, &leader_begins_event(3, 0, &[1, 2]), |_| false).unwrap();
-            let place = test_partition();
+            let partition_id = test_partition();
             let isr = vec![3];
-            let elected = BrokerEvent::LeaderBegins { place, epoch: 4, end: 5, isr, unclean: true };
+            let elected = BrokerEvent::LeaderBegins {
+                place: partition_id,
+                epoch: 4,
+                end: 5,
+                isr,
+                unclean: true,
+            };
             check.check_event(2, &elected, |_| false)
         };
         run(true).unwrap();

@@ -28,13 +28,13 @@ fn isr_shrunk_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
 pub fn isr_resize_predicate(direction: Ordering) -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The ISR size, by partition and leader.
     let mut sizes = PerPartition::<BTreeMap<usize, usize>>::default();
-    move |fact| match fact.get() {
+    move |observed| match observed.get() {
         Some(BrokerEvent::LeaderBegins { place, isr, .. }) => {
-            get_or_default(&mut sizes, place).insert(fact.host, isr.len());
+            get_or_default(&mut sizes, place).insert(observed.host, isr.len());
             false
         }
         Some(BrokerEvent::IsrChanged { place, isr, .. }) => {
-            let before = get_or_default(&mut sizes, place).insert(fact.host, isr.len());
+            let before = get_or_default(&mut sizes, place).insert(observed.host, isr.len());
             before.is_some_and(|before| isr.len().cmp(&before) == direction)
         }
         _ => false,

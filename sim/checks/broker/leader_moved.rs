@@ -19,11 +19,11 @@ pub const CHECK_DEFINITION: CheckDefinition =
 
 fn leader_move_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     let mut leaders = PerPartition::<Option<usize>>::default();
-    move |fact| {
-        let Some(BrokerEvent::LeaderBegins { place, .. }) = fact.get() else { return false };
+    move |observed| {
+        let Some(BrokerEvent::LeaderBegins { place, .. }) = observed.get() else { return false };
         get_or_default(&mut leaders, place)
-            .replace(fact.host)
-            .is_some_and(|before| before != fact.host)
+            .replace(observed.host)
+            .is_some_and(|before| before != observed.host)
     }
 }
 

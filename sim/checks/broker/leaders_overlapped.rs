@@ -25,22 +25,22 @@ pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
 fn leader_overlap_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The epoch of each current leader, by partition and host.
     let mut partitions = PerPartition::<BTreeMap<usize, i32>>::default();
-    move |fact| {
-        if termination_cause(fact).is_some() {
+    move |observed| {
+        if termination_cause(observed).is_some() {
             for leaders in partitions.values_mut() {
-                leaders.remove(&fact.host);
+                leaders.remove(&observed.host);
             }
         }
-        match fact.get() {
+        match observed.get() {
             Some(BrokerEvent::LeaderBegins { place, epoch, .. }) => {
                 let leaders = get_or_default(&mut partitions, place);
-                leaders.insert(fact.host, *epoch);
+                leaders.insert(observed.host, *epoch);
                 leaders.len() > 1
             }
             Some(BrokerEvent::LeaderEnds { place, epoch }) => {
                 let leaders = get_or_default(&mut partitions, place);
-                if leaders.get(&fact.host) == Some(epoch) {
-                    leaders.remove(&fact.host);
+                if leaders.get(&observed.host) == Some(epoch) {
+                    leaders.remove(&observed.host);
                 }
                 false
             }

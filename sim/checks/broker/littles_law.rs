@@ -51,8 +51,12 @@ impl LittlesLaw {
 impl Check for LittlesLaw {
     hears!(KernelEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.0.observe(fact, view);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        self.0.observe(observed, view);
         Ok(())
     }
 

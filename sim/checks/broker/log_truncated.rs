@@ -16,8 +16,8 @@ pub const CHECK_DEFINITION: CheckDefinition =
         event_count_check::<BrokerEvent>(a, is_truncation)
     });
 
-fn is_truncation(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(BrokerEvent::Truncated { .. }))
+fn is_truncation(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(BrokerEvent::Truncated { .. }))
 }
 
 #[cfg(test)]

@@ -136,11 +136,15 @@ impl NoAckAfterEpochEnd {
 impl Check for NoAckAfterEpochEnd {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).first_checked_epoch.raise(epoch);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some((partition_id, epoch)) = detect_history_reset(observed, view) {
+            get_or_default(&mut self.partitions, partition_id).first_checked_epoch.raise(epoch);
         }
-        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, fact.boot, event))
+        observed.get().map_or(Ok(()), |event| self.check_event(observed.host, observed.boot, event))
     }
 }
 

@@ -33,9 +33,11 @@ struct NoneSkipped {
 
 impl NoneSkipped {
     /// Marks the records before `start` as processed, because they were deleted and cannot be read.
-    fn mark_deleted_as_processed(&mut self, place: &PartitionId, start: i64) {
-        for (_, processed) in
-            self.processed_offsets.iter_mut().filter(|((_, partition), _)| partition == place)
+    fn mark_deleted_as_processed(&mut self, partition_id: &PartitionId, start: i64) {
+        for (_, processed) in self
+            .processed_offsets
+            .iter_mut()
+            .filter(|((_, partition), _)| partition == partition_id)
         {
             if let Some(gap) = processed.first_gap(start) {
                 processed.add(gap, start);
@@ -70,8 +72,8 @@ impl NoneSkipped {
 impl Check for NoneSkipped {
     hears!(BrokerEvent, GroupEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
             Some(BrokerEvent::Deleted { place, .. }) => {
                 self.processed_offsets.retain(|(_, at), _| at != place)
             }
@@ -81,8 +83,8 @@ impl Check for NoneSkipped {
             ) => self.mark_deleted_as_processed(place, *start),
             _ => {}
         }
-        let result = fact.get().map_or(Ok(()), |event| self.check_event(event));
-        result.map_err(|text| Finding::on_host(fact.host, text))
+        let result = observed.get().map_or(Ok(()), |event| self.check_event(event));
+        result.map_err(|text| Finding::on_host(observed.host, text))
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
@@ -100,18 +102,18 @@ mod tests {
 
     #[test]
     fn unprocessed_record_must_not_be_committed() {
-        let place: PartitionId = PartitionId::new("t", 0);
+        let partition_id: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = NoneSkipped::default();
         let processed = |first, end| GroupEvent::Consumed {
-            place: place.clone(),
+            place: partition_id.clone(),
             group: group.clone(),
             generation: 1,
             first,
             end,
         };
         let commits = |offset| GroupEvent::Commits {
-            place: place.clone(),
+            place: partition_id.clone(),
             group: group.clone(),
             generation: 1,
             offset,
@@ -126,7 +128,7 @@ mod tests {
         );
         check.check_event(&processed(15, 25)).unwrap();
         check.check_event(&commits(30)).unwrap();
-        check.mark_deleted_as_processed(&place, 35);
+        check.mark_deleted_as_processed(&partition_id, 35);
         check.check_event(&commits(35)).expect("the skipped records were deleted");
         assert!(check.check_event(&commits(36)).is_err());
     }

@@ -143,25 +143,27 @@ pub(crate) fn partition_of(event: &RecordEvent) -> &PartitionId {
 }
 
 impl OffsetsUniqueAndGapless {
-    fn check_event(&mut self, fact: &ObservedEvent<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get::<RecordEvent>() {
+    fn check_event(&mut self, observed: &ObservedEvent<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get::<RecordEvent>() {
             let place = partition_of(event);
             let result = get_or_default(&mut self.partitions, place)
-                .on_client_record_event(fact.host, event);
-            return result.map_err(|why| Finding::on_host(fact.host, format!("{place}: {why}")));
+                .on_client_record_event(observed.host, event);
+            return result
+                .map_err(|why| Finding::on_host(observed.host, format!("{place}: {why}")));
         }
         let Some(
             event @ (BrokerEvent::LogOpened { place, .. }
             | BrokerEvent::LogStarts { place, .. }
             | BrokerEvent::Truncated { place, .. }
             | BrokerEvent::Appended { place, .. }),
-        ) = fact.get()
+        ) = observed.get()
         else {
             return Ok(());
         };
-        let result = get_or_default(&mut self.partitions, place).on_broker_event(fact.host, event);
+        let result =
+            get_or_default(&mut self.partitions, place).on_broker_event(observed.host, event);
         result.map_err(|why| {
-            Finding::on_host(fact.host, format!("{place}: {} {why}", node_name(fact.host)))
+            Finding::on_host(observed.host, format!("{place}: {} {why}", node_name(observed.host)))
         })
     }
 }
@@ -169,11 +171,15 @@ impl OffsetsUniqueAndGapless {
 impl Check for OffsetsUniqueAndGapless {
     hears!(BrokerEvent, RecordEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some((place, _)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).may_have_lost_records = true;
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some((partition_id, _)) = detect_history_reset(observed, view) {
+            get_or_default(&mut self.partitions, partition_id).may_have_lost_records = true;
         }
-        self.check_event(fact)
+        self.check_event(observed)
     }
 }
 
@@ -222,9 +228,9 @@ mod tests {
         offset: i64,
         back: bool,
     ) -> RecordEvent {
-        let place = test_partition();
+        let partition_id = test_partition();
         let watermark = 100;
-        RecordEvent::Read { place, client, first, count, offset, watermark, back }
+        RecordEvent::Read { place: partition_id, client, first, count, offset, watermark, back }
     }
 
     fn read_back_done_event(end: i64) -> RecordEvent {

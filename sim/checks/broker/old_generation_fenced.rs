@@ -60,9 +60,9 @@ impl OldGenerationFenced {
 impl Check for OldGenerationFenced {
     hears!(GroupEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        let result = fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event));
-        result.map_err(|text| Finding::on_host(fact.host, text))
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        let result = observed.get().map_or(Ok(()), |event| self.check_event(observed.host, event));
+        result.map_err(|text| Finding::on_host(observed.host, text))
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn old_commit_is_accepted_only_if_sent_before_new_generation() {
-        let place: PartitionId = PartitionId::new("t", 0);
+        let partition_id: PartitionId = PartitionId::new("t", 0);
         let group: Arc<str> = "g".into();
         let mut check = OldGenerationFenced::default();
         let joined = |generation| GroupEvent::Joined {
@@ -82,13 +82,13 @@ mod tests {
         };
         let offset = 5;
         let sent = GroupEvent::Commits {
-            place: place.clone(),
+            place: partition_id.clone(),
             group: group.clone(),
             generation: 1,
             offset,
         };
         let accepted = GroupEvent::Committed {
-            place: place.clone(),
+            place: partition_id.clone(),
             group: group.clone(),
             generation: 1,
             offset,

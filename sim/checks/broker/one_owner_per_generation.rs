@@ -32,11 +32,11 @@ impl OneOwnerPerGeneration {
             return Ok(());
         };
         let owners = self.partition_owners.entry((group.clone(), *generation)).or_default();
-        for place in places {
-            let owner = owners.entry(place.clone()).or_insert_with(|| member.clone());
+        for partition_id in places {
+            let owner = owners.entry(partition_id.clone()).or_insert_with(|| member.clone());
             if owner != member {
                 return Err(format!(
-                    "member {member} was assigned {place} in generation {generation} of group \
+                    "member {member} was assigned {partition_id} in generation {generation} of group \
                      {group}, but {owner} already owns it"
                 ));
             }
@@ -50,9 +50,9 @@ impl OneOwnerPerGeneration {
 impl Check for OneOwnerPerGeneration {
     hears!(GroupEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        let result = fact.get().map_or(Ok(()), |event| self.check_event(event));
-        result.map_err(|text| Finding::on_host(fact.host, text))
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        let result = observed.get().map_or(Ok(()), |event| self.check_event(event));
+        result.map_err(|text| Finding::on_host(observed.host, text))
     }
 }
 
@@ -64,12 +64,12 @@ mod tests {
     fn partition_changes_owner_only_between_generations() {
         let mut check = OneOwnerPerGeneration::default();
         let mut assign = |generation, member: &str, partition| {
-            let places = vec![PartitionId::new("t", partition)];
+            let partitions = vec![PartitionId::new("t", partition)];
             check.check_event(&GroupEvent::Assigned {
                 group: "g".into(),
                 generation,
                 member: member.into(),
-                places,
+                places: partitions,
             })
         };
         assign(1, "a", 0).unwrap();

@@ -22,12 +22,12 @@ pub(crate) type PerPartition<T> = BTreeMap<PartitionId, T>;
 /// Returns the value for a partition, inserting the default if there is none.
 pub(crate) fn get_or_default<'a, T: Default>(
     partitions: &'a mut PerPartition<T>,
-    place: &PartitionId,
+    partition_id: &PartitionId,
 ) -> &'a mut T {
-    if !partitions.contains_key(place) {
-        partitions.insert(place.clone(), T::default());
+    if !partitions.contains_key(partition_id) {
+        partitions.insert(partition_id.clone(), T::default());
     }
-    partitions.get_mut(place).expect("the entry was just inserted")
+    partitions.get_mut(partition_id).expect("the entry was just inserted")
 }
 
 /// Returns the host index of a broker. An invalid broker id maps to an index that no host has.
@@ -53,13 +53,13 @@ pub(crate) fn has_corrupted_disk(view: &CheckView<'_>, host: usize) -> bool {
 /// Returns the partition and epoch if the event resets a partition's history: its topic is deleted,
 /// or a leader starts that may lack committed records.
 pub(crate) fn detect_history_reset<'a>(
-    fact: &'a ObservedEvent<'_>,
+    observed: &'a ObservedEvent<'_>,
     view: &CheckView<'_>,
 ) -> Option<(&'a PartitionId, i32)> {
-    match fact.get()? {
+    match observed.get()? {
         BrokerEvent::Deleted { place, epoch } => Some((place, *epoch)),
         BrokerEvent::LeaderBegins { place, epoch, unclean, .. }
-            if *unclean || has_corrupted_disk(view, fact.host) =>
+            if *unclean || has_corrupted_disk(view, observed.host) =>
         {
             Some((place, *epoch))
         }

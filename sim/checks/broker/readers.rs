@@ -85,8 +85,8 @@ impl ConsumerGroupMetrics {
 impl Check for ConsumerGroupMetrics {
     hears!(GroupEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        fact.get().into_iter().for_each(|event| self.on_group_event(event));
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        observed.get().into_iter().for_each(|event| self.on_group_event(event));
         Ok(())
     }
 

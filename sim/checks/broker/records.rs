@@ -59,14 +59,14 @@ fn scaled_ratio(part: u128, total: u128, scale: u128) -> Option<u64> {
     (part * scale).checked_div(total).and_then(|ratio| u64::try_from(ratio).ok())
 }
 
-fn producer_metrics(flow: &InFlightTracker, submitted: u64, now: Time) -> Vec<Measure> {
-    if flow.is_empty() && submitted == 0 {
+fn producer_metrics(tracker: &InFlightTracker, submitted: u64, now: Time) -> Vec<Measure> {
+    if tracker.is_empty() && submitted == 0 {
         return Vec::new();
     }
-    let mut sorted = flow.acked_latencies.clone();
+    let mut sorted = tracker.acked_latencies.clone();
     sorted.sort_unstable();
-    let acked = flow.records_acked;
-    let failed = flow.records_failed;
+    let acked = tracker.records_acked;
+    let failed = tracker.records_failed;
     let metric = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
         metric("records_acked", acked, MetricUnit::Count),
@@ -74,7 +74,7 @@ fn producer_metrics(flow: &InFlightTracker, submitted: u64, now: Time) -> Vec<Me
         metric("records_unfinished", submitted.saturating_sub(acked + failed), MetricUnit::Count),
         metric(
             "record_rate",
-            milli_rate_per_second(acked, flow.load_duration(now)),
+            milli_rate_per_second(acked, tracker.load_duration(now)),
             MetricUnit::Rate,
         ),
     ];
@@ -90,9 +90,9 @@ fn producer_metrics(flow: &InFlightTracker, submitted: u64, now: Time) -> Vec<Me
         ("batch_records_mean", ratio_per_mille(u128::from(acked), sorted.len() as u128)),
         (
             "in_flight_mean",
-            flow.mean_in_flight_milli(now).map(|(mean_in_flight, _)| mean_in_flight),
+            tracker.mean_in_flight_milli(now).map(|(mean_in_flight, _)| mean_in_flight),
         ),
-        ("thread_idle", flow.idle_permille(now)),
+        ("thread_idle", tracker.idle_permille(now)),
         ("failed_share", ratio_per_mille(u128::from(failed), completed)),
     ];
     out.extend(
@@ -106,12 +106,16 @@ fn producer_metrics(flow: &InFlightTracker, submitted: u64, now: Time) -> Vec<Me
 impl Check for ProducerMetrics {
     hears!(KernelEvent, RecordEvent, ProducerBacklogEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.in_flight_tracker.observe(fact, view);
-        if let Some(RecordEvent::Read { count, back: false, .. }) = fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        self.in_flight_tracker.observe(observed, view);
+        if let Some(RecordEvent::Read { count, back: false, .. }) = observed.get() {
             self.records_read += count;
         }
-        match fact.get().filter(|_| self.in_flight_tracker.is_load_running()) {
+        match observed.get().filter(|_| self.in_flight_tracker.is_load_running()) {
             Some(ProducerBacklogEvent::Submitted { count }) => self.records_submitted += count,
             Some(ProducerBacklogEvent::OmittedByShrunkPlan { count }) => {
                 self.records_submitted = self.records_submitted.saturating_sub(*count);
@@ -138,8 +142,8 @@ mod tests {
     #[test]
     fn metrics_are_weighted_by_record() {
         // 90 records took 10 ms, 10 took 50 ms, in one second.
-        let flow = tracker_from_batches(&[(1, 90, [0, 5, 10]), (1, 10, [20, 25, 70])], 1000);
-        let measures = producer_metrics(&flow, 107, 0);
+        let tracker = tracker_from_batches(&[(1, 90, [0, 5, 10]), (1, 10, [20, 25, 70])], 1000);
+        let measures = producer_metrics(&tracker, 107, 0);
         let value = |name| measures.iter().find(|m| m.name == name).map(|m| m.value);
         assert_eq!(value("records_acked"), Some(100));
         assert_eq!(value("records_unfinished"), Some(7));

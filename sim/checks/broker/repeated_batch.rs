@@ -17,8 +17,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
     |a| event_count_check::<BrokerEvent>(a, is_duplicate_ack),
 );
 
-fn is_duplicate_ack(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(BrokerEvent::Acked { repeated: true, .. }))
+fn is_duplicate_ack(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(BrokerEvent::Acked { repeated: true, .. }))
 }
 
 #[cfg(test)]
@@ -29,7 +29,7 @@ mod tests {
 
     #[test]
     fn only_duplicate_acks_count() {
-        let place = test_partition();
+        let partition_id = test_partition();
         let epoch = 1;
         let first = 4;
         let last = 4;
@@ -37,7 +37,16 @@ mod tests {
         let isr = 2;
         let min_isr = 2;
         let repeated = true;
-        let again = BrokerEvent::Acked { place, epoch, first, last, acks, isr, min_isr, repeated };
+        let again = BrokerEvent::Acked {
+            place: partition_id,
+            epoch,
+            first,
+            last,
+            acks,
+            isr,
+            min_isr,
+            repeated,
+        };
         let once = produce_acked_event(1, 4, -1);
         assert_eq!(
             count_matching_events(is_duplicate_ack, &[(0, &once), (0, &again), (1, &again)]),

@@ -230,11 +230,15 @@ impl ReplicasEqualBelowHighWatermark {
 impl Check for ReplicasEqualBelowHighWatermark {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some((place, epoch)) = detect_history_reset(fact, view) {
-            get_or_default(&mut self.partitions, place).forget_epochs_before(epoch);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some((partition_id, epoch)) = detect_history_reset(observed, view) {
+            get_or_default(&mut self.partitions, partition_id).forget_epochs_before(epoch);
         }
-        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
+        observed.get().map_or(Ok(()), |event| self.check_event(observed.host, event))
     }
 }
 

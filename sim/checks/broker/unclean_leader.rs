@@ -17,8 +17,8 @@ pub const CHECK_DEFINITION: CheckDefinition =
         event_count_check::<BrokerEvent>(a, is_unclean_election)
     });
 
-fn is_unclean_election(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(BrokerEvent::LeaderBegins { unclean: true, .. }))
+fn is_unclean_election(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(BrokerEvent::LeaderBegins { unclean: true, .. }))
 }
 
 #[cfg(test)]
@@ -29,9 +29,10 @@ mod tests {
 
     #[test]
     fn only_unclean_elections_count() {
-        let place = test_partition();
+        let partition_id = test_partition();
         let isr = vec![1];
-        let unclean = BrokerEvent::LeaderBegins { place, epoch: 2, end: 0, isr, unclean: true };
+        let unclean =
+            BrokerEvent::LeaderBegins { place: partition_id, epoch: 2, end: 0, isr, unclean: true };
         let clean = leader_begins_event(3, 0, &[1]);
         assert_eq!(count_matching_events(is_unclean_election, &[(0, &clean), (0, &unclean)]), 1);
     }

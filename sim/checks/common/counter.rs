@@ -46,9 +46,9 @@ pub(crate) fn event_count_check_except<E: Event>(
 }
 
 impl<S: FnMut(&ObservedEvent<'_>) -> bool> EventCounter<S> {
-    fn record(&mut self, fact: &ObservedEvent<'_>) {
-        self.has_final_fault_begun |= starts_phase(fact, "blackout");
-        self.count += u64::from(!self.has_final_fault_begun && (self.predicate)(fact));
+    fn record(&mut self, observed: &ObservedEvent<'_>) {
+        self.has_final_fault_begun |= starts_phase(observed, "blackout");
+        self.count += u64::from(!self.has_final_fault_begun && (self.predicate)(observed));
     }
 }
 
@@ -61,8 +61,8 @@ impl<S: FnMut(&ObservedEvent<'_>) -> bool + Send> Check for EventCounter<S> {
         (self.is_ignored_fn)(event)
     }
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        self.record(fact);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.record(observed);
         Ok(())
     }
 
@@ -98,7 +98,8 @@ pub(crate) mod tests {
         let matching = KernelEvent::Paused;
         let other = KernelEvent::StopAsked;
         let final_fault = KernelEvent::Phase { name: "blackout" };
-        let predicate = |fact: &ObservedEvent<'_>| matches!(fact.get(), Some(KernelEvent::Paused));
+        let predicate =
+            |observed: &ObservedEvent<'_>| matches!(observed.get(), Some(KernelEvent::Paused));
         assert_eq!(
             count_matching_events(predicate, &[(0, &matching), (1, &other), (2, &matching)]),
             2

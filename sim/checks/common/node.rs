@@ -9,8 +9,8 @@ pub(crate) fn node_name(host: usize) -> String {
 }
 
 /// Returns the cause if the event ends the host's process.
-pub(crate) fn termination_cause(fact: &ObservedEvent<'_>) -> Option<&'static str> {
-    match fact.get()? {
+pub(crate) fn termination_cause(observed: &ObservedEvent<'_>) -> Option<&'static str> {
+    match observed.get()? {
         KernelEvent::Crashed { .. } => Some("crash"),
         KernelEvent::OutOfMemory { .. } => Some("out-of-memory kill"),
         KernelEvent::PowerLost { .. } => Some("power loss"),

@@ -38,10 +38,10 @@ fn check_checkpoint_size(
 impl Check for CheckpointSizes {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
             Some(GridEvent::CheckpointStarted { pages, memory, reason }) => {
-                check_checkpoint_size(fact.host, (*pages, *memory), reason)
+                check_checkpoint_size(observed.host, (*pages, *memory), reason)
             }
             _ => Ok(()),
         }

@@ -78,10 +78,10 @@ impl GridHealthMetrics {
 impl Check for GridHealthMetrics {
     hears!(GridEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
             self.record_event(event);
-        } else if let Some(RaftEvent::AppendRepeated { .. }) = fact.get() {
+        } else if let Some(RaftEvent::AppendRepeated { .. }) = observed.get() {
             self.resent_raft_appends += 1;
         }
         Ok(())

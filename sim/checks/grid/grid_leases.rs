@@ -81,8 +81,8 @@ impl GridLeaseMetrics {
 impl Check for GridLeaseMetrics {
     hears!(GridEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        self.record(fact.event);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.record(observed.event);
         Ok(())
     }
 

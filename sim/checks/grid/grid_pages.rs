@@ -116,9 +116,9 @@ impl PageMemoryMetrics {
 impl Check for PageMemoryMetrics {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
-            self.record(fact.host, event);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
+            self.record(observed.host, event);
         }
         Ok(())
     }

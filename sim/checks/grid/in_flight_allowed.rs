@@ -32,8 +32,8 @@ fn check_rows_in_flight(host: usize, event: &TableLoaderEvent) -> Result<(), Fin
 impl Check for RowsInFlightBounded {
     hears!(TableLoaderEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        fact.get().map_or(Ok(()), |event| check_rows_in_flight(fact.host, event))
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        observed.get().map_or(Ok(()), |event| check_rows_in_flight(observed.host, event))
     }
 }
 

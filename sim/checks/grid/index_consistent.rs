@@ -40,9 +40,9 @@ fn check_scan_mismatches(host: usize, event: &GridEvent) -> Result<(), Finding> 
 impl Check for IndexConsistentCheck {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        self.has_scanned_partition |= matches!(fact.get(), Some(GridEvent::Scanned { .. }));
-        fact.get().map_or(Ok(()), |event| check_scan_mismatches(fact.host, event))
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.has_scanned_partition |= matches!(observed.get(), Some(GridEvent::Scanned { .. }));
+        observed.get().map_or(Ok(()), |event| check_scan_mismatches(observed.host, event))
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {

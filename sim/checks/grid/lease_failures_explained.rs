@@ -157,18 +157,18 @@ impl LeaseFailuresExplained {
 impl Check for LeaseFailuresExplained {
     hears!(GridEvent, RaftEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(GridEvent::LeaseAsked { took_ns, known_ns }) = fact.get() {
-            self.record_update(fact.host, fact.at - took_ns, *took_ns, *known_ns);
-        } else if let Some(GridEvent::LeaseFailed) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(GridEvent::LeaseAsked { took_ns, known_ns }) = observed.get() {
+            self.record_update(observed.host, observed.at - took_ns, *took_ns, *known_ns);
+        } else if let Some(GridEvent::LeaseFailed) = observed.get() {
             // This event directly follows the `LeaseAsked` event of the same update.
             self.updates
                 .iter_mut()
-                .rfind(|update| update.host == fact.host)
+                .rfind(|update| update.host == observed.host)
                 .expect("the update was recorded")
                 .is_outcome_unknown = true;
-        } else if let Some(RaftEvent::Leader { group: META_GROUP_ID, .. }) = fact.get() {
-            self.meta_leader_elected_at.push(fact.at);
+        } else if let Some(RaftEvent::Leader { group: META_GROUP_ID, .. }) = observed.get() {
+            self.meta_leader_elected_at.push(observed.at);
         }
         Ok(())
     }
@@ -194,9 +194,9 @@ mod tests {
     /// Builds a check from updates given as (start in ms, duration in ms, whether it succeeded).
     fn fixture_with_updates(updates: &[(u64, u64, bool)]) -> LeaseFailuresExplained {
         let mut check = empty_fixture();
-        for (at, took, succeeded) in updates {
-            let took = took * MS;
-            check.record_update(2, at * MS, took, succeeded.then_some(took));
+        for (at, elapsed, succeeded) in updates {
+            let elapsed = elapsed * MS;
+            check.record_update(2, at * MS, elapsed, succeeded.then_some(elapsed));
         }
         check
     }

@@ -117,9 +117,9 @@ fn check_row_comparison(host: usize, event: &TableLoaderEvent) -> Result<(), Fin
 impl Check for RowsReadable {
     hears!(KernelEvent, TableLoaderEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        self.had_fault |= matches!(fact.get(), Some(KernelEvent::Fault { .. }));
-        fact.get().map_or(Ok(()), |event| self.check_event(fact.host, event))
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.had_fault |= matches!(observed.get(), Some(KernelEvent::Fault { .. }));
+        observed.get().map_or(Ok(()), |event| self.check_event(observed.host, event))
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
@@ -133,11 +133,11 @@ mod tests {
 
     #[test]
     fn missing_and_unexpected_rows_fail() {
-        let compared = |missing, strange| TableLoaderEvent::Compared {
+        let compared = |missing, unexpected| TableLoaderEvent::Compared {
             partition: 1,
             rows: 9,
             missing,
-            strange,
+            strange: unexpected,
         };
         check_row_comparison(5, &compared(0, 0)).unwrap();
         assert!(

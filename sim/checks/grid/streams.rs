@@ -115,10 +115,10 @@ impl StreamerMetrics {
 impl Check for StreamerMetrics {
     hears!(KernelEvent, TableLoaderEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
-            Some(event) => self.record(fact.at, event),
-            None if starts_phase(fact, "load") => self.load_began_at = fact.at,
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
+            Some(event) => self.record(observed.at, event),
+            None if starts_phase(observed, "load") => self.load_began_at = observed.at,
             None => {}
         }
         Ok(())

@@ -72,17 +72,17 @@ impl TableLoadedCheck {
 impl Check for TableLoadedCheck {
     hears!(TableLoaderEvent, GridEvent, RaftEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
             self.record(event);
-        } else if let Some(GridEvent::PagesWait) = fact.get() {
-            self.hosts_with_full_disk.insert(fact.host);
-        } else if let Some(GridEvent::PagesRoom) = fact.get() {
-            self.hosts_with_full_disk.remove(&fact.host);
-        } else if let Some(RaftEvent::DiskFull { .. }) = fact.get() {
-            self.hosts_with_full_disk.insert(fact.host);
-        } else if let Some(RaftEvent::DiskRoom { .. }) = fact.get() {
-            self.hosts_with_full_disk.remove(&fact.host);
+        } else if let Some(GridEvent::PagesWait) = observed.get() {
+            self.hosts_with_full_disk.insert(observed.host);
+        } else if let Some(GridEvent::PagesRoom) = observed.get() {
+            self.hosts_with_full_disk.remove(&observed.host);
+        } else if let Some(RaftEvent::DiskFull { .. }) = observed.get() {
+            self.hosts_with_full_disk.insert(observed.host);
+        } else if let Some(RaftEvent::DiskRoom { .. }) = observed.get() {
+            self.hosts_with_full_disk.remove(&observed.host);
         }
         Ok(())
     }

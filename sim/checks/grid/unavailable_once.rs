@@ -39,10 +39,10 @@ impl UnavailableWarnedOnce {
 impl Check for UnavailableWarnedOnce {
     hears!(GridEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
             Some(GridEvent::PeersUnavailable { group }) => {
-                self.on_warning(fact.host, fact.boot, *group)
+                self.on_warning(observed.host, observed.boot, *group)
             }
             _ => Ok(()),
         }

@@ -33,12 +33,16 @@ struct CommandSucceeds {
 impl Check for CommandSucceeds {
     hears!(KernelEvent, ClientEvent, ProgramEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.is_reading_back |= starts_phase(fact, "read_back_begins");
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        self.is_reading_back |= starts_phase(observed, "read_back_begins");
         if !self.is_reading_back {
             return Ok(());
         }
-        let reason = match fact.get() {
+        let reason = match observed.get() {
             Some(ProgramEvent::Ended { code }) => Some(format!(
                 "with exit code {code} until `within` has passed; raise `within` if the server \
                  is just slow to recover"
@@ -46,22 +50,24 @@ impl Check for CommandSucceeds {
             Some(ProgramEvent::Stuck { why }) => Some(format!("because {why}")),
             _ => None,
         };
-        self.failure_reasons.extend(reason.map(|reason| (fact.host, reason)));
-        match fact.get() {
+        self.failure_reasons.extend(reason.map(|reason| (observed.host, reason)));
+        match observed.get() {
             Some(ClientEvent::Invoked { kind: "run", key, .. }) => {
-                self.read_back_commands.insert(fact.host, key.clone());
+                self.read_back_commands.insert(observed.host, key.clone());
             }
             Some(ClientEvent::Returned { end: OpOutcome::Fail, .. })
                 if self.first_failure.is_none() =>
             {
-                let Some(command) = self.read_back_commands.get(&fact.host) else { return Ok(()) };
-                let reason = self.failure_reasons.get(&fact.host).map_or("", String::as_str);
-                let host = view.host_name(fact.host);
+                let Some(command) = self.read_back_commands.get(&observed.host) else {
+                    return Ok(());
+                };
+                let reason = self.failure_reasons.get(&observed.host).map_or("", String::as_str);
+                let host = view.host_name(observed.host);
                 let text = format!(
                     "a client failed after all faults were healed; `{command}` fails on {host} \
                      {reason}"
                 );
-                self.first_failure = Some(Finding::on_host(fact.host, text));
+                self.first_failure = Some(Finding::on_host(observed.host, text));
             }
             _ => {}
         }

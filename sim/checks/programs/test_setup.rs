@@ -108,22 +108,22 @@ impl SetupMistakeDetector {
 
     fn on_simulator_event(
         &mut self,
-        fact: &ObservedEvent<'_>,
+        observed: &ObservedEvent<'_>,
         event: &KernelEvent,
         view: &CheckView<'_>,
     ) {
         let has_known_problem =
-            self.hosts.get(&fact.host).is_some_and(|host| host.exit_or_failure.is_some());
+            self.hosts.get(&observed.host).is_some_and(|host| host.exit_or_failure.is_some());
         match event {
             KernelEvent::Panicked { .. } => self.is_out_of_scope = true,
             KernelEvent::Exited { error: Some(_) } => self.is_out_of_scope |= !has_known_problem,
             KernelEvent::Exited { error: None } => {
-                self.hosts.entry(fact.host).or_default().exit_or_failure =
+                self.hosts.entry(observed.host).or_default().exit_or_failure =
                     Some("exited with 0".to_string());
             }
             KernelEvent::Fault { kind, text } if view.has_observer() => {
                 let text = judge::Datum::Text(text.clone());
-                let at = fact.at;
+                let at = observed.at;
                 let line = format!(
                     "{{:time {at}, :type :info, :process :nemesis, :f :{kind}, :value {text}}}"
                 );
@@ -294,17 +294,21 @@ impl Check for SetupMistakeDetector {
         true
     }
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if fact.get::<ClientEvent>().is_some() {
-            self.is_out_of_scope |= !self.is_reading_back_by_client.contains_key(&fact.host);
-        } else if let Some(event) = fact.get() {
-            self.on_simulator_event(fact, event, view);
-        } else if let Some(event) = fact.get() {
-            self.on_program_event(fact.host, event);
-        } else if let Some(event) = fact.get() {
-            self.on_history_event(fact.host, event, view);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if observed.get::<ClientEvent>().is_some() {
+            self.is_out_of_scope |= !self.is_reading_back_by_client.contains_key(&observed.host);
+        } else if let Some(event) = observed.get() {
+            self.on_simulator_event(observed, event, view);
+        } else if let Some(event) = observed.get() {
+            self.on_program_event(observed.host, event);
+        } else if let Some(event) = observed.get() {
+            self.on_history_event(observed.host, event, view);
             if view.has_observer() {
-                self.history.record(fact.host, fact.at, event);
+                self.history.record(observed.host, observed.at, event);
             }
         }
         Ok(())

@@ -27,8 +27,8 @@ impl Check for UnsupportedSyscalls {
         true
     }
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(ProgramEvent::Unanswered { call, program }) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(ProgramEvent::Unanswered { call, program }) = observed.get() {
             self.syscall_program_pairs.insert((*call, program.clone()));
         }
         Ok(())

@@ -83,15 +83,15 @@ impl CommitMonotonic {
 impl Check for CommitMonotonic {
     hears!(RaftEvent; no Appended, AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let commit = |term: &u64, chain: &u64| ReportedCommit {
             term: *term,
             chain_hash: *chain,
-            host: fact.host,
+            host: observed.host,
         };
-        match fact.get() {
+        match observed.get() {
             Some(RaftEvent::Recovered { group, commit, .. }) => {
-                self.on_recovery(*group, fact.host, *commit);
+                self.on_recovery(*group, observed.host, *commit);
                 Ok(())
             }
             Some(RaftEvent::Committed { group, index, term, chain }) => {

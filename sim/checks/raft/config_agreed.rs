@@ -102,14 +102,14 @@ impl ConfigAgreed {
 impl Check for ConfigAgreed {
     hears!(RaftEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
         if let RaftEvent::Committed { group, index, .. } = event {
             let known = &mut self.group_mut(*group).commit_index;
             *known = (*index).max(*known);
         }
         match RaftMembership::from_event(event) {
-            Some(config) => self.on_config(event.group(), fact.host, config),
+            Some(config) => self.on_config(event.group(), observed.host, config),
             None => Ok(()),
         }
     }

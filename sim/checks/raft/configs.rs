@@ -92,9 +92,9 @@ impl MembershipTracker {
     }
 
     /// Records the configuration that `event` reports, if any. Returns whether there was one.
-    pub(crate) fn observe(&mut self, fact: &ObservedEvent<'_>, event: &RaftEvent) -> bool {
+    pub(crate) fn observe(&mut self, observed: &ObservedEvent<'_>, event: &RaftEvent) -> bool {
         let reported = RaftMembership::from_event(event);
-        reported.into_iter().for_each(|config| self.record(fact.host, config));
+        reported.into_iter().for_each(|config| self.record(observed.host, config));
         reported.is_some()
     }
 

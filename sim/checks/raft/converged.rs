@@ -100,13 +100,13 @@ impl ConvergedCheck {
 impl Check for ConvergedCheck {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if termination_cause(fact).is_some() {
-            self.on_exit(fact.host);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if termination_cause(observed).is_some() {
+            self.on_exit(observed.host);
         }
-        let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
+        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
-            self.groups.entry(event.group()).or_default().membership.observe(fact, event);
+            self.groups.entry(event.group()).or_default().membership.observe(observed, event);
             return Ok(());
         }
         let (applied, committed) = match event {
@@ -119,7 +119,7 @@ impl Check for ConvergedCheck {
         let group = self.groups.entry(event.group()).or_default();
         group.commit_index = group.commit_index.max(committed);
         if let Some(applied) = applied {
-            group.applied_by_host.insert(fact.host, applied);
+            group.applied_by_host.insert(observed.host, applied);
         }
         Ok(())
     }

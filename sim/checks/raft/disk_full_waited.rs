@@ -16,8 +16,8 @@ pub const CHECK_DEFINITION: CheckDefinition =
         raft_event_counter(a, is_disk_full_resume_event)
     });
 
-fn is_disk_full_resume_event(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(RaftEvent::DiskRoom { .. }))
+fn is_disk_full_resume_event(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(RaftEvent::DiskRoom { .. }))
 }
 
 #[cfg(test)]

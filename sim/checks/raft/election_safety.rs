@@ -42,10 +42,10 @@ impl ElectionSafety {
 impl Check for ElectionSafety {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::Leader { group, term, .. }) => {
-                self.on_elected(*group, *term, fact.host)
+                self.on_elected(*group, *term, observed.host)
             }
             _ => Ok(()),
         }

@@ -80,38 +80,40 @@ impl ElectionTimes {
     }
 
     fn on_elected(&mut self, host: usize, term: u64, elected_at: Time) {
-        let won =
+        let winner =
             TermWinner { host, elected_at, first_followed_at: None, followers: BTreeSet::new() };
-        self.winner_by_term.insert(term, Some(won));
+        self.winner_by_term.insert(term, Some(winner));
     }
 
     /// Records that `host` follows `leader`, which becomes stable once it has a majority of the
     /// `nodes` nodes.
     fn on_follower(&mut self, host: usize, (leader, term): (u64, u64), at: Time, nodes: usize) {
-        let won = self.winner_by_term.get_mut(&term).and_then(Option::as_mut);
-        let Some(won) = won.filter(|won| won.host as u64 + 1 == leader && won.host != host) else {
+        let winner = self.winner_by_term.get_mut(&term).and_then(Option::as_mut);
+        let Some(winner) =
+            winner.filter(|winner| winner.host as u64 + 1 == leader && winner.host != host)
+        else {
             return;
         };
-        won.first_followed_at.get_or_insert(at);
-        won.followers.insert(host);
-        if (won.followers.len() + 1) * 2 > nodes {
+        winner.first_followed_at.get_or_insert(at);
+        winner.followers.insert(host);
+        if (winner.followers.len() + 1) * 2 > nodes {
             self.mark_stable_leader(leader as usize - 1, term);
         }
     }
 
     /// Marks `host` as a stable leader if it won `term`, and records the result.
     fn mark_stable_leader(&mut self, host: usize, term: u64) {
-        let Some(Some(won)) = self.winner_by_term.get(&term) else { return };
-        if won.host != host || self.result.is_some() {
+        let Some(Some(winner)) = self.winner_by_term.get(&term) else { return };
+        if winner.host != host || self.result.is_some() {
             return;
         }
         self.last_stable_leader = Some(host);
         let earlier = self.winner_by_term.range(..term);
-        let terms_without_winner = earlier.filter(|(_, won)| won.is_none()).count() as u64;
+        let terms_without_winner = earlier.filter(|(_, winner)| winner.is_none()).count() as u64;
         let since = |at: Time| at - self.started_at;
         self.result = Some(ElectionMeasurement {
-            time_to_win: since(won.elected_at),
-            time_to_first_follower: won.first_followed_at.map(since),
+            time_to_win: since(winner.elected_at),
+            time_to_first_follower: winner.first_followed_at.map(since),
             terms_without_winner,
         });
     }
@@ -120,10 +122,14 @@ impl ElectionTimes {
 impl Check for ElectionTimes {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let host = fact.host;
-        let at = fact.at;
-        match fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let host = observed.host;
+        let at = observed.at;
+        match observed.get() {
             Some(RaftEvent::Recovered { .. }) => self.on_node_recovered(at),
             Some(RaftEvent::Candidate { term, .. }) => {
                 self.winner_by_term.entry(*term).or_default();
@@ -136,7 +142,7 @@ impl Check for ElectionTimes {
             }
             Some(RaftEvent::Committed { term, .. }) => self.mark_stable_leader(host, *term),
             Some(_) => {}
-            None if termination_cause(fact).is_some() => self.on_exit(host, at),
+            None if termination_cause(observed).is_some() => self.on_exit(host, at),
             None => {}
         }
         Ok(())

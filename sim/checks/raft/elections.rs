@@ -104,7 +104,7 @@ impl GroupLeadership {
         nodes: usize,
         connected: impl Fn(usize, usize) -> bool,
     ) -> bool {
-        let leads = |(host, state): (&usize, &RoleAndTerm)| {
+        let is_leader = |(host, state): (&usize, &RoleAndTerm)| {
             let later = |h: usize| self.roles_by_host.get(&h).is_some_and(|s| s.term > state.term);
             let follows = |h: usize| h < nodes && connected(*host, h) && !later(h);
             state.role == "leader"
@@ -114,7 +114,7 @@ impl GroupLeadership {
                     None => has_majority(nodes, follows),
                 }
         };
-        self.roles_by_host.iter().any(leads)
+        self.roles_by_host.iter().any(is_leader)
     }
 }
 
@@ -126,20 +126,20 @@ pub(crate) struct LeadershipTracker {
 
 impl LeadershipTracker {
     /// Processes an event. Returns `None` if the event cannot affect leadership.
-    pub(crate) fn record(&mut self, fact: &ObservedEvent<'_>) -> Option<LeadershipTransition> {
-        let host = fact.host;
-        if let Some(event) = fact.get::<KernelEvent>() {
-            if termination_cause(fact).is_some() {
+    pub(crate) fn record(&mut self, observed: &ObservedEvent<'_>) -> Option<LeadershipTransition> {
+        let host = observed.host;
+        if let Some(event) = observed.get::<KernelEvent>() {
+            if termination_cause(observed).is_some() {
                 for group in self.groups.values_mut() {
                     group.roles_by_host.remove(&host);
                 }
             }
-            let matters = !matches!(event, KernelEvent::Fault { .. });
-            return matters.then(LeadershipTransition::default);
+            let is_relevant = !matches!(event, KernelEvent::Fault { .. });
+            return is_relevant.then(LeadershipTransition::default);
         }
-        let event = fact.get::<RaftEvent>()?;
+        let event = observed.get::<RaftEvent>()?;
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
-            self.groups.entry(event.group()).or_default().membership.observe(fact, event);
+            self.groups.entry(event.group()).or_default().membership.observe(observed, event);
             return Some(LeadershipTransition::default());
         }
         let (role, term) = match event {
@@ -233,9 +233,9 @@ impl ElectionGracePeriod {
     }
 
     /// Restarts the grace period if the event can cause an election.
-    pub(crate) fn restart_if_disturbed(&mut self, fact: &ObservedEvent<'_>) {
-        if can_cause_election(fact) {
-            self.last_disturbance_at = fact.at;
+    pub(crate) fn restart_if_disturbed(&mut self, observed: &ObservedEvent<'_>) {
+        if can_cause_election(observed) {
+            self.last_disturbance_at = observed.at;
         }
     }
 
@@ -248,9 +248,9 @@ impl ElectionGracePeriod {
 
 /// Whether the event can cause an election: a failure, the end of a failure, or a leadership
 /// transfer.
-fn can_cause_election(fact: &ObservedEvent<'_>) -> bool {
+fn can_cause_election(observed: &ObservedEvent<'_>) -> bool {
     let by_kernel = matches!(
-        fact.get(),
+        observed.get(),
         Some(
             KernelEvent::Booted { .. }
                 | KernelEvent::Crashed { .. }
@@ -267,7 +267,7 @@ fn can_cause_election(fact: &ObservedEvent<'_>) -> bool {
                 | KernelEvent::LinkRemembers { .. }
         )
     );
-    by_kernel || matches!(fact.get(), Some(RaftEvent::TransferStarted { .. }))
+    by_kernel || matches!(observed.get(), Some(RaftEvent::TransferStarted { .. }))
 }
 
 struct ElectionMetrics {
@@ -318,14 +318,18 @@ impl ElectionMetrics {
 impl Check for ElectionMetrics {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.grace_period.restart_if_disturbed(fact);
-        let Some(transition) = self.leadership.record(fact) else { return Ok(()) };
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        self.grace_period.restart_if_disturbed(observed);
+        let Some(transition) = self.leadership.record(observed) else { return Ok(()) };
         let disturbed = view.is_any_node_unavailable()
-            || self.grace_period.time_since_disturbance(fact.at).is_none();
+            || self.grace_period.time_since_disturbance(observed.at).is_none();
         self.count_transition(&transition, disturbed || self.lost_leader_to_failure);
         self.record_leader_presence(
-            fact.at,
+            observed.at,
             self.leadership.all_led_groups_have_leader(view),
             disturbed,
         );
@@ -403,16 +407,16 @@ mod tests {
 
     #[test]
     fn grace_period_follows_a_failure() {
-        let mut excuse = ElectionGracePeriod::new(1_000);
+        let mut grace_period = ElectionGracePeriod::new(1_000);
         let crashed = KernelEvent::Crashed { tasks: 1 };
-        excuse.restart_if_disturbed(&ObservedEvent {
+        grace_period.restart_if_disturbed(&ObservedEvent {
             at: 5_000,
             host: 0,
             boot: 1,
             event: &crashed,
         });
-        assert_eq!(excuse.time_since_disturbance(6_000), None);
-        assert_eq!(excuse.time_since_disturbance(6_001), Some(1_001));
+        assert_eq!(grace_period.time_since_disturbance(6_000), None);
+        assert_eq!(grace_period.time_since_disturbance(6_001), Some(1_001));
     }
 
     #[test]

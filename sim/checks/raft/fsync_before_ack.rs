@@ -79,8 +79,12 @@ impl FsyncBeforeAck {
 impl Check for FsyncBeforeAck {
     hears!(RaftEvent; no Appended, Committed, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::AppendAcked { group, index, to, wal_segment, wal_end, .. }) => {
                 let segment = *wal_segment;
                 let wal_end_offset = *wal_end;
@@ -91,10 +95,10 @@ impl Check for FsyncBeforeAck {
                     wal_segment: segment,
                     wal_end_offset,
                 };
-                self.check_ack(fact.host, &ack, |file| view.durable_len(fact.host, file))
+                self.check_ack(observed.host, &ack, |file| view.durable_len(observed.host, file))
             }
             Some(RaftEvent::Compacted { first, .. }) => {
-                self.oldest_segments.insert(fact.host, *first);
+                self.oldest_segments.insert(observed.host, *first);
                 Ok(())
             }
             _ => Ok(()),

@@ -34,14 +34,14 @@ struct PeerQueueBounded {
 }
 
 impl PeerQueueBounded {
-    fn check_queue_size(&self, fact: &ObservedEvent<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn check_queue_size(&self, observed: &ObservedEvent<'_>) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::QueueGrew { to, bytes, .. }) if *bytes > self.max_size.0 => {
-                let name = node_name(fact.host);
+                let name = node_name(observed.host);
                 let limit = show_size(self.max_size);
                 let text =
                     format!("{bytes} bytes are queued in {name} for n{to}; the limit is {limit}");
-                Err(Finding::on_host(fact.host, text))
+                Err(Finding::on_host(observed.host, text))
             }
             _ => Ok(()),
         }
@@ -51,8 +51,8 @@ impl PeerQueueBounded {
 impl Check for PeerQueueBounded {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        self.check_queue_size(fact)
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.check_queue_size(observed)
     }
 }
 

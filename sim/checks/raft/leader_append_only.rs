@@ -79,12 +79,12 @@ impl LeaderAppendOnly {
 impl Check for LeaderAppendOnly {
     hears!(KernelEvent, RaftEvent; no AppendAcked, Committed, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
-            return self.check_event(fact.host, event);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
+            return self.check_event(observed.host, event);
         }
-        if termination_cause(fact).is_some() {
-            self.leaders.retain(|(host, _), _| *host != fact.host);
+        if termination_cause(observed).is_some() {
+            self.leaders.retain(|(host, _), _| *host != observed.host);
         }
         Ok(())
     }

@@ -20,9 +20,9 @@ pub const CHECK_DEFINITION: CheckDefinition =
 
 fn leader_change_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     let mut leaders = BTreeMap::new();
-    move |fact| {
-        let Some(RaftEvent::Leader { group, .. }) = fact.get() else { return false };
-        leaders.insert(*group, fact.host).is_some_and(|before| before != fact.host)
+    move |observed| {
+        let Some(RaftEvent::Leader { group, .. }) = observed.get() else { return false };
+        leaders.insert(*group, observed.host).is_some_and(|before| before != observed.host)
     }
 }
 

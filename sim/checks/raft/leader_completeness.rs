@@ -147,22 +147,22 @@ impl LeaderCompleteness {
 impl Check for LeaderCompleteness {
     hears!(RaftEvent; no Appended, AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::Recovered { group, term, .. })
             | Some(RaftEvent::Candidate { group, term })
             | Some(RaftEvent::Follower { group, term, .. }) => {
-                self.group_mut(*group).term_by_host.insert(fact.host, *term);
+                self.group_mut(*group).term_by_host.insert(observed.host, *term);
                 Ok(())
             }
             Some(RaftEvent::Leader { group, term, last_index, last_term, chain }) => {
                 let log =
                     HashedLogPosition { index: *last_index, term: *last_term, chain_hash: *chain };
-                self.on_elected(*group, (fact.host, *term), log)
+                self.on_elected(*group, (observed.host, *term), log)
             }
             Some(RaftEvent::Committed { group, index, term, chain }) => {
                 let commit = HashedLogPosition { index: *index, term: *term, chain_hash: *chain };
-                self.on_commit(*group, fact.host, commit)
+                self.on_commit(*group, observed.host, commit)
             }
             _ => Ok(()),
         }

@@ -66,10 +66,10 @@ impl TimeToLeader {
 
     /// Returns the violation text if a leader was elected after the deadline.
     fn late_election_message(&self) -> Option<String> {
-        let took = self.leader_found_at?.saturating_sub(self.healed_at?);
+        let elapsed = self.leader_found_at?.saturating_sub(self.healed_at?);
         let within = show_duration(Duration::from_nanos(self.time_limit));
-        (took > self.time_limit).then(|| {
-            format!("no leader within {within}; the election took {} ms", show_millis(took))
+        (elapsed > self.time_limit).then(|| {
+            format!("no leader within {within}; the election took {} ms", show_millis(elapsed))
         })
     }
 }
@@ -112,16 +112,20 @@ impl LeaderWithin {
 impl Check for LeaderWithin {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if starts_phase(fact, "heal") {
-            self.wait_tracker.healed_at = Some(fact.at);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if starts_phase(observed, "heal") {
+            self.wait_tracker.healed_at = Some(observed.at);
         }
-        let matters = self.leadership.record(fact).is_some();
-        if matters
+        let is_relevant = self.leadership.record(observed).is_some();
+        if is_relevant
             && self.wait_tracker.healed_at.is_some()
             && self.wait_tracker.leader_found_at.is_none()
         {
-            self.wait_tracker.update(fact.at, self.leadership.all_groups_have_leader(view));
+            self.wait_tracker.update(observed.at, self.leadership.all_groups_have_leader(view));
         }
         Ok(())
     }

@@ -21,14 +21,14 @@ pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
 fn transfer_done_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The term and target of each group's pending transfer.
     let mut transfers = BTreeMap::new();
-    move |fact| match fact.get() {
+    move |observed| match observed.get() {
         Some(RaftEvent::TransferStarted { group, term, to }) => {
             transfers.insert(*group, (*term, *to));
             false
         }
         Some(RaftEvent::Leader { group, term, .. }) => {
             let transfers = transfers.remove(group);
-            transfers.is_some_and(|(before, to)| *term > before && to == fact.host as u64 + 1)
+            transfers.is_some_and(|(before, to)| *term > before && to == observed.host as u64 + 1)
         }
         _ => false,
     }

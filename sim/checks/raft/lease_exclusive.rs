@@ -68,26 +68,26 @@ pub(crate) fn expiry_in_virtual_time(
 impl LeaseTracker {
     /// Processes an event. Returns the group whose leases it may have changed, except when a
     /// process ends.
-    pub(crate) fn record(&mut self, fact: &ObservedEvent<'_>) -> Option<u32> {
-        if termination_cause(fact).is_some() {
-            self.reported.retain(|(_, host), _| *host != fact.host);
+    pub(crate) fn record(&mut self, observed: &ObservedEvent<'_>) -> Option<u32> {
+        if termination_cause(observed).is_some() {
+            self.reported.retain(|(_, host), _| *host != observed.host);
             return None;
         }
-        if let Some((partition, token, expiry_ns)) = partition_lease::lease_from_event(fact) {
+        if let Some((partition, token, expiry_ns)) = partition_lease::lease_from_event(observed) {
             let group = GRID_GROUP_ID_BASE + partition;
-            let holder_boot = fact.boot;
+            let holder_boot = observed.boot;
             let lease = ReportedLease { term: token, holder_boot, expiry_ns };
-            self.reported.insert((group, fact.host), lease);
+            self.reported.insert((group, observed.host), lease);
             return Some(group);
         }
-        let event = fact.get::<RaftEvent>()?;
-        let key = (event.group(), fact.host);
+        let event = observed.get::<RaftEvent>()?;
+        let key = (event.group(), observed.host);
         match event {
             RaftEvent::LeaseHeld { term, until_ns, .. } => {
                 let term = *term;
                 let expiry_ns = *until_ns;
                 self.reported
-                    .insert(key, ReportedLease { term, holder_boot: fact.boot, expiry_ns });
+                    .insert(key, ReportedLease { term, holder_boot: observed.boot, expiry_ns });
             }
             RaftEvent::LeaseEnded { term, .. } => self.remove_if_older_term(key, term + 1),
             RaftEvent::Candidate { term, .. } | RaftEvent::Leader { term, .. } => {
@@ -204,27 +204,36 @@ struct LeaseExclusive {
 impl Check for LeaseExclusive {
     hears!(KernelEvent, RaftEvent, GridEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let group = self.leases.record(fact);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let group = self.leases.record(observed);
         let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
-        if let (Some(group), Some(_)) = (group, partition_lease::lease_from_event(fact)) {
+        if let (Some(group), Some(_)) = (group, partition_lease::lease_from_event(observed)) {
             self.grant_count += 1;
-            let own = self.leases.reported[&(group, fact.host)];
-            return LeaseCheckContext { group, host: fact.host, now: fact.at, expiry_fn: end }
-                .check_grant(&self.leases, &own);
+            let own = self.leases.reported[&(group, observed.host)];
+            return LeaseCheckContext {
+                group,
+                host: observed.host,
+                now: observed.at,
+                expiry_fn: end,
+            }
+            .check_grant(&self.leases, &own);
         }
-        let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
+        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
         let context = LeaseCheckContext {
             group: event.group(),
-            host: fact.host,
-            now: fact.at,
+            host: observed.host,
+            now: observed.at,
             expiry_fn: end,
         };
         match event {
             RaftEvent::LeaseHeld { term, until_ns, .. } => {
                 self.grant_count += 1;
                 let own =
-                    ReportedLease { term: *term, holder_boot: fact.boot, expiry_ns: *until_ns };
+                    ReportedLease { term: *term, holder_boot: observed.boot, expiry_ns: *until_ns };
                 context.check_grant(&self.leases, &own)
             }
             RaftEvent::Leader { term, .. } => context.check_election(&self.leases, *term),

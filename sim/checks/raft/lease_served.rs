@@ -16,8 +16,8 @@ pub const CHECK_DEFINITION: CheckDefinition =
         raft_event_counter(a, is_lease_read)
     });
 
-fn is_lease_read(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(RaftEvent::LeaseRead { reads: 1.., .. }))
+fn is_lease_read(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(RaftEvent::LeaseRead { reads: 1.., .. }))
 }
 
 #[cfg(test)]

@@ -62,11 +62,11 @@ impl LeaseGapMetrics {
     fn record(
         &mut self,
         now: Time,
-        fact: &ObservedEvent<'_>,
+        observed: &ObservedEvent<'_>,
         end: impl Fn(usize, &ReportedLease) -> Time,
     ) {
         // The leases of the grid's partitions are measured by `grid_leases`.
-        let Some(group) = self.leases.record(fact).filter(|group| *group < GRID_GROUP_ID_BASE)
+        let Some(group) = self.leases.record(observed).filter(|group| *group < GRID_GROUP_ID_BASE)
         else {
             return;
         };
@@ -101,18 +101,22 @@ impl LeaseGapMetrics {
 }
 
 impl Check for LeaseGapMetrics {
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(RaftEvent::LeaseRead { reads, .. }) = fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some(RaftEvent::LeaseRead { reads, .. }) = observed.get() {
             self.lease_reads += *reads;
         }
         if self.longest_and_total_at_heal.is_some() {
             return Ok(());
         }
         let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
-        self.open_gaps_if_expired(fact.at, end);
-        self.record(fact.at, fact, end);
-        if starts_phase(fact, "heal") {
-            self.longest_and_total_at_heal = Some(self.longest_and_total(fact.at));
+        self.open_gaps_if_expired(observed.at, end);
+        self.record(observed.at, observed, end);
+        if starts_phase(observed, "heal") {
+            self.longest_and_total_at_heal = Some(self.longest_and_total(observed.at));
         }
         Ok(())
     }
@@ -129,9 +133,9 @@ mod tests {
     use super::*;
 
     /// Runs the check on events, with host clocks that equal virtual time.
-    fn run_check_on_events(facts: &[(Time, usize, RaftEvent)]) -> LeaseGapMetrics {
+    fn run_check_on_events(events: &[(Time, usize, RaftEvent)]) -> LeaseGapMetrics {
         let mut check = LeaseGapMetrics::default();
-        for (at, host, event) in facts {
+        for (at, host, event) in events {
             let end = |_: usize, lease: &ReportedLease| lease.expiry_ns;
             check.open_gaps_if_expired(*at, end);
             check.record(*at, &ObservedEvent { at: *at, host: *host, boot: 1, event }, end);

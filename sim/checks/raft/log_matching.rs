@@ -120,8 +120,8 @@ impl LogMatching {
 impl Check for LogMatching {
     hears!(RaftEvent; no AppendAcked, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        let (group, index, term, chain) = match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        let (group, index, term, chain) = match observed.get() {
             Some(RaftEvent::Appended { group, last, term_last, chain_last, .. }) => {
                 (group, last, term_last, chain_last)
             }
@@ -137,7 +137,7 @@ impl Check for LogMatching {
         self.check_entry(
             *group,
             *index,
-            ReportedEntry { term: *term, chain_hash: *chain, host: fact.host },
+            ReportedEntry { term: *term, chain_hash: *chain, host: observed.host },
         )
     }
 }

@@ -22,10 +22,10 @@ pub const CHECK_DEFINITION: CheckDefinition =
 fn leave_joint_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
     // The (group, host) pairs that are in a joint configuration.
     let mut joint = BTreeSet::new();
-    move |fact| {
-        let Some(event) = fact.get::<RaftEvent>() else { return false };
+    move |observed| {
+        let Some(event) = observed.get::<RaftEvent>() else { return false };
         let Some(config) = RaftMembership::from_event(event) else { return false };
-        let key = (event.group(), fact.host);
+        let key = (event.group(), observed.host);
         if config.is_joint() {
             joint.insert(key);
             return false;

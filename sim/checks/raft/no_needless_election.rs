@@ -48,31 +48,37 @@ struct NoNeedlessElection {
 impl NoNeedlessElection {
     fn check_event(
         &mut self,
-        fact: &ObservedEvent<'_>,
+        observed: &ObservedEvent<'_>,
         disturbed: impl Fn() -> bool,
     ) -> Result<(), Finding> {
-        self.is_after_final_fault |= starts_phase(fact, "blackout");
-        self.grace_period.restart_if_disturbed(fact);
-        let Some(transition) = self.leadership.record(fact) else { return Ok(()) };
+        self.is_after_final_fault |= starts_phase(observed, "blackout");
+        self.grace_period.restart_if_disturbed(observed);
+        let Some(transition) = self.leadership.record(observed) else { return Ok(()) };
         if self.is_after_final_fault || !transition.is_unrequested_new_term() || disturbed() {
             return Ok(());
         }
-        let Some(quiet) = self.grace_period.time_since_disturbance(fact.at) else { return Ok(()) };
+        let Some(quiet) = self.grace_period.time_since_disturbance(observed.at) else {
+            return Ok(());
+        };
         let text = format!(
             "{} started an election, although for {} ms no node had been down or paused and no \
              link partitioned",
-            node_name(fact.host),
+            node_name(observed.host),
             show_millis(quiet)
         );
-        Err(Finding::on_host(fact.host, text))
+        Err(Finding::on_host(observed.host, text))
     }
 }
 
 impl Check for NoNeedlessElection {
     hears!(KernelEvent, RaftEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.check_event(fact, || view.is_any_node_unavailable())
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        self.check_event(observed, || view.is_any_node_unavailable())
     }
 }
 
@@ -98,8 +104,9 @@ mod tests {
         let grace_period = ElectionGracePeriod::new(1_000_000_000);
         let mut check = NoNeedlessElection { leadership, grace_period, is_after_final_fault };
         facts.iter().try_for_each(|(at, host, event)| {
-            let fact = ObservedEvent { at: at * 1_000_000, host: *host, boot: 1, event: *event };
-            check.check_event(&fact, || disturbed)
+            let observed =
+                ObservedEvent { at: at * 1_000_000, host: *host, boot: 1, event: *event };
+            check.check_event(&observed, || disturbed)
         })
     }
 

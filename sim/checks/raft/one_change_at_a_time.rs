@@ -68,13 +68,13 @@ impl OneConfigChangeAtATime {
 impl Check for OneConfigChangeAtATime {
     hears!(RaftEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::ConfigAppended { group, index, .. }) => {
-                self.on_config_change(*group, fact.host, *index)
+                self.on_config_change(*group, observed.host, *index)
             }
             Some(RaftEvent::Appended { group, first, .. }) => {
-                self.forget_overwritten(*group, fact.host, *first);
+                self.forget_overwritten(*group, observed.host, *first);
                 Ok(())
             }
             Some(RaftEvent::Committed { group, index, .. }) => {

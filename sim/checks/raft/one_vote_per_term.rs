@@ -67,12 +67,12 @@ impl OneVotePerTerm {
 impl Check for OneVotePerTerm {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(RaftEvent::VoteGranted { group, term, to }) = fact.get() {
-            return self.on_vote((*group, *term), (fact.host, fact.boot), *to);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(RaftEvent::VoteGranted { group, term, to }) = observed.get() {
+            return self.on_vote((*group, *term), (observed.host, observed.boot), *to);
         }
-        if let Some(how) = termination_cause(fact) {
-            self.termination_causes.insert(fact.host, how);
+        if let Some(how) = termination_cause(observed) {
+            self.termination_causes.insert(observed.host, how);
         }
         Ok(())
     }

@@ -122,9 +122,13 @@ impl RecoverableOrRefuseCheck {
 impl Check for RecoverableOrRefuseCheck {
     hears!(RaftEvent; no Committed, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
-        let key = (event.group(), fact.host);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
+        let key = (event.group(), observed.host);
         match event {
             RaftEvent::VoteGranted { term, to, .. } => {
                 self.promised.entry(key).or_default().on_vote(*term, *to);
@@ -136,7 +140,8 @@ impl Check for RecoverableOrRefuseCheck {
                 self.promised.entry(key).or_default().on_entries_replaced(*first);
             }
             RaftEvent::Recovered { term, vote, last, .. }
-                if view.has_disk_damage(fact.host) && !view.has_silent_data_loss(fact.host) =>
+                if view.has_disk_damage(observed.host)
+                    && !view.has_silent_data_loss(observed.host) =>
             {
                 let recovered = RecoveredState { last_index: *last, term: *term, voted_for: *vote };
                 return self.check_recovery(key.0, key.1, recovered);

@@ -37,8 +37,8 @@ impl RaftFailureMetrics {
 impl Check for RaftFailureMetrics {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
             self.record(event);
         }
         Ok(())

@@ -41,9 +41,13 @@ struct ReplacedEntriesStayGone(BTreeMap<(usize, u32), ReplacedSuffix>);
 impl Check for ReplacedEntriesStayGone {
     hears!(RaftEvent; no Appended, Applied);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
-        let key = (fact.host, event.group());
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
+        let key = (observed.host, event.group());
         match *event {
             RaftEvent::Replaced { term, first, last, last_term, .. } => {
                 self.0.insert(
@@ -68,8 +72,8 @@ impl Check for ReplacedEntriesStayGone {
             }
             RaftEvent::SnapshotInstalled { .. } => drop(self.0.remove(&key)),
             RaftEvent::Recovered { group, last, last_term, .. } => {
-                let is_intact =
-                    !view.has_disk_damage(fact.host) && !view.has_silent_data_loss(fact.host);
+                let is_intact = !view.has_disk_damage(observed.host)
+                    && !view.has_silent_data_loss(observed.host);
                 let has_reappeared = |suffix: &ReplacedSuffix| {
                     is_intact
                         && suffix.is_replacement_acked
@@ -78,13 +82,13 @@ impl Check for ReplacedEntriesStayGone {
                 if let Some(ReplacedSuffix { first_index: first, replacing_term: term, .. }) =
                     self.0.remove(&key).filter(has_reappeared)
                 {
-                    let name = node_name(fact.host);
+                    let name = node_name(observed.host);
                     let group = format_group_suffix(group);
                     let text = format!(
                         "{name} recovered entry {last} of term {last_term}, although entries from \
                          {first} on were overwritten in term {term}{group}"
                     );
-                    return Err(Finding::on_host(fact.host, text));
+                    return Err(Finding::on_host(observed.host, text));
                 }
             }
             _ => {}

@@ -15,8 +15,8 @@ pub const CHECK_DEFINITION: CheckDefinition =
         raft_event_counter(a, is_snapshot_install)
     });
 
-fn is_snapshot_install(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(RaftEvent::SnapshotInstalled { .. }))
+fn is_snapshot_install(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(RaftEvent::SnapshotInstalled { .. }))
 }
 
 #[cfg(test)]

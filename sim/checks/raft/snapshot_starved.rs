@@ -49,27 +49,27 @@ struct LoopStarvedBySnapshot {
 impl Check for LoopStarvedBySnapshot {
     hears!(KernelEvent, RaftEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if termination_cause(fact).is_some() {
-            self.times_by_host.remove(&fact.host);
-        } else if let Some(KernelEvent::Resumed { .. }) = fact.get() {
-            self.times_by_host.entry(fact.host).or_default().resumed_at = Some(fact.at);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if termination_cause(observed).is_some() {
+            self.times_by_host.remove(&observed.host);
+        } else if let Some(KernelEvent::Resumed { .. }) = observed.get() {
+            self.times_by_host.entry(observed.host).or_default().resumed_at = Some(observed.at);
         }
-        let Some(event) = fact.get::<RaftEvent>() else { return Ok(()) };
+        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
         match event {
             RaftEvent::SnapshotStarted { .. } => {
-                self.times_by_host.entry(fact.host).or_default().snapshot_span =
-                    Some((fact.at, None));
+                self.times_by_host.entry(observed.host).or_default().snapshot_span =
+                    Some((observed.at, None));
             }
             RaftEvent::SnapshotFinished { .. } => {
-                let recent = self.times_by_host.entry(fact.host).or_default();
+                let recent = self.times_by_host.entry(observed.host).or_default();
                 recent.snapshot_span =
-                    recent.snapshot_span.map(|(start, _)| (start, Some(fact.at)));
+                    recent.snapshot_span.map(|(start, _)| (start, Some(observed.at)));
             }
             RaftEvent::ThreadLate { late_ns, .. } => {
-                let recent = self.times_by_host.entry(fact.host).or_default();
+                let recent = self.times_by_host.entry(observed.host).or_default();
                 self.starvation_count +=
-                    u64::from(recent.is_delayed_by_snapshot(fact.at, *late_ns));
+                    u64::from(recent.is_delayed_by_snapshot(observed.at, *late_ns));
             }
             _ => {}
         }

@@ -60,9 +60,9 @@ impl SnapshotMetrics {
 impl Check for SnapshotMetrics {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
-            self.record(fact.host, event);
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
+            self.record(observed.host, event);
         }
         Ok(())
     }

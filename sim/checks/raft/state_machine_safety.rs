@@ -89,9 +89,9 @@ impl StateMachineSafety {
 impl Check for StateMachineSafety {
     hears!(RaftEvent; no Appended, AppendAcked, Committed);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        let host = fact.host;
-        match fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        let host = observed.host;
+        match observed.get() {
             Some(RaftEvent::Recovered { group, snapshot_index, .. }) => {
                 self.on_recovery(*group, host, *snapshot_index);
                 Ok(())

@@ -31,8 +31,8 @@ impl LoopDelayMetrics {
 impl Check for LoopDelayMetrics {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(RaftEvent::ThreadLate { late_ns, .. }) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(RaftEvent::ThreadLate { late_ns, .. }) = observed.get() {
             self.record_delay(*late_ns);
         }
         Ok(())

@@ -38,8 +38,12 @@ struct WaitersBounded {
 }
 
 impl WaitersBounded {
-    fn check_tasks_and_waiters(&self, fact: &ObservedEvent<'_>, tasks: u64) -> Result<(), Finding> {
-        let (count, what) = match fact.get() {
+    fn check_tasks_and_waiters(
+        &self,
+        observed: &ObservedEvent<'_>,
+        tasks: u64,
+    ) -> Result<(), Finding> {
+        let (count, what) = match observed.get() {
             Some(RaftEvent::WaitersGrew { count, .. }) if *count > tasks => {
                 (*count, "requests that wait for their outcome")
             }
@@ -48,18 +52,25 @@ impl WaitersBounded {
         if count <= self.limit {
             return Ok(());
         }
-        let name = node_name(fact.host);
+        let name = node_name(observed.host);
         let limit = self.limit;
-        Err(Finding::on_host(fact.host, format!("{name} has {count} {what}; the limit is {limit}")))
+        Err(Finding::on_host(
+            observed.host,
+            format!("{name} has {count} {what}; the limit is {limit}"),
+        ))
     }
 }
 
 impl Check for WaitersBounded {
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if fact.host >= view.node_count() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if observed.host >= view.node_count() {
             return Ok(());
         }
-        self.check_tasks_and_waiters(fact, view.task_count(fact.host) as u64)
+        self.check_tasks_and_waiters(observed, view.task_count(observed.host) as u64)
     }
 }
 

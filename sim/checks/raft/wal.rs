@@ -61,18 +61,22 @@ impl WalMetrics {
 impl Check for WalMetrics {
     hears!(KernelEvent, RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::WalRolled { segments, .. }) => {
-                self.record_size(*segments, view.file_bytes_with_prefix(fact.host, WAL_DIR));
+                self.record_size(*segments, view.file_bytes_with_prefix(observed.host, WAL_DIR));
             }
             Some(RaftEvent::SnapshotFinished { .. }) => {
-                self.record_size(0, view.file_bytes_with_prefix(fact.host, WAL_DIR));
+                self.record_size(0, view.file_bytes_with_prefix(observed.host, WAL_DIR));
             }
             Some(RaftEvent::TailCut { .. }) => self.torn_tails_truncated += 1,
             _ => {}
         }
-        if let Some(KernelEvent::PowerLost { lost, .. }) = fact.get() {
+        if let Some(KernelEvent::PowerLost { lost, .. }) = observed.get() {
             self.record_power_loss(*lost);
         }
         Ok(())

@@ -51,10 +51,14 @@ impl WalBounded {
 impl Check for WalBounded {
     hears!(RaftEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
-                self.check_size(fact.host, view.file_bytes_with_prefix(fact.host, WAL_DIR))
+                self.check_size(observed.host, view.file_bytes_with_prefix(observed.host, WAL_DIR))
             }
             _ => Ok(()),
         }

@@ -16,8 +16,8 @@ pub const CHECK_DEFINITION: CheckDefinition =
         event_count_check::<StoreEvent>(a, is_duplicate_command)
     });
 
-fn is_duplicate_command(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(StoreEvent::Repeated { .. }))
+fn is_duplicate_command(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(StoreEvent::Repeated { .. }))
 }
 
 #[cfg(test)]

@@ -109,11 +109,13 @@ impl ExactlyOnce {
 impl Check for ExactlyOnce {
     hears!(StoreEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
-            Some(StoreEvent::Done { session, op, index }) => {
-                self.on_apply(*session, *op, AppliedIndexAndHost { index: *index, host: fact.host })
-            }
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        match observed.get() {
+            Some(StoreEvent::Done { session, op, index }) => self.on_apply(
+                *session,
+                *op,
+                AppliedIndexAndHost { index: *index, host: observed.host },
+            ),
             _ => Ok(()),
         }
     }
@@ -135,9 +137,9 @@ mod tests {
     use super::*;
 
     /// Runs the check on events given as (host, session, op, index).
-    fn run_check_on_events(facts: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
+    fn run_check_on_events(events: &[(usize, u64, u64, u64)]) -> Result<(), Finding> {
         let mut check = ExactlyOnce::default();
-        facts.iter().try_for_each(|(host, session, op, index)| {
+        events.iter().try_for_each(|(host, session, op, index)| {
             check.on_apply(*session, *op, AppliedIndexAndHost { index: *index, host: *host })
         })
     }

@@ -104,14 +104,18 @@ impl StoreTableMetrics {
 impl Check for StoreTableMetrics {
     hears!(RaftEvent, StoreEvent; no entries);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        match observed.get() {
             Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
-                self.sample_sizes(view, fact.host);
+                self.sample_sizes(view, observed.host);
             }
             Some(_) => {}
             None => {
-                if let Some(event) = fact.get() {
+                if let Some(event) = observed.get() {
                     self.record(event);
                 }
             }

@@ -52,10 +52,10 @@ pub fn exercise_threads() {
         thread::spawn(|| std::panic::resume_unwind(Box::new(1))).join().is_err()
     );
 
-    let began = Instant::now();
+    let started_at = Instant::now();
     let wall_clock = SystemTime::now();
     thread::sleep(Duration::from_millis(30));
-    let slept = began.elapsed();
+    let slept = started_at.elapsed();
     println!(
         "slept long enough: {}, and not too long: {}",
         slept >= Duration::from_millis(30),

@@ -235,7 +235,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Sends a message without waiting for space in the send window.
     fn try_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Result<(), TrySendError>;
     /// Closes one endpoint of a connection.
-    fn close(&self, conn: ConnId, how: CloseMode);
+    fn close(&self, conn: ConnId, mode: CloseMode);
     /// Makes the connection fail once the peer has accepted none of the sent data for `silence`.
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
         let _ = (conn, silence);
@@ -264,7 +264,7 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
     /// Returns whether the named injected bug is enabled.
-    fn planted(&self, plant: &'static str) -> bool;
+    fn planted(&self, bug: &'static str) -> bool;
 }
 
 /// The state of an operation's future.

@@ -150,16 +150,16 @@ mod tests {
             a in 0usize..50, b in 0usize..50,
         ) {
             let flat: Vec<u8> = parts.concat();
-            let mut rope = Chunks::new();
+            let mut chunks = Chunks::new();
             for part in parts {
-                rope.push(part.into());
+                chunks.push(part.into());
             }
-            prop_assert_eq!(rope.len() as usize, flat.len());
-            prop_assert!((0..).map_while(|at| rope.part_at_index(at)).eq(rope.parts()));
+            prop_assert_eq!(chunks.len() as usize, flat.len());
+            prop_assert!((0..).map_while(|at| chunks.part_at_index(at)).eq(chunks.parts()));
             let a = a.min(flat.len());
             let b = b.min(flat.len());
             let (a, b) = (a.min(b), a.max(b));
-            prop_assert_eq!(&rope.slice(a as u64, (b - a) as u64).to_bytes()[..], &flat[a..b]);
+            prop_assert_eq!(&chunks.slice(a as u64, (b - a) as u64).to_bytes()[..], &flat[a..b]);
         }
     }
 }

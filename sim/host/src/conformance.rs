@@ -88,8 +88,8 @@ pub struct ConformanceCase {
 
 impl ConformanceCase {
     /// Runs the case. The future must be polled by a task on `n1`.
-    pub fn run(&self, bench: Arc<dyn ConformanceEnv>) -> BoxFuture<CaseResult> {
-        (self.run)(bench)
+    pub fn run(&self, env: Arc<dyn ConformanceEnv>) -> BoxFuture<CaseResult> {
+        (self.run)(env)
     }
 }
 

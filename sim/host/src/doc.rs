@@ -45,8 +45,9 @@ pub struct TomlDoc {
 impl TomlDoc {
     /// Parses `text`, the contents of `file`, and prepends `prefix` to every key.
     pub fn parse(file: &str, text: &str, prefix: &str) -> Result<TomlDoc, Vec<Problem>> {
-        let problem =
-            |place: String, text: String| vec![Problem { place, key: String::new(), text }];
+        let problem = |location: String, text: String| {
+            vec![Problem { place: location, key: String::new(), text }]
+        };
         if text.len() > FILE_MAX {
             let size = format!("too large ({} bytes); the limit is {FILE_MAX} bytes", text.len());
             return Err(problem(file.to_string(), size));
@@ -96,8 +97,8 @@ impl TomlDoc {
         let missing = |key: &str| table(key) != top && !tables.contains_key(&table(key));
         let items: Vec<_> = other.items.into_iter().filter(|(key, _)| missing(key)).collect();
         self.items.extend(items);
-        for (path, place) in other.table_locations {
-            self.table_locations.entry(path).or_insert(place);
+        for (path, location) in other.table_locations {
+            self.table_locations.entry(path).or_insert(location);
         }
     }
 
@@ -206,10 +207,10 @@ impl TomlDoc {
     /// Returns the source location of `key`, or else of its nearest enclosing table.
     fn location_of(&self, key: &str) -> String {
         let ancestors = std::iter::successors(Some(key), |path| Some(path.rsplit_once('.')?.0));
-        let place = |path| {
+        let location = |path| {
             self.items.get(path).map(|i| &i.place).or_else(|| self.table_locations.get(path))
         };
-        ancestors.chain([""]).find_map(place).cloned().unwrap_or_default()
+        ancestors.chain([""]).find_map(location).cloned().unwrap_or_default()
     }
 }
 
@@ -308,8 +309,8 @@ impl TomlFlattener<'_> {
     }
 
     fn insert_value(&mut self, path: &str, value: RawValue, at: usize) {
-        let place = self.line_index.format_location(at);
-        self.doc.items.insert(path.to_string(), LocatedValue { value, place });
+        let location = self.line_index.format_location(at);
+        self.doc.items.insert(path.to_string(), LocatedValue { value, place: location });
     }
 
     fn reject_value_type(&mut self, path: &str, at: usize, value: &DeValue<'_>) {
@@ -373,8 +374,8 @@ impl<'a> SettingsReader<'a> {
 
     /// Records an error at the location of `key`.
     pub fn add_problem(&mut self, key: &str, text: impl Into<String>) {
-        let place = self.doc.location_of(key);
-        self.problems.push(Problem { place, key: key.to_string(), text: text.into() });
+        let location = self.doc.location_of(key);
+        self.problems.push(Problem { place: location, key: key.to_string(), text: text.into() });
     }
 
     /// The released name of [`Self::add_problem`].

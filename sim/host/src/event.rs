@@ -38,7 +38,7 @@ pub trait Event: Any + Debug {
     fn text(&self) -> String;
     /// Writes the fields that are hashed into the digest. They must not include addresses or
     /// wall-clock time.
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>);
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>);
     /// The event's importance to a reader.
     fn weight(&self) -> EventWeight {
         EventWeight::Detail
@@ -88,7 +88,7 @@ impl<'a> DigestInputBuffer<'a> {
 /// A type of event field that can be hashed into the digest.
 pub trait DigestField {
     /// Appends the value to the digest input.
-    fn note(&self, facts: &mut DigestInputBuffer<'_>);
+    fn note(&self, fields: &mut DigestInputBuffer<'_>);
 }
 
 macro_rules! impl_digest_field {
@@ -103,20 +103,20 @@ macro_rules! impl_digest_field {
     };
 }
 
-impl_digest_field!(bool, i16, i32, i64, u32 => |facts, it| facts.num(*it as u64));
-impl_digest_field!(u64 => |facts, it| facts.num(*it));
-impl_digest_field!(&'static str, String, Arc<str> => |facts, it| facts.text(it));
+impl_digest_field!(bool, i16, i32, i64, u32 => |fields, it| fields.num(*it as u64));
+impl_digest_field!(u64 => |fields, it| fields.num(*it));
+impl_digest_field!(&'static str, String, Arc<str> => |fields, it| fields.text(it));
 
 /// `None` is encoded as `u64::MAX`, which no actual value is expected to equal.
 impl DigestField for Option<u64> {
-    fn note(&self, facts: &mut DigestInputBuffer<'_>) {
-        self.unwrap_or(u64::MAX).note(facts);
+    fn note(&self, fields: &mut DigestInputBuffer<'_>) {
+        self.unwrap_or(u64::MAX).note(fields);
     }
 }
 
 impl<T: DigestField> DigestField for Vec<T> {
-    fn note(&self, facts: &mut DigestInputBuffer<'_>) {
-        self.iter().for_each(|one| one.note(facts));
+    fn note(&self, fields: &mut DigestInputBuffer<'_>) {
+        self.iter().for_each(|one| one.note(fields));
     }
 }
 

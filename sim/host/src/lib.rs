@@ -99,21 +99,21 @@ impl Host {
         Host { backend, dir_prefix: "".into() }
     }
 
-    /// Returns a handle to the same host whose file names are relative to the directory `folder`,
+    /// Returns a handle to the same host whose file names are relative to the directory `dir`,
     /// which must end in `/`. This gives a component of a node a separate directory. All other
     /// resources are shared.
-    pub fn with_subdir(&self, folder: &str) -> Host {
-        debug_assert!(folder.ends_with('/'));
+    pub fn with_subdir(&self, dir: &str) -> Host {
+        debug_assert!(dir.ends_with('/'));
         Host {
             backend: self.backend.clone(),
-            dir_prefix: format!("{}{folder}", self.dir_prefix).into(),
+            dir_prefix: format!("{}{dir}", self.dir_prefix).into(),
         }
     }
 
     /// The released name of [`Self::with_subdir`].
     #[doc(hidden)]
-    pub fn below(&self, folder: &str) -> Host {
-        self.with_subdir(folder)
+    pub fn below(&self, dir: &str) -> Host {
+        self.with_subdir(dir)
     }
 
     /// The host's name, which peers use to connect to it (`n3`).
@@ -195,15 +195,15 @@ impl Host {
         self.take_retained()
     }
 
-    /// Returns whether the injected bug `plant` is enabled. Always false outside simulation.
-    pub fn is_bug_enabled(&self, plant: InjectedBug) -> bool {
-        cfg!(madsim) && self.backend.planted(plant.0)
+    /// Returns whether the injected bug `bug` is enabled. Always false outside simulation.
+    pub fn is_bug_enabled(&self, bug: InjectedBug) -> bool {
+        cfg!(madsim) && self.backend.planted(bug.0)
     }
 
     /// The released name of [`Self::is_bug_enabled`].
     #[doc(hidden)]
-    pub fn planted(&self, plant: InjectedBug) -> bool {
-        self.is_bug_enabled(plant)
+    pub fn planted(&self, bug: InjectedBug) -> bool {
+        self.is_bug_enabled(bug)
     }
 
     fn op_future(&self, op: Op) -> impl Future<Output = std::io::Result<OpOutput>> + Send + use<> {

@@ -52,9 +52,9 @@ impl Net {
         &self,
         addr: &Addr,
         within: Duration,
-        style: DeliveryMode,
+        mode: DeliveryMode,
     ) -> io::Result<Conn> {
-        let op = Op::Dial { addr: addr.clone(), within, style };
+        let op = Op::Dial { addr: addr.clone(), within, style: mode };
         expect_conn(&self.backend, submit_on_poll(&self.backend, op).await?)
     }
 }

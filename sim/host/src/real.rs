@@ -428,8 +428,8 @@ impl Backend for RealBackend {
         self.net.try_send(conn, frame)
     }
 
-    fn close(&self, conn: ConnId, how: CloseMode) {
-        self.net.close_conn(conn, how);
+    fn close(&self, conn: ConnId, mode: CloseMode) {
+        self.net.close_conn(conn, mode);
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {

@@ -44,7 +44,8 @@ pub fn strip_toml_extension(name: &str) -> Option<&str> {
 /// If the file cannot be read, is larger than `FILE_MAX`, or is not valid text.
 pub fn read_text_file(path: &Path) -> Result<String, ReadError> {
     let name = path.display().to_string();
-    let error_at = |place, text| ReadError::Data(Problem { place, key: String::new(), text });
+    let error_at =
+        |location, text| ReadError::Data(Problem { place: location, key: String::new(), text });
     let data_error = |text| error_at(name.clone(), text);
     let io_error = |why: io::Error| match why.kind() {
         io::ErrorKind::InvalidData => data_error(why.to_string()),
@@ -59,8 +60,8 @@ pub fn read_text_file(path: &Path) -> Result<String, ReadError> {
     if bytes.len() > FILE_MAX {
         return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
     }
-    let text =
-        bytes_to_text(bytes).map_err(|(place, why)| error_at(format!("{name}:{place}"), why))?;
+    let text = bytes_to_text(bytes)
+        .map_err(|(location, why)| error_at(format!("{name}:{location}"), why))?;
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text })
 }
 

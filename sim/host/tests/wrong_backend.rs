@@ -275,7 +275,7 @@ impl Backend for MutatedBackend {
         fn close_file(file: FileId);
         fn close_listener(listener: ListenerId);
         fn emit(event: &dyn Event);
-        fn planted(plant: &'static str) -> bool;
+        fn planted(bug: &'static str) -> bool;
     }
 
     fn submit(&self, op: Op) -> Ticket {
@@ -334,13 +334,13 @@ impl Backend for MutatedBackend {
         }
     }
 
-    fn close(&self, conn: ConnId, how: CloseMode) {
-        let how = match (self.mutation, how) {
+    fn close(&self, conn: ConnId, mode: CloseMode) {
+        let mode = match (self.mutation, mode) {
             (HalfCloseResets, CloseMode::Half) => CloseMode::Abort,
             (AbortActsAsHalfClose, CloseMode::Abort) => CloseMode::Half,
-            _ => how,
+            _ => mode,
         };
-        self.inner.close(conn, how);
+        self.inner.close(conn, mode);
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {

@@ -187,7 +187,7 @@ impl<'a> ObservedPartition<'a> {
     /// Returns the first observed offset strictly between `a` and `b`.
     fn first_offset_between(&self, a: i64, b: i64) -> Option<(i64, &OffsetObservation<'a>)> {
         let after = self.first_observations.range(a.saturating_add(1)..b).next();
-        after.map(|(offset, seen)| (*offset, seen))
+        after.map(|(offset, observation)| (*offset, observation))
     }
 }
 
@@ -353,13 +353,13 @@ fn report_out_of_order(
                         let text = format!("{name}@{offset} was polled after {name}@{last}");
                         report("nonmonotonic-poll", at, text);
                     } else if before == lost
-                        && let Some((skipped, seen)) =
+                        && let Some((skipped, observation)) =
                             partitions[name.as_str()].first_offset_between(last, *offset)
                     {
                         let text = format!(
                             "polls jumped from {name}@{last} to @{offset}, skipping @{skipped}"
                         );
-                        report("poll-skip", at.max(seen.completed_at), text);
+                        report("poll-skip", at.max(observation.completed_at), text);
                     }
                 }
             }

@@ -184,11 +184,11 @@ impl SearchPlan {
             }
         }
         let late = |class: u32, ret: i64| earliest[class as usize] > ret;
-        let hopeless = self
+        let cannot_succeed = self
             .tasks
             .iter()
             .any(|t| t.needed_value_class.is_some_and(|class| late(class, t.returned_at)));
-        hopeless.then_some(i64::MIN)
+        cannot_succeed.then_some(i64::MIN)
     }
 
     /// Assigns numeric ids to values and effects.

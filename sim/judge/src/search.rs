@@ -131,8 +131,9 @@ impl<'a> LinearizationSearch<'a> {
         let mut return_entry_by_task = vec![SENTINEL_ENTRY; n];
         for (at, (_, returns, task)) in (1..).zip(&events) {
             call_return_entries.push((*task, !returns));
-            let place = if *returns { &mut return_entry_by_task } else { &mut call_entry_by_task };
-            place[*task as usize] = at;
+            let entry_by_task =
+                if *returns { &mut return_entry_by_task } else { &mut call_entry_by_task };
+            entry_by_task[*task as usize] = at;
         }
         let mut search = LinearizationSearch {
             plan,

@@ -26,10 +26,10 @@ fn count_verdicts(name: &str, shape: &HistoryShape, seeds: u64) -> BTreeMap<&'st
     let mut worst = 0;
     for seed in 0..seeds {
         let line = generate_history(shape, &mut Rng(seed)).to_string();
-        let began = Instant::now();
+        let started_at = Instant::now();
         let judged = judge::parse(&line).expect("a history").judge(judge::BUDGET);
-        let took = began.elapsed().as_millis();
-        worst = took.max(worst);
+        let elapsed = started_at.elapsed().as_millis();
+        worst = elapsed.max(worst);
         *verdicts.entry(judged.verdict.as_str()).or_insert(0) += 1;
         assert_eq!(judged.verdict == judge::Ruling::Violated, judged.op.is_some());
     }

@@ -66,8 +66,9 @@ impl RunOverrides {
         recorded.retain(|(key, _)| self.settings.iter().all(|(given, _)| given != key));
         self.settings.splice(..0, recorded);
         if self.interleaving == 0 {
-            let weave = reader.read_scalar("expect", "weave").and_then(|text| text.parse().ok());
-            self.interleaving = weave.unwrap_or(0);
+            let interleaving =
+                reader.read_scalar("expect", "weave").and_then(|text| text.parse().ok());
+            self.interleaving = interleaving.unwrap_or(0);
         }
     }
 
@@ -78,7 +79,7 @@ impl RunOverrides {
             split_setting(set)
                 .is_some_and(|(key, _)| self.settings.iter().any(|(typed, _)| *typed == key))
         };
-        let applied = expect.plants.iter().all(|plant| self.injected_bugs.contains(plant))
+        let applied = expect.plants.iter().all(|bug| self.injected_bugs.contains(bug))
             && expect.sets.iter().all(is_set);
         if applied || self.ignore_plan_settings {
             return Ok(());
@@ -104,8 +105,8 @@ impl RunOverrides {
         if let Some(plan) = &self.plan_path {
             add("--plan", plan.display().to_string());
         }
-        for plant in &self.injected_bugs {
-            add("--plant", plant.clone());
+        for bug in &self.injected_bugs {
+            add("--plant", bug.clone());
         }
         for check in &self.muted_checks {
             add("--mute", check.clone());
@@ -147,7 +148,7 @@ mod tests {
 
     #[test]
     fn printed_arguments_are_shell_quoted() {
-        let changes = RunOverrides {
+        let overrides = RunOverrides {
             settings: vec![("election_timeout".into(), "1 s..2 s".into())],
             injected_bugs: vec!["vote_before_fsync".into()],
             interleaving: 3,
@@ -155,6 +156,6 @@ mod tests {
         };
         let expected =
             " --set 'election_timeout=1 s..2 s' --plant vote_before_fsync --interleaving 3";
-        assert_eq!(changes.to_shell_arguments(), expected);
+        assert_eq!(overrides.to_shell_arguments(), expected);
     }
 }

@@ -28,12 +28,12 @@ pub struct FinalFaultDiagnosis {
 /// A function that runs a seed. The caller supplies it so that it can show progress.
 pub type RunSeedFn<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<OutcomeWithEvidence, Error>;
 
-/// Replays `run`, a run of `scenario_name` with `changes`, without its final fault. Returns `None`
+/// Replays `run`, a run of `scenario_name` with `overrides`, without its final fault. Returns `None`
 /// without replaying unless the failure was detected by a read after a final power loss or crash.
 pub fn replay_without_final_fault(
     session: &Session,
     scenario_name: &str,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
     run: &OutcomeWithEvidence,
     examine: RunSeedFn<'_>,
 ) -> Result<Option<FinalFaultDiagnosis>, Error> {
@@ -41,15 +41,17 @@ pub fn replay_without_final_fault(
     if !is_final || run.outcome.class.is_none() {
         return Ok(None);
     }
-    let final_fault =
-        session.load_scenario(scenario_name, &changes.settings)?.settings_for_checks().final_fault;
+    let final_fault = session
+        .load_scenario(scenario_name, &overrides.settings)?
+        .settings_for_checks()
+        .final_fault;
     if !matches!(final_fault, FinalFault::PowerLoss | FinalFault::Crash) {
         return Ok(None);
     }
-    let mut sets = changes.settings.clone();
+    let mut sets = overrides.settings.clone();
     sets.push(("check.final_fault".to_string(), "none".to_string()));
     let scenario = session.load_scenario(scenario_name, &sets)?;
-    let options = session.run_options(&scenario, Some(run.outcome.seed), changes, Trace::Off)?;
+    let options = session.run_options(&scenario, Some(run.outcome.seed), overrides, Trace::Off)?;
     let replay = examine(&scenario, &options)?.outcome;
     let check = run.outcome.violations.first().map(|violation| &violation.check);
     let violation_without_fault = replay.violations.into_iter().find(|v| Some(&v.check) == check);

@@ -69,8 +69,8 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 impl From<ReadError> for Error {
-    fn from(why: ReadError) -> Error {
-        match why {
+    fn from(error: ReadError) -> Error {
+        match error {
             ReadError::Io(message) => Error { exit_code: exit::IO, message },
             ReadError::Data(problem) => Error::invalid_data(problem.to_string()),
         }

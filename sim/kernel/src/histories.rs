@@ -24,11 +24,11 @@ pub fn check_history_file(
     tally: &mut HistoryVerdictTally,
     on_event: &mut dyn FnMut(HistoryCheckOutcome<'_>),
 ) -> Result<(), Error> {
-    let mut reading = HistoryReader::new(path, options, tally, on_event);
+    let mut reader = HistoryReader::new(path, options, tally, on_event);
     for line in source::read_lines(path, None)? {
-        reading.push_line(line?)?;
+        reader.push_line(line?)?;
     }
-    reading.finish(true)
+    reader.finish(true)
 }
 
 /// Like [`check_history_file`], for a file that is still being written. Returns at the first

@@ -413,7 +413,7 @@ fn unknown_name_hint(name: &str, names: &[String]) -> String {
 }
 
 fn read_text_file(path: &Path) -> Result<String, LoadError> {
-    text::read_text_file(path).map_err(|why| match why {
+    text::read_text_file(path).map_err(|error| match error {
         ReadError::Io(text) => LoadError::Io(text),
         ReadError::Data(problem) => LoadError::Data(vec![problem]),
     })

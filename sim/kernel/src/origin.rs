@@ -122,8 +122,8 @@ pub fn write_origin_sidecar<'a>(
     if !seeds.symlink_metadata().is_ok_and(|file| file.is_file()) {
         return Ok(());
     }
-    let line = |(name, origin): (&str, &RunProvenance)| {
-        format!("{} {name}\n", origin.to_recorded_by_arg())
+    let line = |(name, provenance): (&str, &RunProvenance)| {
+        format!("{} {name}\n", provenance.to_recorded_by_arg())
     };
     let lines: String = origins.map(line).collect();
     write_atomically(&origin_sidecar_path(seeds), &format!("{SIDECAR_HEADER}\n{lines}"))

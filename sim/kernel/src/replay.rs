@@ -21,14 +21,14 @@ use crate::shrink::{FailureIdentity as Kind, ShrinkResult};
 /// the run failed.
 pub fn exact_replay_plan(
     session: &Session,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
     scenario: &Scenario,
     options: &Options,
     outcome: &Outcome,
 ) -> Result<Plan, Error> {
     let expect = Kind::of(outcome, scenario)
         .map(|kind| {
-            build_expect_table(&session.project_root(), changes, scenario, &kind, &outcome.digest)
+            build_expect_table(&session.project_root(), overrides, scenario, &kind, &outcome.digest)
         })
         .transpose()?;
     let Plan { mask, sky, load, .. } = options.plan.clone().unwrap_or_default();
@@ -37,7 +37,7 @@ pub fn exact_replay_plan(
 
 fn build_expect_table(
     root: &Path,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
     scenario: &Scenario,
     kind: &Kind,
     digest: &str,
@@ -45,10 +45,10 @@ fn build_expect_table(
     Ok(ExpectedOutcome {
         check: kind.check.clone(),
         class: kind.class.word().to_string(),
-        plants: changes.injected_bugs.clone(),
-        sets: changes.settings.iter().map(|(key, value)| format!("{key}={value}")).collect(),
-        mute: changes.muted_checks.clone(),
-        weave: changes.interleaving,
+        plants: overrides.injected_bugs.clone(),
+        sets: overrides.settings.iter().map(|(key, value)| format!("{key}={value}")).collect(),
+        mute: overrides.muted_checks.clone(),
+        weave: overrides.interleaving,
         digest: digest.to_string(),
         envelope: saved_plans::current_dependency_hashes(root, scenario)?,
     })
@@ -64,23 +64,23 @@ pub struct SavedPlan {
     pub replay_options: RunOverrides,
 }
 
-/// Writes the smallest plan of a seed that was shrunk under `changes`. It goes to `directory` if
+/// Writes the smallest plan of a seed that was shrunk under `overrides`. It goes to `directory` if
 /// given, or else to the saved plans of the project at `root`.
 pub fn save_shrunk_plan(
     root: &Path,
     directory: Option<&Path>,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
     result: &ShrinkResult,
 ) -> Result<SavedPlan, Error> {
     let best = &result.smallest_case;
-    let mut changes = RunOverrides { interleaving: best.case.weave, ..changes.clone() };
+    let mut overrides = RunOverrides { interleaving: best.case.weave, ..overrides.clone() };
     let expect =
-        build_expect_table(root, &changes, &result.scenario, &result.failure, &best.digest)?;
+        build_expect_table(root, &overrides, &result.scenario, &result.failure, &best.digest)?;
     let plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
     let path = saved_plans::choose_plan_path(root, &plan, directory)?;
     write_atomically(&root.join(&path), &plan.to_toml())?;
-    changes.plan_path = Some(path.clone());
-    Ok(SavedPlan { path, replay_options: changes })
+    overrides.plan_path = Some(path.clone());
+    Ok(SavedPlan { path, replay_options: overrides })
 }
 
 /// A run compared with the recorded failure that it replays.
@@ -107,9 +107,9 @@ impl ReplayComparison {
     ) -> Option<ReplayComparison> {
         let failure = Kind::of(outcome, scenario);
         let (what, recorded, reproduced) = match (recorded_by, expect) {
-            (Some(origin), _) => (
+            (Some(provenance), _) => (
                 format!("the failure of seed {}", outcome.seed),
-                origin.clone(),
+                provenance.clone(),
                 outcome.exit_code() != exit::OK,
             ),
             (None, Some(expect)) => (

@@ -163,7 +163,7 @@ impl SeedResult {
             idle: outcome
                 .idle
                 .iter()
-                .map(|idle| IneffectiveFault { fired: None, ..idle.clone() })
+                .map(|ineffective| IneffectiveFault { fired: None, ..ineffective.clone() })
                 .collect(),
             watched: outcome.watched,
             excused: outcome.excused.clone(),

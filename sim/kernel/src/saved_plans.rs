@@ -233,8 +233,8 @@ struct PlanReplayer<'a> {
 }
 
 impl PlanReplayer<'_> {
-    fn run_with_interleaving(&self, weave: u64) -> Result<Outcome, Error> {
-        let options = Options { weave, ..self.options.clone() };
+    fn run_with_interleaving(&self, interleaving: u64) -> Result<Outcome, Error> {
+        let options = Options { weave: interleaving, ..self.options.clone() };
         let run = seed::run::run(&self.scenario, self.session.registry, &options);
         run.map_err(|why| error_with_plan_path(self.plan_path, Error::invalid_data(why)))
     }
@@ -250,8 +250,8 @@ impl PlanReplayer<'_> {
     /// Runs the recorded interleaving and up to `retries` others, until one reproduces the failure.
     /// Returns an outcome and its interleaving, as [`first_reproducing_run`] does.
     fn try_reproduce(&self, retries: u64) -> Result<(Outcome, u64), Error> {
-        first_reproducing_run(self.expected_failure.weave, retries, |weave| {
-            let outcome = self.run_with_interleaving(weave)?;
+        first_reproducing_run(self.expected_failure.weave, retries, |interleaving| {
+            let outcome = self.run_with_interleaving(interleaving)?;
             let reproduced = self.is_expected_failure(&outcome);
             Ok((outcome, reproduced))
         })
@@ -267,9 +267,11 @@ fn first_reproducing_run<T>(
 ) -> Result<(T, u64), Error> {
     let (outcome, reproduced) = run(recorded)?;
     let retries = if reproduced { 0 } else { retries };
-    for weave in (0..).filter(|weave| *weave != recorded).take(retries as usize) {
-        if let (other, true) = run(weave)? {
-            return Ok((other, weave));
+    for interleaving in
+        (0..).filter(|interleaving| *interleaving != recorded).take(retries as usize)
+    {
+        if let (other, true) = run(interleaving)? {
+            return Ok((other, interleaving));
         }
     }
     Ok((outcome, recorded))
@@ -300,7 +302,7 @@ fn replay_saved_plan(
     expected_failure: &ExpectedOutcome,
     policy: PlanReplaySettings,
 ) -> Result<PlanReplayReport, Error> {
-    let mut changes = RunOverrides {
+    let mut overrides = RunOverrides {
         settings: expected_failure.sets.iter().filter_map(|set| split_setting(set)).collect(),
         plan_path: None,
         ignore_plan_settings: false,
@@ -310,22 +312,22 @@ fn replay_saved_plan(
         ..RunOverrides::default()
     };
     let scenario = session
-        .load_scenario(scenario_name, &changes.settings)
+        .load_scenario(scenario_name, &overrides.settings)
         .map_err(|why| error_with_plan_path(&file, why))?;
     let seed = plan.seed.or(Some(0));
-    let options = session.run_options(&scenario, seed, &changes, Trace::Off);
+    let options = session.run_options(&scenario, seed, &overrides, Trace::Off);
     let options = options.map_err(|why| error_with_plan_path(&file, why))?;
     let options = Options { plan: Some(plan.clone()), ..options };
     let current = current_dependency_hashes(&session.project_root(), &scenario)?;
     let stale = changed_dependencies(&expected_failure.envelope, &current);
-    let trial = PlanReplayer { session, plan_path: &file, scenario, options, expected_failure };
-    let (outcome, weave) = trial.try_reproduce(extra_interleaving_count(
+    let replayer = PlanReplayer { session, plan_path: &file, scenario, options, expected_failure };
+    let (outcome, interleaving) = replayer.try_reproduce(extra_interleaving_count(
         expected_failure,
         !stale.is_empty(),
         policy.real_failure_plan_count,
     ))?;
-    let reproduced = trial.is_expected_failure(&outcome);
-    let failed = Kind::of(&outcome, &trial.scenario);
+    let reproduced = replayer.is_expected_failure(&outcome);
+    let failed = Kind::of(&outcome, &replayer.scenario);
     let status = match (reproduced, expected_failure.plants.is_empty(), &failed) {
         (true, true, _) => PlanReplayStatus::Fails,
         (true, false, _) => PlanReplayStatus::BugCaught,
@@ -337,7 +339,7 @@ fn replay_saved_plan(
     let code = match status {
         PlanReplayStatus::Fails | PlanReplayStatus::FailsOtherwise => outcome.exit_code(),
         // The envelope does not cover the libraries and modules that a program loads.
-        PlanReplayStatus::Passes if has_external_programs(&trial.scenario) => exit::OK,
+        PlanReplayStatus::Passes if has_external_programs(&replayer.scenario) => exit::OK,
         PlanReplayStatus::Passes | PlanReplayStatus::BugNoLongerCaught if stale.is_empty() => {
             exit::NONDETERMINISM
         }
@@ -346,7 +348,7 @@ fn replay_saved_plan(
     let renewed = policy.renew_envelopes && !stale.is_empty() && reproduced;
     if renewed {
         let expect = ExpectedOutcome {
-            weave,
+            weave: interleaving,
             digest: outcome.digest,
             envelope: current,
             ..expected_failure.clone()
@@ -358,15 +360,15 @@ fn replay_saved_plan(
         (PlanReplayStatus::FailsOtherwise, Some(kind)) => kind.check,
         _ => expected_failure.check.clone(),
     };
-    (changes.plan_path, changes.interleaving) = (Some(file.clone()), weave);
+    (overrides.plan_path, overrides.interleaving) = (Some(file.clone()), interleaving);
     // Interleaving 0 is omitted from the command, so the plan's recorded interleaving would
     // otherwise apply.
-    changes.ignore_plan_settings = weave == 0 && expected_failure.weave != 0;
+    overrides.ignore_plan_settings = interleaving == 0 && expected_failure.weave != 0;
     let again = format!(
         "{} run {}{}",
         session.registry.launch_command(),
         shell_quote(scenario_name),
-        changes.to_shell_arguments()
+        overrides.to_shell_arguments()
     );
     Ok(PlanReplayReport { file, status, stale, renewed, check, why: None, code, again })
 }
@@ -495,8 +497,8 @@ mod tests {
     /// After a code change, an unfixed bug may reproduce only under another interleaving.
     #[test]
     fn stale_plan_is_retried_under_other_interleavings() {
-        let expect = |plants: &[&str]| ExpectedOutcome {
-            plants: plants.iter().map(ToString::to_string).collect(),
+        let expect = |bugs: &[&str]| ExpectedOutcome {
+            plants: bugs.iter().map(ToString::to_string).collect(),
             ..ExpectedOutcome::default()
         };
         let failure = expect(&[]);
@@ -510,9 +512,9 @@ mod tests {
 
         let tried = |recorded: u64, others: u64, fails: u64| {
             let mut runs = Vec::new();
-            let found = first_reproducing_run(recorded, others, |weave| {
-                runs.push(weave);
-                Ok((weave, weave == fails))
+            let found = first_reproducing_run(recorded, others, |interleaving| {
+                runs.push(interleaving);
+                Ok((interleaving, interleaving == fails))
             });
             (found.unwrap(), runs)
         };
@@ -530,13 +532,13 @@ mod tests {
     #[test]
     fn plan_with_other_injected_bugs_is_not_overwritten() {
         let root = std::env::temp_dir().join(format!("wavetank-kept-{}", std::process::id()));
-        let plan = |plants: &[&str]| Plan {
+        let plan = |bugs: &[&str]| Plan {
             scenario: Some("swarm".into()),
             seed: Some(7),
             expect: Some(ExpectedOutcome {
                 check: "read_fresh".into(),
                 class: "safety".into(),
-                plants: plants.iter().map(|p| (*p).to_string()).collect(),
+                plants: bugs.iter().map(|p| (*p).to_string()).collect(),
                 ..ExpectedOutcome::default()
             }),
             ..Plan::default()

@@ -106,35 +106,38 @@ impl Session {
         &self,
         scenario: &Scenario,
         seed: Option<u64>,
-        changes: &RunOverrides,
+        overrides: &RunOverrides,
         trace: Trace,
     ) -> Result<Options, Error> {
         let node = self
             .registry
             .node(&scenario.cluster.node.0)
             .expect("the node was validated when the scenario was loaded");
-        for word in &changes.injected_bugs {
-            let plants = node.plants.iter().map(|p| p.0);
-            require_known_name(word, plants, &format!("node `{}` has no injected bug", node.word))?;
+        for word in &overrides.injected_bugs {
+            let bugs = node.plants.iter().map(|p| p.0);
+            require_known_name(word, bugs, &format!("node `{}` has no injected bug", node.word))?;
         }
-        for word in &changes.muted_checks {
+        for word in &overrides.muted_checks {
             require_known_name(word, self.registry.checks.iter().map(|c| c.word), "unknown check")?;
         }
-        let plan =
-            changes.plan_path.as_deref().map(|path| self.load_plan(path, scenario)).transpose()?;
+        let plan = overrides
+            .plan_path
+            .as_deref()
+            .map(|path| self.load_plan(path, scenario))
+            .transpose()?;
         if let Some(expect) = plan.as_ref().and_then(|plan| plan.expect.as_ref()) {
-            changes.check_plan_settings_merged(expect)?;
+            overrides.check_plan_settings_merged(expect)?;
         }
         let planned = plan.as_ref().and_then(|p| p.seed);
         let planned_branch = plan.as_ref().and_then(|p| p.branch);
         let seed = seed_or_default(seed.or(planned)).map_err(Error::usage)?;
         Ok(Options {
-            weave: changes.interleaving,
-            plants: changes.injected_bugs.clone(),
-            mute: changes.muted_checks.clone(),
+            weave: overrides.interleaving,
+            plants: overrides.injected_bugs.clone(),
+            mute: overrides.muted_checks.clone(),
             trace,
             plan,
-            branch: changes.branch.or(planned_branch),
+            branch: overrides.branch.or(planned_branch),
             ..Options::seed(seed)
         })
     }

@@ -231,8 +231,8 @@ impl StormConfig {
                 )
             }
             None => {
-                let (speaks, port) = self.infer_protocol_and_port()?;
-                let word = format!("{speaks:?}").to_lowercase();
+                let (protocol, port) = self.infer_protocol_and_port()?;
+                let word = format!("{protocol:?}").to_lowercase();
                 format!(
                     "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\nthink = \"10ms..50ms\"\n"
                 )
@@ -260,12 +260,12 @@ impl StormConfig {
 
     /// The built-in clients' protocol and port.
     fn infer_protocol_and_port(&self) -> Result<(ClientProtocol, u16), Error> {
-        let speaks = self.protocol.or(self.known_server().map(|known| known.protocol));
+        let protocol = self.protocol.or(self.known_server().map(|known| known.protocol));
         let port_arg = self.command.iter().position(|word| word == "--port" || word == "-p");
         let port_arg = port_arg.and_then(|at| self.command.get(at + 1)?.parse().ok());
         let port = self.port.or(port_arg).or(self.known_server().map(|known| known.port));
-        match (speaks, port) {
-            (Some(speaks), Some(port)) => Ok((speaks, port)),
+        match (protocol, port) {
+            (Some(protocol), Some(port)) => Ok((protocol, port)),
             (None, _) => Err(Error::usage(format!(
                 "cannot infer the protocol of `{}`; pass `--speaks redis`, `memcached` or \
                  `http`, or supply a client with `--client COMMAND`",

@@ -22,10 +22,10 @@ const LISTED_EVENTS_MAX: usize = 12;
 pub fn render_text(
     result: &CauseSearchResult,
     outcome: &Outcome,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
 ) -> String {
     let head =
-        format!("{}   seed {}  {}", outcome.scenario, outcome.seed, changes.to_shell_arguments());
+        format!("{}   seed {}  {}", outcome.scenario, outcome.seed, overrides.to_shell_arguments());
     format!(
         "{}\n\n{}",
         head.trim_end(),
@@ -47,7 +47,7 @@ pub fn render_why_section(result: Option<&CauseSearchResult>, outcome: &Outcome)
 fn render_failure_rates(
     result: &CauseSearchResult,
     outcome: &Outcome,
-    paint: ColourMode,
+    colour: ColourMode,
 ) -> String {
     let mut text = format!(
         "  {} is violated at {} s. Each row reruns the seed with different random choices\n  \
@@ -57,17 +57,17 @@ fn render_failure_rates(
     );
     let knee = knee(&result.measured_instants);
     let mut rows = vec![table_row(["branch at", "failed", "95% CI", &render_bar_scale()])];
-    for (i, rung) in result.measured_instants.iter().enumerate() {
-        let (fraction, low, high) = rung.failure_rate();
+    for (i, point) in result.measured_instants.iter().enumerate() {
+        let (fraction, low, high) = point.failure_rate();
         let interval = format!("{:.0}..{:.0}%", low * 100.0, high * 100.0);
         let mark = if knee.is_some_and(|(low, _)| low == i) {
             "  <- deciding interval starts"
         } else {
             ""
         };
-        let fails = format!("{} of {}", rung.failed, rung.runs);
+        let fails = format!("{} of {}", point.failed, point.runs);
         rows.push(table_row([
-            &format_virtual_time(rung.at),
+            &format_virtual_time(point.at),
             &fails,
             &interval,
             &(render_rate_bar(fraction, low, high) + mark),
@@ -87,7 +87,7 @@ fn render_failure_rates(
             let a = format_virtual_time(from);
             let b = format_virtual_time(to);
             text.push_str(&format!("\n  Events between {a} and {b} s\n"));
-            text.push_str(&render_events_between(outcome, from, to, paint));
+            text.push_str(&render_events_between(outcome, from, to, colour));
             text.extend(
                 result
                     .early_stop
@@ -132,7 +132,7 @@ fn render_rate_bar(fraction: f64, low: f64, high: f64) -> String {
 }
 
 /// Renders the last events between `from` and `to`.
-fn render_events_between(outcome: &Outcome, from: u64, to: u64, paint: ColourMode) -> String {
+fn render_events_between(outcome: &Outcome, from: u64, to: u64, colour: ColourMode) -> String {
     let events: Vec<_> =
         outcome.trace.iter().filter(|l| l.at >= from && l.at <= to).cloned().collect();
     if events.is_empty() {
@@ -144,7 +144,7 @@ fn render_events_between(outcome: &Outcome, from: u64, to: u64, paint: ColourMod
     } else {
         String::new()
     };
-    omitted_note + &timeline::render_full_trace(&events[omitted..], paint)
+    omitted_note + &timeline::render_full_trace(&events[omitted..], colour)
 }
 
 #[derive(Serialize)]
@@ -169,24 +169,24 @@ struct BranchPointJson {
 
 /// The result as one line of JSON.
 pub fn render_json(result: &CauseSearchResult, outcome: &Outcome) -> String {
-    let rung = |rung: &BranchPoint| {
-        let (fraction, low, high) = rung.failure_rate();
+    let to_point = |point: &BranchPoint| {
+        let (fraction, low, high) = point.failure_rate();
         BranchPointJson {
-            at_ns: rung.at,
-            failed: rung.failed,
-            runs: rung.runs,
+            at_ns: point.at,
+            failed: point.failed,
+            runs: point.runs,
             share: fraction,
             ci: [low, high],
         }
     };
-    let ladder = &result.measured_instants;
+    let points = &result.measured_instants;
     kernel::json::to_json_line(&CauseReportJson {
         scenario: &outcome.scenario,
         seed: outcome.seed,
         check: &result.violated_check,
         violated_at_ns: result.violated_at,
-        ladder: ladder.iter().map(rung).collect(),
-        knee: knee(ladder).map(|(i, j)| [ladder[i].at, ladder[j].at]),
+        ladder: points.iter().map(to_point).collect(),
+        knee: knee(points).map(|(i, j)| [points[i].at, points[j].at]),
         complete: result.early_stop.is_none(),
     })
 }

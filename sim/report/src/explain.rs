@@ -73,23 +73,23 @@ pub fn render_explanation(session: &Session, query: &str) -> Result<String, Erro
     let is_upper_case = !is_toml(unqualified) && !unqualified.chars().any(char::is_lowercase);
     let word = if is_upper_case { lower.as_str() } else { unqualified };
     let names = session.library.scenario_names();
-    let paint = ColourMode::for_stdout();
+    let colour = ColourMode::for_stdout();
     let all =
         [registry_entries(session.registry), other_explain_entries(session.registry)].concat();
     let mut rendered: Vec<String> =
-        all.iter().filter(|entry| entry.name == word).map(|entry| entry.render(paint)).collect();
-    rendered.extend(render_settings_named(session.registry, word, paint));
+        all.iter().filter(|entry| entry.name == word).map(|entry| entry.render(colour)).collect();
+    rendered.extend(render_settings_named(session.registry, word, colour));
     let mut text = rendered.join("\n");
     if names.iter().any(|n| n == word) || is_toml(word) {
-        text.push_str(&explain_scenario(&*session.load_scenario(word, &[])?, paint));
+        text.push_str(&explain_scenario(&*session.load_scenario(word, &[])?, colour));
     }
     let studies = session.library.study_names();
     if studies.iter().any(|n| n == word) {
-        text.push_str(&explain_study(&session.library.study(word)?, paint));
+        text.push_str(&explain_study(&session.library.study(word)?, colour));
     }
     let profiles = session.library.profile_names();
     if profiles.iter().any(|n| n == word) {
-        text.push_str(&explain_profile(word, &session.library.profile(word)?, paint));
+        text.push_str(&explain_profile(word, &session.library.profile(word)?, colour));
     }
     if text.is_empty() {
         let mut all: Vec<&str> = all.iter().map(|entry| entry.name).collect();
@@ -147,7 +147,7 @@ fn scenario_table_label(table: &str) -> String {
 }
 
 /// Renders each setting named `word`. Owners with identical descriptions of it share one entry.
-fn render_settings_named(registry: &Registry, word: &str, paint: ColourMode) -> Vec<String> {
+fn render_settings_named(registry: &Registry, word: &str, colour: ColourMode) -> Vec<String> {
     let mut found: Vec<(SettingField, Vec<String>)> = Vec::new();
     for (owner, fields) in setting_owners(registry) {
         for field in fields.into_iter().filter(|f| f.name == word) {
@@ -158,7 +158,7 @@ fn render_settings_named(registry: &Registry, word: &str, paint: ColourMode) -> 
         }
     }
     let entry = |(field, labels): &(SettingField, Vec<String>)| {
-        let head = format!("{}   a setting of {}\n", paint.bold(word), labels.join(", "));
+        let head = format!("{}   a setting of {}\n", colour.bold(word), labels.join(", "));
         format!("{head}{}", render_parameter_table(std::slice::from_ref(field)))
     };
     found.iter().map(entry).collect()
@@ -180,12 +180,12 @@ fn registry_entries(registry: &'static Registry) -> Vec<ExplainEntry> {
             footer: more,
             ..description_only_entry("node", node.word, node.about)
         });
-        all.extend(node.plants.iter().map(|(plant, about)| {
+        all.extend(node.plants.iter().map(|(bug, about)| {
             let about = format!(
                 "{about}. A deliberate defect in node `{}`; enable it with --plant.",
                 node.word
             );
-            description_only_entry("injected bug", plant, &about)
+            description_only_entry("injected bug", bug, &about)
         }));
     }
     for workload in &registry.workloads {
@@ -313,9 +313,10 @@ pub(crate) fn trigger_event_groups(
 }
 
 impl ExplainEntry {
-    fn render(&self, paint: ColourMode) -> String {
+    fn render(&self, colour: ColourMode) -> String {
         let ExplainEntry { kind, name, description, parameters: fields, footer: more } = self;
-        let mut text = format!("{}   {kind}\n{}", paint.bold(name), wrap_text(description, 2, 100));
+        let mut text =
+            format!("{}   {kind}\n{}", colour.bold(name), wrap_text(description, 2, 100));
         if !fields.is_empty() {
             text.push_str(&format!("\n{}", render_parameter_table(fields)));
         }
@@ -340,8 +341,8 @@ fn render_parameter_table(fields: &[SettingField]) -> String {
     render_table(rows, 4, None)
 }
 
-fn explain_scenario(s: &Scenario, paint: ColourMode) -> String {
-    let mut text = format!("{}   scenario\n", paint.bold(&s.name));
+fn explain_scenario(s: &Scenario, colour: ColourMode) -> String {
+    let mut text = format!("{}   scenario\n", colour.bold(&s.name));
     text.push_str(&format!("  {}\n\n", s.head.title.0));
     text.push_str(&wrap_text(&s.head.about.0, 2, 100));
     let checks: Vec<&str> = s.checks.iter().map(|c| c.text.as_str()).collect();
@@ -378,8 +379,8 @@ fn explain_scenario(s: &Scenario, paint: ColourMode) -> String {
     text
 }
 
-fn explain_study(s: &Study, paint: ColourMode) -> String {
-    let mut text = format!("{}   study\n", paint.bold(&s.name));
+fn explain_study(s: &Study, colour: ColourMode) -> String {
+    let mut text = format!("{}   study\n", colour.bold(&s.name));
     text.push_str(&format!("  {}\n\n", s.title));
     text.push_str(&wrap_text(&s.about, 2, 100));
     let cells = s.design.count(&s.params);
@@ -411,12 +412,12 @@ fn explain_study(s: &Study, paint: ColourMode) -> String {
 
 /// Renders a hardware profile or a set of measured costs: every constant with its value, meaning
 /// and origin.
-fn explain_profile(name: &str, doc: &TomlDoc, paint: ColourMode) -> String {
+fn explain_profile(name: &str, doc: &TomlDoc, colour: ColourMode) -> String {
     let one = |key: &str| match doc.get(key).map(|item| (&item.value, &item.place)) {
-        Some((RawValue::One(text), place)) => (text.clone(), place.clone()),
+        Some((RawValue::One(text), location)) => (text.clone(), location.clone()),
         _ => Default::default(),
     };
-    let mut text = format!("{}   profile\n", paint.bold(name));
+    let mut text = format!("{}   profile\n", colour.bold(name));
     let (measured, _) = one("profile.measured");
     if !measured.is_empty() {
         text.push_str(&format!("  constants that are not listed here come from `{measured}`\n"));

@@ -84,11 +84,11 @@ impl ReportDocument {
     }
 
     /// Renders the report for the terminal.
-    pub fn render_text(&self, paint: ColourMode) -> String {
-        let mut text = paint.bold(&self.title);
+    pub fn render_text(&self, colour: ColourMode) -> String {
+        let mut text = colour.bold(&self.title);
         text += &match &self.verdict {
-            Some((VerdictSeverity::Good, word)) => format!("   {}\n", paint.good(word)),
-            Some((_, word)) => format!("   {}\n", paint.warn(word)),
+            Some((VerdictSeverity::Good, word)) => format!("   {}\n", colour.good(word)),
+            Some((_, word)) => format!("   {}\n", colour.warn(word)),
             None => "\n".to_string(),
         };
         text.extend(self.intro_lines.iter().map(|line| wrap_text(line, 2, WRAP_WIDTH)));
@@ -96,7 +96,7 @@ impl ReportDocument {
             if parts.iter().all(|part| matches!(part, SectionPart::HtmlOnly(_))) {
                 continue;
             }
-            text += &format!("\n  {}\n", paint.bold(heading));
+            text += &format!("\n  {}\n", colour.bold(heading));
             text.extend(parts.iter().map(|part| match part {
                 SectionPart::Text(paragraph) | SectionPart::Legend(paragraph) => {
                     wrap_text(paragraph, 4, WRAP_WIDTH)
@@ -107,8 +107,8 @@ impl ReportDocument {
                 SectionPart::Code(lines) => {
                     lines.lines().map(|line| format!("      {line}\n")).collect()
                 }
-                SectionPart::Scatter(plane) => {
-                    plane.render_text().lines().map(|line| format!("  {line}\n")).collect()
+                SectionPart::Scatter(plot) => {
+                    plot.render_text().lines().map(|line| format!("  {line}\n")).collect()
                 }
                 SectionPart::HtmlOnly(_) => String::new(),
             }));
@@ -119,8 +119,8 @@ impl ReportDocument {
     /// Writes the report to `path` as HTML.
     pub fn write_html(&self, path: &Path) -> Result<(), Error> {
         let mut page = html::with_chart_assets(HtmlPage::new(&self.title));
-        if let Some((tone, word)) = &self.verdict {
-            page = page.with_badge(*tone, word);
+        if let Some((severity, word)) = &self.verdict {
+            page = page.with_badge(*severity, word);
         }
         for line in &self.intro_lines {
             page = page.with_intro(Html::element("span", "soft", [html::escaped_text(line)]));
@@ -151,7 +151,7 @@ fn part_to_html(part: &SectionPart) -> Html {
             )
         }
         SectionPart::Code(lines) => html::copyable_command(lines),
-        SectionPart::Scatter(plane) => html::render_scatter_plot(plane),
+        SectionPart::Scatter(plot) => html::render_scatter_plot(plot),
         SectionPart::HtmlOnly(html) => html.clone(),
         SectionPart::Legend(_) => Html::default(),
     }

@@ -25,8 +25,8 @@ fn list_sections(session: &Session) -> [ListSection; 9] {
     };
     // Several nodes may have the same injected bug.
     let mut seen = BTreeSet::new();
-    let plants = registry.nodes.iter().flat_map(|n| n.plants).copied();
-    let mut plants = plants.filter(|(word, _)| seen.insert(*word));
+    let bugs = registry.nodes.iter().flat_map(|n| n.plants).copied();
+    let mut bugs = bugs.filter(|(word, _)| seen.insert(*word));
     [
         ("scenarios", titled(library.scenario_names(), &|name| library.scenario_title(name))),
         ("studies", titled(library.study_names(), &|name| library.study_title(name))),
@@ -35,7 +35,7 @@ fn list_sections(session: &Session) -> [ListSection; 9] {
         ("workloads", to_owned(&mut registry.workloads.iter().map(|w| (w.word, w.about)))),
         ("faults", to_owned(&mut registry.faults.iter().map(|w| (w.word, w.about)))),
         ("checks", to_owned(&mut registry.checks.iter().map(|w| (w.word, w.about)))),
-        ("injected bugs (--plant)", to_owned(&mut plants)),
+        ("injected bugs (--plant)", to_owned(&mut bugs)),
         ("metrics", to_owned(&mut registry.measures.iter().copied())),
     ]
 }
@@ -74,7 +74,7 @@ fn entry_names((_, entries): &ListSection) -> Vec<&str> {
 /// The list as one line of JSON.
 pub fn render_json(session: &Session) -> String {
     let registry = session.registry;
-    let [scenarios, studies, reports, nodes, workloads, faults, checks, plants, measures] =
+    let [scenarios, studies, reports, nodes, workloads, faults, checks, bugs, metrics] =
         &list_sections(session);
     let documents = reports.1.iter().map(|(name, title)| NameAndTitleJson {
         name: registry.lookup_published_report(name).1,
@@ -95,8 +95,8 @@ pub fn render_json(session: &Session) -> String {
         workloads: entry_names(workloads),
         faults: entry_names(faults),
         checks: entry_names(checks),
-        plants: entry_names(plants),
-        measures: entry_names(measures),
+        plants: entry_names(bugs),
+        measures: entry_names(metrics),
         events: by_emitter,
     })
 }
@@ -104,12 +104,12 @@ pub fn render_json(session: &Session) -> String {
 /// The list as text.
 pub fn render_text(session: &Session) -> String {
     let registry = session.registry;
-    let paint = ColourMode::for_stdout();
+    let colour = ColourMode::for_stdout();
     let needs_argument =
         |word: &str| registry.check(word).is_some_and(|check| (check.make)(None).is_err());
     let mut text = String::new();
     for (heading, entries) in &list_sections(session) {
-        text.push_str(&format!("{}\n", paint.bold(heading)));
+        text.push_str(&format!("{}\n", colour.bold(heading)));
         if entries.is_empty() {
             text.push_str("  none\n\n");
             continue;
@@ -120,7 +120,7 @@ pub fn render_text(session: &Session) -> String {
         });
         text.push_str(&format!("{}\n", render_table(rows.collect(), 2, None)));
     }
-    text.push_str(&format!("{}\n", paint.bold("events that can trigger a fault")));
+    text.push_str(&format!("{}\n", colour.bold("events that can trigger a fault")));
     for (emitters, registry) in trigger_event_groups(registry) {
         text.push_str(&format!(
             "  {}\n{}",

@@ -55,16 +55,16 @@ pub fn render_study_definition(study: &Study) -> String {
 }
 
 fn render_sampled_values(scenario: &Scenario, seed: u64) -> String {
-    let draws = RandomStreams::new(seed);
+    let streams = RandomStreams::new(seed);
     let mut text = format!("\nsampled for seed {seed}\n");
-    let config = scenario.drawn_config(&draws);
+    let config = scenario.drawn_config(&streams);
     let choice =
         |(key, value): (&String, &String)| table_row([&format!("cluster.config.{key}"), value]);
     let rows: Vec<Vec<String>> = config.iter().map(choice).collect();
     if !rows.is_empty() {
         text.push_str(&render_table(rows, 2, None));
     }
-    let plan = Plan::draw(&scenario.faults, &scenario.swarm, &draws);
+    let plan = Plan::draw(&scenario.faults, &scenario.swarm, &streams);
     if plan.drawn.is_empty() {
         text.push_str("  no faults\n");
     } else {

@@ -9,17 +9,17 @@ use crate::table::{render_table, table_row};
 use crate::text::{format_thousands, format_virtual_time};
 
 /// The state as text.
-pub fn render_text(scenario: &str, seed: u64, sight: &WorldSnapshot) -> String {
+pub fn render_text(scenario: &str, seed: u64, snapshot: &WorldSnapshot) -> String {
     let mut text = format!(
         "{scenario}   seed {seed}   at {} s, in phase {}\n",
-        format_virtual_time(sight.at),
-        sight.phase
+        format_virtual_time(snapshot.at),
+        snapshot.phase
     );
-    for host in &sight.hosts {
+    for host in &snapshot.hosts {
         text.push_str(&render_host_state(host));
     }
-    if !sight.links.is_empty() {
-        let rows = sight
+    if !snapshot.links.is_empty() {
+        let rows = snapshot
             .links
             .iter()
             .map(|(from, to, problem)| table_row([&format!("{from} -> {to}"), problem]));
@@ -230,14 +230,14 @@ struct LinkStateJson<'a> {
 }
 
 /// The state as one line of JSON.
-pub fn render_json(scenario: &str, seed: u64, sight: &WorldSnapshot) -> String {
+pub fn render_json(scenario: &str, seed: u64, snapshot: &WorldSnapshot) -> String {
     kernel::json::to_json_line(&ClusterStateJson {
         scenario,
         seed,
-        at_ns: sight.at,
-        phase: &sight.phase,
-        hosts: sight.hosts.iter().map(host_json).collect(),
-        links: sight
+        at_ns: snapshot.at,
+        phase: &snapshot.phase,
+        hosts: snapshot.hosts.iter().map(host_json).collect(),
+        links: snapshot
             .links
             .iter()
             .map(|(from, to, wrong)| LinkStateJson { from, to, wrong })

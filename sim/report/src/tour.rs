@@ -137,8 +137,8 @@ fn render_next_commands(
 ) -> String {
     let first = &stops[0].failing_run.scenario.name;
     let last = &stops[stops.len() - 1].failing_run.scenario;
-    let measures = &session.registry.measures;
-    let known = columns.iter().find(|c| measures.iter().any(|(name, _)| name == c));
+    let metrics = &session.registry.measures;
+    let known = columns.iter().find(|c| metrics.iter().any(|(name, _)| name == c));
     let (word, what) = match known {
         Some(column) => (column, "describe a metric"),
         None => (first, "describe failure 1"),

@@ -16,18 +16,18 @@ const UNSEEDED_TOKIO_HINT: &str = if cfg!(tokio_unstable) {
     "if the node uses `tokio::select!` or `watch`, build it with `--cfg tokio_unstable`, which seeds them\n"
 };
 
-/// Renders the result as text. `program`, `scenario_arg` and `changes` form the command that
+/// Renders the result as text. `program`, `scenario_arg` and `overrides` form the command that
 /// repeats the check.
 pub fn render_text(
     result: &VerifyResult,
     program: &str,
     scenario_arg: &str,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
 ) -> String {
-    let paint = ColourMode::for_stdout();
+    let colour = ColourMode::for_stdout();
     let VerifyResult { scenario, seed, digest, .. } = result;
     let Some(mismatch) = &result.mismatch else {
-        let verdict = paint.good("SAME");
+        let verdict = colour.good("SAME");
         let digest = &digest[..12.min(digest.len())];
         let events = format_thousands(result.digest_entry_count);
         return format!(
@@ -36,10 +36,10 @@ pub fn render_text(
     };
     format!(
         "{}  {scenario} seed {seed}\n  {}\n  rerun  {program} verify {} --seed {seed}{}\n",
-        paint.bad("NOT DETERMINISTIC"),
+        colour.bad("NOT DETERMINISTIC"),
         describe_mismatch(mismatch).trim_end().replace('\n', "\n  "),
         shell_quote(scenario_arg),
-        changes.to_shell_arguments()
+        overrides.to_shell_arguments()
     )
 }
 
@@ -87,7 +87,7 @@ fn describe_mismatch(mismatch: &RerunMismatch) -> String {
 
 fn describe_divergence(subject: &str, runs: &Divergence) -> String {
     let entries = match &runs.point {
-        Some(parting) => diff::render_divergence(parting),
+        Some(divergence) => diff::render_divergence(divergence),
         None => "the difference did not recur when both runs were repeated\n".to_string(),
     };
     format!("{subject}: {}\n{entries}", runs.difference.text)

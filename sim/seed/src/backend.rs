@@ -211,8 +211,8 @@ impl Arm for SimBackend {
         sent.unwrap_or(Err(TrySendError::Closed))
     }
 
-    fn close(&self, conn: ConnId, how: CloseMode) {
-        self.with_world(|w| w.network.close_endpoint(&mut w.env, conn as usize, how));
+    fn close(&self, conn: ConnId, mode: CloseMode) {
+        self.with_world(|w| w.network.close_endpoint(&mut w.env, conn as usize, mode));
     }
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {

@@ -501,7 +501,11 @@ pub trait Check: Send {
     }
 
     /// Processes one event. An `Err` is a violation.
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding>;
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding>;
 
     /// Returns the result of a check that needs the whole history. Called once, after the last
     /// event, and only if no other check has failed the run.

@@ -254,7 +254,7 @@ fn read_claim_row(
     }
     let sized = sized.as_deref() == Some("true");
     let simulated = read_claim_quantity(r, registry, section, &value, known_keys);
-    let place = r.doc.get(&format!("{section}.row")).map(|item| item.place.clone());
+    let location = r.doc.get(&format!("{section}.row")).map(|item| item.place.clone());
     let role = role?;
     let provenance = provenance?;
     let simulated = simulated?;
@@ -269,7 +269,7 @@ fn read_claim_row(
         let why = "a `contradicted` claim needs a `note` that cites the contradicting source";
         r.add_problem(&format!("{section}.role"), why);
     }
-    let place = place.unwrap_or_default();
+    let location = location.unwrap_or_default();
     let row = ClaimRow {
         report,
         document,
@@ -281,7 +281,7 @@ fn read_claim_row(
         provenance,
         sized,
         note,
-        place,
+        place: location,
     };
     (r.problems.len() == problems_before).then_some(row)
 }
@@ -315,10 +315,10 @@ fn read_claim_quantity(
     value: &str,
     known_keys: &[String],
 ) -> Option<SimulatedQuantity> {
-    let measure = r.read_scalar(section, "measure");
+    let metric = r.read_scalar(section, "measure");
     let setting = r.read_scalar(section, "setting");
     let order = r.read_list(section, "order");
-    let given = [measure.is_some(), setting.is_some(), !order.is_empty()];
+    let given = [metric.is_some(), setting.is_some(), !order.is_empty()];
     if given.iter().filter(|given| **given).count() != 1 {
         r.add_problem(section, "a claim needs exactly one of `measure`, `order` and `setting`");
         return None;
@@ -342,11 +342,11 @@ fn read_claim_quantity(
         }
     };
     let known_metrics = || registry.measures.iter().map(|m| m.0);
-    let key = format!("{section}.{}", if measure.is_some() { "measure" } else { "order" });
+    let key = format!("{section}.{}", if metric.is_some() { "measure" } else { "order" });
     let mut metrics = Vec::new();
-    for text in measure.iter().chain(&order) {
+    for text in metric.iter().chain(&order) {
         let (scenario, name) = match text.split_once('.') {
-            Some((scenario, name)) if measure.is_none() => (Some(scenario.to_string()), name),
+            Some((scenario, name)) if metric.is_none() => (Some(scenario.to_string()), name),
             _ => (None, text.as_str()),
         };
         // Metric names cannot be validated if the registry lists none.
@@ -355,7 +355,7 @@ fn read_claim_quantity(
         }
         metrics.push((scenario, name.to_string()));
     }
-    match (&printed, measure) {
+    match (&printed, metric) {
         (PublishedValue::Order(figures), None) if figures.len() == metrics.len() => {
             Some(SimulatedQuantity::Order(metrics, printed))
         }
@@ -375,7 +375,7 @@ fn read_claim_quantity(
             );
             None
         }
-        (_, Some(measure)) => Some(SimulatedQuantity::Measure(measure, printed)),
+        (_, Some(metric)) => Some(SimulatedQuantity::Measure(metric, printed)),
     }
 }
 

@@ -69,12 +69,12 @@ pub struct JitterStream {
 
 impl JitterStream {
     /// Returns the next sample of the millisecond that contains `now_ns`.
-    pub fn sample(&mut self, draws: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
+    pub fn sample(&mut self, streams: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
         let ms = now_ns / 1_000_000;
         match &mut self.current_ms_and_rng {
             Some((at, rng)) if *at == ms => rng.bits(),
             _ => {
-                let mut rng = draws.stream(stream, key, ms);
+                let mut rng = streams.stream(stream, key, ms);
                 let bits = rng.bits();
                 self.current_ms_and_rng = Some((ms, rng));
                 bits
@@ -84,8 +84,8 @@ impl JitterStream {
 
     /// The released name of [`Self::sample`].
     #[doc(hidden)]
-    pub fn draw(&mut self, draws: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
-        self.sample(draws, stream, key, now_ns)
+    pub fn draw(&mut self, streams: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
+        self.sample(streams, stream, key, now_ns)
     }
 }
 
@@ -103,31 +103,34 @@ mod tests {
 
     #[test]
     fn streams_are_deterministic_and_independent() {
-        let draws = RandomStreams::new(7);
-        assert_eq!(draws.stream("link", 1, 2).bits(), draws.stream("link", 1, 2).bits());
-        assert_ne!(draws.stream("link", 1, 2).bits(), draws.stream("link", 1, 3).bits());
-        assert_ne!(draws.stream("link", 1, 2).bits(), draws.stream("disk", 1, 2).bits());
+        let streams = RandomStreams::new(7);
+        assert_eq!(streams.stream("link", 1, 2).bits(), streams.stream("link", 1, 2).bits());
+        assert_ne!(streams.stream("link", 1, 2).bits(), streams.stream("link", 1, 3).bits());
+        assert_ne!(streams.stream("link", 1, 2).bits(), streams.stream("disk", 1, 2).bits());
         assert_ne!(
             RandomStreams::new(8).stream("link", 1, 2).bits(),
-            draws.stream("link", 1, 2).bits()
+            streams.stream("link", 1, 2).bits()
         );
-        assert_ne!(draws.schedule_seed(0), draws.schedule_seed(1));
-        assert_ne!(draws.branch(1).stream("link", 1, 2).bits(), draws.stream("link", 1, 2).bits());
-        assert_ne!(draws.branch(1).seed, draws.branch(2).seed);
+        assert_ne!(streams.schedule_seed(0), streams.schedule_seed(1));
+        assert_ne!(
+            streams.branch(1).stream("link", 1, 2).bits(),
+            streams.stream("link", 1, 2).bits()
+        );
+        assert_ne!(streams.branch(1).seed, streams.branch(2).seed);
     }
 
     #[test]
     fn samples_in_one_millisecond_do_not_shift_the_next() {
-        let draws = RandomStreams::new(7);
+        let streams = RandomStreams::new(7);
         let mut few = JitterStream::default();
         let mut many = JitterStream::default();
-        few.sample(&draws, "link", 1, 10);
+        few.sample(&streams, "link", 1, 10);
         for _ in 0..5 {
-            many.sample(&draws, "link", 1, 10);
+            many.sample(&streams, "link", 1, 10);
         }
         assert_eq!(
-            few.sample(&draws, "link", 1, 1_000_000),
-            many.sample(&draws, "link", 1, 1_000_000)
+            few.sample(&streams, "link", 1, 1_000_000),
+            many.sample(&streams, "link", 1, 1_000_000)
         );
     }
 }

@@ -189,30 +189,30 @@ impl Event for KernelEvent {
         }
     }
 
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>) {
         match self {
-            KernelEvent::Booted { boot } => facts.num(u64::from(*boot)),
-            KernelEvent::Crashed { tasks } => facts.num(*tasks),
-            KernelEvent::PowerLost { unsynced, lost, names: 0 } => facts.num(*unsynced).num(*lost),
+            KernelEvent::Booted { boot } => fields.num(u64::from(*boot)),
+            KernelEvent::Crashed { tasks } => fields.num(*tasks),
+            KernelEvent::PowerLost { unsynced, lost, names: 0 } => fields.num(*unsynced).num(*lost),
             KernelEvent::PowerLost { unsynced, lost, names } => {
-                facts.num(*unsynced).num(*lost).num(*names)
+                fields.num(*unsynced).num(*lost).num(*names)
             }
-            KernelEvent::Exited { error } => facts.num(u64::from(error.is_some())),
-            KernelEvent::Resumed { ns } | KernelEvent::DiskGoesOn { ns } => facts.num(*ns),
+            KernelEvent::Exited { error } => fields.num(u64::from(error.is_some())),
+            KernelEvent::Resumed { ns } | KernelEvent::DiskGoesOn { ns } => fields.num(*ns),
             KernelEvent::Collected { full, live, garbage, ns } => {
-                facts.num(u64::from(*full)).num(*live).num(*garbage).num(*ns)
+                fields.num(u64::from(*full)).num(*live).num(*garbage).num(*ns)
             }
-            KernelEvent::OutOfMemory { held } => facts.num(*held),
+            KernelEvent::OutOfMemory { held } => fields.num(*held),
             KernelEvent::LinkCut { to, .. }
             | KernelEvent::LinkHealed { to, .. }
             | KernelEvent::LinkForgot { to, .. }
-            | KernelEvent::LinkRemembers { to, .. } => facts.num(*to as u64),
+            | KernelEvent::LinkRemembers { to, .. } => fields.num(*to as u64),
             KernelEvent::DiskHarmed { ranges, damaged } => {
-                facts.num(*ranges).num(u64::from(*damaged))
+                fields.num(*ranges).num(u64::from(*damaged))
             }
-            KernelEvent::Fault { kind, text } => facts.text(kind).text(text),
-            KernelEvent::FaultOver { kind } => facts.text(kind),
-            _ => facts,
+            KernelEvent::Fault { kind, text } => fields.text(kind).text(text),
+            KernelEvent::FaultOver { kind } => fields.text(kind),
+            _ => fields,
         };
     }
 
@@ -321,26 +321,26 @@ impl Event for ClientEvent {
         }
     }
 
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>) {
         match self {
             ClientEvent::Invoked { client, op, kind, key, value } => {
-                facts.num(*client).num(*op).text(kind).text(key).num(*value)
+                fields.num(*client).num(*op).text(kind).text(key).num(*value)
             }
             ClientEvent::Expects { client, op, version } => {
-                facts.num(*client).num(*op).num(*version)
+                fields.num(*client).num(*op).num(*version)
             }
             ClientEvent::Returned { client, op, end, version, value } => {
-                facts.num(*client).num(*op).num(*end as u64).num(*version).num(*value)
+                fields.num(*client).num(*op).num(*end as u64).num(*version).num(*value)
             }
             ClientEvent::Read { client, op, key, found } => {
                 let (version, value) = found.unwrap_or((0, 0));
-                facts.num(*client).num(*op).text(key).num(version).num(value)
+                fields.num(*client).num(*op).text(key).num(version).num(value)
             }
             ClientEvent::ReadBack { client, key, found } => {
                 let (version, value) = found.unwrap_or((0, 0));
-                facts.num(*client).text(key).num(version).num(value)
+                fields.num(*client).text(key).num(version).num(value)
             }
-            ClientEvent::ReadBackFailed { client, key } => facts.num(*client).text(key),
+            ClientEvent::ReadBackFailed { client, key } => fields.num(*client).text(key),
         };
     }
 

@@ -218,7 +218,7 @@ impl History {
             by: world.env.current_actor(host),
             event,
         });
-        let fact = ObservedEvent { at: now, host, boot, event };
+        let observed_event = ObservedEvent { at: now, host, boot, event };
         let view = CheckView { world, host_roles: &self.host_roles };
         let mut findings: Vec<(String, Finding, bool)> = Vec::new();
         let seeks_target =
@@ -228,24 +228,24 @@ impl History {
         let is_measured =
             self.is_collecting_metrics && (!self.in_prepare_phase || world.env.hosts.is_node(host));
         for watch in subscribed {
-            let watch = &mut self.active_checks[*watch];
-            if watch.has_failed || (watch.metrics_only && !is_measured) {
+            let active_check = &mut self.active_checks[*watch];
+            if active_check.has_failed || (active_check.metrics_only && !is_measured) {
                 continue;
             }
-            let observed = watch.check.observe(&fact, &view);
+            let observed = active_check.check.observe(&observed_event, &view);
             if seeks_target
                 && self.sometimes_reached_at.is_none()
                 && self
                     .target_sometimes_check
                     .as_ref()
-                    .is_some_and(|event_name| *event_name == watch.word)
-                && watch.check.count() > 0
+                    .is_some_and(|event_name| *event_name == active_check.word)
+                && active_check.check.count() > 0
             {
                 self.sometimes_reached_at = Some(now);
             }
             if let Err(finding) = observed {
-                watch.has_failed = true;
-                findings.push((watch.word.clone(), finding, watch.expected));
+                active_check.has_failed = true;
+                findings.push((active_check.word.clone(), finding, active_check.expected));
             }
         }
         if findings.is_empty() {
@@ -340,16 +340,18 @@ impl History {
         }
         let view = CheckView { world, host_roles: &self.host_roles };
         let mut violations = Vec::new();
-        for watch in self.active_checks.iter_mut().filter(|w| !w.has_failed) {
-            match watch.check.conclude(&view) {
+        for active_check in self.active_checks.iter_mut().filter(|w| !w.has_failed) {
+            match active_check.check.conclude(&view) {
                 Conclusion::Holds => {}
-                Conclusion::Undecided(why) => undecided.push(format!("{}: {why}", watch.word)),
+                Conclusion::Undecided(why) => {
+                    undecided.push(format!("{}: {why}", active_check.word))
+                }
                 Conclusion::Violated(finding) => {
-                    watch.has_failed = true;
-                    let word = watch.word.clone();
+                    active_check.has_failed = true;
+                    let word = active_check.word.clone();
                     violations.push((
                         violation_from_finding(world, word, world.now(), finding),
-                        watch.expected,
+                        active_check.expected,
                     ));
                 }
             }
@@ -365,22 +367,23 @@ impl History {
     pub(crate) fn collect_evidence(&mut self, world: &World) -> CheckEvidence {
         let view = CheckView { world, host_roles: &self.host_roles };
         let mut all = CheckEvidence::default();
-        for (index, watch) in self.active_checks.iter().enumerate() {
-            let mut evidence = watch.check.evidence(&view);
-            if watch.has_failed || watch.liveness_reported {
+        for (index, active_check) in self.active_checks.iter().enumerate() {
+            let mut evidence = active_check.check.evidence(&view);
+            if active_check.has_failed || active_check.liveness_reported {
                 // A failed check has stopped observing, so gaps in its evidence are meaningless.
                 evidence.vacuity_reasons.clear();
                 evidence.test_mistake = None;
             }
             let blamed = evidence.violation_operations.iter().find(|operation| operation.blamed);
-            let violation = self.violations.iter_mut().find(|v| v.check == watch.word);
+            let violation = self.violations.iter_mut().find(|v| v.check == active_check.word);
             if let Some((operation, violation)) = blamed.zip(violation) {
                 violation.at_ns = operation.completed_ns.unwrap_or(violation.at_ns);
             }
             all.merge(evidence);
-            let can_fail = matches!(watch.claim, PropertyKind::Always | PropertyKind::Eventually);
+            let can_fail =
+                matches!(active_check.claim, PropertyKind::Always | PropertyKind::Eventually);
             if can_fail && !self.was_check_exercised(index) {
-                all.unexercised_checks.push(watch.word.clone());
+                all.unexercised_checks.push(active_check.word.clone());
             }
         }
         all
@@ -422,10 +425,10 @@ impl History {
 
     /// Returns the cases that checks tolerated because of faults.
     pub fn excused_cases(&self) -> Vec<Excuse> {
-        let excuse_of = |watch: &ActiveCheck| {
+        let excuse_of = |active_check: &ActiveCheck| {
             let ExcusedViolations { count, text, .. } =
-                watch.check.excused().filter(|e| e.count > 0)?;
-            Some(Excuse { check: watch.word.clone(), count, text })
+                active_check.check.excused().filter(|e| e.count > 0)?;
+            Some(Excuse { check: active_check.word.clone(), count, text })
         };
         self.active_checks.iter().filter_map(excuse_of).collect()
     }
@@ -485,7 +488,7 @@ impl History {
 /// cached.
 fn subscribers_of<'a>(
     cache: &'a mut Vec<EventSubscribers>,
-    watches: &[ActiveCheck],
+    active_checks: &[ActiveCheck],
     (event, event_name): (&dyn Event, &'static str),
 ) -> &'a [usize] {
     let event_type = (event as &dyn Any).type_id();
@@ -497,7 +500,7 @@ fn subscribers_of<'a>(
         let subscribes =
             |check: &dyn Check| check.hears().covers(event_type) && !check.ignores(event);
         let check_indices =
-            (0..watches.len()).filter(|at| subscribes(&*watches[*at].check)).collect();
+            (0..active_checks.len()).filter(|at| subscribes(&*active_checks[*at].check)).collect();
         cache.push(EventSubscribers { event_name, event_type, check_indices });
         cache.len() - 1
     });

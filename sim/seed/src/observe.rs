@@ -29,7 +29,7 @@ pub trait Observer: Send {
     /// are clients.
     fn begin(&mut self, hosts: &[&str], nodes: usize);
     /// Called for each activity. `at_ns` never decreases.
-    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>);
+    fn see(&mut self, at_ns: Time, activity: &ObservedActivity<'_>);
 }
 
 /// The reason why a task is running. A task passes its cause to the tasks that it wakes or spawns

@@ -149,9 +149,9 @@ impl Outcome {
         self.measures.iter().find(|m| m.name == name)
     }
 
-    /// Returns the documented JSON object. `cure` is the outcome of the fixed scenario
+    /// Returns the documented JSON object. `fix_outcome` is the outcome of the fixed scenario
     /// (`shows.cure`), if it was run.
-    pub fn json(&self, cure: Option<&Outcome>) -> Value {
+    pub fn json(&self, fix_outcome: Option<&Outcome>) -> Value {
         let measures: Map<String, Value> =
             self.measures.iter().map(|m| (m.name.to_string(), json!(m.number()))).collect();
         let units: Map<String, Value> =
@@ -177,7 +177,7 @@ impl Outcome {
             "excused": self.excused,
             "charged": self.charged,
             "shown": self.shown,
-            "cure": cure.map(|c| c.json(None)),
+            "cure": fix_outcome.map(|c| c.json(None)),
         })
     }
 }

@@ -212,7 +212,7 @@ impl FaultSpec {
             .map_err(|why| reader.add_problem(&format!("{section}.on"), why));
         let times = parse_count_range(&head.times.0, 1, 1000)
             .map_err(|why| reader.add_problem(&format!("{section}.times"), why));
-        let lasts = FaultDurationSpec::parse(&head.lasts.0, swarm)
+        let duration = FaultDurationSpec::parse(&head.lasts.0, swarm)
             .map_err(|why| reader.add_problem(&format!("{section}.lasts"), why));
         let when = WhenSpec::read(reader, registry, &section, nodes);
         let mut given = Params::new();
@@ -223,9 +223,9 @@ impl FaultSpec {
             params::validate_param_spec(definition, name, text)
         });
         for field in group_fields {
-            if let Some(between) = HostGroups::read(reader, &section, field.name, nodes) {
-                given.insert(field.name.to_string(), between.show());
-                on = Ok(Selector::Named(between.0.concat()));
+            if let Some(groups) = HostGroups::read(reader, &section, field.name, nodes) {
+                given.insert(field.name.to_string(), groups.show());
+                on = Ok(Selector::Named(groups.0.concat()));
             }
         }
         if reader.problems.len() > problems_before {
@@ -244,7 +244,7 @@ impl FaultSpec {
             params: given,
             on: on.ok()?,
             when,
-            lasts: lasts.ok()?,
+            lasts: duration.ok()?,
             chance: head.chance,
             times,
         })
@@ -254,19 +254,19 @@ impl FaultSpec {
     /// position in the scenario.
     fn sample_faults(
         &self,
-        draws: &RandomStreams,
+        streams: &RandomStreams,
         swarm: &Swarm,
         index: u64,
         out: &mut Vec<PlannedFault>,
     ) {
-        let mut rng = draws.stream("plan", index, 0);
-        if swarm.disables_fault(draws, &self.kind) || !rng.chance(self.chance.0) {
+        let mut rng = streams.stream("plan", index, 0);
+        if swarm.disables_fault(streams, &self.kind) || !rng.chance(self.chance.0) {
             return;
         }
         let times = rng.between(self.times.0, self.times.1);
         let count = if self.when.fires_every_occurrence() { 1 } else { times };
         for n in 1..=count {
-            let mut rng = draws.stream("plan", index, n);
+            let mut rng = streams.stream("plan", index, n);
             let params = &self.params;
             let params = params
                 .iter()
@@ -284,13 +284,21 @@ impl FaultSpec {
             let kind = self.kind.clone();
             let on = self.on.clone();
             let lasts = self.lasts.draw(&mut rng, swarm);
-            let each = match &self.when {
+            let recurrence = match &self.when {
                 WhenSpec::Event { nth: (EACH_OCCURRENCE, _), after, .. } => {
                     Some(FaultRecurrence { times, after: (nanos(after.min), nanos(after.max)) })
                 }
                 _ => None,
             };
-            out.push(PlannedFault { kind, params, on, when, lasts, origin: (index, n), each });
+            out.push(PlannedFault {
+                kind,
+                params,
+                on,
+                when,
+                lasts,
+                origin: (index, n),
+                each: recurrence,
+            });
         }
     }
 }
@@ -425,12 +433,12 @@ pub struct Plan {
 
 impl Plan {
     /// Samples the plan of a seed.
-    pub fn draw(specs: &[FaultSpec], swarm: &Swarm, draws: &RandomStreams) -> Plan {
-        let mut drawn = Vec::new();
+    pub fn draw(specs: &[FaultSpec], swarm: &Swarm, streams: &RandomStreams) -> Plan {
+        let mut sampled = Vec::new();
         for (index, spec) in specs.iter().enumerate() {
-            spec.sample_faults(draws, swarm, index as u64, &mut drawn);
+            spec.sample_faults(streams, swarm, index as u64, &mut sampled);
         }
-        Plan { drawn, ..Plan::default() }
+        Plan { drawn: sampled, ..Plan::default() }
     }
 
     /// Returns the number of acknowledged operations below which the run is vacuous, given the

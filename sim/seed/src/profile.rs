@@ -201,9 +201,9 @@ impl Profile {
     /// Returns how long `work` occupies its thread, in nanoseconds. Work without a configured cost
     /// is free.
     pub fn price(&self, work: Work) -> u64 {
-        let Some(price) = self.cpu_costs.get(work.kind) else { return 0 };
-        let bytes = u128::from(work.bytes) * u128::from(price.per_mb_ns) / 1_000_000;
-        price.base_ns.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))
+        let Some(cost) = self.cpu_costs.get(work.kind) else { return 0 };
+        let bytes = u128::from(work.bytes) * u128::from(cost.per_mb_ns) / 1_000_000;
+        cost.base_ns.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
 
     /// Scales the hardware down: divides bandwidths and capacities by `factor` and multiplies
@@ -223,7 +223,7 @@ impl Profile {
         {
             size.0 = (size.0 / factor).max(1);
         }
-        self.cpu_costs.values_mut().for_each(|price| price.per_mb_ns *= factor);
+        self.cpu_costs.values_mut().for_each(|cost| cost.per_mb_ns *= factor);
     }
 
     /// Reads the `profile` section of a scenario's document.
@@ -241,9 +241,9 @@ impl Profile {
         }
         let mut cpu_costs = BTreeMap::new();
         for kind in reader.doc.children("profile.cost") {
-            let mut price = CpuCost::default();
+            let mut cost = CpuCost::default();
             let section = format!("profile.cost.{kind}");
-            for (name, slot) in [("base", &mut price.base_ns), ("per_mb", &mut price.per_mb_ns)] {
+            for (name, slot) in [("base", &mut cost.base_ns), ("per_mb", &mut cost.per_mb_ns)] {
                 let key = reader.declare_key(&section, name);
                 if let Some(text) = reader.read_scalar(&key, "value") {
                     match <Duration as Setting>::parse(&text, "0ns..1h") {
@@ -253,7 +253,7 @@ impl Profile {
                     reader.record_effective(&format!("{key}.value"));
                 }
             }
-            cpu_costs.insert(kind, price);
+            cpu_costs.insert(kind, cost);
         }
         reader.accept_below("profile.claims");
         let is_set = profile_constant_paths(reader);
@@ -288,12 +288,12 @@ fn read_profile_constant(reader: &mut SettingsReader<'_>, path: &str) -> Constan
         _ => Vec::new(),
     };
     let name = path.strip_prefix("profile.").unwrap_or(path).to_string();
-    let (value, place) = match item {
+    let (value, location) = match item {
         Some(LocatedValue { value: RawValue::One(value), place }) => (value, place),
         Some(LocatedValue { place, .. }) => (String::new(), place),
         None => (String::new(), String::new()),
     };
-    Constant { name, value, fitted_on, place }
+    Constant { name, value, fitted_on, place: location }
 }
 
 // Released names.

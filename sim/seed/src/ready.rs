@@ -136,18 +136,18 @@ impl RunQueue {
     }
 
     /// Registers a new task and queues it.
-    pub fn add_task(&mut self, runner: RunnableId) {
-        assert_eq!(runner.0, self.poll_states.len(), "task ids must be consecutive");
+    pub fn add_task(&mut self, runnable: RunnableId) {
+        assert_eq!(runnable.0, self.poll_states.len(), "task ids must be consecutive");
         self.poll_states.push(PollState::Waiting);
-        self.wake(runner);
+        self.wake(runnable);
     }
 
-    fn wake(&mut self, runner: RunnableId) {
-        let state = &mut self.poll_states[runner.0];
+    fn wake(&mut self, runnable: RunnableId) {
+        let state = &mut self.poll_states[runnable.0];
         match *state {
             PollState::Waiting => {
                 *state = PollState::Ready;
-                self.ready_runnables.push(runner);
+                self.ready_runnables.push(runnable);
                 self.wake_executor();
             }
             PollState::Running => *state = PollState::RunningAndWoken,
@@ -165,9 +165,9 @@ impl RunQueue {
     pub fn pop_random(&mut self) -> RunnableId {
         let count = self.ready_runnables.len();
         let index = self.schedule_rng().gen_range(0..count);
-        let runner = self.ready_runnables.swap_remove(index);
-        self.poll_states[runner.0] = PollState::Running;
-        runner
+        let runnable = self.ready_runnables.swap_remove(index);
+        self.poll_states[runnable.0] = PollState::Running;
+        runnable
     }
 
     /// Records that the picked runner is about to be polled.
@@ -176,13 +176,13 @@ impl RunQueue {
     }
 
     /// Records the end of a poll. `finished` means that the runner will not be polled again.
-    pub fn end_poll(&mut self, runner: RunnableId, finished: bool) {
+    pub fn end_poll(&mut self, runnable: RunnableId, finished: bool) {
         self.is_polling = false;
         let next_state = if finished { PollState::Finished } else { PollState::Waiting };
-        if std::mem::replace(&mut self.poll_states[runner.0], next_state)
+        if std::mem::replace(&mut self.poll_states[runnable.0], next_state)
             == PollState::RunningAndWoken
         {
-            self.wake(runner);
+            self.wake(runnable);
         }
     }
 }

@@ -65,7 +65,7 @@ impl<T> Definition<T> {
         let fields = C::fields();
         let factory = Box::new(make);
         let events = &[];
-        let plants = &[];
+        let bugs = &[];
         let dated = false;
         let promises = &[];
         let fits = None;
@@ -75,7 +75,7 @@ impl<T> Definition<T> {
             about,
             fields,
             events,
-            plants,
+            plants: bugs,
             dated,
             promises,
             default_duration_jitter,
@@ -214,7 +214,7 @@ fn parse_settings<S: Settings>(params: &Params) -> ResultOrParamError<S> {
 pub fn define_node<C, F, R>(
     word: &'static str,
     about: &'static str,
-    plants: &'static [(&'static str, &'static str)],
+    bugs: &'static [(&'static str, &'static str)],
     events: &'static [&'static [&'static str]],
     validate: fn(&C) -> Result<(), String>,
     run: R,
@@ -232,7 +232,7 @@ where
             Arc::new(move |host, members| Box::pin(run(host, config.clone(), members)));
         Ok(boot)
     };
-    Definition { plants, events, ..Definition::new::<C>(word, about, make) }
+    Definition { plants: bugs, events, ..Definition::new::<C>(word, about, make) }
 }
 
 /// Defines a workload.

@@ -63,7 +63,7 @@ pub fn run_observed(
     options: &Options,
     observers: RunObservers,
 ) -> Result<Outcome, String> {
-    run_with_evidence(scenario, registry, options, observers).map(|examined| examined.outcome)
+    run_with_evidence(scenario, registry, options, observers).map(|run| run.outcome)
 }
 
 /// If no client succeeded, the seed is run again without faults. This distinguishes a mistake in
@@ -75,15 +75,15 @@ pub fn run_with_evidence(
     observers: RunObservers,
 ) -> Result<OutcomeWithEvidence, String> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
-    let mut examined = run_once(scenario, registry, options, observers)?;
-    let OutcomeWithEvidence { outcome, evidence } = &mut examined;
-    let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(examined) };
+    let mut run = run_once(scenario, registry, options, observers)?;
+    let OutcomeWithEvidence { outcome, evidence } = &mut run;
+    let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
         let mut fault_free = run_once(scenario, registry, &fault_free, RunObservers::default())?;
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             outcome.undecided.push("no client succeeded under this seed's faults".to_string());
-            return Ok(examined);
+            return Ok(run);
         };
         mistake = confirmed;
     }
@@ -95,7 +95,7 @@ pub fn run_with_evidence(
     outcome.undecided.insert(0, mistake.text.clone());
     evidence.violation_operations.clear();
     evidence.test_mistake = Some(mistake);
-    Ok(examined)
+    Ok(run)
 }
 
 fn run_once(
@@ -104,18 +104,18 @@ fn run_once(
     options: &Options,
     observers: RunObservers,
 ) -> Result<OutcomeWithEvidence, String> {
-    let draws = RandomStreams::new(options.seed);
-    let boot = scenario.node_boot_fn(registry, &draws)?;
+    let streams = RandomStreams::new(options.seed);
+    let boot = scenario.node_boot_fn(registry, &streams)?;
     let mut plan = match &options.plan {
         Some(plan) => plan.clone(),
-        None => Plan::draw(&scenario.faults, &scenario.swarm, &draws),
+        None => Plan::draw(&scenario.faults, &scenario.swarm, &streams),
     };
     let fork_from = plan.drawn.len() + plan.exact.len();
     if let Some(branch) = options.branch
         && options.plan.is_none()
     {
-        let draws = draws.branch(branch.number);
-        plan.drawn.extend(Plan::draw(&scenario.faults, &scenario.swarm, &draws).drawn);
+        let streams = streams.branch(branch.number);
+        plan.drawn.extend(Plan::draw(&scenario.faults, &scenario.swarm, &streams).drawn);
     }
     for bug in &options.plants {
         let node = registry
@@ -126,7 +126,7 @@ fn run_once(
             return Err(format!("node `{}`: {unknown}", node.word));
         }
     }
-    let watches = build_active_checks(scenario, registry, &options.mute)?;
+    let active_checks = build_active_checks(scenario, registry, &options.mute)?;
     let setup = build_run_setup(scenario, registry, boot, (&plan, fork_from), options, observers)?;
     install_panic_hook();
     let scenario = scenario.clone();
@@ -134,7 +134,7 @@ fn run_once(
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
         .stack_size(8 << 20)
-        .spawn(move || run_on_this_thread(&scenario, &options, draws, setup, watches, plan))
+        .spawn(move || run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan))
         .map_err(|e| format!("{THREAD_SPAWN_ERROR_PREFIX}: {e}"))?;
     thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -187,9 +187,9 @@ fn build_run_setup(
     observers: RunObservers,
 ) -> Result<EngineConfig, String> {
     let mut faults = Vec::new();
-    for drawn in &plan.drawn {
-        let fault = make_fault(registry, &drawn.kind, &drawn.params)?;
-        faults.push((FaultPlanEntry::Sampled(drawn.clone()), fault));
+    for sampled in &plan.drawn {
+        let fault = make_fault(registry, &sampled.kind, &sampled.params)?;
+        faults.push((FaultPlanEntry::Sampled(sampled.clone()), fault));
     }
     for fired in &plan.exact {
         let fault = make_fault(registry, &fired.kind, &fired.params)?;
@@ -268,9 +268,9 @@ fn make_fault(
 fn run_on_this_thread(
     scenario: &Scenario,
     options: &Options,
-    draws: RandomStreams,
+    streams: RandomStreams,
     setup: EngineConfig,
-    watches: Vec<ActiveCheck>,
+    active_checks: Vec<ActiveCheck>,
     plan: Plan,
 ) -> Result<OutcomeWithEvidence, String> {
     if options.perturbed {
@@ -278,7 +278,7 @@ fn run_on_this_thread(
         let _ = RandomState::new();
     }
     host::crc::enable_checksum_cache();
-    let seed = draws.schedule_seed(options.weave);
+    let seed = streams.schedule_seed(options.weave);
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.add_simulator::<MadsimPlugin>();
     let tokio_runtime = tokio_rng::build_seeded_runtime(seed);
@@ -286,8 +286,8 @@ fn run_on_this_thread(
         let before = hash_keys_fingerprint();
         let shared =
             runtime.block_on(async { *madsim::plugin::simulator::<MadsimPlugin>().shared });
-        let world = build::build_world(scenario, options, draws, &setup, plan.sky);
-        let mut history = History::new(watches, world.env.hosts.len(), options.trace);
+        let world = build::build_world(scenario, options, streams, &setup, plan.sky);
+        let mut history = History::new(active_checks, world.env.hosts.len(), options.trace);
         history.target_sometimes_check = options.explore.as_ref().map(|(word, _)| word.clone());
         history.last_events_by_host = options.look_at.map(|_| Default::default());
         shared.install_state(world, history);

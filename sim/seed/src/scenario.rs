@@ -286,7 +286,7 @@ impl Scenario {
         let shows = read_shows_table(r, registry, &checks);
         let columns = r.read_list("measure", "columns");
         let tolerance: fault_limits::ToleratesTable = r.read_settings("tolerates", "");
-        let atlas = tolerance.to_corruption_budgets(cluster.hosts).unwrap_or_else(|why| {
+        let budgets = tolerance.to_corruption_budgets(cluster.hosts).unwrap_or_else(|why| {
             r.add_problem("tolerates.damages", why);
             CorruptionBudgets::default()
         });
@@ -313,7 +313,7 @@ impl Scenario {
             min_acks: check.min_acks,
             shows,
             columns,
-            atlas,
+            atlas: budgets,
             ci,
             limits,
             claims,
@@ -322,9 +322,9 @@ impl Scenario {
     }
 
     /// Returns the values that this seed picks from `[cluster.draw]`.
-    pub fn drawn_config(&self, draws: &RandomStreams) -> Params {
+    pub fn drawn_config(&self, streams: &RandomStreams) -> Params {
         let pick = |(key, values): (&String, &Vec<String>)| {
-            let mut rng = draws.stream(&format!("config {key}"), 0, 0);
+            let mut rng = streams.stream(&format!("config {key}"), 0, 0);
             (key.clone(), values[rng.below(values.len() as u64) as usize].clone())
         };
         self.choices.iter().map(pick).collect()
@@ -334,19 +334,19 @@ impl Scenario {
     pub fn node_boot_fn(
         &self,
         registry: &Registry,
-        draws: &RandomStreams,
+        streams: &RandomStreams,
     ) -> Result<BootFn, String> {
         let definition =
             registry.node(&self.cluster.node.0).expect("the node was validated with the scenario");
         let mut config = self.config.clone();
-        config.extend(self.drawn_config(draws));
+        config.extend(self.drawn_config(streams));
         definition.make(&config).map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
     }
 
     /// The released name of [`Self::node_boot_fn`].
     #[doc(hidden)]
-    pub fn boot(&self, registry: &Registry, draws: &RandomStreams) -> Result<BootFn, String> {
-        self.node_boot_fn(registry, draws)
+    pub fn boot(&self, registry: &Registry, streams: &RandomStreams) -> Result<BootFn, String> {
+        self.node_boot_fn(registry, streams)
     }
 }
 
@@ -473,8 +473,8 @@ fn read_shows_table(
         }
         return None;
     }
-    let cure = Some(head.cure.0).filter(|c| !c.is_empty());
-    Some(ExpectedSymptoms { symptoms, cure, share: head.share, tour: head.tour })
+    let fix = Some(head.cure.0).filter(|c| !c.is_empty());
+    Some(ExpectedSymptoms { symptoms, cure: fix, share: head.share, tour: head.tour })
 }
 
 // Released names.

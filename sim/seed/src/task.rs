@@ -44,12 +44,12 @@ pub(crate) fn spawn_task(
     name: &'static str,
     future: BoxFuture,
 ) -> u64 {
-    let tap = world.env.observer.is_enabled().then(|| TracingWaker::new(host));
+    let tracing_waker = world.env.observer.is_enabled().then(|| TracingWaker::new(host));
     let thread = (thread, world.cpus.thread_name(host, thread));
     world.env.scheduler.spawn(host, thread, name, |runner_id| TaskFuture {
         future,
         waker: Waker::from(Arc::new(TaskWaker { run_handle, runner_id })),
-        tracing_waker: tap,
+        tracing_waker,
     })
 }
 
@@ -100,7 +100,7 @@ pub(crate) fn poll_task(shared: RunHandle, id: u64) -> bool {
         assert!(injected_panic.is_none(), "a fault made this task panic");
         match &body.tracing_waker {
             None => body.future.as_mut().poll(&mut Context::from_waker(&body.waker)),
-            Some(tap) => tap.poll(&mut body.future, &body.waker),
+            Some(tracing_waker) => tracing_waker.poll(&mut body.future, &body.waker),
         }
     });
     let panicked = |message| {

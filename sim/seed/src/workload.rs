@@ -214,14 +214,20 @@ impl Client {
     }
 
     /// Records the result of an operation.
-    pub fn record_return(&self, op: u64, end: OpOutcome, version: u64, value: u64) {
-        self.host.emit(ClientEvent::Returned { client: self.number, op, end, version, value });
+    pub fn record_return(&self, op: u64, outcome: OpOutcome, version: u64, value: u64) {
+        self.host.emit(ClientEvent::Returned {
+            client: self.number,
+            op,
+            end: outcome,
+            version,
+            value,
+        });
     }
 
     /// The released name of [`Self::record_return`].
     #[doc(hidden)]
-    pub fn returned(&self, op: u64, end: OpOutcome, version: u64, value: u64) {
-        self.record_return(op, end, version, value)
+    pub fn returned(&self, op: u64, outcome: OpOutcome, version: u64, value: u64) {
+        self.record_return(op, outcome, version, value)
     }
 
     /// Records the (version, value) that an operation read from a key. Call it before

@@ -53,14 +53,14 @@ proptest! {
 
         // Parse the batch again as a broker sends it, in two slices, and then split at an arbitrary
         // byte.
-        let rope = batch.to_chunks();
-        prop_assert_eq!(rope.len(), batch.len());
-        let shared = parse_batches(rope.clone(), BatchOrigin::BrokerOrDisk, &TEST_LIMITS).unwrap();
+        let chunks = batch.to_chunks();
+        prop_assert_eq!(chunks.len(), batch.len());
+        let shared = parse_batches(chunks.clone(), BatchOrigin::BrokerOrDisk, &TEST_LIMITS).unwrap();
         let slices = |batch: &RecordBatch| batch.to_chunks().parts().map(|p| p.as_ptr()).collect::<Vec<_>>();
         prop_assert_eq!(slices(&shared[0]), slices(&batch));
-        let cut = cut.index(rope.len() as usize) as u64;
-        let mut pieces = rope.slice(0, cut);
-        pieces.extend(&rope.slice(cut, rope.len() - cut));
+        let cut = cut.index(chunks.len() as usize) as u64;
+        let mut pieces = chunks.slice(0, cut);
+        pieces.extend(&chunks.slice(cut, chunks.len() - cut));
         let again = parse_batches(pieces, BatchOrigin::BrokerOrDisk, &TEST_LIMITS).unwrap();
         prop_assert_eq!(again.len(), 1);
         prop_assert_eq!(again[0].header(), batch.header());
@@ -84,15 +84,15 @@ fn only_peers_may_send_several_batches_or_a_truncated_last_one() {
     let stamped = |bytes: &Bytes, at| {
         parse_one_batch(bytes.clone()).unwrap().with_offset_and_epoch(at, 1).to_chunks()
     };
-    let mut rope = stamped(&first, 5);
-    rope.extend(&stamped(&second, 6));
+    let mut chunks = stamped(&first, 5);
+    chunks.extend(&stamped(&second, 6));
     for cut in 0..=both.len() {
         let whole = usize::from(cut >= first.len()) + usize::from(cut == both.len());
         let found =
             parse_batches(both.slice(..cut), BatchOrigin::BrokerOrDisk, &TEST_LIMITS).unwrap();
         assert_eq!(found.len(), whole, "{cut}");
         let found =
-            parse_batches(rope.slice(0, cut as u64), BatchOrigin::BrokerOrDisk, &TEST_LIMITS)
+            parse_batches(chunks.slice(0, cut as u64), BatchOrigin::BrokerOrDisk, &TEST_LIMITS)
                 .unwrap();
         assert_eq!(
             found.iter().map(RecordBatch::first_offset).collect::<Vec<_>>(),

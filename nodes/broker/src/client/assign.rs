@@ -39,16 +39,19 @@ pub(super) fn assign_partitions(
     }
     let mut owners: BTreeMap<&PartitionId, Vec<usize>> = BTreeMap::new();
     for (member, subscription) in subscriptions.iter().enumerate() {
-        for place in subscription.owned_partitions.iter().filter(|place| partitions.contains(place))
+        for partition_id in subscription
+            .owned_partitions
+            .iter()
+            .filter(|partition_id| partitions.contains(partition_id))
         {
-            owners.entry(place).or_default().push(member);
+            owners.entry(partition_id).or_default().push(member);
         }
     }
     let mut sole_owned: Vec<Vec<&PartitionId>> = vec![Vec::new(); subscriptions.len()];
-    for (place, owners) in &owners {
+    for (partition_id, owners) in &owners {
         // If two members report the same partition, one of them has lost it without noticing.
         if let [owner] = owners[..] {
-            sole_owned[owner].push(place);
+            sole_owned[owner].push(partition_id);
         }
     }
     let min_quota = partitions.len() / subscriptions.len();
@@ -61,23 +64,25 @@ pub(super) fn assign_partitions(
     for member in order {
         let one_more = remainder > 0 && sole_owned[member].len() > min_quota;
         remainder -= usize::from(one_more);
-        for place in sole_owned[member].iter().take(min_quota + usize::from(one_more)) {
-            kept.insert(*place);
-            assignments[member].push((*place).clone());
+        for partition_id in sole_owned[member].iter().take(min_quota + usize::from(one_more)) {
+            kept.insert(*partition_id);
+            assignments[member].push((*partition_id).clone());
         }
     }
     let mut sizes: Vec<usize> = assignments.iter().map(Vec::len).collect();
-    for place in partitions.iter().filter(|place| !kept.contains(place)) {
-        let is_subscribed = |member: &usize| subscriptions[*member].topics.contains(&place.topic);
+    for partition_id in partitions.iter().filter(|partition_id| !kept.contains(partition_id)) {
+        let is_subscribed =
+            |member: &usize| subscriptions[*member].topics.contains(&partition_id.topic);
         let to = (0..subscriptions.len())
             .filter(is_subscribed)
             .min_by_key(|member| (sizes[*member], &subscriptions[*member].member_id));
         let Some(to) = to else { continue };
         sizes[to] += 1;
-        let owned_by_other =
-            owners.get(place).is_some_and(|owners| owners.iter().any(|member| *member != to));
+        let owned_by_other = owners
+            .get(partition_id)
+            .is_some_and(|owners| owners.iter().any(|member| *member != to));
         if !(cooperative && owned_by_other) {
-            assignments[to].push(place.clone());
+            assignments[to].push(partition_id.clone());
         }
     }
     assignments.iter_mut().for_each(|assignment| assignment.sort_unstable());
@@ -107,29 +112,29 @@ mod tests {
             count in 0..30u32, owners in prop::collection::vec(0..7usize, 30), members in 1..6usize,
             cooperative in any::<bool>(),
         ) {
-            let places: BTreeSet<PartitionId> = (0..count).map(|at| PartitionId::new("t", at)).collect();
+            let partitions: BTreeSet<PartitionId> = (0..count).map(|at| PartitionId::new("t", at)).collect();
             let owns = |member: usize| {
-                places.iter().filter(|p| owners[p.partition as usize] == member).cloned().collect()
+                partitions.iter().filter(|p| owners[p.partition as usize] == member).cloned().collect()
             };
             let mut subscriptions: Vec<Subscription> = (0..members).map(|at| make_subscription(at, owns(at))).collect();
             for round in 0..2 {
-                let assignments = assign_partitions(&subscriptions, &places, cooperative);
+                let assignments = assign_partitions(&subscriptions, &partitions, cooperative);
                 let all: Vec<&PartitionId> = assignments.values().flatten().collect();
                 prop_assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "one owner");
-                for wish in &mut subscriptions {
-                    let assignment = assignments[&wish.member_id].clone();
-                    for other in places.iter().filter(|p| assignment.contains(p) && !wish.owned_partitions.contains(p)) {
+                for subscription in &mut subscriptions {
+                    let assignment = assignments[&subscription.member_id].clone();
+                    for other in partitions.iter().filter(|p| assignment.contains(p) && !subscription.owned_partitions.contains(p)) {
                         let was_read = owners[other.partition as usize] < members;
                         prop_assert!(!cooperative || round > 0 || !was_read, "{other} is still owned by another member");
                     }
-                    wish.owned_partitions = assignment;
+                    subscription.owned_partitions = assignment;
                 }
             }
-            let sizes: Vec<usize> = subscriptions.iter().map(|wish| wish.owned_partitions.len()).collect();
-            prop_assert_eq!(sizes.iter().sum::<usize>(), places.len());
+            let sizes: Vec<usize> = subscriptions.iter().map(|subscription| subscription.owned_partitions.len()).collect();
+            prop_assert_eq!(sizes.iter().sum::<usize>(), partitions.len());
             prop_assert!(sizes.iter().max().unwrap() - sizes.iter().min().unwrap() <= 1, "{:?}", sizes);
-            let again = assign_partitions(&subscriptions, &places, cooperative);
-            prop_assert!(subscriptions.iter().all(|wish| again[&wish.member_id] == wish.owned_partitions), "a balanced assignment must not change");
+            let again = assign_partitions(&subscriptions, &partitions, cooperative);
+            prop_assert!(subscriptions.iter().all(|subscription| again[&subscription.member_id] == subscription.owned_partitions), "a balanced assignment must not change");
         }
     }
 }

@@ -71,17 +71,17 @@ struct ClientMetadataCache {
 }
 
 impl Cluster {
-    /// Creates a metadata cache with `members` as the bootstrap brokers. `turn` selects which one
+    /// Creates a metadata cache with `members` as the bootstrap brokers. `start_index` selects which one
     /// is contacted first. The refresh task runs on `thread`. Requesting metadata for a missing
     /// topic does not create it.
     ///
     /// # Panics
     /// If there are no members.
-    pub fn new(host: &Host, thread: &Thread, members: &Members, turn: u64) -> Cluster {
+    pub fn new(host: &Host, thread: &Thread, members: &Members, start_index: u64) -> Cluster {
         let bootstrap_addrs: Vec<Addr> =
             members.all.iter().map(|m| m.client_addr.clone()).collect();
         assert!(!bootstrap_addrs.is_empty(), "a client needs at least one bootstrap broker");
-        let broker_round_robin = (turn % bootstrap_addrs.len() as u64) as usize;
+        let broker_round_robin = (start_index % bootstrap_addrs.len() as u64) as usize;
         let cache = Mutex::new(ClientMetadataCache {
             broker_round_robin,
             ..ClientMetadataCache::default()
@@ -100,9 +100,10 @@ impl Cluster {
     }
 
     /// Returns the cached leader of a partition.
-    pub fn leader(&self, place: &PartitionId) -> Option<i32> {
+    pub fn leader(&self, partition_id: &PartitionId) -> Option<i32> {
         let state = self.0.cache.lock();
-        let leader = *state.leaders.get(&place.topic)?.get(place.partition as usize)?;
+        let leader =
+            *state.leaders.get(&partition_id.topic)?.get(partition_id.partition as usize)?;
         leader.filter(|node| state.brokers.contains_key(node))
     }
 

@@ -125,20 +125,20 @@ impl Consumer {
     /// as the returned future is polled.
     pub async fn consume_continuously(
         self,
-        places: Vec<(PartitionId, StartPosition)>,
+        partitions: Vec<(PartitionId, StartPosition)>,
         sink: impl Fn(Fetched<'_>) + Send + Sync + 'static,
     ) {
         let metadata_changed = Arc::new(Notify::new());
         self.cluster.add_refresh_listener(&metadata_changed);
         let mut positions = BTreeMap::new();
-        for (place, begin) in places {
-            self.cluster.track_topic(&place.topic);
+        for (partition_id, begin) in partitions {
+            self.cluster.track_topic(&partition_id.topic);
             let next_offset = match begin {
                 StartPosition::Start => Err(EARLIEST_TIMESTAMP),
                 StartPosition::End => Err(LATEST_TIMESTAMP),
                 StartPosition::At(offset) => Ok(offset),
             };
-            positions.insert(place, FetchPosition { leader: None, next_offset });
+            positions.insert(partition_id, FetchPosition { leader: None, next_offset });
         }
         let positions = Mutex::new(positions);
         let fetch_tasks = Mutex::default();
@@ -158,30 +158,30 @@ impl Consumer {
     #[doc(hidden)]
     pub async fn follow(
         self,
-        places: Vec<(PartitionId, StartPosition)>,
+        partitions: Vec<(PartitionId, StartPosition)>,
         sink: impl Fn(Fetched<'_>) + Send + Sync + 'static,
     ) {
-        self.consume_continuously(places, sink).await
+        self.consume_continuously(partitions, sink).await
     }
 
     /// Reads a partition from its first record to its current end, and returns the start and end
     /// offsets. Fails after `idle_timeout` without progress.
     pub async fn read_all(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         idle_timeout: Duration,
         sink: impl Fn(Fetched<'_>),
     ) -> Result<(i64, i64), PartitionReadError> {
         let clock = self.host.clock();
         let mut deadline = clock.now() + idle_timeout;
-        self.cluster.track_topic(&place.topic);
+        self.cluster.track_topic(&partition_id.topic);
         let mut range = None;
         let mut next = 0;
         let mut last_code = 0;
         let mut channel: Option<(i32, BrokerChannel)> = None;
         loop {
             let Some((start, end)) = range else {
-                match self.offset_range(place, &mut channel, deadline).await {
+                match self.offset_range(partition_id, &mut channel, deadline).await {
                     Ok((start, end)) => (range, next) = (Some((start, end)), start),
                     Err(code) => last_code = self.back_off(&mut channel, code, deadline).await?,
                 }
@@ -190,14 +190,14 @@ impl Consumer {
             if next >= end {
                 return Ok((start, end));
             }
-            let from = vec![(place.clone(), next)];
-            let part = self.call_leader(place, &mut channel, deadline, |c| {
+            let from = vec![(partition_id.clone(), next)];
+            let part = self.call_leader(partition_id, &mut channel, deadline, |c| {
                 requests::fetch(c, from, self.options)
             });
             match part.await.map(|mut parts| parts.pop()) {
                 Ok(Some((_, part))) if part.error_code == 0 => {
                     let next_offset = self
-                        .deliver_records(place, &part, next, &sink)
+                        .deliver_records(partition_id, &part, next, &sink)
                         .ok_or(PartitionReadError::Damaged)?;
                     match next_offset > next {
                         true => deadline = clock.now() + idle_timeout,
@@ -240,15 +240,15 @@ impl Consumer {
     /// there was no response.
     async fn offset_range(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         channel: &mut Option<(i32, BrokerChannel)>,
         deadline: Mono,
     ) -> Result<(i64, i64), i16> {
         let mut found = [0; 2];
         for (slot, time) in found.iter_mut().zip([EARLIEST_TIMESTAMP, LATEST_TIMESTAMP]) {
-            let wanted = vec![(place.clone(), time)];
+            let wanted = vec![(partition_id.clone(), time)];
             let response = self
-                .call_leader(place, channel, deadline, |c| requests::list_offsets(c, wanted))
+                .call_leader(partition_id, channel, deadline, |c| requests::list_offsets(c, wanted))
                 .await?;
             match response.first() {
                 Some((_, 0, offset)) => *slot = *offset,
@@ -263,13 +263,13 @@ impl Consumer {
     /// there is no leader.
     async fn call_leader<T, F: Future<Output = std::io::Result<T>>>(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         channel: &mut Option<(i32, BrokerChannel)>,
         deadline: Mono,
         send: impl FnOnce(BrokerChannel) -> F,
     ) -> Result<T, i16> {
         let clock = self.host.clock();
-        let leader = self.cluster.leader(place).ok_or(5_i16)?;
+        let leader = self.cluster.leader(partition_id).ok_or(5_i16)?;
         if channel.as_ref().is_none_or(|(node, c)| *node != leader || c.is_closed()) {
             *channel = Some((
                 leader,
@@ -290,7 +290,7 @@ impl Consumer {
     /// fetch, or `None` if the data is corrupt.
     pub(super) fn deliver_records(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         part: &FetchedPartition,
         from: i64,
         sink: &impl Fn(Fetched<'_>),
@@ -311,7 +311,7 @@ impl Consumer {
             next = next.max(batch.last_offset() + 1);
         }
         if !records.is_empty() {
-            sink(Fetched { place, watermark: part.high_watermark, records });
+            sink(Fetched { place: partition_id, watermark: part.high_watermark, records });
         }
         Some(next)
     }
@@ -322,8 +322,8 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FetchTasksShared<S> {
     /// leaders.
     fn update_leaders(self: &Arc<Self>) {
         let mut new_leaders = Vec::new();
-        for (place, position) in self.positions.lock().iter_mut() {
-            let leader = self.consumer.cluster.leader(place);
+        for (partition_id, position) in self.positions.lock().iter_mut() {
+            let leader = self.consumer.cluster.leader(partition_id);
             if leader != position.leader {
                 position.leader = leader;
                 new_leaders.extend(leader);
@@ -372,12 +372,12 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FetchTasksShared<S> {
     async fn fetch_once(&self, node: i32, channel: &BrokerChannel) -> Option<()> {
         let mut unknown = Vec::new();
         let mut known = Vec::new();
-        for (place, position) in
+        for (partition_id, position) in
             self.positions.lock().iter().filter(|(_, p)| p.leader == Some(node))
         {
             match position.next_offset {
-                Ok(offset) => known.push((place.clone(), offset)),
-                Err(time) => unknown.push((place.clone(), time)),
+                Ok(offset) => known.push((partition_id.clone(), offset)),
+                Err(time) => unknown.push((partition_id.clone(), time)),
             }
         }
         let clock = self.consumer.host.clock();
@@ -386,10 +386,10 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FetchTasksShared<S> {
             let request = requests::list_offsets(channel.clone(), unknown);
             let found = clock.timeout(options.request_timeout, request).await?.ok()?;
             let mut error_code = None;
-            for (place, code, offset) in found {
+            for (partition_id, code, offset) in found {
                 if code != 0 {
                     error_code = Some(code);
-                } else if let Some(position) = self.positions.lock().get_mut(&place) {
+                } else if let Some(position) = self.positions.lock().get_mut(&partition_id) {
                     position.next_offset = Ok(offset);
                 }
             }
@@ -399,21 +399,21 @@ impl<S: Fn(Fetched<'_>) + Send + Sync + 'static> FetchTasksShared<S> {
         let within = options.request_timeout + options.wait;
         let parts = clock.timeout(within, request).await?.ok()?;
         let mut result = Some(());
-        for (place, part) in parts {
-            result = self.handle_fetched(&place, &part).and(result);
+        for (partition_id, part) in parts {
+            result = self.handle_fetched(&partition_id, &part).and(result);
         }
         result
     }
 
-    fn handle_fetched(&self, place: &PartitionId, part: &FetchedPartition) -> Option<()> {
-        let from = self.positions.lock().get(place)?.next_offset.ok()?;
+    fn handle_fetched(&self, partition_id: &PartitionId, part: &FetchedPartition) -> Option<()> {
+        let from = self.positions.lock().get(partition_id)?.next_offset.ok()?;
         let next = match part.error_code {
-            0 => Ok(self.consumer.deliver_records(place, part, from, &self.record_sink)?),
+            0 => Ok(self.consumer.deliver_records(partition_id, part, from, &self.record_sink)?),
             // The consumer's position is before the log's start or after its end.
             codes::OFFSET_OUT_OF_RANGE => Err(LATEST_TIMESTAMP),
             _ => return None,
         };
-        self.positions.lock().get_mut(place)?.next_offset = next;
+        self.positions.lock().get_mut(partition_id)?.next_offset = next;
         (part.error_code == 0).then_some(())
     }
 }

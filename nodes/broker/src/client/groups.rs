@@ -111,7 +111,7 @@ pub(super) async fn join_group(
     id: &str,
     owned: &[PartitionId],
 ) -> io::Result<Result<JoinGroupResult, (i16, Arc<str>)>> {
-    let owned = group_by_topic(owned.iter().map(|place| (place.clone(), ())));
+    let owned = group_by_topic(owned.iter().map(|partition_id| (partition_id.clone(), ())));
     let owned = owned.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(index, ())| index);
         Owned::default().with_topic(topic_name(&topic)).with_partitions(partitions.collect())
@@ -167,8 +167,9 @@ pub(super) async fn sync_group(
     identity: &MemberIdAndGeneration,
     assignments: Assignments,
 ) -> io::Result<Result<Vec<PartitionId>, i16>> {
-    let assignment = |(id, places): (Arc<str>, Vec<PartitionId>)| {
-        let topics = group_by_topic(places.into_iter().map(|place| (place, ())));
+    let assignment = |(id, partition_ids): (Arc<str>, Vec<PartitionId>)| {
+        let topics =
+            group_by_topic(partition_ids.into_iter().map(|partition_id| (partition_id, ())));
         let topics = topics.into_iter().map(|(topic, partitions)| {
             let partitions = partitions.into_iter().map(|(index, ())| index);
             TopicPartition::default()
@@ -196,10 +197,10 @@ pub(super) async fn sync_group(
     }
     let assignment: ConsumerProtocolAssignment =
         decode_with_version_prefix(ASSIGNMENT_VERSION, response.assignment)?;
-    let places = assignment.assigned_partitions.iter().flat_map(|topic| {
+    let partition_ids = assignment.assigned_partitions.iter().flat_map(|topic| {
         topic.partitions.iter().map(|at| PartitionId::new(&topic.topic, *at as u32))
     });
-    Ok(Ok(places.collect()))
+    Ok(Ok(partition_ids.collect()))
 }
 
 /// Sends a heartbeat and returns Kafka's error code.
@@ -259,10 +260,12 @@ pub(super) async fn commit_offsets(
     let results = response.topics.into_iter();
     let results =
         results.flat_map(|t| with_partition_ids(&t.name, t.partitions, |p| p.partition_index));
-    let offset = |place: &PartitionId| {
-        sent.iter().find(|(p, _)| p == place).map_or(-1, |(_, offset)| *offset)
+    let offset = |partition_id: &PartitionId| {
+        sent.iter().find(|(p, _)| p == partition_id).map_or(-1, |(_, offset)| *offset)
     };
-    Ok(results.map(|(place, p)| (place.clone(), p.error_code, offset(&place))).collect())
+    Ok(results
+        .map(|(partition_id, p)| (partition_id.clone(), p.error_code, offset(&partition_id)))
+        .collect())
 }
 
 /// Fetches the group's committed offsets. Returns the partition, error code and offset for each,
@@ -270,9 +273,10 @@ pub(super) async fn commit_offsets(
 pub(super) async fn fetch_committed_offsets(
     channel: BrokerChannel,
     name: &str,
-    places: &[PartitionId],
+    partition_ids: &[PartitionId],
 ) -> io::Result<PartitionOffsetResults> {
-    let topics = group_by_topic(places.iter().map(|place| (place.clone(), ())));
+    let topics =
+        group_by_topic(partition_ids.iter().map(|partition_id| (partition_id.clone(), ())));
     let topics = topics.into_iter().map(|(topic, partitions)| {
         OffsetFetchRequestTopic::default()
             .with_name(topic_name(&topic))
@@ -287,7 +291,9 @@ pub(super) async fn fetch_committed_offsets(
     let results =
         results.flat_map(|t| with_partition_ids(&t.name, t.partitions, |p| p.partition_index));
     let code = |code: i16| if top_level_code == 0 { code } else { top_level_code };
-    Ok(results.map(|(place, p)| (place, code(p.error_code), p.committed_offset)).collect())
+    Ok(results
+        .map(|(partition_id, p)| (partition_id, code(p.error_code), p.committed_offset))
+        .collect())
 }
 
 impl Cluster {
@@ -296,7 +302,7 @@ impl Cluster {
     pub async fn committed(
         &self,
         group: &str,
-        places: &[PartitionId],
+        partitions: &[PartitionId],
         within: Duration,
     ) -> Option<Vec<(PartitionId, i64)>> {
         let clock = self.client_host().clock();
@@ -304,7 +310,7 @@ impl Cluster {
         while clock.now() < deadline {
             let left = deadline.since(clock.now());
             let found =
-                clock.timeout(left, self.try_fetch_committed(group, places)).await.flatten();
+                clock.timeout(left, self.try_fetch_committed(group, partitions)).await.flatten();
             if found.is_some() {
                 return found;
             }
@@ -316,7 +322,7 @@ impl Cluster {
     async fn try_fetch_committed(
         &self,
         group: &str,
-        places: &[PartitionId],
+        partitions: &[PartitionId],
     ) -> Option<Vec<(PartitionId, i64)>> {
         let addr = self.find_coordinator(group).await?;
         let host = self.client_host();
@@ -324,9 +330,10 @@ impl Cluster {
             BrokerChannel::connect(host, self.thread(), &addr, host.name(), CONNECT_TIMEOUT)
                 .await
                 .ok()?;
-        let results = fetch_committed_offsets(channel, group, places).await.ok()?;
-        let each =
-            results.into_iter().map(|(place, code, offset)| (code == 0).then_some((place, offset)));
+        let results = fetch_committed_offsets(channel, group, partitions).await.ok()?;
+        let each = results
+            .into_iter()
+            .map(|(partition_id, code, offset)| (code == 0).then_some((partition_id, offset)));
         each.collect()
     }
 }

@@ -244,8 +244,8 @@ impl ProducerLink {
         };
         let mut stale = false;
         for pending_batch in request.batches {
-            let place = inner.lock_queues().partition_id(pending_batch.queue_index).clone();
-            let result = match stored.iter().find(|(of, ..)| *of == place) {
+            let partition_id = inner.lock_queues().partition_id(pending_batch.queue_index).clone();
+            let result = match stored.iter().find(|(of, ..)| *of == partition_id) {
                 Some((_, 0, offset)) => SendAttemptResult::Stored { offset: *offset },
                 Some((_, code, _)) => SendAttemptResult::Rejected { code: *code },
                 None => SendAttemptResult::NoResponse,
@@ -293,8 +293,8 @@ impl ProducerLink {
         let inner = &self.producer;
         let delivery = inner.options.delivery_timeout;
         let flights = self.in_flight.iter().map(|request| {
-            let parcels = request.batches.iter().map(|p| p.created_at + delivery);
-            parcels.min().unwrap_or(Mono::NEVER).min(request.deadline)
+            let deadlines = request.batches.iter().map(|p| p.created_at + delivery);
+            deadlines.min().unwrap_or(Mono::NEVER).min(request.deadline)
         });
         let queued = inner.lock_queues().next_deadline(self.broker_id, inner.host.now());
         flights.min().unwrap_or(Mono::NEVER).min(queued)

@@ -203,11 +203,11 @@ impl Member {
         let owned: Vec<PartitionId> = self.positions.keys().cloned().collect();
         self.host.emit(Event::Joins { group: config.group.clone() });
         let timeout = config.rebalance + config.patience.request_timeout;
-        let joined = self
+        let join_result = self
             .call_coordinator(timeout, |channel| groups::join_group(channel, &config, &id, &owned))
             .await?;
-        let joined = match joined {
-            Ok(joined) => joined,
+        let join_result = match join_result {
+            Ok(join_result) => join_result,
             // MEMBER_ID_REQUIRED: rejoin with the id that the coordinator assigned.
             Err((79, id)) => {
                 self.identity.member_id = id;
@@ -218,11 +218,11 @@ impl Member {
                 return None;
             }
         };
-        self.identity = joined.identity;
+        self.identity = join_result.identity;
         let group = config.group.clone();
         let generation = self.identity.generation;
         self.host.emit(Event::Joined { group, generation, member: self.instance_or_member_id() });
-        let assignments = match joined.subscriptions {
+        let assignments = match join_result.subscriptions {
             Some(subscriptions) => super::assign::assign_partitions(
                 &subscriptions,
                 &self.subscribed_partitions(&subscriptions),
@@ -268,9 +268,9 @@ impl Member {
             self.positions.keys().filter(|p| !assignment.contains(p)).cloned().collect();
         if !revoked.is_empty() {
             self.commit().await;
-            for place in &revoked {
-                self.positions.remove(place);
-                self.uncommitted_offsets.remove(place);
+            for partition_id in &revoked {
+                self.positions.remove(partition_id);
+                self.uncommitted_offsets.remove(partition_id);
             }
             self.needs_join = true;
         }
@@ -282,9 +282,9 @@ impl Member {
         });
         // Other members may have advanced past offsets that were processed in an earlier
         // generation.
-        self.uncommitted_offsets.retain(|place, _| assignment.contains(place));
-        for place in assignment {
-            self.positions.entry(place).or_insert(None);
+        self.uncommitted_offsets.retain(|partition_id, _| assignment.contains(partition_id));
+        for partition_id in assignment {
+            self.positions.entry(partition_id).or_insert(None);
         }
         Some(())
     }
@@ -293,13 +293,13 @@ impl Member {
     /// unknown.
     async fn init_positions(&mut self) -> bool {
         let new = self.positions.iter().filter(|(_, next)| next.is_none());
-        let new: Vec<PartitionId> = new.map(|(place, _)| place.clone()).collect();
+        let new: Vec<PartitionId> = new.map(|(partition_id, _)| partition_id.clone()).collect();
         if new.is_empty() {
             return true;
         }
         let group = self.config.group.clone();
-        for place in &new {
-            self.host.emit(Event::Asks { place: place.clone(), group: group.clone() });
+        for partition_id in &new {
+            self.host.emit(Event::Asks { place: partition_id.clone(), group: group.clone() });
         }
         let timeout = self.config.patience.request_timeout;
         let partitions = new.clone();
@@ -308,16 +308,19 @@ impl Member {
             async move { groups::fetch_committed_offsets(channel, &group, &partitions).await }
         });
         let Some(response) = response.await else { return false };
-        for (place, code, offset) in response {
+        for (partition_id, code, offset) in response {
             if code != 0 {
                 self.handle_error_code(code);
                 return false;
             }
             let group = group.clone();
-            self.host.emit(Event::Found { place: place.clone(), group, offset });
-            let next =
-                if offset >= 0 { Some(offset) } else { self.auto_reset_offset(&place).await };
-            if let Some(known) = self.positions.get_mut(&place) {
+            self.host.emit(Event::Found { place: partition_id.clone(), group, offset });
+            let next = if offset >= 0 {
+                Some(offset)
+            } else {
+                self.auto_reset_offset(&partition_id).await
+            };
+            if let Some(known) = self.positions.get_mut(&partition_id) {
                 *known = next;
             }
         }
@@ -326,14 +329,14 @@ impl Member {
 
     /// Returns the offset to start from if none was committed, or if the committed one is out of
     /// range.
-    async fn auto_reset_offset(&mut self, place: &PartitionId) -> Option<i64> {
+    async fn auto_reset_offset(&mut self, partition_id: &PartitionId) -> Option<i64> {
         let time = match self.config.begin {
             StartPosition::At(offset) => return Some(offset),
             StartPosition::Start => requests::EARLIEST_TIMESTAMP,
             StartPosition::End => requests::LATEST_TIMESTAMP,
         };
-        let channel = self.leader_channel(self.cluster.leader(place)?).await?;
-        let request = requests::list_offsets(channel, vec![(place.clone(), time)]);
+        let channel = self.leader_channel(self.cluster.leader(partition_id)?).await?;
+        let request = requests::list_offsets(channel, vec![(partition_id.clone(), time)]);
         let response =
             self.host.clock().timeout(self.config.patience.request_timeout, request).await?.ok()?;
         response.first().filter(|(_, code, _)| *code == 0).map(|(_, _, offset)| *offset)
@@ -363,10 +366,10 @@ impl Member {
             return false;
         }
         let mut by_leader: BTreeMap<i32, Vec<(PartitionId, i64)>> = BTreeMap::new();
-        for (place, next) in &self.positions {
-            match (self.cluster.leader(place), next) {
+        for (partition_id, next) in &self.positions {
+            match (self.cluster.leader(partition_id), next) {
                 (Some(leader), Some(next)) => {
-                    by_leader.entry(leader).or_default().push((place.clone(), *next));
+                    by_leader.entry(leader).or_default().push((partition_id.clone(), *next));
                 }
                 _ => self.cluster.request_refresh(),
             }
@@ -383,10 +386,12 @@ impl Member {
             self.cluster.request_refresh();
             return false;
         };
-        for (place, part) in parts {
-            let Some((_, next)) = from.iter().find(|(known, _)| *known == place) else { continue };
+        for (partition_id, part) in parts {
+            let Some((_, next)) = from.iter().find(|(known, _)| *known == partition_id) else {
+                continue;
+            };
             if part.error_code != 0 {
-                self.handle_fetch_error(&place, part.error_code).await;
+                self.handle_fetch_error(&partition_id, part.error_code).await;
                 continue;
             }
             let processing_time = host::Mutex::new((ProcessingTime::default(), *next));
@@ -394,11 +399,14 @@ impl Member {
                 let first = fetched.records.first().map_or(*next, |(offset, _)| *offset);
                 *processing_time.lock() = (process(&fetched), first);
             };
-            let Some(end) = self.consumer.deliver_records(&place, &part, *next, &sink) else {
+            let Some(end) = self.consumer.deliver_records(&partition_id, &part, *next, &sink)
+            else {
                 return false;
             };
             let (processing_time, first) = *processing_time.lock();
-            if end > *next && !self.process_records(&place, (first, end), processing_time).await {
+            if end > *next
+                && !self.process_records(&partition_id, (first, end), processing_time).await
+            {
                 return true;
             }
         }
@@ -406,13 +414,13 @@ impl Member {
     }
 
     /// Handles a fetch error for one partition.
-    async fn handle_fetch_error(&mut self, place: &PartitionId, code: i16) {
+    async fn handle_fetch_error(&mut self, partition_id: &PartitionId, code: i16) {
         if code != codes::OFFSET_OUT_OF_RANGE {
             return self.cluster.request_refresh();
         }
         // The committed offset is no longer in the log.
-        if let Some(first) = self.auto_reset_offset(place).await {
-            self.positions.insert(place.clone(), Some(first));
+        if let Some(first) = self.auto_reset_offset(partition_id).await {
+            self.positions.insert(partition_id.clone(), Some(first));
         }
     }
 
@@ -420,24 +428,24 @@ impl Member {
     /// no longer assigned, or if the member must rejoin before it continues.
     async fn process_records(
         &mut self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         (first, end): (i64, i64),
         processing_time: ProcessingTime,
     ) -> bool {
         self.host.clock().sleep(processing_time.stands).await;
         self.sleep_with_heartbeats(self.now() + processing_time.works).await;
-        if !self.positions.contains_key(place) {
+        if !self.positions.contains_key(partition_id) {
             return false;
         }
         self.host.emit(Event::Consumed {
-            place: place.clone(),
+            place: partition_id.clone(),
             group: self.config.group.clone(),
             generation: self.identity.generation,
             first,
             end,
         });
-        self.positions.insert(place.clone(), Some(end));
-        self.uncommitted_offsets.insert(place.clone(), end);
+        self.positions.insert(partition_id.clone(), Some(end));
+        self.uncommitted_offsets.insert(partition_id.clone(), end);
         if self.config.commit_every.is_zero() {
             self.commit().await;
         }
@@ -491,11 +499,11 @@ impl Member {
         let identity = self.identity.clone();
         let group = config.group.clone();
         let generation = identity.generation;
-        for (place, offset) in &offsets {
-            let place = place.clone();
+        for (partition_id, offset) in &offsets {
+            let partition_id = partition_id.clone();
             let group = group.clone();
             let offset = *offset;
-            self.host.emit(Event::Commits { place, group, generation, offset });
+            self.host.emit(Event::Commits { place: partition_id, group, generation, offset });
         }
         let timeout = config.patience.request_timeout;
         let sent = offsets.clone();
@@ -506,15 +514,15 @@ impl Member {
         let Some(response) = response.await else {
             self.host.emit(Event::CommitRefused { group, generation, code: 0 });
             // Retry these offsets with the next commit.
-            for (place, offset) in offsets {
-                self.uncommitted_offsets.entry(place).or_insert(offset);
+            for (partition_id, offset) in offsets {
+                self.uncommitted_offsets.entry(partition_id).or_insert(offset);
             }
             return;
         };
-        for (place, code, offset) in response {
+        for (partition_id, code, offset) in response {
             let group = group.clone();
             if code == 0 {
-                self.host.emit(Event::Committed { place, group, generation, offset });
+                self.host.emit(Event::Committed { place: partition_id, group, generation, offset });
             } else {
                 self.host.emit(Event::CommitRefused { group, generation, code });
                 self.handle_error_code(code);

@@ -80,17 +80,17 @@ impl Producer {
     }
 
     /// Returns the index that identifies a partition in calls to this producer.
-    pub fn partition_index(&self, place: &PartitionId) -> usize {
-        self.0.cluster.track_topic(&place.topic);
-        let lane = self.0.lock_queues().ensure_queue_index(place);
+    pub fn partition_index(&self, partition_id: &PartitionId) -> usize {
+        self.0.cluster.track_topic(&partition_id.topic);
+        let lane = self.0.lock_queues().ensure_queue_index(partition_id);
         self.0.metadata_task_wakeup.notify_one();
         lane
     }
 
     /// The released name of [`Self::partition_index`].
     #[doc(hidden)]
-    pub fn lane(&self, place: &PartitionId) -> usize {
-        self.partition_index(place)
+    pub fn lane(&self, partition_id: &PartitionId) -> usize {
+        self.partition_index(partition_id)
     }
 
     /// Waits for `bytes` bytes of buffer space and reserves them.
@@ -115,13 +115,13 @@ impl Producer {
     pub fn put<'a>(
         &self,
         lane: usize,
-        room: BufferReservation,
+        reservation: BufferReservation,
         time_ms: i64,
         value: impl Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'a [u8]) + 'a,
     ) {
         self.0.enqueue_record(
             lane,
-            NewRecord { timestamp_ms: time_ms, reserved_bytes: room.0, build_value: &value },
+            NewRecord { timestamp_ms: time_ms, reserved_bytes: reservation.0, build_value: &value },
             None,
         );
     }
@@ -130,14 +130,14 @@ impl Producer {
     pub fn put_with_receiver<'a>(
         &self,
         lane: usize,
-        room: BufferReservation,
+        reservation: BufferReservation,
         timestamp_ms: i64,
         value: impl Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'a [u8]) + 'a,
     ) -> oneshot::Receiver<BatchOutcome> {
         let (tx, rx) = oneshot::channel();
         self.0.enqueue_record(
             lane,
-            NewRecord { timestamp_ms, reserved_bytes: room.0, build_value: &value },
+            NewRecord { timestamp_ms, reserved_bytes: reservation.0, build_value: &value },
             Some(tx),
         );
         rx
@@ -148,11 +148,11 @@ impl Producer {
     pub fn put_and_wait<'a>(
         &self,
         lane: usize,
-        room: BufferReservation,
+        reservation: BufferReservation,
         timestamp_ms: i64,
         value: impl Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'a [u8]) + 'a,
     ) -> oneshot::Receiver<BatchOutcome> {
-        self.put_with_receiver(lane, room, timestamp_ms, value)
+        self.put_with_receiver(lane, reservation, timestamp_ms, value)
     }
 
     /// Sends all batches without lingering and waits until every submitted record has completed.
@@ -267,7 +267,7 @@ impl ProducerShared {
         pending_batch: &PendingBatch,
         f: impl FnOnce(&BatchInfo<'_>),
     ) {
-        let place = self.lock_queues().partition_id(pending_batch.queue_index).clone();
+        let partition_id = self.lock_queues().partition_id(pending_batch.queue_index).clone();
         let PendingBatch {
             creation_index: number,
             first_record_index: first,
@@ -276,7 +276,7 @@ impl ProducerShared {
             attempts,
             ..
         } = *pending_batch;
-        f(&BatchInfo { place: &place, number, first, count, since, attempts });
+        f(&BatchInfo { place: &partition_id, number, first, count, since, attempts });
     }
 
     /// Tracks leaders, obtains the producer id and expires batches that waited too long for a
@@ -286,7 +286,8 @@ impl ProducerShared {
         loop {
             let (new_leaders, expired, leaderless, needs_producer_id) = {
                 let mut queues = self.lock_queues();
-                let new_leaders = queues.update_leaders(|place| self.cluster.leader(place));
+                let new_leaders =
+                    queues.update_leaders(|partition_id| self.cluster.leader(partition_id));
                 let expired = queues.take_expired(None, clock.now());
                 (new_leaders, expired, queues.has_leaderless_batches(), queues.needs_producer_id())
             };

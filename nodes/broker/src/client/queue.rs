@@ -172,16 +172,16 @@ impl ProducerQueues {
     }
 
     /// Returns the index of a partition's queue, creating the queue if necessary.
-    pub(crate) fn ensure_queue_index(&mut self, place: &PartitionId) -> usize {
-        if let Some(at) = self.partitions.iter().position(|l| l.partition == *place) {
+    pub(crate) fn ensure_queue_index(&mut self, partition_id: &PartitionId) -> usize {
+        if let Some(at) = self.partitions.iter().position(|l| l.partition == *partition_id) {
             return at;
         }
-        let partition = place.clone();
+        let partition = partition_id.clone();
         let batches = VecDeque::new();
         let leader = None;
         let producer_id_and_epoch = None;
         let in_flight_indices = Vec::new();
-        let lane = PartitionQueue {
+        let queue = PartitionQueue {
             partition,
             leader,
             submitted_records: 0,
@@ -191,7 +191,7 @@ impl ProducerQueues {
             next_sequence: 0,
             needs_epoch_bump: false,
         };
-        self.partitions.push(lane);
+        self.partitions.push(queue);
         self.partitions.len() - 1
     }
 
@@ -210,12 +210,12 @@ impl ProducerQueues {
         leader: impl Fn(&PartitionId) -> Option<i32>,
     ) -> Vec<i32> {
         let mut new_leaders = Vec::new();
-        for lane in &mut self.partitions {
-            let current = leader(&lane.partition);
-            let moved = current != lane.leader;
-            lane.leader = current;
+        for queue in &mut self.partitions {
+            let current = leader(&queue.partition);
+            let moved = current != queue.leader;
+            queue.leader = current;
             if let Some(node) =
-                current.filter(|n| moved && !lane.batches.is_empty() && !new_leaders.contains(n))
+                current.filter(|n| moved && !queue.batches.is_empty() && !new_leaders.contains(n))
             {
                 new_leaders.push(node);
             }
@@ -236,17 +236,17 @@ impl ProducerQueues {
         record: NewRecord<'_, '_>,
     ) -> (&mut PendingBatch, TaskToWake) {
         let at = lane;
-        let lane = &mut self.partitions[at];
-        let number = lane.submitted_records;
-        lane.submitted_records += 1;
+        let queue = &mut self.partitions[at];
+        let number = queue.submitted_records;
+        queue.submitted_records += 1;
         let (head, content) = (record.build_value)(number);
         let len = BatchBuilder::max_record_len(0, VALUE_PREFIX_LEN + content.len());
         let fits = |p: &PendingBatch| {
             p.accepts_records() && p.estimated_bytes + len as u64 <= self.options.batch_size
         };
-        let starts_batch = !lane.batches.back().is_some_and(fits);
+        let starts_batch = !queue.batches.back().is_some_and(fits);
         if starts_batch {
-            if let Some(last) = lane.batches.back_mut() {
+            if let Some(last) = queue.batches.back_mut() {
                 last.is_full = true;
             }
             let capacity =
@@ -262,11 +262,11 @@ impl ProducerQueues {
                 ready_at: now + self.options.linger,
                 ..PendingBatch::default()
             };
-            lane.batches.push_back(new_batch);
+            queue.batches.push_back(new_batch);
             self.created_batches += 1;
             self.incomplete_batches += 1;
         }
-        let batch = lane.batches.back_mut().expect("a batch existed or was just created");
+        let batch = queue.batches.back_mut().expect("a batch existed or was just created");
         let builder = batch.builder.as_mut().expect("an open batch has a builder");
         builder.push(record.timestamp_ms, None, Some(&[&head, content]));
         batch.record_count += 1;
@@ -280,7 +280,7 @@ impl ProducerQueues {
             batch.record_count >= max_records || batch.estimated_bytes >= self.options.batch_size;
         let closes = full && !batch.is_full;
         batch.is_full |= full;
-        let wake = match lane.leader {
+        let wake = match queue.leader {
             _ if !starts_batch && !closes => TaskToWake::NoTask,
             Some(node) => TaskToWake::LeaderLink(node),
             None => TaskToWake::Metadata,
@@ -290,8 +290,8 @@ impl ProducerQueues {
 
     /// Sets the producer id and epoch of every partition that has none.
     pub(crate) fn set_producer_id(&mut self, producer: i64, epoch: i16) {
-        for lane in &mut self.partitions {
-            lane.producer_id_and_epoch.get_or_insert((producer, epoch));
+        for queue in &mut self.partitions {
+            queue.producer_id_and_epoch.get_or_insert((producer, epoch));
         }
     }
 
@@ -310,36 +310,36 @@ impl ProducerQueues {
     ) -> ReadyBatches {
         let mut taken = ReadyBatches::default();
         let mut bytes = 0;
-        for lane in self.partitions.iter_mut().filter(|l| l.leader == Some(node)) {
+        for queue in self.partitions.iter_mut().filter(|l| l.leader == Some(node)) {
             let is_skipped = |p: &PendingBatch| p.attempts == 0 && skips(p.creation_index);
-            while lane.is_head_ready(now, self.flushing)
-                && lane.batches.front().is_some_and(is_skipped)
+            while queue.is_head_ready(now, self.flushing)
+                && queue.batches.front().is_some_and(is_skipped)
             {
                 self.incomplete_batches -= 1;
-                taken.skipped_by_plan.extend(lane.batches.pop_front());
+                taken.skipped_by_plan.extend(queue.batches.pop_front());
             }
-            let Some(head) = lane.batches.front() else { continue };
+            let Some(head) = queue.batches.front() else { continue };
             let fits = taken.batches.is_empty()
                 || bytes + head.estimated_bytes <= self.options.request_max;
-            let due = lane.is_head_ready(now, self.flushing);
-            if !due || !fits || (self.options.idempotent && !lane.try_prepare_head()) {
+            let due = queue.is_head_ready(now, self.flushing);
+            if !due || !fits || (self.options.idempotent && !queue.try_prepare_head()) {
                 continue;
             }
             let mut batch =
-                lane.batches.pop_front().expect("the queue was checked to be non-empty");
+                queue.batches.pop_front().expect("the queue was checked to be non-empty");
             if self.options.idempotent && batch.producer_sequence.is_none() {
                 let (producer_id, epoch) =
-                    lane.producer_id_and_epoch.expect("a sendable batch has a producer id");
+                    queue.producer_id_and_epoch.expect("a sendable batch has a producer id");
                 batch.producer_sequence = Some(ProducerSequence {
                     producer_id,
                     epoch,
-                    base_sequence: lane.next_sequence,
+                    base_sequence: queue.next_sequence,
                 });
-                lane.next_sequence = advance_sequence(lane.next_sequence, batch.record_count);
+                queue.next_sequence = advance_sequence(queue.next_sequence, batch.record_count);
             }
             batch.attempts += 1;
-            let at = lane.in_flight_indices.partition_point(|n| *n < batch.creation_index);
-            lane.in_flight_indices.insert(at, batch.creation_index);
+            let at = queue.in_flight_indices.partition_point(|n| *n < batch.creation_index);
+            queue.in_flight_indices.insert(at, batch.creation_index);
             bytes += batch.estimated_bytes;
             taken.batches.push(batch);
         }
@@ -349,10 +349,10 @@ impl ProducerQueues {
     /// Returns the next timer deadline for the partitions that `node` leads.
     pub(crate) fn next_deadline(&self, node: i32, now: Mono) -> Mono {
         let own = self.partitions.iter().filter(|l| l.leader == Some(node));
-        let times = own.filter_map(|lane| lane.batches.front().map(|head| (lane, head)));
-        let times = times.map(|(lane, head)| {
+        let times = own.filter_map(|queue| queue.batches.front().map(|head| (queue, head)));
+        let times = times.map(|(queue, head)| {
             let expires = head.created_at + self.options.delivery_timeout;
-            match lane.is_head_ready(now, self.flushing) {
+            match queue.is_head_ready(now, self.flushing) {
                 // The batch is ready but blocked on something else, so only its expiry needs a
                 // timer.
                 true => expires,
@@ -369,8 +369,8 @@ impl ProducerQueues {
         result: SendAttemptResult,
         now: Mono,
     ) -> BatchCompletion {
-        let lane = &mut self.partitions[batch.queue_index];
-        lane.in_flight_indices.retain(|n| *n != batch.creation_index);
+        let queue = &mut self.partitions[batch.queue_index];
+        queue.in_flight_indices.retain(|n| *n != batch.creation_index);
         let expired = now >= batch.created_at + self.options.delivery_timeout;
         let code = match result {
             SendAttemptResult::Stored { offset } => {
@@ -387,7 +387,7 @@ impl ProducerQueues {
             SendAttemptResult::NoResponse | SendAttemptResult::Expired => 0,
         };
         let gap = [codes::OUT_OF_ORDER_SEQUENCE, codes::UNKNOWN_PRODUCER_ID].contains(&code);
-        let early = gap && lane.has_earlier_batch(batch.creation_index);
+        let early = gap && queue.has_earlier_batch(batch.creation_index);
         batch.maybe_appended |= code == 0 || !codes::proves_nothing_appended(code);
         let should_retry = match result {
             SendAttemptResult::Expired => false,
@@ -402,11 +402,11 @@ impl ProducerQueues {
             // order.
             let backoff = self.options.backoff(batch.attempts);
             batch.ready_at = if early || self.skip_backoff { now } else { now + backoff };
-            let at = lane.batches.partition_point(|p| p.creation_index < batch.creation_index);
-            lane.batches.insert(at, batch);
+            let at = queue.batches.partition_point(|p| p.creation_index < batch.creation_index);
+            queue.batches.insert(at, batch);
             return None;
         }
-        lane.needs_epoch_bump |= batch.producer_sequence.is_some();
+        queue.needs_epoch_bump |= batch.producer_sequence.is_some();
         let unknown = batch.maybe_appended || codes::invalidates_producer_epoch(code);
         self.complete_batch(batch, BatchOutcome::Failed { code, unknown })
     }
@@ -424,15 +424,15 @@ impl ProducerQueues {
         now: Mono,
     ) -> Vec<(PendingBatch, BatchOutcome)> {
         let mut out = Vec::new();
-        for lane in self.partitions.iter_mut().filter(|l| l.leader == node) {
-            while lane
+        for queue in self.partitions.iter_mut().filter(|l| l.leader == node) {
+            while queue
                 .batches
                 .front()
                 .is_some_and(|p| now >= p.created_at + self.options.delivery_timeout)
             {
                 let batch =
-                    lane.batches.pop_front().expect("the queue was checked to be non-empty");
-                lane.needs_epoch_bump |= batch.producer_sequence.is_some();
+                    queue.batches.pop_front().expect("the queue was checked to be non-empty");
+                queue.needs_epoch_bump |= batch.producer_sequence.is_some();
                 self.incomplete_batches -= 1;
                 let unknown = batch.maybe_appended;
                 out.push((batch, BatchOutcome::Failed { code: 0, unknown }));

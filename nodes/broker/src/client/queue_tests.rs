@@ -435,8 +435,8 @@ proptest! {
         let reported: u64 = harness.outcomes.iter().map(|(_, count, _)| count).sum();
         prop_assert_eq!(reported, harness.submitted_records);
         // Requests on closed connections finally arrive.
-        for ghost in std::mem::take(&mut harness.closed_conn_requests) {
-            let _ = harness.broker_model.append(&ghost);
+        for request in std::mem::take(&mut harness.closed_conn_requests) {
+            let _ = harness.broker_model.append(&request);
         }
         let log = &harness.broker_model.log;
         for (first, count, outcome) in &harness.outcomes {

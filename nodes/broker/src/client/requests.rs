@@ -44,11 +44,11 @@ pub(super) fn group_by_topic<T>(
     all: impl IntoIterator<Item = (PartitionId, T)>,
 ) -> Vec<TopicItems<T>> {
     let mut topics: Vec<TopicItems<T>> = Vec::new();
-    for (place, item) in all {
-        let entry = (place.partition as i32, item);
-        match topics.iter_mut().find(|(name, _)| *name == place.topic) {
+    for (partition_id, item) in all {
+        let entry = (partition_id.partition as i32, item);
+        match topics.iter_mut().find(|(name, _)| *name == partition_id.topic) {
             Some((_, items)) => items.push(entry),
-            None => topics.push((place.topic, vec![entry])),
+            None => topics.push((partition_id.topic, vec![entry])),
         }
     }
     topics
@@ -61,8 +61,9 @@ pub(super) fn with_partition_ids<T, I: Fn(&T) -> i32>(
     index: I,
 ) -> impl Iterator<Item = (PartitionId, T)> + use<T, I> {
     let topic: Arc<str> = topic.into();
-    let place = move |item: &T| PartitionId { topic: topic.clone(), partition: index(item) as u32 };
-    all.into_iter().map(move |item| (place(&item), item))
+    let partition_id =
+        move |item: &T| PartitionId { topic: topic.clone(), partition: index(item) as u32 };
+    all.into_iter().map(move |item| (partition_id(&item), item))
 }
 
 fn build_produce_request(
@@ -91,7 +92,7 @@ pub(crate) fn produce(
         let topics = response.responses.into_iter();
         let stored =
             topics.flat_map(|t| with_partition_ids(&t.name, t.partition_responses, |p| p.index));
-        Ok(stored.map(|(place, p)| (place, p.error_code, p.base_offset)).collect())
+        Ok(stored.map(|(partition_id, p)| (partition_id, p.error_code, p.base_offset)).collect())
     }
 }
 
@@ -209,7 +210,7 @@ pub(crate) async fn list_offsets(
     let topics = response.topics.into_iter();
     let found =
         topics.flat_map(|t| with_partition_ids(&t.name, t.partitions, |p| p.partition_index));
-    Ok(found.map(|(place, p)| (place, p.error_code, p.offset)).collect())
+    Ok(found.map(|(partition_id, p)| (partition_id, p.error_code, p.offset)).collect())
 }
 
 /// Fetches each partition from the given offset.

@@ -25,17 +25,17 @@ impl ControlPlane {
     /// partition epoch. Waits indefinitely if there is no controller.
     pub(crate) async fn request_isr_change(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         leader_epoch: i32,
         partition_epoch: i32,
         isr: &[i32],
     ) -> Result<(Vec<i32>, i32), AlterPartitionError> {
         let change = PartitionData::default()
-            .with_partition_index(place.partition as i32)
+            .with_partition_index(partition_id.partition as i32)
             .with_leader_epoch(leader_epoch)
             .with_partition_epoch(partition_epoch)
             .with_new_isr(isr.iter().map(|replica| (*replica).into()).collect());
-        let mut granted = self.send_alter_partition(vec![(place.clone(), change)]).await?;
+        let mut granted = self.send_alter_partition(vec![(partition_id.clone(), change)]).await?;
         let unknown = AlterPartitionError(ResponseError::UnknownServerError.code());
         let granted = granted.pop().ok_or(unknown)?;
         Ok((granted.isr.into_iter().map(|replica| replica.0).collect(), granted.partition_epoch))
@@ -47,12 +47,12 @@ impl ControlPlane {
         &self,
         watermarks: &[(PartitionId, i64)],
     ) -> Result<(), AlterPartitionError> {
-        let to_change = |(place, end): &(PartitionId, i64)| {
+        let to_change = |(partition_id, end): &(PartitionId, i64)| {
             let end = Bytes::copy_from_slice(&end.to_be_bytes());
             let change = PartitionData::default()
-                .with_partition_index(place.partition as i32)
+                .with_partition_index(partition_id.partition as i32)
                 .with_unknown_tagged_field(WATERMARK_TAG, end);
-            (place.clone(), change)
+            (partition_id.clone(), change)
         };
         self.send_alter_partition(watermarks.iter().map(to_change).collect()).await.map(|_| ())
     }
@@ -66,11 +66,11 @@ impl ControlPlane {
         let mut request = AlterPartitionRequest::default()
             .with_broker_id(self.broker_id.into())
             .with_broker_epoch(self.broker_epoch());
-        for (place, change) in changes {
+        for (partition_id, change) in changes {
             let unknown = AlterPartitionError(ResponseError::UnknownTopicOrPartition.code());
             let topic = self
                 .metadata
-                .with_applied_image(|image| image.topics.get(&place.topic).map(|t| t.id));
+                .with_applied_image(|image| image.topics.get(&partition_id.topic).map(|t| t.id));
             let id = topic_uuid(topic.ok_or(unknown)?);
             match request.topics.last_mut() {
                 Some(last) if last.topic_id == id => last.partitions.push(change),

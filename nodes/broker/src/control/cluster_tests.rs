@@ -322,20 +322,23 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
     let cluster = boot_three_brokers("wishes");
     cluster.with_control_plane(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
     for id in 1..=3 {
-        let place = PartitionId::new("t", id - 1);
+        let partition_id = PartitionId::new("t", id - 1);
         let image = cluster.wait_for_image(1, |image| image.topics.contains_key("t"));
         let state = image.partition("t", id - 1).unwrap().clone();
         let leader = state.leader as u64;
         cluster.wait_for_image(leader, |image| image.topics.contains_key("t"));
         let shrunk = cluster.with_control_plane(leader, |c| async move {
             let old = (state.leader_epoch, state.partition_epoch);
-            let done = c.request_isr_change(&place, old.0, old.1, &[state.leader]).await;
-            let stale = c.request_isr_change(&place, old.0, old.1, &state.replicas).await;
+            let done = c.request_isr_change(&partition_id, old.0, old.1, &[state.leader]).await;
+            let stale = c.request_isr_change(&partition_id, old.0, old.1, &state.replicas).await;
             assert_eq!(stale.unwrap_err().0, ResponseError::InvalidUpdateVersion.code());
-            let other = c.request_isr_change(&place, old.0 + 1, old.1, &state.replicas).await;
+            let other =
+                c.request_isr_change(&partition_id, old.0 + 1, old.1, &state.replicas).await;
             assert_eq!(other.unwrap_err().0, ResponseError::FencedLeaderEpoch.code());
-            let end = 70 + i64::from(place.partition);
-            c.persist_watermarks(&[(place.clone(), end), (place, end - 9)]).await.unwrap();
+            let end = 70 + i64::from(partition_id.partition);
+            c.persist_watermarks(&[(partition_id.clone(), end), (partition_id, end - 9)])
+                .await
+                .unwrap();
             done.unwrap()
         });
         assert_eq!(shrunk, (vec![leader as i32], 1));

@@ -267,9 +267,9 @@ mod tests {
             assert_eq!(command.encode(), bytes, "{command:?}");
             assert_eq!(MetadataCommand::decode(&bytes), Some(command));
         }
-        for (answer, bytes) in golden_results() {
-            assert_eq!(answer.encode(), bytes, "{answer:?}");
-            assert_eq!(CommandResult::decode(bytes), Some(answer));
+        for (result, bytes) in golden_results() {
+            assert_eq!(result.encode(), bytes, "{result:?}");
+            assert_eq!(CommandResult::decode(bytes), Some(result));
         }
     }
 
@@ -291,8 +291,8 @@ mod tests {
             }
             let mut bytes = [golden_results()[which.index(6)].1, &more].concat();
             change(&mut bytes);
-            if let Some(answer) = CommandResult::decode(&bytes) {
-                prop_assert_eq!(answer.encode(), bytes);
+            if let Some(result) = CommandResult::decode(&bytes) {
+                prop_assert_eq!(result.encode(), bytes);
             }
         }
     }

@@ -102,11 +102,11 @@ impl ControlPlane {
     }
 
     /// Adds the elapsed time to the idle time of empty groups.
-    pub(super) async fn age_empty_groups(&self, age: &mut GroupIdleTimer) {
+    pub(super) async fn age_empty_groups(&self, idle_timer: &mut GroupIdleTimer) {
         let retention = self.config.offsets_retention;
         let has_empty_groups = self.group_store.with(GroupStore::has_empty_groups);
         let step = (retention / 100).min(GROUP_AGING_INTERVAL_MAX);
-        if let Some(elapsed) = age.take_elapsed(self.host.now(), has_empty_groups, step) {
+        if let Some(elapsed) = idle_timer.take_elapsed(self.host.now(), has_empty_groups, step) {
             let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
             // Errors are ignored: the next controller continues from the idle times in the log.
             let _ = self
@@ -125,14 +125,16 @@ mod tests {
 
     #[test]
     fn idle_timer_runs_only_while_a_group_is_empty() {
-        let mut age = GroupIdleTimer::default();
+        let mut idle_timer = GroupIdleTimer::default();
         let step = Duration::from_secs(10);
         let at = |s: u64| Mono(s * 1_000_000_000);
         let steps: Vec<Option<u64>> =
             [(5, true), (14, true), (15, true), (16, false), (90, true), (99, true), (101, true)]
                 .into_iter()
                 .map(|(s, has_empty_groups)| {
-                    age.take_elapsed(at(s), has_empty_groups, step).map(|elapsed| elapsed.as_secs())
+                    idle_timer
+                        .take_elapsed(at(s), has_empty_groups, step)
+                        .map(|elapsed| elapsed.as_secs())
                 })
                 .collect();
         assert_eq!(steps, [None, None, Some(10), None, None, None, Some(11)]);

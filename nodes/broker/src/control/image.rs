@@ -290,9 +290,10 @@ impl MetadataImage {
 
     /// Raises a partition's high watermark to at least `end` in this copy of the image. The hash is
     /// not updated, so it still reflects the log.
-    pub(super) fn raise_watermark_locally(&mut self, place: &PartitionId, end: i64) {
-        let topic = self.topics.get_mut(&place.topic).map(Arc::make_mut);
-        let state = topic.and_then(|topic| topic.partitions.get_mut(place.partition as usize));
+    pub(super) fn raise_watermark_locally(&mut self, partition_id: &PartitionId, end: i64) {
+        let topic = self.topics.get_mut(&partition_id.topic).map(Arc::make_mut);
+        let state =
+            topic.and_then(|topic| topic.partitions.get_mut(partition_id.partition as usize));
         if let Some(state) = state.filter(|state| state.high_watermark < end) {
             Arc::make_mut(state).high_watermark = end;
         }

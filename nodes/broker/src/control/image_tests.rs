@@ -417,14 +417,14 @@ fn fenced_leader_is_replaced_from_isr_until_none_is_left() {
 #[test]
 fn restarted_leader_gets_new_epoch_or_is_replaced() {
     let mut image = three_broker_image();
-    let (answer, _) = image.apply(5, &register_command(1, 9, ElectionPolicy::Clean));
-    assert_eq!(answer, CommandResult::BrokerRegistered { broker_epoch: 5 });
+    let (result, _) = image.apply(5, &register_command(1, 9, ElectionPolicy::Clean));
+    assert_eq!(result, CommandResult::BrokerRegistered { broker_epoch: 5 });
     assert_eq!(partition_summary(&image), (2, 1, vec![1, 2, 3], false));
     let mut same = image.clone();
     same.applied_index = 6;
     assert_eq!(
         image.apply(6, &register_command(1, 9, ElectionPolicy::Clean)).0,
-        answer,
+        result,
         "a duplicate registration gets the same epoch"
     );
     assert_eq!(image, same);
@@ -553,7 +553,7 @@ fn topics_are_validated_and_placed_round_robin() {
     let mut image = three_broker_image();
     let mut create = |index: u64, name: &str, partition_count, replication_factor| {
         let name: Arc<str> = name.into();
-        let (answer, _) = image.apply(
+        let (result, _) = image.apply(
             index,
             &MetadataCommand::CreateTopic {
                 placement_host_count: 3,
@@ -562,7 +562,7 @@ fn topics_are_validated_and_placed_round_robin() {
                 name,
             },
         );
-        (answer, image.clone())
+        (result, image.clone())
     };
     assert_eq!(create(5, "t", 1, 1).0, rejected_result(ResponseError::TopicAlreadyExists));
     let long = "x".repeat(250);
@@ -576,8 +576,8 @@ fn topics_are_validated_and_placed_round_robin() {
         );
     }
     for replication in [0, 4, 255] {
-        let answer = create(8, "u", 1, replication).0;
-        assert_eq!(answer, rejected_result(ResponseError::InvalidReplicationFactor));
+        let result = create(8, "u", 1, replication).0;
+        assert_eq!(result, rejected_result(ResponseError::InvalidReplicationFactor));
     }
     let (_, image) = create(9, "u", 4, 2);
     let leaders: Vec<i32> = image.topics["u"].partitions.iter().map(|s| s.leader).collect();

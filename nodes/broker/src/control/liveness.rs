@@ -77,7 +77,7 @@ impl BrokerSessions {
 pub(super) async fn run_session_expiry_task(control: ControlPlane) {
     let session = control.config.session_timeout;
     let interval = (session / CHECKS_PER_SESSION_TIMEOUT).max(Duration::from_millis(1));
-    let mut age = GroupIdleTimer::default();
+    let mut idle_timer = GroupIdleTimer::default();
     loop {
         control.host.clock().sleep(interval).await;
         let is_controller = control.is_controller();
@@ -85,7 +85,7 @@ pub(super) async fn run_session_expiry_task(control: ControlPlane) {
             let mut sessions = control.sessions.lock();
             sessions.set_is_controller(is_controller);
             if !is_controller {
-                age = GroupIdleTimer::default();
+                idle_timer = GroupIdleTimer::default();
                 continue;
             }
             let now = control.host.now();
@@ -96,7 +96,7 @@ pub(super) async fn run_session_expiry_task(control: ControlPlane) {
         for (broker, epoch) in expired {
             control.fence_broker(broker, epoch).await;
         }
-        control.age_empty_groups(&mut age).await;
+        control.age_empty_groups(&mut idle_timer).await;
     }
 }
 

@@ -59,7 +59,7 @@ impl MetadataCacheState {
             let mut image = self.applied_image.clone();
             self.local_watermarks
                 .iter()
-                .for_each(|(place, end)| image.raise_watermark_locally(place, *end));
+                .for_each(|(partition_id, end)| image.raise_watermark_locally(partition_id, *end));
             Arc::new(image)
         };
         self.cached_image.get_or_insert_with(build).clone()
@@ -126,9 +126,9 @@ impl MetadataCache {
     }
 
     /// Raises a high watermark in this broker's memory only.
-    pub(crate) fn raise_local_watermark(&self, place: &PartitionId, end: i64) {
+    pub(crate) fn raise_local_watermark(&self, partition_id: &PartitionId, end: i64) {
         let mut state = self.shared.state.lock();
-        let watermark = state.local_watermarks.entry(place.clone()).or_insert(end);
+        let watermark = state.local_watermarks.entry(partition_id.clone()).or_insert(end);
         *watermark = end.max(*watermark);
         state.drop_cached_snapshots();
     }
@@ -147,7 +147,8 @@ impl MetadataCache {
             MetadataCacheState { applied_image, local_watermarks, .. },
         ) = (command, &mut *state)
         {
-            local_watermarks.retain(|place, _| applied_image.topics.contains_key(&place.topic));
+            local_watermarks
+                .retain(|partition_id, _| applied_image.topics.contains_key(&partition_id.topic));
         }
         state.drop_cached_snapshots();
         if change == ImageChange::Metadata {

@@ -205,15 +205,18 @@ impl ControlPlane {
         &self,
         (broker, epoch): (i32, i64),
         topic_id: u64,
-        wish: PartitionRequest,
+        partition_request: PartitionRequest,
     ) -> PartitionData {
-        let out = PartitionData::default().with_partition_index(wish.partition_index);
+        let out = PartitionData::default().with_partition_index(partition_request.partition_index);
         let reject = |error: ResponseError| out.clone().with_error_code(error.code());
-        let Ok(partition) = u32::try_from(wish.partition_index) else {
+        let Ok(partition) = u32::try_from(partition_request.partition_index) else {
             return reject(ResponseError::UnknownTopicOrPartition);
         };
-        let epochs_valid = wish.leader_epoch >= 0 && wish.partition_epoch >= 0 && epoch >= 0;
-        let all_are_members = wish.new_isr.iter().all(|replica| self.is_cluster_member(replica.0));
+        let epochs_valid = partition_request.leader_epoch >= 0
+            && partition_request.partition_epoch >= 0
+            && epoch >= 0;
+        let all_are_members =
+            partition_request.new_isr.iter().all(|replica| self.is_cluster_member(replica.0));
         if !epochs_valid || !all_are_members || !self.is_cluster_member(broker) {
             return reject(ResponseError::InvalidRequest);
         }
@@ -222,9 +225,14 @@ impl ControlPlane {
             partition,
             broker,
             broker_epoch: epoch,
-            leader_epoch: wish.leader_epoch,
-            partition_epoch: wish.partition_epoch,
-            isr: wish.new_isr.iter().take(self.cluster_members.all.len()).map(|b| b.0).collect(),
+            leader_epoch: partition_request.leader_epoch,
+            partition_epoch: partition_request.partition_epoch,
+            isr: partition_request
+                .new_isr
+                .iter()
+                .take(self.cluster_members.all.len())
+                .map(|b| b.0)
+                .collect(),
         };
         match self.propose(&command).await {
             CommandResult::IsrAltered { leader, leader_epoch, partition_epoch, isr } => out

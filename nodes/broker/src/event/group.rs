@@ -121,9 +121,9 @@ host::events! {
     }
 }
 
-fn format_partitions(places: &[PartitionId]) -> String {
-    match places {
+fn format_partitions(partitions: &[PartitionId]) -> String {
+    match partitions {
         [] => "nothing".into(),
-        _ => places.iter().map(PartitionId::to_string).collect::<Vec<_>>().join(" "),
+        _ => partitions.iter().map(PartitionId::to_string).collect::<Vec<_>>().join(" "),
     }
 }

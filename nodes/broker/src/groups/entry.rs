@@ -105,7 +105,7 @@ impl GroupLogEntry {
     /// Whether the entry is within the size limit.
     pub(crate) fn is_within_item_limit(&self) -> bool {
         let count = match self {
-            GroupLogEntry::StartGeneration { metadata: roster, .. } => roster.members.0.len(),
+            GroupLogEntry::StartGeneration { metadata, .. } => metadata.members.0.len(),
             GroupLogEntry::StoreAssignments { assignments: parts, .. } => parts.0.len(),
             GroupLogEntry::CommitOffsets { offsets, .. } => offsets.0.len(),
             GroupLogEntry::DeleteOffsets { partitions: places, .. } => places.0.len(),
@@ -134,7 +134,7 @@ mod tests {
     fn golden_entries() -> Vec<(GroupLogEntry, &'static [u8])> {
         let group = to_prefixed_string("g");
         let metadata = to_prefixed_string("");
-        let seat = MemberMetadata {
+        let member = MemberMetadata {
             id: to_prefixed_string("m"),
             instance_id: Some(to_prefixed_string("i")),
             session_timeout_ms: 258,
@@ -142,12 +142,12 @@ mod tests {
             protocols: CountedList(vec![(to_prefixed_string("p"), Bytes::from_static(b"xy"))]),
             ..MemberMetadata::default()
         };
-        let roster = GenerationMetadata {
+        let generation_metadata = GenerationMetadata {
             generation: 3,
             protocol_type: to_prefixed_string("c"),
             protocol: to_prefixed_string("p"),
             leader: to_prefixed_string("m"),
-            members: CountedList(vec![seat.clone()]),
+            members: CountedList(vec![member.clone()]),
         };
         let offset = OffsetCommitRecord {
             topic: to_prefixed_string("t"),
@@ -160,7 +160,7 @@ mod tests {
         let committer = Some((to_prefixed_string("m"), 3));
         vec![
             (
-                GroupLogEntry::StartGeneration { group: group.clone(), metadata: roster },
+                GroupLogEntry::StartGeneration { group: group.clone(), metadata: generation_metadata },
                 b"\x01\x01\0g\x03\0\0\0\x01\0c\x01\0p\x01\0m\x01\0\0\0\
                  \x01\0m\x01\x01\0i\0\0\0\0\x02\x01\0\0\x01\0\0\0\x01\0\0\0\x01\0p\x02\0\0\0xy\0\0\0\0",
             ),
@@ -182,7 +182,7 @@ mod tests {
                     group: group.clone(),
                     generation: 3,
                     old_member_id: to_prefixed_string("o"),
-                    new_member: MemberMetadata { instance_id: None, protocols: CountedList::default(), ..seat },
+                    new_member: MemberMetadata { instance_id: None, protocols: CountedList::default(), ..member },
                 },
                 b"\x04\x01\0g\x03\0\0\0\x01\0o\x01\0m\0\0\0\0\0\x02\x01\0\0\x01\0\0\0\0\0\0\0\0\0\0\0",
             ),

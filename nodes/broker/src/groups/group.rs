@@ -353,13 +353,14 @@ impl ConsumerGroup {
             GroupLogEntry::ReplaceMember { old_member_id, new_member: metadata, .. } => {
                 let member = self.members.get_mut(&metadata.id);
                 let ticket = member.and_then(|member| member.join_commit_waiter.take());
-                if let GroupResponse::Joined(joined) = self.join_response(&metadata.id) {
+                if let GroupResponse::Joined(join_result) = self.join_response(&metadata.id) {
                     // The rejoined member must not act as leader, because a stable group accepts no
                     // new assignments.
-                    let is_leader = joined.leader == metadata.id;
-                    let leader = if is_leader { old_member_id.clone() } else { joined.leader };
-                    let joined = JoinGroupResult { leader, members: Vec::new(), ..joined };
-                    effects.respond(ticket, GroupResponse::Joined(joined));
+                    let is_leader = join_result.leader == metadata.id;
+                    let leader = if is_leader { old_member_id.clone() } else { join_result.leader };
+                    let join_result =
+                        JoinGroupResult { leader, members: Vec::new(), ..join_result };
+                    effects.respond(ticket, GroupResponse::Joined(join_result));
                 }
             }
             _ => {}

@@ -145,7 +145,7 @@ impl GroupFixture {
 
     fn expect_joined(&self, ticket: RequestTicket) -> &JoinGroupResult {
         match &self.responses[&ticket] {
-            GroupResponse::Joined(joined) => joined,
+            GroupResponse::Joined(join_result) => join_result,
             other => panic!("{other:?}"),
         }
     }

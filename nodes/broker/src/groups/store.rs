@@ -213,8 +213,8 @@ impl GroupStore {
             return Err(ResponseError::InvalidRequest);
         }
         match entry {
-            GroupLogEntry::StartGeneration { group, metadata: roster } => {
-                self.start_generation(group, roster)
+            GroupLogEntry::StartGeneration { group, metadata: generation_metadata } => {
+                self.start_generation(group, generation_metadata)
             }
             GroupLogEntry::StoreAssignments { group, generation, assignments } => {
                 self.store_assignments(group, *generation, &assignments.0)

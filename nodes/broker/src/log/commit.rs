@@ -287,9 +287,9 @@ impl LogShared {
     async fn fsync(&self, writer: &mut LogWriter, batches: u64) -> io::Result<()> {
         *self.unsynced.lock() = UnsyncedRecords::default();
         writer.sync().await?;
-        let place = self.partition_id.clone();
+        let partition_id = self.partition_id.clone();
         let end = self.lock_state().written_offset;
-        self.host.emit(BrokerEvent::Synced { place, end, batches });
+        self.host.emit(BrokerEvent::Synced { place: partition_id, end, batches });
         Ok(())
     }
 

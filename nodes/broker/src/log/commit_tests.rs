@@ -181,9 +181,9 @@ fn segment_roll_is_retried_if_the_disk_is_full() {
     fixture.commit_until_idle();
     let expected = plain.files().len();
     assert!(expected > 6, "{expected} files");
-    for room in 0..60 {
+    for free_space in 0..60 {
         let (machine, mut fixture) = open_empty_log(&config);
-        machine.with_free_space(room, 97);
+        machine.with_free_space(free_space, 97);
         append_small_batches(&fixture, 90);
         fixture.commit_until_idle();
         assert_eq!(fixture.log.durable_end_offset(), 90);

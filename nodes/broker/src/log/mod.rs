@@ -160,18 +160,19 @@ impl LogShared {
     /// Recovers the log from disk. Returns its state and a writer positioned at its end.
     async fn open(
         host: &Host,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         settings: &BrokerSettings,
         hot: &HotPathLogger,
         on_notification: LogCallback,
     ) -> io::Result<(LogShared, LogWriter)> {
         let injected_bugs = InjectedBugs::of(host);
         let thread = host.thread("log");
-        let salts = host.rng("log_salt", u64::from(segment::partition_name_crc(place)));
+        let salts = host.rng("log_salt", u64::from(segment::partition_name_crc(partition_id)));
         let writer_config = (settings.index_interval.0, salts);
         let producers = ProducerTable::new(settings.max_producers, injected_bugs);
         let found =
-            recover::recover_log(&host.disk(), &thread, place, writer_config, producers).await?;
+            recover::recover_log(&host.disk(), &thread, partition_id, writer_config, producers)
+                .await?;
         let recover::RecoveredLog {
             writer,
             mut start_checkpoint,
@@ -191,11 +192,11 @@ impl LogShared {
         );
         let mut state = state.with_memory_reservation(claim);
         state.policy = LogRetentionPolicy::from_broker_settings(settings);
-        let place = place.clone();
+        let partition_id = partition_id.clone();
         let start = state.start_offset;
         let end = state.end_offset;
         host.emit(BrokerEvent::LogOpened {
-            place,
+            place: partition_id,
             start,
             end,
             torn,
@@ -228,8 +229,8 @@ impl LogShared {
     fn unlock_and_evict(&self, mut state: MutexGuard<'_, LogState>) {
         let full_cache = state.take_overfull_cache_budget();
         drop(state);
-        if let Some(recent) = full_cache {
-            recent.evict_excess();
+        if let Some(budget) = full_cache {
+            budget.evict_excess();
         }
     }
 
@@ -244,10 +245,10 @@ impl LogShared {
     }
 
     /// Queues a batch whose offsets and leader epoch are already assigned.
-    fn push_batch(&self, state: &mut LogState, batch: &RecordBatch, leads: bool) {
+    fn push_batch(&self, state: &mut LogState, batch: &RecordBatch, is_leader: bool) {
         let clock = self.host.clock();
         state.enqueue_batch(batch, || clock.now());
-        if leads || !self.injected_bugs.producers_not_rebuilt {
+        if is_leader || !self.injected_bugs.producers_not_rebuilt {
             state.producers.track_appended_batch(batch);
         }
         let header = batch.header();
@@ -260,7 +261,7 @@ impl LogShared {
             producer: header.producer_id,
             producer_epoch: header.producer_epoch,
             sequence: header.base_sequence,
-            leads,
+            leads: is_leader,
         });
     }
 
@@ -328,32 +329,33 @@ impl Evictable for LogShared {
 
 impl PartitionLog {
     /// Opens a partition's log on the `log` thread and starts its commit task. The log caches
-    /// recent batches within the broker-wide budget `recent`. `on_progress` must not hold a strong
+    /// recent batches within the broker-wide budget `budget`. `on_progress` must not hold a strong
     /// reference to the log.
     ///
     /// # Errors
     /// `InvalidData` if durable data is corrupt, or any disk error.
     pub(crate) async fn open(
         host: &Host,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         settings: &BrokerSettings,
-        (hot, recent): (&HotPathLogger, &CacheBudget),
+        (hot, budget): (&HotPathLogger, &CacheBudget),
         on_progress: LogCallback,
     ) -> io::Result<PartitionLog> {
         let (tx, rx) = oneshot::channel();
         let thread = host.thread("log");
         let host = host.clone();
-        let place = place.clone();
+        let partition_id = partition_id.clone();
         let settings = settings.clone();
         let hot = hot.clone();
         thread.spawn("log_open", async move {
-            let _ = tx.send(LogShared::open(&host, &place, &settings, &hot, on_progress).await);
+            let _ =
+                tx.send(LogShared::open(&host, &partition_id, &settings, &hot, on_progress).await);
         });
         let gone = |_| Err(io::Error::other("the log was not opened"));
         let (inner, writer) = rx.await.unwrap_or_else(gone)?;
         let inner = Arc::new(inner);
         let holder = Arc::downgrade(&inner);
-        inner.lock_state().set_cache_usage(recent.register_log(holder));
+        inner.lock_state().set_cache_usage(budget.register_log(holder));
         let task = thread.spawn("log_commit", commit::run_commit_task(inner.clone(), writer));
         *inner.group_commit_task.lock() = Some(task);
         Ok(PartitionLog { inner })

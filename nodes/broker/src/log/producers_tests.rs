@@ -101,8 +101,8 @@ fn sequence_numbers_wrap() {
 #[test]
 fn injected_bugs_weaken_the_sequence_check() {
     let nth = |i: i32| idempotent_batch(1, 0, i, 1);
-    let plants = InjectedBugs { window_of_one: true, ..InjectedBugs::default() };
-    let mut producers = ProducerTable::new(10, plants);
+    let bugs = InjectedBugs { window_of_one: true, ..InjectedBugs::default() };
+    let mut producers = ProducerTable::new(10, bugs);
     let mut end = 0;
     for i in 0..3 {
         assert_eq!(check_and_record_sequence(&mut producers, &mut end, &nth(i)), Ok(New));
@@ -113,8 +113,8 @@ fn injected_bugs_weaken_the_sequence_check() {
         Ok(New),
         "the duplicate is appended again"
     );
-    let plants = InjectedBugs { producers_not_rebuilt: true, ..InjectedBugs::default() };
-    let mut producers = ProducerTable::new(10, plants);
+    let bugs = InjectedBugs { producers_not_rebuilt: true, ..InjectedBugs::default() };
+    let mut producers = ProducerTable::new(10, bugs);
     let mut end = 0;
     assert_eq!(check_and_record_sequence(&mut producers, &mut end, &nth(5)), Ok(New));
 }

@@ -118,11 +118,11 @@ mod tests {
     }
 
     impl MockCachingLog {
-        fn open(recent: &CacheBudget, unwritten_bytes: u64) -> Arc<MockCachingLog> {
+        fn open(budget: &CacheBudget, unwritten_bytes: u64) -> Arc<MockCachingLog> {
             let log =
                 Arc::new(MockCachingLog { bytes_and_usage: Mutex::default(), unwritten_bytes });
             let holder = Arc::downgrade(&log);
-            log.bytes_and_usage.lock().1 = Some(recent.register_log(holder));
+            log.bytes_and_usage.lock().1 = Some(budget.register_log(holder));
             log
         }
 
@@ -132,10 +132,10 @@ mod tests {
             state.1.as_mut().unwrap().set_cached_bytes(held)
         }
 
-        fn append_and_evict(&self, recent: &CacheBudget, bytes: u64) {
+        fn append_and_evict(&self, budget: &CacheBudget, bytes: u64) {
             let held = self.cached_bytes() + bytes;
             if self.set_cached_bytes(held) {
-                recent.evict_excess();
+                budget.evict_excess();
             }
         }
 
@@ -155,24 +155,24 @@ mod tests {
     fn budget_is_shared_among_active_logs() {
         let own =
             BrokerSettings { recent_max: host::unit::Size(1200), ..BrokerSettings::default() };
-        let recent = CacheBudget::from_settings(&own);
-        let logs: Vec<_> = (0..4).map(|_| MockCachingLog::open(&recent, 0)).collect();
+        let budget = CacheBudget::from_settings(&own);
+        let logs: Vec<_> = (0..4).map(|_| MockCachingLog::open(&budget, 0)).collect();
         let held = || logs.iter().map(|log| log.cached_bytes()).collect::<Vec<_>>();
-        (0..20).for_each(|_| logs[0].append_and_evict(&recent, 100));
+        (0..20).for_each(|_| logs[0].append_and_evict(&budget, 100));
         assert_eq!(held(), [1200, 0, 0, 0], "a lone writer gets the whole budget");
-        logs[1].append_and_evict(&recent, 100);
-        (0..20).for_each(|_| logs[2].append_and_evict(&recent, 100));
+        logs[1].append_and_evict(&budget, 100);
+        (0..20).for_each(|_| logs[2].append_and_evict(&budget, 100));
         assert_eq!(held(), [600, 100, 500, 0], "a log below its fair share loses nothing");
-        (0..20).for_each(|_| logs.iter().for_each(|log| log.append_and_evict(&recent, 10)));
+        (0..20).for_each(|_| logs.iter().for_each(|log| log.append_and_evict(&budget, 10)));
         assert!(held().iter().sum::<u64>() <= 1200 && held()[1] == 300, "{:?}", held());
 
         drop(logs);
-        assert_eq!(recent.state.lock().cached_bytes, 0);
-        assert!(recent.state.lock().logs_by_id.is_empty());
-        let stuck = MockCachingLog::open(&recent, 5000);
-        let other = MockCachingLog::open(&recent, 0);
-        stuck.append_and_evict(&recent, 5000);
-        other.append_and_evict(&recent, 100);
+        assert_eq!(budget.state.lock().cached_bytes, 0);
+        assert!(budget.state.lock().logs_by_id.is_empty());
+        let stuck = MockCachingLog::open(&budget, 5000);
+        let other = MockCachingLog::open(&budget, 0);
+        stuck.append_and_evict(&budget, 5000);
+        other.append_and_evict(&budget, 100);
         assert_eq!(
             (stuck.cached_bytes(), other.cached_bytes()),
             (5000, 0),

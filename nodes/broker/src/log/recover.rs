@@ -55,25 +55,33 @@ pub(crate) struct ReplayedSegment {
 
 /// Builds the error for a segment that is corrupt at byte `at`.
 pub(crate) fn corrupt_segment_error(
-    place: &PartitionId,
+    partition_id: &PartitionId,
     base: i64,
     at: u64,
     why: &str,
 ) -> io::Error {
-    let text = format!("{} is damaged at byte {at}: {why}", segment_path(place, base));
+    let text = format!("{} is damaged at byte {at}: {why}", segment_path(partition_id, base));
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 /// Builds the error for an intact frame that this version cannot interpret.
-pub(crate) fn unknown_frame_format_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
-    unknown_format_error(format!("what is at byte {at} of {}", segment_path(place, base)))
+pub(crate) fn unknown_frame_format_error(
+    partition_id: &PartitionId,
+    base: i64,
+    at: u64,
+) -> io::Error {
+    unknown_format_error(format!("what is at byte {at} of {}", segment_path(partition_id, base)))
 }
 
 /// Builds the error for a marker whose checksum does not match the preceding batches' offsets and
 /// epochs.
-pub(crate) fn headers_crc_mismatch_error(place: &PartitionId, base: i64, at: u64) -> io::Error {
+pub(crate) fn headers_crc_mismatch_error(
+    partition_id: &PartitionId,
+    base: i64,
+    at: u64,
+) -> io::Error {
     corrupt_segment_error(
-        place,
+        partition_id,
         base,
         at,
         "a batch before it has another offset or epoch than it had",
@@ -81,9 +89,9 @@ pub(crate) fn headers_crc_mismatch_error(place: &PartitionId, base: i64, at: u64
 }
 
 impl ReplayedLogState {
-    pub(crate) fn new(place: &PartitionId, producers: ProducerTable) -> ReplayedLogState {
+    pub(crate) fn new(partition_id: &PartitionId, producers: ProducerTable) -> ReplayedLogState {
         ReplayedLogState {
-            partition_id: place.clone(),
+            partition_id: partition_id.clone(),
             epochs: LeaderEpochCache::default(),
             producers,
             batches_read: 0,
@@ -177,21 +185,21 @@ impl ReplayedLogState {
 /// Opens a segment file and validates its header.
 pub(crate) async fn open_segment(
     disk: &Disk,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     base: i64,
 ) -> io::Result<(File, Segment, u64)> {
-    let file = disk.open(&segment_path(place, base), OpenMode::Existing).await?;
+    let file = disk.open(&segment_path(partition_id, base), OpenMode::Existing).await?;
     let len = file.len().await?;
     let head = file.read_at(0, HEADER_OR_MARKER_LEN as u64).await?.to_bytes();
     if is_unknown_frame_kind(0, &head) {
-        return Err(unknown_frame_format_error(place, base, 0));
+        return Err(unknown_frame_format_error(partition_id, base, 0));
     }
     let Some(head) = SegmentHeader::decode(&head) else {
-        return Err(corrupt_segment_error(place, base, 0, "its head cannot be read"));
+        return Err(corrupt_segment_error(partition_id, base, 0, "its head cannot be read"));
     };
-    if head.partition_crc != partition_name_crc(place) || head.base_offset != base {
+    if head.partition_crc != partition_name_crc(partition_id) || head.base_offset != base {
         return Err(corrupt_segment_error(
-            place,
+            partition_id,
             base,
             0,
             "it is a segment of another log or offset",
@@ -204,42 +212,44 @@ pub(crate) async fn open_segment(
 /// deleting any segments that precede the start.
 async fn list_segments(
     disk: &Disk,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     names: Vec<String>,
 ) -> io::Result<(LogStartCheckpoint, Vec<i64>)> {
-    let directory = partition_log_dir(place);
+    let directory = partition_log_dir(partition_id);
     let mut start = LogStartCheckpoint::default();
     let mut bases = Vec::new();
     for name in names {
-        if name == start_file_path(place) {
-            start = LogStartCheckpoint::read(disk, place).await?;
+        if name == start_file_path(partition_id) {
+            start = LogStartCheckpoint::read(disk, partition_id).await?;
         }
         let Some(digits) = name.strip_prefix(&directory).and_then(|n| n.strip_suffix(".log"))
         else {
             continue;
         };
-        let base = digits.parse::<i64>().ok().filter(|base| segment_path(place, *base) == name);
+        let base =
+            digits.parse::<i64>().ok().filter(|base| segment_path(partition_id, *base) == name);
         bases.push(base.ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidData, format!("{name} is no log segment"))
         })?);
     }
     bases.sort_unstable();
     let kept = bases.split_off(bases.partition_point(|base| *base < start.first_segment_base));
-    delete_segments(disk, place, bases.iter()).await?;
+    delete_segments(disk, partition_id, bases.iter()).await?;
     Ok((start, kept))
 }
 
 /// Loads a segment from its index. Returns `None` if the index is missing or does not match.
 async fn load_from_index(
     disk: &Disk,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     (head, len): (&Segment, u64),
     replay: &mut ReplayedLogState,
 ) -> io::Result<Option<Segment>> {
-    let file = match disk.open(&index_path(place, head.base_offset), OpenMode::Existing).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened?,
-    };
+    let file =
+        match disk.open(&index_path(partition_id, head.base_offset), OpenMode::Existing).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened?,
+        };
     let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
     let mut epochs = replay.epochs.clone();
     let mut producers = replay.producers.clone();
@@ -255,32 +265,32 @@ async fn load_from_index(
 pub(crate) async fn load_closed_segment(
     disk: &Disk,
     thread: &Thread,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     (base, interval): (i64, u64),
     replay: &mut ReplayedLogState,
 ) -> io::Result<Segment> {
-    let (file, head, len) = open_segment(disk, place, base).await?;
-    if let Some(segment) = load_from_index(disk, place, (&head, len), replay).await? {
+    let (file, head, len) = open_segment(disk, partition_id, base).await?;
+    if let Some(segment) = load_from_index(disk, partition_id, (&head, len), replay).await? {
         return Ok(segment);
     }
     let all = (len, i64::MAX);
     let ReplayedSegment { segment, invalid_tail_reason: bad, .. } =
         replay.replay_segment(thread, file, head, all, interval).await?;
     if let Some(why) = bad {
-        return Err(corrupt_segment_error(place, base, segment.file_len, why));
+        return Err(corrupt_segment_error(partition_id, base, segment.file_len, why));
     }
     let index = segment.encode_index(
         replay.epochs.starting_in_range(base, segment.end_offset),
         &replay.producers.encode(),
     );
-    write_index(disk, place, base, index).await;
+    write_index(disk, partition_id, base, index).await;
     Ok(segment)
 }
 
 /// Makes the last segment durable. Its first `known` bytes already are.
 async fn make_last_segment_durable(
     file: &File,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     segment: &Segment,
     known: u64,
 ) -> io::Result<()> {
@@ -294,7 +304,7 @@ async fn make_last_segment_durable(
             SegmentScanItem::Batch(_) | SegmentScanItem::DurabilityMarker(_) => {}
             SegmentScanItem::End => return Ok(()),
             _ => {
-                let name = segment_path(place, segment.base_offset);
+                let name = segment_path(partition_id, segment.base_offset);
                 return Err(io::Error::other(format!(
                     "{name} changed during recovery; start again"
                 )));
@@ -307,17 +317,17 @@ async fn make_last_segment_durable(
 pub(crate) async fn recover_log(
     disk: &Disk,
     thread: &Thread,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     (marker_interval_bytes, salt_rng): (u64, Rng),
     producers: ProducerTable,
 ) -> io::Result<RecoveredLog> {
-    let names = disk.list(&partition_log_dir(place)).await?;
-    let has_start_file = names.iter().any(|name| name.starts_with(&start_file_path(place)));
-    let (start, bases) = list_segments(disk, place, names).await?;
-    let mut replayed_state = start.initial_replay_state(place, producers)?;
+    let names = disk.list(&partition_log_dir(partition_id)).await?;
+    let has_start_file = names.iter().any(|name| name.starts_with(&start_file_path(partition_id)));
+    let (start, bases) = list_segments(disk, partition_id, names).await?;
+    let mut replayed_state = start.initial_replay_state(partition_id, producers)?;
     let mut writer = LogWriter {
         disk: disk.clone(),
-        partition_id: place.clone(),
+        partition_id: partition_id.clone(),
         salt_rng,
         marker_interval_bytes,
         active_segment: None,
@@ -331,14 +341,14 @@ pub(crate) async fn recover_log(
             // segments.
             disk.sync_dir().await?;
         }
-        let start_checkpoint = start.clamp_and_save(base, disk, place).await?;
+        let start_checkpoint = start.clamp_and_save(base, disk, partition_id).await?;
         return Ok(RecoveredLog { writer, start_checkpoint, segments, replayed_state, torn_bytes });
     };
     let mut expected = start.first_segment_base;
     for base in closed.iter().chain([last]) {
         if *base != expected {
             return Err(corrupt_segment_error(
-                place,
+                partition_id,
                 *base,
                 0,
                 &format!("it should begin at {expected}"),
@@ -348,11 +358,12 @@ pub(crate) async fn recover_log(
             break;
         }
         let at = (*base, marker_interval_bytes);
-        let segment = load_closed_segment(disk, thread, place, at, &mut replayed_state).await?;
+        let segment =
+            load_closed_segment(disk, thread, partition_id, at, &mut replayed_state).await?;
         expected = segment.end_offset;
         segments.push(segment);
     }
-    let (file, head, len) = open_segment(disk, place, *last).await?;
+    let (file, head, len) = open_segment(disk, partition_id, *last).await?;
     let salt = head.salt;
     let all = (len, i64::MAX);
     let replayed = replayed_state
@@ -367,7 +378,7 @@ pub(crate) async fn recover_log(
     if let Some(why) = bad {
         let at = segment.file_len;
         if durable_bytes > at || is_confirmed_durable(&file, salt, at, len).await? {
-            return Err(corrupt_segment_error(place, *last, at, why));
+            return Err(corrupt_segment_error(partition_id, *last, at, why));
         }
         torn_bytes = len - at;
         file.truncate(at).await?;
@@ -376,7 +387,7 @@ pub(crate) async fn recover_log(
     // read.
     let end = segment.file_len;
     let known = durable_bytes.min(segment.file_len);
-    make_last_segment_durable(&file, place, &segment, known).await?;
+    make_last_segment_durable(&file, partition_id, &segment, known).await?;
     disk.sync_dir().await?;
     let marker_confirmed_bytes =
         if known + HEADER_OR_MARKER_LEN as u64 == end { end } else { known };
@@ -388,7 +399,7 @@ pub(crate) async fn recover_log(
         marker_confirmed_bytes,
         batch_prefixes_crc: stamps,
     });
-    let start_checkpoint = start.clamp_and_save(segment.end_offset, disk, place).await?;
+    let start_checkpoint = start.clamp_and_save(segment.end_offset, disk, partition_id).await?;
     segments.push(segment);
     Ok(RecoveredLog { writer, start_checkpoint, segments, replayed_state, torn_bytes })
 }

@@ -39,28 +39,28 @@ pub(crate) struct Segment {
 }
 
 /// Returns the directory of a partition's log.
-pub(crate) fn partition_log_dir(place: &PartitionId) -> String {
-    format!("log/{place}/")
+pub(crate) fn partition_log_dir(partition_id: &PartitionId) -> String {
+    format!("log/{partition_id}/")
 }
 
 /// Returns the temporary path of a new segment, before it is renamed.
-pub(crate) fn temp_segment_path(place: &PartitionId) -> String {
-    format!("log/{place}/begun")
+pub(crate) fn temp_segment_path(partition_id: &PartitionId) -> String {
+    format!("log/{partition_id}/begun")
 }
 
 /// Returns the path of the segment with base offset `base`.
-pub(crate) fn segment_path(place: &PartitionId, base: i64) -> String {
-    format!("log/{place}/{base:020}.log")
+pub(crate) fn segment_path(partition_id: &PartitionId, base: i64) -> String {
+    format!("log/{partition_id}/{base:020}.log")
 }
 
 /// Returns the path of the index for the segment with base offset `base`.
-pub(crate) fn index_path(place: &PartitionId, base: i64) -> String {
-    format!("log/{place}/{base:020}.index")
+pub(crate) fn index_path(partition_id: &PartitionId, base: i64) -> String {
+    format!("log/{partition_id}/{base:020}.index")
 }
 
 /// Returns a checksum of the partition's name, which identifies its log.
-pub(crate) fn partition_name_crc(place: &PartitionId) -> u32 {
-    crc32c::crc32c(place.to_string().as_bytes())
+pub(crate) fn partition_name_crc(partition_id: &PartitionId) -> u32 {
+    crc32c::crc32c(partition_id.to_string().as_bytes())
 }
 
 impl Segment {

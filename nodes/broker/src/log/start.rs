@@ -43,17 +43,20 @@ pub(crate) struct LogStartCheckpoint {
 }
 
 /// Returns the path of the `start` file.
-pub(super) fn start_file_path(place: &PartitionId) -> String {
-    partition_log_dir(place) + "start"
+pub(super) fn start_file_path(partition_id: &PartitionId) -> String {
+    partition_log_dir(partition_id) + "start"
 }
 
 /// Returns the temporary path of the `start` file while it is written.
-fn temp_start_file_path(place: &PartitionId) -> String {
-    start_file_path(place) + ".begun"
+fn temp_start_file_path(partition_id: &PartitionId) -> String {
+    start_file_path(partition_id) + ".begun"
 }
 
-fn corrupt_start_file_error(place: &PartitionId) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", start_file_path(place)))
+fn corrupt_start_file_error(partition_id: &PartitionId) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("{} is damaged", start_file_path(partition_id)),
+    )
 }
 
 impl LogStartCheckpoint {
@@ -86,13 +89,13 @@ impl LogStartCheckpoint {
         self,
         end: i64,
         disk: &Disk,
-        place: &PartitionId,
+        partition_id: &PartitionId,
     ) -> io::Result<LogStartCheckpoint> {
         if self.start_offset <= end {
             return Ok(self);
         }
         let start = LogStartCheckpoint { start_offset: end, ..self };
-        match start.write(disk, place).await {
+        match start.write(disk, partition_id).await {
             Err(error) if !is_disk_full(&error) => Err(error),
             _ => Ok(start),
         }
@@ -101,15 +104,15 @@ impl LogStartCheckpoint {
     /// Returns the initial state for replaying the segments.
     pub(super) fn initial_replay_state(
         &self,
-        place: &PartitionId,
+        partition_id: &PartitionId,
         mut producers: ProducerTable,
     ) -> io::Result<ReplayedLogState> {
         let known = &mut &self.encoded_producers[..];
         if !known.is_empty() && producers.decode_in_place(known).is_none() {
-            return Err(corrupt_start_file_error(place));
+            return Err(corrupt_start_file_error(partition_id));
         }
         producers.may_be_incomplete = self.producers_incomplete;
-        let mut replay = ReplayedLogState::new(place, producers);
+        let mut replay = ReplayedLogState::new(partition_id, producers);
         if let Some((epoch, epoch_start)) = self.preceding_epoch {
             replay.epochs.assign(epoch, epoch_start);
         }
@@ -160,17 +163,21 @@ impl LogStartCheckpoint {
     }
 
     /// Reads the partition's `start` file.
-    pub(super) async fn read(disk: &Disk, place: &PartitionId) -> io::Result<LogStartCheckpoint> {
-        let name = start_file_path(place);
+    pub(super) async fn read(
+        disk: &Disk,
+        partition_id: &PartitionId,
+    ) -> io::Result<LogStartCheckpoint> {
+        let name = start_file_path(partition_id);
         let file = disk.open(&name, OpenMode::Existing).await?;
         let bytes = file.read_at(0, file.len().await?).await?.to_bytes();
-        LogStartCheckpoint::decode(&bytes).unwrap_or_else(|| Err(corrupt_start_file_error(place)))
+        LogStartCheckpoint::decode(&bytes)
+            .unwrap_or_else(|| Err(corrupt_start_file_error(partition_id)))
     }
 
     /// Replaces the `start` file atomically and durably.
-    pub(super) async fn write(&self, disk: &Disk, place: &PartitionId) -> io::Result<()> {
-        let name = start_file_path(place);
-        let temp = temp_start_file_path(place);
+    pub(super) async fn write(&self, disk: &Disk, partition_id: &PartitionId) -> io::Result<()> {
+        let name = start_file_path(partition_id);
+        let temp = temp_start_file_path(partition_id);
         let file = disk.open(&temp, OpenMode::Fresh).await?;
         file.append(LOG_IO_CLASS, Bytes::from(self.encode()).into()).await?;
         file.sync(LOG_IO_CLASS).await?;
@@ -215,34 +222,34 @@ impl LogShared {
             )
         };
         let disk = self.host.disk();
-        let place = &self.partition_id;
+        let partition_id = &self.partition_id;
         let mut replay = self.load_start_state().await?;
         for base in &obsolete {
             load_closed_segment(
                 &disk,
                 &self.thread,
-                place,
+                partition_id,
                 (*base, self.index_interval_bytes),
                 &mut replay,
             )
             .await?;
         }
         let start = LogStartCheckpoint::from_replay(&replay, first, base);
-        match start.write(&disk, place).await {
+        match start.write(&disk, partition_id).await {
             Err(error) if is_disk_full(&error) && !obsolete.is_empty() => {
                 // Deleting an index frees enough space, because it holds as many producers. It is
                 // rebuilt if the retry fails too.
                 for base in &obsolete {
-                    remove_if_exists(&disk, &index_path(place, *base)).await?;
+                    remove_if_exists(&disk, &index_path(partition_id, *base)).await?;
                 }
-                start.write(&disk, place).await?;
+                start.write(&disk, partition_id).await?;
             }
             written => written?,
         }
         self.lock_state().set_start_offsets(first, base);
-        self.host.emit(BrokerEvent::LogStarts { place: place.clone(), start: first });
+        self.host.emit(BrokerEvent::LogStarts { place: partition_id.clone(), start: first });
         // Reads in progress have their segment open and are unaffected.
-        delete_segments(&disk, place, obsolete.iter()).await
+        delete_segments(&disk, partition_id, obsolete.iter()).await
     }
 
     /// Deletes all records and restarts the log at `base`. Runs on the commit task.
@@ -286,12 +293,12 @@ impl LogShared {
 /// Deletes the segments with the given base offsets and their indexes, in order.
 pub(super) async fn delete_segments(
     disk: &Disk,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     bases: impl Iterator<Item = &i64>,
 ) -> io::Result<()> {
     for base in bases {
-        remove_if_exists(disk, &index_path(place, *base)).await?;
-        remove_if_exists(disk, &segment_path(place, *base)).await?;
+        remove_if_exists(disk, &index_path(partition_id, *base)).await?;
+        remove_if_exists(disk, &segment_path(partition_id, *base)).await?;
     }
     Ok(())
 }

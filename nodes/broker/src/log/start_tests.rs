@@ -412,17 +412,17 @@ fn corrupt_or_missing_start_file_is_detected() {
 
 #[test]
 fn deleted_comes_back_bug_restores_deleted_records() {
-    for (plant, start) in [("", 1), ("deleted_comes_back", 0)] {
-        let (machine, mut fixture) = open_empty_log_with_bug(plant);
+    for (bug, start) in [("", 1), ("deleted_comes_back", 0)] {
+        let (machine, mut fixture) = open_empty_log_with_bug(bug);
         fixture.append(0, &make_batch(2, 10, None)).unwrap();
         fixture.commit_until_idle();
         delete_records_before(&fixture, 1);
         let again = LogFixture::open(
-            &machine.after_crash(false).with_injected_bug(plant),
+            &machine.after_crash(false).with_injected_bug(bug),
             &small_segment_settings(),
         )
         .unwrap();
-        assert_eq!(again.log.start_offset(), start, "{plant}");
+        assert_eq!(again.log.start_offset(), start, "{bug}");
     }
 }
 

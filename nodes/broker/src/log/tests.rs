@@ -64,9 +64,9 @@ pub(super) fn open_empty_log(config: &BrokerSettings) -> (TestMachine, LogFixtur
 }
 
 /// Like `open_empty_log`, with small segments and an injected bug.
-pub(super) fn open_empty_log_with_bug(plant: &'static str) -> (TestMachine, LogFixture) {
+pub(super) fn open_empty_log_with_bug(bug: &'static str) -> (TestMachine, LogFixture) {
     let machine = TestMachine::new();
-    machine.with_injected_bug(plant);
+    machine.with_injected_bug(bug);
     let fixture = LogFixture::open(&machine, &small_segment_settings()).unwrap();
     (machine, fixture)
 }
@@ -80,8 +80,8 @@ impl LogFixture {
             Arc::new(move |progress| reports.lock().push(progress))
         };
         let hot = HotPathLogger::new(&host, config.hot_log_lines);
-        let place = test_partition_id();
-        let opened = LogShared::open(&host, &place, config, &hot, on_progress);
+        let partition_id = test_partition_id();
+        let opened = LogShared::open(&host, &partition_id, config, &hot, on_progress);
         let (inner, writer) = poll_once(opened).expect("opening does not block")?;
         let log = PartitionLog { inner: Arc::new(inner) };
         Ok(LogFixture {
@@ -437,8 +437,8 @@ fn timestamp_lookup_works_from_index_and_cache() {
 
 #[test]
 fn follower_rebuilds_producer_state_unless_a_bug_is_injected() {
-    for (plant, repeated) in [("", true), ("producers_not_rebuilt", false)] {
-        let (_, mut fixture) = open_empty_log_with_bug(plant);
+    for (bug, repeated) in [("", true), ("producers_not_rebuilt", false)] {
+        let (_, mut fixture) = open_empty_log_with_bug(bug);
         let nth = |i: i32| make_batch(1, 10, Some((4, 0, i)));
         fixture
             .replicate((0..3).map(|i| nth(i).with_offset_and_epoch(i.into(), 0)).collect())

@@ -135,29 +135,29 @@ impl LogShared {
         (end, rebuild_producers): (i64, bool),
     ) -> io::Result<(ReplayedSegment, ReplayedLogState)> {
         let disk = &writer.disk;
-        let place = &writer.partition_id;
+        let partition_id = &writer.partition_id;
         let to = target.file_len;
         let mut replay = match rebuild_producers {
             true => self.load_start_state().await?,
-            false => ReplayedLogState::new(place, self.lock_state().producers.empty_copy()),
+            false => ReplayedLogState::new(partition_id, self.lock_state().producers.empty_copy()),
         };
         if rebuild_producers {
             for segment in before {
                 let at = (segment.base_offset, self.index_interval_bytes);
-                load_closed_segment(disk, &self.thread, place, at, &mut replay).await?;
+                load_closed_segment(disk, &self.thread, partition_id, at, &mut replay).await?;
             }
             target = Segment::new(target.base_offset, target.salt);
         } else {
             target.rewind_to_marker(end);
         }
-        let (file, ..) = open_segment(disk, place, target.base_offset).await?;
+        let (file, ..) = open_segment(disk, partition_id, target.base_offset).await?;
         let upto = (to, end);
         let replayed = replay
             .replay_segment(&self.thread, file, target, upto, self.index_interval_bytes)
             .await?;
         if let Some(why) = replayed.invalid_tail_reason {
             return Err(corrupt_segment_error(
-                place,
+                partition_id,
                 replayed.segment.base_offset,
                 replayed.segment.file_len,
                 why,
@@ -173,12 +173,12 @@ impl LogShared {
         target_base: i64,
     ) -> io::Result<()> {
         let disk = &writer.disk;
-        let place = &writer.partition_id;
+        let partition_id = &writer.partition_id;
         for segment in later.iter().rev() {
-            remove_if_exists(disk, &index_path(place, segment.base_offset)).await?;
-            remove_if_exists(disk, &segment_path(place, segment.base_offset)).await?;
+            remove_if_exists(disk, &index_path(partition_id, segment.base_offset)).await?;
+            remove_if_exists(disk, &segment_path(partition_id, segment.base_offset)).await?;
         }
-        remove_if_exists(disk, &index_path(place, target_base)).await?;
+        remove_if_exists(disk, &index_path(partition_id, target_base)).await?;
         disk.sync_dir().await
     }
 

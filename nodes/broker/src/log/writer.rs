@@ -67,7 +67,7 @@ impl LogWriter {
         let interval = self.marker_interval_bytes;
         let open =
             self.active_segment.as_mut().expect("a segment must be created before appending");
-        let mut rope = Chunks::new();
+        let mut chunks = Chunks::new();
         let mut markers = Vec::new();
         let mut len = open.file_len;
         let mut last_marker = None;
@@ -81,16 +81,16 @@ impl LogWriter {
                     durable_bytes: open.durable_bytes,
                     batch_prefixes_crc,
                 };
-                rope.push(Bytes::copy_from_slice(&mark.encode(open.salt)));
+                chunks.push(Bytes::copy_from_slice(&mark.encode(open.salt)));
                 markers.push(i);
                 (last_marker, batch_prefixes_crc) = (Some(len), 0);
                 len += HEADER_OR_MARKER_LEN as u64;
             }
-            rope.extend(&batch.to_chunks());
+            chunks.extend(&batch.to_chunks());
             batch_prefixes_crc = extend_batch_headers_crc(batch_prefixes_crc, batch);
             len += batch.len();
         }
-        let at = open.file.append(LOG_IO_CLASS, rope).await.map_err(wrap_write_error)?;
+        let at = open.file.append(LOG_IO_CLASS, chunks).await.map_err(wrap_write_error)?;
         assert_eq!(
             at, open.file_len,
             "the log of {} was modified by another writer",
@@ -176,8 +176,13 @@ impl LogWriter {
 }
 
 /// Writes an index file and ignores errors. An incomplete index is detected and rebuilt later.
-pub(crate) async fn write_index(disk: &Disk, place: &PartitionId, base: i64, index: Vec<u8>) {
-    if let Ok(file) = disk.open(&index_path(place, base), OpenMode::Fresh).await {
+pub(crate) async fn write_index(
+    disk: &Disk,
+    partition_id: &PartitionId,
+    base: i64,
+    index: Vec<u8>,
+) {
+    if let Ok(file) = disk.open(&index_path(partition_id, base), OpenMode::Fresh).await {
         let _ = file.append(LOG_IO_CLASS, index.into()).await;
     }
 }

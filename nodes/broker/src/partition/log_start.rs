@@ -11,17 +11,18 @@ use super::{Partition, ReplicaRole};
 impl Partition {
     /// Records a follower's log start offset. Returns `true` if it changed.
     pub(crate) fn set_follower_start_offset(&mut self, follower: i32, start: i64) -> bool {
-        let ReplicaRole::Leader(leading) = &mut self.role else { return false };
-        let known = leading.followers.get_mut(&follower);
+        let ReplicaRole::Leader(leader_state) = &mut self.role else { return false };
+        let known = leader_state.followers.get_mut(&follower);
         known.is_some_and(|known| std::mem::replace(&mut known.start_offset, start) != start)
     }
 
     /// Returns the minimum log start offset of the in-sync or unfenced replicas, or `None` if this
     /// broker is not the leader. `start` is the local log start offset.
     pub(crate) fn low_watermark(&self, start: i64) -> Option<i64> {
-        let ReplicaRole::Leader(leading) = &self.role else { return None };
-        let counts = |id: &i32| leading.isr.contains(id) || !leading.fenced_replicas.contains(id);
-        let others = leading.followers.iter().filter(|(id, _)| counts(id));
+        let ReplicaRole::Leader(leader_state) = &self.role else { return None };
+        let counts =
+            |id: &i32| leader_state.isr.contains(id) || !leader_state.fenced_replicas.contains(id);
+        let others = leader_state.followers.iter().filter(|(id, _)| counts(id));
         Some(others.map(|(_, follower)| follower.start_offset).fold(start, i64::min))
     }
 

@@ -171,14 +171,14 @@ pub(super) async fn delete_committed_offsets(
     let is_subscribed = |topic: &TopicName| subscribed.iter().any(|name| **name == ***topic);
     let topics = request.topics.iter();
     let unsubscribed = topics.clone().filter(|topic| !is_subscribed(&topic.name));
-    let places = unsubscribed.flat_map(|topic| {
+    let partition_ids = unsubscribed.flat_map(|topic| {
         let number = |index: i32| u32::try_from(index).unwrap_or(u32::MAX);
         topic
             .partitions
             .iter()
             .map(move |part| (to_prefixed_string(&topic.name), number(part.partition_index)))
     });
-    let deleted = broker.group_coordinator.delete_offsets(&group, places.collect()).await;
+    let deleted = broker.group_coordinator.delete_offsets(&group, partition_ids.collect()).await;
     let topics = topics.map(|topic| {
         let subscribed_error =
             is_subscribed(&topic.name).then_some(ResponseError::GroupSubscribedToTopic);

@@ -128,8 +128,8 @@ pub(super) async fn join_group(
         .with_protocol_name(Some(StrBytes::default()))
         .with_member_id(request.member_id);
     match response {
-        GroupResponse::Joined(joined) => {
-            let members = joined.members.into_iter().map(|(id, instance, metadata)| {
+        GroupResponse::Joined(join_result) => {
+            let members = join_result.members.into_iter().map(|(id, instance, metadata)| {
                 // Before version 5, the response has no `group_instance_id`.
                 let instance = instance.as_ref().filter(|_| version >= 5).map(to_str_bytes);
                 JoinGroupResponseMember::default()
@@ -137,10 +137,10 @@ pub(super) async fn join_group(
                     .with_group_instance_id(instance)
                     .with_metadata(metadata)
             });
-            none.with_generation_id(joined.generation)
-                .with_protocol_name(Some(to_str_bytes(&joined.protocol)))
-                .with_leader(to_str_bytes(&joined.leader))
-                .with_member_id(to_str_bytes(&joined.member_id))
+            none.with_generation_id(join_result.generation)
+                .with_protocol_name(Some(to_str_bytes(&join_result.protocol)))
+                .with_leader(to_str_bytes(&join_result.leader))
+                .with_member_id(to_str_bytes(&join_result.member_id))
                 .with_members(members.collect())
         }
         GroupResponse::MemberIdRequired(id) => none

@@ -210,11 +210,11 @@ async fn append_to_partition(
 
 fn emit_produce_rejection(
     broker: &Broker,
-    place: &PartitionId,
+    partition_id: &PartitionId,
     code: ResponseError,
     why: &'static str,
 ) {
-    broker.host.emit(Event::Refused { place: place.clone(), code: code.code(), why });
+    broker.host.emit(Event::Refused { place: partition_id.clone(), code: code.code(), why });
 }
 
 impl AppendedProduce {

@@ -134,30 +134,30 @@ impl EncodeRequest for ZeroCopyProduceRequest {
     type Response = ProduceResponse;
 
     fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()> {
-        let mut rope =
+        let mut writer =
             WireWriter { finished_chunks: Chunks::new(), buffer: head, flexible: version >= 9 };
         // Null transactional id.
-        if rope.flexible {
-            rope.buffer.put_u8(0);
+        if writer.flexible {
+            writer.buffer.put_u8(0);
         } else {
-            rope.buffer.put_i16(-1);
+            writer.buffer.put_i16(-1);
         }
-        rope.buffer.put_i16(self.acks);
-        rope.buffer.put_i32(self.timeout_ms);
-        rope.write_length_prefix(self.topics.len())?;
+        writer.buffer.put_i16(self.acks);
+        writer.buffer.put_i32(self.timeout_ms);
+        writer.write_length_prefix(self.topics.len())?;
         for topic in &self.topics {
-            rope.write_string(&topic.name)?;
-            rope.write_length_prefix(topic.partitions.len())?;
+            writer.write_string(&topic.name)?;
+            writer.write_length_prefix(topic.partitions.len())?;
             for (partition, batch) in &topic.partitions {
-                rope.buffer.put_i32(*partition);
-                rope.write_length_prefix(batch.len())?;
-                rope.append_without_copy(&batch.clone().into());
-                rope.write_empty_tags();
+                writer.buffer.put_i32(*partition);
+                writer.write_length_prefix(batch.len())?;
+                writer.append_without_copy(&batch.clone().into());
+                writer.write_empty_tags();
             }
-            rope.write_empty_tags();
+            writer.write_empty_tags();
         }
-        rope.write_empty_tags();
-        out.extend(&rope.finish());
+        writer.write_empty_tags();
+        out.extend(&writer.finish());
         Ok(())
     }
 }
@@ -168,25 +168,25 @@ impl ZeroCopyFetchResponse {
         let flexible = version >= 12;
         let capacity = 64 + self.topics.iter().map(FetchedTopic::max_overhead_bytes).sum::<usize>();
         let buffer = BytesMut::with_capacity(capacity);
-        let mut rope = WireWriter { finished_chunks: Chunks::new(), buffer, flexible };
-        write_response_header(&mut rope.buffer, flexible, correlation);
-        rope.buffer.put_i32(0);
+        let mut writer = WireWriter { finished_chunks: Chunks::new(), buffer, flexible };
+        write_response_header(&mut writer.buffer, flexible, correlation);
+        writer.buffer.put_i32(0);
         if version >= 7 {
-            rope.buffer.put_i16(self.error_code);
+            writer.buffer.put_i16(self.error_code);
             // No fetch session.
-            rope.buffer.put_i32(0);
+            writer.buffer.put_i32(0);
         }
-        rope.write_length_prefix(self.topics.len())?;
+        writer.write_length_prefix(self.topics.len())?;
         for topic in &self.topics {
-            rope.write_string(&topic.name)?;
-            rope.write_length_prefix(topic.partitions.len())?;
+            writer.write_string(&topic.name)?;
+            writer.write_length_prefix(topic.partitions.len())?;
             for partition in &topic.partitions {
-                partition.write(version, &mut rope)?;
+                partition.write(version, &mut writer)?;
             }
-            rope.write_empty_tags();
+            writer.write_empty_tags();
         }
-        rope.write_empty_tags();
-        Ok(rope.finish())
+        writer.write_empty_tags();
+        Ok(writer.finish())
     }
 
     /// The total size of the records, in bytes.
@@ -203,8 +203,8 @@ impl FetchedTopic {
 }
 
 impl FetchedPartition {
-    fn write(&self, version: i16, rope: &mut WireWriter) -> io::Result<()> {
-        let out = &mut rope.buffer;
+    fn write(&self, version: i16, writer: &mut WireWriter) -> io::Result<()> {
+        let out = &mut writer.buffer;
         out.put_i32(self.partition);
         out.put_i16(self.error_code);
         out.put_i64(self.high_watermark);
@@ -214,15 +214,15 @@ impl FetchedPartition {
             out.put_i64(self.log_start_offset);
         }
         // No aborted transactions and no preferred read replica.
-        rope.write_length_prefix(0)?;
+        writer.write_length_prefix(0)?;
         if version >= 11 {
-            rope.buffer.put_i32(-1);
+            writer.buffer.put_i32(-1);
         }
         let length = usize::try_from(self.records.len()).map_err(to_encode_error)?;
-        rope.write_length_prefix(length)?;
-        rope.append_without_copy(&self.records);
-        if rope.flexible {
-            self.write_tagged_fields(&mut rope.buffer);
+        writer.write_length_prefix(length)?;
+        writer.append_without_copy(&self.records);
+        if writer.flexible {
+            self.write_tagged_fields(&mut writer.buffer);
         }
         Ok(())
     }

@@ -76,10 +76,10 @@ impl RaftGroup {
         if !self.is_leader() {
             return reply.respond(Err(ProposeError::NotLeader { leader: self.leader() }));
         }
-        let refuse = |why| Ok(MembershipOutcome::Refused(why));
+        let refuse = |refusal| Ok(MembershipOutcome::Refused(refusal));
         let target = match target.validated(|id| host_ids.contains(&id)) {
             Ok(target) => target,
-            Err(why) => return reply.respond(refuse(why)),
+            Err(refusal) => return reply.respond(refuse(refusal)),
         };
         if !self.injected_bugs.second_change_while_pending {
             let Some(reply) = self.attach_to_pending_change(&target, reply) else { return };
@@ -310,9 +310,9 @@ impl RaftGroup {
             change.finish(MembershipOutcome::Done { index: membership.index });
         }
         let me = self.raw_node.raft.id;
-        let belonged = self.membership.is_member(me);
+        let was_member = self.membership.is_member(me);
         self.set_membership(host, membership);
-        if belonged && !self.membership.is_member(me) {
+        if was_member && !self.membership.is_member(me) {
             // A removed node receives no more log updates, so it cannot learn the outcome of
             // pending requests.
             self.fail_pending_requests();

@@ -76,7 +76,7 @@ pub(crate) fn snapshot_path(group: u32, index: u64) -> String {
 /// Encodes a snapshot file.
 pub(crate) fn encode_snapshot_file(
     group: u32,
-    mark: LogPosition,
+    position: LogPosition,
     conf: &ConfState,
     (since, image): (u64, &SnapshotImage),
 ) -> Chunks {
@@ -88,18 +88,18 @@ pub(crate) fn encode_snapshot_file(
     out.put_u32_le(image.crc_hasher.clone().finalize());
     out.put_u32_le(group);
     out.put_u32_le(SNAPSHOT_FORMAT_VERSION);
-    out.put_u64_le(mark.index);
-    out.put_u64_le(mark.term);
-    out.put_u64_le(mark.chain_hash);
+    out.put_u64_le(position.index);
+    out.put_u64_le(position.term);
+    out.put_u64_le(position.chain_hash);
     out.put_u64_le(image.data.len());
     out.put_u64_le(since);
     assert_eq!(out.len(), SECTION_HEADER_LEN);
     out.put_slice(&members);
     let crc = crc32fast::hash(&out[4..]);
     out[..4].copy_from_slice(&crc.to_le_bytes());
-    let mut rope = Chunks::from(out.freeze());
-    rope.extend(&image.data);
-    rope
+    let mut chunks = Chunks::from(out.freeze());
+    chunks.extend(&image.data);
+    chunks
 }
 
 /// One decoded section of a snapshot file: a full snapshot or a delta.
@@ -177,11 +177,11 @@ pub(crate) fn parse_base_index(header: &[u8]) -> Result<u64, &'static str> {
 }
 
 /// Decodes and verifies a file. Returns at least one section.
-pub(crate) fn decode_snapshot_file(rope: &Chunks) -> Result<Vec<SnapshotSection>, &'static str> {
+pub(crate) fn decode_snapshot_file(chunks: &Chunks) -> Result<Vec<SnapshotSection>, &'static str> {
     let mut all = Vec::<SnapshotSection>::new();
     let mut at = 0;
-    while all.is_empty() || at < rope.len() {
-        let (decoded, len) = decode_section(&rope.slice(at, rope.len() - at))?;
+    while all.is_empty() || at < chunks.len() {
+        let (decoded, len) = decode_section(&chunks.slice(at, chunks.len() - at))?;
         let follows = |last: &SnapshotSection| {
             (decoded.group, decoded.base_index) == (last.group, last.log_position.index)
         };
@@ -194,9 +194,9 @@ pub(crate) fn decode_snapshot_file(rope: &Chunks) -> Result<Vec<SnapshotSection>
     Ok(all)
 }
 
-/// Decodes the first section of `rope` and returns it with its length.
-fn decode_section(rope: &Chunks) -> Result<(SnapshotSection, u64), &'static str> {
-    let mut reader = RopeReader::new(rope);
+/// Decodes the first section of `chunks` and returns it with its length.
+fn decode_section(chunks: &Chunks) -> Result<(SnapshotSection, u64), &'static str> {
+    let mut reader = RopeReader::new(chunks);
     let header = reader.take(SECTION_HEADER_LEN as u64).ok_or("the header is truncated")?;
     let head = SnapshotSectionHeader::parse(&header)?;
     let members =
@@ -207,7 +207,7 @@ fn decode_section(rope: &Chunks) -> Result<(SnapshotSection, u64), &'static str>
     if len > reader.left() {
         return Err("the image length exceeds the file size");
     }
-    let image = rope.slice(image_offset, len);
+    let image = chunks.slice(image_offset, len);
     let mut hasher = crc32fast::Hasher::new();
     image.parts().for_each(|part| host::crc::update_checksum(&mut hasher, part));
     if hasher.finalize() != head.image_crc {
@@ -403,13 +403,13 @@ mod tests {
         // Drop the middle section.
         let first = SECTION_HEADER_LEN as u64 + 32;
         let last = all[2].image.len() + SECTION_HEADER_LEN as u64 + 40;
-        let mut holed = file.slice(0, first);
-        holed.extend(&file.slice(file.len() - last, last));
+        let mut with_hole = file.slice(0, first);
+        with_hole.extend(&file.slice(file.len() - last, last));
         assert_eq!(
-            decode_snapshot_file(&holed).unwrap_err(),
+            decode_snapshot_file(&with_hole).unwrap_err(),
             "a section is not based on the previous one"
         );
-        assert!(!passes_stream_verifier(&holed, all[2].log_position, &[1, 2, 3], 50));
+        assert!(!passes_stream_verifier(&with_hole, all[2].log_position, &[1, 2, 3], 50));
     }
 
     #[test]
@@ -438,32 +438,32 @@ mod tests {
 
     #[test]
     fn incoming_file_must_match_announcement() {
-        let mark = LogPosition { index: 9, term: 2, chain_hash: 4 };
+        let position = LogPosition { index: 9, term: 2, chain_hash: 4 };
         let steps = [1, 7, 64, 100, 10_000].into_iter();
         for (step, file) in
             steps.flat_map(|step| [(step, sample_file_and_image().0), (step, sample_delta_chain())])
         {
-            assert!(passes_stream_verifier(&file, mark, &[1, 2, 3], step));
+            assert!(passes_stream_verifier(&file, position, &[1, 2, 3], step));
             assert!(!passes_stream_verifier(
                 &file,
-                LogPosition { index: 10, ..mark },
+                LogPosition { index: 10, ..position },
                 &[1, 2, 3],
                 step
             ));
             assert!(!passes_stream_verifier(
                 &file,
-                LogPosition { chain_hash: 5, ..mark },
+                LogPosition { chain_hash: 5, ..position },
                 &[1, 2, 3],
                 step
             ));
-            assert!(!passes_stream_verifier(&file, mark, &[1, 2], step));
+            assert!(!passes_stream_verifier(&file, position, &[1, 2], step));
             assert!(!passes_stream_verifier(
                 &file.slice(0, file.len() - 1),
-                mark,
+                position,
                 &[1, 2, 3],
                 step
             ));
-            assert!(!passes_stream_verifier(&file.slice(0, 70), mark, &[1, 2, 3], step));
+            assert!(!passes_stream_verifier(&file.slice(0, 70), position, &[1, 2, 3], step));
         }
     }
 
@@ -495,8 +495,8 @@ mod tests {
             let mut bytes = file.to_bytes().to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= flip;
-            let mark = LogPosition { index: 9, term: 2, chain_hash: 4 };
-            prop_assert!(!passes_stream_verifier(&Chunks::from(bytes), mark, &[1, 2, 3], step));
+            let position = LogPosition { index: 9, term: 2, chain_hash: 4 };
+            prop_assert!(!passes_stream_verifier(&Chunks::from(bytes), position, &[1, 2, 3], step));
         }
 
         #[test]

@@ -52,26 +52,26 @@ fn snapshot_load_error(group: u32, index: u64, why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Reads and verifies the snapshot at `mark`.
+/// Reads and verifies the snapshot at `position`.
 pub(crate) async fn load_snapshot(
     host: &Host,
     group: u32,
-    mark: LogPosition,
+    position: LogPosition,
 ) -> io::Result<LoadedSnapshot> {
     let disk = host.disk();
     let mut parts = VecDeque::new();
     let mut links = VecDeque::new();
-    let mut last_index = mark.index;
+    let mut last_index = position.index;
     let mut conf = None;
     loop {
         let fail = |why: &str| snapshot_load_error(group, last_index, why);
         let opened = disk.open(&snapshot_path(group, last_index), OpenMode::Existing).await;
         let file = opened.map_err(|e| fail(&e.to_string()))?;
-        let rope = file.read_at(0, file.len().await?).await?;
-        let mut sections = file::decode_snapshot_file(&rope).map_err(fail)?;
+        let chunks = file.read_at(0, file.len().await?).await?;
+        let mut sections = file::decode_snapshot_file(&chunks).map_err(fail)?;
         let last = sections.last_mut().expect("there is at least one");
         let expected = if conf.is_none() {
-            last.log_position == mark
+            last.log_position == position
         } else {
             last.log_position.index == last_index
         };
@@ -79,7 +79,7 @@ pub(crate) async fn load_snapshot(
             return Err(fail("it belongs to another group or log position"));
         }
         conf.get_or_insert_with(|| std::mem::take(&mut last.conf_state));
-        links.push_front(SnapshotFile { last_index, file_len: rope.len() });
+        links.push_front(SnapshotFile { last_index, file_len: chunks.len() });
         let since = sections[0].base_index;
         sections.into_iter().rev().for_each(|section| parts.push_front(section.image));
         if since == 0 {

@@ -148,8 +148,9 @@ async fn store_incoming_snapshot(
     let (envelope, len) = decode_snapshot_announcement(&announced)
         .ok_or(invalid("missing or invalid snapshot announcement"))?;
     let is_snapshot = envelope.message.get_msg_type() == MessageType::MsgSnapshot;
-    let mark = decode_snapshot_position(envelope.message.get_snapshot());
-    let Some(mark) = mark.filter(|_| is_snapshot && accept.is_correctly_addressed(from, &envelope))
+    let position = decode_snapshot_position(envelope.message.get_snapshot());
+    let Some(position) =
+        position.filter(|_| is_snapshot && accept.is_correctly_addressed(from, &envelope))
     else {
         return Err(invalid("not a snapshot for this node"));
     };
@@ -161,8 +162,8 @@ async fn store_incoming_snapshot(
         return Err(io::ErrorKind::StorageFull.into());
     }
     let conf = envelope.message.get_snapshot().get_metadata().get_conf_state();
-    let mut verifier = SnapshotStreamVerifier::new(envelope.group, mark, conf, len);
-    let target = snapshot_path(envelope.group, mark.index);
+    let mut verifier = SnapshotStreamVerifier::new(envelope.group, position, conf, len);
+    let target = snapshot_path(envelope.group, position.index);
     let name = tmp.insert(format!("{target}.{connection_id}.recv")).clone();
     let file = disk.open(&name, OpenMode::Fresh).await?;
     let mut received = 0;
@@ -179,7 +180,7 @@ async fn store_incoming_snapshot(
         file.append(SNAPSHOT_IO_CLASS, piece).await?;
     }
     verifier.finish().map_err(invalid)?;
-    accept.reserve_restore_memory(envelope.group, mark.index, len)?;
+    accept.reserve_restore_memory(envelope.group, position.index, len)?;
     file.sync(SNAPSHOT_IO_CLASS).await?;
     disk.rename(&name, &target).await?;
     disk.sync_dir().await?;

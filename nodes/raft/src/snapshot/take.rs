@@ -108,7 +108,7 @@ impl Snapshotter {
         self.replica_states[&group].lock().is_writing_snapshot = false;
         self.attempt_done_notify.notify_one();
         match outcome {
-            Ok(taken) => DriverInput::SnapshotTaken(taken),
+            Ok(snapshot) => DriverInput::SnapshotTaken(snapshot),
             Err(error) => {
                 self.host
                     .emit(RaftEvent::SnapshotFailed { group, why: snapshot_failure_code(&error) });
@@ -148,17 +148,22 @@ impl Snapshotter {
             let delta = if captured.is_none() { self.next_delta(&replica) } else { None };
             let whole = || captured.unwrap_or_else(|| replica.state_machine.snapshot());
             let (since, image) = delta.unwrap_or_else(|| (0, whole()));
-            let mark = replica.applied_position;
+            let log_position = replica.applied_position;
             let conf = replica.conf_state.clone();
-            (mark, since, encode_snapshot_file(group, mark, &conf, (since, &image)), conf)
+            (
+                log_position,
+                since,
+                encode_snapshot_file(group, log_position, &conf, (since, &image)),
+                conf,
+            )
         };
-        let (position, since, rope, conf_state) = self.thread.run_job(work, capture).await;
-        let file_len = rope.len();
+        let (position, since, chunks, conf_state) = self.thread.run_job(work, capture).await;
+        let file_len = chunks.len();
         let serialized_at = self.host.now();
         let _image = self.reserve_buffer(file_len)?;
         let target = snapshot_path(group, position.index);
         let tmp = format!("{target}.tmp");
-        if let Err(error) = self.write_atomically(&rope, &tmp, &target).await {
+        if let Err(error) = self.write_atomically(&chunks, &tmp, &target).await {
             let _ = self.host.disk().remove(&tmp).await;
             return Err(error);
         }
@@ -192,10 +197,10 @@ impl Snapshotter {
     }
 
     /// Writes and fsyncs `tmp`, renames it to `target` and fsyncs the directory.
-    async fn write_atomically(&self, rope: &Chunks, tmp: &str, target: &str) -> io::Result<()> {
+    async fn write_atomically(&self, chunks: &Chunks, tmp: &str, target: &str) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open(tmp, OpenMode::Fresh).await?;
-        let mut reader = RopeReader::new(rope);
+        let mut reader = RopeReader::new(chunks);
         while reader.left() > 0 {
             let piece = reader
                 .take_rope(WRITE_CHUNK_BYTES.min(reader.left()))
@@ -286,9 +291,9 @@ mod tests {
 
     fn test_snapshotter(machine: &TestMachine) -> Snapshotter {
         let host = machine.boot();
-        let mark = LogPosition { index: 7, term: 1, chain_hash: 3 };
+        let position = LogPosition { index: 7, term: 1, chain_hash: 3 };
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-        let mut replica = ReplicaState::new(Box::new(ConstantStateMachine), mark, conf, 100);
+        let mut replica = ReplicaState::new(Box::new(ConstantStateMachine), position, conf, 100);
         assert!(replica.try_begin_snapshot() && !replica.try_begin_snapshot());
         Snapshotter {
             buffers_whole_image: false,
@@ -459,15 +464,15 @@ mod tests {
                 replica.applied_position = LogPosition { index, term: 1, chain_hash: index };
             }
         }
-        poll_once(snapshotter.take_snapshot(1)).map(|taken| taken.unwrap().position)
+        poll_once(snapshotter.take_snapshot(1)).map(|snapshot| snapshot.unwrap().position)
     }
 
     fn load_snapshot_state(
         machine: &TestMachine,
-        mark: LogPosition,
+        position: LogPosition,
     ) -> io::Result<BTreeMap<u8, (u64, u8)>> {
         let mut keys = KeyValueStateMachine::default();
-        poll_once(load_snapshot(&machine.boot(), 1, mark))
+        poll_once(load_snapshot(&machine.boot(), 1, position))
             .expect("completes without blocking")?
             .restore(&mut keys)?;
         Ok(keys.0.lock().clone())
@@ -480,11 +485,11 @@ mod tests {
         let all: Vec<u8> = (0..60).collect();
         let mut files = Vec::new();
         for value in 0..9 {
-            let mark =
+            let position =
                 apply_and_snapshot(&snapshotter, if value == 0 { &all } else { &all[..6] }, value)
                     .unwrap();
-            assert_eq!(load_snapshot_state(&machine, mark).unwrap(), *keys.0.lock());
-            poll_once(snapshotter.remove_superseded(1, mark.index)).unwrap();
+            assert_eq!(load_snapshot_state(&machine, position).unwrap(), *keys.0.lock());
+            poll_once(snapshotter.remove_superseded(1, position.index)).unwrap();
             files.push(machine.files().len());
         }
         // The full snapshot is 704 bytes, and each delta 164.
@@ -495,11 +500,11 @@ mod tests {
     fn chain_with_torn_or_missing_file_is_rejected() {
         let machine = TestMachine::new();
         let snapshotter = incremental_snapshotter(&machine).0;
-        let marks =
+        let positions =
             [0, 1, 2].map(|value| apply_and_snapshot(&snapshotter, &[value, 9], value).unwrap());
         assert_eq!(machine.files().len(), 3);
-        assert!(load_snapshot_state(&machine, marks[2]).is_ok());
-        let wrong = LogPosition { chain_hash: 77, ..marks[2] };
+        assert!(load_snapshot_state(&machine, positions[2]).is_ok());
+        let wrong = LogPosition { chain_hash: 77, ..positions[2] };
         assert_eq!(
             load_snapshot_state(&machine, wrong).unwrap_err().kind(),
             io::ErrorKind::InvalidData
@@ -511,7 +516,7 @@ mod tests {
                     Some(len) => machine.create_durable_file(&name, &bytes[..len]),
                     None => drop(poll_once(machine.boot().disk().remove(&name)).unwrap()),
                 }
-                let error = load_snapshot_state(&machine, marks[2]).unwrap_err();
+                let error = load_snapshot_state(&machine, positions[2]).unwrap_err();
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{name}: {error}");
             }
         }
@@ -528,14 +533,14 @@ mod tests {
             let (snapshotter, keys) = incremental_snapshotter(&machine);
             let mut marked = None;
             for (round, value) in rounds {
-                let Some(mark) = self::apply_and_snapshot(&snapshotter, &round, value) else { break };
-                marked = Some((mark, keys.0.lock().clone()));
-                if poll_once(snapshotter.remove_superseded(1, mark.index)).is_none() {
+                let Some(position) = self::apply_and_snapshot(&snapshotter, &round, value) else { break };
+                marked = Some((position, keys.0.lock().clone()));
+                if poll_once(snapshotter.remove_superseded(1, position.index)).is_none() {
                     break;
                 }
             }
-            if let Some((mark, state)) = marked {
-                prop_assert_eq!(load_snapshot_state(&machine.after_crash(power_loss), mark).unwrap(), state);
+            if let Some((position, state)) = marked {
+                prop_assert_eq!(load_snapshot_state(&machine.after_crash(power_loss), position).unwrap(), state);
             }
         }
     }

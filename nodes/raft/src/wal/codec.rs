@@ -185,8 +185,13 @@ impl WalBatchEncoder {
         self.put_without_body(KIND_HARD_STATE, group, LogPosition { index, term, chain_hash }, &[]);
     }
 
-    pub(crate) fn put_snapshot_mark(&mut self, group: u32, mark: LogPosition, conf: &ConfState) {
-        self.put_without_body(KIND_SNAPSHOT_MARK, group, mark, &encode_conf_state(conf));
+    pub(crate) fn put_snapshot_mark(
+        &mut self,
+        group: u32,
+        position: LogPosition,
+        conf: &ConfState,
+    ) {
+        self.put_without_body(KIND_SNAPSHOT_MARK, group, position, &encode_conf_state(conf));
     }
 
     pub(crate) fn put_segment_header(&mut self, segment: u64, owner: WalOwner) {
@@ -222,10 +227,10 @@ impl WalBatchEncoder {
 
     /// Returns the encoded batch and empties the encoder.
     pub(crate) fn finish(&mut self) -> Chunks {
-        let mut rope = std::mem::take(&mut self.rope);
-        rope.push(self.tail_buffer.split().freeze());
+        let mut chunks = std::mem::take(&mut self.rope);
+        chunks.push(self.tail_buffer.split().freeze());
         self.rope_len = 0;
-        rope
+        chunks
     }
 }
 
@@ -267,8 +272,8 @@ pub(crate) fn decode_record_maybe_verify(
         let lengths = (n.u32()?, n.u32()?);
         let sum = n.u32()?;
         let group = n.u32()?;
-        let mark = LogPosition { index: n.u64()?, term: n.u64()?, chain_hash: n.u64()? };
-        Some(((crc, kind, entry_type), lengths, sum, group, mark))
+        let log_position = LogPosition { index: n.u64()?, term: n.u64()?, chain_hash: n.u64()? };
+        Some(((crc, kind, entry_type), lengths, sum, group, log_position))
     };
     let ((crc, kind, entry_type), (context_len, body_len), sum, group, position) =
         numbers().expect("a header contains all fields");
@@ -314,13 +319,13 @@ pub(crate) fn decode_record_maybe_verify(
 
 fn build_entry_record(
     group: u32,
-    mark: LogPosition,
+    position: LogPosition,
     entry_type: u8,
     context: Bytes,
     body: Bytes,
 ) -> Result<WalRecord, WalRecordError> {
     let mut entry = Entry::default();
-    (entry.index, entry.term) = (mark.index, mark.term);
+    (entry.index, entry.term) = (position.index, position.term);
     entry.entry_type = match entry_type {
         0 => EntryType::EntryNormal,
         1 => EntryType::EntryConfChange,
@@ -328,7 +333,7 @@ fn build_entry_record(
         _ => return Err(WalRecordError::UnknownFormat),
     };
     (entry.context, entry.data) = (context, body);
-    Ok(WalRecord::Entry { group, entry, chain_hash: mark.chain_hash })
+    Ok(WalRecord::Entry { group, entry, chain_hash: position.chain_hash })
 }
 
 /// Encodes a membership as four length-prefixed lists. `auto_leave` is not supported.
@@ -373,8 +378,8 @@ fn context_and_body_lens(header: &[u8]) -> (u64, u64) {
 
 /// Returns the length of the segment's durable prefix according to the records before `end`, which
 /// must all be valid.
-pub(crate) fn known_durable_len(rope: &Chunks, end: u64) -> u64 {
-    let mut reader = RopeReader::new(rope);
+pub(crate) fn known_durable_len(chunks: &Chunks, end: u64) -> u64 {
+    let mut reader = RopeReader::new(chunks);
     let mut known = 0;
     while reader.position() + RECORD_HEADER_LEN as u64 <= end {
         let at = reader.position();
@@ -391,18 +396,18 @@ pub(crate) fn known_durable_len(rope: &Chunks, end: u64) -> u64 {
 /// Whether the bad data at `from` was once durable, and so is corruption rather than a torn tail.
 /// This holds if a later intact record of this segment, in any format, shows that offset as
 /// durable.
-pub(crate) fn was_offset_durable(rope: &Chunks, from: u64) -> bool {
+pub(crate) fn was_offset_durable(chunks: &Chunks, from: u64) -> bool {
     let Ok(Some(WalRecord::SegmentHeader { salt, .. })) =
-        decode_record(&mut RopeReader::new(rope), 0)
+        decode_record(&mut RopeReader::new(chunks), 0)
     else {
         // Without the salt, records cannot be distinguished from client data. But a segment is
         // renamed only once its initial records are durable, and versions without that rule wrote
         // nothing else to it until then. So a torn segment is either short, or all zeros because
         // the file grew before its data was written.
-        let zeros = rope.parts().all(|part| part.iter().all(|b| *b == 0));
-        return rope.len() >= (RECORD_HEADER_LEN + SEGMENT_CONTEXT_LEN) as u64 && !zeros;
+        let zeros = chunks.parts().all(|part| part.iter().all(|b| *b == 0));
+        return chunks.len() >= (RECORD_HEADER_LEN + SEGMENT_CONTEXT_LEN) as u64 && !zeros;
     };
-    let flat = rope.slice(from, rope.len() - from).to_bytes();
+    let flat = chunks.slice(from, chunks.len() - from).to_bytes();
     (0..flat.len().saturating_sub(RECORD_HEADER_LEN - 1)).any(|at| {
         let header = &flat[at..at + RECORD_HEADER_LEN];
         let (context, body) = context_and_body_lens(header);

@@ -71,13 +71,13 @@ fn encode_records(records: &[WalRecord]) -> Chunks {
         }
     }
     let len = encoder.len();
-    let rope = encoder.finish();
-    assert_eq!(rope.len(), len);
-    rope
+    let chunks = encoder.finish();
+    assert_eq!(chunks.len(), len);
+    chunks
 }
 
-fn decode_records(rope: &Chunks) -> (Vec<WalRecord>, bool) {
-    let mut reader = RopeReader::new(rope);
+fn decode_records(chunks: &Chunks) -> (Vec<WalRecord>, bool) {
+    let mut reader = RopeReader::new(chunks);
     let mut out = Vec::new();
     loop {
         match decode_record(&mut reader, TEST_SALT) {
@@ -144,15 +144,15 @@ proptest! {
         let mut other = WalBatchEncoder::new(salt);
         other.put_hard_state(1, &HardState::default());
         other.put_segment_header(1, TEST_WAL_OWNER);
-        let mut rope = begin.clone();
-        rope.extend(&Chunks::from(vec![7; 100]));
-        rope.extend(&other.finish());
-        prop_assert!(!was_offset_durable(&rope, begin.len()));
+        let mut chunks = begin.clone();
+        chunks.extend(&Chunks::from(vec![7; 100]));
+        chunks.extend(&other.finish());
+        prop_assert!(!was_offset_durable(&chunks, begin.len()));
     }
 }
 
-fn flip_bit_at(rope: &Chunks, at: usize) -> Chunks {
-    let mut bytes = rope.to_bytes().to_vec();
+fn flip_bit_at(chunks: &Chunks, at: usize) -> Chunks {
+    let mut bytes = chunks.to_bytes().to_vec();
     bytes[at] ^= 1;
     bytes.into()
 }

@@ -145,11 +145,16 @@ impl WalLayout {
         self.pending_carried_updates.push((group, SegmentPreambleUpdate::HardState(hard.clone())));
     }
 
-    pub(crate) fn add_snapshot_mark(&mut self, group: u32, mark: LogPosition, conf: &ConfState) {
+    pub(crate) fn add_snapshot_mark(
+        &mut self,
+        group: u32,
+        position: LogPosition,
+        conf: &ConfState,
+    ) {
         self.roll_if_needed(encode_conf_state(conf).len() as u64);
-        self.encoder.put_snapshot_mark(group, mark, conf);
+        self.encoder.put_snapshot_mark(group, position, conf);
         self.pending_carried_updates
-            .push((group, SegmentPreambleUpdate::SnapshotMark(mark, conf.clone())));
+            .push((group, SegmentPreambleUpdate::SnapshotMark(position, conf.clone())));
     }
 
     /// Starts a segment if none has been started since boot, or if a record with `len` bytes after
@@ -181,8 +186,8 @@ impl WalLayout {
             let carried = self.preamble_state.entry(group).or_default();
             match update {
                 SegmentPreambleUpdate::HardState(hard) => carried.hard_state = hard,
-                SegmentPreambleUpdate::SnapshotMark(mark, conf) => {
-                    carried.snapshot_mark = Some((mark, conf))
+                SegmentPreambleUpdate::SnapshotMark(position, conf) => {
+                    carried.snapshot_mark = Some((position, conf))
                 }
             }
         }
@@ -230,8 +235,8 @@ impl WalLayout {
         encoder.put_segment_header(number, self.owner);
         for (group, carried) in &self.preamble_state {
             encoder.put_hard_state(*group, &carried.hard_state);
-            if let Some((mark, conf)) = &carried.snapshot_mark {
-                encoder.put_snapshot_mark(*group, *mark, conf);
+            if let Some((position, conf)) = &carried.snapshot_mark {
+                encoder.put_snapshot_mark(*group, *position, conf);
             }
         }
         let file_len = encoder.len();
@@ -295,10 +300,10 @@ mod tests {
             WalLayout::new(1000, VecDeque::new(), BTreeMap::new(), 5, WalOwner::default());
         let mut rolled = 0;
         for index in 1..=10 {
-            let place = layout.add_entry(1, &test_entry(index), index);
+            let location = layout.add_entry(1, &test_entry(index), index);
             layout.close_batch(FsyncUrgency::OnSchedule);
             assert_eq!(layout.last_batch_seq(), index);
-            assert!(place.end_offset <= 1000);
+            assert!(location.end_offset <= 1000);
             rolled += layout.unreported_rolls.drain(..).count();
         }
         assert!(rolled >= 4, "{rolled} segments");
@@ -347,14 +352,14 @@ mod tests {
             let mut layout =
                 WalLayout::new(1000, VecDeque::new(), BTreeMap::new(), 5, WalOwner::default());
             let mut index = 0;
-            let mut places = Vec::new();
+            let mut locations = Vec::new();
             for batch in batches {
                 for len in batch {
                     index += 1;
                     let data: bytes::Bytes = vec![1; len].into();
                     let context = crate::chain::prefix_with_crc(&[], crc32fast::hash(&data));
                     let entry = Entry { data, context, ..test_entry(index) };
-                    places.push((index, layout.add_entry(1, &entry, index)));
+                    locations.push((index, layout.add_entry(1, &entry, index)));
                 }
                 layout.add_hard_state(1, &HardState { commit: index, ..HardState::default() });
                 layout.close_batch(FsyncUrgency::OnSchedule);
@@ -384,7 +389,7 @@ mod tests {
                 }
                 prop_assert!(file.len() <= 1000 || entries == 1, "{} bytes", file.len());
             }
-            prop_assert_eq!(found, places);
+            prop_assert_eq!(found, locations);
         }
     }
 }

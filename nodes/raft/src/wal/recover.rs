@@ -93,19 +93,19 @@ impl GroupReplay {
         }
     }
 
-    fn replay_snapshot_mark(&mut self, mark: LogPosition, conf: ConfState) {
+    fn replay_snapshot_mark(&mut self, position: LogPosition, conf: ConfState) {
         let term_at = |index: u64| {
             let offset = index.checked_sub(self.first_index)?;
             self.stored_entries.get(offset as usize).map(|s| s.entry.term)
         };
-        let precedes_log = self.first_index > 0 && mark.index < self.first_index;
-        if !precedes_log && term_at(mark.index) != Some(mark.term) {
+        let precedes_log = self.first_index > 0 && position.index < self.first_index;
+        if !precedes_log && term_at(position.index) != Some(position.term) {
             self.stored_entries.clear();
-            (self.position_before_first, self.first_index) = (Some(mark), mark.index + 1);
-        } else if self.first_index > 0 && mark.index + 1 == self.first_index {
-            self.position_before_first = Some(mark);
+            (self.position_before_first, self.first_index) = (Some(position), position.index + 1);
+        } else if self.first_index > 0 && position.index + 1 == self.first_index {
+            self.position_before_first = Some(position);
         }
-        self.snapshot_metadata = Some((mark, conf));
+        self.snapshot_metadata = Some((position, conf));
     }
 
     fn into_log_store(mut self, initial_conf: &ConfState) -> Result<LogStore, String> {
@@ -114,16 +114,16 @@ impl GroupReplay {
             self.stored_entries.append(&mut replaced);
         }
         let mut log = LogStore::new(initial_conf.clone());
-        let (mark, conf) =
+        let (position, conf) =
             self.snapshot_metadata.unwrap_or((LogPosition::START, initial_conf.clone()));
         let first = self.first_index.max(1);
-        if first > mark.index + 1 {
+        if first > position.index + 1 {
             return Err(format!(
                 "the log begins at {first}, but the snapshot ends at {}",
-                mark.index
+                position.index
             ));
         }
-        log.set_recovered_snapshot(mark, conf);
+        log.set_recovered_snapshot(position, conf);
         let unknown = self.position_before_first.is_none() && first > 1;
         log.reset_to(match self.position_before_first {
             Some(before) => before,
@@ -135,7 +135,7 @@ impl GroupReplay {
             log.compact_to(first);
         }
         let mut hard = self.hard_state;
-        hard.commit = hard.commit.max(mark.index).max(log.commit_implied_by_changes());
+        hard.commit = hard.commit.max(position.index).max(log.commit_implied_by_changes());
         // A commit index is written after its entries, either to their segment or, once that is
         // durable, to a later one. A power loss leaves a prefix of a file, so the index cannot
         // survive without the entries. Lowering it would hide the loss of committed entries.
@@ -199,9 +199,9 @@ fn check_wal_owner(stored: WalOwner, own: WalOwner) -> io::Result<()> {
              voters than is configured now"
         ),
         (same, false) => {
-            let whose = if same { "this" } else { "another" };
+            let which_node = if same { "this" } else { "another" };
             format!(
-                "the log in this directory belongs to n{owner_id} of {whose} cluster, but this node is \
+                "the log in this directory belongs to n{owner_id} of {which_node} cluster, but this node is \
                  n{own_id}"
             )
         }
@@ -217,10 +217,10 @@ pub(crate) async fn recover_wal(
     groups: &[u32],
     initial_conf: &ConfState,
     (salt, owner): (u32, WalOwner),
-    plants: InjectedBugs,
+    bugs: InjectedBugs,
 ) -> io::Result<RecoveredWal> {
     let new_replay = || GroupReplay {
-        stashed_suffix: plants.replaced_end_returns.then(VecDeque::new),
+        stashed_suffix: bugs.replaced_end_returns.then(VecDeque::new),
         ..GroupReplay::default()
     };
     let mut replay: BTreeMap<u32, GroupReplay> =
@@ -231,28 +231,28 @@ pub(crate) async fn recover_wal(
     for (at, number) in numbers.iter().enumerate() {
         let is_last = at + 1 == numbers.len();
         let file = disk.open(&wal_file(*number), OpenMode::Existing).await?;
-        let rope = file.read_at(0, file.len().await?).await?;
+        let chunks = file.read_at(0, file.len().await?).await?;
         let mut segment = SegmentMeta {
             number: *number,
-            file_len: rope.len(),
+            file_len: chunks.len(),
             max_index_by_group: BTreeMap::new(),
         };
         if let Ok(Some(WalRecord::SegmentHeader { owner: stored, .. })) =
-            decode_record(&mut RopeReader::new(&rope), 0)
+            decode_record(&mut RopeReader::new(&chunks), 0)
         {
             check_wal_owner(stored, owner)?;
         }
-        let verify = !plants.torn_record_accepted;
+        let verify = !bugs.torn_record_accepted;
         let mut ends_log = is_last;
-        if let Err((offset, error)) = replay_segment(&rope, verify, &mut segment, &mut replay) {
+        if let Err((offset, error)) = replay_segment(&chunks, verify, &mut segment, &mut replay) {
             let torn = is_last
                 && error != WalRecordError::UnknownFormat
-                && !was_offset_durable(&rope, offset);
-            if !torn && !plants.bad_record_ends_log {
+                && !was_offset_durable(&chunks, offset);
+            if !torn && !bugs.bad_record_ends_log {
                 return Err(bad_record_error(*number, offset, &error));
             }
             ends_log = true;
-            truncated_tail = Some((*number, offset, rope.len() - offset));
+            truncated_tail = Some((*number, offset, chunks.len() - offset));
             segment.file_len = offset;
             file.truncate(offset).await?;
         }
@@ -268,7 +268,7 @@ pub(crate) async fn recover_wal(
             continue;
         }
         if ends_log {
-            make_segment_durable(disk, &file, &rope.slice(0, segment.file_len), plants).await?;
+            make_segment_durable(disk, &file, &chunks.slice(0, segment.file_len), bugs).await?;
         }
         found.push_back(segment);
         if ends_log {
@@ -318,15 +318,15 @@ async fn make_segment_durable(
     disk: &Disk,
     file: &File,
     contents: &Chunks,
-    plants: InjectedBugs,
+    bugs: InjectedBugs,
 ) -> io::Result<()> {
     let end = contents.len();
     let known = known_durable_len(contents, end);
     let tail = contents.slice(known, end - known);
-    if plants.recovery_rewrites_tail {
+    if bugs.recovery_rewrites_tail {
         file.write_at(WAL_IO_CLASS, vec![(known, tail)]).await?;
         file.sync(WAL_IO_CLASS).await?;
-    } else if plants.recovery_trusts_fsync {
+    } else if bugs.recovery_trusts_fsync {
         file.sync(WAL_IO_CLASS).await?;
     } else {
         file.make_durable(WAL_IO_CLASS, known, &tail).await?;
@@ -337,12 +337,12 @@ async fn make_segment_durable(
 /// Replays one segment. On a bad record, returns its offset and the error; all earlier records have
 /// been replayed.
 fn replay_segment(
-    rope: &Chunks,
+    chunks: &Chunks,
     verify: bool,
     segment: &mut SegmentMeta,
     replay: &mut BTreeMap<u32, GroupReplay>,
 ) -> Result<(), (u64, WalRecordError)> {
-    let mut reader = RopeReader::new(rope);
+    let mut reader = RopeReader::new(chunks);
     let mut salt = 0;
     loop {
         let offset = reader.position();
@@ -370,8 +370,9 @@ fn replay_segment(
             WalRecord::Entry { group, entry, chain_hash } => {
                 let greatest = segment.max_index_by_group.entry(group).or_default();
                 *greatest = entry.index.max(*greatest);
-                let place = WalLocation { segment: segment.number, end_offset: reader.position() };
-                let slot = StoredEntry { entry, chain_hash, wal_location: place };
+                let location =
+                    WalLocation { segment: segment.number, end_offset: reader.position() };
+                let slot = StoredEntry { entry, chain_hash, wal_location: location };
                 replay.entry(group).or_default().replay_entry(slot).map_err(with_offset)?;
             }
             WalRecord::HardState { group, hard_state } => {

@@ -56,8 +56,8 @@ fn a_log_that_begins_in_the_middle_needs_its_snapshot() {
     let initial_conf = ConfState::default();
     assert!(replay_entries(tail.clone()).into_log_store(&initial_conf).is_err());
     let mut replay = replay_entries(tail);
-    let mark = LogPosition { index: 7, term: 1, chain_hash: all[6].chain_hash };
-    replay.replay_snapshot_mark(mark, initial_conf.clone());
+    let position = LogPosition { index: 7, term: 1, chain_hash: all[6].chain_hash };
+    replay.replay_snapshot_mark(position, initial_conf.clone());
     let log = replay.into_log_store(&initial_conf).unwrap();
     assert_eq!(
         (log.first_entry_index(), log.last_entry_index(), log.hard_state().commit),
@@ -70,13 +70,13 @@ fn a_log_that_begins_in_the_middle_needs_its_snapshot() {
 fn an_installed_snapshot_replaces_the_log() {
     let initial_conf = ConfState::default();
     let mut replay = replay_entries(chained_entries(1, 5, 1, EMPTY_LOG_HASH));
-    let mark = LogPosition { index: 100, term: 3, chain_hash: 77 };
-    replay.replay_snapshot_mark(mark, initial_conf.clone());
+    let position = LogPosition { index: 100, term: 3, chain_hash: 77 };
+    replay.replay_snapshot_mark(position, initial_conf.clone());
     chained_entries(101, 103, 3, 77).into_iter().for_each(|s| replay.replay_entry(s).unwrap());
     let log = replay.into_log_store(&initial_conf).unwrap();
     assert_eq!(
         (log.first_entry_index(), log.last_entry_index(), log.snapshot_position()),
-        (101, 103, mark)
+        (101, 103, position)
     );
 }
 

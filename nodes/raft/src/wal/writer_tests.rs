@@ -36,10 +36,11 @@ fn append_batches(recovered: RecoveredWal, count: u64) -> (WalLayout, Vec<WalJob
             ..entry
         };
         let chain = log.append(entry);
-        let place = layout.add_entry(1, &log.stored_entry(index).expect("appended").entry, chain);
+        let location =
+            layout.add_entry(1, &log.stored_entry(index).expect("appended").entry, chain);
         layout.add_hard_state(1, &HardState { term: 1, commit: index - 1, ..HardState::default() });
         layout.close_batch(FsyncUrgency::OnSchedule);
-        log.set_wal_location(index, place);
+        log.set_wal_location(index, location);
     }
     let jobs = std::mem::take(&mut layout.unsubmitted_jobs);
     (layout, jobs)
@@ -190,8 +191,8 @@ fn removals_run_first_to_free_space() {
     let (mut layout, jobs) = append_batches(recover_test_wal(&machine), 2);
     let before = machine.files().len();
     let machine = machine.after_crash(false).with_free_space(0, 0);
-    let mark = LogPosition { index: 5, term: 1, chain_hash: 0 };
-    assert!(layout.remove_covered_segments(|_| mark.index).is_some());
+    let position = LogPosition { index: 5, term: 1, chain_hash: 0 };
+    assert!(layout.remove_covered_segments(|_| position.index).is_some());
     // The writer needs an open segment, because only earlier segments can be removed early.
     let WriterFixture { jobs: queue, driver_inbox, mut writer } = writer_fixture(&machine, None);
     writer.open_segment = Some(OpenSegment {
@@ -323,12 +324,12 @@ fn vote_is_fsynced_immediately() {
     for ack_mode in [WalAckMode::AfterFsync, WalAckMode::AfterWrite] {
         let machine = TestMachine::new();
         let jobs = new_segment_jobs(&machine, 2, FsyncUrgency::Now);
-        let bench = fixture_with_policy(
+        let fixture = fixture_with_policy(
             &machine,
             FsyncPolicy { interval: FSYNC_INTERVAL, ack_mode, group_commit: true },
             None,
         );
-        let WriterFixture { jobs: queue, driver_inbox, mut writer } = bench;
+        let WriterFixture { jobs: queue, driver_inbox, mut writer } = fixture;
         machine.set_now(7);
         queue.push_all(&mut { jobs });
         let _ = poll_once(writer.process_jobs());

@@ -170,10 +170,10 @@ impl AckedDurable {
         }
     }
 
-    fn on_return(&mut self, op: OpId, end: OpOutcome, version: u64) -> Result<(), String> {
+    fn on_return(&mut self, op: OpId, outcome: OpOutcome, version: u64) -> Result<(), String> {
         let Some((name, effect)) = self.writes_in_flight.remove(&op) else { return Ok(()) };
         let key = self.keys.get_mut(&name).expect("the key was added when the write was invoked");
-        match (end, effect) {
+        match (outcome, effect) {
             (OpOutcome::Unknown, _) => Ok(()),
             (OpOutcome::Fail, WriteEffect::Put(value)) => {
                 key.possible_values.remove(&value);
@@ -217,8 +217,12 @@ fn describe_value(value: u64) -> String {
 impl Check for AckedDurable {
     hears!(ClientEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let Some(event) = fact.get::<ClientEvent>() else { return Ok(()) };
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(event) = observed.get::<ClientEvent>() else { return Ok(()) };
         if let ClientEvent::ReadBack { key, .. } | ClientEvent::ReadBackFailed { key, .. } = event
             && let Some(key) = self.keys.get_mut(key)
         {
@@ -228,16 +232,16 @@ impl Check for AckedDurable {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
                 match *kind {
                     "put" | "cas" => {
-                        self.on_invoke((fact.host, *op), key, WriteEffect::Put(*value))
+                        self.on_invoke((observed.host, *op), key, WriteEffect::Put(*value))
                     }
-                    "delete" => self.on_invoke((fact.host, *op), key, WriteEffect::Delete),
+                    "delete" => self.on_invoke((observed.host, *op), key, WriteEffect::Delete),
                     _ => {}
                 }
                 Ok(())
             }
             ClientEvent::Read { .. } | ClientEvent::Expects { .. } => Ok(()),
             ClientEvent::Returned { op, end, version, .. } => {
-                self.on_return((fact.host, *op), *end, *version)
+                self.on_return((observed.host, *op), *end, *version)
             }
             ClientEvent::ReadBack { key, found, .. } => self.check_read(key, *found),
             ClientEvent::ReadBackFailed { key, .. } => match self.check_may_be_unreadable(key) {
@@ -248,7 +252,7 @@ impl Check for AckedDurable {
                 result => result,
             },
         };
-        result.map_err(|text| Finding::on_host(fact.host, text))
+        result.map_err(|text| Finding::on_host(observed.host, text))
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
@@ -302,9 +306,9 @@ mod tests {
         check
     }
 
-    fn record_delete(check: &mut AckedDurable, op: u64, end: OpOutcome, version: u64) {
+    fn record_delete(check: &mut AckedDurable, op: u64, outcome: OpOutcome, version: u64) {
         check.on_invoke((9, op), "k", WriteEffect::Delete);
-        check.on_return((9, op), end, version).unwrap();
+        check.on_return((9, op), outcome, version).unwrap();
     }
 
     #[test]
@@ -382,12 +386,12 @@ mod tests {
 
     #[test]
     fn delete_with_unknown_outcome_excuses_missing_key() {
-        for end in [OpOutcome::Unknown, OpOutcome::Ok, OpOutcome::Fail] {
+        for outcome in [OpOutcome::Unknown, OpOutcome::Ok, OpOutcome::Fail] {
             let mut check = fixture_with_three_writes();
-            record_delete(&mut check, 4, end, if end == OpOutcome::Ok { 4 } else { 0 });
+            record_delete(&mut check, 4, outcome, if outcome == OpOutcome::Ok { 4 } else { 0 });
             check.check_read("k", Some((5, 1))).unwrap();
             let missing = check.check_read("k", None);
-            assert_eq!(missing.is_ok(), end == OpOutcome::Unknown, "{end:?}");
+            assert_eq!(missing.is_ok(), outcome == OpOutcome::Unknown, "{outcome:?}");
         }
         let mut check = fixture_with_three_writes();
         check.on_invoke((9, 4), "k", WriteEffect::Delete);

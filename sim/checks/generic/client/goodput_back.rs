@@ -73,29 +73,31 @@ fn milli_rate_per_second(count: u64, span: Time) -> u64 {
 }
 
 impl GoodputRecovery {
-    fn record_event(&mut self, fact: &ObservedEvent<'_>, healed: bool) {
-        if let Some(KernelEvent::Fault { .. }) = fact.get() {
-            self.first_fault_at.get_or_insert(fact.at);
+    fn record_event(&mut self, observed: &ObservedEvent<'_>, healed: bool) {
+        if let Some(KernelEvent::Fault { .. }) = observed.get() {
+            self.first_fault_at.get_or_insert(observed.at);
         }
-        if let Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) = fact.get() {
+        if let Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) = observed.get() {
             self.baseline_acks += u64::from(self.first_fault_at.is_none() && !healed);
             if healed {
-                self.ack_times_after_heal.push(fact.at);
+                self.ack_times_after_heal.push(observed.at);
             }
         }
     }
 
     /// Returns the goodput before and after the faults, or `None` if there is nothing to compare.
     fn rates(&self, instants: PhaseTimes) -> Option<GoodputRates> {
-        let began = instants.load_began?;
+        let started_at = instants.load_began?;
         let healed = instants.healed?;
         let ended = instants.load_ended?;
         let recovery_window_ns = (ended - healed) / 2;
         if self.baseline_acks < MIN_BASELINE_ACKS || recovery_window_ns == 0 {
             return None;
         }
-        let baseline =
-            milli_rate_per_second(self.baseline_acks, self.first_fault_at?.saturating_sub(began));
+        let baseline = milli_rate_per_second(
+            self.baseline_acks,
+            self.first_fault_at?.saturating_sub(started_at),
+        );
         let acks = self
             .ack_times_after_heal
             .iter()
@@ -128,8 +130,12 @@ impl GoodputRecovery {
 impl Check for GoodputRecovery {
     hears!(KernelEvent, ClientEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        self.record_event(fact, view.phase_times().healed.is_some());
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        self.record_event(observed, view.phase_times().healed.is_some());
         Ok(())
     }
 
@@ -203,18 +209,18 @@ mod tests {
         };
         let kind = "pause".to_string();
         let fault = KernelEvent::Fault { kind, text: String::new() };
-        let fact = |at, event| ObservedEvent { at, host: 5, boot: 1, event };
+        let observed = |at, event| ObservedEvent { at, host: 5, boot: 1, event };
         for n in 0..2 * baseline {
-            check.record_event(&fact(SECOND + n * SECOND / baseline, &ok), false);
+            check.record_event(&observed(SECOND + n * SECOND / baseline, &ok), false);
         }
-        check.record_event(&fact(3 * SECOND, &fault), false);
+        check.record_event(&observed(3 * SECOND, &fault), false);
         for n in 0..50 {
-            check.record_event(&fact(4 * SECOND + n, &ok), false);
-            check.record_event(&fact(5 * SECOND + n, &ok), true);
-            check.record_event(&fact(8 * SECOND + n, &late), true);
+            check.record_event(&observed(4 * SECOND + n, &ok), false);
+            check.record_event(&observed(5 * SECOND + n, &ok), true);
+            check.record_event(&observed(8 * SECOND + n, &late), true);
         }
         for n in 0..2 * recovered {
-            check.record_event(&fact(7 * SECOND + 1 + n * SECOND / recovered, &ok), true);
+            check.record_event(&observed(7 * SECOND + 1 + n * SECOND / recovered, &ok), true);
         }
         let at = |seconds| Some(seconds * SECOND);
         let instants = PhaseTimes { load_began: at(1), healed: at(5), load_ended: at(9) };

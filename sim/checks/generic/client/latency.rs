@@ -160,13 +160,13 @@ impl LatencyMetrics {
         }
     }
 
-    fn on_return(&mut self, at: Time, op: (usize, u64), end: OpOutcome) {
+    fn on_return(&mut self, at: Time, op: (usize, u64), outcome: OpOutcome) {
         let invoked = self.in_flight.remove(&op);
         if matches!(invoked, Some((Some(TimedOpKind::Write), _))) {
-            self.outage.on_return(at, end == OpOutcome::Ok);
-            self.writes_failed_or_unknown += u64::from(end != OpOutcome::Ok);
+            self.outage.on_return(at, outcome == OpOutcome::Ok);
+            self.writes_failed_or_unknown += u64::from(outcome != OpOutcome::Ok);
         }
-        match end {
+        match outcome {
             OpOutcome::Ok => {
                 self.acked_ops += 1;
                 match invoked {
@@ -197,8 +197,8 @@ impl LatencyMetrics {
         }));
         out.extend(quantile_metrics(&self.read_latencies, &[("read_p50", 500), ("read_p99", 990)]));
         out.extend(latency_trend_metrics(&self.write_latencies));
-        let began = self.load_began_at.unwrap_or(now);
-        let duration = self.load_ended_at.unwrap_or(now) - began;
+        let started_at = self.load_began_at.unwrap_or(now);
+        let duration = self.load_ended_at.unwrap_or(now) - started_at;
         let completed = self.acked_ops + self.failures + self.unknown_outcomes;
         for (name, count) in [("throughput", self.acked_ops), ("request_rate", completed)] {
             out.push(Measure {
@@ -228,24 +228,28 @@ impl LatencyMetrics {
 impl Check for LatencyMetrics {
     hears!(KernelEvent, ClientEvent, ProducerBacklogEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        match fact.get() {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        match observed.get() {
             Some(ClientEvent::Invoked { op, kind, value, .. }) => {
                 if *kind == "produce" {
                     self.outage.on_records_dequeued(*value);
                 }
-                self.on_invoke(fact.at, (fact.host, *op), kind);
+                self.on_invoke(observed.at, (observed.host, *op), kind);
             }
             Some(ClientEvent::Returned { op, end, .. }) => {
-                self.on_return(fact.at, (fact.host, *op), *end);
+                self.on_return(observed.at, (observed.host, *op), *end);
             }
             Some(_) => {}
-            None if starts_phase(fact, "load") => self.load_began_at = Some(fact.at),
-            None if ends_load(fact, view) => self.load_ended_at = Some(fact.at),
+            None if starts_phase(observed, "load") => self.load_began_at = Some(observed.at),
+            None if ends_load(observed, view) => self.load_ended_at = Some(observed.at),
             None => {
-                if let Some(count) = producer::submitted_record_count(fact) {
-                    self.outage.on_records_queued(fact.at, count);
-                } else if let Some(count) = producer::dropped_record_count(fact) {
+                if let Some(count) = producer::submitted_record_count(observed) {
+                    self.outage.on_records_queued(observed.at, count);
+                } else if let Some(count) = producer::dropped_record_count(observed) {
                     self.outage.on_records_dequeued(count);
                 }
             }
@@ -269,9 +273,9 @@ mod tests {
     #[test]
     fn outcomes_are_counted_and_only_acknowledged_writes_are_timed() {
         let mut check = LatencyMetrics { load_began_at: Some(0), ..LatencyMetrics::default() };
-        for (op, end) in [(1, OpOutcome::Ok), (2, OpOutcome::Fail), (3, OpOutcome::Unknown)] {
+        for (op, outcome) in [(1, OpOutcome::Ok), (2, OpOutcome::Fail), (3, OpOutcome::Unknown)] {
             check.on_invoke(10 * op, (9, op), "put");
-            check.on_return(100, (9, op), end);
+            check.on_return(100, (9, op), outcome);
         }
         check.on_return(100, (9, 4), OpOutcome::Ok);
         check.load_ended_at = Some(500_000_000);
@@ -308,9 +312,9 @@ mod tests {
     fn outage_lasts_from_first_request_to_next_ack() {
         // `op` takes a write's start time, end time and outcome.
         let mut check = LatencyMetrics { load_began_at: Some(0), ..LatencyMetrics::default() };
-        let mut op = |invoked, ended, end| {
+        let mut op = |invoked, ended, outcome| {
             check.on_invoke(invoked, (9, invoked), "put");
-            check.on_return(ended, (9, invoked), end);
+            check.on_return(ended, (9, invoked), outcome);
             metric_value(&check, "no_ack_max")
         };
         assert_eq!(op(100, 130, OpOutcome::Ok), Some(30));

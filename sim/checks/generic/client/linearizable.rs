@@ -111,9 +111,9 @@ impl Linearizable {
         });
     }
 
-    fn on_return(&mut self, id: (usize, u64), end: OpOutcome, version: u64) {
+    fn on_return(&mut self, id: (usize, u64), outcome: OpOutcome, version: u64) {
         let Some(pending) = self.pending_ops.remove(&id) else { return };
-        match end {
+        match outcome {
             OpOutcome::Fail => {}
             OpOutcome::Ok => {
                 if version > 0 && matches!(pending.kind, "put" | "cas") {
@@ -262,36 +262,36 @@ fn violation_finding(part: &Subhistory, name: &impl Fn(usize) -> String) -> Find
 impl Check for Linearizable {
     hears!(KernelEvent, ClientEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(KernelEvent::Phase { name: "blackout" }) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(KernelEvent::Phase { name: "blackout" }) = observed.get() {
             self.logical_clock += 1;
             self.final_fault_at = self.logical_clock;
         }
-        let Some(event) = fact.get::<ClientEvent>() else { return Ok(()) };
+        let Some(event) = observed.get::<ClientEvent>() else { return Ok(()) };
         self.logical_clock += 1;
         match event {
             ClientEvent::Invoked { op, kind, key, value, .. } => {
-                self.on_invoke((fact.host, *op), kind, key, *value);
+                self.on_invoke((observed.host, *op), kind, key, *value);
             }
             ClientEvent::Expects { op, version, .. } => {
-                if let Some(pending) = self.pending_ops.get_mut(&(fact.host, *op)) {
+                if let Some(pending) = self.pending_ops.get_mut(&(observed.host, *op)) {
                     pending.expected_version = Some(*version);
                 }
             }
             ClientEvent::Read { op, key, found, .. } => {
                 let key = self.key_index(key);
-                if let Some(pending) = self.pending_ops.get_mut(&(fact.host, *op)) {
+                if let Some(pending) = self.pending_ops.get_mut(&(observed.host, *op)) {
                     pending.read_results.push((key, *found));
                 }
             }
             ClientEvent::Returned { op, end, version, .. } => {
-                self.on_return((fact.host, *op), *end, *version);
+                self.on_return((observed.host, *op), *end, *version);
             }
             ClientEvent::ReadBack { key, found, .. } => {
                 let call = self.final_fault_at;
                 let ret = Some(self.logical_clock);
                 let key = self.key_index(key);
-                self.record_read(key, *found, (fact.host, 0), call, ret);
+                self.record_read(key, *found, (observed.host, 0), call, ret);
             }
             ClientEvent::ReadBackFailed { .. } => {}
         }
@@ -361,11 +361,11 @@ mod tests {
             &mut self,
             client: usize,
             op: u64,
-            end: OpOutcome,
+            outcome: OpOutcome,
             version: u64,
         ) -> &mut LinearizabilityScript {
             self.0.logical_clock += 1;
-            self.0.on_return((client, op), end, version);
+            self.0.on_return((client, op), outcome, version);
             self
         }
 

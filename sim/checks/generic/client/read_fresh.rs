@@ -93,9 +93,9 @@ impl KeyVersions {
         }
     }
 
-    /// Returns the lower bound for a read that began at logical time `began`.
-    fn floor_at(&self, began: u64) -> Option<&VersionFloor> {
-        self.floors.iter().rev().find(|f| f.applies_from <= began)
+    /// Returns the lower bound for a read that began at logical time `started_at`.
+    fn floor_at(&self, started_at: u64) -> Option<&VersionFloor> {
+        self.floors.iter().rev().find(|f| f.applies_from <= started_at)
     }
 }
 
@@ -125,15 +125,15 @@ impl ReadFresh {
         self.in_flight_reads_by_start.insert((self.logical_clock, op));
     }
 
-    fn complete_operation(&mut self, op: OpId, end: OpOutcome, version: u64) {
-        if let Some(began) = self.reads_in_flight.remove(&op) {
-            self.in_flight_reads_by_start.remove(&(began, op));
+    fn complete_operation(&mut self, op: OpId, outcome: OpOutcome, version: u64) {
+        if let Some(started_at) = self.reads_in_flight.remove(&op) {
+            self.in_flight_reads_by_start.remove(&(started_at, op));
         }
         let Some((name, is_delete)) = self.writes_in_flight.remove(&op) else { return };
         let source =
             if is_delete { VersionObservation::Deleted } else { VersionObservation::Written };
         let key = self.keys.get_mut(&name).expect("the key was inserted when the write began");
-        match end {
+        match outcome {
             OpOutcome::Ok if version > 0 => {
                 if is_delete {
                     key.possible_deletes -= 1;
@@ -148,8 +148,10 @@ impl ReadFresh {
 
     fn raise_floor(&mut self, name: &str, version: u64, source: VersionObservation) {
         self.logical_clock += 1;
-        let oldest =
-            self.in_flight_reads_by_start.first().map_or(self.logical_clock, |(began, _)| *began);
+        let oldest = self
+            .in_flight_reads_by_start
+            .first()
+            .map_or(self.logical_clock, |(started_at, _)| *started_at);
         let floor = VersionFloor { applies_from: self.logical_clock, version, source };
         self.key_versions_mut(name).raise_floor(floor, oldest);
     }
@@ -164,9 +166,9 @@ impl ReadFresh {
     /// Checks the version that a read returned (`None` if the key was missing). The error describes
     /// the violation.
     fn check_read(&mut self, op: OpId, name: &str, found: Option<u64>) -> Result<(), String> {
-        let Some(began) = self.reads_in_flight.get(&op) else { return Ok(()) };
+        let Some(started_at) = self.reads_in_flight.get(&op) else { return Ok(()) };
         let key = self.keys.get(name);
-        let floor = key.and_then(|key| key.floor_at(*began)).copied();
+        let floor = key.and_then(|key| key.floor_at(*started_at)).copied();
         let result = match (key, floor, found) {
             (Some(key), Some(floor), None) => {
                 let gone = key.possible_deletes > 0 || key.max_deleted_version >= floor.version;
@@ -206,28 +208,34 @@ impl ReadFresh {
 impl Check for ReadFresh {
     hears!(KernelEvent, ClientEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if ends_load(fact, view) {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if ends_load(observed, view) {
             self.forget_reads_in_flight();
         }
-        match fact.get() {
+        match observed.get() {
             Some(ClientEvent::Invoked { op, kind, key, .. }) => match *kind {
-                "put" | "cas" => self.begin_write((fact.host, *op), key, false),
-                "delete" => self.begin_write((fact.host, *op), key, true),
-                "get" | "range" => self.begin_read((fact.host, *op)),
+                "put" | "cas" => self.begin_write((observed.host, *op), key, false),
+                "delete" => self.begin_write((observed.host, *op), key, true),
+                "get" | "range" => self.begin_read((observed.host, *op)),
                 _ => {}
             },
             Some(ClientEvent::Returned { op, end, version, .. }) => {
-                self.complete_operation((fact.host, *op), *end, *version);
+                self.complete_operation((observed.host, *op), *end, *version);
             }
             Some(ClientEvent::Read { op, key, found, .. }) => {
                 self.reads_checked += 1;
                 let result =
-                    self.check_read((fact.host, *op), key, found.map(|(version, _)| version));
+                    self.check_read((observed.host, *op), key, found.map(|(version, _)| version));
                 return result.map_err(|text| {
-                    let text =
-                        format!("op {op} of {} read {key} and {text}", view.host_name(fact.host));
-                    Finding::on_host(fact.host, text)
+                    let text = format!(
+                        "op {op} of {} read {key} and {text}",
+                        view.host_name(observed.host)
+                    );
+                    Finding::on_host(observed.host, text)
                 });
             }
             _ => {}
@@ -251,9 +259,9 @@ mod tests {
         check.complete_operation(op, OpOutcome::Ok, version);
     }
 
-    fn feed_delete_op(check: &mut ReadFresh, op: OpId, end: OpOutcome, version: u64) {
+    fn feed_delete_op(check: &mut ReadFresh, op: OpId, outcome: OpOutcome, version: u64) {
         check.begin_write(op, "k", true);
-        check.complete_operation(op, end, version);
+        check.complete_operation(op, outcome, version);
     }
 
     /// Returns a check in which key `k` was acknowledged at version 5 before a read began.

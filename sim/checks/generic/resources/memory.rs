@@ -45,8 +45,8 @@ impl MemoryMetrics {
 impl Check for MemoryMetrics {
     hears!(KernelEvent);
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
             self.record(event);
         }
         Ok(())

@@ -14,8 +14,8 @@ pub const CHECK_DEFINITION: CheckDefinition =
         event_count_check::<KernelEvent>(a, is_unsynced_data_loss)
     });
 
-fn is_unsynced_data_loss(fact: &ObservedEvent<'_>) -> bool {
-    matches!(fact.get(), Some(KernelEvent::PowerLost { lost: 1.., .. }))
+fn is_unsynced_data_loss(observed: &ObservedEvent<'_>) -> bool {
+    matches!(observed.get(), Some(KernelEvent::PowerLost { lost: 1.., .. }))
 }
 
 #[cfg(test)]

@@ -78,22 +78,22 @@ pub struct RunOverrideArgs(pub RunOverrides);
 
 impl From<RunOverrideFlags> for RunOverrideArgs {
     fn from(flags: RunOverrideFlags) -> RunOverrideArgs {
-        let mut changes = RunOverrides::default();
-        changes.settings = flags.sets;
-        changes.plan_path = flags.plan;
-        changes.ignore_plan_settings = flags.faults_only;
-        changes.injected_bugs = flags.plants;
-        changes.muted_checks = flags.mute;
-        changes.interleaving = flags.interleaving;
-        changes.branch = flags.branch;
+        let mut overrides = RunOverrides::default();
+        overrides.settings = flags.sets;
+        overrides.plan_path = flags.plan;
+        overrides.ignore_plan_settings = flags.faults_only;
+        overrides.injected_bugs = flags.plants;
+        overrides.muted_checks = flags.mute;
+        overrides.interleaving = flags.interleaving;
+        overrides.branch = flags.branch;
         for (key, value) in flags.checks.scenario_settings() {
-            changes.settings.extend(value.map(|value| (format!("check.{key}"), value)));
+            overrides.settings.extend(value.map(|value| (format!("check.{key}"), value)));
         }
-        changes
+        overrides
             .muted_checks
             .extend(flags.checks.allow_stale_reads.then(|| "linearizable".to_string()));
-        changes.merge_plan_settings();
-        RunOverrideArgs(changes)
+        overrides.merge_plan_settings();
+        RunOverrideArgs(overrides)
     }
 }
 

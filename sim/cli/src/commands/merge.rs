@@ -34,8 +34,8 @@ pub struct MergeArgs {
 
 /// Merges the directories and prints their summary.
 pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
-    let page = args.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
-    let page = page.transpose()?;
+    let report = args.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
+    let report = report.transpose()?;
     let mut findings = CiReporter::new(session, &args.findings.ci_files(), false)?;
     let policy = args.findings.sweep_failure_policy(&findings, args.tolerance.into());
     let result =
@@ -56,6 +56,6 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
         OutputFormat::Human => print_stdout(&SweepSummary(&result).render()),
     }
     findings.add_sweep(&result)?;
-    page.map(|mut page| page.add_scenario(&result)).transpose()?;
+    report.map(|mut report| report.add_scenario(&result)).transpose()?;
     Ok(result.exit_code())
 }

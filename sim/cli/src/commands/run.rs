@@ -97,7 +97,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let options = Options { window, ..options };
     let seed = options.seed;
     check_keep_plan_path(args)?;
-    let cure = if args.no_cure { None } else { session.load_fix_scenario(&scenario)? };
+    let fix = if args.no_cure { None } else { session.load_fix_scenario(&scenario)? };
     if let Some(filter) = &args.log {
         report::log::init_logging(filter)?;
     }
@@ -106,14 +106,14 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         args.perfetto.as_deref(),
         args.keep_history.as_deref(),
     )?;
-    let mut examined = run_seed_with_progress(session, &scenario, &options, files.observer())?;
-    files.finish(&mut examined)?;
-    let outcome = &examined.outcome;
+    let mut run = run_seed_with_progress(session, &scenario, &options, files.observer())?;
+    files.finish(&mut run)?;
+    let outcome = &run.outcome;
     session.check_metric_columns(&scenario, outcome)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
-    let cure = cure.map(|cure| run_seed_with_progress(session, &cure, &base, None)).transpose()?;
+    let fix_run = fix.map(|fix| run_seed_with_progress(session, &fix, &base, None)).transpose()?;
     if let Some(path) = &args.keep_plan {
         let plan = exact_replay_plan(session, &args.changes, &scenario, &options, outcome)?;
         write_atomically(path, &plan.to_toml())?;
@@ -125,14 +125,14 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     }
     let page = RunReport {
         override_args: args.changes.to_shell_arguments(),
-        evidence: &examined.evidence,
+        evidence: &run.evidence,
         final_fault_diagnosis: match args.format {
             OutputFormat::Human => {
-                diagnose_with_progress(session, &args.scenario, &args.changes, &examined)?
+                diagnose_with_progress(session, &args.scenario, &args.changes, &run)?
             }
             OutputFormat::Json => None,
         },
-        fix_outcome: cure.as_ref().map(|cure| &cure.outcome),
+        fix_outcome: fix_run.as_ref().map(|fix_run| &fix_run.outcome),
         with_trace: matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full)),
         ..RunReport::new(session, &args.scenario, &scenario, outcome)
     };
@@ -142,8 +142,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     match args.format {
         OutputFormat::Json => print_stdout(&report::run::json::render_json(
             &scenario,
-            &examined,
-            cure.as_ref(),
+            &run,
+            fix_run.as_ref(),
             replay.as_ref(),
         )),
         // A run with an observer always records a trace. Drop it, since none was requested.
@@ -173,32 +173,32 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
 pub fn run_and_render(
     session: &Session,
     name_or_path: &str,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
     seed: u64,
 ) -> Result<String, Error> {
-    let scenario = session.load_scenario(name_or_path, &changes.settings)?;
-    let options = session.run_options(&scenario, Some(seed), changes, Trace::Short)?;
-    let examined = run_seed_with_progress(session, &scenario, &options, None)?;
-    let page = RunReport {
-        override_args: changes.to_shell_arguments(),
-        evidence: &examined.evidence,
-        final_fault_diagnosis: diagnose_with_progress(session, name_or_path, changes, &examined)?,
+    let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
+    let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
+    let run = run_seed_with_progress(session, &scenario, &options, None)?;
+    let report = RunReport {
+        override_args: overrides.to_shell_arguments(),
+        evidence: &run.evidence,
+        final_fault_diagnosis: diagnose_with_progress(session, name_or_path, overrides, &run)?,
         metric_filter: MetricFilter::Listed,
-        ..RunReport::new(session, name_or_path, &scenario, &examined.outcome)
+        ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
     };
-    Ok(page.render())
+    Ok(report.render())
 }
 
 fn diagnose_with_progress(
     session: &Session,
     name_or_path: &str,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
     run: &OutcomeWithEvidence,
 ) -> Result<Option<FinalFaultDiagnosis>, Error> {
     kernel::diagnosis::replay_without_final_fault(
         session,
         name_or_path,
-        changes,
+        overrides,
         run,
         &|scenario, options| run_seed_with_progress(session, scenario, options, None),
     )
@@ -226,10 +226,10 @@ fn run_seed_with_progress(
 ) -> Result<OutcomeWithEvidence, Error> {
     let mut progress = report::run::progress::run_progress_line(scenario, options);
     let reached_ns = Arc::new(AtomicU64::new(0));
-    let audience = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
+    let observers = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
     let outcome = run_with_progress_updates(
         || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed)),
-        || run_with_evidence(scenario, session.registry, options, audience),
+        || run_with_evidence(scenario, session.registry, options, observers),
     );
     progress.clear();
     outcome.map_err(Error::invalid_data)

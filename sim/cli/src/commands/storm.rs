@@ -178,13 +178,13 @@ impl StormArgs {
 /// Generates a scenario from the arguments, sweeps it and prints the results.
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let scenario_path = args.to_storm().write_scenario(session, args.save.as_deref())?;
-    let page =
+    let report =
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
-    let html_report = page.transpose()?;
+    let html_report = report.transpose()?;
     let ci_reporter = CiReporter::new(session, &args.findings.ci_files(), false)?;
-    let changes = RunOverrides::from_settings(args.sets.clone());
+    let overrides = RunOverrides::from_settings(args.sets.clone());
     let mut config = args.runner.sweep_config(&scenario_path);
-    config.run_spec.overrides = changes.clone();
+    config.run_spec.overrides = overrides.clone();
     config.seeds = Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1)));
     config.failure_policy =
         args.findings.sweep_failure_policy(&ci_reporter, args.runner.tolerance.into());
@@ -210,13 +210,13 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         print_stdout(&super::run::run_and_render(
             session,
             &result.run_spec.scenario,
-            &changes,
+            &overrides,
             failed.seed,
         )?);
     }
     if code != exit::VACUOUS {
         let program = session.registry.launch_command();
-        let change_flags = changes.to_shell_arguments();
+        let change_flags = overrides.to_shell_arguments();
         print_stdout(&format!(
             "  more       {program} sweep {} --seeds 0..1000{change_flags}\n",
             shell_quote(&scenario_path)

@@ -72,12 +72,12 @@ fn parse_branch_count(text: &str) -> Result<u64, String> {
 pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
     let is_all = args.scenario == ALL_SCENARIOS_ARG;
     let names = if is_all { session.library.scenario_names() } else { vec![args.scenario.clone()] };
-    let page = args
+    let report = args
         .runner
         .report
         .as_ref()
         .map(|path| SweepHtmlReport::new(path, session.registry, names.len()));
-    let html_report = page.transpose()?;
+    let html_report = report.transpose()?;
     let ci_reporter = CiReporter::new(session, &args.findings.ci_files(), is_all)?;
     let sweeps = prepare_sweeps(session, &names, build_sweep_config(args, &ci_reporter)?)?;
     if let Some(path) = args.seeds_from.as_ref().filter(|_| sweeps.is_empty()) {
@@ -222,7 +222,7 @@ impl SweepOutputs {
     fn write_summary_and_reports(&mut self, result: &SweepResult) -> i32 {
         progress::clear_progress_line();
         result.not_reproduced_warning.iter().for_each(|warning| print_stderr(warning));
-        let page = self.html_report.as_mut().map_or(Ok(()), |page| page.add_scenario(result));
+        let page = self.html_report.as_mut().map_or(Ok(()), |report| report.add_scenario(result));
         let findings = self.ci_reporter.add_sweep(result);
         match self.stdout_format {
             OutputFormat::Json if !self.prints_json_summary => {}

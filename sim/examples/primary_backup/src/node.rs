@@ -100,12 +100,12 @@ impl Event for PairEvent {
             PairEvent::Acked { view, index } => format!("acknowledges entry {index}, view {view}"),
         }
     }
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
+    fn facts(&self, fields: &mut DigestInputBuffer<'_>) {
         match self {
             PairEvent::BecamePrimary { view } | PairEvent::BecameBackup { view } => {
-                facts.num(*view)
+                fields.num(*view)
             }
-            PairEvent::Acked { view, index } => facts.num(*view).num(*index),
+            PairEvent::Acked { view, index } => fields.num(*view).num(*index),
         };
     }
     fn weight(&self) -> EventWeight {

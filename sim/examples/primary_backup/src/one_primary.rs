@@ -30,18 +30,24 @@ struct OnePrimaryCheck {
 }
 
 impl Check for OnePrimaryCheck {
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        let Some(PairEvent::Acked { view: acked_view, index }) = fact.get() else { return Ok(()) };
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(PairEvent::Acked { view: acked_view, index }) = observed.get() else {
+            return Ok(());
+        };
         if *acked_view < self.highest_acked_view {
-            let old = view.host_name(fact.host);
+            let old = view.host_name(observed.host);
             let new = view.host_name(self.acking_host);
             let text = format!(
                 "{old} acknowledged {index} in view {acked_view}; {new} has acknowledged in view {} already",
                 self.highest_acked_view
             );
-            return Err(Finding { hosts: vec![fact.host, self.acking_host], text });
+            return Err(Finding { hosts: vec![observed.host, self.acking_host], text });
         }
-        (self.highest_acked_view, self.acking_host) = (*acked_view, fact.host);
+        (self.highest_acked_view, self.acking_host) = (*acked_view, observed.host);
         Ok(())
     }
 }

@@ -65,7 +65,7 @@ impl WorkloadRun for PairPutWorkload {
                 connections.target_node = rng.below(client.members.all.len() as u64) as usize;
                 client.record_invocation(op, "put", &format!("k{key}"), value);
                 let deadline = client.host.clock().now() + self.params.within;
-                let (end, version) = match connections
+                let (outcome, version) = match connections
                     .request(&[opcode::OP_PUT, key, value], deadline)
                     .await
                 {
@@ -77,7 +77,7 @@ impl WorkloadRun for PairPutWorkload {
                     }
                     RequestOutcome::NotAccepted => (OpOutcome::Fail, 0),
                 };
-                client.record_return(op, end, version, value);
+                client.record_return(op, outcome, version, value);
                 let DurationRange { min, max } = self.params.think;
                 let pause = rng.between(nanos(min), nanos(max));
                 client.host.clock().sleep(Duration::from_nanos(pause)).await;

@@ -10,11 +10,11 @@ use crate::{Chunks, Disk, File, IoClass, OpenMode};
 const IO_CLASS: IoClass = IoClass("conformance");
 
 fn chunks_from_parts(parts: &[&'static [u8]]) -> Chunks {
-    let mut rope = Chunks::new();
+    let mut chunks = Chunks::new();
     for part in parts {
-        rope.push(bytes::Bytes::from_static(part));
+        chunks.push(bytes::Bytes::from_static(part));
     }
-    rope
+    chunks
 }
 
 async fn create_empty_file(disk: &Disk, name: &str) -> Result<File, String> {
@@ -32,8 +32,8 @@ fn ensure_bytes_eq(found: &[u8], expected: &[u8], label: &str) -> CaseResult {
     Ok(())
 }
 
-pub(super) async fn append_sync_reopen(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let disk = bench.host("n1").disk();
+pub(super) async fn append_sync_reopen(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let disk = env.host("n1").disk();
     let file = create_empty_file(&disk, "wal/000001").await?;
     let first =
         file.append(IO_CLASS, chunks_from_parts(&[b"head", b"body"])).await.context("append")?;
@@ -57,9 +57,9 @@ pub(super) async fn append_sync_reopen(bench: Arc<dyn ConformanceEnv>) -> CaseRe
 }
 
 pub(super) async fn concurrent_appends_get_distinct_offsets(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let host = bench.host("n1");
+    let host = env.host("n1");
     let file = create_empty_file(&host.disk(), "shared").await?;
     let writers: Vec<_> = (0..8u8)
         .map(|writer| {
@@ -97,8 +97,8 @@ pub(super) async fn concurrent_appends_get_distinct_offsets(
     Ok(())
 }
 
-pub(super) async fn write_at_writes_all_extents(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let file = create_empty_file(&bench.host("n1").disk(), "pages").await?;
+pub(super) async fn write_at_writes_all_extents(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let file = create_empty_file(&env.host("n1").disk(), "pages").await?;
     file.append(IO_CLASS, chunks_from_parts(&[b"..........", b".........."]))
         .await
         .context("append")?;
@@ -114,10 +114,8 @@ pub(super) async fn write_at_writes_all_extents(bench: Arc<dyn ConformanceEnv>) 
     Ok(())
 }
 
-pub(super) async fn make_durable_stores_what_was_read(
-    bench: Arc<dyn ConformanceEnv>,
-) -> CaseResult {
-    let file = create_empty_file(&bench.host("n1").disk(), "log").await?;
+pub(super) async fn make_durable_stores_what_was_read(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let file = create_empty_file(&env.host("n1").disk(), "log").await?;
     file.append(IO_CLASS, chunks_from_parts(&[b"head", b"tail"])).await.context("append")?;
     for offset in [0, 3, 8] {
         let tail = chunks_from_parts(&[&b"headtail"[offset..]]);
@@ -130,16 +128,16 @@ pub(super) async fn make_durable_stores_what_was_read(
     ensure_bytes_eq(&read_all(&file).await?, b"headtask!", "after make_durable of other bytes")
 }
 
-pub(super) async fn holes_read_as_zero(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let file = create_empty_file(&bench.host("n1").disk(), "sparse").await?;
+pub(super) async fn holes_read_as_zero(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let file = create_empty_file(&env.host("n1").disk(), "sparse").await?;
     file.write_at(IO_CLASS, vec![(6, chunks_from_parts(&[b"x"])), (2, chunks_from_parts(&[b"y"]))])
         .await
         .context("write_at")?;
     ensure_bytes_eq(&read_all(&file).await?, b"\0\0y\0\0\0x", "a file with holes")
 }
 
-pub(super) async fn read_is_short_at_end_of_file(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let file = create_empty_file(&bench.host("n1").disk(), "short").await?;
+pub(super) async fn read_is_short_at_end_of_file(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let file = create_empty_file(&env.host("n1").disk(), "short").await?;
     ensure!(file.is_empty().await.context("len")?, "a new file is not empty");
     file.append(IO_CLASS, chunks_from_parts(&[b"01234", b"56789"])).await.context("append")?;
     for (offset, len, expected) in
@@ -151,8 +149,8 @@ pub(super) async fn read_is_short_at_end_of_file(bench: Arc<dyn ConformanceEnv>)
     Ok(())
 }
 
-pub(super) async fn truncate_shrinks_and_extends(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let file = create_empty_file(&bench.host("n1").disk(), "cut").await?;
+pub(super) async fn truncate_shrinks_and_extends(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let file = create_empty_file(&env.host("n1").disk(), "cut").await?;
     file.append(IO_CLASS, chunks_from_parts(&[b"abcdef"])).await.context("append")?;
     file.truncate(2).await.context("truncate")?;
     ensure_bytes_eq(&read_all(&file).await?, b"ab", "after truncation")?;
@@ -163,8 +161,8 @@ pub(super) async fn truncate_shrinks_and_extends(bench: Arc<dyn ConformanceEnv>)
     Ok(())
 }
 
-pub(super) async fn open_modes(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let disk = bench.host("n1").disk();
+pub(super) async fn open_modes(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let disk = env.host("n1").disk();
     let missing = disk.open("deep/er/file", OpenMode::Existing).await.map(drop);
     let kind = missing.map_err(|why| why.kind());
     ensure!(kind == Err(ErrorKind::NotFound), "opening a missing file returned {kind:?}");
@@ -182,8 +180,8 @@ pub(super) async fn open_modes(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
     Ok(())
 }
 
-pub(super) async fn rename_replaces_its_target(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let disk = bench.host("n1").disk();
+pub(super) async fn rename_replaces_its_target(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let disk = env.host("n1").disk();
     let old = create_empty_file(&disk, "state").await?;
     old.append(IO_CLASS, chunks_from_parts(&[b"old"])).await.context("append")?;
     let new = create_empty_file(&disk, "state.new").await?;
@@ -204,9 +202,9 @@ pub(super) async fn rename_replaces_its_target(bench: Arc<dyn ConformanceEnv>) -
 }
 
 pub(super) async fn directory_rename_moves_its_contents(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let disk = bench.host("n1").disk();
+    let disk = env.host("n1").disk();
     let open = create_empty_file(&disk, "new/deep/er").await?;
     for name in ["new/a", "newer", "old/a"] {
         create_empty_file(&disk, name).await?;
@@ -235,9 +233,9 @@ pub(super) async fn directory_rename_moves_its_contents(
 }
 
 pub(super) async fn removed_file_stays_readable_through_open_handles(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let disk = bench.host("n1").disk();
+    let disk = env.host("n1").disk();
     let file = create_empty_file(&disk, "old").await?;
     file.append(IO_CLASS, chunks_from_parts(&[b"still"])).await.context("append")?;
     disk.remove("old").await.context("remove")?;
@@ -255,9 +253,9 @@ pub(super) async fn removed_file_stays_readable_through_open_handles(
 }
 
 pub(super) async fn list_is_sorted_and_filtered_by_prefix(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let disk = bench.host("n1").disk();
+    let disk = env.host("n1").disk();
     for name in ["wal/000010", "wal/000002", "walrus", "snap/7", "wal/000001", "meta"] {
         create_empty_file(&disk, name).await?;
     }
@@ -282,8 +280,8 @@ async fn try_open_locked(disk: &Disk, name: &str) -> Result<Option<File>, String
     }
 }
 
-pub(super) async fn file_lock_is_exclusive(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let disk = bench.host("n1").disk();
+pub(super) async fn file_lock_is_exclusive(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let disk = env.host("n1").disk();
     let Some(first) = try_open_locked(&disk, "index/.lock").await? else {
         return Err("an unlocked file cannot be locked".into());
     };
@@ -302,10 +300,10 @@ pub(super) async fn file_lock_is_exclusive(bench: Arc<dyn ConformanceEnv>) -> Ca
 }
 
 pub(super) async fn lock_in_common_directory_excludes_other_hosts(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let local = bench.host("n1");
-    let remote = bench.host("n2");
+    let local = env.host("n1");
+    let remote = env.host("n2");
     let lock_on_remote = |name: &'static str| {
         let disk = remote.disk();
         spawn_on_main_thread(&remote, "lock", async move {
@@ -327,9 +325,9 @@ pub(super) async fn lock_in_common_directory_excludes_other_hosts(
     Ok(())
 }
 
-pub(super) async fn lock_is_released_on_reboot(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let local = bench.host("n1");
-    let remote = bench.host("n2");
+pub(super) async fn lock_is_released_on_reboot(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let local = env.host("n1");
+    let remote = env.host("n2");
     let disk = remote.disk();
     let locked = spawn_on_main_thread(&remote, "lock", async move {
         // Leak the handle, so that only the end of the boot can release the lock.
@@ -341,7 +339,7 @@ pub(super) async fn lock_is_released_on_reboot(bench: Arc<dyn ConformanceEnv>) -
         try_open_locked(&local.disk(), "common/held.lock").await?.is_none(),
         "the lock is not held"
     );
-    bench.reboot("n2").await;
+    env.reboot("n2").await;
     ensure!(
         try_open_locked(&local.disk(), "common/held.lock").await?.is_some(),
         "a lock outlives its boot"
@@ -349,8 +347,8 @@ pub(super) async fn lock_is_released_on_reboot(bench: Arc<dyn ConformanceEnv>) -
     Ok(())
 }
 
-pub(super) async fn volume_behaves_like_a_directory(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let disk = bench.host("n1").disk();
+pub(super) async fn volume_behaves_like_a_directory(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let disk = env.host("n1").disk();
     let file = create_empty_file(&disk, "volumes/index/segment").await?;
     let outside = create_empty_file(&disk, "segment").await?;
     file.append(IO_CLASS, chunks_from_parts(&[b"there"])).await.context("append")?;
@@ -366,9 +364,9 @@ pub(super) async fn volume_behaves_like_a_directory(bench: Arc<dyn ConformanceEn
 }
 
 pub(super) async fn scoped_host_sees_only_its_directory(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let host = bench.host("n1");
+    let host = env.host("n1");
     let disk = host.disk();
     let scoped = host.with_subdir("parts/log/").disk();
     let file = create_empty_file(&scoped, "begun").await?;

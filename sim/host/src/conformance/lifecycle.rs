@@ -34,8 +34,8 @@ impl Drop for SetOnDrop {
     }
 }
 
-pub(super) async fn tasks_can_be_joined(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let host = bench.host("n1");
+pub(super) async fn tasks_can_be_joined(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let host = env.host("n1");
     let clock = host.clock();
     let thread = host.thread("main");
     let done = Arc::new(AtomicBool::new(false));
@@ -65,8 +65,8 @@ pub(super) async fn tasks_can_be_joined(bench: Arc<dyn ConformanceEnv>) -> CaseR
     Ok(())
 }
 
-pub(super) async fn tasks_can_be_cancelled(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let host = bench.host("n1");
+pub(super) async fn tasks_can_be_cancelled(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let host = env.host("n1");
     let clock = host.clock();
     let thread = host.thread("main");
     for head_start in [ms(0), ms(10)] {
@@ -95,13 +95,13 @@ pub(super) async fn tasks_can_be_cancelled(bench: Arc<dyn ConformanceEnv>) -> Ca
     Ok(())
 }
 
-pub(super) async fn random_streams_differ(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn random_streams_differ(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     let mut samples = BTreeSet::new();
     let mut streams = 0;
     for host in ["n1", "n2"] {
         for stream in ["election", "backoff"] {
             for key in [0, 1, u64::MAX] {
-                let mut rng = bench.host(host).rng(stream, key);
+                let mut rng = env.host(host).rng(stream, key);
                 streams += 1;
                 samples.insert([rng.bits(), rng.bits()]);
             }
@@ -116,10 +116,10 @@ pub(super) async fn random_streams_differ(bench: Arc<dyn ConformanceEnv>) -> Cas
 }
 
 pub(super) async fn stop_request_reaches_current_and_later_waiters(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let local = bench.host("n1");
-    let remote = bench.host("n2");
+    let local = env.host("n1");
+    let remote = env.host("n2");
     let clock = local.clock();
     let notified = Arc::new(AtomicBool::new(false));
     let flag = notified.clone();
@@ -131,7 +131,7 @@ pub(super) async fn stop_request_reaches_current_and_later_waiters(
     });
     clock.sleep(ms(30)).await;
     ensure!(!notified.load(Ordering::SeqCst), "`stopping` completed without a stop request");
-    bench.ask_stop("n2");
+    env.ask_stop("n2");
     first.wait(&clock).await?;
     let node = remote.clone();
     let later = spawn_on_main_thread(
@@ -145,10 +145,10 @@ pub(super) async fn stop_request_reaches_current_and_later_waiters(
     later.wait(&clock).await
 }
 
-pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let clock = bench.host("n1").clock();
-    let old = bench.host("n2");
-    let addr = bench.addr("n2", 7000);
+pub(super) async fn reboot_preserves_only_the_disk(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let clock = env.host("n1").clock();
+    let old = env.host("n2");
+    let addr = env.addr("n2", 7000);
     let node = old.clone();
     let listen_addr = addr.clone();
     let ticks = Arc::new(AtomicU64::new(0));
@@ -172,7 +172,7 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn ConformanceEnv
     let old_file = set_up.wait(&clock).await?;
 
     clock.sleep(ms(20)).await;
-    let new = bench.reboot("n2").await;
+    let new = env.reboot("n2").await;
     let before = ticks.load(Ordering::SeqCst);
     ensure!(before > 0, "a task of the first boot was not polled within 20 ms");
 
@@ -202,9 +202,9 @@ pub(super) async fn reboot_preserves_only_the_disk(bench: Arc<dyn ConformanceEnv
     check.wait(&clock).await
 }
 
-pub(super) async fn panic_affects_only_its_host(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let local = bench.host("n1");
-    let remote = bench.host("n2");
+pub(super) async fn panic_affects_only_its_host(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let local = env.host("n1");
+    let remote = env.host("n2");
     let clock = local.clock();
     let ticks = Arc::new(AtomicU64::new(0));
     let counter = ticks.clone();
@@ -226,7 +226,7 @@ pub(super) async fn panic_affects_only_its_host(bench: Arc<dyn ConformanceEnv>) 
     clock.sleep(ms(50)).await;
     ensure!(ticks.load(Ordering::SeqCst) > before, "the panic stopped a task of another host");
     witness.cancel();
-    let new = bench.reboot("n2").await;
+    let new = env.reboot("n2").await;
     let task_clock = new.clock();
     let alive = spawn_on_main_thread(&new, "the boot after the panic", async move {
         task_clock.sleep(ms(1)).await;

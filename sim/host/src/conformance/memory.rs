@@ -9,10 +9,10 @@ use super::{CaseResult, ConformanceEnv, ErrorContext, WAIT_TIMEOUT, ensure, spaw
 const MB: u64 = 1_000_000;
 
 pub(super) async fn reservations_are_counted_and_released(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let clock = bench.host("n1").clock();
-    let memory = bench.host("n1").memory();
+    let clock = env.host("n1").clock();
+    let memory = env.host("n1").memory();
     let before = memory.used();
     let mut reservation = memory.reserve("table", MB).context("claim")?;
     let used = memory.used() - before;
@@ -47,11 +47,9 @@ pub(super) async fn reservations_are_counted_and_released(
     Ok(())
 }
 
-pub(super) async fn collection_preserves_reservations(
-    bench: Arc<dyn ConformanceEnv>,
-) -> CaseResult {
-    let clock = bench.host("n1").clock();
-    let memory = bench.host("n1").memory();
+pub(super) async fn collection_preserves_reservations(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let clock = env.host("n1").clock();
+    let memory = env.host("n1").memory();
     let before = memory.used();
     let kept = memory.reserve("table", 5 * MB).context("claim")?;
     for n in 1..20 {
@@ -75,20 +73,20 @@ pub(super) async fn collection_preserves_reservations(
 }
 
 pub(super) async fn reservations_from_old_boot_have_no_effect(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let clock = bench.host("n1").clock();
-    let old = bench.host("n2");
+    let clock = env.host("n1").clock();
+    let old = env.host("n2");
     let memory = old.memory();
     let reservations = spawn_on_main_thread(&old, "the first boot", async move {
         let kept = memory.reserve("table", 7 * MB).context("claim")?;
         Ok((kept, memory.reserve("index", 2 * MB).context("claim")?))
     });
     let (mut kept, dropped) = reservations.wait(&clock).await?;
-    let new = bench.reboot("n2").await;
+    let new = env.reboot("n2").await;
     let memory = new.memory();
     let baseline = memory.used();
-    let other = bench.host("n1").memory().used();
+    let other = env.host("n1").memory().used();
     ensure!(baseline == other, "a new boot uses {baseline} bytes, but an idle host uses {other}");
     let current = memory.reserve("table", MB).context("claim")?;
     // A backend may or may not return errors to the old boot's handles, but their calls must have

@@ -29,16 +29,16 @@ pub(super) type ConnHalves = (Sender, Receiver);
 /// Connects `n1` to `n2`, which runs `work` on the accepted connection. Returns `n1`'s endpoint,
 /// `n1`'s clock, and the pending result of `work`.
 pub(super) async fn connect_and_spawn_peer<T, F>(
-    bench: &Arc<dyn ConformanceEnv>,
-    style: DeliveryMode,
+    env: &Arc<dyn ConformanceEnv>,
+    mode: DeliveryMode,
     work: impl FnOnce(ConnHalves, Clock) -> F + Send + 'static,
 ) -> Result<(ConnHalves, Clock, PendingTaskResult<T>), String>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, String>> + Send + 'static,
 {
-    let remote = bench.host("n2");
-    let addr = bench.addr("n2", PORT);
+    let remote = env.host("n2");
+    let addr = env.addr("n2", PORT);
     let (ready, listening) = oneshot::channel();
     let net = remote.net();
     let clock = remote.clock();
@@ -50,19 +50,19 @@ where
         ensure!(!conn.peer().is_empty(), "the accepted connection has an empty peer name");
         work(conn.split(), clock).await
     });
-    let local = bench.host("n1");
+    let local = env.host("n1");
     let listening = local.clock().timeout(WAIT_TIMEOUT, listening).await;
     ensure!(matches!(listening, Some(Ok(()))), "n2 did not start listening");
-    let conn = local.net().dial(&addr, WAIT_TIMEOUT, style).await.context("dial")?;
+    let conn = local.net().dial(&addr, WAIT_TIMEOUT, mode).await.context("dial")?;
     Ok((conn.split(), local.clock(), server))
 }
 
 /// Builds a frame that can be identified and checked for corruption: its number, followed by bytes
 /// derived from that number.
 pub(super) fn numbered_frame(number: u64, len: usize) -> Chunks {
-    let mut rope = Chunks::from(number.to_le_bytes().to_vec());
-    rope.push(Bytes::from(vec![number as u8 ^ 0x5a; len.saturating_sub(8)]));
-    rope
+    let mut chunks = Chunks::from(number.to_le_bytes().to_vec());
+    chunks.push(Bytes::from(vec![number as u8 ^ 0x5a; len.saturating_sub(8)]));
+    chunks
 }
 
 pub(super) fn verify_numbered_frame(frame: &Chunks) -> Result<u64, String> {
@@ -76,10 +76,10 @@ pub(super) fn verify_numbered_frame(frame: &Chunks) -> Result<u64, String> {
     Ok(number)
 }
 
-pub(super) async fn frames_arrive_once_and_in_order(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn frames_arrive_once_and_in_order(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     const FRAME_SIZES: [usize; 6] = [8, 100, 1 << 20, 9, 70_000, 8];
     let connecting = connect_and_spawn_peer(
-        &bench,
+        &env,
         DeliveryMode::Stream,
         async |(mut tx, mut rx): ConnHalves, _| {
             while let Some(frame) = rx.recv().await.context("recv")? {
@@ -115,9 +115,9 @@ pub(super) async fn frames_arrive_once_and_in_order(bench: Arc<dyn ConformanceEn
     echo.wait(&clock).await
 }
 
-pub(super) async fn half_close_delivers_everything(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn half_close_delivers_everything(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     let connecting = connect_and_spawn_peer(
-        &bench,
+        &env,
         DeliveryMode::Stream,
         async |(mut tx, mut rx): ConnHalves, clock| {
             let mut seen = Vec::new();
@@ -156,9 +156,9 @@ pub(super) async fn half_close_delivers_everything(bench: Arc<dyn ConformanceEnv
     Ok(())
 }
 
-pub(super) async fn abort_is_seen_as_a_reset(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn abort_is_seen_as_a_reset(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     let connecting = connect_and_spawn_peer(
-        &bench,
+        &env,
         DeliveryMode::Stream,
         async |(mut tx, mut rx): ConnHalves, clock: Clock| {
             rx.recv().await.context("recv before the abort")?;
@@ -192,13 +192,11 @@ pub(super) async fn abort_is_seen_as_a_reset(bench: Arc<dyn ConformanceEnv>) -> 
     Ok(())
 }
 
-pub(super) async fn full_window_blocks_senders(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn full_window_blocks_senders(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     const MAX_FRAMES: u64 = 4096;
     let (start_tx, start_rx) = oneshot::channel::<()>();
-    let connecting = connect_and_spawn_peer(
-        &bench,
-        DeliveryMode::Stream,
-        async |(_tx, mut rx): ConnHalves, _| {
+    let connecting =
+        connect_and_spawn_peer(&env, DeliveryMode::Stream, async |(_tx, mut rx): ConnHalves, _| {
             let _ = start_rx.await;
             let mut expected = 0;
             while let Some(frame) = rx.recv().await.context("recv")? {
@@ -207,8 +205,7 @@ pub(super) async fn full_window_blocks_senders(bench: Arc<dyn ConformanceEnv>) -
                 expected += 1;
             }
             Ok(expected)
-        },
-    );
+        });
     let ((mut tx, _rx), clock, server) = connecting.await?;
     let mut sent = 0;
     let mut waiting = loop {
@@ -251,10 +248,10 @@ pub(super) async fn full_window_blocks_senders(bench: Arc<dyn ConformanceEnv>) -
     Ok(())
 }
 
-pub(super) async fn dropped_recv_loses_no_frames(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn dropped_recv_loses_no_frames(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     const DATAGRAM_COUNT: u64 = 30;
     let connecting = connect_and_spawn_peer(
-        &bench,
+        &env,
         DeliveryMode::Stream,
         async |(mut tx, _rx): ConnHalves, clock: Clock| {
             for n in 0..DATAGRAM_COUNT {
@@ -285,13 +282,13 @@ pub(super) async fn dropped_recv_loses_no_frames(bench: Arc<dyn ConformanceEnv>)
 }
 
 pub(super) async fn connect_without_listener_fails_in_time(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let host = bench.host("n1");
+    let host = env.host("n1");
     let net = host.net();
     let clock = host.clock();
     let limit = Duration::from_millis(500);
-    for addr in [bench.dead_addr(), bench.addr("n2", 7999)] {
+    for addr in [env.dead_addr(), env.addr("n2", 7999)] {
         let connected =
             clock.timeout(limit * 4, net.dial(&addr, limit, DeliveryMode::Stream)).await;
         let Some(connected) = connected else {
@@ -305,7 +302,7 @@ pub(super) async fn connect_without_listener_fails_in_time(
         );
     }
     // A running host without a listener must refuse the connection.
-    let refused = net.dial(&bench.addr("n2", 7999), WAIT_TIMEOUT, DeliveryMode::Stream).await;
+    let refused = net.dial(&env.addr("n2", 7999), WAIT_TIMEOUT, DeliveryMode::Stream).await;
     let kind = refused.map(drop).map_err(|why| why.kind());
     ensure!(
         kind == Err(ErrorKind::ConnectionRefused),
@@ -314,9 +311,9 @@ pub(super) async fn connect_without_listener_fails_in_time(
     Ok(())
 }
 
-pub(super) async fn address_has_at_most_one_listener(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let host = bench.host("n1");
-    let addr = bench.addr("n1", PORT);
+pub(super) async fn address_has_at_most_one_listener(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let host = env.host("n1");
+    let addr = env.addr("n1", PORT);
     let net = host.net();
     let clock = host.clock();
     let first = net.listen(&addr).await.context("listen")?;
@@ -333,12 +330,12 @@ pub(super) async fn address_has_at_most_one_listener(bench: Arc<dyn ConformanceE
 }
 
 pub(super) async fn datagrams_are_intact_and_never_block(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
     const DATAGRAM_COUNT: u64 = 600;
     let (start_tx, start_rx) = oneshot::channel::<()>();
     let connecting = connect_and_spawn_peer(
-        &bench,
+        &env,
         DeliveryMode::Datagram,
         async |(_tx, mut rx): ConnHalves, clock: Clock| {
             let _ = start_rx.await;

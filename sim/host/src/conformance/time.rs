@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{Chunks, Clock, Host, IoClass, Mono, OpenMode, Task, Thread, Work};
 
-pub(super) async fn sleeps_are_never_early(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let clock = bench.host("n1").clock();
+pub(super) async fn sleeps_are_never_early(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let clock = env.host("n1").clock();
     for micros in [1, 50, 300, 999, 1000, 1700, 20_000] {
         let span = Duration::from_micros(micros);
         // Take the best of several attempts, because a busy machine is occasionally late.
@@ -28,7 +28,7 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn ConformanceEnv>) -> Ca
             best = best.min(slept);
         }
         ensure!(
-            best < span + bench.sleep_slack(),
+            best < span + env.sleep_slack(),
             "the shortest of five sleeps of {span:?} lasted {best:?}"
         );
     }
@@ -42,8 +42,8 @@ pub(super) async fn sleeps_are_never_early(bench: Arc<dyn ConformanceEnv>) -> Ca
 
 /// The suite cannot suspend a host, so this checks what holds either way: the timer clock (`awake`)
 /// advances no more than the monotonic clock, and a sleep lasts its full duration on both.
-pub(super) async fn timers_use_the_awake_clock(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let clock = bench.host("n1").clock();
+pub(super) async fn timers_use_the_awake_clock(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let clock = env.host("n1").clock();
     for span in [ms(1), ms(30)] {
         let now = clock.now();
         let awake = clock.awake();
@@ -59,8 +59,8 @@ pub(super) async fn timers_use_the_awake_clock(bench: Arc<dyn ConformanceEnv>) -
     Ok(())
 }
 
-pub(super) async fn sleeps_end_in_order(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let host = bench.host("n1");
+pub(super) async fn sleeps_end_in_order(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let host = env.host("n1");
     let order = Arc::new(Mutex::new(Vec::new()));
     let start = host.clock().now();
     let sleepers: Vec<_> = [75, 25, 125, 50, 100]
@@ -83,8 +83,8 @@ pub(super) async fn sleeps_end_in_order(bench: Arc<dyn ConformanceEnv>) -> CaseR
     Ok(())
 }
 
-pub(super) async fn within_times_out_on_time(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let clock = bench.host("n1").clock();
+pub(super) async fn within_times_out_on_time(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let clock = env.host("n1").clock();
     let quick = clock.timeout(WAIT_TIMEOUT, async { 7 }).await;
     ensure!(quick == Some(7), "an immediately ready future returned {quick:?}");
     let start = clock.now();
@@ -100,8 +100,8 @@ async fn wait_for_alarm(clock: &Clock, alarm: &mut crate::Alarm, span: Duration)
     clock.timeout(span, alarm.wait()).await.map(|()| clock.now())
 }
 
-pub(super) async fn alarms_can_be_rescheduled(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let clock = bench.host("n1").clock();
+pub(super) async fn alarms_can_be_rescheduled(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let clock = env.host("n1").clock();
     let mut alarm = clock.alarm();
     ensure!(
         wait_for_alarm(&clock, &mut alarm, ms(20)).await.is_none(),
@@ -246,8 +246,8 @@ fn spin_until(clock: &Clock, until: Mono) -> Mono {
     clock.now()
 }
 
-pub(super) async fn run_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let host = bench.host("n1");
+pub(super) async fn run_excludes_other_tasks(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let host = env.host("n1");
     let thread = host.thread("held");
     let clock = host.clock();
     let task_thread = thread.clone();
@@ -268,8 +268,8 @@ pub(super) async fn run_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -> 
     Ok(())
 }
 
-pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let host = bench.host("n1");
+pub(super) async fn block_excludes_other_tasks(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let host = env.host("n1");
     let clock = host.clock();
     let thread = host.thread("blocked");
     let other_thread = PollRecorder::start(&host, &host.thread("other"));
@@ -300,8 +300,8 @@ pub(super) async fn block_excludes_other_tasks(bench: Arc<dyn ConformanceEnv>) -
     Ok(())
 }
 
-pub(super) async fn block_continues_after_nested_run(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
-    let host = bench.host("n1");
+pub(super) async fn block_continues_after_nested_run(env: Arc<dyn ConformanceEnv>) -> CaseResult {
+    let host = env.host("n1");
     let thread = host.thread("blocked");
     let clock = host.clock();
     let task_thread = thread.clone();

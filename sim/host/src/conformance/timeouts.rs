@@ -26,11 +26,11 @@ async fn spawn_listener<
     T: Send + 'static,
     F: Future<Output = Result<T, String>> + Send + 'static,
 >(
-    bench: &Arc<dyn ConformanceEnv>,
+    env: &Arc<dyn ConformanceEnv>,
     work: impl FnOnce(Listener) -> F + Send + 'static,
 ) -> Result<PendingTaskResult<T>, String> {
-    let remote = bench.host("n2");
-    let addr = bench.addr("n2", PORT);
+    let remote = env.host("n2");
+    let addr = env.addr("n2", PORT);
     let (ready, listening) = oneshot::channel();
     let net = remote.net();
     let server = spawn_on_main_thread(&remote, "the listening end", async move {
@@ -38,17 +38,17 @@ async fn spawn_listener<
         let _ = ready.send(());
         work(listener).await
     });
-    let listening = bench.host("n1").clock().timeout(WAIT_TIMEOUT, listening).await;
+    let listening = env.host("n1").clock().timeout(WAIT_TIMEOUT, listening).await;
     ensure!(matches!(listening, Some(Ok(()))), "n2 did not start listening");
     Ok(server)
 }
 
 pub(super) async fn reset_before_accept_does_not_block_later_connections(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
     const RESET_COUNT: u64 = 20;
     let (start_tx, start_rx) = oneshot::channel::<()>();
-    let server = spawn_listener(&bench, async |listener: Listener| {
+    let server = spawn_listener(&env, async |listener: Listener| {
         let _ = start_rx.await;
         for accepted in 0..=RESET_COUNT {
             let conn =
@@ -62,9 +62,9 @@ pub(super) async fn reset_before_accept_does_not_block_later_connections(
         Err("unreachable".to_string())
     })
     .await?;
-    let host = bench.host("n1");
+    let host = env.host("n1");
     let net = host.net();
-    let addr = bench.addr("n2", PORT);
+    let addr = env.addr("n2", PORT);
     for _ in 0..RESET_COUNT {
         let conn = net.dial(&addr, WAIT_TIMEOUT, DeliveryMode::Stream).await.context("dial")?;
         conn.split().0.abort();
@@ -79,10 +79,10 @@ pub(super) async fn reset_before_accept_does_not_block_later_connections(
 }
 
 pub(super) async fn partition_is_detected_and_reconnect_works_after_heal(
-    bench: Arc<dyn ConformanceEnv>,
+    env: Arc<dyn ConformanceEnv>,
 ) -> CaseResult {
-    let Some(link) = bench.way(PORT) else { return Ok(()) };
-    let server = spawn_listener(&bench, async |listener: Listener| {
+    let Some(link) = env.way(PORT) else { return Ok(()) };
+    let server = spawn_listener(&env, async |listener: Listener| {
         // Accept one connection before the partition, and one after it.
         for _ in 0..2 {
             let (mut tx, mut rx) = listener.accept().await.context("accept")?.split();
@@ -94,7 +94,7 @@ pub(super) async fn partition_is_detected_and_reconnect_works_after_heal(
         Ok(())
     })
     .await?;
-    let host = bench.host("n1");
+    let host = env.host("n1");
     let net = host.net();
     let clock = host.clock();
     let addr = link.addr();
@@ -123,9 +123,9 @@ pub(super) async fn partition_is_detected_and_reconnect_works_after_heal(
     server.wait(&clock).await
 }
 
-pub(super) async fn peer_that_never_reads_times_out(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn peer_that_never_reads_times_out(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     let (start_tx, start_rx) = oneshot::channel::<()>();
-    let connecting = connect_and_spawn_peer(&bench, DeliveryMode::Stream, async |halves, _| {
+    let connecting = connect_and_spawn_peer(&env, DeliveryMode::Stream, async |halves, _| {
         let _ = start_rx.await;
         drop(halves);
         Ok(())
@@ -145,9 +145,9 @@ pub(super) async fn peer_that_never_reads_times_out(bench: Arc<dyn ConformanceEn
     server.wait(&clock).await
 }
 
-pub(super) async fn idle_peer_does_not_time_out(bench: Arc<dyn ConformanceEnv>) -> CaseResult {
+pub(super) async fn idle_peer_does_not_time_out(env: Arc<dyn ConformanceEnv>) -> CaseResult {
     let connecting = connect_and_spawn_peer(
-        &bench,
+        &env,
         DeliveryMode::Stream,
         async |(mut tx, mut rx): ConnHalves, clock| {
             clock.sleep(SEND_TIMEOUT * 3).await;

@@ -365,7 +365,7 @@ impl OpenFile {
             match rustix::io::pread(&self.file, spare_capacity(&mut bytes), at) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) | Err(Errno::INTR) => {}
-                Err(why) => return Err(why.into()),
+                Err(errno) => return Err(errno.into()),
             }
         }
         bytes.truncate(len);

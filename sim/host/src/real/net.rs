@@ -137,9 +137,9 @@ impl NetBackend {
         self.get_conn(conn).ok_or(TrySendError::Closed)?.try_send(frame)
     }
 
-    pub(super) fn close_conn(&self, id: ConnId, how: CloseMode) {
+    pub(super) fn close_conn(&self, id: ConnId, mode: CloseMode) {
         let Some(conn) = self.get_conn(id) else { return };
-        if conn.close(how) {
+        if conn.close(mode) {
             lock_ignoring_poison(&self.socket_table).conns.remove(&id);
         }
     }
@@ -225,9 +225,9 @@ impl NetBackend {
             match listening.socket.accept().await {
                 Ok((stream, peer)) => {
                     if let Some(slot) = listening.limiter.admit_incoming() {
-                        let style = DeliveryMode::Stream;
+                        let mode = DeliveryMode::Stream;
                         let limits = listening.limits;
-                        let (done, conn) = self.register_conn((stream, peer), style, limits, slot);
+                        let (done, conn) = self.register_conn((stream, peer), mode, limits, slot);
                         listening.limiter.track_unverified(&conn);
                         return Ok(done);
                     }
@@ -253,7 +253,7 @@ impl NetBackend {
         self: Arc<NetBackend>,
         addr: Addr,
         within: Duration,
-        style: DeliveryMode,
+        mode: DeliveryMode,
     ) -> io::Result<OpOutput> {
         let Some(slot) = self.outgoing_conn_limiter.admit_outgoing() else {
             return Err(io::Error::new(
@@ -272,7 +272,7 @@ impl NetBackend {
             |why: io::Error| io::Error::new(why.kind(), format!("cannot reach {addr}: {why}"));
         let stream = stream.map_err(unreachable)?;
         let peer = stream.peer_addr().map_err(unreachable)?;
-        Ok(self.register_conn((stream, peer), style, self.limits, slot).0)
+        Ok(self.register_conn((stream, peer), mode, self.limits, slot).0)
     }
 
     /// Registers a connection and starts its writer task. If the connection is already broken, its
@@ -380,14 +380,14 @@ impl TcpConn {
     }
 
     /// Closes one or both halves. Returns true once both are closed.
-    fn close(&self, how: CloseMode) -> bool {
-        match how {
+    fn close(&self, mode: CloseMode) -> bool {
+        match mode {
             CloseMode::Abort => self.abort(io::ErrorKind::ConnectionAborted),
             CloseMode::Half => lock_ignoring_poison(&self.outbox).half_closed = true,
             CloseMode::Reader => lock_ignoring_poison(&self.outbox).local_reader_closed = true,
         }
         // No more frames will be read, so release any large-frame permit.
-        if how != CloseMode::Half
+        if mode != CloseMode::Half
             && let Ok(mut inbox) = self.inbox.try_lock()
         {
             inbox.large_frame_permit = None;

@@ -65,7 +65,7 @@ impl RealMachineFixture {
         // Use 15 bits of the pid and 7 bits of the bench number, because several test processes may
         // run concurrently.
         let loopback_subnet = (std::process::id() & 0x7fff) << 7 | (number & 0x7f);
-        let bench = RealMachineFixture {
+        let fixture = RealMachineFixture {
             loopback_subnet,
             root_dir,
             backend_wrapper,
@@ -73,10 +73,10 @@ impl RealMachineFixture {
             machines: Mutex::default(),
         };
         for name in ["n1", "n2"] {
-            let booted = bench.boot_machine(name);
-            bench.machines.lock().unwrap().insert(name.to_string(), booted);
+            let booted = fixture.boot_machine(name);
+            fixture.machines.lock().unwrap().insert(name.to_string(), booted);
         }
-        Arc::new(bench)
+        Arc::new(fixture)
     }
 
     fn boot_machine(&self, name: &str) -> (Machine, Host) {
@@ -135,17 +135,17 @@ impl ConformanceEnv for RealConformanceEnv {
         if self.0.reboot_mode == RebootSupport::Ignored {
             return Box::pin(std::future::ready(self.host(name)));
         }
-        let bench = self.0.clone();
+        let fixture = self.0.clone();
         let name = name.to_string();
         let (tx, rx) = tokio_real::sync::oneshot::channel();
         // Shutdown blocks, so it cannot run in a task.
         std::thread::spawn(move || {
             let (old, _) =
-                bench.machines.lock().unwrap().remove(&name).expect("the machine is running");
+                fixture.machines.lock().unwrap().remove(&name).expect("the machine is running");
             old.shutdown();
-            let booted = bench.boot_machine(&name);
+            let booted = fixture.boot_machine(&name);
             let host = booted.1.clone();
-            bench.machines.lock().unwrap().insert(name, booted);
+            fixture.machines.lock().unwrap().insert(name, booted);
             let _ = tx.send(host);
         });
         Box::pin(async move { rx.await.expect("the reboot completes") })
@@ -163,10 +163,10 @@ pub fn run_case(
     reboot_mode: RebootSupport,
 ) -> CaseResult {
     let _running = RUNNING_CASES_LOCK.read().unwrap_or_else(PoisonError::into_inner);
-    let bench = RealMachineFixture::start(wrapper, reboot_mode);
+    let fixture = RealMachineFixture::start(wrapper, reboot_mode);
     let (tx, rx) = mpsc::channel();
-    let outcome = case.run(Arc::new(RealConformanceEnv(bench.clone())));
-    let main = bench.machines.lock().unwrap()["n1"].1.thread("main");
+    let outcome = case.run(Arc::new(RealConformanceEnv(fixture.clone())));
+    let main = fixture.machines.lock().unwrap()["n1"].1.thread("main");
     main.spawn("case", async move {
         let _ = tx.send(outcome.await);
     });
@@ -175,6 +175,6 @@ pub fn run_case(
         Err(mpsc::RecvTimeoutError::Timeout) => Err("the case timed out".to_string()),
         Err(mpsc::RecvTimeoutError::Disconnected) => Err("the case panicked".to_string()),
     };
-    bench.shutdown();
+    fixture.shutdown();
     outcome
 }

@@ -52,36 +52,36 @@ fn is_write(view: &OpView<'_>) -> bool {
 }
 
 /// Whether the operation's result is an observation of state.
-pub(crate) fn is_read(case: &ResolvedHistory<'_>, view: &OpView<'_>) -> bool {
+pub(crate) fn is_read(history: &ResolvedHistory<'_>, view: &OpView<'_>) -> bool {
     micro_op_names(view).into_iter().any(|name| match name {
         "cas" => view.output == Some(&Datum::Bool(false)),
-        "read" | "get" => !case.options.nil_reads_any || view.output != Some(&Datum::Absent),
+        "read" | "get" => !history.options.nil_reads_any || view.output != Some(&Datum::Absent),
         name => matches!(name, "r" | "range" | "scan" | "dequeue" | "drain" | "poll"),
     })
 }
 
 /// Counts the operations of a whole history.
 pub(crate) fn count_ops(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     outcome: &ConsistencyOutcome,
 ) -> Result<CheckedOpCounts, String> {
     let mut counts = CheckedOpCounts::default();
-    if case.is_durability_only() && case.model == Model::Mutex {
+    if history.is_durability_only() && history.model == Model::Mutex {
         return Ok(counts);
     }
-    for (n, call) in case.recording.ops.iter().enumerate() {
-        if call.status != Status::Ok {
+    for (n, op) in history.recording.ops.iter().enumerate() {
+        if op.status != Status::Ok {
             continue;
         }
-        let view = OpView::of(n, call, case.has_key_value_tuples, i64::MAX)?;
+        let view = OpView::of(n, op, history.has_key_value_tuples, i64::MAX)?;
         counts.writes_acknowledged += u64::from(is_write(&view));
         counts.reads +=
-            u64::from(is_read(case, &view) && (call.is_final || !case.is_durability_only()));
+            u64::from(is_read(history, &view) && (op.is_final || !history.is_durability_only()));
         match outcome.write_statuses.get(&n) {
             Some(WriteStatus::ReadBack) => counts.writes_read_back += 1,
             Some(WriteStatus::Lost) => counts.writes_lost += 1,
             Some(WriteStatus::Unverified) => {
-                counts.first_unread_write = counts.first_unread_write.or(call.id.as_i64())
+                counts.first_unread_write = counts.first_unread_write.or(op.id.as_i64())
             }
             None => {}
         }

@@ -23,15 +23,15 @@ pub(crate) fn txn_micro_ops(value: &Datum) -> impl Iterator<Item = (&str, &Datum
 }
 
 /// Whether values are `[key value]`.
-pub(crate) fn has_key_value_tuples(calls: &[RecordedOp]) -> bool {
-    let fits = |call: &RecordedOp| match (call.f.as_str(), as_pair(&call.input)) {
-        _ if call.key.is_some() => false,
+pub(crate) fn has_key_value_tuples(ops: &[RecordedOp]) -> bool {
+    let fits = |op: &RecordedOp| match (op.f.as_str(), as_pair(&op.input)) {
+        _ if op.key.is_some() => false,
         ("range" | "scan", _) => true,
         ("assign" | "subscribe", _) | (_, None | Some((Datum::List(_), _))) => false,
         ("cas", Some((_, value))) => as_pair(value).is_some(),
         _ => true,
     };
-    calls.iter().all(fits)
+    ops.iter().all(fits)
 }
 
 /// Returns an operation's value without its key.
@@ -39,22 +39,22 @@ pub(crate) fn value_without_key(value: &Datum, tupled: bool) -> &Datum {
     as_pair(value).filter(|_| tupled).map_or(value, |(_, value)| value)
 }
 
-/// Infers the model of `calls`. Rejects a workload that no model covers completely.
+/// Infers the model of `ops`. Rejects a workload that no model covers completely.
 pub(crate) fn infer_model(
-    calls: &[RecordedOp],
+    ops: &[RecordedOp],
     tupled: bool,
     has_init: bool,
 ) -> Result<Model, String> {
-    let model = guess_model(calls, tupled)?;
+    let model = guess_model(ops, tupled)?;
     let has_steps =
-        |call: &RecordedOp| txn_micro_ops(value_without_key(&call.input, tupled)).next().is_some();
+        |op: &RecordedOp| txn_micro_ops(value_without_key(&op.input, tupled)).next().is_some();
     let transactional =
         matches!(model, Model::MultiRegister | Model::ListAppend | Model::RwRegister);
-    let known = |call: &&RecordedOp| {
-        model_op_names(model).contains(&call.f.as_str()) || transactional && has_steps(call)
+    let known = |op: &&RecordedOp| {
+        model_op_names(model).contains(&op.f.as_str()) || transactional && has_steps(op)
     };
-    if let Some(call) = calls.iter().find(|call| !known(call)) {
-        return Err(call.invalid_op_error(&format!(
+    if let Some(op) = ops.iter().find(|op| !known(op)) {
+        return Err(op.invalid_op_error(&format!(
             "no model for this workload; the closest is {}, which supports {}; `judge --help` \
              lists all models",
             model.as_str(),
@@ -62,10 +62,10 @@ pub(crate) fn infer_model(
         )));
     }
     let collection =
-        |call: &&RecordedOp| matches!(value_without_key(&call.output, tupled), Datum::List(_));
-    let only_reads = model == Model::Register && calls.iter().all(|call| call.f == "read");
-    match calls.iter().find(collection).filter(|_| only_reads && !has_init) {
-        Some(call) => Err(call.invalid_op_error(
+        |op: &&RecordedOp| matches!(value_without_key(&op.output, tupled), Datum::List(_));
+    let only_reads = model == Model::Register && ops.iter().all(|op| op.f == "read");
+    match ops.iter().find(collection).filter(|_| only_reads && !has_init) {
+        Some(op) => Err(op.invalid_op_error(
             "no model for this workload, which only reads collections; name one with `--model`",
         )),
         None => Ok(model),
@@ -91,10 +91,10 @@ fn model_op_names(model: Model) -> &'static [&'static str] {
 }
 
 /// The model that the operations' names and values suggest.
-fn guess_model(calls: &[RecordedOp], tupled: bool) -> Result<Model, String> {
-    let names: BTreeSet<&str> = calls.iter().map(|call| call.f.as_str()).collect();
+fn guess_model(ops: &[RecordedOp], tupled: bool) -> Result<Model, String> {
+    let names: BTreeSet<&str> = ops.iter().map(|op| op.f.as_str()).collect();
     let any = |some: &[&str]| some.iter().any(|name| names.contains(name));
-    let values = || calls.iter().flat_map(|call| [&call.input, &call.output]);
+    let values = || ops.iter().flat_map(|op| [&op.input, &op.output]);
     let mut steps =
         values().flat_map(|value| txn_micro_ops(value_without_key(value, tupled))).peekable();
     Ok(if any(&["send", "poll", "assign", "subscribe"]) {
@@ -119,12 +119,12 @@ fn guess_model(calls: &[RecordedOp], tupled: bool) -> Result<Model, String> {
     } else if any(&["get", "put", "delete", "range", "scan"]) {
         Model::Kv
     } else if any(&["add", "broadcast"]) {
-        infer_set_or_counter(calls, tupled)
+        infer_set_or_counter(ops, tupled)
     } else if any(&["append"]) {
         Model::Log
     } else if any(&["cas"]) {
         Model::CasRegister
-    } else if any(&["read", "write"]) || calls.is_empty() {
+    } else if any(&["read", "write"]) || ops.is_empty() {
         Model::Register
     } else {
         let names = escape_and_truncate(&names.into_iter().collect::<Vec<_>>().join(", "), 80);
@@ -136,13 +136,13 @@ fn guess_model(calls: &[RecordedOp], tupled: bool) -> Result<Model, String> {
 
 /// Chooses between set and counter. Reads of a set return a collection, and reads of a counter
 /// return a number. Without read results, adding the same number twice implies a counter.
-fn infer_set_or_counter(calls: &[RecordedOp], tupled: bool) -> Model {
+fn infer_set_or_counter(ops: &[RecordedOp], tupled: bool) -> Model {
     let (reads, adds): (Vec<&RecordedOp>, Vec<&RecordedOp>) =
-        calls.iter().partition(|call| call.f == "read");
-    let mut found = reads.iter().map(|call| value_without_key(&call.output, tupled));
-    let distinct: BTreeSet<&Datum> = adds.iter().map(|call| &call.input).collect();
+        ops.iter().partition(|op| op.f == "read");
+    let mut found = reads.iter().map(|op| value_without_key(&op.output, tupled));
+    let distinct: BTreeSet<&Datum> = adds.iter().map(|op| &op.input).collect();
     let numbers =
-        adds.iter().all(|call| matches!(value_without_key(&call.input, tupled), Datum::Int(_)));
+        adds.iter().all(|op| matches!(value_without_key(&op.input, tupled), Datum::Int(_)));
     match found.find(|value| **value != Datum::Absent) {
         Some(Datum::Int(_)) => Model::Counter,
         None if numbers && distinct.len() < adds.len() => Model::Counter,
@@ -152,12 +152,11 @@ fn infer_set_or_counter(calls: &[RecordedOp], tupled: bool) -> Model {
 
 /// Whether keys start as the empty string: some `get` returns it, and no operation or result
 /// implies absent keys.
-pub(crate) fn keys_start_empty(calls: &[RecordedOp], tupled: bool) -> bool {
+pub(crate) fn keys_start_empty(ops: &[RecordedOp], tupled: bool) -> bool {
     let empty = Datum::Text(String::new());
-    let gets = calls.iter().filter(|call| call.f == "get" && call.status == Status::Ok);
+    let gets = ops.iter().filter(|op| op.f == "get" && op.status == Status::Ok);
     let found =
-        |value: &Datum| gets.clone().any(|call| value_without_key(&call.output, tupled) == value);
-    let implies_absence =
-        calls.iter().any(|call| matches!(call.f.as_str(), "cas" | "delete" | "read"));
+        |value: &Datum| gets.clone().any(|op| value_without_key(&op.output, tupled) == value);
+    let implies_absence = ops.iter().any(|op| matches!(op.f.as_str(), "cas" | "delete" | "read"));
     !implies_absence && found(&empty) && !found(&Datum::Absent)
 }

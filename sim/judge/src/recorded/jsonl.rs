@@ -99,15 +99,15 @@ fn any_op_succeeded(history: &History) -> bool {
 /// Whether the recording's keys have the same type as `like`.
 fn keys_have_type_of(recording: &Recording, like: &Datum) -> bool {
     use super::edn::collection_items;
-    let key = recording.ops.iter().find_map(|call| match call.f.as_str() {
-        "txn" => collection_items(collection_items(&call.input).first()?).get(1),
-        _ => call.key.as_ref(),
+    let key = recording.ops.iter().find_map(|op| match op.f.as_str() {
+        "txn" => collection_items(collection_items(&op.input).first()?).get(1),
+        _ => op.key.as_ref(),
     });
     key.is_none_or(|key| std::mem::discriminant(key) == std::mem::discriminant(like))
 }
 
 fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
-    let mut calls = Vec::new();
+    let mut ops = Vec::new();
     for (i, json) in get_ops_array(line)?.iter().enumerate() {
         let op = parse_raw_op(json).map_err(|why| format!("op {}: {why}", i + 1))?;
         let input = match (op.f, op.input) {
@@ -116,7 +116,7 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
             (_, [one]) => Datum::of(one),
             _ => return Err(format!("op {}: more than one value in `in`", i + 1)),
         };
-        calls.push(RecordedOp {
+        ops.push(RecordedOp {
             id: op.id.clone(),
             process: op.client.unwrap_or_else(|| "-".to_string()),
             f: op.f.to_string(),
@@ -131,20 +131,20 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
             predecessor_index: None,
         });
     }
-    calls.sort_by_key(|call| call.invoke_position);
+    ops.sort_by_key(|call| call.invoke_position);
     let ends = |(n, call): (usize, &RecordedOp)| {
         [Some((call.invoke_position, false, n)), call.return_position.map(|at| (at, true, n))]
     };
-    let mut events: Vec<_> = calls.iter().enumerate().flat_map(ends).flatten().collect();
+    let mut events: Vec<_> = ops.iter().enumerate().flat_map(ends).flatten().collect();
     events.sort_unstable();
     let mut recording = Recording::new(Dialect::Jsonl);
     for (at, (_, returns, n)) in (1..).zip(events) {
         match returns {
-            true => calls[n].return_position = Some(at),
-            false => calls[n].invoke_position = at,
+            true => ops[n].return_position = Some(at),
+            false => ops[n].invoke_position = at,
         }
         recording.op_and_line_by_event.push((n, 0));
     }
-    recording.ops = calls;
+    recording.ops = ops;
     Ok(recording)
 }

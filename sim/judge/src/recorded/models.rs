@@ -21,49 +21,52 @@ use crate::datum::Datum;
 
 /// Checks the prefix of a history up to event `last`.
 pub(crate) fn check_history_prefix(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     last: i64,
 ) -> Result<ConsistencyOutcome, String> {
     let mut outcome = ConsistencyOutcome::default();
-    let mut budget = case.options.budget;
-    let mut objects = case.ops_by_object(last)?;
+    let mut budget = history.options.budget;
+    let mut objects = history.ops_by_object(last)?;
     // Smallest objects first, because a large one may exhaust the budget.
     objects.sort_by_key(Vec::len);
-    let eventual = counter::checks_final_reads_only(case);
+    let eventual = counter::checks_final_reads_only(history);
     for views in &objects {
         let budget = &mut budget;
         let outcome = &mut outcome;
-        match case.model {
-            _ if case.is_durability_only() => durable::check_durability(case, views, outcome),
-            Model::Kv if case.has_range_reads => {
-                map::check_kv_with_ranges(case, views, budget, outcome)
+        match history.model {
+            _ if history.is_durability_only() => durable::check_durability(history, views, outcome),
+            Model::Kv if history.has_range_reads => {
+                map::check_kv_with_ranges(history, views, budget, outcome)
             }
             Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Mutex => {
-                registers::check_register(case, views, budget, outcome)
+                registers::check_register(history, views, budget, outcome)
             }
-            Model::MultiRegister => map::check_multi_register(case, views, budget, outcome),
-            Model::Set => set::check_set(case, views, budget, outcome),
-            Model::Counter => counter::check_counter(case, (views, eventual), budget, outcome),
-            Model::Queue => queue::check_queue(case, views, budget, outcome),
-            Model::Kafka => partitions::check_kafka_partitions(case, views, outcome),
-            Model::ListAppend => append::check_list_append(case, views, outcome),
-            Model::RwRegister => rw::check_rw_register(case, views, outcome),
+            Model::MultiRegister => map::check_multi_register(history, views, budget, outcome),
+            Model::Set => set::check_set(history, views, budget, outcome),
+            Model::Counter => counter::check_counter(history, (views, eventual), budget, outcome),
+            Model::Queue => queue::check_queue(history, views, budget, outcome),
+            Model::Kafka => partitions::check_kafka_partitions(history, views, outcome),
+            Model::ListAppend => append::check_list_append(history, views, outcome),
+            Model::RwRegister => rw::check_rw_register(history, views, outcome),
         }?;
     }
     Ok(outcome)
 }
 
 /// Returns whether linearizability is checked, and a description of what is and is not checked.
-pub(crate) fn describe_check_scope(case: &ResolvedHistory<'_>) -> Result<(bool, String), String> {
+pub(crate) fn describe_check_scope(
+    history: &ResolvedHistory<'_>,
+) -> Result<(bool, String), String> {
     use Consistency::{Durable, Eventual, Linearizable};
-    let model = case.model;
-    let level = case.options.consistency;
-    let has_init = case.default_value != Datum::Absent || !case.recording.initial_values.is_empty();
+    let model = history.model;
+    let level = history.options.consistency;
+    let has_init =
+        history.default_value != Datum::Absent || !history.recording.initial_values.is_empty();
     let empty = matches!(
         model,
         Model::Set | Model::Queue | Model::Mutex | Model::Kafka | Model::ListAppend
     );
-    if has_init && empty && case.default_value != Datum::List(Vec::new()) {
+    if has_init && empty && history.default_value != Datum::List(Vec::new()) {
         return Err(format!(
             "the {} model takes no initial value; it always starts empty",
             model.as_str()
@@ -77,12 +80,12 @@ pub(crate) fn describe_check_scope(case: &ResolvedHistory<'_>) -> Result<(bool, 
             "the final reads reflect every acknowledged write; not checked: other reads"
         }
         (Model::ListAppend | Model::RwRegister, level) if level != Some(Eventual) => {
-            return Ok((false, txn::describe_checked_properties(case)));
+            return Ok((false, txn::describe_checked_properties(history)));
         }
         (Model::Set, None | Some(Eventual)) => {
             "no elements are lost or unexpected; not checked: stale reads"
         }
-        (Model::Counter, None | Some(Eventual)) if counter::checks_final_reads_only(case) => {
+        (Model::Counter, None | Some(Eventual)) if counter::checks_final_reads_only(history) => {
             "the final reads equal the sum of the adds; not checked: earlier reads"
         }
         (Model::Counter, None) => {
@@ -96,10 +99,10 @@ pub(crate) fn describe_check_scope(case: &ResolvedHistory<'_>) -> Result<(bool, 
             "the anomalies of sends and polls; not checked: transactions, committed offsets"
         }
         (_, None | Some(Linearizable)) if model != Model::Kafka => {
-            let from = if case.default_value == Datum::Absent {
+            let from = if history.default_value == Datum::Absent {
                 String::new()
             } else {
-                format!(", from {}", abbreviated_edn(&case.default_value))
+                format!(", from {}", abbreviated_edn(&history.default_value))
             };
             return Ok((true, format!("linearizability{from}")));
         }

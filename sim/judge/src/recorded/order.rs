@@ -118,8 +118,8 @@ impl UndoableMap<'_> {
             }
             ModelStep::Enqueue(value) => {
                 let last = self.entries.keys().next_back();
-                let place = if let Some(Datum::Int(last)) = last { last + 1 } else { 0 };
-                self.put(Datum::Int(place), value.clone());
+                let position = if let Some(Datum::Int(last)) = last { last + 1 } else { 0 };
+                self.put(Datum::Int(position), value.clone());
             }
             ModelStep::Dequeue(found) => match self.entries.first_key_value() {
                 Some((key, head)) if found.as_ref().is_none_or(|found| found == head) => {

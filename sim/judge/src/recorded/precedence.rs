@@ -9,7 +9,7 @@ use crate::history::Status;
 use crate::plan::ProgramOrder;
 
 /// The position among `views` of each operation's predecessor.
-fn predecessor_indices(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<Option<usize>> {
+fn predecessor_indices(history: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<Option<usize>> {
     let mut by_index: BTreeMap<i64, Option<usize>> = BTreeMap::new();
     for (i, view) in views.iter().enumerate() {
         if let Some(index) = view.op.jepsen_index {
@@ -19,7 +19,7 @@ fn predecessor_indices(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<
     let predecessor = |view: &OpView<'_>| {
         let i = (*by_index.get(&view.op.predecessor_index?)?)?;
         let earlier = views[i].op;
-        let compared = case.options.failed_cas_compared && earlier.f == "cas";
+        let compared = history.options.failed_cas_compared && earlier.f == "cas";
         let happened = earlier.status == Status::Ok || compared && earlier.status == Status::Fail;
         (happened && earlier.return_position? < view.op.return_position.unwrap_or(i64::MAX))
             .then_some(i)
@@ -28,11 +28,14 @@ fn predecessor_indices(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> Vec<
 }
 
 /// The `:after` edges among the operations on one object, for the linearizability search.
-pub(crate) fn after_edge_order(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> ProgramOrder {
+pub(crate) fn after_edge_order(
+    history: &ResolvedHistory<'_>,
+    views: &[OpView<'_>],
+) -> ProgramOrder {
     if views.iter().all(|view| view.op.predecessor_index.is_none()) {
         return ProgramOrder::new();
     }
-    let edges = views.iter().zip(predecessor_indices(case, views));
+    let edges = views.iter().zip(predecessor_indices(history, views));
     edges
         .filter_map(|(view, earlier)| {
             Some((view.op.invoke_position, views[earlier?].op.invoke_position))
@@ -54,8 +57,8 @@ pub(crate) struct PrecedenceIndex {
 }
 
 impl PrecedenceIndex {
-    pub(crate) fn of(case: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> PrecedenceIndex {
-        let parents = predecessor_indices(case, views);
+    pub(crate) fn of(history: &ResolvedHistory<'_>, views: &[OpView<'_>]) -> PrecedenceIndex {
+        let parents = predecessor_indices(history, views);
         // A predecessor completes earlier, so this order has parents before their children.
         let mut sorted: Vec<usize> = (0..views.len()).collect();
         sorted.sort_by_key(|i| views[*i].op.return_position.unwrap_or(i64::MAX));

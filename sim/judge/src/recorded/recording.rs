@@ -207,11 +207,11 @@ impl Recording {
             };
         };
         self.open_op_by_process.remove(&event.process);
-        let call = &mut self.ops[n];
-        (call.return_position, call.status) = (Some(at), status);
-        call.is_final |= event.is_final;
+        let op = &mut self.ops[n];
+        (op.return_position, op.status) = (Some(at), status);
+        op.is_final |= event.is_final;
         if status == Status::Ok {
-            call.output = event.value;
+            op.output = event.value;
         }
         self.op_and_line_by_event.push((n, self.lines_read));
         Ok(())

@@ -117,13 +117,12 @@ impl Recording {
             return Ok(None);
         }
         // Reads alone may be those of a register, a set, a counter or a log.
-        let plain = |call: &RecordedOp| {
-            call.f == "read" && infer::txn_micro_ops(&call.input).next().is_none()
-        };
+        let plain =
+            |op: &RecordedOp| op.f == "read" && infer::txn_micro_ops(&op.input).next().is_none();
         if options.model.is_none() && self.ops.iter().all(plain) {
             return Ok(None);
         }
-        match self.resolve_history(options).and_then(|case| case.build_report(false)) {
+        match self.resolve_history(options).and_then(|history| history.build_report(false)) {
             Ok(report) => Ok(report.violation.is_some().then_some(report)),
             // Later operations may still imply a different model.
             Err(_) if options.model.is_none() && self.event_count() < 1_000 => Ok(None),
@@ -138,8 +137,7 @@ impl Recording {
             || infer::infer_model(&self.ops, has_key_value_tuples, options.init.is_some()),
             Ok,
         )?;
-        let has_range_reads =
-            self.ops.iter().any(|call| matches!(call.f.as_str(), "range" | "scan"));
+        let has_range_reads = self.ops.iter().any(|op| matches!(op.f.as_str(), "range" | "scan"));
         let empty = model == Model::Kv
             && !has_range_reads
             && infer::keys_start_empty(&self.ops, has_key_value_tuples);
@@ -161,7 +159,7 @@ impl ResolvedHistory<'_> {
         let events = self.recording.event_count();
         let (linearizable, note) = models::describe_check_scope(self)?;
         let mut outcome = models::check_history_prefix(self, events as i64)?;
-        if !self.recording.ops.iter().any(|call| self.has_checkable_result(call)) {
+        if !self.recording.ops.iter().any(|op| self.has_checkable_result(op)) {
             return Ok(Report::for_no_successful_ops(self.model, events));
         }
         outcome.findings.retain(|finding| ended || finding.is_permanent);
@@ -180,11 +178,11 @@ impl ResolvedHistory<'_> {
     }
 
     /// Whether an operation returned a result that the model can check.
-    fn has_checkable_result(&self, call: &RecordedOp) -> bool {
-        match call.f.as_str() {
+    fn has_checkable_result(&self, op: &RecordedOp) -> bool {
+        match op.f.as_str() {
             "assign" | "subscribe" | "crash" | "debug-topic-partitions" => false,
-            "cas" if self.options.failed_cas_compared => call.status != Status::Unknown,
-            _ => call.status == Status::Ok,
+            "cas" if self.options.failed_cas_compared => op.status != Status::Unknown,
+            _ => op.status == Status::Ok,
         }
     }
 
@@ -238,9 +236,9 @@ impl ResolvedHistory<'_> {
             let later = if i < early { "" } else { "later, " };
             let head =
                 if name.is_empty() { String::new() } else { format!("{later}{name} by {op}: ") };
-            let leads = std::iter::once(head.as_str()).chain(std::iter::repeat("  "));
+            let prefixes = std::iter::once(head.as_str()).chain(std::iter::repeat("  "));
             lines.extend(
-                leads
+                prefixes
                     .zip(&finding.message_lines)
                     .map(|(lead, line)| escape_and_truncate(&format!("{lead}{line}"), 160)),
             );

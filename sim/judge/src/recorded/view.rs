@@ -211,9 +211,9 @@ impl<'a> ResolvedHistory<'a> {
     /// Returns the operations up to event `last`, grouped by object.
     pub(crate) fn ops_by_object(&self, last: i64) -> Result<Vec<Vec<OpView<'a>>>, String> {
         let mut objects: BTreeMap<Option<&Datum>, Vec<OpView<'a>>> = BTreeMap::new();
-        let calls = self.recording.ops.iter().take_while(|call| call.invoke_position <= last);
-        for (n, call) in calls.enumerate() {
-            let view = OpView::of(n, call, self.has_key_value_tuples, last)?;
+        let calls = self.recording.ops.iter().take_while(|op| op.invoke_position <= last);
+        for (n, op) in calls.enumerate() {
+            let view = OpView::of(n, op, self.has_key_value_tuples, last)?;
             let apart = !self.has_range_reads && self.model != Model::Kafka;
             objects.entry(view.key.filter(|_| apart)).or_default().push(view);
         }

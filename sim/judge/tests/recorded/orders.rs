@@ -33,40 +33,42 @@ fn apply_to_collection(
 }
 
 const SET_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| random_read_or_write(dice, "read", "add", fresh),
-    apply_request: |state, ask| {
-        apply_to_collection(state, ask, |all| edn_list(std::collections::BTreeSet::from_iter(all)))
+    generate_request: |rng, fresh| random_read_or_write(rng, "read", "add", fresh),
+    apply_request: |state, request| {
+        apply_to_collection(state, request, |all| {
+            edn_list(std::collections::BTreeSet::from_iter(all))
+        })
     },
 };
 const COUNTER_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| random_read_or_write(dice, "read", "add", fresh % 3),
-    apply_request: |state, ask| {
-        apply_to_collection(state, ask, |all| all.iter().sum::<u64>().to_string())
+    generate_request: |rng, fresh| random_read_or_write(rng, "read", "add", fresh % 3),
+    apply_request: |state, request| {
+        apply_to_collection(state, request, |all| all.iter().sum::<u64>().to_string())
     },
 };
 const QUEUE_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| random_read_or_write(dice, "dequeue", "enqueue", fresh),
-    apply_request: |state, ask| {
-        apply_to_collection(state, ask, |all| {
+    generate_request: |rng, fresh| random_read_or_write(rng, "dequeue", "enqueue", fresh),
+    apply_request: |state, request| {
+        apply_to_collection(state, request, |all| {
             if all.is_empty() { "nil".into() } else { all.remove(0).to_string() }
         })
     },
 };
 const DUPLICATE_VALUES_QUEUE_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| random_read_or_write(dice, "dequeue", "enqueue", fresh % 3),
+    generate_request: |rng, fresh| random_read_or_write(rng, "dequeue", "enqueue", fresh % 3),
     ..QUEUE_SPEC
 };
 const MUTEX_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, _| random_read_or_write(dice, "release", "acquire", 1),
-    apply_request: |state, ask| {
-        let before = state.insert(0, ask.2.clone()).unwrap_or_default();
-        (before != ask.2).then(|| ask.1.clone())
+    generate_request: |rng, _| random_read_or_write(rng, "release", "acquire", 1),
+    apply_request: |state, request| {
+        let before = state.insert(0, request.2.clone()).unwrap_or_default();
+        (before != request.2).then(|| request.1.clone())
     },
 };
 const MULTI_REGISTER_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| {
-        let from = dice.below(2);
-        let to = dice.below(2);
+    generate_request: |rng, fresh| {
+        let from = rng.below(2);
+        let to = rng.below(2);
         OpRequest(
             "txn",
             format!("[[:read {from} nil] [:write {to} {}]]", fresh % 4),
@@ -80,7 +82,7 @@ const MULTI_REGISTER_SPEC: SequentialSpec = SequentialSpec {
     },
 };
 const RANGE_KV_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| match (dice.below(4), dice.below(3)) {
+    generate_request: |rng, fresh| match (rng.below(4), rng.below(3)) {
         (0, key) => OpRequest("delete", format!("[{key} nil]"), vec![key]),
         (1, key) => OpRequest("range", edn_list([key, key + 2]), vec![key, key + 2]),
         (_, key) => OpRequest("put", edn_list([key, fresh]), vec![key, fresh]),

@@ -109,12 +109,12 @@ fn apply_txn(state: &mut ObjectState, request: &OpRequest, f: &str) -> Option<St
 }
 
 const LIST_APPEND_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| random_txn(dice, fresh, "append"),
-    apply_request: |state, ask| apply_txn(state, ask, "append"),
+    generate_request: |rng, fresh| random_txn(rng, fresh, "append"),
+    apply_request: |state, request| apply_txn(state, request, "append"),
 };
 const RW_REGISTER_SPEC: SequentialSpec = SequentialSpec {
-    generate_request: |dice, fresh| random_txn(dice, fresh, "w"),
-    apply_request: |state, ask| apply_txn(state, ask, "w"),
+    generate_request: |rng, fresh| random_txn(rng, fresh, "w"),
+    apply_request: |state, request| apply_txn(state, request, "w"),
 };
 
 #[test]

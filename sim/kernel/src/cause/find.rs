@@ -94,7 +94,7 @@ pub fn find_cause(
              seed's own random choices; remove these flags";
         return Err(Error::usage(text));
     }
-    let case = FailureToExplain {
+    let failure = FailureToExplain {
         scenario: scenario.clone(),
         registry: session.registry,
         options: Options { trace: Trace::Off, ..options.clone() },
@@ -107,11 +107,13 @@ pub fn find_cause(
     let mut done = 0;
     let should_stop = AtomicBool::new(false);
     let size = (config.instants_per_round, config.rounds);
-    let searched = search_for_knee(&case, (from, violation.at_ns), size, &should_stop, &mut |_| {
-        done += 1;
-        progress(done);
-        should_stop.store(started.elapsed() >= config.wall_time_budget || stop(), Ordering::SeqCst);
-    });
+    let searched =
+        search_for_knee(&failure, (from, violation.at_ns), size, &should_stop, &mut |_| {
+            done += 1;
+            progress(done);
+            should_stop
+                .store(started.elapsed() >= config.wall_time_budget || stop(), Ordering::SeqCst);
+        });
     let searched = searched.map_err(Error::invalid_data)?;
     let reason = if stop() {
         EarlyStopReason::Interrupted
@@ -119,7 +121,7 @@ pub fn find_cause(
         EarlyStopReason::OutOfTime(config.wall_time_budget)
     };
     let mut measured_instants = searched.measured_instants;
-    measured_instants.sort_by_key(|rung| rung.at);
+    measured_instants.sort_by_key(|point| point.at);
     Ok(Some(CauseSearchResult {
         violated_check: violation.check.clone(),
         violated_at: violation.at_ns,

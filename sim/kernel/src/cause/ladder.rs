@@ -92,18 +92,18 @@ pub fn wilson(hits: u64, total: u64) -> (f64, f64) {
 /// Among adjacent rungs with disjoint confidence intervals, this is the pair with the greatest
 /// rise. If there are none because the rise is gradual, it is the closest pair of any rungs with
 /// disjoint intervals.
-pub fn knee(ladder: &[BranchPoint]) -> Option<(usize, usize)> {
+pub fn knee(points: &[BranchPoint]) -> Option<(usize, usize)> {
     let step = |(i, j): (usize, usize)| {
         let failure_ppm = |r: &BranchPoint| r.failed * 1_000_000 / r.runs.max(1);
-        failure_ppm(&ladder[j]).saturating_sub(failure_ppm(&ladder[i]))
+        failure_ppm(&points[j]).saturating_sub(failure_ppm(&points[i]))
     };
     let is_significant =
-        |(i, j): &(usize, usize)| ladder[*i].failure_rate().2 < ladder[*j].failure_rate().1;
+        |(i, j): &(usize, usize)| points[*i].failure_rate().2 < points[*j].failure_rate().1;
     // Ties go to the last rise, because the earlier ones had not made the failure inevitable.
-    let neighbours = (1..ladder.len()).map(|j| (j - 1, j)).filter(is_significant);
+    let neighbours = (1..points.len()).map(|j| (j - 1, j)).filter(is_significant);
     let steepest = neighbours.max_by_key(|pair| (step(*pair), *pair));
-    let pairs = (0..ladder.len()).flat_map(|i| (i + 1..ladder.len()).map(move |j| (i, j)));
-    let length = |(i, j): (usize, usize)| ladder[j].at - ladder[i].at;
+    let pairs = (0..points.len()).flat_map(|i| (i + 1..points.len()).map(move |j| (i, j)));
+    let length = |(i, j): (usize, usize)| points[j].at - points[i].at;
     let closest = || {
         let wide = pairs.filter(is_significant);
         wide.min_by_key(|pair| (length(*pair), u64::MAX - step(*pair), usize::MAX - pair.0))
@@ -115,13 +115,13 @@ pub fn knee(ladder: &[BranchPoint]) -> Option<(usize, usize)> {
 /// `size` is the number of rungs per round and the number of rounds. Calls `on_rung` for each rung,
 /// and returns all rungs in time order.
 pub fn measure_failure_rates(
-    case: &FailureToExplain,
+    failure: &FailureToExplain,
     span: (Time, Time),
     size: (u64, u64),
     stop: &AtomicBool,
     on_rung: &mut dyn FnMut(&BranchPoint),
 ) -> Result<Vec<BranchPoint>, String> {
-    search_for_knee(case, span, size, stop, on_rung).map(|search| search.measured_instants)
+    search_for_knee(failure, span, size, stop, on_rung).map(|search| search.measured_instants)
 }
 
 /// The result of [`search_for_knee`].
@@ -135,7 +135,7 @@ pub struct KneeSearchResult {
 
 /// Like [`measure_failure_rates`], but also reports whether the search was stopped early.
 pub fn search_for_knee(
-    case: &FailureToExplain,
+    failure: &FailureToExplain,
     (from, to): (Time, Time),
     (rungs, rounds): (u64, u64),
     stop: &AtomicBool,
@@ -149,17 +149,17 @@ pub fn search_for_knee(
         let steps = rungs - 1 + 2 * inner;
         for i in inner..=steps - inner {
             let at = low + (high - low) / steps.max(1) * i;
-            if measured_instants.iter().any(|rung| rung.at == at) {
+            if measured_instants.iter().any(|point| point.at == at) {
                 continue;
             }
             if stop.load(Ordering::Relaxed) {
                 return Ok(KneeSearchResult { measured_instants, is_complete: false });
             }
-            let rung = run_branches_at(case, at)?;
-            on_rung(&rung);
-            measured_instants.push(rung);
+            let point = run_branches_at(failure, at)?;
+            on_rung(&point);
+            measured_instants.push(point);
         }
-        measured_instants.sort_by_key(|rung| rung.at);
+        measured_instants.sort_by_key(|point| point.at);
         let Some((i, j)) = knee(&measured_instants) else { break };
         (low, high) = (measured_instants[i].at, measured_instants[j].at);
         if high - low < SEARCH_RESOLUTION_NS {
@@ -169,24 +169,24 @@ pub fn search_for_knee(
     Ok(KneeSearchResult { measured_instants, is_complete: true })
 }
 
-fn run_branches_at(case: &FailureToExplain, at: Time) -> Result<BranchPoint, String> {
+fn run_branches_at(failure: &FailureToExplain, at: Time) -> Result<BranchPoint, String> {
     let next = AtomicUsize::new(1);
     let failed = AtomicUsize::new(0);
     let error = std::sync::Mutex::new(None);
     std::thread::scope(|scope| {
-        for _ in 0..case.jobs.max(1) {
+        for _ in 0..failure.jobs.max(1) {
             scope.spawn(|| {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed) as u64;
-                    if number > case.branches {
+                    if number > failure.branches {
                         return;
                     }
                     let branch = Some(Branch { at, number });
-                    let options = Options { branch, ..case.options.clone() };
-                    match run(&case.scenario, case.registry, &options) {
+                    let options = Options { branch, ..failure.options.clone() };
+                    match run(&failure.scenario, failure.registry, &options) {
                         Ok(outcome) => {
-                            let kind = FailureIdentity::of(&outcome, &case.scenario);
-                            let same = kind.as_ref() == Some(&case.kind);
+                            let kind = FailureIdentity::of(&outcome, &failure.scenario);
+                            let same = kind.as_ref() == Some(&failure.kind);
                             failed.fetch_add(usize::from(same), Ordering::Relaxed);
                         }
                         Err(why) => *error.lock().expect("the mutex is not poisoned") = Some(why),
@@ -197,7 +197,7 @@ fn run_branches_at(case: &FailureToExplain, at: Time) -> Result<BranchPoint, Str
     });
     match error.into_inner().expect("the mutex is not poisoned") {
         Some(why) => Err(why),
-        None => Ok(BranchPoint { at, failed: failed.into_inner() as u64, runs: case.branches }),
+        None => Ok(BranchPoint { at, failed: failed.into_inner() as u64, runs: failure.branches }),
     }
 }
 
@@ -208,9 +208,9 @@ mod tests {
     use super::*;
 
     fn rungs_from_failure_counts(failed: &[u64]) -> Vec<BranchPoint> {
-        let rung =
+        let to_point =
             |(i, failed): (usize, &u64)| BranchPoint { at: i as u64, failed: *failed, runs: 10 };
-        failed.iter().enumerate().map(rung).collect()
+        failed.iter().enumerate().map(to_point).collect()
     }
 
     #[test]

@@ -374,7 +374,7 @@ mod tests {
             let (low, high) = (f64::from(low), f64::from(low + width));
             let narrow = compare_range_with_spread((low, high), &spread);
             let wide = compare_range_with_spread((low - f64::from(more), high + f64::from(more)), &spread);
-            let rank = |standing: ClaimAgreement| match standing {
+            let rank = |agreement: ClaimAgreement| match agreement {
                 ClaimAgreement::Inside => 2,
                 ClaimAgreement::Close => 1,
                 _ => 0,

@@ -65,8 +65,8 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     check_fitted_rows(all, &mut problems);
     let mut add_problem = |scenario: &Scenario, key: &str, text: String| {
         let place = scenario.effective.iter().find(|e| e.key == "title");
-        let place = place.map_or_else(|| scenario.name.clone(), |e| e.origin.clone());
-        problems.push(Problem { place, key: key.to_string(), text });
+        let location = place.map_or_else(|| scenario.name.clone(), |e| e.origin.clone());
+        problems.push(Problem { place: location, key: key.to_string(), text });
     };
     for scenario in all {
         if let Some(name) = &scenario.claims.sibling_of
@@ -104,9 +104,9 @@ fn check_claim_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Ve
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
     for row in all.iter().flat_map(|s| &s.claims.rows) {
         let mut add_problem = |text: String| {
-            let place = row.place.clone();
+            let location = row.place.clone();
             let key = "claim.row".to_string();
-            problems.push(Problem { place, key, text });
+            problems.push(Problem { place: location, key, text });
         };
         if let Some(other) = seen.insert(row.name(), &row.place) {
             add_problem(format!("row `{}` is already claimed at {other}", row.name()));
@@ -140,11 +140,11 @@ fn check_fitted_rows(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
         all.iter().flat_map(|s| &s.profile.constants).map(|c| (c.place.as_str(), c)).collect();
     for constant in constants.values() {
         for name in constant.fitted_on.iter().filter(|name| !names.contains(name)) {
-            let place = constant.place.clone();
+            let location = constant.place.clone();
             let key = format!("profile.{}", constant.name);
             let text =
                 unknown_name_error("`fitted_on` row", name, names.iter().map(String::as_str));
-            problems.push(Problem { place, key, text });
+            problems.push(Problem { place: location, key, text });
         }
     }
     for (scenario, row) in all.iter().flat_map(|s| s.claims.rows.iter().map(move |r| (s, r))) {
@@ -164,9 +164,9 @@ fn check_fitted_rows(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
             }
             _ => continue,
         };
-        let place = row.place.clone();
+        let location = row.place.clone();
         let key = "claim.role".to_string();
-        problems.push(Problem { place, key, text: format!("`{}` {text}", row.name()) });
+        problems.push(Problem { place: location, key, text: format!("`{}` {text}", row.name()) });
     }
 }
 

@@ -75,10 +75,10 @@ impl ReportLayout {
         let placed = layout.placeholder_rows();
         let mut problems = r.problems;
         for row in claimed.iter().filter(|row| !placed.contains(&row.row.as_str())) {
-            let place = row.place.clone();
+            let location = row.place.clone();
             let key = "claim.row".to_string();
             let text = format!("row `{}` is claimed, but has no placeholder in {file}", row.row);
-            problems.push(Problem { place, key, text });
+            problems.push(Problem { place: location, key, text });
         }
         if problems.is_empty() { Ok(layout) } else { Err(problems) }
     }

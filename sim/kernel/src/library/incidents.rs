@@ -32,14 +32,14 @@ impl Library {
             let mut reader = SettingsReader::new(&doc);
             let Some(report) = PublishedIncident::read(&mut reader) else { continue };
             let symptoms = reader.read_list("shows", "symptoms");
-            let cure = reader.read_scalar("shows", "cure").unwrap_or_default();
-            if symptoms.is_empty() || cure.is_empty() {
+            let fix = reader.read_scalar("shows", "cure").unwrap_or_default();
+            if symptoms.is_empty() || fix.is_empty() {
                 reader.add_problem("shows", "an incident needs `symptoms` and a `cure`");
             }
             if !reader.problems.is_empty() {
                 return Err(LoadError::Data(reader.problems));
             }
-            all.push(IncidentEntry { name, report, symptoms, cure });
+            all.push(IncidentEntry { name, report, symptoms, cure: fix });
         }
         all.sort_by(|a, b| a.report.symptom.0.cmp(&b.report.symptom.0));
         Ok(all)

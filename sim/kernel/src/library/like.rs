@@ -37,9 +37,9 @@ impl Library {
             layers.last().and_then(|doc| doc.get("like")).cloned()
         {
             let error = |text| {
-                let place = place.clone();
+                let location = place.clone();
                 let key = "like".to_string();
-                LoadError::Data(vec![Problem { place, key, text }])
+                LoadError::Data(vec![Problem { place: location, key, text }])
             };
             if layers.len() > LIKE_DEPTH_MAX {
                 return Err(error(format!(

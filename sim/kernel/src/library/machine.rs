@@ -132,8 +132,8 @@ pub(super) fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
 }
 
 fn error_at_key(doc: &TomlDoc, key: &str, text: String) -> LoadError {
-    let place = doc.get(key).map_or_else(String::new, |item| item.place.clone());
-    LoadError::Data(vec![Problem { place, key: key.to_string(), text }])
+    let location = doc.get(key).map_or_else(String::new, |item| item.place.clone());
+    LoadError::Data(vec![Problem { place: location, key: key.to_string(), text }])
 }
 
 // Released names.

@@ -155,15 +155,15 @@ impl Shrinker {
     ) -> ShrinkResult {
         let Shrinker { runner, initial_result: result } = self;
         let start = result.smallest_case.clone();
-        let mut search = BudgetedShrinkJudge {
+        let mut judge = BudgetedShrinkJudge {
             runner,
             budget,
             should_stop: stop,
             on_progress: progress,
             result_so_far: result,
         };
-        let smallest_case = shrink(start, &mut search);
-        ShrinkResult { smallest_case, ..search.result_so_far }
+        let smallest_case = shrink(start, &mut judge);
+        ShrinkResult { smallest_case, ..judge.result_so_far }
     }
 }
 
@@ -221,14 +221,14 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
         }
         self.budget.runs_max -= count;
         self.result_so_far.runs += count;
-        let trial = &self.runner;
+        let runner = &self.runner;
         if let [case] = cases {
-            return Some(vec![trial.reproduce_failure(case)]);
+            return Some(vec![runner.reproduce_failure(case)]);
         }
         Some(std::thread::scope(|scope| {
             let runs: Vec<_> = cases
                 .iter()
-                .map(|case| scope.spawn(move || trial.reproduce_failure(case)))
+                .map(|case| scope.spawn(move || runner.reproduce_failure(case)))
                 .collect();
             runs.into_iter().map(|run| run.join().unwrap_or_default()).collect()
         }))

@@ -342,8 +342,9 @@ impl ShrinkState<'_> {
     /// Counts the other interleavings under which a case also fails.
     fn count_failing_interleavings(&mut self, case: &ShrinkCase) -> usize {
         let others = (0..).filter(|w| *w != case.weave).take(ROBUSTNESS_INTERLEAVINGS);
-        let cases: Vec<ShrinkCase> =
-            others.map(|weave| ShrinkCase { weave, plan: case.plan.clone() }).collect();
+        let cases: Vec<ShrinkCase> = others
+            .map(|interleaving| ShrinkCase { weave: interleaving, plan: case.plan.clone() })
+            .collect();
         let mut count = 0;
         for batch in cases.chunks(self.judge.width().max(1)) {
             match self.judge.judge(batch) {

@@ -370,8 +370,8 @@ impl StudyTable {
             _ => self.format_params(study, best, &differ),
         };
         let mut parts = Vec::new();
-        if let Some(price) = recommend.price {
-            parts.extend(self.describe_cost(study, price, (from, best)));
+        if let Some(cost_column) = recommend.price {
+            parts.extend(self.describe_cost(study, cost_column, (from, best)));
         }
         if let Some(gain) = recommend.gain {
             parts.extend(self.describe_benefit(study, gain, (from, best)));

@@ -92,14 +92,14 @@ impl LoadedStudy {
             }
             let labels = self.param_labels(values).join(" ");
             match self.locate_error(&error.message) {
-                Some((place, text)) if place.starts_with("--") => {
-                    Error::usage(format!("{place}: {text}"))
+                Some((location, text)) if location.starts_with("--") => {
+                    Error::usage(format!("{location}: {text}"))
                 }
-                Some((place, text)) if error.exit_code == exit::USAGE => {
-                    Error::invalid_data(format!("{place}: {text}"))
+                Some((location, text)) if error.exit_code == exit::USAGE => {
+                    Error::invalid_data(format!("{location}: {text}"))
                 }
-                Some((place, text)) => {
-                    Error::new(error.exit_code, format!("{place}: cell {labels}: {text}"))
+                Some((location, text)) => {
+                    Error::new(error.exit_code, format!("{location}: cell {labels}: {text}"))
                 }
                 None => {
                     let text = format!("{}: cell {labels}: {}", self.study.name, error.message);

@@ -59,9 +59,9 @@ pub struct StudyStore {
 type RowsByCellAndSeed = BTreeMap<(String, u64), StudyRunRow>;
 
 impl StudyStore {
-    /// Opens or creates a directory. `foreign` decides whether results from a different build are
+    /// Opens or creates a directory. `on_mismatch` decides whether results from a different build are
     /// dropped or cause an error.
-    pub fn open(dir: &Path, foreign: OnResultsMismatch) -> Result<OpenedStudyStore, Error> {
+    pub fn open(dir: &Path, on_mismatch: OnResultsMismatch) -> Result<OpenedStudyStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock_directory(dir)?;
         let program = executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
@@ -75,7 +75,7 @@ impl StudyStore {
             .as_ref()
             .is_none_or(|bytes| parse_envelope_json::<StudyEnvelopeJson>(bytes) == envelope);
         let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
-        if !is_same_build && foreign != OnResultsMismatch::DiscardResults && !bytes.is_empty() {
+        if !is_same_build && on_mismatch != OnResultsMismatch::DiscardResults && !bytes.is_empty() {
             check_schema_version(dir, &stored.unwrap_or_default(), SCHEMA_VERSION)?;
             let dir = dir.display();
             return Err(Error::invalid_data(format!(

@@ -230,8 +230,8 @@ fn read_params(r: &mut SettingsReader<'_>) -> Vec<Param> {
                 format!("`{}` is listed twice", values[duplicate]),
             );
         }
-        let place = key_location(r.doc, &format!("{section}.keys"));
-        out.push(Param { name, keys, values, place });
+        let location = key_location(r.doc, &format!("{section}.keys"));
+        out.push(Param { name, keys, values, place: location });
     }
     if out.is_empty() {
         r.add_problem("param", "a study needs at least one [[param]]");
@@ -265,8 +265,9 @@ fn read_design(r: &mut SettingsReader<'_>, params: &[Param]) -> StudyDesign {
 fn read_column_definitions(r: &mut SettingsReader<'_>, registry: &Registry) -> Vec<Column> {
     let mut positions: Vec<(usize, usize, String)> = Vec::new();
     for name in r.doc.children("measures") {
-        let place = r.doc.get(&format!("measures.{name}")).map(|item| item.place.clone());
-        let mut numbers = place.iter().flat_map(|p| p.rsplit(':')).map(|n| n.parse().unwrap_or(0));
+        let location = r.doc.get(&format!("measures.{name}")).map(|item| item.place.clone());
+        let mut numbers =
+            location.iter().flat_map(|p| p.rsplit(':')).map(|n| n.parse().unwrap_or(0));
         let column = numbers.next().unwrap_or(0);
         let line = numbers.next().unwrap_or(0);
         positions.push((line, column, name));
@@ -384,13 +385,13 @@ fn read_recommendation_rule(
         let key = format!("recommend.{name}");
         if text.0.is_empty() { None } else { find_column(r, &key, &text.0, columns) }
     };
-    let price = optional_column(r, "price", &head.price);
+    let cost_column = optional_column(r, "price", &head.price);
     let gain = optional_column(r, "gain", &head.gain);
     if head.minimise.0.is_empty() {
         r.add_problem("recommend", "[recommend] needs `minimise = NAME`, the column to minimise");
     }
     let minimise = optional_column(r, "minimise", &head.minimise)?;
-    Some(RecommendationRule { by, minimise, against, price, gain })
+    Some(RecommendationRule { by, minimise, against, price: cost_column, gain })
 }
 
 fn read_heat_map_spec(

@@ -135,10 +135,10 @@ impl<'a> ValidatedStudy<'a> {
         let replace = config.results_dir.is_none()
             || config.discard_other_build
             || config.discard_stored_results;
-        let foreign =
+        let on_mismatch =
             if replace { OnResultsMismatch::DiscardResults } else { OnResultsMismatch::Refuse };
         let OpenedStudyStore { mut store, corrupt_lines, other_build_runs } =
-            StudyStore::open(&self.results_dir, foreign)?;
+            StudyStore::open(&self.results_dir, on_mismatch)?;
         let path = store.results_file.path.display();
         if other_build_runs > 0 {
             let runs = count_with_noun(other_build_runs, "stored runs");

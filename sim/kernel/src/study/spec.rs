@@ -44,7 +44,7 @@ impl StudySpec {
         all.extend(
             self.varied_values.iter().map(|(name, values)| format!("--vary={name}={values}")),
         );
-        all.extend(self.extra_metrics.iter().map(|measure| format!("--measure={measure}")));
+        all.extend(self.extra_metrics.iter().map(|metric| format!("--measure={metric}")));
         all.extend(self.scenario_override.iter().map(|scenario| format!("--scenario={scenario}")));
         all
     }
@@ -56,7 +56,7 @@ impl StudySpec {
             match argument.split_once('=')? {
                 ("--set", setting) => spec.overrides.push(split_setting(setting)?),
                 ("--vary", setting) => spec.varied_values.push(split_setting(setting)?),
-                ("--measure", measure) => spec.extra_metrics.push(measure.to_string()),
+                ("--measure", metric) => spec.extra_metrics.push(metric.to_string()),
                 ("--scenario", scenario) => spec.scenario_override = Some(scenario.to_string()),
                 _ => return None,
             }

@@ -48,8 +48,8 @@ mean = "needless == 0"
 "#;
 
 fn parse_study(text: &str) -> Result<Study, Vec<Problem>> {
-    let measures = vec![("no_leader_max", ""), ("needless_elections", "")];
-    let registry = Registry { measures, ..Registry::default() };
+    let metrics = vec![("no_leader_max", ""), ("needless_elections", "")];
+    let registry = Registry { measures: metrics, ..Registry::default() };
     Study::read("t", &TomlDoc::parse("t.toml", text, "")?, &registry)
 }
 
@@ -315,10 +315,10 @@ fn brute_force_quantile(values: &[f64], ppm: usize) -> f64 {
 fn confidence_interval_has_about_95_percent_coverage() {
     // For samples from a known population, about 95% of the intervals should contain the population
     // mean.
-    let draws = seed::draw::RandomStreams::new(1);
+    let streams = seed::draw::RandomStreams::new(1);
     let mut covered = 0;
     for trial in 0..300 {
-        let mut rng = draws.stream("coverage", trial, 0);
+        let mut rng = streams.stream("coverage", trial, 0);
         let sample: Vec<f64> = (0..40).map(|_| rng.below(1_000) as f64).collect();
         let [low, high] = SummaryStatistics::of(&sample).unwrap().ci;
         covered += i32::from(low <= 499.5 && 499.5 <= high);

@@ -228,8 +228,8 @@ fn stored_sweep_results(
     if !directory.is_dir() {
         return Ok(BTreeMap::new());
     }
-    let (envelope, lines, _) = read_sweep_without_lock(&directory)?;
-    if !envelope.same_inputs(&SweepManifest::new(sweep.loaded_spec(), sweep.seeds())?) {
+    let (manifest, lines, _) = read_sweep_without_lock(&directory)?;
+    if !manifest.same_inputs(&SweepManifest::new(sweep.loaded_spec(), sweep.seeds())?) {
         return Ok(BTreeMap::new());
     }
     let wanted = lines.range(entry.seeds.clone());

@@ -23,34 +23,34 @@ pub struct OpenedSweepDirectory {
     pub other_build_envelope: Option<SweepManifest>,
 }
 
-/// Opens or creates a directory for results under `envelope`.
+/// Opens or creates a directory for results under `manifest`.
 pub fn open_sweep_directory(
     dir: &Path,
-    envelope: &SweepManifest,
-    foreign: OnResultsMismatch,
+    manifest: &SweepManifest,
+    on_mismatch: OnResultsMismatch,
 ) -> Result<OpenedSweepDirectory, Error> {
     let no_sweep_error =
         || Error::invalid_data(format!("{}: there is no sweep to resume", dir.display()));
-    if foreign == OnResultsMismatch::RequireExisting && !dir.is_dir() {
+    if on_mismatch == OnResultsMismatch::RequireExisting && !dir.is_dir() {
         return Err(no_sweep_error());
     }
     fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
     let lock = lock_directory(dir)?;
     let stored_bytes = read_if_exists(&dir.join("envelope.json"))?;
-    if stored_bytes.is_none() && foreign == OnResultsMismatch::RequireExisting {
+    if stored_bytes.is_none() && on_mismatch == OnResultsMismatch::RequireExisting {
         return Err(no_sweep_error());
     }
     let stored: Option<SweepManifest> = stored_bytes.as_deref().map(parse_envelope_json);
-    let same_inputs = stored.as_ref().is_none_or(|stored| stored.same_inputs(envelope));
+    let same_inputs = stored.as_ref().is_none_or(|stored| stored.same_inputs(manifest));
     let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
     if let Some(stored) = stored.filter(|_| !same_inputs && !bytes.is_empty())
-        && foreign != OnResultsMismatch::DiscardResults
+        && on_mismatch != OnResultsMismatch::DiscardResults
     {
         check_schema_version(dir, &stored_bytes.unwrap_or_default(), SCHEMA_VERSION)?;
-        let why = if stored.same_build(envelope) || !stored.same_scenario_and_args(envelope) {
+        let why = if stored.same_build(manifest) || !stored.same_scenario_and_args(manifest) {
             "contains a sweep of another scenario or options; choose another --out, or delete \
              the directory"
-        } else if foreign == OnResultsMismatch::RequireExisting {
+        } else if on_mismatch == OnResultsMismatch::RequireExisting {
             let (result_lines_by_seed, corrupt_lines) = parse_results_by_seed(&bytes);
             let results_file = ResultFile::reopen(dir, lock, bytes.len())?;
             return Ok(OpenedSweepDirectory {
@@ -69,7 +69,7 @@ pub fn open_sweep_directory(
     let (result_lines_by_seed, corrupt_lines) =
         if same_inputs { parse_results_by_seed(&bytes) } else { (LinesBySeed::new(), 0) };
     let results_file =
-        ResultFile::create(dir, lock, envelope, &format_checksummed_lines(&result_lines_by_seed))?;
+        ResultFile::create(dir, lock, manifest, &format_checksummed_lines(&result_lines_by_seed))?;
     Ok(OpenedSweepDirectory {
         results_file,
         result_lines_by_seed,
@@ -84,7 +84,7 @@ pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed
     let path = dir.join("envelope.json");
     let bytes = read_if_exists(&path)?.unwrap_or_default();
     check_schema_version(dir, &bytes, SCHEMA_VERSION)?;
-    let envelope = serde_json::from_slice(&bytes).map_err(|_| {
+    let manifest = serde_json::from_slice(&bytes).map_err(|_| {
         Error::invalid_data(format!(
             "{}: missing or invalid; a sweep's directory needs this file, which records the build, \
              scenario and seeds",
@@ -93,7 +93,7 @@ pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed
     })?;
     let (lines, damaged) =
         parse_results_by_seed(&read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default());
-    Ok((envelope, lines, damaged))
+    Ok((manifest, lines, damaged))
 }
 
 /// Parses the stored line of a seed. Its checksum is valid, so a parse error means that another
@@ -134,8 +134,8 @@ mod tests {
             first.results_file.append(&passing_result_line(seed)).unwrap();
         }
         drop(first);
-        let refused = |envelope: &SweepManifest| {
-            open_sweep_directory(&dir, envelope, OnResultsMismatch::Refuse).err().unwrap()
+        let refused = |manifest: &SweepManifest| {
+            open_sweep_directory(&dir, manifest, OnResultsMismatch::Refuse).err().unwrap()
         };
         assert_eq!(refused(&two).exit_code, exit::DATA);
         assert!(refused(&two).message.contains("another build of this program"));

@@ -139,8 +139,8 @@ fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<Merged
             empty.push(dir.clone());
             continue;
         }
-        let (envelope, result_lines, damaged) = read_sweep_without_lock(dir)?;
-        if envelope.listed.is_some() {
+        let (manifest, result_lines, damaged) = read_sweep_without_lock(dir)?;
+        if manifest.listed.is_some() {
             let text = "a sweep that used --seeds-from cannot be merged, because its seeds are not a \
                  range";
             return Err(Error::invalid_data(format!("{}: {text}", dir.display())));
@@ -149,15 +149,15 @@ fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<Merged
             let corrupt = host::human::count_with_noun(damaged, "corrupt lines");
             session.emit_diagnostic(&format!("{}: skipped {corrupt}\n", dir.display()));
         }
-        let range = parse_seed_range(&envelope.sweep.seeds).map_err(|why| {
+        let range = parse_seed_range(&manifest.sweep.seeds).map_err(|why| {
             Error::invalid_data(format!("{}: invalid envelope.json: {why}", dir.display()))
         })?;
-        let parsed_shard = parse_shard(&envelope.sweep.shard);
+        let parsed_shard = parse_shard(&manifest.sweep.shard);
         let part =
             (dir.clone(), SeedSet::from_range(range.clone(), parsed_shard.unwrap_or_default()));
         let Some(union) = &mut all else {
             all = Some(MergedSweeps {
-                envelope,
+                envelope: manifest,
                 seeds: range.into(),
                 result_lines,
                 sweep_dirs: vec![part],
@@ -165,7 +165,7 @@ fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<Merged
             });
             continue;
         };
-        if !union.envelope.same_inputs(&envelope) {
+        if !union.envelope.same_inputs(&manifest) {
             let first = union.sweep_dirs[0].0.display();
             let dir = dir.display();
             return Err(Error::invalid_data(format!(
@@ -208,9 +208,9 @@ fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result
     Ok(())
 }
 
-/// Reconstructs the run spec of the sweep that wrote `envelope`.
-fn run_spec_from_envelope(envelope: &SweepManifest) -> Result<ScenarioRunSpec, Error> {
-    let invocation = &envelope.sweep;
+/// Reconstructs the run spec of the sweep that wrote `manifest`.
+fn run_spec_from_envelope(manifest: &SweepManifest) -> Result<ScenarioRunSpec, Error> {
+    let invocation = &manifest.sweep;
     let spec = ScenarioRunSpec::from_arguments(&invocation.asked, &invocation.arguments);
     spec.filter(|spec| !spec.scenario.is_empty()).ok_or_else(|| {
         Error::invalid_data("envelope.json does not record a valid scenario and arguments")
@@ -318,9 +318,9 @@ mod tests {
 
     #[test]
     fn envelope_without_a_scenario_is_rejected() {
-        let mut envelope = SweepManifest::default();
-        assert!(run_spec_from_envelope(&envelope).is_err());
-        envelope.sweep.asked = "a/b.toml".to_string();
-        assert_eq!(run_spec_from_envelope(&envelope).unwrap(), ScenarioRunSpec::new("a/b.toml"));
+        let mut manifest = SweepManifest::default();
+        assert!(run_spec_from_envelope(&manifest).is_err());
+        manifest.sweep.asked = "a/b.toml".to_string();
+        assert_eq!(run_spec_from_envelope(&manifest).unwrap(), ScenarioRunSpec::new("a/b.toml"));
     }
 }

@@ -79,18 +79,18 @@ impl<'a> Sweep<'a> {
         let Sweep { session, config, loaded_spec, seeds } = self;
         let scenario = &loaded_spec.scenario;
         let dir = self.directory();
-        let foreign = match (config.resume_mode, &config.results_dir) {
+        let on_mismatch = match (config.resume_mode, &config.results_dir) {
             (ResumeMode::Auto, ResultsDirectory::Default) => OnResultsMismatch::DiscardResults,
             (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnResultsMismatch::Refuse,
             (ResumeMode::Required, _) => OnResultsMismatch::RequireExisting,
         };
-        let envelope = SweepManifest::new(loaded_spec, seeds)?;
+        let manifest = SweepManifest::new(loaded_spec, seeds)?;
         let OpenedSweepDirectory {
             mut results_file,
             mut result_lines_by_seed,
             corrupt_lines,
             other_build_envelope: other,
-        } = directory::open_sweep_directory(&dir, &envelope, foreign)?;
+        } = directory::open_sweep_directory(&dir, &manifest, on_mismatch)?;
         let path = results_file.path.clone();
         if corrupt_lines > 0 {
             let corrupt = host::human::count_with_noun(corrupt_lines, "corrupt lines");
@@ -101,12 +101,12 @@ impl<'a> Sweep<'a> {
         }
         result_lines_by_seed.retain(|seed, _| seeds.contains(*seed));
         if result_lines_by_seed.len() as u64 == seeds.count()
-            && foreign == OnResultsMismatch::DiscardResults
+            && on_mismatch == OnResultsMismatch::DiscardResults
         {
             results_file.clear()?;
             result_lines_by_seed.clear();
         }
-        let build_mismatch = other.and_then(|stored| BuildMismatch::detect(&stored, &envelope));
+        let build_mismatch = other.and_then(|stored| BuildMismatch::detect(&stored, &manifest));
         if let Some(other) = &build_mismatch {
             self.require_all_results(&dir, &result_lines_by_seed)?;
             session.emit_diagnostic(&other.format_note(&dir, &scenario.name));
@@ -122,7 +122,7 @@ impl<'a> Sweep<'a> {
         tally.is_biased_sample = seeds.explicit_seeds.is_some();
         // Replaying saved plans with this build proves nothing about the results of a different
         // build.
-        let (replayed_plans, origin) = match &build_mismatch {
+        let (replayed_plans, provenance) = match &build_mismatch {
             Some(other) => (Vec::new(), other.stored_origin.clone()),
             None => (
                 saved_plans::replay_saved_plans(
@@ -136,7 +136,7 @@ impl<'a> Sweep<'a> {
         };
         let result = SweepResult {
             replayed_plans,
-            build_origin: Some(origin),
+            build_origin: Some(provenance),
             build_mismatch,
             results_path: path,
             ..SweepResult::new(session, loaded_spec, seeds.clone(), tally)

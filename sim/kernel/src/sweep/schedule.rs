@@ -159,7 +159,7 @@ mod tests {
                             schedule.schedule_rerun(seed, seed, *worker);
                         }
                     }
-                    Some(ScheduledRun::Rerun(owed)) => again.push(owed.seed),
+                    Some(ScheduledRun::Rerun(pending)) => again.push(pending.seed),
                     None => break,
                 }
             }

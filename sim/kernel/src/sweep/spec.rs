@@ -61,19 +61,19 @@ impl ScenarioRunSpec {
     /// The inverse of [`ScenarioRunSpec::to_arguments`].
     pub(crate) fn from_arguments(scenario: &str, arguments: &[String]) -> Option<ScenarioRunSpec> {
         let mut spec = ScenarioRunSpec::new(scenario);
-        let changes = &mut spec.overrides;
+        let overrides = &mut spec.overrides;
         let mut arguments = arguments.iter();
         while let Some(flag) = arguments.next() {
             let mut value = || arguments.next().cloned();
             match flag.as_str() {
-                "--set" => changes.settings.push(split_setting(&value()?)?),
-                "--plan" => changes.plan_path = Some(value()?.into()),
-                "--faults-only" => changes.ignore_plan_settings = true,
-                "--plant" => changes.injected_bugs.push(value()?),
-                "--mute" => changes.muted_checks.push(value()?),
+                "--set" => overrides.settings.push(split_setting(&value()?)?),
+                "--plan" => overrides.plan_path = Some(value()?.into()),
+                "--faults-only" => overrides.ignore_plan_settings = true,
+                "--plant" => overrides.injected_bugs.push(value()?),
+                "--mute" => overrides.muted_checks.push(value()?),
                 // The first release stored `--weave`.
-                "--interleaving" | "--weave" => changes.interleaving = value()?.parse().ok()?,
-                "--branch" => changes.branch = Some(Branch::parse(&value()?).ok()?),
+                "--interleaving" | "--weave" => overrides.interleaving = value()?.parse().ok()?,
+                "--branch" => overrides.branch = Some(Branch::parse(&value()?).ok()?),
                 "--branch-at" => spec.branch_check_and_count = Some((value()?, 0)),
                 "--branches" => spec.branch_check_and_count.as_mut()?.1 = value()?.parse().ok()?,
                 "--coverage" => spec.track_coverage = true,

@@ -164,12 +164,12 @@ impl SweepState {
             Arc::make_mut(&mut self.result.tally).is_biased_sample = true;
         }
         let passed = self.result.tally.passed_count();
-        let origins = self
+        let provenances = self
             .seed_list_provenance
             .as_ref()
             .zip(self.result.build_origin.as_ref())
             .filter(|_| passed > 0);
-        let not_reproduced_warning = origins.map(|(recorded, here)| {
+        let not_reproduced_warning = provenances.map(|(recorded, here)| {
             recorded.not_reproduced_warning(
                 &format!("the failure of {passed} of the listed seeds"),
                 here,

@@ -251,9 +251,9 @@ impl SweepTally {
         self.branches_and_branched_seeds.1 += u64::from(branches > 0);
         self.add_verdict(run);
         self.coverage.add(run);
-        for idle in run.details.iter().flat_map(|details| &details.idle) {
-            let reasons = self.no_effect_faults.entry(idle.kind.clone()).or_default();
-            *reasons.entry(idle.why.word().to_string()).or_default() += 1;
+        for ineffective in run.details.iter().flat_map(|details| &details.idle) {
+            let reasons = self.no_effect_faults.entry(ineffective.kind.clone()).or_default();
+            *reasons.entry(ineffective.why.word().to_string()).or_default() += 1;
         }
         let branched = run.branched.iter();
         for fault in run.faults.iter().chain(branched.clone().flat_map(|totals| &totals.faults)) {

@@ -69,7 +69,7 @@ pub struct Divergence {
 }
 
 /// Verifies that a seed of `scenario` is deterministic. The scenario must have been loaded from
-/// `name_or_path` with these `changes`.
+/// `name_or_path` with these `overrides`.
 ///
 /// The child process is this executable, started with the arguments
 /// `witness NAME_OR_PATH --seed N`. It must print the result of [`super::run_as_perturbed_child`],
@@ -79,15 +79,15 @@ pub fn verify_determinism(
     name_or_path: &str,
     scenario: &Arc<Scenario>,
     seed: Option<u64>,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
 ) -> Result<VerifyResult, Error> {
-    let options = session.run_options(scenario, seed, changes, Trace::Off)?;
+    let options = session.run_options(scenario, seed, overrides, Trace::Off)?;
     let seed = options.seed;
     let run_here = |window: &Range<u64>| {
         let options = Options { window: window.clone(), ..options.clone() };
         run(scenario, session.registry, &options).map_err(Error::invalid_data)
     };
-    let child = PerturbedChild::spawn(name_or_path, seed, changes, &(0..0))?;
+    let child = PerturbedChild::spawn(name_or_path, seed, overrides, &(0..0))?;
     let first = run_here(&(0..0))?;
     let second = run_here(&(0..0))?;
     let perturbed = child.wait()?;
@@ -105,7 +105,7 @@ pub fn verify_determinism(
         Some(RerunMismatch::InSameProcess(Box::new(Divergence { difference, point })))
     } else if let Some(difference) = compare(&RunFingerprint::from(&first), &perturbed.fingerprint)
     {
-        let child = PerturbedChild::spawn(name_or_path, seed, changes, &difference.window)?;
+        let child = PerturbedChild::spawn(name_or_path, seed, overrides, &difference.window)?;
         let point =
             find_divergence(&run_here(&difference.window)?.entries, &child.wait()?.digest_entries);
         Some(RerunMismatch::InPerturbedProcess(Box::new(Divergence { difference, point })))

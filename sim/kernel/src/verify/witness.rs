@@ -42,12 +42,12 @@ pub fn run_as_perturbed_child(
     session: &Session,
     name_or_path: &str,
     seed: u64,
-    changes: &RunOverrides,
+    overrides: &RunOverrides,
     window: Range<u64>,
 ) -> Result<String, Error> {
     let heap = fragment_heap(seed);
-    let scenario = session.load_scenario(name_or_path, &changes.settings)?;
-    let options = session.run_options(&scenario, Some(seed), changes, Trace::Off)?;
+    let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
+    let options = session.run_options(&scenario, Some(seed), overrides, Trace::Off)?;
     for other in [seed ^ 0x5555, seed.wrapping_add(1)] {
         let before = Options { seed: other, perturbed: true, ..options.clone() };
         run(&scenario, session.registry, &before).map_err(Error::invalid_data)?;
@@ -88,7 +88,7 @@ impl PerturbedChild {
     pub fn spawn(
         name_or_path: &str,
         seed: u64,
-        changes: &RunOverrides,
+        overrides: &RunOverrides,
         window: &Range<u64>,
     ) -> Result<PerturbedChild, Error> {
         let io = |e: std::io::Error| {
@@ -99,7 +99,7 @@ impl PerturbedChild {
         if !window.is_empty() {
             command.args(["--window", &format!("{}..{}", window.start, window.end)]);
         }
-        command.args(changes.to_arguments()).env(PERTURB_ENV_VAR, "1");
+        command.args(overrides.to_arguments()).env(PERTURB_ENV_VAR, "1");
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit());
         command.spawn().map(PerturbedChild).map_err(io)
     }

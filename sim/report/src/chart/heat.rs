@@ -167,8 +167,9 @@ impl HeatMap {
             );
         }
         for (column, row, tile) in &panel.tiles {
-            let place = (left + *column as i64 * TILE_SIZE_PX.0, y + *row as i64 * TILE_SIZE_PX.1);
-            self.draw_tile(body, tile, place);
+            let position =
+                (left + *column as i64 * TILE_SIZE_PX.0, y + *row as i64 * TILE_SIZE_PX.1);
+            self.draw_tile(body, tile, position);
         }
         let below = y + panel.row_labels.len() as i64 * TILE_SIZE_PX.1 + 14;
         let middle = left + panel.column_labels.len() as i64 * TILE_SIZE_PX.0 / 2;

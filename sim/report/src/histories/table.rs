@@ -113,10 +113,10 @@ impl HistoryVerdictTable {
         }
         let linearizable = checked - violated - unknown - valid;
         let valid = if valid > 0 { format!("{valid} valid, ") } else { String::new() };
-        let paint = ColourMode::for_stdout();
+        let colour = ColourMode::for_stdout();
         let sum =
             format!("{linearizable} linearizable, {valid}{violated} violated, {unknown} unknown");
-        let sum = if violated > 0 { paint.bad(&sum) } else { paint.good(&sum) };
+        let sum = if violated > 0 { colour.bad(&sum) } else { colour.good(&sum) };
         let bad = match bad {
             0 => String::new(),
             1 => ", 1 invalid line".to_string(),

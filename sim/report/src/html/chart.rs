@@ -29,8 +29,8 @@ const MARK_STYLES: [(char, &str, &str); 4] = [
 ];
 
 /// Adds the styles and the script that the charts need to a page.
-pub fn with_chart_assets(sheet: HtmlPage) -> HtmlPage {
-    sheet.with_style(include_str!("chart.css")).with_script(include_str!("chart.js"))
+pub fn with_chart_assets(page: HtmlPage) -> HtmlPage {
+    page.with_style(include_str!("chart.css")).with_script(include_str!("chart.js"))
 }
 
 /// An axis, and the range of SVG coordinates that it maps to.
@@ -38,12 +38,12 @@ struct SvgScale(Axis, [f64; 2]);
 
 impl SvgScale {
     fn from_points(
-        spots: &[PlotPoint],
+        points: &[PlotPoint],
         of: fn(&PlotPoint) -> [f64; 3],
         edges: [f64; 2],
     ) -> SvgScale {
-        let means: Vec<f64> = spots.iter().map(|spot| of(spot)[0]).collect();
-        SvgScale(Axis::from_values(&means, &spots.iter().flat_map(of).collect::<Vec<_>>()), edges)
+        let means: Vec<f64> = points.iter().map(|point| of(point)[0]).collect();
+        SvgScale(Axis::from_values(&means, &points.iter().flat_map(of).collect::<Vec<_>>()), edges)
     }
 
     fn coordinate_of(&self, value: f64) -> f64 {
@@ -65,14 +65,14 @@ fn svg_label((x, y): (f64, f64), anchor: &str, content: &str) -> Html {
 }
 
 /// Renders a scatter plot as an SVG figure with a legend.
-pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
-    let x = SvgScale::from_points(&plane.points, |s| s.x_with_ci, PLOT_X_EDGES);
-    let y = SvgScale::from_points(&plane.points, |s| s.y_with_ci, PLOT_Y_EDGES);
+pub fn render_scatter_plot(plot: &ScatterPlot) -> Html {
+    let x = SvgScale::from_points(&plot.points, |s| s.x_with_ci, PLOT_X_EDGES);
+    let y = SvgScale::from_points(&plot.points, |s| s.y_with_ci, PLOT_Y_EDGES);
     let [left, right] = PLOT_X_EDGES;
     let [bottom, top] = PLOT_Y_EDGES;
     let mut parts = vec![
-        svg_label((right, bottom + 42.0), "end", &axis_label(&plane.axis_labels[0], &x.0)),
-        svg_label((left, top - 18.0), "start", &axis_label(&plane.axis_labels[1], &y.0)),
+        svg_label((right, bottom + 42.0), "end", &axis_label(&plot.axis_labels[0], &x.0)),
+        svg_label((left, top - 18.0), "start", &axis_label(&plot.axis_labels[1], &y.0)),
     ];
     for tick in x.0.ticks(10) {
         parts.push(svg_path_element("grid", format!("M{} {bottom}V{top}", x.coordinate_of(tick))));
@@ -82,16 +82,16 @@ pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
         parts.push(svg_path_element("grid", format!("M{left} {}H{right}", y.coordinate_of(tick))));
         parts.push(svg_label((left - 10.0, y.coordinate_of(tick) + 4.0), "end", &tick_label(tick)));
     }
-    let mut spots: Vec<&PlotPoint> = plane.points.iter().collect();
+    let mut points: Vec<&PlotPoint> = plot.points.iter().collect();
     // Sort by mark: later points are drawn on top of earlier ones.
-    spots.sort_by_key(|spot| {
-        MARK_STYLES.map(|(mark, ..)| mark != 'x' && spot.table_marks.contains(mark))
+    points.sort_by_key(|point| {
+        MARK_STYLES.map(|(mark, ..)| mark != 'x' && point.table_marks.contains(mark))
     });
-    parts.extend(spots.iter().map(|spot| render_plot_point(spot, &plane.axis_labels, (&x, &y))));
-    let class = if spots.len() > ERROR_BAR_CELLS_MAX { "crowded" } else { "" };
+    parts.extend(points.iter().map(|point| render_plot_point(point, &plot.axis_labels, (&x, &y))));
+    let class = if points.len() > ERROR_BAR_CELLS_MAX { "crowded" } else { "" };
     let description = format!(
         "{} against {}; use the arrow keys to select a cell",
-        plane.axis_labels[1], plane.axis_labels[0]
+        plot.axis_labels[1], plot.axis_labels[0]
     );
     let picture = Html::element_with_attributes(
         "svg",
@@ -104,8 +104,9 @@ pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
         ],
         parts,
     );
-    let used_marks =
-        MARK_STYLES.iter().filter(|(mark, ..)| spots.iter().any(|s| s.table_marks.contains(*mark)));
+    let used_marks = MARK_STYLES
+        .iter()
+        .filter(|(mark, ..)| points.iter().any(|s| s.table_marks.contains(*mark)));
     let legend = Html::element(
         "div",
         "key",
@@ -116,25 +117,25 @@ pub fn render_scatter_plot(plane: &ScatterPlot) -> Html {
 }
 
 fn render_plot_point(
-    spot: &PlotPoint,
+    point: &PlotPoint,
     names: &[String; 2],
     (x, y): (&SvgScale, &SvgScale),
 ) -> Html {
-    let [at_x, left, right] = spot.x_with_ci.map(|v| x.coordinate_of(v));
-    let [at_y, low, high] = spot.y_with_ci.map(|v| y.coordinate_of(v));
+    let [at_x, left, right] = point.x_with_ci.map(|v| x.coordinate_of(v));
+    let [at_y, low, high] = point.y_with_ci.map(|v| y.coordinate_of(v));
     let kind = MARK_STYLES
         .iter()
-        .find(|(mark, ..)| spot.table_marks.starts_with(*mark))
+        .find(|(mark, ..)| point.table_marks.starts_with(*mark))
         .map_or("", |kind| kind.1);
     let tooltip = format!(
         "{}: {} {}, {} {}",
-        spot.label,
+        point.label,
         names[0],
-        format_significant(spot.x_with_ci[0]),
+        format_significant(point.x_with_ci[0]),
         names[1],
-        format_significant(spot.y_with_ci[0])
+        format_significant(point.y_with_ci[0])
     );
-    let hollow = if spot.table_marks.contains('x') { "hollow" } else { "" };
+    let hollow = if point.table_marks.contains('x') { "hollow" } else { "" };
     let radius = if kind == "best" { 8 } else { 5 };
     let inside = [
         Html::element("title", "", [escaped_text(&tooltip)]),

@@ -57,8 +57,8 @@ impl HtmlPage {
     }
 
     /// Sets the verdict that is shown beside the title.
-    pub fn with_badge(mut self, tone: VerdictSeverity, word: &str) -> HtmlPage {
-        let class = match tone {
+    pub fn with_badge(mut self, severity: VerdictSeverity, word: &str) -> HtmlPage {
+        let class = match severity {
             VerdictSeverity::Good => "badge good",
             VerdictSeverity::Warn => "badge warn",
             VerdictSeverity::Bad => "badge bad",

@@ -29,27 +29,27 @@ const MESSAGE_CHARS_MAX: usize = 1_000;
 const OUTPUT_CHARS_MAX: usize = 20_000;
 
 /// Renders the complete HTML document.
-pub fn render_html_report(page: &RunReport<'_>, mut recording: RunRecording) -> String {
-    let terminal_output = preformatted(&truncate_with_ellipsis(&page.render(), OUTPUT_CHARS_MAX));
-    let sheet = page_with_header(page)
+pub fn render_html_report(report: &RunReport<'_>, mut recording: RunRecording) -> String {
+    let terminal_output = preformatted(&truncate_with_ellipsis(&report.render(), OUTPUT_CHARS_MAX));
+    let html_page = page_with_header(report)
         .with_section("", Html::empty_div("picture"))
-        .with_section(const { checked_glossary_term("rerun") }, render_rerun_commands(page))
-        .with_section(const { checked_glossary_term("metrics") }, render_metrics_table(page))
+        .with_section(const { checked_glossary_term("rerun") }, render_rerun_commands(report))
+        .with_section(const { checked_glossary_term("metrics") }, render_metrics_table(report))
         .with_section(const { checked_glossary_term("terminal output") }, terminal_output)
-        .with_json_data("run", &build_diagram_data(page))
+        .with_json_data("run", &build_diagram_data(report))
         .with_style(include_str!("html/run.css"))
         .with_script(include_str!("html/run_model.js"))
         .with_script(include_str!("html/run_lanes.js"))
         .with_script(include_str!("html/run.js"));
-    let free_bytes = HTML_BYTES_MAX.saturating_sub(sheet.render().len());
-    sheet
-        .with_json_data("film", &recording.trim_to_fit(free_bytes, &page.outcome.violations))
+    let free_bytes = HTML_BYTES_MAX.saturating_sub(html_page.render().len());
+    html_page
+        .with_json_data("film", &recording.trim_to_fit(free_bytes, &report.outcome.violations))
         .render()
 }
 
-fn page_with_header(page: &RunReport<'_>) -> HtmlPage {
-    let o = page.outcome;
-    let tone = match o.verdict {
+fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
+    let o = report.outcome;
+    let severity = match o.verdict {
         Verdict::Pass | Verdict::Shown => VerdictSeverity::Good,
         Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => VerdictSeverity::Warn,
         Verdict::Fail | Verdict::Flaky => VerdictSeverity::Bad,
@@ -57,48 +57,53 @@ fn page_with_header(page: &RunReport<'_>) -> HtmlPage {
     let class = o.class.map(|class| format!("  {}", class.word())).unwrap_or_default();
     let sentence =
         |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
-    let changes = Html::element("code", "", [sentence(&page.override_args)]);
-    let explanation = match page.deciding_violation() {
+    let changes = Html::element("code", "", [sentence(&report.override_args)]);
+    let explanation = match report.deciding_violation() {
         Some(v) => Html::from_iter([
             Html::element("strong", "bad", [escaped_text(&v.check)]),
             sentence(&format!(" violated at {}: {}", format_seconds(v.at_ns), v.text)),
         ]),
-        None => sentence(&(page.render_checked_summary() + &page.render_why_inconclusive())),
+        None => sentence(&(report.render_checked_summary() + &report.render_why_inconclusive())),
     };
     HtmlPage::new(&format!("{}, seed {}", o.scenario, o.seed))
-        .with_badge(tone, &format!("{}{class}", verdict_label(o.verdict)))
-        .with_intro(Html::element("span", "soft", [sentence(&page.scenario.head.title.0), changes]))
+        .with_badge(severity, &format!("{}{class}", verdict_label(o.verdict)))
+        .with_intro(Html::element(
+            "span",
+            "soft",
+            [sentence(&report.scenario.head.title.0), changes],
+        ))
         .with_intro(explanation)
 }
 
-fn render_rerun_commands(page: &RunReport<'_>) -> Html {
-    let o = page.outcome;
-    let program = page.registry.launch_command();
-    let scenario_arg = shell_quote(page.scenario_arg);
+fn render_rerun_commands(report: &RunReport<'_>) -> Html {
+    let o = report.outcome;
+    let program = report.registry.launch_command();
+    let scenario_arg = shell_quote(report.scenario_arg);
     let verbs: &[&str] = if o.class.is_some() { &["run", "shrink", "cause"] } else { &["run"] };
     let command_for = |verb| {
         copyable_command(&format!(
             "{program} {verb} {scenario_arg} --seed {}{}",
-            o.seed, page.override_args
+            o.seed, report.override_args
         ))
     };
     verbs.iter().map(command_for).collect()
 }
 
 /// Renders the metrics that the scenario lists, beside those of its fix.
-fn render_metrics_table(page: &RunReport<'_>) -> Html {
+fn render_metrics_table(report: &RunReport<'_>) -> Html {
     let mut columns = const { require_defined_headings(["metrics", "this run"]) }.to_vec();
-    columns.extend(page.fix_outcome.map(|cure| cure.scenario.as_str()));
+    columns.extend(report.fix_outcome.map(|fix_outcome| fix_outcome.scenario.as_str()));
     let row = |name: &str| {
-        let values = [page.outcome].into_iter().chain(page.fix_outcome).map(|o| o.measure(name));
+        let values =
+            [report.outcome].into_iter().chain(report.fix_outcome).map(|o| o.measure(name));
         let cells = values.map(|m| {
             m.map_or(escaped_text("-"), |m| sortable_number(m.number(), &format_metric(m)))
         });
         [escaped_text(name)].into_iter().chain(cells).collect()
     };
-    let mut names = listed_metrics(page.scenario);
+    let mut names = listed_metrics(report.scenario);
     if names.is_empty() {
-        names.extend(page.outcome.measures.iter().filter(|m| m.value > 0).map(|m| m.name));
+        names.extend(report.outcome.measures.iter().filter(|m| m.value > 0).map(|m| m.name));
     }
     sortable_table(&columns, names.into_iter().map(row))
 }
@@ -142,9 +147,9 @@ struct DiagramViolation<'a> {
     about: String,
 }
 
-fn build_diagram_data<'a>(page: &RunReport<'a>) -> DiagramData<'a> {
-    let o = page.outcome;
-    let selection = page.select_timeline_events(timeline::TIMELINE_LINES_MAX);
+fn build_diagram_data<'a>(report: &RunReport<'a>) -> DiagramData<'a> {
+    let o = report.outcome;
+    let selection = report.select_timeline_events(timeline::TIMELINE_LINES_MAX);
     let timeline = selection.event_indexes.iter().map(|at| {
         let line = &o.trace[*at];
         DiagramTimelineEntry {
@@ -169,7 +174,7 @@ fn build_diagram_data<'a>(page: &RunReport<'a>) -> DiagramData<'a> {
         DiagramFault { at: fault.at, until: to_ns, word: &fault.kind, hosts: &fault.hosts, about }
     });
     let violations = o.violations.iter().map(|v| {
-        let check = page.registry.check(v.check.split('(').next().unwrap_or_default());
+        let check = report.registry.check(v.check.split('(').next().unwrap_or_default());
         DiagramViolation {
             at: v.at_ns,
             word: &v.check,
@@ -182,7 +187,7 @@ fn build_diagram_data<'a>(page: &RunReport<'a>) -> DiagramData<'a> {
         end: o.virtual_ns,
         story: timeline.collect(),
         faults: faults.collect(),
-        operations: &page.evidence.violation_operations,
+        operations: &report.evidence.violation_operations,
         faults_left_out: omitted,
         violations: violations.collect(),
     }

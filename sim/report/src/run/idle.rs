@@ -15,11 +15,13 @@ use crate::text::{format_seconds, format_thousands};
 
 /// Returns one line about the faults that never fired, or `None` if all did.
 pub fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
-    let idle: Vec<_> = outcome.idle.iter().filter(|idle| idle.hosts.is_empty()).collect();
-    let count_of = |why| idle.iter().filter(|idle| idle.why == why).count() as u64;
-    let all = idle.len() as u64;
+    let ineffective: Vec<_> =
+        outcome.idle.iter().filter(|ineffective| ineffective.hosts.is_empty()).collect();
+    let count_of =
+        |why| ineffective.iter().filter(|ineffective| ineffective.why == why).count() as u64;
+    let all = ineffective.len() as u64;
     let end = describe_plan_end(outcome);
-    let why = match idle.as_slice() {
+    let why = match ineffective.as_slice() {
         [] => return None,
         [one] if one.why != NoEffectReason::Late => one.text.clone(),
         [_] => format!("{end}, before it was due"),
@@ -45,13 +47,17 @@ pub fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
 
 /// Summarises why none of a run's faults had an effect.
 pub fn describe_no_effect_reasons(outcome: &Outcome) -> String {
-    let mut reasons: Vec<&str> = outcome.idle.iter().map(|idle| idle.text.as_str()).collect();
+    let mut reasons: Vec<&str> =
+        outcome.idle.iter().map(|ineffective| ineffective.text.as_str()).collect();
     reasons.dedup();
     match reasons.as_slice() {
         [one] => (*one).to_string(),
         _ => {
             let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
-            outcome.idle.iter().for_each(|idle| *counts.entry(idle.why.word()).or_default() += 1);
+            outcome
+                .idle
+                .iter()
+                .for_each(|ineffective| *counts.entry(ineffective.why.word()).or_default() += 1);
             format_reason_counts(counts)
         }
     }

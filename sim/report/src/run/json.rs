@@ -25,6 +25,6 @@ pub fn render_json(
     }
     let mut result = SeedResult::of(run);
     result.cure = fix.map(|fix| Box::new(SeedResult::of(fix)));
-    let origin = (result.exit_code() != exit::OK).then(|| RunProvenance::current(scenario));
-    kernel::json::to_json_line(&RunJson { result, origin, replay })
+    let provenance = (result.exit_code() != exit::OK).then(|| RunProvenance::current(scenario));
+    kernel::json::to_json_line(&RunJson { result, origin: provenance, replay })
 }

@@ -67,13 +67,13 @@ impl Observer for RunRecorder {
         self.perfetto.iter_mut().for_each(|perfetto| perfetto.begin(hosts, nodes));
     }
 
-    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
-        self.history.iter_mut().for_each(|history| history.record_op_or_fault(at_ns, seen));
-        self.span_builder.record_activity(at_ns, seen);
+    fn see(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
+        self.history.iter_mut().for_each(|history| history.record_op_or_fault(at_ns, activity));
+        self.span_builder.record_activity(at_ns, activity);
         self.flush_spans();
-        if !spans::is_covered_by_span(seen) {
-            self.recording.iter_mut().for_each(|recording| recording.see(at_ns, seen));
-            self.perfetto.iter_mut().for_each(|perfetto| perfetto.see(at_ns, seen));
+        if !spans::is_covered_by_span(activity) {
+            self.recording.iter_mut().for_each(|recording| recording.see(at_ns, activity));
+            self.perfetto.iter_mut().for_each(|perfetto| perfetto.see(at_ns, activity));
         }
     }
 }

@@ -282,8 +282,9 @@ impl<'a> RunReport<'a> {
     /// Returns the table row of a fired fault, with a note if it had no effect or was healed early.
     fn fault_row(&self, index: usize, line: &FiredFault) -> Vec<String> {
         let mut cells = fault_table_cells(line);
-        let idle = self.outcome.idle.iter().find(|idle| idle.fired == Some(index));
-        let no_effect = idle.map(|idle| format!("no effect: {}", idle.text));
+        let ineffective =
+            self.outcome.idle.iter().find(|ineffective| ineffective.fired == Some(index));
+        let no_effect = ineffective.map(|ineffective| format!("no effect: {}", ineffective.text));
         let active_ms =
             idle::duration_if_healed_early(self.outcome, line).map(host::unit::show_millis);
         let healed_early = active_ms.map(|ms| format!("healed after {ms} ms, when the load ended"));
@@ -473,14 +474,14 @@ fn uncoloured_verdict(outcome: &Outcome) -> String {
     verdict_label(outcome.verdict)
 }
 
-fn coloured_verdict(outcome: &Outcome, paint: ColourMode) -> String {
+fn coloured_verdict(outcome: &Outcome, colour: ColourMode) -> String {
     let word = verdict_label(outcome.verdict);
     let class = outcome.class.map(FailureClass::word);
     let text = class.map_or(word.clone(), |class| format!("{word}  {class}"));
     match outcome.verdict {
-        Verdict::Pass | Verdict::Shown => paint.good(&text),
-        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => paint.warn(&text),
-        Verdict::Fail | Verdict::Flaky => paint.bad(&text),
+        Verdict::Pass | Verdict::Shown => colour.good(&text),
+        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => colour.warn(&text),
+        Verdict::Fail | Verdict::Flaky => colour.bad(&text),
     }
 }
 

@@ -237,7 +237,7 @@ fn first_fault_anchor(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
 pub fn render_timeline(
     trace: &[RunTraceLine],
     selection: &TimelineSelection,
-    paint: ColourMode,
+    colour: ColourMode,
 ) -> String {
     let next = |at: usize| selection.event_indexes.get(at + 1).copied();
     let chosen = selection.event_indexes.iter().enumerate();
@@ -271,20 +271,20 @@ pub fn render_timeline(
             format_node_states(line)
         );
         let text = text.trim_end();
-        out.push_str(&if highlighted { paint.bold(text) } else { text.to_string() });
+        out.push_str(&if highlighted { colour.bold(text) } else { text.to_string() });
         out.push('\n');
     }
     let has_roles = trace.iter().flat_map(|line| &line.marks).any(|mark| !" .~#".contains(*mark));
     let legend = if has_roles { LEGEND_WITH_ROLES } else { LEGEND_WITHOUT_ROLES };
     let indent = " ".repeat(margin.min(TIMELINE_LEGEND_INDENT));
-    out.push_str(&format!("{indent}{}\n", paint.dim(legend)));
+    out.push_str(&format!("{indent}{}\n", colour.dim(legend)));
     out
 }
 
 /// Renders every line of a trace.
-pub fn render_full_trace(trace: &[RunTraceLine], paint: ColourMode) -> String {
+pub fn render_full_trace(trace: &[RunTraceLine], colour: ColourMode) -> String {
     let lines = (0..trace.len()).collect();
-    render_timeline(trace, &highlight_faults_and_anchor(trace, lines, None), paint).replacen(
+    render_timeline(trace, &highlight_faults_and_anchor(trace, lines, None), colour).replacen(
         "  timeline",
         "  trace   ",
         1,

@@ -24,7 +24,7 @@ impl StudyReport<'_> {
 
     pub(super) fn build_scatter_plot(&self, columns: [usize; 2]) -> Option<ScatterPlot> {
         let scales = columns.map(|column| self.display_unit(column));
-        let spot = |(i, cell): (usize, &StudyCell)| {
+        let to_point = |(i, cell): (usize, &StudyCell)| {
             let [x, y] = [0, 1].map(|axis| {
                 let s = cell.summaries[columns[axis]].as_ref()?;
                 Some([s.mean, s.ci[0], s.ci[1]].map(|n| n / scales[axis].1))
@@ -32,12 +32,13 @@ impl StudyReport<'_> {
             let label = self.result.loaded_study.param_labels(&cell.params).join(" ");
             Some(PlotPoint { x_with_ci: x?, y_with_ci: y?, table_marks: self.cell_marks(i), label })
         };
-        let spots: Vec<PlotPoint> = self.table.cells.iter().enumerate().filter_map(spot).collect();
+        let points: Vec<PlotPoint> =
+            self.table.cells.iter().enumerate().filter_map(to_point).collect();
         let name = |axis: usize| {
             let column = &self.study.columns[columns[axis]];
             format!("{} {}", column.name, scales[axis].0).trim_end().to_string()
         };
-        (!spots.is_empty()).then(|| ScatterPlot { axis_labels: [0, 1].map(name), points: spots })
+        (!points.is_empty()).then(|| ScatterPlot { axis_labels: [0, 1].map(name), points })
     }
 
     /// Renders the study's heat maps, as (column name, SVG). The name is `None` for the first map.
@@ -85,11 +86,11 @@ impl StudyReport<'_> {
                     _ => TileHighlight::None,
                 },
             };
-            let place = panels.iter().position(|p| p.title == title).unwrap_or_else(|| {
+            let panel_index = panels.iter().position(|p| p.title == title).unwrap_or_else(|| {
                 panels.push(HeatMapPanel::new(title));
                 panels.len() - 1
             });
-            panels[place].add_tile(x, y, tile);
+            panels[panel_index].add_tile(x, y, tile);
         }
         let name = |param: usize| self.study.params[param].name.replace('_', " ");
         let metric = self.study.columns[column].prose_name();

@@ -17,11 +17,11 @@ const PARETO_PLOT_CELLS_MIN: usize = 8;
 
 impl StudyReport<'_> {
     /// The report for the terminal.
-    pub fn render_text(&self, paint: ColourMode) -> String {
+    pub fn render_text(&self, colour: ColourMode) -> String {
         let seeds = &self.result.seed_range;
         let mut text = format!(
             "{}   {} cells, seeds {}..{}{}\n\n",
-            paint.bold(&self.study.name),
+            colour.bold(&self.study.name),
             self.table.cells.len(),
             seeds.start,
             seeds.end,
@@ -44,17 +44,17 @@ impl StudyReport<'_> {
             let paragraph = wrap_text(&advice.text, 4, 100);
             text.push_str(&format!(
                 "\n  {}\n{paragraph}",
-                paint.bold(const { checked_glossary_term("recommended") })
+                colour.bold(const { checked_glossary_term("recommended") })
             ));
         }
-        text.push_str(&self.render_deciding_parameters(paint));
+        text.push_str(&self.render_deciding_parameters(colour));
         text
     }
 
     /// Renders the Pareto plot, if there are enough cells for it to be useful.
     fn render_pareto_plot(&self) -> String {
         match self.build_pareto_plot().filter(|_| self.table.cells.len() >= PARETO_PLOT_CELLS_MIN) {
-            Some(plane) => format!("\n{}", plane.render_text()),
+            Some(plot) => format!("\n{}", plot.render_text()),
             None => String::new(),
         }
     }
@@ -70,7 +70,7 @@ impl StudyReport<'_> {
 
     /// Renders which parameters decide the study's bound: the effect of each in turn, and the
     /// conclusion.
-    fn render_deciding_parameters(&self, paint: ColourMode) -> String {
+    fn render_deciding_parameters(&self, colour: ColourMode) -> String {
         let Some(bound) = &self.study.turns else { return String::new() };
         let (unit, scale) = self.display_unit(bound.column);
         let name = format!("{} {unit}", self.study.columns[bound.column].name);
@@ -85,14 +85,14 @@ impl StudyReport<'_> {
                 let [from, to] = &step.values;
                 table_row([&self.study.params[step.param].name, from, to, &before, &after])
             }));
-            let title = paint.bold(const { checked_glossary_term("effect of each parameter") });
+            let title = colour.bold(const { checked_glossary_term("effect of each parameter") });
             text.push_str(&format!("\n  {title}\n{}", render_table(rows, 4, Some(3))));
         }
         let paragraph =
             wrap_text(&self.table.describe_where_bound_holds(self.study, bound), 4, 100);
         text + &format!(
             "\n  {}\n{paragraph}",
-            paint.bold(const { checked_glossary_term("deciding parameters") })
+            colour.bold(const { checked_glossary_term("deciding parameters") })
         )
     }
 

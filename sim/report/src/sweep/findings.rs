@@ -132,7 +132,7 @@ impl CiReporter {
         let directories = ["scenarios", "scenarios/incidents"];
         let candidates = directories
             .map(|directory| format!("{}/{directory}/{scenario_arg}.toml", self.library_dir));
-        let found = candidates.into_iter().find(|place| self.project_root.join(place).is_file());
+        let found = candidates.into_iter().find(|path| self.project_root.join(path).is_file());
         is_toml(scenario_arg).then(|| scenario_arg.to_string()).or(found)
     }
 

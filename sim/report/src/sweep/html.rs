@@ -156,7 +156,7 @@ impl SweepHtmlReport {
         };
         let mut lead =
             format!("{} of {} seeds failed", sum(|p| p.failed_seed_count), sum(|p| p.seed_count));
-        let (tone, word) = match worst.verdict {
+        let (severity, word) = match worst.verdict {
             (VerdictSeverity::Good, _) if done < self.scenario_count => {
                 (VerdictSeverity::Warn, "UNFINISHED")
             }
@@ -164,7 +164,7 @@ impl SweepHtmlReport {
             verdict => verdict,
         };
         let name = if self.scenario_count == 1 { &worst.name } else { "all scenarios" };
-        let mut sheet = HtmlPage::new(&format!("Sweep of {name}")).with_badge(tone, word);
+        let mut page = HtmlPage::new(&format!("Sweep of {name}")).with_badge(severity, word);
         if self.scenario_count > 1 {
             let bad = sum(|part| u64::from(part.verdict.0 == VerdictSeverity::Bad));
             lead += &format!("; {done} of {} scenarios swept, {bad} failed", self.scenario_count);
@@ -181,14 +181,14 @@ impl SweepHtmlReport {
             };
             let columns =
                 const { require_defined_headings(["scenario", "verdict", "seeds", "failed"]) };
-            sheet = sheet.with_section(
+            page = page.with_section(
                 const { checked_glossary_term("verdict") },
                 sortable_table(&columns, self.sections.iter().map(row)),
             );
         }
         for part in &self.sections {
-            sheet = sheet.with_section(&part.name, part.content.clone());
+            page = page.with_section(&part.name, part.content.clone());
         }
-        sheet.with_intro(escaped_text(&lead)).with_style(include_str!("html/sweep.css")).render()
+        page.with_intro(escaped_text(&lead)).with_style(include_str!("html/sweep.css")).render()
     }
 }

@@ -100,9 +100,9 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         count: reached.times_reached,
         seeds: reached.seed_count,
     });
-    let faults = tally.fault_counts.iter().map(|(kind, &[drawn, fired, effects])| FaultTally {
+    let faults = tally.fault_counts.iter().map(|(kind, &[sampled, fired, effects])| FaultTally {
         kind: kind.clone(),
-        drawn,
+        drawn: sampled,
         fired,
         effects,
     });
@@ -147,12 +147,12 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
 }
 
 fn failure_kinds_json(tally: &SweepTally) -> Vec<FailureKindJson<'_>> {
-    let kinds = tally.failures_by_kind.iter().map(|(kind, alike)| FailureKindJson {
+    let kinds = tally.failures_by_kind.iter().map(|(kind, same_kind)| FailureKindJson {
         class: &kind.class,
         check: &kind.check,
         place: &kind.place,
-        seeds: alike.seeds.len(),
-        first_seed: alike.seeds[0],
+        seeds: same_kind.seeds.len(),
+        first_seed: same_kind.seeds[0],
         seen_before: tally.known_failure_kinds.contains(kind),
     });
     kinds.collect()

@@ -7,15 +7,15 @@ use crate::table::{render_table, table_row};
 use crate::terminal::ColourMode;
 
 /// Renders the table, or an empty string if no plan was replayed.
-pub fn render_replayed_plans(replayed: &[PlanReplayReport], paint: ColourMode) -> String {
+pub fn render_replayed_plans(replayed: &[PlanReplayReport], colour: ColourMode) -> String {
     let line = |r: &PlanReplayReport| {
         let word = r.status.word().replace('_', " ");
         let word = match (r.code, r.status) {
             (exit::OK, PlanReplayStatus::BugNotTriggered | PlanReplayStatus::TooStaleToRun) => {
-                paint.warn(&word)
+                colour.warn(&word)
             }
-            (exit::OK, _) => paint.good(&word),
-            _ => paint.bad(&word),
+            (exit::OK, _) => colour.good(&word),
+            _ => colour.bad(&word),
         };
         let name = r.file.file_name().unwrap_or_default().to_string_lossy();
         let rerun = if r.code == exit::OK { "" } else { &r.again };

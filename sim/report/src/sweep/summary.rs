@@ -37,11 +37,11 @@ impl SweepSummary<'_> {
     /// The whole summary, for stdout.
     pub fn render(&self) -> String {
         let seconds = self.elapsed.as_secs_f64();
-        let paint = ColourMode::for_stdout();
+        let colour = ColourMode::for_stdout();
         let verdict = match self.verdict_label() {
-            (VerdictSeverity::Good, word) => paint.good(word),
-            (VerdictSeverity::Warn, word) => paint.warn(word),
-            (VerdictSeverity::Bad, word) => paint.bad(word),
+            (VerdictSeverity::Good, word) => colour.good(word),
+            (VerdictSeverity::Warn, word) => colour.warn(word),
+            (VerdictSeverity::Bad, word) => colour.bad(word),
         };
         let name = &self.scenario.name;
         let seeds = &self.requested_seeds;
@@ -55,8 +55,8 @@ impl SweepSummary<'_> {
         format!(
             "{name}   seeds {seeds}  {change_args}  {done} of {all} in {seconds:.1} s   {verdict}{resume_hint}\n\n\
              {}{}{origin}  results    {}\n\n",
-            saved_plans::render_replayed_plans(&self.replayed_plans, paint),
-            self.render_body(paint),
+            saved_plans::render_replayed_plans(&self.replayed_plans, colour),
+            self.render_body(colour),
             self.results_path.display()
         )
     }
@@ -93,7 +93,9 @@ impl SweepSummary<'_> {
     pub fn portable_rerun_command(&self, failed: &FailedSeed) -> String {
         let command = self.rerun_command(failed);
         match self.build_origin.as_ref().filter(|_| failed.class != Verdict::Flaky.word()) {
-            Some(origin) => format!("{command} --recorded-by {}", origin.to_recorded_by_arg()),
+            Some(provenance) => {
+                format!("{command} --recorded-by {}", provenance.to_recorded_by_arg())
+            }
             None => command,
         }
     }
@@ -143,10 +145,10 @@ impl SweepSummary<'_> {
 
     /// Renders the part of the summary that does not depend on wall-clock time: everything except
     /// the header, the saved plans and the footer.
-    pub fn render_body(&self, paint: ColourMode) -> String {
+    pub fn render_body(&self, colour: ColourMode) -> String {
         let notes: String = self.describe_merge_gaps().map(|note| format!("  {note}\n")).collect();
-        let failures = self.render_failed_seeds(paint);
-        let sometimes = self.render_sometimes_checks(paint);
+        let failures = self.render_failed_seeds(colour);
+        let sometimes = self.render_sometimes_checks(colour);
         if self.tally.first_test_mistake.is_some()
             && self.tally.failed_count == self.tally.seed_count
         {
@@ -157,18 +159,18 @@ impl SweepSummary<'_> {
             notes,
             failures,
             sometimes,
-            self.render_fault_counts(paint),
+            self.render_fault_counts(colour),
             coverage::render_coverage(&self.tally.coverage),
             self.render_metrics(),
         ];
         let mut text: String =
             parts.into_iter().filter(|p| !p.is_empty()).map(|p| format!("{p}\n")).collect();
-        text.push_str(&self.render_verdict(paint));
+        text.push_str(&self.render_verdict(colour));
         text
     }
 
     /// Lists the reasons, other than failed seeds, why the sweep may fail, one per line.
-    pub fn render_non_seed_failures(&self, paint: ColourMode) -> String {
+    pub fn render_non_seed_failures(&self, colour: ColourMode) -> String {
         let notes = self.describe_merge_gaps().map(|note| format!("  {note}\n"));
         let unreached = self.tally.unreached_checks(&self.scenario);
         let unreached = unreached.iter().map(|name| format!("  {name} was never reached\n"));
@@ -191,18 +193,18 @@ impl SweepSummary<'_> {
             )
             .chain(ended)
             .chain(kept)
-            .chain([self.render_verdict(paint)])
+            .chain([self.render_verdict(colour)])
             .collect()
     }
 
-    fn render_failed_seeds(&self, paint: ColourMode) -> String {
+    fn render_failed_seeds(&self, colour: ColourMode) -> String {
         let failures = &self.tally.listed_failures;
         let rows = failures
             .iter()
             .map(|f| table_row([&f.class, &f.check, &self.rerun_command(f)]))
             .collect();
         let lines = if failures.is_empty() { String::new() } else { render_table(rows, 0, None) };
-        let head = paint.bad("FAIL");
+        let head = colour.bad("FAIL");
         let mut text = String::new();
         for (line, failed) in lines.lines().zip(failures) {
             text.push_str(&format!("  {head}  {line}\n"));
@@ -221,7 +223,7 @@ impl SweepSummary<'_> {
             let count = seeds.len() as u64;
             let command = self.rerun_command(&first_example.failed_seed);
             more -= if self.tally.fail_on_new_only { count } else { 0 };
-            let head = paint.warn("seen before");
+            let head = colour.warn("seen before");
             let count = count_with_noun(count, "seeds");
             seen.push_str(&format!(
                 "  {head}, {count}  {}  {}  {command}\n",
@@ -253,11 +255,13 @@ impl SweepSummary<'_> {
         text + &seen
     }
 
-    fn render_sometimes_checks(&self, paint: ColourMode) -> String {
+    fn render_sometimes_checks(&self, colour: ColourMode) -> String {
         let unreached = self.tally.unreached_checks(&self.scenario);
         let to_row = |(name, r): (&String, &SometimesCounts)| {
             let count = match r.times_reached {
-                0 if unreached.contains(&name.as_str()) => paint.bad("never: this fails the sweep"),
+                0 if unreached.contains(&name.as_str()) => {
+                    colour.bad("never: this fails the sweep")
+                }
                 0 => "never".to_string(),
                 n => format!(
                     "{}, in {}",
@@ -271,27 +275,27 @@ impl SweepSummary<'_> {
         render_table_section(const { checked_glossary_term("sometimes") }, None, rows)
     }
 
-    fn render_fault_counts(&self, paint: ColourMode) -> String {
+    fn render_fault_counts(&self, colour: ColourMode) -> String {
         let to_row = |(kind, counts): (&String, &FaultKindTotals)| {
-            let [drawn, fired, effects] = counts.map(format_thousands);
-            table_row([kind, &drawn, &fired, &effects])
+            let [sampled, fired, effects] = counts.map(format_thousands);
+            table_row([kind, &sampled, &fired, &effects])
         };
         let rows: Vec<Vec<String>> = self.tally.fault_counts.iter().map(to_row).collect();
         let idle = self
             .tally
             .fault_counts
             .iter()
-            .filter(|(_, [drawn, _, effects])| *drawn > 0 && *effects == 0);
-        let idle = idle.map(|(kind, [drawn, fired, _])| {
+            .filter(|(_, [sampled, _, effects])| *sampled > 0 && *effects == 0);
+        let idle = idle.map(|(kind, [sampled, fired, _])| {
             let times = |n: u64| {
                 if n == 1 { "once".into() } else { format!("{} times", format_thousands(n)) }
             };
             let what = match fired {
-                0 => format!("{kind} was planned {} and never fired", times(*drawn)),
+                0 => format!("{kind} was planned {} and never fired", times(*sampled)),
                 // The reasons that follow also cover the faults that did not fire.
-                _ if fired < drawn => format!(
+                _ if fired < sampled => format!(
                     "{kind} was planned {}, fired {} and never had an effect",
-                    times(*drawn),
+                    times(*sampled),
                     times(*fired)
                 ),
                 _ => format!("{kind} fired {} and never had an effect", times(*fired)),
@@ -299,13 +303,13 @@ impl SweepSummary<'_> {
             let reasons = self.tally.no_effect_faults.get(kind).into_iter().flatten();
             let why = format_reason_counts(reasons.map(|(why, count)| (why.as_str(), *count)));
             let text = if why.is_empty() { what } else { format!("{what}: {why}") };
-            format!("  {}\n", paint.warn(&text))
+            format!("  {}\n", colour.warn(&text))
         });
         let idle: String = idle.collect();
         let harmless = match self.tally.faults_had_no_effect(&self.scenario) {
             true => {
                 let text = "no fault had an effect in any seed: this fails the sweep";
-                format!("  {}\n", paint.bad(text))
+                format!("  {}\n", colour.bad(text))
             }
             false => String::new(),
         };
@@ -339,7 +343,7 @@ impl SweepSummary<'_> {
         )
     }
 
-    fn render_verdict(&self, paint: ColourMode) -> String {
+    fn render_verdict(&self, colour: ColourMode) -> String {
         let t = &self.tally;
         let mut text = String::new();
         if t.ran_out_of_time {
@@ -356,7 +360,7 @@ impl SweepSummary<'_> {
                 }
                 false => String::new(),
             };
-            text.push_str(&format!("  {}\n", paint.bad(&format!("{line}{rest}"))));
+            text.push_str(&format!("  {}\n", colour.bad(&format!("{line}{rest}"))));
         }
         if let Some(shows) = &self.scenario.shows {
             let wanted = host::unit::show_ratio(shows.share);
@@ -374,7 +378,7 @@ impl SweepSummary<'_> {
                 "  {all} from {seeds}; the counts of faults and `sometimes` include branches\n"
             ));
         }
-        text.push_str(&self.render_inconclusive_seeds(paint));
+        text.push_str(&self.render_inconclusive_seeds(colour));
         text.push_str(&self.render_pass_summary());
         let failed = format_thousands(t.failed_count);
         let seeds = format_thousands(t.seed_count);
@@ -388,14 +392,14 @@ impl SweepSummary<'_> {
         let failed_plans = self.replayed_plans.iter().filter(|plan| plan.code != exit::OK).count();
         if failed_plans > 0 {
             let line = format!("{} failed", count_with_noun(failed_plans, "saved plans"));
-            text.push_str(&format!("  {}\n", paint.bad(&line)));
+            text.push_str(&format!("  {}\n", colour.bad(&line)));
         }
         text
     }
 
     /// Renders the `unknown` and `vacuous` seeds: their number, the tolerated limit, and the reason
     /// for the first of each.
-    fn render_inconclusive_seeds(&self, paint: ColourMode) -> String {
+    fn render_inconclusive_seeds(&self, colour: ColourMode) -> String {
         let t = &self.tally;
         let describe = |verdict: Verdict, seeds: &InconclusiveSeeds, limit, are_too_many: bool| {
             let Some(first) = seeds.first_seeds.first() else { return String::new() };
@@ -412,7 +416,7 @@ impl SweepSummary<'_> {
             );
             let reason =
                 seeds.first_reason.iter().map(|why| format_labelled(&format!("seed {first}"), why));
-            let text = if are_too_many { paint.bad(&text) } else { text };
+            let text = if are_too_many { colour.bad(&text) } else { text };
             format!("  {text}\n{}", reason.collect::<String>())
         };
         describe(

@@ -19,10 +19,14 @@ const LIST_COLUMN_WIDTHS: [usize; 3] = [50, 32, 34];
 const DETAIL_VIEW_WIDTH: usize = 110;
 
 /// Renders the output of `incidents`.
-pub fn render_incidents(session: &Session, matches: &IncidentMatches, paint: ColourMode) -> String {
+pub fn render_incidents(
+    session: &Session,
+    matches: &IncidentMatches,
+    colour: ColourMode,
+) -> String {
     match &matches.entries[..] {
-        [entry] if matches.matched_by_name => render_incident_details(session, entry, paint),
-        entries => render_incident_list(entries, session.registry.launch_command(), paint),
+        [entry] if matches.matched_by_name => render_incident_details(session, entry, colour),
+        entries => render_incident_list(entries, session.registry.launch_command(), colour),
     }
 }
 
@@ -65,11 +69,11 @@ fn describe_reported_incident(report: &PublishedIncident) -> String {
     }
 }
 
-fn render_incident_list(entries: &[IncidentMatch], program: &str, paint: ColourMode) -> String {
+fn render_incident_list(entries: &[IncidentMatch], program: &str, colour: ColourMode) -> String {
     let Some(first) = entries.first() else { return "no matching incidents\n".to_string() };
     let mut text = String::new();
     for group in entries.chunk_by(|a, b| a.incident.report.symptom == b.incident.report.symptom) {
-        text.push_str(&format!("{}\n", paint.bold(&group[0].incident.report.symptom.0)));
+        text.push_str(&format!("{}\n", colour.bold(&group[0].incident.report.symptom.0)));
         let rows = [table_row(["reported", "simulated", "fix"])]
             .into_iter()
             .chain(group.iter().map(incident_table_cells));
@@ -83,7 +87,7 @@ fn render_incident_list(entries: &[IncidentMatch], program: &str, paint: ColourM
 }
 
 /// Renders one incident: the published account, followed by the report of its run.
-fn render_incident_details(session: &Session, entry: &IncidentMatch, paint: ColourMode) -> String {
+fn render_incident_details(session: &Session, entry: &IncidentMatch, colour: ColourMode) -> String {
     let incident = &entry.incident;
     let pair = entry.reproduction_runs.as_ref().and_then(|runs| runs.as_ref().ok());
     let report = &incident.report;
@@ -102,8 +106,11 @@ fn render_incident_details(session: &Session, entry: &IncidentMatch, paint: Colo
     let rows = lines.iter().map(|(name, text)| {
         table_row([name, wrap_text(text, 0, DETAIL_VIEW_WIDTH - 15).trim_end()])
     });
-    let head =
-        format!("{}\n\n{}\n", paint.bold(&report.symptom.0), render_table(rows.collect(), 2, None));
+    let head = format!(
+        "{}\n\n{}\n",
+        colour.bold(&report.symptom.0),
+        render_table(rows.collect(), 2, None)
+    );
     let Some(pair) = pair else { return head };
     let page = RunReport::new(session, &incident.name, &pair.scenario, &pair.unfixed_outcome);
     head + &RunReport {

@@ -130,10 +130,10 @@ fn score_row(
         if let MetricValues::Complete(_, unit) = &measured
             && !figure.dimension.matches_unit(unit)
         {
-            let place = &row.place;
+            let location = &row.place;
             let value = &row.value;
             let text = format!(
-                "{place}: claim.value: `{value}` does not match the unit of `{name}`, which \
+                "{location}: claim.value: `{value}` does not match the unit of `{name}`, which \
                  is {unit}"
             );
             return Err(Error::invalid_data(text));

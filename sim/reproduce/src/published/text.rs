@@ -29,7 +29,7 @@ const SLOW_RUN_THRESHOLD: Duration = Duration::from_secs(1);
 const PRINTED_ELASTICITY_MIN: f64 = 0.005;
 
 /// Renders the tables for stdout. They depend only on the build and the seeds.
-pub fn render_text(result: &ClaimReproductionResult<'_>, paint: ColourMode) -> String {
+pub fn render_text(result: &ClaimReproductionResult<'_>, colour: ColourMode) -> String {
     let ClaimReproductionResult { selection, claim_scores, .. } = result;
     let mut text = String::new();
     let reports: BTreeSet<[&str; 2]> =
@@ -38,8 +38,8 @@ pub fn render_text(result: &ClaimReproductionResult<'_>, paint: ColourMode) -> S
         let title = selection.session.library.report_title(report).unwrap_or_default();
         let rows: Vec<&ScoredRow> =
             claim_scores.rows.iter().filter(|r| r.row.report == report).collect();
-        text.push_str(&format!("{}   {title}\n\n", paint.bold(report)));
-        text.push_str(&render_row_table(&rows, paint));
+        text.push_str(&format!("{}   {title}\n\n", colour.bold(report)));
+        text.push_str(&render_row_table(&rows, colour));
         let notes = render_row_notes(&rows);
         if !notes.is_empty() {
             text.push_str(&format!("\nNotes\n{notes}"));
@@ -106,7 +106,7 @@ fn render_fitted_constants(fit: &ProfileFit) -> String {
 
 /// Renders the table that compares a published report's figures with the simulated ones. Each row
 /// is followed by its claim, because the name alone is not descriptive.
-fn render_row_table(rows: &[&ScoredRow], paint: ColourMode) -> String {
+fn render_row_table(rows: &[&ScoredRow], colour: ColourMode) -> String {
     let mut cells = vec![table_row(
         const { require_defined_headings(["row", "report", "simulated", "p5..p95", "role", "verdict"]) },
     )];
@@ -115,9 +115,9 @@ fn render_row_table(rows: &[&ScoredRow], paint: ColourMode) -> String {
         let label = scored.verdict.keyword();
         let verdict = match (scored.row.role, scored.verdict) {
             (_, Verdict::Nothing) => label.to_string(),
-            (_, good) if good.is_good() => paint.good(label),
-            (ClaimRole::Contradicted, _) | (_, Verdict::Close) => paint.warn(label),
-            _ => paint.bad(label),
+            (_, good) if good.is_good() => colour.good(label),
+            (ClaimRole::Contradicted, _) | (_, Verdict::Close) => colour.warn(label),
+            _ => colour.bad(label),
         };
         let ClaimRow { row: name, value, role, .. } = &scored.row;
         cells.push(table_row([

@@ -159,8 +159,8 @@ impl PrintedFigure {
         }
         let leading = value.abs().log10().floor() as i32;
         let printed = self.decimal_places as i32 - if percent { 2 } else { 0 };
-        let places = (printed + 1).max(2 - leading).clamp(0, 6) as usize;
-        format!("{value:.places$}{}", self.unit)
+        let decimals = (printed + 1).max(2 - leading).clamp(0, 6) as usize;
+        format!("{value:.decimals$}{}", self.unit)
     }
 
     /// The released name of [`Self::format_in_same_unit`].
@@ -355,15 +355,15 @@ mod tests {
         /// The interval contains exactly the values that are printed with the same digits.
         #[test]
         fn interval_contains_the_values_that_round_to_the_figure(
-            thousandths in 0u64..10_000_000, places in 0usize..3,
+            thousandths in 0u64..10_000_000, decimals in 0usize..3,
         ) {
             let value = thousandths as f64 / 1000.0;
-            let printed = format!("{value:.places$}");
+            let printed = format!("{value:.decimals$}");
             let (low, high) = rounding_interval_of(&printed);
             prop_assert!(low <= value + 1e-9 && value <= high + 1e-9, "{printed}: {low}..{high}");
-            let step = 10f64.powi(-(places as i32));
+            let step = 10f64.powi(-(decimals as i32));
             prop_assert!((high - low - step).abs() < 1e-6);
-            let other = format!("{:.places$}", high + step);
+            let other = format!("{:.decimals$}", high + step);
             prop_assert_ne!(other, printed);
         }
     }

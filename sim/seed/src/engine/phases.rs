@@ -115,10 +115,11 @@ impl Engine {
                 FaultPlanEntry::Replayed(fired) => (fired.when.as_ref(), fired.at.max(now)),
                 FaultPlanEntry::Sampled(sampled) => (Some(&sampled.when), now),
             };
-            if let FaultPlanEntry::Sampled(PlannedFault { each: Some(each), origin, .. }) =
-                &self.config.fault_plan[plan_entry].0
+            if let FaultPlanEntry::Sampled(PlannedFault {
+                each: Some(recurrence), origin, ..
+            }) = &self.config.fault_plan[plan_entry].0
             {
-                world.env.faults.add_repeating(plan_entry, origin.0, *each);
+                world.env.faults.add_repeating(plan_entry, origin.0, *recurrence);
             }
             match when {
                 Some(When::Event { word: event_name, on, nth, after }) => {
@@ -158,12 +159,12 @@ impl Engine {
         let shared = self.run_handle;
         let mut world = shared.world();
         let mut history = shared.history();
-        let draws = world.env.rng_streams;
-        world
-            .env
-            .faults
-            .record_rng_branch(self.active_faults.iter().map(|(plan_entry, _)| *plan_entry), draws);
-        world.env.rng_streams = draws.branch(branch.number);
+        let streams = world.env.rng_streams;
+        world.env.faults.record_rng_branch(
+            self.active_faults.iter().map(|(plan_entry, _)| *plan_entry),
+            streams,
+        );
+        world.env.rng_streams = streams.branch(branch.number);
         for _ in 0..=branch.number % BRANCH_RNG_DISCARDS_MAX {
             CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::perturb_schedule);
             madsim::rand::random::<u64>();
@@ -387,13 +388,13 @@ impl Engine {
         let world = self.run_handle.world();
         let mut history = self.run_handle.history();
         // A muted check is not in the list and is not reported.
-        let Some(watch) = history.active_checks.iter_mut().find(|w| w.word == check) else {
+        let Some(active_check) = history.active_checks.iter_mut().find(|w| w.word == check) else {
             return;
         };
-        if std::mem::replace(&mut watch.liveness_reported, true) {
+        if std::mem::replace(&mut active_check.liveness_reported, true) {
             return;
         }
-        if !watch.expected {
+        if !active_check.expected {
             self.report.failure_class.get_or_insert(FailureClass::Liveness);
         }
         let violation = Violation { check, at_ns: world.now(), hosts: Vec::new(), text };

@@ -53,9 +53,9 @@ async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeEx
     let metrics = Handle::current().metrics();
     let clock = MadsimClock::starting_now();
     let mut madsim_now = 0;
-    let mut runner = RunnableId::ENGINE;
+    let mut runnable = RunnableId::ENGINE;
     loop {
-        if let Some(report) = poll_runner(shared, &mut engine, runner) {
+        if let Some(report) = poll_runner(shared, &mut engine, runnable) {
             return DirectModeExit::RunFinished(report);
         }
         let poll_ns = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::sample_poll_ns);
@@ -67,11 +67,11 @@ async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeEx
             (now, world.env.hosts.take_needs_madsim_sync())
         };
         // The engine runs node code only when it drops tasks.
-        if (runner != RunnableId::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
+        if (runnable != RunnableId::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
             return DirectModeExit::MadsimTaskSpawned(PerHostModeHandover {
                 engine: Box::new(engine),
                 clock,
-                spawning_runner: runner,
+                spawning_runner: runnable,
             });
         }
         while CURRENT_RUN_QUEUE.with_borrow(RunQueue::is_empty) {
@@ -90,8 +90,8 @@ async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeEx
             }
             shared.world().env.scheduler.advance_to(now);
         }
-        runner = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random);
-        if runner != RunnableId::ENGINE || now - madsim_now > slack {
+        runnable = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random);
+        if runnable != RunnableId::ENGINE || now - madsim_now > slack {
             clock.advance(now - madsim_now);
             madsim_now = now;
         }

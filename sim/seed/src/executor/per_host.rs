@@ -194,11 +194,11 @@ impl PerHostDispatcher {
         // is polled.
         let clock = shared.world().env.scheduler.replace_madsim_clock(None);
         self.sync_nodes_with_hosts();
-        if let Some(runner) =
-            self.next_to_poll.filter(|runner| self.node_index_for_runner(*runner) == node)
+        if let Some(runnable) =
+            self.next_to_poll.filter(|runnable| self.node_index_for_runner(*runnable) == node)
         {
             self.next_to_poll = None;
-            if let Some(report) = poll_runner(shared, &mut self.engine, runner) {
+            if let Some(report) = poll_runner(shared, &mut self.engine, runnable) {
                 return self.finish_run(report);
             }
             self.sync_nodes_with_hosts();
@@ -208,8 +208,9 @@ impl PerHostDispatcher {
         }
         self.wake_next_worker();
         shared.world().env.scheduler.replace_madsim_clock(clock);
-        if let Some(timekeeper) = &self.nodes[self.timekeeper_node_index()].worker_waker {
-            CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(timekeeper));
+        if let Some(timekeeper_waker) = &self.nodes[self.timekeeper_node_index()].worker_waker {
+            CURRENT_RUN_QUEUE
+                .with_borrow_mut(|ready| ready.register_executor_waker(timekeeper_waker));
         }
     }
 
@@ -221,7 +222,7 @@ impl PerHostDispatcher {
         }
         let node = self
             .next_to_poll
-            .map_or(self.timekeeper_node_index(), |runner| self.node_index_for_runner(runner));
+            .map_or(self.timekeeper_node_index(), |runnable| self.node_index_for_runner(runnable));
         // A worker that has not been polled yet is about to be.
         let Some(worker) = &self.nodes[node].worker_waker else { return };
         if self.next_to_poll.is_some() {
@@ -238,8 +239,8 @@ impl PerHostDispatcher {
     }
 
     /// The node on which the runner is polled.
-    fn node_index_for_runner(&self, runner: RunnableId) -> usize {
-        let Some(id) = runner.task_id() else { return self.engine_node_index() };
+    fn node_index_for_runner(&self, runnable: RunnableId) -> usize {
+        let Some(id) = runnable.task_id() else { return self.engine_node_index() };
         let world = self.run_handle.world();
         let task = world.env.scheduler.task(id);
         if task.is_done() || self.nodes[task.host()].is_paused {
@@ -286,12 +287,12 @@ impl PerHostDispatcher {
 
     /// Ends the run as a livelock if madsim tasks never stop running.
     fn detect_livelock(&mut self) {
-        let timekeeper =
+        let timekeeper_waker =
             self.nodes[self.timekeeper_node_index()].worker_waker.as_ref().expect("being polled");
         let mut world = self.run_handle.world();
         let now = world.now();
         if let Some(text) =
-            self.spin_detector.check_and_rearm(now, timekeeper, &self.runtime_handle)
+            self.spin_detector.check_and_rearm(now, timekeeper_waker, &self.runtime_handle)
         {
             if !world.env.termination.has_livelock() {
                 world.env.termination.set_livelock(text);

@@ -10,13 +10,13 @@ use crate::task;
 pub(super) fn poll_runner(
     shared: RunHandle,
     engine: &mut Engine,
-    runner: RunnableId,
+    runnable: RunnableId,
 ) -> Option<Box<EngineReport>> {
     CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::begin_poll);
-    let (report, is_finished) = match runner.task_id() {
+    let (report, is_finished) = match runnable.task_id() {
         Some(id) => (None, task::poll_task(shared, id)),
         None => (engine.poll(), false),
     };
-    CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.end_poll(runner, is_finished));
+    CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.end_poll(runnable, is_finished));
     report
 }

@@ -21,15 +21,15 @@ impl FaultControl<'_> {
         self.sample_clients(probability)
     }
 
-    /// Requests the behaviour `urge` from the client on `host`, from now on.
-    pub fn set_retry_override(&mut self, host: usize, urge: RetryOverride) {
-        self.world.env.faults.add_retry_hint(host, self.plan_entry_index, urge);
+    /// Requests the behaviour `retry_override` from the client on `host`, from now on.
+    pub fn set_retry_override(&mut self, host: usize, retry_override: RetryOverride) {
+        self.world.env.faults.add_retry_hint(host, self.plan_entry_index, retry_override);
     }
 
     /// The released name of [`Self::set_retry_override`].
     #[doc(hidden)]
-    pub fn urge(&mut self, host: usize, urge: RetryOverride) {
-        self.set_retry_override(host, urge)
+    pub fn urge(&mut self, host: usize, retry_override: RetryOverride) {
+        self.set_retry_override(host, retry_override)
     }
 
     /// Withdraws this fault's `set_retry_override` requests from all clients.

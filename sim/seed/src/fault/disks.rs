@@ -86,17 +86,17 @@ impl FaultControl<'_> {
         self.clear_io_fault(host)
     }
 
-    /// Corrupts durable bytes at `places` locations in the host's files whose names start with
+    /// Corrupts durable bytes at `location_count` locations in the host's files whose names start with
     /// `prefix`. Returns the number of locations, or 0 if `[tolerates]` spares the host or no data
     /// is eligible.
     pub fn corrupt_files(
         &mut self,
         host: usize,
         prefix: &str,
-        places: u64,
-        how: CorruptionSpec,
+        location_count: u64,
+        spec: CorruptionSpec,
     ) -> u64 {
-        let sectors = self.world.storage.disk(host).corruptible_files(prefix, how.spares_end);
+        let sectors = self.world.storage.disk(host).corruptible_files(prefix, spec.spares_end);
         if sectors.is_empty() || !self.try_admit_to_budget(host, Budget::Damages) {
             return 0;
         }
@@ -104,18 +104,31 @@ impl FaultControl<'_> {
         let mut rng = env.rng_streams.stream("damage", self.stream_key, env.hosts.rng_key(host));
         let cause = DamageCause {
             line: self.plan_entry_index,
-            shows: how.shows,
+            shows: spec.shows,
             counts: DamageKind::Damaged,
         };
         let disk = self.world.storage.disk_mut(host);
-        disk.corrupt_random_sectors(env, &sectors, places, how.unreadable, cause, &mut rng);
-        places
+        disk.corrupt_random_sectors(
+            env,
+            &sectors,
+            location_count,
+            spec.unreadable,
+            cause,
+            &mut rng,
+        );
+        location_count
     }
 
     /// The released name of [`Self::corrupt_files`].
     #[doc(hidden)]
-    pub fn damage(&mut self, host: usize, prefix: &str, places: u64, how: CorruptionSpec) -> u64 {
-        self.corrupt_files(host, prefix, places, how)
+    pub fn damage(
+        &mut self,
+        host: usize,
+        prefix: &str,
+        location_count: u64,
+        spec: CorruptionSpec,
+    ) -> u64 {
+        self.corrupt_files(host, prefix, location_count, spec)
     }
 
     /// Cuts the host's power and replaces its disk with an empty one. Returns false if

@@ -114,16 +114,16 @@ impl FaultControl<'_> {
     /// probability `garbage`. Each torn sector counts as one effect, and so does the power loss
     /// itself.
     pub fn torn_power_loss(&mut self, host: usize, sector: u64, missing: Ratio, garbage: Ratio) {
-        let tearing = TornWriteParams {
+        let params = TornWriteParams {
             sector_bytes: sector,
             missing_ratio: missing,
             garbage_ratio: garbage,
             rng_key: self.stream_key,
         };
-        self.apply_power_loss(host, Some(tearing));
+        self.apply_power_loss(host, Some(params));
     }
 
-    fn apply_power_loss(&mut self, host: usize, tearing: Option<TornWriteParams>) {
+    fn apply_power_loss(&mut self, host: usize, params: Option<TornWriteParams>) {
         self.world.env.hosts[host].keep_down(self.plan_entry_index);
         let name = self.world.env.hosts[host].name();
         let recorded = self.replayed_power_losses.as_ref().map(|record| {
@@ -133,7 +133,7 @@ impl FaultControl<'_> {
             host,
             &mut self.recorded_choices_rng,
             recorded.as_deref(),
-            tearing,
+            params,
         );
         self.power_loss_outcomes.push((host, survivors));
         self.add_effects(effects);

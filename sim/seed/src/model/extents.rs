@@ -47,8 +47,8 @@ impl Extents {
     }
 
     /// Inserts all slices of a rope, starting at `at`. The range must be empty.
-    pub fn insert_chunks(&mut self, mut at: u64, rope: &Chunks) {
-        for part in rope.parts() {
+    pub fn insert_chunks(&mut self, mut at: u64, chunks: &Chunks) {
+        for part in chunks.parts() {
             self.insert(at, part.clone());
             at += part.len() as u64;
         }

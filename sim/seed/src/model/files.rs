@@ -126,8 +126,8 @@ impl Files {
     pub fn write_at(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
         self.check_space(file, extents)?;
         self.modify_inode(file, |inode| {
-            for (at, rope) in extents {
-                inode.write(*at, rope);
+            for (at, chunks) in extents {
+                inode.write(*at, chunks);
             }
         })
     }
@@ -407,10 +407,10 @@ impl Files {
     }
 
     fn check_space(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
-        let max_growth: u64 = extents.iter().map(|(_, rope)| rope.len()).sum();
+        let max_growth: u64 = extents.iter().map(|(_, chunks)| chunks.len()).sum();
         let free = self.space_left();
         let inode = self.inode_mut(file)?;
-        if extents.iter().any(|(at, rope)| at.checked_add(rope.len()).is_none()) {
+        if extents.iter().any(|(at, chunks)| at.checked_add(chunks.len()).is_none()) {
             return io_error(ErrorKind::InvalidInput, "a write beyond the largest offset".into());
         }
         // Overwrites need no new space. The exact growth is computed only if the upper bound does

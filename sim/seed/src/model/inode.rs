@@ -154,8 +154,8 @@ impl Inode {
         if at >= to { Chunks::new() } else { self.data.read(at, to) }
     }
 
-    pub fn write(&mut self, offset: u64, rope: &Chunks) {
-        let len = rope.len();
+    pub fn write(&mut self, offset: u64, chunks: &Chunks) {
+        let len = chunks.len();
         if len == 0 {
             return;
         }
@@ -170,7 +170,7 @@ impl Inode {
                 old_extents,
             })));
         }
-        self.data.insert_chunks(offset, rope);
+        self.data.insert_chunks(offset, chunks);
         self.len = self.len.max(offset + len);
         if self.has_damage() {
             self.clear_range_damage(offset, offset + len);

@@ -148,9 +148,9 @@ impl LatentDamage {
         }
     }
 
-    /// Removes and returns the damage that becomes visible by `when`.
-    pub fn take_visible(&mut self, when: DamageOnset) -> Vec<LatentDamageRange> {
-        self.0.extract_if(.., |l| l.cause.shows <= when).collect()
+    /// Removes and returns the damage that becomes visible by `onset`.
+    pub fn take_visible(&mut self, onset: DamageOnset) -> Vec<LatentDamageRange> {
+        self.0.extract_if(.., |l| l.cause.shows <= onset).collect()
     }
 }
 

@@ -9,8 +9,8 @@ use proptest::prelude::*;
 use super::files::{DamageReport, Files, SectorOutcome};
 use super::latent::{DamageCause, DamageKind, DamageOnset};
 
-fn test_damage_cause(shows: DamageOnset, counts: DamageKind) -> DamageCause {
-    DamageCause { line: 3, shows, counts }
+fn test_damage_cause(onset: DamageOnset, kind: DamageKind) -> DamageCause {
+    DamageCause { line: 3, shows: onset, counts: kind }
 }
 
 /// Returns a disk with one durable file, `f`, that contains `bytes`.
@@ -33,8 +33,8 @@ proptest! {
         at in 0u64..4_000, len in 1u64..600, seed in any::<u64>(), when in 0usize..3,
     ) {
         let (mut files, file) = disk_with_file(&[7; 5_000]);
-        let shows = [DamageOnset::Now, DamageOnset::Restart, DamageOnset::PowerLoss][when];
-        files.flip_bits(file, (at, len), seed, test_damage_cause(shows, DamageKind::Damaged));
+        let onset = [DamageOnset::Now, DamageOnset::Restart, DamageOnset::PowerLoss][when];
+        files.flip_bits(file, (at, len), seed, test_damage_cause(onset, DamageKind::Damaged));
         for (step, moment) in [DamageOnset::Now, DamageOnset::Restart, DamageOnset::PowerLoss].into_iter().enumerate() {
             match moment {
                 DamageOnset::Now => {}
@@ -43,12 +43,12 @@ proptest! {
             }
             let bytes = read_whole_file(&files, file);
             let wrong: Vec<u64> = (0..5_000).filter(|i| bytes[*i as usize] != 7).collect();
-            prop_assert_eq!(wrong.is_empty(), step < when, "{:?} at {:?}", shows, moment);
+            prop_assert_eq!(wrong.is_empty(), step < when, "{:?} at {:?}", onset, moment);
             prop_assert!(wrong.iter().all(|i| *i >= at && *i < at + len));
             prop_assert_eq!(files.durable_len("f"), 5_000, "bit rot must not change the durable length");
-            let toll = files.take_damage_report();
-            prop_assert_eq!(toll.damaged, step == when);
-            prop_assert_eq!(toll.lines.len(), usize::from(step == when));
+            let report = files.take_damage_report();
+            prop_assert_eq!(report.damaged, step == when);
+            prop_assert_eq!(report.lines.len(), usize::from(step == when));
         }
     }
 
@@ -112,24 +112,24 @@ proptest! {
         for len in &lens {
             files.append(file, vec![2; *len as usize].into()).unwrap();
         }
-        let fate = |number: u64| match fates[number as usize % 20] {
+        let outcome_of = |number: u64| match fates[number as usize % 20] {
             0 => SectorOutcome::There,
             1 => SectorOutcome::Missing,
             _ => SectorOutcome::Garbage(number),
         };
-        files.power_loss(&mut |_, n| kept % (n + 1), Some((512, &mut |_, number| fate(number))));
+        files.power_loss(&mut |_, n| kept % (n + 1), Some((512, &mut |_, number| outcome_of(number))));
         let bytes = read_whole_file(&files, file);
         prop_assert!(bytes.len() as u64 >= synced);
         prop_assert!(bytes[..synced as usize].iter().all(|b| *b == 1), "durable bytes are not torn");
         for (i, byte) in bytes.iter().enumerate().skip(synced as usize) {
-            match fate(i as u64 / 512) {
+            match outcome_of(i as u64 / 512) {
                 SectorOutcome::There => prop_assert_eq!(*byte, 2),
                 SectorOutcome::Missing => prop_assert_eq!(*byte, 0),
                 SectorOutcome::Garbage(_) => {}
             }
         }
         prop_assert_eq!(files.durable_len("f"), bytes.len() as u64);
-        prop_assert_eq!(files.used(), bytes.len() as u64 - count_missing_sector_bytes(&bytes, synced, &fate));
+        prop_assert_eq!(files.used(), bytes.len() as u64 - count_missing_sector_bytes(&bytes, synced, &outcome_of));
     }
 }
 
@@ -137,9 +137,9 @@ proptest! {
 fn count_missing_sector_bytes(
     bytes: &[u8],
     from: u64,
-    fate: &impl Fn(u64) -> SectorOutcome,
+    outcome_of: &impl Fn(u64) -> SectorOutcome,
 ) -> u64 {
-    let is_missing = |i: &u64| fate(i / 512) == SectorOutcome::Missing;
+    let is_missing = |i: &u64| outcome_of(i / 512) == SectorOutcome::Missing;
     (from..bytes.len() as u64).filter(is_missing).count() as u64
 }
 
@@ -208,9 +208,9 @@ fn fsync_after_failed_fsync_does_not_make_earlier_writes_durable() {
     files.power_loss(&mut |_, _| 0, None);
     let bytes = read_whole_file(&files, file);
     assert!(bytes[1_000..1_500].iter().all(|b| *b == 0) && bytes[1_500..].iter().all(|b| *b == 3));
-    let toll = files.take_damage_report();
+    let report = files.take_damage_report();
     assert_eq!(
-        toll,
+        report,
         DamageReport::default(),
         "a reported fsync error does not count as silent data loss"
     );
@@ -295,9 +295,9 @@ proptest! {
 
 #[test]
 fn bytes_lost_by_a_reported_error_do_not_count_as_corruption() {
-    for (counts, is_corrupt) in [(DamageKind::Told, false), (DamageKind::Forgot, true)] {
+    for (kind, is_corrupt) in [(DamageKind::Told, false), (DamageKind::Forgot, true)] {
         let (mut files, file) = disk_with_file(&[7; 5_000]);
-        files.flip_bits(file, (100, 10), 5, test_damage_cause(DamageOnset::Now, counts));
+        files.flip_bits(file, (100, 10), 5, test_damage_cause(DamageOnset::Now, kind));
         assert_eq!(files.overlaps_corruption(file, 0, 5_000), is_corrupt);
         assert!(
             !files.overlaps_corruption(file, 110, 90) && !files.overlaps_corruption(file, 0, 100)

@@ -110,12 +110,12 @@ proptest! {
 
     #[test]
     fn costs_grow_with_size_and_respect_device_bandwidth(a in 0u64..1 << 40, b in 0u64..1 << 40) {
-        let (law, a, b) = (disk_params(), a.min(b), a.max(b));
-        prop_assert!(law.write_cost(a) <= law.write_cost(b));
-        prop_assert!(law.device_write_demand(a) <= law.device_write_demand(b));
-        prop_assert!(law.read_cost(a, true) <= law.read_cost(a, false));
-        prop_assert_eq!(law.sync_demand(a, 7), law.device_write_demand(a) + 300_000);
-        let transfer = law.device_write_demand(a) - law.op_ns;
+        let (params, a, b) = (disk_params(), a.min(b), a.max(b));
+        prop_assert!(params.write_cost(a) <= params.write_cost(b));
+        prop_assert!(params.device_write_demand(a) <= params.device_write_demand(b));
+        prop_assert!(params.read_cost(a, true) <= params.read_cost(a, false));
+        prop_assert_eq!(params.sync_demand(a, 7), params.device_write_demand(a) + 300_000);
+        let transfer = params.device_write_demand(a) - params.op_ns;
         prop_assert!(u128::from(transfer) * 1_000_000_000 >= u128::from(a) * 1_000_000_000);
     }
 }

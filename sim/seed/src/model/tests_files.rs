@@ -263,9 +263,9 @@ impl FilesModelHarness {
         }
         // Split each write into two slices, so that extents can start and end inside a slice.
         let rope = |bytes: &Vec<u8>| {
-            let mut rope = Chunks::from(Bytes::copy_from_slice(&bytes[..bytes.len() / 3]));
-            rope.push(Bytes::copy_from_slice(&bytes[bytes.len() / 3..]));
-            rope
+            let mut chunks = Chunks::from(Bytes::copy_from_slice(&bytes[..bytes.len() / 3]));
+            chunks.push(Bytes::copy_from_slice(&bytes[bytes.len() / 3..]));
+            chunks
         };
         let ropes: Vec<(u64, Chunks)> = data.iter().map(|(at, b)| (*at, rope(b))).collect();
         let free = self.files.space_left();

@@ -32,8 +32,8 @@ proptest! {
         let mut last = 0;
         for (dt, bytes, latency, lost) in messages {
             now += dt;
-            let fate = link.transmit(now, bytes, latency, lost);
-            let TransmitOutcome::Arrives(alone) = fate else { continue };
+            let outcome = link.transmit(now, bytes, latency, lost);
+            let TransmitOutcome::Arrives(alone) = outcome else { continue };
             let at = Link::in_order(alone, 0, last);
             prop_assert!(at >= last);
             prop_assert!(at >= now + MIN_LATENCY_NS);
@@ -51,8 +51,8 @@ proptest! {
         let mut alone = 0;
         for (dt, bytes, latency, lost) in messages {
             now += dt;
-            let fate = link.transmit(now, bytes, latency, lost);
-            let TransmitOutcome::Arrives(at) = fate else { continue };
+            let outcome = link.transmit(now, bytes, latency, lost);
+            let TransmitOutcome::Arrives(at) = outcome else { continue };
             last = Link::in_order(at, late, last);
             alone = Link::in_order(at, 0, alone);
             prop_assert_eq!(last, alone + late);
@@ -61,9 +61,9 @@ proptest! {
 
     #[test]
     fn throughput_never_exceeds_bandwidth(bandwidth in 1u64..1 << 34, messages in any_messages()) {
-        let mut law = link_params(bandwidth, 0);
-        law.latency = Quantiles::default();
-        let mut link = Link::new(law);
+        let mut params = link_params(bandwidth, 0);
+        params.latency = Quantiles::default();
+        let mut link = Link::new(params);
         let mut now = 0;
         // (arrival time, cumulative bytes). With zero latency, a message arrives as soon as it has
         // been transmitted.
@@ -123,11 +123,12 @@ proptest! {
 
 #[test]
 fn consecutive_losses_follow_the_loss_rate() {
-    let law = link_params(0, 250_000);
+    let params = link_params(0, 250_000);
     let mut counts = [0u32; 4];
     let samples = 1u64 << 16;
     for i in 0..samples {
-        let TransmitOutcome::Arrives(at) = Link::new(law.clone()).transmit(0, 1, 0, i << 48) else {
+        let TransmitOutcome::Arrives(at) = Link::new(params.clone()).transmit(0, 1, 0, i << 48)
+        else {
             continue;
         };
         let delay = (at - MIN_LATENCY_NS) / 200_000_000;
@@ -161,8 +162,8 @@ fn retransmission_after_the_fault_ends_is_not_lost() {
 
 #[test]
 fn retransmission_timeout_doubles_up_to_the_maximum() {
-    let law = link_params(0, 0);
-    let delays: Vec<u64> = (0..6).map(|n| law.retry_delay(n) / 1_000_000).collect();
+    let params = link_params(0, 0);
+    let delays: Vec<u64> = (0..6).map(|n| params.retry_delay(n) / 1_000_000).collect();
     assert_eq!(delays, [200, 400, 800, 1_600, 2_000, 2_000]);
-    assert_eq!(law.retry_delay(u32::MAX), 2_000_000_000);
+    assert_eq!(params.retry_delay(u32::MAX), 2_000_000_000);
 }

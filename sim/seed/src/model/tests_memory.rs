@@ -101,8 +101,8 @@ proptest! {
     fn heap_matches_naive_model(
         collector in collector_strategy(), ops in prop::collection::vec(heap_op_strategy(), 1..200),
     ) {
-        let law = memory_params(collector);
-        let mut heap = Heap::new(law);
+        let params = memory_params(collector);
+        let mut heap = Heap::new(params);
         let mut allocations = BTreeMap::new();
         let mut allocated = 0;
         let mut freed = 0;
@@ -117,11 +117,11 @@ proptest! {
                 }
                 Err((AllocError::Refused, bytes)) => {
                     let after = live + RUNTIME_BASELINE_BYTES + bytes;
-                    prop_assert!(bytes > law.object_max || after > law.heap_limit);
-                    prop_assert!(bytes > law.object_max || collector == Collector::DotnetServer);
+                    prop_assert!(bytes > params.object_max || after > params.heap_limit);
+                    prop_assert!(bytes > params.object_max || collector == Collector::DotnetServer);
                 }
                 Err((AllocError::Ended { held }, bytes)) => {
-                    prop_assert!(held > law.heap_limit && held >= live + RUNTIME_BASELINE_BYTES + bytes);
+                    prop_assert!(held > params.heap_limit && held >= live + RUNTIME_BASELINE_BYTES + bytes);
                     prop_assert!(collector != Collector::DotnetServer);
                     heap.clear();
                     allocations.clear();
@@ -136,7 +136,7 @@ proptest! {
             let garbage = if collector == Collector::None { 0 } else { dropped - freed };
             prop_assert_eq!(heap.garbage(), garbage);
             prop_assert_eq!(heap.allocated(), allocated);
-            prop_assert!(heap.peak() >= heap.held() && heap.held() <= law.limit);
+            prop_assert!(heap.peak() >= heap.held() && heap.held() <= params.limit);
         }
         let claims: u64 = heap.claim_totals_by_name().values().map(|(_, count)| count).sum();
         prop_assert_eq!(claims, allocations.len() as u64);
@@ -164,14 +164,14 @@ proptest! {
     fn gc_pause_grows_with_live_and_large_object_bytes(
         live in 0u64..1 << 40, large in 0u64..1 << 40, more in 0u64..1 << 40,
     ) {
-        let law = memory_params(Collector::V8);
-        let pause = law.full_pause(live, large);
-        prop_assert!(pause >= law.pause_base_ns);
-        prop_assert!(law.full_pause(live + more, large) >= pause);
-        prop_assert!(law.full_pause(live, large + more) >= pause);
+        let params = memory_params(Collector::V8);
+        let pause = params.full_pause(live, large);
+        prop_assert!(pause >= params.pause_base_ns);
+        prop_assert!(params.full_pause(live + more, large) >= pause);
+        prop_assert!(params.full_pause(live, large + more) >= pause);
         let mb = 1_000_000;
-        prop_assert_eq!(law.full_pause(live + mb, large), pause + law.pause_per_live_mb_ns);
-        prop_assert_eq!(law.full_pause(live, large + mb), pause + law.pause_per_large_mb_ns);
+        prop_assert_eq!(params.full_pause(live + mb, large), pause + params.pause_per_live_mb_ns);
+        prop_assert_eq!(params.full_pause(live, large + mb), pause + params.pause_per_large_mb_ns);
     }
 }
 
@@ -229,12 +229,12 @@ fn full_collection_starts_at_threshold_and_then_backs_off() {
 
 #[test]
 fn process_is_killed_at_memory_limit_even_before_a_collection() {
-    let mut law = memory_params(Collector::DotnetServer);
-    law.limit = 50_000;
-    let mut heap = Heap::new(law);
+    let mut params = memory_params(Collector::DotnetServer);
+    params.limit = 50_000;
+    let mut heap = Heap::new(params);
     (0..4).for_each(|_| heap.allocate_garbage(12_000).unwrap());
     assert_eq!(heap.allocate_garbage(12_000), Err(AllocError::Ended { held: 61_000 }));
-    let mut v8 = Heap::new(MemoryParams { collector: Collector::V8, limit: u64::MAX, ..law });
+    let mut v8 = Heap::new(MemoryParams { collector: Collector::V8, limit: u64::MAX, ..params });
     for _ in 0..4 {
         v8.claim("array", 24_000).unwrap();
     }

@@ -106,7 +106,7 @@ fn run_atomic_replace_steps(files: &mut Files, steps: usize) -> bool {
 proptest! {
     #[test]
     fn atomic_replace_leaves_old_or_new_contents(
-        steps in 0usize..4, draws in prop::collection::vec(any::<u64>(), 9),
+        steps in 0usize..4, random_values in prop::collection::vec(any::<u64>(), 9),
     ) {
         let mut files = Files::new(Size(1 << 20));
         let old = files.open("file", OpenMode::Fresh).unwrap();
@@ -114,8 +114,8 @@ proptest! {
         files.sync_end(files.sync_begin(old));
         files.sync_dir();
         let certain = run_atomic_replace_steps(&mut files, steps);
-        let mut draws = draws.into_iter();
-        files.power_loss(&mut |_, n| draws.next().unwrap() % (n + 1), None);
+        let mut random_values = random_values.into_iter();
+        files.power_loss(&mut |_, n| random_values.next().unwrap() % (n + 1), None);
         let file = files.find("file").expect("the old name was durable");
         let bytes = files.read_at(file, 0, u64::MAX).to_bytes();
         let new = bytes[..] == [2; 4_000];

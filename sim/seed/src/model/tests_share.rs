@@ -44,16 +44,16 @@ struct JobLog {
 
 impl JobLog {
     /// Advances the scheduler to `until`, one event at a time.
-    fn advance_event_by_event(&mut self, share: &mut RoundRobin<u8>, until: Time) {
-        while let Some(at) = share.next_event_time().filter(|at| *at <= until) {
-            self.collect_completions(share, at);
+    fn advance_event_by_event(&mut self, run_queue: &mut RoundRobin<u8>, until: Time) {
+        while let Some(at) = run_queue.next_event_time().filter(|at| *at <= until) {
+            self.collect_completions(run_queue, at);
         }
-        self.collect_completions(share, until);
+        self.collect_completions(run_queue, until);
     }
 
-    fn collect_completions(&mut self, share: &mut RoundRobin<u8>, at: Time) {
+    fn collect_completions(&mut self, run_queue: &mut RoundRobin<u8>, at: Time) {
         let mut done = Vec::new();
-        share.advance(at, &mut done);
+        run_queue.advance(at, &mut done);
         self.completed.extend(done.into_iter().map(|job| (at, job)));
     }
 
@@ -88,35 +88,37 @@ fn run_scheduler_script(
     entries: &[(Time, bool, SchedulerOp)],
     polls: &[u8],
 ) -> JobLog {
-    let mut share = RoundRobin::new(servers, QUANTUM_NS);
+    let mut run_queue = RoundRobin::new(servers, QUANTUM_NS);
     let mut log = JobLog::default();
     let mut frozen = [0u32; 5];
     for (job, (at, begins, op)) in entries.iter().enumerate() {
         if polls.get(job % polls.len().max(1)).is_some_and(|poll| *poll > 0) {
-            log.advance_event_by_event(&mut share, *at);
+            log.advance_event_by_event(&mut run_queue, *at);
         }
         match (op, begins) {
-            (SchedulerOp::Submit(key, demand), _) => share.submit(*at, *key, job as u64, *demand),
-            (SchedulerOp::Freeze(_), true) => share.freeze(*at),
-            (SchedulerOp::Freeze(_), false) => share.thaw(*at),
+            (SchedulerOp::Submit(key, demand), _) => {
+                run_queue.submit(*at, *key, job as u64, *demand)
+            }
+            (SchedulerOp::Freeze(_), true) => run_queue.freeze(*at),
+            (SchedulerOp::Freeze(_), false) => run_queue.thaw(*at),
             (SchedulerOp::FreezeKey(key, _), true) => {
                 frozen[*key as usize] += 1;
-                share.freeze_key(*at, *key);
+                run_queue.freeze_key(*at, *key);
             }
             (SchedulerOp::FreezeKey(key, _), false) if frozen[*key as usize] > 0 => {
                 frozen[*key as usize] -= 1;
-                share.thaw_key(*at, *key);
+                run_queue.thaw_key(*at, *key);
             }
             (SchedulerOp::FreezeKey(..), false) => {}
-            (SchedulerOp::SetSpeed(ppm), _) => share.set_speed(*at, *ppm),
+            (SchedulerOp::SetSpeed(ppm), _) => run_queue.set_speed(*at, *ppm),
             (SchedulerOp::DropJobsOfKey(key), _) => {
                 frozen[*key as usize] = 0;
-                log.dropped.extend(share.drop_keys(*at, |k| k == *key));
+                log.dropped.extend(run_queue.drop_keys(*at, |k| k == *key));
             }
         }
     }
-    log.advance_event_by_event(&mut share, 1_000_000);
-    assert_eq!((share.next_event_time(), share.busy_server_count()), (None, 0));
+    log.advance_event_by_event(&mut run_queue, 1_000_000);
+    assert_eq!((run_queue.next_event_time(), run_queue.busy_server_count()), (None, 0));
     log
 }
 
@@ -129,10 +131,10 @@ fn submitted_jobs(entries: &[(Time, bool, SchedulerOp)]) -> Vec<(u64, u8)> {
 }
 
 /// Submits `jobs` jobs of 1 ns for each of `keys` keys, all at time zero.
-fn submit_backlog(share: &mut RoundRobin<u8>, keys: u8, jobs: u64) {
+fn submit_backlog(run_queue: &mut RoundRobin<u8>, keys: u8, jobs: u64) {
     for key in 0..keys {
         for job in 0..jobs {
-            share.submit(0, key, u64::from(key) * jobs + job, 1);
+            run_queue.submit(0, key, u64::from(key) * jobs + job, 1);
         }
     }
 }
@@ -168,17 +170,17 @@ proptest! {
     fn jobs_of_one_key_run_sequentially(
         servers in 1u32..5, demands in prop::collection::vec(0u64..99, 1..20),
     ) {
-        let mut share = RoundRobin::new(servers, QUANTUM_NS);
+        let mut run_queue = RoundRobin::new(servers, QUANTUM_NS);
         let mut log = JobLog::default();
         let mut sum = 0;
         let mut expected = Vec::new();
         for (job, demand) in demands.iter().enumerate() {
-            share.submit(0, 0, job as u64, *demand);
+            run_queue.submit(0, 0, job as u64, *demand);
             sum += demand;
             expected.push((sum, job as u64));
         }
-        prop_assert!(share.busy_server_count() <= 1);
-        log.advance_event_by_event(&mut share, 1_000_000);
+        prop_assert!(run_queue.busy_server_count() <= 1);
+        log.advance_event_by_event(&mut run_queue, 1_000_000);
         prop_assert_eq!(log.completed, expected);
     }
 
@@ -186,20 +188,20 @@ proptest! {
     fn no_server_idles_while_a_key_has_work(
         servers in 1u32..5, jobs in prop::collection::vec((0u8..6, 1u64..99), 1..40),
     ) {
-        let mut share = RoundRobin::new(servers, QUANTUM_NS);
+        let mut run_queue = RoundRobin::new(servers, QUANTUM_NS);
         let mut sums = [0u64; 6];
         for (job, (key, demand)) in jobs.iter().enumerate() {
-            share.submit(0, *key, job as u64, *demand);
+            run_queue.submit(0, *key, job as u64, *demand);
             sums[*key as usize] += demand;
         }
         let k = u64::from(servers);
         let total = sums.iter().sum::<u64>();
         let longest = sums.iter().copied().max().unwrap();
         let mut end = 0;
-        while let Some(at) = share.next_event_time() {
-            let backlogged = (0..6).filter(|key| share.queued(*key) > 0).count() as u32;
-            prop_assert_eq!(share.busy_server_count(), servers.min(backlogged));
-            share.advance(at, &mut Vec::new());
+        while let Some(at) = run_queue.next_event_time() {
+            let backlogged = (0..6).filter(|key| run_queue.queued(*key) > 0).count() as u32;
+            prop_assert_eq!(run_queue.busy_server_count(), servers.min(backlogged));
+            run_queue.advance(at, &mut Vec::new());
             end = at;
         }
         prop_assert!(end >= longest.max(total.div_ceil(k)));
@@ -208,10 +210,10 @@ proptest! {
 
     #[test]
     fn backlogged_keys_stay_within_a_quantum(servers in 1u32..4, keys in 2u8..6, at in 0u64..400) {
-        let mut share = RoundRobin::new(servers, QUANTUM_NS);
-        submit_backlog(&mut share, keys, 500);
+        let mut run_queue = RoundRobin::new(servers, QUANTUM_NS);
+        submit_backlog(&mut run_queue, keys, 500);
         let mut done = Vec::new();
-        share.advance(at, &mut done);
+        run_queue.advance(at, &mut done);
         let mut served = vec![0u64; usize::from(keys)];
         for job in done {
             served[(job / 500) as usize] += 1;
@@ -228,19 +230,19 @@ proptest! {
         from in 0u64..300, span in 0u64..200, nested in 0u64..200,
     ) {
         let run = |freeze: bool| {
-            let mut share = RoundRobin::new(servers, QUANTUM_NS);
+            let mut run_queue = RoundRobin::new(servers, QUANTUM_NS);
             let mut log = JobLog::default();
             for (job, (key, demand)) in jobs.iter().enumerate() {
-                share.submit(0, *key, job as u64, *demand);
+                run_queue.submit(0, *key, job as u64, *demand);
             }
             if freeze {
-                log.advance_event_by_event(&mut share, from);
-                share.freeze(from);
-                share.freeze(from + nested.min(span));
-                share.thaw(from + span);
-                share.thaw(from + span);
+                log.advance_event_by_event(&mut run_queue, from);
+                run_queue.freeze(from);
+                run_queue.freeze(from + nested.min(span));
+                run_queue.thaw(from + span);
+                run_queue.thaw(from + span);
             }
-            log.advance_event_by_event(&mut share, 1_000_000);
+            log.advance_event_by_event(&mut run_queue, 1_000_000);
             log.completed
         };
         let shift = |(at, job): (Time, u64)| (if at > from { at + span } else { at }, job);
@@ -253,25 +255,25 @@ proptest! {
         own in 1u64..99, before in any::<bool>(),
     ) {
         let run = |with_frozen: bool| {
-            let mut share = RoundRobin::new(servers, QUANTUM_NS);
+            let mut run_queue = RoundRobin::new(servers, QUANTUM_NS);
             let mut log = JobLog::default();
             if with_frozen && before {
-                share.submit(0, 9, 999, own);
+                run_queue.submit(0, 9, 999, own);
             }
             if with_frozen {
-                share.freeze_key(0, 9);
+                run_queue.freeze_key(0, 9);
             }
             if with_frozen && !before {
-                share.submit(0, 9, 999, own);
+                run_queue.submit(0, 9, 999, own);
             }
             for (job, (key, demand)) in jobs.iter().enumerate() {
-                share.submit(0, *key, job as u64, *demand);
+                run_queue.submit(0, *key, job as u64, *demand);
             }
-            log.advance_event_by_event(&mut share, 10_000);
+            log.advance_event_by_event(&mut run_queue, 10_000);
             if with_frozen {
-                assert_eq!(share.queued(9), 1);
-                share.thaw_key(10_000, 9);
-                log.advance_event_by_event(&mut share, 20_000);
+                assert_eq!(run_queue.queued(9), 1);
+                run_queue.thaw_key(10_000, 9);
+                log.advance_event_by_event(&mut run_queue, 20_000);
                 assert_eq!(log.completed.pop(), Some((10_000 + own, 999)));
             }
             log
@@ -283,9 +285,9 @@ proptest! {
     fn work_is_the_integral_of_speed(
         demand in 1u64..5_000, speeds in prop::collection::vec((1u64..500, 1u32..3_000_000), 0..20),
     ) {
-        let mut share = RoundRobin::new(2, QUANTUM_NS);
+        let mut run_queue = RoundRobin::new(2, QUANTUM_NS);
         let mut log = JobLog::default();
-        share.submit(0, 0, 7, demand);
+        run_queue.submit(0, 0, 7, demand);
         let mut at = 0u64;
         let mut speed = 1_000_000u32;
         let mut work = 0u128;
@@ -297,9 +299,9 @@ proptest! {
             work += u128::from(dt) * u128::from(speed);
             at += dt;
             speed = next;
-            share.set_speed(at, next);
+            run_queue.set_speed(at, next);
         }
-        log.advance_event_by_event(&mut share, Time::MAX);
+        log.advance_event_by_event(&mut run_queue, Time::MAX);
         let end = at + u64::try_from((all - work).div_ceil(u128::from(speed))).unwrap();
         prop_assert_eq!(log.completed, vec![(end, 7)]);
     }
@@ -307,37 +309,40 @@ proptest! {
 
 #[test]
 fn uncontended_job_needs_only_one_event() {
-    let mut share = RoundRobin::new(1, QUANTUM_NS);
-    share.submit(0, 1, 1, 1_000_000);
-    assert_eq!(share.next_event_time(), Some(1_000_000));
+    let mut run_queue = RoundRobin::new(1, QUANTUM_NS);
+    run_queue.submit(0, 1, 1, 1_000_000);
+    assert_eq!(run_queue.next_event_time(), Some(1_000_000));
     // The running time slice is renewed at multiples of the quantum, as if each expiry had been an
     // event.
-    share.submit(25, 2, 2, 3);
-    assert_eq!(share.next_event_time(), Some(30));
+    run_queue.submit(25, 2, 2, 3);
+    assert_eq!(run_queue.next_event_time(), Some(30));
     let mut done = Vec::new();
-    share.advance(33, &mut done);
+    run_queue.advance(33, &mut done);
     assert_eq!(done, [2]);
-    assert_eq!(share.next_event_time(), Some(1_000_003));
+    assert_eq!(run_queue.next_event_time(), Some(1_000_003));
 }
 
 #[test]
 fn dropping_a_job_starts_the_next_job_of_its_key() {
-    let mut share = RoundRobin::new(1, QUANTUM_NS);
+    let mut run_queue = RoundRobin::new(1, QUANTUM_NS);
     let mut done = Vec::new();
-    share.submit(0, 0u8, 1, 30);
-    share.submit(0, 0u8, 2, 5);
-    share.submit(0, 0u8, 3, 7);
-    share.submit(0, 1u8, 4, 5);
+    run_queue.submit(0, 0u8, 1, 30);
+    run_queue.submit(0, 0u8, 2, 5);
+    run_queue.submit(0, 0u8, 3, 7);
+    run_queue.submit(0, 1u8, 4, 5);
     // Key 0 has used its time slice, and key 1 is halfway through its job.
-    assert!(share.drop_job(12, 0, 1));
-    assert!(!share.drop_job(12, 0, 1) && !share.drop_job(12, 7, 1));
-    share.advance(15, &mut done);
+    assert!(run_queue.drop_job(12, 0, 1));
+    assert!(!run_queue.drop_job(12, 0, 1) && !run_queue.drop_job(12, 7, 1));
+    run_queue.advance(15, &mut done);
     assert_eq!(done, [4]);
     // Dropping the running job when it is the last in its queue frees the server.
-    assert!(share.drop_job(16, 0, 3));
-    share.advance(17, &mut done);
-    assert!(share.drop_job(17, 0, 2));
-    share.submit(18, 1u8, 5, 2);
-    share.advance(20, &mut done);
-    assert_eq!((done, share.busy_server_count(), share.next_event_time()), (vec![4, 5], 0, None));
+    assert!(run_queue.drop_job(16, 0, 3));
+    run_queue.advance(17, &mut done);
+    assert!(run_queue.drop_job(17, 0, 2));
+    run_queue.submit(18, 1u8, 5, 2);
+    run_queue.advance(20, &mut done);
+    assert_eq!(
+        (done, run_queue.busy_server_count(), run_queue.next_event_time()),
+        (vec![4, 5], 0, None)
+    );
 }

@@ -237,7 +237,7 @@ fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome>
     let mut read_key = |name: &str| reader.read_scalar("expect", name);
     let check = read_key("check").unwrap_or_default();
     let class = read_key("class").unwrap_or_default();
-    let weave = read_key("weave");
+    let interleaving = read_key("weave");
     let digest = read_key("digest").unwrap_or_default();
     if check.is_empty() {
         reader.add_problem(
@@ -249,14 +249,14 @@ fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome>
         let hint = params::unknown_name_hint(&class, FailureClass::ALL.iter().map(|c| c.word()));
         reader.add_problem("expect.class", format!("unknown failure class `{class}`{hint}"));
     }
-    let weave = weave.map_or(Some(0), |text| text.parse().ok());
-    if weave.is_none() {
+    let interleaving = interleaving.map_or(Some(0), |text| text.parse().ok());
+    if interleaving.is_none() {
         reader.add_problem(
             "expect.weave",
             "expected a non-negative integer (the number of the task interleaving)",
         );
     }
-    let [plants, sets, mute] =
+    let [bugs, sets, mute] =
         ["plants", "sets", "mute"].map(|name| reader.read_list("expect", name));
     if let Some(bad) = sets.iter().find(|set| !set.contains('=')) {
         reader.add_problem("expect.sets", format!("`{bad}` is not KEY=VALUE"));
@@ -267,7 +267,16 @@ fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome>
         envelope.extend(hash.map(|hash| (name, hash)));
     }
     reader.declare_key("", "envelope");
-    Some(ExpectedOutcome { check, class, plants, sets, mute, weave: weave?, digest, envelope })
+    Some(ExpectedOutcome {
+        check,
+        class,
+        plants: bugs,
+        sets,
+        mute,
+        weave: interleaving?,
+        digest,
+        envelope,
+    })
 }
 
 host::settings! {

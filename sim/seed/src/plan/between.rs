@@ -84,8 +84,7 @@ impl HostGroups {
         };
         let value = items.into_iter().map(text).collect::<Vec<_>>().join(",");
         r.accept_below(&key);
-        let between =
-            HostGroups::parse(&value, "").and_then(|between| between.validate_hosts(nodes));
+        let groups = HostGroups::parse(&value, "").and_then(|groups| groups.validate_hosts(nodes));
         r.effective.push(EffectiveSetting { key: key.clone(), value, origin });
         for other in ["on", "others"].map(|name| format!("{section}.{name}")) {
             if r.doc.get(&other).is_some() {
@@ -97,7 +96,7 @@ impl HostGroups {
         }
         r.effective
             .retain(|e| e.key != format!("{section}.on") && e.key != format!("{section}.others"));
-        between.map_err(|why| r.add_problem(&key, why)).ok()
+        groups.map_err(|why| r.add_problem(&key, why)).ok()
     }
 
     fn validate_hosts(self, nodes: u64) -> Result<HostGroups, String> {

@@ -177,9 +177,9 @@ mod tests {
 
     #[test]
     fn every_choice_is_sampled() {
-        let drawn: BTreeSet<String> =
+        let sampled: BTreeSet<String> =
             (0..64).map(|n| sample_param_value(&mut seeded_rng(n), "a|b | 1..2")).collect();
-        assert_eq!(drawn.into_iter().collect::<Vec<_>>(), ["1", "2", "a", "b"]);
+        assert_eq!(sampled.into_iter().collect::<Vec<_>>(), ["1", "2", "a", "b"]);
     }
 
     proptest! {

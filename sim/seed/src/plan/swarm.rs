@@ -35,14 +35,14 @@ pub struct Swarm {
 
 impl Swarm {
     /// Returns whether this seed disables the fault `kind`.
-    pub fn disables_fault(&self, draws: &RandomStreams, kind: &str) -> bool {
-        draws.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
+    pub fn disables_fault(&self, streams: &RandomStreams, kind: &str) -> bool {
+        streams.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
     }
 
     /// The released name of [`Self::disables_fault`].
     #[doc(hidden)]
-    pub fn is_off(&self, draws: &RandomStreams, kind: &str) -> bool {
-        self.disables_fault(draws, kind)
+    pub fn is_off(&self, streams: &RandomStreams, kind: &str) -> bool {
+        self.disables_fault(streams, kind)
     }
 }
 
@@ -128,14 +128,14 @@ mod tests {
 
     #[test]
     fn around_samples_below_at_and_above_every_timeout() {
-        let lasts = FaultDurationSpec::parse("around", &test_swarm_settings()).unwrap();
+        let duration = FaultDurationSpec::parse("around", &test_swarm_settings()).unwrap();
         let mut seen = [0; 6];
         for n in 0..600 {
-            let drawn =
-                lasts.draw(&mut RandomStreams::new(n).stream("t", 0, 0), &test_swarm_settings());
+            let sampled =
+                duration.draw(&mut RandomStreams::new(n).stream("t", 0, 0), &test_swarm_settings());
             for (i, timeout) in test_swarm_settings().around.iter().enumerate() {
                 for (j, (low, high)) in TIMEOUT_PERCENT_BANDS.iter().enumerate() {
-                    let inside = drawn >= timeout * low / 100 && drawn <= timeout * high / 100;
+                    let inside = sampled >= timeout * low / 100 && sampled <= timeout * high / 100;
                     seen[i * 3 + j] += u64::from(inside);
                 }
             }
@@ -156,9 +156,9 @@ mod tests {
     proptest! {
         #[test]
         fn sampled_duration_is_within_the_range(seed: u64, low in 0u64..1000, more in 0u64..1000) {
-            let lasts = FaultDurationSpec::parse(&format!("{low}us..{}us", low + more), &test_swarm_settings()).unwrap();
-            let drawn = lasts.draw(&mut RandomStreams::new(seed).stream("t", 0, 0), &test_swarm_settings());
-            prop_assert!(drawn >= low * 1000 && drawn <= (low + more) * 1000);
+            let duration = FaultDurationSpec::parse(&format!("{low}us..{}us", low + more), &test_swarm_settings()).unwrap();
+            let sampled = duration.draw(&mut RandomStreams::new(seed).stream("t", 0, 0), &test_swarm_settings());
+            prop_assert!(sampled >= low * 1000 && sampled <= (low + more) * 1000);
         }
 
         #[test]

@@ -14,7 +14,7 @@ const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
 pub(super) fn build_world(
     scenario: &Scenario,
     options: &Options,
-    draws: RandomStreams,
+    streams: RandomStreams,
     setup: &EngineConfig,
     latency_mode: LatencyJitterMode,
 ) -> World {
@@ -30,7 +30,7 @@ pub(super) fn build_world(
     if options.trace == Trace::Full {
         faults.start_recording_disk_events();
     }
-    let mut env = Env::new(profile, draws, nodes, clients, faults);
+    let mut env = Env::new(profile, streams, nodes, clients, faults);
     env.digest.set_recorded_range(options.window.clone());
     if let Some(observer) = &setup.observers.observer {
         let names: Vec<&str> = env.hosts.names().collect();

@@ -60,9 +60,9 @@ pub(super) fn ineffective_faults(
         .filter(|(index, _)| world.env.faults.effect_count(*index) == 0);
     let describe = |(index, kind): (usize, &String)| {
         let fired = report.fired_faults.iter().position(|(l, _)| *l == index);
-        let (hosts, (why, text)) = match fired.map(|at| &report.fired_faults[at].1) {
+        let (hosts, (reason, text)) = match fired.map(|at| &report.fired_faults[at].1) {
             Some(fired) => {
-                let on = plan.drawn.get(index).map(|drawn| drawn.on.show());
+                let on = plan.drawn.get(index).map(|sampled| sampled.on.show());
                 (fired.hosts.clone(), explain_no_effect(index, fired, on, world, report))
             }
             None => {
@@ -81,7 +81,7 @@ pub(super) fn ineffective_faults(
                 )
             }
         };
-        IneffectiveFault { kind: kind.clone(), hosts, why, text, fired }
+        IneffectiveFault { kind: kind.clone(), hosts, why: reason, text, fired }
     };
     ineffective.map(describe).collect()
 }
@@ -118,7 +118,7 @@ fn explain_no_effect(
 /// of occurrences still needed.
 fn describe_missing_trigger(plan: &Plan, index: usize, remaining: u64) -> Option<String> {
     let exact = || plan.exact.get(index - plan.drawn.len()).and_then(|fired| fired.when.as_ref());
-    match plan.drawn.get(index).map_or_else(exact, |drawn| Some(&drawn.when))? {
+    match plan.drawn.get(index).map_or_else(exact, |sampled| Some(&sampled.when))? {
         When::Event { word, .. } if MetricCondition::parse(word).is_some() => {
             Some(format!("{word} was never true"))
         }

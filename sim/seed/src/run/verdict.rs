@@ -26,8 +26,8 @@ pub(super) fn build_outcome(
     let virtual_ns = world.now();
     let branched = options.branch.is_some() && options.plan.is_none();
     let PhaseTimes { load_began, load_ended, .. } = world.run_status.phase_times();
-    let load_ns =
-        load_began.map_or(0, |began| load_ended.unwrap_or(virtual_ns).saturating_sub(began));
+    let load_ns = load_began
+        .map_or(0, |started_at| load_ended.unwrap_or(virtual_ns).saturating_sub(started_at));
     let mut undecided = history.conclude(&world);
     let evidence = collect_evidence(scenario, &plan, (&world, &mut history, &report));
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.

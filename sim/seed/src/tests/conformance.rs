@@ -106,9 +106,9 @@ fn run_conformance_case(case: &'static ConformanceCase, seed: u64) -> Result<(),
                 while !hosts.lock().unwrap().contains_key("n2") {
                     clock.sleep(Duration::from_millis(1)).await;
                 }
-                let bench = Arc::new(SimConformanceTestbed { hosts: hosts.clone() });
+                let testbed = Arc::new(SimConformanceTestbed { hosts: hosts.clone() });
                 host.thread("main").spawn("case", async move {
-                    *result_slot.lock().unwrap() = Some(case.run(bench).await);
+                    *result_slot.lock().unwrap() = Some(case.run(testbed).await);
                 });
             }
             std::future::pending::<std::io::Result<()>>().await

@@ -33,8 +33,8 @@ fn cpu_work_finish_times(
         let worker = thread.clone();
         drop(thread.spawn("works", async move {
             worker.run_job(Work { kind: "conformance_hold", bytes: 0 }, || ()).await;
-            let took = with_world(|world| world.now()) - WORK_START_NS;
-            reports.lock().unwrap().push((name, took / 1_000_000));
+            let elapsed = with_world(|world| world.now()) - WORK_START_NS;
+            reports.lock().unwrap().push((name, elapsed / 1_000_000));
         }));
         if host.name() == "n1" {
             sleep_until(WORK_START_NS + 5_000_000).await;

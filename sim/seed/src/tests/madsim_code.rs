@@ -281,10 +281,10 @@ fn seed_determines_random_numbers_task_order_and_select() {
 
 #[test]
 fn using_madsim_rng_does_not_change_the_schedule() {
-    let digest = |draws: u32| {
+    let digest = |draw_count: u32| {
         let node = move |host: Host, _| async move {
             loop {
-                (0..draws).for_each(|_| _ = madsim::rand::random::<u64>());
+                (0..draw_count).for_each(|_| _ = madsim::rand::random::<u64>());
                 host.clock().sleep(7 * MS).await;
                 host.disk().sync_dir().await?;
             }

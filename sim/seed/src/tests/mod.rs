@@ -93,12 +93,12 @@ fn parse_scenario(registry: &Registry, text: &str) -> Arc<Scenario> {
 fn parse_with_profile_overrides(registry: &Registry, text: &str, constants: &str) -> Arc<Scenario> {
     let text = format!("title = \"t\"\nprofile = \"p\"\n{text}");
     let mut doc = TomlDoc::parse("test.toml", &text, "").unwrap();
-    let price = "[cost.conformance_hold.base]\nvalue = \"20ms\"\nabout = \"a\"\norigin = \"o\"\n\
+    let cost_toml = "[cost.conformance_hold.base]\nvalue = \"20ms\"\nabout = \"a\"\norigin = \"o\"\n\
                  fitted_on = []\n";
     let profile = include_str!("../../../profiles/dotnet_container.toml");
     doc.merge(TomlDoc::parse("dotnet_container.toml", profile, "profile").unwrap());
     doc.merge(TomlDoc::parse("here.toml", constants, "profile").unwrap());
-    doc.merge(TomlDoc::parse("p.toml", price, "profile").unwrap());
+    doc.merge(TomlDoc::parse("p.toml", cost_toml, "profile").unwrap());
     Arc::new(Scenario::read("test", &doc, registry).unwrap_or_else(|p| panic!("{p:?}")))
 }
 

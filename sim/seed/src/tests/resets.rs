@@ -47,18 +47,18 @@ async fn send_until_error(host: &Host, to: &Addr) -> std::io::Result<Duration> {
 
 #[test]
 fn lost_reset_is_sent_again() {
-    let took = run_and_collect_reports(("1s", 2, 3, ""), |host: Host, reports| async move {
+    let elapsed = run_and_collect_reports(("1s", 2, 3, ""), |host: Host, reports| async move {
         let second = Addr("n2:7000".to_string());
         if host.name() == "n2" {
             return accept_and_abort(&host, &second).await;
         }
         host.clock().sleep(Duration::from_millis(50)).await;
-        let took = send_until_error(&host, &second).await?;
-        reports.lock().unwrap().push(took);
+        let elapsed = send_until_error(&host, &second).await?;
+        reports.lock().unwrap().push(elapsed);
         std::future::pending().await
     });
-    let took = *took.first().expect("the sender received the reset");
+    let elapsed = *elapsed.first().expect("the sender received the reset");
     let min = Duration::from_millis(100);
     let max = Duration::from_millis(150);
-    assert!(took >= min && took <= max, "{took:?}");
+    assert!(elapsed >= min && elapsed <= max, "{elapsed:?}");
 }

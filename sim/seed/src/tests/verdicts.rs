@@ -412,8 +412,13 @@ async fn node_using_all_resources(host: host::Host, members: host::Members) -> s
 fn seed_gives_the_same_digest_on_any_thread() {
     let registry = leak(registry_with_node(node_using_all_resources));
     let scenario = parse_scenario(registry, BASE_SCENARIO);
-    let digest = |seed, weave, perturbed| {
-        let options = Options { weave, perturbed, other_wall: perturbed, ..Options::seed(seed) };
+    let digest = |seed, interleaving, perturbed| {
+        let options = Options {
+            weave: interleaving,
+            perturbed,
+            other_wall: perturbed,
+            ..Options::seed(seed)
+        };
         let outcome = run(&scenario, registry, &options).unwrap();
         assert!(outcome.events > 1_000, "{}", outcome.events);
         (outcome.digest, outcome.canary)

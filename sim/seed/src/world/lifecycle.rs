@@ -96,7 +96,7 @@ impl World {
         host: usize,
         rng: &mut Rng,
         exact: Option<&[Survivor]>,
-        tearing: Option<TornWriteParams>,
+        params: Option<TornWriteParams>,
     ) -> (u64, Vec<Survivor>) {
         if !self.env.hosts[host].is_powered() {
             return (0, Vec::new());
@@ -105,8 +105,8 @@ impl World {
         let tasks =
             if self.env.hosts[host].has_process() { self.end_process(host, false) } else { 0 };
         self.env.hosts[host].power_off();
-        let loss = self.storage.disk_mut(host).lose_power(&mut self.env, rng, exact, tearing);
-        let effects = match tearing {
+        let loss = self.storage.disk_mut(host).lose_power(&mut self.env, rng, exact, params);
+        let effects = match params {
             Some(_) => loss.torn_sectors + u64::from(tasks > 0 || loss.lost_bytes > 0),
             None => tasks + u64::from(loss.lost_bytes > 0),
         };
@@ -123,9 +123,9 @@ impl World {
 
     /// Handles a memory request, which may start a garbage collection or get the process killed.
     pub(crate) fn handle_memory_op(&mut self, host: usize, op: MemoryOp) -> io::Result<u64> {
-        let shortage = match self.memory.handle_request(&mut self.env, &mut self.cpus, host, op) {
+        let error = match self.memory.handle_request(&mut self.env, &mut self.cpus, host, op) {
             Ok(value) => return Ok(value),
-            Err(shortage) => shortage,
+            Err(error) => error,
         };
         let bytes = match op {
             MemoryOp::Claim { bytes, .. } | MemoryOp::Allocate { bytes, .. } => bytes,
@@ -133,7 +133,7 @@ impl World {
             MemoryOp::Release { .. } | MemoryOp::Used => 0,
         };
         let now = self.now();
-        match shortage {
+        match error {
             AllocError::Refused => {
                 self.env.add_to_digest("memory_refused", self.env.hosts.rng_key(host), bytes);
                 self.env.hosts[host].note_induced_error(now);

@@ -227,8 +227,8 @@ impl OptionalObserver {
         let Some(observed) = &mut self.0 else { return };
         match kind {
             RequestKind::WorkOrDiskIo(_) | RequestKind::Other if !is_pending => return,
-            RequestKind::WorkOrDiskIo(what) => {
-                observed.notify(now, &ObservedActivity::Began { by, ticket, what })
+            RequestKind::WorkOrDiskIo(reason) => {
+                observed.notify(now, &ObservedActivity::Began { by, ticket, what: reason })
             }
             _ => {}
         }

@@ -100,9 +100,9 @@ impl CompareResult {
         } = &self.config;
         let missed = self.out_of_tolerance_count();
         let total = self.runs_by_configuration.len() * METRIC_NAMES_AND_UNITS.len();
-        let tone = if missed == 0 { VerdictSeverity::Good } else { VerdictSeverity::Warn };
+        let severity = if missed == 0 { VerdictSeverity::Good } else { VerdictSeverity::Warn };
         layout.verdict =
-            Some((tone, format!("{} of {total} metrics within tolerance", total - missed)));
+            Some((severity, format!("{} of {total} metrics within tolerance", total - missed)));
         let heartbeat = show_duration(self.raft_timing_settings.heartbeat);
         let election = show_duration_range(self.raft_timing_settings.election_timeout);
         layout.add_intro(&format!(

@@ -141,7 +141,7 @@ pub fn real_run_main(session: &Session, dir: &Path, spec: &RealRunArgs) -> Resul
 }
 
 fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::Result<RunMetrics> {
-    let script = spec.script;
+    let schedule = spec.script;
     let count = scenario.cluster.hosts as usize;
     let network = ClusterNetwork::new(spec.between, count)?;
     let advertise = |address: &String| match spec.change.links {
@@ -157,7 +157,7 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
         |number| Machine::diskless(&format!("c{number}")).on_event(record_write_latency).start();
     let clients: Vec<Machine> = (1..=workload.clients()).map(machine).collect::<io::Result<_>>()?;
     let load = workload.start();
-    thread::sleep(script.startup_duration());
+    thread::sleep(schedule.startup_duration());
     let processes: Vec<u32> = running.iter().map(Child::id).chain([std::process::id()]).collect();
     let idle = ThreadCpuTimes::read(&processes);
     let load_start = Instant::now();
@@ -166,25 +166,25 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
         let client = Client::real(machine.host(), members_from_addresses(0, &advertised), number);
         machine.host().thread("main").spawn("load", load.clone().load(client));
     }
-    sleep_until(script.steady);
+    sleep_until(schedule.steady);
     let steady = std::mem::take(&mut OBSERVATIONS.lock().write_latencies_ns);
     let cores_ns = ThreadCpuTimes::read(&processes).run_and_wait_ns_since(&idle);
     let writes = LatencySamples::new(&steady).ok_or_else(|| {
-        let steady = show_duration(script.steady);
+        let steady = show_duration(schedule.steady);
         let hint = "try a longer election timeout with --now, or a lower --rate";
         io::Error::other(format!("no write was acknowledged in {steady}; {hint}"))
     })?;
     let mut kills = 0;
-    for number in 0..script.kills {
-        sleep_until(script.kill_time(number));
+    for number in 0..schedule.kills {
+        sleep_until(schedule.kill_time(number));
         let Some(leader) = OBSERVATIONS.lock().leader else { continue };
         kills += 1;
         OBSERVATIONS.lock().record_role_change(leader, "dead", Instant::now());
         kill_member(&mut running[leader])?;
-        sleep_until(script.kill_time(number) + script.downtime());
+        sleep_until(schedule.kill_time(number) + schedule.downtime());
         running[leader] = start(leader)?;
     }
-    sleep_until(script.load_duration());
+    sleep_until(schedule.load_duration());
     let (no_leader, elections) = {
         let observed = OBSERVATIONS.lock();
         (
@@ -206,7 +206,7 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
     let count = steady.len() as f64;
     Ok(RunMetrics {
         figures: [p50, p99, no_leader, elections as f64, log_bytes as f64 / 1e3],
-        rate: count / script.steady.as_secs_f64(),
+        rate: count / schedule.steady.as_secs_f64(),
         cores_ms: cores_ns.map(|both| both.map(|ns| ns as f64 / 1e6 / count)),
     })
 }

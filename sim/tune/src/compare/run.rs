@@ -209,14 +209,18 @@ impl ComparisonRunner<'_> {
             record_size: value,
             writer_fsyncs_per_sec: rate,
         };
-        let mut survey = HostMeasurements::default();
+        let mut measurements = HostMeasurements::default();
         let mut real = Vec::new();
         for run in 0..self.config.runs_per_configuration {
-            survey.measure_latencies(&plan, self.config.steady_duration / 2, self.should_stop)?;
+            measurements.measure_latencies(
+                &plan,
+                self.config.steady_duration / 2,
+                self.should_stop,
+            )?;
             real.push(self.run_one_real(AddedDelays::default(), run)?);
         }
-        survey.measure_bandwidths(&plan, Duration::from_secs(1), self.should_stop)?;
-        survey.update_profile(&plan, machine)?;
+        measurements.measure_bandwidths(&plan, Duration::from_secs(1), self.should_stop)?;
+        measurements.update_profile(&plan, machine)?;
         Ok(real)
     }
 

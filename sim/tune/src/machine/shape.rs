@@ -288,24 +288,24 @@ mod tests {
         );
         let one_way_samples: Vec<u64> =
             (0..1_000).map(|i| one_way.at_ppm(i * 1_000 + 500)).collect();
-        let mut trips: Vec<u64> = one_way_samples
+        let mut round_trips: Vec<u64> = one_way_samples
             .iter()
             .flat_map(|a| one_way_samples.iter().map(move |b| a + b))
             .collect();
-        trips.sort_unstable();
-        let p50 = trips[500_000] / 1_000_000;
-        let p99 = trips[990_000] / 1_000_000;
+        round_trips.sort_unstable();
+        let p50 = round_trips[500_000] / 1_000_000;
+        let p99 = round_trips[990_000] / 1_000_000;
         assert!((10..=11).contains(&p50) && (38..=44).contains(&p99), "{p50} ms, {p99} ms");
     }
 
     #[test]
     fn round_trip_without_a_median_keeps_the_given_quantiles() {
         let ms = |text, p| {
-            let trip = KnownQuantiles::parse(text, ANY_LATENCY_RANGE)
+            let round_trip = KnownQuantiles::parse(text, ANY_LATENCY_RANGE)
                 .unwrap()
                 .with_derived_median(&example_quantiles());
             round_trip_ns(
-                &trip
+                &round_trip
                     .to_one_way()
                     .fill_missing_from(&example_quantiles(), TailExtrapolation::KeepDifferences),
                 p,

@@ -109,10 +109,10 @@ impl MachineProfileSpec {
     ) -> Result<Vec<(&'static str, String, String)>, Error> {
         let mut given = Vec::new();
         if let Some(text) = &self.rtt {
-            let trip = self
+            let round_trip = self
                 .parse_latency_flag("--rtt", text, |p| round_trip_at_quantile(base, p))?
                 .with_derived_median(&base.link_latency);
-            let all = trip
+            let all = round_trip
                 .to_one_way()
                 .fill_missing_from(&base.link_latency, TailExtrapolation::KeepDifferences);
             given.push(("link_latency", show_quantiles(&all), format!("--rtt {text}")));

@@ -63,7 +63,7 @@ impl ScratchDir {
         fs::create_dir(&path).map_err(failed)?;
         let lock = File::open(&path).inspect(|own| drop(own.try_lock())).map_err(failed)?;
         let scratch = ScratchDir { path, parent: dir.to_path_buf(), _lock: lock };
-        let space = statvfs(dir).map_err(|why| failed(why.into()))?;
+        let space = statvfs(dir).map_err(|errno| failed(errno.into()))?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
         if free < bytes.0 {
             let [free, wanted] = [free, bytes.0].map(host::human::format_bytes);

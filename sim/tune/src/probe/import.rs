@@ -39,8 +39,8 @@ pub fn import_fio(path: &Path, constants: &mut ProfileConstants) -> Result<Strin
 
 /// Sets the profile's link latency from a file of ping output. Returns the constant's origin.
 pub fn import_ping(path: &Path, constants: &mut ProfileConstants) -> Result<String, Error> {
-    let (trips, sample_note) = read_quantiles_file(path, parse_ping)?;
-    let all = trips
+    let (round_trips, sample_note) = read_quantiles_file(path, parse_ping)?;
+    let all = round_trips
         .to_one_way()
         .fill_missing_from(&constants.hardware.link_latency, TailExtrapolation::KeepDifferences);
     let origin = format!("Measured by ping, {}: {sample_note}.", path.display());
@@ -165,7 +165,7 @@ fn loss_percent_from_gaps(text: &str) -> Option<f64> {
 
 fn parse_ping(text: &str) -> ParsedQuantiles {
     let text = text.to_lowercase();
-    let trips: Vec<u64> = text.lines().filter_map(parse_ping_rtt_ns).collect();
+    let round_trips: Vec<u64> = text.lines().filter_map(parse_ping_rtt_ns).collect();
     let loss_percent = text.split_once("% packet loss").or(text.split_once("% loss"));
     let loss_percent =
         loss_percent.and_then(|(before, _)| before.rsplit([' ', '(']).next()?.parse::<f64>().ok());
@@ -183,7 +183,7 @@ fn parse_ping(text: &str) -> ParsedQuantiles {
              {flag}"
         )
     });
-    if let Some(samples) = LatencySamples::new(&trips) {
+    if let Some(samples) = LatencySamples::new(&round_trips) {
         return Ok((
             samples.quantiles_minus(0),
             describe_sample_count(samples.count(), "round trips") + &loss_note,

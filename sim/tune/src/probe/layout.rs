@@ -170,13 +170,13 @@ impl ProbeResult {
                 time(stall)
             ));
         }
-        let trip = round_trip_at_quantile(machine, P50_PPM);
+        let round_trip = round_trip_at_quantile(machine, P50_PPM);
         let sync = fsync_latency_at_quantile(machine, P50_PPM);
         lines.push(format!(
             "A commit takes one round trip and one fsync, typically {} in total. The {} accounts \
              for most of that.",
-            time(trip + sync),
-            if trip > sync { "link" } else { "disk" }
+            time(round_trip + sync),
+            if round_trip > sync { "link" } else { "disk" }
         ));
         lines
     }

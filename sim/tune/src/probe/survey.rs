@@ -440,9 +440,11 @@ impl HostMeasurements {
             .peers
             .iter()
             .filter_map(|peer| Some((peer, all.get(&SampleKind::RoundTrip(peer.clone()))?)));
-        if let Some((peer, trips)) = links.max_by_key(|(_, trips)| trips.quantile(P50_PPM)) {
-            let one_way = trips.quantiles_minus(0).to_one_way().to_quantiles();
-            let origin = origin(trips, &format!("round trips to {peer}"));
+        if let Some((peer, round_trips)) =
+            links.max_by_key(|(_, round_trips)| round_trips.quantile(P50_PPM))
+        {
+            let one_way = round_trips.quantiles_minus(0).to_one_way().to_quantiles();
+            let origin = origin(round_trips, &format!("round trips to {peer}"));
             constants.set(
                 "link_latency",
                 &show_quantiles(&one_way.map(round_to_three_digits)),

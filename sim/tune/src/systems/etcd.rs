@@ -28,7 +28,8 @@ pub const ETCD: TunableSystem = TunableSystem {
         TIMEOUTS_TO_TRY_MS
             .iter()
             .flat_map(|ms| {
-                [10, HEARTBEATS_PER_TIMEOUT_MIN].map(|beats| etcd_timing(ms / beats, *ms))
+                [10, HEARTBEATS_PER_TIMEOUT_MIN]
+                    .map(|heartbeats_per_timeout| etcd_timing(ms / heartbeats_per_timeout, *ms))
             })
             .collect()
     },
@@ -83,11 +84,11 @@ fn parse_timing(
 }
 
 fn vendor_advice(machine: &Hardware) -> VendorAdvice {
-    let trip = ceil_ms(round_trip_at_quantile(machine, P50_PPM));
+    let round_trip = ceil_ms(round_trip_at_quantile(machine, P50_PPM));
     let text = format!(
         "etcd's tuning guide recommends a heartbeat interval of about one round trip, and an \
-         election timeout of at least ten: here, {trip} ms and {} ms.",
-        10 * trip
+         election timeout of at least ten: here, {round_trip} ms and {} ms.",
+        10 * round_trip
     );
-    VendorAdvice { text, shortest_timing: Some(etcd_timing(trip, 10 * trip)) }
+    VendorAdvice { text, shortest_timing: Some(etcd_timing(round_trip, 10 * round_trip)) }
 }

@@ -23,7 +23,10 @@ pub const WAVETANK_STORE: TunableSystem = TunableSystem {
     timings_to_try: || {
         TIMEOUTS_TO_TRY_MS
             .iter()
-            .flat_map(|ms| [10, 5].map(|beats| timing_from_ms(ms / beats, *ms)))
+            .flat_map(|ms| {
+                [10, 5]
+                    .map(|heartbeats_per_timeout| timing_from_ms(ms / heartbeats_per_timeout, *ms))
+            })
             .collect()
     },
     parse_timing,

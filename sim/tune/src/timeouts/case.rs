@@ -78,9 +78,9 @@ impl ClusterToTune {
         if round_trip_at_quantile(machine, P50_PPM) > MEDIAN_ROUND_TRIP_MAX
             || fsync_latency_at_quantile(machine, P50_PPM) > MEDIAN_FSYNC_MAX
         {
-            let [trip, sync] = [MEDIAN_ROUND_TRIP_MAX, MEDIAN_FSYNC_MAX].map(show_duration);
+            let [round_trip, sync] = [MEDIAN_ROUND_TRIP_MAX, MEDIAN_FSYNC_MAX].map(show_duration);
             return Err(format!(
-                "the median round trip must be at most {trip}, and the median fsync at most {sync}"
+                "the median round trip must be at most {round_trip}, and the median fsync at most {sync}"
             ));
         }
         if self.user_disruptions.len() > DISRUPTIONS_MAX {
@@ -153,7 +153,7 @@ impl ClusterToTune {
                 with_load(ClusterAndWriteLoad { member_count: members, ..self.load }),
             ),
         ];
-        all.retain(|(.., case)| case.validate().is_ok());
+        all.retain(|(.., cluster)| cluster.validate().is_ok());
         all
     }
 

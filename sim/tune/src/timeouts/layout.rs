@@ -314,7 +314,7 @@ impl TimeoutTuningResult {
     }
 
     fn trade_off_plot(&self) -> ScatterPlot {
-        let spot = |evaluation: &TimingEvaluation| PlotPoint {
+        let to_point = |evaluation: &TimingEvaluation| PlotPoint {
             x_with_ci: recovery_ms_with_bounds(evaluation).map(|ms| ms / 1e3),
             y_with_ci: evaluation.monthly_needless_elections(),
             table_marks: self.plot_marker_chars(evaluation),
@@ -327,7 +327,7 @@ impl TimeoutTuningResult {
         };
         ScatterPlot {
             axis_labels: [x_label, ELECTIONS_AXIS_LABEL].map(String::from),
-            points: self.last_round.evaluations.iter().map(spot).collect(),
+            points: self.last_round.evaluations.iter().map(to_point).collect(),
         }
     }
 

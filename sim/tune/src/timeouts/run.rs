@@ -92,15 +92,15 @@ impl<'a> TimeoutTuner<'a> {
     /// Runs the rounds. Returns `None` if `stop` interrupted the search before the first round was
     /// complete.
     pub fn run(&self, stop: ShouldStopFn<'_>) -> Result<Option<TimeoutTuningResult>, Error> {
-        let TimeoutTuner { session, config, target: case, dir, .. } = self;
+        let TimeoutTuner { session, config, target: cluster, dir, .. } = self;
         session.emit_diagnostic(&format!(
             "{}\n",
-            config.machine_spec.describe(&case.host_profile.hardware)
+            config.machine_spec.describe(&cluster.host_profile.hardware)
         ));
         Ok(self.run_rounds(stop)?.map(|result| TimeoutTuningResult {
             machine_spec: config.machine_spec.clone(),
             current_is_default: config.current_settings.is_empty(),
-            target: case.clone(),
+            target: cluster.clone(),
             last_round: result,
             scenario_dir: dir.clone(),
             simulator_command: session.registry.launch_command(),
@@ -160,9 +160,9 @@ impl<'a> TimeoutTuner<'a> {
 }
 
 /// Summarises a round in one line.
-fn format_round_summary(case: &ClusterToTune, result: &SearchRoundResult) -> String {
+fn format_round_summary(cluster: &ClusterToTune, result: &SearchRoundResult) -> String {
     let summary = result.best().map_or("no stable setting".to_string(), |best| {
-        (case.system.format_settings)(best.timing).replace('\n', "  ")
+        (cluster.system.format_settings)(best.timing).replace('\n', "  ")
     });
     format!("seeds {:?}: {summary}", result.seed_range)
 }

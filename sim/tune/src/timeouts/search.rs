@@ -90,32 +90,32 @@ pub fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
 /// Runs one round of the search.
 pub fn run_search_round(
     runner: &TimingEvaluator<'_>,
-    case: &ClusterToTune,
+    cluster: &ClusterToTune,
     current_timing: RaftTiming,
 ) -> Result<SearchRoundResult, TuningAbortReason> {
-    runner.write_input_files(case)?;
-    runner.validate_disruptions(case)?;
-    let machine = &case.host_profile.hardware;
-    let mut candidates = (case.system.timings_to_try)();
+    runner.write_input_files(cluster)?;
+    runner.validate_disruptions(cluster)?;
+    let machine = &cluster.host_profile.hardware;
+    let mut candidates = (cluster.system.timings_to_try)();
     // Votes must arrive before the next election starts.
     candidates.retain(|timing| {
-        (case.system.to_store_timing)(*timing).election_timeout.min
+        (cluster.system.to_store_timing)(*timing).election_timeout.min
             > round_trip_at_quantile(machine, P50_PPM)
     });
     let by_timeout: Vec<&[RaftTiming]> =
         candidates.chunk_by(|a, b| a.election_timeout.min == b.election_timeout.min).collect();
-    let first = first_stable_timing(runner, case, &candidates)?;
+    let first = first_stable_timing(runner, cluster, &candidates)?;
     let index = first
         .and_then(|first| by_timeout.iter().position(|group| group.contains(&first)))
         .unwrap_or(by_timeout.len());
     let mut tried = by_timeout[index.saturating_sub(NEIGHBOURS_PER_SIDE)
         ..by_timeout.len().min(index + NEIGHBOURS_PER_SIDE + 1)]
         .concat();
-    let vendor_advice = (case.system.vendor_advice)(machine);
+    let vendor_advice = (cluster.system.vendor_advice)(machine);
     tried.extend([current_timing].into_iter().chain(vendor_advice.shortest_timing));
     tried.sort_by_key(|t| (t.election_timeout.min, t.heartbeat, t.election_timeout.max, t.tick));
     tried.dedup();
-    let evaluations = runner.for_rough_estimate().evaluate(case, &tried)?;
+    let evaluations = runner.for_rough_estimate().evaluate(cluster, &tried)?;
     let mut result = SearchRoundResult {
         seed_range: runner.seed_range.clone(),
         evaluations,
@@ -127,21 +127,21 @@ pub fn run_search_round(
     // too.
     while let Some(index) = result.index_needing_more_seeds() {
         result.evaluations[index] =
-            runner.evaluate(case, &[result.evaluations[index].timing])?.remove(0);
+            runner.evaluate(cluster, &[result.evaluations[index].timing])?.remove(0);
     }
     let Some(best) = result.best().map(|evaluation| evaluation.timing) else { return Ok(result) };
     candidates.retain(|timing| {
         timing.election_timeout.min >= best.election_timeout.min && *timing != best
     });
     candidates.insert(0, best);
-    for (suffix, change, case) in case.sensitivity_variants() {
+    for (suffix, change, cluster) in cluster.sensitivity_variants() {
         let runner = TimingEvaluator {
             dir: runner.dir.join(format!("other_{suffix}")),
             ..runner.with_fewer_seeds(4)
         };
-        runner.write_input_files(&case)?;
-        let evaluation = match first_stable_timing(&runner, &case, &candidates)? {
-            Some(timing) => runner.for_rough_estimate().evaluate(&case, &[timing])?.pop(),
+        runner.write_input_files(&cluster)?;
+        let evaluation = match first_stable_timing(&runner, &cluster, &candidates)? {
+            Some(timing) => runner.for_rough_estimate().evaluate(&cluster, &[timing])?.pop(),
             None => None,
         };
         result.sensitivity_checks.push((change, evaluation));
@@ -152,11 +152,11 @@ pub fn run_search_round(
 /// Returns the first of `candidates` that is stable.
 fn first_stable_timing(
     runner: &TimingEvaluator<'_>,
-    case: &ClusterToTune,
+    cluster: &ClusterToTune,
     candidates: &[RaftTiming],
 ) -> Result<Option<RaftTiming>, TuningAbortReason> {
     for timing in candidates {
-        let is_stable = |seeds| runner.keeps_leader_stable(case, *timing, seeds);
+        let is_stable = |seeds| runner.keeps_leader_stable(cluster, *timing, seeds);
         if is_stable(2)? && is_stable(16)? && is_stable(u64::MAX)? {
             return Ok(Some(*timing));
         }

@@ -123,10 +123,10 @@ pub struct TimingEvaluator<'a> {
 
 impl TimingEvaluator<'_> {
     /// Writes the case's profile and scenarios.
-    pub fn write_input_files(&self, case: &ClusterToTune) -> Result<(), Error> {
+    pub fn write_input_files(&self, cluster: &ClusterToTune) -> Result<(), Error> {
         std::fs::create_dir_all(&self.dir).map_err(|why| Error::io(&self.dir, &why))?;
         let file = |name: &str| self.dir.join(format!("{name}.toml"));
-        for (name, text) in case.generate_files() {
+        for (name, text) in cluster.generate_files() {
             write_atomically(&file(&name), &text)?;
         }
         Ok(())
@@ -134,9 +134,9 @@ impl TimingEvaluator<'_> {
 
     /// Rejects a `--survive` disruption that is not a valid fault, or that never fires, since any
     /// setting would survive it.
-    pub fn validate_disruptions(&self, case: &ClusterToTune) -> Result<(), Error> {
-        let longest_timing = (case.system.timings_to_try)().pop().expect("there are candidates");
-        for (index, disruption) in case.user_disruptions.iter().enumerate() {
+    pub fn validate_disruptions(&self, cluster: &ClusterToTune) -> Result<(), Error> {
+        let longest_timing = (cluster.system.timings_to_try)().pop().expect("there are candidates");
+        for (index, disruption) in cluster.user_disruptions.iter().enumerate() {
             let usage_error = |why: &str| {
                 let why = why.split_once("fault.0.").map_or(why, |(_, why)| why);
                 Error::usage(format!("--survive '{disruption}': {why}"))
@@ -145,7 +145,7 @@ impl TimingEvaluator<'_> {
             let sets: Vec<_> = STUDY_CELL_KEYS
                 .map(String::from)
                 .into_iter()
-                .zip(case.study_cell_values(&test, longest_timing))
+                .zip(cluster.study_cell_values(&test, longest_timing))
                 .collect();
             let file = self.dir.join(format!("{}.toml", test.scenario_name()));
             let scenario = self
@@ -202,7 +202,7 @@ impl TimingEvaluator<'_> {
 
     fn run_study(
         &self,
-        case: &ClusterToTune,
+        cluster: &ClusterToTune,
         test: &TestCondition,
         timings: &[RaftTiming],
         seeds: Range<u64>,
@@ -221,7 +221,7 @@ impl TimingEvaluator<'_> {
             text.extend(
                 STUDY_CELL_KEYS
                     .iter()
-                    .zip(case.study_cell_values(test, *timing))
+                    .zip(cluster.study_cell_values(test, *timing))
                     .map(|(key, value)| format!("{key} = \"{value}\"\n")),
             );
         }
@@ -248,11 +248,11 @@ impl TimingEvaluator<'_> {
     /// first, and stops at the first test that has an election.
     pub fn keeps_leader_stable(
         &self,
-        case: &ClusterToTune,
+        cluster: &ClusterToTune,
         timing: RaftTiming,
         seeds: u64,
     ) -> Result<bool, TuningAbortReason> {
-        let mut tests = case.conditions_to_test();
+        let mut tests = cluster.conditions_to_test();
         let runner = TimingEvaluator { seed_range: self.first_seeds_range(seeds), ..self.clone() };
         tests.retain(|test| !matches!(test, TestCondition::LeaderCrash));
         tests.sort_by_key(|test| {
@@ -265,7 +265,7 @@ impl TimingEvaluator<'_> {
                 runner.seed_range.clone()
             };
             if !self
-                .unstable_leader_seeds(&self.run_study(case, test, &[timing], seeds)?[0])
+                .unstable_leader_seeds(&self.run_study(cluster, test, &[timing], seeds)?[0])
                 .is_empty()
             {
                 return Ok(false);
@@ -293,11 +293,11 @@ impl TimingEvaluator<'_> {
     /// Runs all tests for each of `timings`, and returns their evaluations.
     pub fn evaluate(
         &self,
-        case: &ClusterToTune,
+        cluster: &ClusterToTune,
         timings: &[RaftTiming],
     ) -> Result<Vec<TimingEvaluation>, TuningAbortReason> {
-        let tests = case.conditions_to_test();
-        let run = |test| self.run_study(case, test, timings, self.seeds_for_condition(test));
+        let tests = cluster.conditions_to_test();
+        let run = |test| self.run_study(cluster, test, timings, self.seeds_for_condition(test));
         let tables = tests.iter().map(run).collect::<Result<Vec<_>, TuningAbortReason>>()?;
         let summary =
             |cell: &StudyCell, column: TimingStudyColumn| cell.summaries[column as usize].clone();
@@ -320,19 +320,19 @@ impl TimingEvaluator<'_> {
                 .iter()
                 .flatten()
                 .filter(|ms| **ms > 0.0);
-            let interval_ms = case.client_pacing().write_interval.as_secs_f64() * 1e3;
+            let interval_ms = cluster.client_pacing().write_interval.as_secs_f64() * 1e3;
             TimingEvaluation {
                 timing: *timing,
                 no_leader_ms: SummaryStatistics::of(&outages.copied().collect::<Vec<_>>())
-                    .filter(|_| case.system.no_leader_caveat.is_none()),
+                    .filter(|_| cluster.system.no_leader_caveat.is_none()),
                 monthly_fault_free_elections: hourly * 24.0 * DAYS_PER_MONTH,
                 monthly_disruption_elections: monthly_needless_elections(
                     &self.seed_range,
-                    &case.all_disruptions(),
+                    &cluster.all_disruptions(),
                     &result[2..],
                 ),
                 write_p99_ms: summary(no_faults, TimingStudyColumn::WriteLatencyP99)
-                    .filter(|_| case.system.write_latency_caveat.is_none()),
+                    .filter(|_| cluster.system.write_latency_caveat.is_none()),
                 sustains_write_rate: no_faults
                     .mean(TimingStudyColumn::WriteLatencyMean as usize)
                     .is_some_and(|ms| ms < 0.9 * interval_ms),

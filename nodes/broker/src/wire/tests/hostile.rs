@@ -27,7 +27,7 @@ fn parse_like_broker(frame: Bytes, limits: &SizeLimits) -> Result<&'static str, 
     for data in parsed.topic_data.into_iter().flat_map(|topic| topic.partition_data) {
         let records = data.records.unwrap_or_default();
         batch::parse_batches(records, BatchOrigin::Producer, limits)
-            .map_err(|why| why.to_string())?;
+            .map_err(|error| error.to_string())?;
     }
     Ok("batches")
 }
@@ -207,13 +207,13 @@ fn arbitrary_mutations() -> impl Strategy<Value = Vec<ByteMutation>> {
     prop::collection::vec(change, 1..5)
 }
 
-fn apply_mutations(bytes: &[u8], changes: &[ByteMutation]) -> Vec<u8> {
+fn apply_mutations(bytes: &[u8], mutations: &[ByteMutation]) -> Vec<u8> {
     let mut out = bytes.to_vec();
-    for change in changes {
+    for mutation in mutations {
         if out.is_empty() {
             break;
         }
-        match change {
+        match mutation {
             ByteMutation::Overwrite(at, to) => {
                 let at = at.index(out.len());
                 out[at] = *to;
@@ -246,12 +246,12 @@ proptest! {
 
     #[test]
     fn parsing_is_independent_of_slice_boundaries(
-        which in any::<Index>(), changes in arbitrary_mutations(),
+        which in any::<Index>(), mutations in arbitrary_mutations(),
         cuts in prop::collection::vec(any::<Index>(), 0..5),
     ) {
         let frames = valid_frames();
         let good = &frames[which.index(frames.len())];
-        for frame in [good.to_vec(), apply_mutations(good, &changes)] {
+        for frame in [good.to_vec(), apply_mutations(good, &mutations)] {
             let whole = parse_request(Bytes::from(frame.clone()), &TEST_SIZE_LIMITS);
             let cut = parse_request(split_into_chunks(&frame, &cuts), &TEST_SIZE_LIMITS);
             match (whole, cut) {
@@ -269,12 +269,12 @@ proptest! {
 
     #[test]
     fn mutated_fetch_response_decodes_as_in_kafka_protocol(
-        version in 4i16..=12, changes in arbitrary_mutations(),
+        version in 4i16..=12, mutations in arbitrary_mutations(),
         cuts in prop::collection::vec(any::<Index>(), 0..4),
     ) {
         let head: &[u8] = if version >= 12 { &[0; 5] } else { &[0; 4] };
         let good = [head, &samples::sample_message_body(find_api(1).unwrap().response_schema, version)].concat();
-        let frame = split_into_chunks(&apply_mutations(&good, &changes), &cuts);
+        let frame = split_into_chunks(&apply_mutations(&good, &mutations), &cuts);
         let theirs = decode_response::<FetchRequest>(version, frame.clone());
         match (decode_response::<ZeroCopyFetchRequest>(version, frame), theirs) {
             (Ok(ours), Ok(theirs)) => {
@@ -300,9 +300,9 @@ proptest! {
     }
 
     #[test]
-    fn mutated_frame_is_rejected_or_decodes(which in any::<Index>(), changes in arbitrary_mutations()) {
+    fn mutated_frame_is_rejected_or_decodes(which in any::<Index>(), mutations in arbitrary_mutations()) {
         let frames = valid_frames();
-        let frame = apply_mutations(&frames[which.index(frames.len())], &changes);
+        let frame = apply_mutations(&frames[which.index(frames.len())], &mutations);
         match parse_request(frame, &TEST_SIZE_LIMITS) {
             // A frame that passes validation must also decode.
             Err(RequestParseError::InvalidFrame(why)) => prop_assert_ne!(why, "failed to decode the request"),
@@ -333,7 +333,7 @@ proptest! {
     fn mutated_batch_is_rejected_or_matches_its_header(
         codec in prop::sample::select(&Codec::ALL[..]),
         values in prop::collection::vec(prop::collection::vec(0u8..3, 0..60), 1..6),
-        changes in arbitrary_mutations(),
+        mutations in arbitrary_mutations(),
     ) {
         let records: Vec<Record> = values
             .iter()
@@ -341,7 +341,7 @@ proptest! {
             .collect();
         let good = batch::encode_batch(&records, codec, None);
         // Recompute the checksum, or validation would stop there.
-        let bytes = apply_mutations(&good, &changes);
+        let bytes = apply_mutations(&good, &mutations);
         let bytes = if bytes.len() < 21 { bytes.into() } else { batch::with_checksum(bytes) };
         let small = SizeLimits { batch_max: 2048, decompressed_max: 2048, buffered_max: 2048, request_max: 4096 };
         if let Ok(found) = batch::parse_batches(bytes.clone(), BatchOrigin::Producer, &small) {

@@ -253,11 +253,11 @@ impl Check for HistoryCheck {
             .map_or(Ok(()), |_| self.run_judge(&self.history.prepare_for_judge(false)).map(drop))
     }
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if let Some(event) = fact.get::<HistoryEvent>() {
-            self.history.record(fact.host, fact.at, event);
-        } else if let Some(ClientEvent::ReadBackFailed { key, .. }) = fact.get() {
-            self.first_failed_read_back.get_or_insert_with(|| (fact.host, key.clone()));
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get::<HistoryEvent>() {
+            self.history.record(observed.host, observed.at, event);
+        } else if let Some(ClientEvent::ReadBackFailed { key, .. }) = observed.get() {
+            self.first_failed_read_back.get_or_insert_with(|| (observed.host, key.clone()));
         }
         Ok(())
     }
@@ -320,13 +320,17 @@ impl<V: Check> Check for ClientKindDispatch<V> {
         self.history_check.configure(settings)
     }
 
-    fn observe(&mut self, fact: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
-        if self.history_check.history.is_reporting_client(fact.host)
-            || fact.get::<HistoryEvent>().is_some()
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if self.history_check.history.is_reporting_client(observed.host)
+            || observed.get::<HistoryEvent>().is_some()
         {
-            self.history_check.observe(fact, view)
+            self.history_check.observe(observed, view)
         } else {
-            self.versioned_check.observe(fact, view)
+            self.versioned_check.observe(observed, view)
         }
     }
 

@@ -56,12 +56,16 @@ struct ListAppendChecker<'a, 'b> {
 
 /// Checks list-append transactions.
 pub(super) fn check_list_append(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
-    let mut lists =
-        ListAppendChecker { views, level: txn::level_to_check(case), edges: Vec::new(), outcome };
+    let mut lists = ListAppendChecker {
+        views,
+        level: txn::level_to_check(history),
+        edges: Vec::new(),
+        outcome,
+    };
     let mut keys: BTreeMap<&Datum, ListAccesses<'_>> = BTreeMap::new();
     for (by, view) in views.iter().enumerate() {
         let mut steps = txn::parse_micro_ops(view, &["append"])?;
@@ -74,7 +78,7 @@ pub(super) fn check_list_append(
         }
     }
     keys.iter().for_each(|(name, key)| lists.check_key(name, key));
-    txn::report_cycles(case, views, views.len(), lists.edges, Vec::new(), outcome);
+    txn::report_cycles(history, views, views.len(), lists.edges, Vec::new(), outcome);
     Ok(())
 }
 

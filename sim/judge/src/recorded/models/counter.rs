@@ -15,9 +15,9 @@ use crate::recorded::order::{self, AtomicMapOp, ModelStep};
 use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
 /// Whether only the final reads are checked.
-pub(super) fn checks_final_reads_only(case: &ResolvedHistory<'_>) -> bool {
-    match case.options.consistency {
-        None => case.recording.ops.iter().any(|call| call.is_final),
+pub(super) fn checks_final_reads_only(history: &ResolvedHistory<'_>) -> bool {
+    match history.options.consistency {
+        None => history.recording.ops.iter().any(|op| op.is_final),
         level => level == Some(Consistency::Eventual),
     }
 }
@@ -40,12 +40,12 @@ impl PrefixSums {
 
 /// Checks one counter.
 pub(super) fn check_counter(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     (views, eventual): (&[OpView<'_>], bool),
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
-    let init = match case.initial_value(views[0].key) {
+    let init = match history.initial_value(views[0].key) {
         Datum::Absent => 0,
         Datum::Int(init) => *init,
         _ => return Err("the initial value of a counter must be an integer".to_string()),
@@ -56,7 +56,7 @@ pub(super) fn check_counter(
         match (view.function_name(), view.input, view.output) {
             ("add", Datum::Int(amount), _) => adds.push((view, *amount)),
             ("read", _, Some(Datum::Int(found))) => reads.push((view, *found)),
-            ("read", _, Some(Datum::Absent)) if !case.options.nil_reads_any => {
+            ("read", _, Some(Datum::Absent)) if !history.options.nil_reads_any => {
                 reads.push((view, 0))
             }
             ("read", _, None | Some(Datum::Absent)) => {}
@@ -76,7 +76,7 @@ pub(super) fn check_counter(
         retain_final_reads(&mut reads, marked, last_add);
         outcome.skipped_reads += (all - reads.len()) as u64;
     }
-    let linear = case.options.consistency == Some(Consistency::Linearizable);
+    let linear = history.options.consistency == Some(Consistency::Linearizable);
     let [(invoked_up, done_up), (invoked_down, done_down)] = [1, -1].map(|sign| {
         let those = adds.iter().filter(|(_, amount)| amount.signum() == sign);
         let invoked =

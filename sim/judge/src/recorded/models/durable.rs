@@ -30,7 +30,7 @@ pub(super) fn check_durability(
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
-    let mut audit = DurabilityChecker {
+    let mut checker = DurabilityChecker {
         history,
         views,
         precedence: PrecedenceIndex::of(history, views),
@@ -42,10 +42,10 @@ pub(super) fn check_durability(
                 .iter()
                 .try_for_each(|view| super::registers::to_register_op(history, view).map(drop));
         }
-        Model::Counter => audit.check_counter(),
-        Model::Queue => audit.check_queue(),
-        Model::Kafka => audit.check_kafka(),
-        _ => audit.check_keys(),
+        Model::Counter => checker.check_counter(),
+        Model::Queue => checker.check_queue(),
+        Model::Kafka => checker.check_kafka(),
+        _ => checker.check_keys(),
     }?;
     let unread = |view: &&OpView<'_>| {
         outcome.write_statuses.get(&view.op_index) == Some(&WriteStatus::Unverified)
@@ -68,11 +68,11 @@ impl DurabilityChecker<'_> {
         }
     }
 
-    fn record_write_status(&mut self, write: usize, fate: WriteStatus) {
+    fn record_write_status(&mut self, write: usize, status: WriteStatus) {
         if self.views[write].status == Status::Ok {
             let known =
-                self.outcome.write_statuses.entry(self.views[write].op_index).or_insert(fate);
-            *known = fate.max(*known);
+                self.outcome.write_statuses.entry(self.views[write].op_index).or_insert(status);
+            *known = status.max(*known);
         }
     }
 

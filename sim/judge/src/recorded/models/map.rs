@@ -12,7 +12,7 @@ use crate::recorded::view::{ConsistencyOutcome, OpView, ResolvedHistory};
 
 /// Checks multi-register transactions.
 pub(super) fn check_multi_register(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
@@ -21,7 +21,7 @@ pub(super) fn check_multi_register(
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         let step = |step: txn::MicroOp<'_>| match (step.is_write, step.value) {
             (true, value) => Some(ModelStep::Put(step.key.clone(), value.clone())),
-            (false, Datum::Absent) if case.options.nil_reads_any => None,
+            (false, Datum::Absent) if history.options.nil_reads_any => None,
             (false, value) => Some(ModelStep::ExpectEqual(step.key.clone(), value.clone())),
         };
         let steps = txn::parse_micro_ops(view, &["w", "write"])?.into_iter().filter_map(step);
@@ -29,7 +29,7 @@ pub(super) fn check_multi_register(
     }
     order::check_linearizable(
         tasks,
-        (&case.recording.initial_values, &case.default_value),
+        (&history.recording.initial_values, &history.default_value),
         budget,
         outcome,
     );
@@ -38,12 +38,12 @@ pub(super) fn check_multi_register(
 
 /// Checks a key-value history that has range reads.
 pub(super) fn check_kv_with_ranges(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
-    if case.default_value != Datum::Absent {
+    if history.default_value != Datum::Absent {
         return Err(
             "a history with range reads cannot have one initial value for all keys".to_string()
         );
@@ -56,7 +56,7 @@ pub(super) fn check_kv_with_ranges(
         }
         let key =
             view.key.ok_or_else(|| view.op.invalid_op_error("the operation has no key"))?.clone();
-        let op = registers::to_register_op(case, view)?;
+        let op = registers::to_register_op(history, view)?;
         let steps = match op.action {
             _ if op.status == Status::Fail => continue,
             Action::Read(None) => continue,
@@ -72,7 +72,7 @@ pub(super) fn check_kv_with_ranges(
     }
     order::check_linearizable(
         tasks,
-        (&case.recording.initial_values, &case.default_value),
+        (&history.recording.initial_values, &history.default_value),
         budget,
         outcome,
     );

@@ -15,7 +15,7 @@ use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory
 
 /// Checks all partitions.
 pub(super) fn check_kafka_partitions(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
@@ -45,7 +45,7 @@ pub(super) fn check_kafka_partitions(
             let advanced = view.status == Status::Fail && matches!(action, Action::Poll(_));
             let status = if advanced { Status::Unknown } else { view.status };
             let since = if matches!(action, Action::Poll(_)) { consumer.0 } else { 0 };
-            let id = case.recording.ops[view.op_index].id.clone();
+            let id = history.recording.ops[view.op_index].id.clone();
             ops.push(Op {
                 id,
                 status,

@@ -28,7 +28,7 @@ struct QueueHistory<'a> {
 
 /// Checks one queue.
 pub(super) fn check_queue(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
@@ -58,7 +58,7 @@ pub(super) fn check_queue(
             _ => return view.unsupported_op_error("enqueue, dequeue, drain"),
         }
     }
-    let ordered = case.options.consistency != Some(Consistency::Eventual);
+    let ordered = history.options.consistency != Some(Consistency::Eventual);
     let mut found = queue.find_excess_dequeues();
     found.extend(queue.find_skipped_values(ordered));
     if !ordered && found.is_empty() {

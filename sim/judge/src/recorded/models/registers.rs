@@ -18,19 +18,19 @@ use crate::ways::{SearchResult, search_linearization};
 
 /// Checks the operations on one object.
 pub(super) fn check_register(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
-    let init = match (case.model, case.initial_value(views[0].key)) {
+    let init = match (history.model, history.initial_value(views[0].key)) {
         (Model::Log, Datum::Absent) => Datum::List(Vec::new()),
         (Model::Mutex, _) => Datum::Bool(false),
         (_, init) => init.clone(),
     };
-    let ops = views.iter().map(|view| to_register_op(case, view)).collect::<Result<_, _>>()?;
+    let ops = views.iter().map(|view| to_register_op(history, view)).collect::<Result<_, _>>()?;
     let part = Subhistory { key: None, init, ops };
-    let order = after_edge_order(case, views);
+    let order = after_edge_order(history, views);
     let reached = match search_linearization(&part, &order, budget) {
         SearchResult::Linearizable(_) => return Ok(()),
         SearchResult::BudgetExhausted => {
@@ -40,7 +40,7 @@ pub(super) fn check_register(
         SearchResult::NotLinearizable { linearizable_until } => linearizable_until,
     };
     let (op, at) =
-        first_non_linearizable_op(&part, &order, reached, &mut case.options.budget.clone());
+        first_non_linearizable_op(&part, &order, reached, &mut history.options.budget.clone());
     let failure = Failure { part: 0, op, at };
     if outcome.findings.iter().any(|known| known.estimated_onset_event < failure.at) {
         return Ok(());
@@ -61,8 +61,11 @@ pub(super) fn check_register(
 }
 
 /// Converts a recorded operation to an `Op` on its object.
-pub(super) fn to_register_op(case: &ResolvedHistory<'_>, view: &OpView<'_>) -> Result<Op, String> {
-    let known = match case.model {
+pub(super) fn to_register_op(
+    history: &ResolvedHistory<'_>,
+    view: &OpView<'_>,
+) -> Result<Op, String> {
+    let known = match history.model {
         Model::Register => "read, write",
         Model::CasRegister => "read, write, cas",
         Model::Log => "append, read",
@@ -72,10 +75,10 @@ pub(super) fn to_register_op(case: &ResolvedHistory<'_>, view: &OpView<'_>) -> R
     if !known.split(", ").any(|f| f == view.function_name()) {
         return view.unsupported_op_error(known);
     }
-    let log = case.model == Model::Log;
+    let log = history.model == Model::Log;
     let action = match view.function_name() {
         "read" | "get" => Action::Read(match view.output {
-            Some(Datum::Absent) if case.options.nil_reads_any => None,
+            Some(Datum::Absent) if history.options.nil_reads_any => None,
             Some(Datum::Absent) if log => Some(Datum::List(Vec::new())),
             found => found.cloned(),
         }),
@@ -85,7 +88,7 @@ pub(super) fn to_register_op(case: &ResolvedHistory<'_>, view: &OpView<'_>) -> R
         "cas" => {
             let (old, new) = as_pair(view.input)
                 .ok_or_else(|| view.op.invalid_op_error("a cas must take [old new]"))?;
-            let compared = view.status == Status::Fail && case.options.failed_cas_compared;
+            let compared = view.status == Status::Fail && history.options.failed_cas_compared;
             let done = !compared && view.output != Some(&Datum::Bool(false));
             let op = view.as_op(Action::Cas(old.clone(), new.clone(), Some(done)));
             return Ok(if compared { Op { status: Status::Ok, ..op } } else { op });

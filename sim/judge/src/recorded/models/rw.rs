@@ -32,7 +32,7 @@ type VersionsByValue<'a> = BTreeMap<&'a Datum, VersionAccesses<'a>>;
 
 /// Checks rw-register transactions.
 pub(super) fn check_rw_register(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
@@ -40,12 +40,12 @@ pub(super) fn check_rw_register(
     for (by, view) in views.iter().enumerate() {
         let mut steps = txn::parse_micro_ops(view, &["w", "write"])?;
         steps.retain(|step| {
-            step.is_write || *step.value != Datum::Absent || !case.options.nil_reads_any
+            step.is_write || *step.value != Datum::Absent || !history.options.nil_reads_any
         });
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {
             if let Some(inconsistent) =
-                record_micro_ops(case, by, steps, keys.entry(steps[0].key).or_default())
+                record_micro_ops(history, by, steps, keys.entry(steps[0].key).or_default())
             {
                 let key = abbreviated_edn(inconsistent.key);
                 let value = abbreviated_edn(inconsistent.value);
@@ -64,7 +64,7 @@ pub(super) fn check_rw_register(
     let mut timed = Vec::new();
     let not_failed = |(by, _): &&(usize, bool)| views[*by].status != Status::Fail;
     for (name, key) in &keys {
-        let init = case.initial_value(Some(name));
+        let init = history.initial_value(Some(name));
         let times = |(value, version): (&&Datum, &VersionAccesses<'_>)| {
             version.writers.iter().filter(not_failed).count() + usize::from(*value == init)
         };
@@ -76,23 +76,23 @@ pub(super) fn check_rw_register(
         for (value, version) in key {
             let updaters = version.overwriters.iter().map(|(by, _)| *by);
             let lost =
-                txn::find_lost_update(views, txn::level_to_check(case), (name, value), updaters);
+                txn::find_lost_update(views, txn::level_to_check(history), (name, value), updaters);
             lost.into_iter().for_each(|finding| outcome.add_finding(finding));
         }
         let written =
             add_dependency_edges(views, (name, init), key, (&mut nodes, &mut edges), outcome);
-        if txn::level_to_check(case) == Consistency::Linearizable {
+        if txn::level_to_check(history) == Consistency::Linearizable {
             add_timed_version_edges(views, (name, init), key, &written, &mut timed);
         }
     }
-    txn::report_cycles(case, views, nodes, edges, timed, outcome);
+    txn::report_cycles(history, views, nodes, edges, timed, outcome);
     Ok(())
 }
 
 /// Records one transaction's micro-operations on one key. Returns the first internally inconsistent
 /// read, if any.
 fn record_micro_ops<'a>(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     by: usize,
     steps: &[MicroOp<'a>],
     key: &mut VersionsByValue<'a>,
@@ -103,7 +103,7 @@ fn record_micro_ops<'a>(
     let mut known: Option<&Datum> = None;
     for (i, step) in steps.iter().enumerate() {
         let before = known.replace(step.value);
-        let may_change = !wrote && txn::level_to_check(case) == Consistency::ReadCommitted;
+        let may_change = !wrote && txn::level_to_check(history) == Consistency::ReadCommitted;
         if step.is_write {
             wrote = true;
             key.entry(step.value).or_default().writers.push((by, last == Some(i)));

@@ -29,7 +29,7 @@ struct SetIndex<'a> {
 }
 
 fn build_set_index<'a>(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &'a [OpView<'a>],
 ) -> Result<SetIndex<'a>, String> {
     let mut first_add_invoked_at = BTreeMap::new();
@@ -44,7 +44,7 @@ fn build_set_index<'a>(
                 std::slice::from_ref(view.input)
             }
             ("read", None) => continue,
-            ("read", Some(Datum::Absent)) if case.options.nil_reads_any => continue,
+            ("read", Some(Datum::Absent)) if history.options.nil_reads_any => continue,
             ("read", Some(found @ (Datum::List(_) | Datum::Absent))) => {
                 reads.push((view, collection_items(found).iter().collect::<BTreeSet<&Datum>>()));
                 for element in collection_items(found) {
@@ -72,14 +72,14 @@ fn build_set_index<'a>(
 
 /// Checks the history of one set.
 pub(super) fn check_set(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
-    let linearizable = case.options.consistency == Some(Consistency::Linearizable);
+    let linearizable = history.options.consistency == Some(Consistency::Linearizable);
     let SetIndex { first_add_invoked_at, known_present_at, last_seen_at, reads } =
-        build_set_index(case, views)?;
+        build_set_index(history, views)?;
     let before = outcome.findings.len();
     for (i, (view, found)) in reads.iter().enumerate() {
         if let Some(unexpected) = found.iter().find(|e| {

@@ -57,23 +57,23 @@ pub(super) fn parse_micro_ops<'a>(
 }
 
 /// Returns the consistency level to check.
-pub(super) fn level_to_check(case: &ResolvedHistory<'_>) -> Consistency {
-    case.options.consistency.unwrap_or(Consistency::Serializable)
+pub(super) fn level_to_check(history: &ResolvedHistory<'_>) -> Consistency {
+    history.options.consistency.unwrap_or(Consistency::Serializable)
 }
 
 /// Describes which properties are checked and which are not.
-pub(super) fn describe_checked_properties(case: &ResolvedHistory<'_>) -> String {
-    let (checked, not) = match level_to_check(case) {
+pub(super) fn describe_checked_properties(history: &ResolvedHistory<'_>) -> String {
+    let (checked, not) = match level_to_check(history) {
         Consistency::Linearizable => ("strict serializability (G0 to G2, with real time)", None),
         Consistency::SnapshotIsolation => ("snapshot isolation (all but G2)", Some("real time")),
         Consistency::ReadCommitted => ("read committed (G0, G1a, G1b, G1c)", Some("real time")),
         _ => ("serializability (G0 to G2)", Some("real time")),
     };
-    let blind = match level_to_check(case) {
+    let blind = match level_to_check(history) {
         Consistency::Linearizable => "the order of concurrent blind writes",
         _ => "the order of blind writes",
     };
-    let blind = (case.model == Model::RwRegister).then_some(blind);
+    let blind = (history.model == Model::RwRegister).then_some(blind);
     let not: Vec<&str> = not.into_iter().chain(blind).collect();
     if not.is_empty() {
         checked.to_string()
@@ -151,14 +151,14 @@ fn realtime_anomaly_name(anomaly: &'static str) -> &'static str {
 /// history. `timed` holds the `ww` and `rw` edges inferred from real time. They are used only if
 /// the other edges form no forbidden cycle.
 pub(super) fn report_cycles<'a>(
-    case: &ResolvedHistory<'_>,
+    history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     nodes: usize,
     mut edges: Vec<DependencyEdge<'a>>,
     timed: Vec<DependencyEdge<'a>>,
     outcome: &mut ConsistencyOutcome,
 ) {
-    if level_to_check(case) == Consistency::Linearizable {
+    if level_to_check(history) == Consistency::Linearizable {
         add_real_time_edges(views, &mut edges);
     }
     let name = |node: usize| {
@@ -166,7 +166,7 @@ pub(super) fn report_cycles<'a>(
             .get(node)
             .map_or("an unknown writer".to_string(), |view| format!("op {}", view.op.display_id()))
     };
-    let wrote = if case.model == Model::ListAppend { "appended" } else { "wrote" };
+    let wrote = if history.model == Model::ListAppend { "appended" } else { "wrote" };
     let describe_edge = |edge: &DependencyEdge<'_>| {
         let a = name(edge.from);
         let b = name(edge.to);
@@ -178,10 +178,10 @@ pub(super) fn report_cycles<'a>(
             DependencyKind::Rt => format!("rt  {a} returned before {b} was called"),
         }
     };
-    let mut found = find_forbidden_cycles(nodes, &edges, level_to_check(case));
+    let mut found = find_forbidden_cycles(nodes, &edges, level_to_check(history));
     if found.is_empty() && !timed.is_empty() {
         edges.extend(timed);
-        found = find_forbidden_cycles(nodes, &edges, level_to_check(case));
+        found = find_forbidden_cycles(nodes, &edges, level_to_check(history));
         // A stale read orders two writes both ways. The cycle through the reader explains it
         // better.
         if found.len() > 1 {

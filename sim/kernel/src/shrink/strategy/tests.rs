@@ -24,11 +24,11 @@ impl<'a> FakeShrinkJudge<'a> {
 
     fn evaluate(&self, case: &ShrinkCase) -> Option<FailingCase> {
         let is_issued = |op: &ClientOpId| !case.plan.mask.skips(op.0, op.1);
-        let asked: BTreeSet<ClientOpId> =
+        let issued_ops: BTreeSet<ClientOpId> =
             (0..200).map(|op| (op % 7, op)).filter(is_issued).collect();
-        (self.failure_predicate)(case, &asked).then(|| FailingCase {
+        (self.failure_predicate)(case, &issued_ops).then(|| FailingCase {
             case: case.clone(),
-            asked,
+            asked: issued_ops,
             load: case.plan.load.unwrap_or(1_000_000_000),
             virtual_ns: 2_000_000_000,
             digest: String::new(),
@@ -97,7 +97,7 @@ proptest! {
         width in 1usize..5,
     ) {
         let needed = chosen.iter().map(|op| (op % 7, *op)).collect::<BTreeSet<ClientOpId>>();
-        let fails = |case: &ShrinkCase, asked: &BTreeSet<ClientOpId>| has_all_fault_ids(case, &needs) && needed.is_subset(asked);
+        let fails = |case: &ShrinkCase, issued_ops: &BTreeSet<ClientOpId>| has_all_fault_ids(case, &needs) && needed.is_subset(issued_ops);
         let [a, b] = [1, width].map(|n| FakeShrinkJudge::new(&fails, n).shrink_faults((0..30).map(crash_fault).collect()));
         prop_assert_eq!(fault_ids(&a.case), needs.iter().copied().collect::<Vec<_>>());
         prop_assert_eq!(&a.asked, &needed);
@@ -110,7 +110,7 @@ proptest! {
     fn result_still_fails_for_any_budget(runs_max in 0usize..300) {
         let needs = BTreeSet::from([3, 9]);
         let ops = BTreeSet::from([(5, 5), (0, 70)]);
-        let fails = |case: &ShrinkCase, asked: &BTreeSet<ClientOpId>| has_all_fault_ids(case, &needs) && ops.is_subset(asked);
+        let fails = |case: &ShrinkCase, issued_ops: &BTreeSet<ClientOpId>| has_all_fault_ids(case, &needs) && ops.is_subset(issued_ops);
         let mut judge = FakeShrinkJudge { runs_max, ..FakeShrinkJudge::new(&fails, 2) };
         let best = judge.shrink_faults((0..30).map(crash_fault).collect());
         prop_assert!(judge.evaluate(&best.case).is_some());

@@ -53,8 +53,8 @@ pub struct JepsenHistory {
 impl JepsenHistory {
     /// Records client operations, faults and the start of the final fault. Other events are
     /// ignored.
-    pub fn record_op_or_fault(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
-        let ObservedActivity::Event { event, .. } = seen else { return };
+    pub fn record_op_or_fault(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
+        let ObservedActivity::Event { event, .. } = activity else { return };
         self.last_event_seq_and_time = (self.last_event_seq_and_time.0 + 1, at_ns);
         let event: &dyn std::any::Any = *event;
         match event.downcast_ref() {

@@ -294,8 +294,8 @@ impl Observer for PerfettoWriter {
         }
     }
 
-    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
-        match *seen {
+    fn see(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
+        match *activity {
             ObservedActivity::Event { by: actor, event } => {
                 let track = if event.source() == "phase" {
                     (SIMULATOR_PID, "phases")

@@ -123,8 +123,8 @@ impl Observer for RunRecording {
         self.node_count = nodes;
     }
 
-    fn see(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
-        match *seen {
+    fn see(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
+        match *activity {
             ObservedActivity::Event { by, event } => self.record_event(at_ns, by, event),
             ObservedActivity::Violated => self.retain_around(at_ns, RetentionPriority::High),
             ObservedActivity::Sent { by, frame, to, class, bytes } => {
@@ -169,7 +169,7 @@ impl RunRecording {
         } else if election || (source, name) == ("fault", "fault") {
             self.retain_around(at_ns, RetentionPriority::Medium);
         }
-        let what = TimelineRowKind::Event {
+        let kind = TimelineRowKind::Event {
             source,
             name,
             text: RunRecording::format_event_text(source, &event.text()),
@@ -180,7 +180,7 @@ impl RunRecording {
             _ if importance == EventWeight::Story => &mut self.timeline_rows,
             _ => &mut self.minor_event_rows,
         };
-        buffer.push(at_ns, RecordedTimelineRow { at_ns, actor: by, kind: what });
+        buffer.push(at_ns, RecordedTimelineRow { at_ns, actor: by, kind });
     }
 
     /// Truncates and formats an event's text for the HTML report.
@@ -259,7 +259,7 @@ impl RunRecording {
         let mut free_bytes =
             free_bytes.saturating_sub(script_safe_json(&cluster).len() + RESERVED_JSON_BYTES);
         let mut words = vec![""];
-        let mut reels = BTreeMap::new();
+        let mut buffers = BTreeMap::new();
         for (name, divisor, buffer) in self.buffers_with_shares() {
             let bytes = |row: &RecordedTimelineRow| {
                 script_safe_json(&row.to_json_row(&mut words)).len() + 1
@@ -267,9 +267,9 @@ impl RunRecording {
             free_bytes -= buffer.trim(RetentionPriority::Low, free_bytes / divisor, bytes);
             let gaps = buffer.dropped_ranges();
             let rows = buffer.items().map(|row| row.to_json_row(&mut words)).collect();
-            reels.insert(name, RowBufferJson { rows, gaps });
+            buffers.insert(name, RowBufferJson { rows, gaps });
         }
-        RecordingJson { cluster, reels, words }
+        RecordingJson { cluster, reels: buffers, words }
     }
 }
 

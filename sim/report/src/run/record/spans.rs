@@ -68,8 +68,8 @@ pub struct SpanBuilder {
 
 /// Returns whether an event is fully represented by a span, so that it need not be recorded
 /// separately.
-pub fn is_covered_by_span(seen: &ObservedActivity<'_>) -> bool {
-    let ObservedActivity::Event { event, .. } = *seen else { return false };
+pub fn is_covered_by_span(activity: &ObservedActivity<'_>) -> bool {
+    let ObservedActivity::Event { event, .. } = *activity else { return false };
     let client_event = (event as &dyn Any).downcast_ref();
     matches!(client_event, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
 }
@@ -84,8 +84,8 @@ pub fn faults_with_end_times(outcome: &Outcome) -> impl Iterator<Item = (&FiredF
 }
 
 impl SpanBuilder {
-    pub fn record_activity(&mut self, at_ns: Time, seen: &ObservedActivity<'_>) {
-        match *seen {
+    pub fn record_activity(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
+        match *activity {
             ObservedActivity::Event { by, event } => {
                 let any: &dyn Any = event;
                 if let Some(event) = any.downcast_ref() {

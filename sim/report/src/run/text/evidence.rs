@@ -26,7 +26,7 @@ const QUOTED_LINE_CHARS_MAX: usize = 200;
 pub fn render_what_was_tested(
     outcome: &Outcome,
     evidence: &CheckEvidence,
-    paint: ColourMode,
+    colour: ColourMode,
 ) -> String {
     let excuses = outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
     let excused: String = excuses.map(|text| wrap_text(&text, 2, WRAP_WIDTH)).collect();
@@ -35,17 +35,17 @@ pub fn render_what_was_tested(
     }
     let counts =
         evidence.checked_counts.iter().map(|count| count_with_noun(count.count, count.what));
-    let checked: Vec<String> = counts.chain([describe_faults_injected(outcome, paint)]).collect();
+    let checked: Vec<String> = counts.chain([describe_faults_injected(outcome, colour)]).collect();
     format!(
         "  {}\n  {}\n{excused}",
         checked.join(", "),
-        describe_checks_held(outcome, evidence, paint)
+        describe_checks_held(outcome, evidence, colour)
     )
 }
 
-fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, paint: ColourMode) -> String {
+fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, colour: ColourMode) -> String {
     if outcome.watched == 0 {
-        return paint.warn("no check is enabled, so nothing could fail");
+        return colour.warn("no check is enabled, so nothing could fail");
     }
     let violated: BTreeSet<&str> = outcome.violations.iter().map(|v| v.check.as_str()).collect();
     let idle = &evidence.unexercised_checks;
@@ -59,10 +59,10 @@ fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, paint: Colo
     }
 }
 
-fn describe_faults_injected(outcome: &Outcome, paint: ColourMode) -> String {
-    let drawn: u64 = outcome.faults.iter().map(|fault| fault.drawn).sum();
-    match drawn.saturating_sub(outcome.idle.len() as u64) {
-        0 if drawn > 0 => paint.warn(&format!(
+fn describe_faults_injected(outcome: &Outcome, colour: ColourMode) -> String {
+    let sampled: u64 = outcome.faults.iter().map(|fault| fault.drawn).sum();
+    match sampled.saturating_sub(outcome.idle.len() as u64) {
+        0 if sampled > 0 => colour.warn(&format!(
             "no fault had an effect: {}",
             idle::describe_no_effect_reasons(outcome)
         )),

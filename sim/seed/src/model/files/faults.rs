@@ -27,9 +27,9 @@ impl Files {
         self.take_damage_report()
     }
 
-    pub(super) fn reveal_damage(&mut self, when: DamageOnset) {
+    pub(super) fn reveal_damage(&mut self, onset: DamageOnset) {
         for inode in self.inodes.values_mut() {
-            self.pending_damage_report.add(inode.reveal_damage(when));
+            self.pending_damage_report.add(inode.reveal_damage(onset));
         }
         self.update_has_bad_ranges();
     }
@@ -128,21 +128,21 @@ impl Files {
         self.inodes.get(&file)?.last_unsynced_write()
     }
 
-    /// Puts `rope` on the device at `at`, truncated to the file's length, while the page cache
+    /// Puts `chunks` on the device at `at`, truncated to the file's length, while the page cache
     /// still serves the old bytes. Returns the number of bytes replaced.
     pub fn overwrite_on_device(
         &mut self,
         file: FileNo,
         at: u64,
-        rope: &Chunks,
+        chunks: &Chunks,
         cause: DamageCause,
     ) -> u64 {
         let Some(inode) = self.inodes.get_mut(&file) else { return 0 };
-        let len = rope.len().min(inode.len().saturating_sub(at));
+        let len = chunks.len().min(inode.len().saturating_sub(at));
         inode.add_latent_damage(
             at,
             len,
-            DeviceContents::Bytes(Inode::chunks_to_extents(at, rope, len)),
+            DeviceContents::Bytes(Inode::chunks_to_extents(at, chunks, len)),
             cause,
         );
         len
@@ -150,8 +150,8 @@ impl Files {
 
     /// The released name of [`Self::overwrite_on_device`].
     #[doc(hidden)]
-    pub fn overlay(&mut self, file: FileNo, at: u64, rope: &Chunks, cause: DamageCause) -> u64 {
-        self.overwrite_on_device(file, at, rope, cause)
+    pub fn overlay(&mut self, file: FileNo, at: u64, chunks: &Chunks, cause: DamageCause) -> u64 {
+        self.overwrite_on_device(file, at, chunks, cause)
     }
 
     /// Flips bits of this range on the device.

@@ -185,14 +185,14 @@ impl Inode {
         self.unreadable_ranges.iter().find(|(a, b, _)| *a < to && from < *b).map(|bad| bad.2)
     }
 
-    /// Applies the latent damage that becomes visible by `when`, as the cached pages are dropped.
-    pub fn reveal_damage(&mut self, when: DamageOnset) -> RevealedDamage {
+    /// Applies the latent damage that becomes visible by `onset`, as the cached pages are dropped.
+    pub fn reveal_damage(&mut self, onset: DamageOnset) -> RevealedDamage {
         let mut out = RevealedDamage::default();
         if self.latent_damage.is_empty() {
             return out;
         }
         for LatentDamageRange { offset, len, contents, cause } in
-            self.latent_damage.take_visible(when)
+            self.latent_damage.take_visible(onset)
         {
             let end = (offset + len).min(self.len);
             if offset >= end {
@@ -233,14 +233,14 @@ impl Inode {
         numbers.sort_unstable();
         numbers.dedup();
         for number in numbers {
-            let fate = (tear.outcome_of)(number);
+            let outcome = (tear.outcome_of)(number);
             let from = number * tear.sector_bytes;
             let to = (number + 1) * tear.sector_bytes;
             let to = to.min(self.len);
             for (at, len, old) in changes.iter().rev() {
                 let a = from.max(*at);
                 let b = to.min(at + len);
-                match fate {
+                match outcome {
                     SectorOutcome::There => {}
                     _ if a >= b => {}
                     SectorOutcome::Missing => {
@@ -270,10 +270,10 @@ impl Inode {
     }
 
     /// Converts the first `len` bytes of a rope to extents that start at `at`.
-    pub fn chunks_to_extents(at: u64, rope: &Chunks, len: u64) -> ExtentList {
+    pub fn chunks_to_extents(at: u64, chunks: &Chunks, len: u64) -> ExtentList {
         let mut out = ExtentList::new();
         let mut offset = at;
-        for part in rope.parts() {
+        for part in chunks.parts() {
             out.push((offset, part.clone()));
             offset += part.len() as u64;
         }

@@ -20,11 +20,11 @@ use crate::world::packet::Packet;
 use crate::world::scheduled_event::NetworkEvent;
 
 impl Network {
-    pub fn close_endpoint(&mut self, env: &mut Env, end: usize, how: CloseMode) {
+    pub fn close_endpoint(&mut self, env: &mut Env, end: usize, mode: CloseMode) {
         if self.endpoints[end].process_ended {
             return;
         }
-        match how {
+        match mode {
             CloseMode::Half => self.close_write(env, end),
             CloseMode::Reader => self.close_read(env, end),
             CloseMode::Abort => {

@@ -313,7 +313,7 @@ impl HostFileSystem {
         env: &mut Env,
         rng: &mut Rng,
         exact: Option<&[Survivor]>,
-        tearing: Option<TornWriteParams>,
+        params: Option<TornWriteParams>,
     ) -> PowerLossOutcome {
         self.dirty_pages.clear();
         self.cached_files.clear();
@@ -321,7 +321,7 @@ impl HostFileSystem {
         let identity = env.hosts.rng_key(self.host);
         let streams = env.rng_streams;
         let mut torn_sectors = 0;
-        let mut outcomes = tearing
+        let mut outcomes = params
             .map(|t| (t.sector_bytes, t.sector_sampler(streams, identity, &mut torn_sectors)));
         let tear = outcomes.as_mut().map(|(sector, outcomes)| (*sector, outcomes as _));
         let io_faults = &mut self.io_faults;
@@ -333,7 +333,7 @@ impl HostFileSystem {
                 &mut |path, n| {
                     let kept = match rng.below(4) {
                         // Only surviving data can be torn.
-                        0 | 1 if tearing.is_some() => n,
+                        0 | 1 if params.is_some() => n,
                         0 | 1 => 0,
                         2 => n,
                         _ => rng.between(0, n),

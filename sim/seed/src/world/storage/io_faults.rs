@@ -255,10 +255,10 @@ impl IoFaults {
         else {
             return;
         };
-        let (IoFaultKind::LoseWrite(_, shows) | IoFaultKind::Misdirect(_, shows)) = kind else {
+        let (IoFaultKind::LoseWrite(_, onset) | IoFaultKind::Misdirect(_, onset)) = kind else {
             return;
         };
-        let cause = DamageCause { line: plan_entry, shows, counts: DamageKind::Forgot };
+        let cause = DamageCause { line: plan_entry, shows: onset, counts: DamageKind::Forgot };
         env.add_to_digest("astray", env.hosts.rng_key(self.host), file);
         let written = files.last_write(file).map(|(at, len)| files.read_at(file, at, len));
         files.lose_last_writes(file, changes, cause);
@@ -325,10 +325,10 @@ impl IoFaults {
             }
             IoFaultKind::SyncErrorClean(_) | IoFaultKind::SyncErrorReverts(_) => {
                 let reverts = matches!(kind, IoFaultKind::SyncErrorReverts(_));
-                let shows = if reverts { DamageOnset::Now } else { DamageOnset::PowerLoss };
+                let onset = if reverts { DamageOnset::Now } else { DamageOnset::PowerLoss };
                 files.fail_sync(
                     mark,
-                    DamageCause { line: plan_entry, shows, counts: DamageKind::Told },
+                    DamageCause { line: plan_entry, shows: onset, counts: DamageKind::Told },
                 );
                 losses.collect_new_damage(env, self.host, files);
             }
