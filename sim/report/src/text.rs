@@ -3,9 +3,9 @@
 pub use host::human::{count_with_noun, format_thousands};
 pub use kernel::text::truncate_with_ellipsis;
 
-/// Rewrites exact quantities in `text`, such as `67101609ns`, in larger units with three decimals:
-/// times from 1 ms in `ms`, shorter ones in `us`, and sizes from 1,000 bytes in `KB`. Use it only
-/// for display, never for values that are replayed.
+/// Rewrites exact quantities in `text`, such as `67101609ns`, in larger units: times with three
+/// decimals in `ms` or `us`, and sizes with three significant digits. Use it only for display, never
+/// for values that are replayed.
 pub(crate) fn humanise_units(text: &str) -> String {
     let word = |word: &str| {
         let (head, comma) = word.strip_suffix(',').map_or((word, ""), |head| (head, ","));
@@ -19,7 +19,7 @@ pub(crate) fn humanise_units(text: &str) -> String {
                 format!("{}.{:03} us{comma}", ns / 1_000, ns % 1_000)
             }
             (_, Some(bytes)) if bytes >= 1_000 => {
-                format!("{}.{:03} KB{comma}", bytes / 1_000, bytes % 1_000)
+                format!("{}{comma}", host::human::format_bytes(bytes))
             }
             _ => word.to_string(),
         }
@@ -44,11 +44,7 @@ pub fn format_quantity(value: f64, unit: &str) -> String {
     match unit {
         "ms" => format!("{value:.3} ms"),
         "bytes" => host::human::format_bytes(value.round() as u64),
-        "1/s" => {
-            let rate = host::human::format_significant(value, 3);
-            // `format_thousands` expects a whole number. A rate with decimals is below 100.
-            format!("{}/s", if rate.contains('.') { rate } else { format_thousands(rate) })
-        }
+        "1/s" => format!("{}/s", format_thousands(host::human::format_significant(value, 3))),
         _ => format!("{value}"),
     }
 }
@@ -60,7 +56,8 @@ mod tests {
     #[test]
     fn only_long_quantities_are_rewritten() {
         assert_eq!(humanise_units("n3, 67101609ns more"), "n3, 67.101 ms more");
-        assert_eq!(humanise_units("1500us, 24987B"), "1.500 ms, 24.987 KB");
+        assert_eq!(humanise_units("1500us, 24987B"), "1.500 ms, 25 KB");
+        assert_eq!(humanise_units("leaves 754370269B"), "leaves 754 MB");
         assert_eq!(humanise_units("12345ns 999B 50ms 900us"), "12.345 us 999B 50ms 900us");
         assert_eq!(humanise_units("n1,n3 both 0B"), "n1,n3 both 0B");
     }
