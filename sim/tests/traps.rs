@@ -22,7 +22,7 @@ fn plural_table_name_suggests_the_singular() {
         .unwrap();
     let (code, text) = run_wavetank_in(&dir, "show s.toml");
     assert_eq!(code, Some(65));
-    assert!(text.contains("did you mean `fault`?"), "{text}");
+    assert!(text.contains("s.toml:8:1: faults: unknown key; did you mean `fault`?"), "{text}");
 }
 
 #[test]

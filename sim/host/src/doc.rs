@@ -561,7 +561,17 @@ impl<'a> SettingsReader<'a> {
                 None if known.is_empty() => "unknown key".to_string(),
                 None => format!("unknown key; valid keys here: {}", known.join(", ")),
             };
-            self.add_problem(&key, hint);
+            // For a misspelt table, point at its header rather than at the first key inside it.
+            let path = if section.is_empty() { name.into() } else { format!("{section}.{name}") };
+            let header = [format!("{path}.0"), path.clone()]
+                .iter()
+                .find_map(|table| self.doc.table_locations.get(table));
+            match header {
+                Some(header) => {
+                    self.problems.push(Problem { place: header.clone(), key: path, text: hint })
+                }
+                None => self.add_problem(&key, hint),
+            }
         }
     }
 
