@@ -62,6 +62,8 @@ fn reports_create_their_directories() {
     fs::write(dir.join("s.toml"), SCENARIO_TOML).unwrap();
     for (line, file) in [
         ("run s.toml --report a/b/run.html", "a/b/run.html"),
+        ("run s.toml --keep-plan d/plan.toml", "d/plan.toml"),
+        ("run s.toml --keep-trace e/trace.jsonl", "e/trace.jsonl"),
         ("sweep s.toml --seeds 0..1 --out out --junit c/junit.xml", "c/junit.xml"),
     ] {
         let (code, text) = run_wavetank_in(&dir, line);

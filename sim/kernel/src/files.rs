@@ -58,6 +58,11 @@ pub fn check_writable(path: &Path, kind: &str) -> Result<(), Error> {
         );
         return Err(Error::usage(text));
     }
+    prepare_output_path(path)
+}
+
+/// Creates the missing parent directories of `path`, and checks that a file can be created there.
+pub fn prepare_output_path(path: &Path) -> Result<(), Error> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).map_err(|e| match e.kind() {
             // A component of the path is a file.

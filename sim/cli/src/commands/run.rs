@@ -97,6 +97,9 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let options = Options { window, ..options };
     let seed = options.seed;
     check_keep_plan_path(args)?;
+    for path in args.keep_plan.iter().chain(&args.keep_trace) {
+        kernel::files::prepare_output_path(path)?;
+    }
     let fix = if args.no_cure { None } else { session.load_fix_scenario(&scenario)? };
     if let Some(filter) = &args.log {
         report::log::init_logging(filter)?;
