@@ -21,8 +21,8 @@ use seed::fault::{Fault, IoFaultKind};
 use crate::{format_of_path_phrase, io_fault};
 
 host::settings! {
-    /// The state of the dirty pages after a failed fsync.
-    pub enum PagesAfterFailure { MarkedClean = "clean", Reverted = "reverts", StayDirty = "stays" }
+    /// What follows a failed fsync.
+    pub enum AfterFailedFsync { MarkedClean = "clean", Reverted = "reverts", KeepsFailing = "stays" }
 
     /// The parameters of `sync_error`.
     pub struct SyncErrorParams {
@@ -30,9 +30,9 @@ host::settings! {
         under: Text = "";
         /// The fraction of fsyncs that fail.
         share: Ratio = "10%";
-        /// The state of the dirty pages after a failed fsync: marked clean, reverted, or
-        /// permanently dirty.
-        after: PagesAfterFailure = "clean";
+        /// What follows a failed fsync: the dirty pages are marked clean (`clean`) or reverted
+        /// (`reverts`), or every fsync of the file fails until the next boot (`stays`).
+        after: AfterFailedFsync = "clean";
     }
 }
 
@@ -48,9 +48,9 @@ pub fn make_fault(p: SyncErrorParams) -> impl Fault {
         p.after.word()
     );
     let fault_kind = match p.after {
-        PagesAfterFailure::MarkedClean => IoFaultKind::SyncErrorClean(p.share),
-        PagesAfterFailure::Reverted => IoFaultKind::SyncErrorReverts(p.share),
-        PagesAfterFailure::StayDirty => IoFaultKind::SyncErrorStays(p.share),
+        AfterFailedFsync::MarkedClean => IoFaultKind::SyncErrorClean(p.share),
+        AfterFailedFsync::Reverted => IoFaultKind::SyncErrorReverts(p.share),
+        AfterFailedFsync::KeepsFailing => IoFaultKind::SyncErrorStays(p.share),
     };
     io_fault("sync_error", detail, &p.under, fault_kind)
 }

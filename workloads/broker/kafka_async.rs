@@ -109,8 +109,8 @@ impl ProducerLoad<KafkaAsyncParams> {
         let clock = client.host.clock();
         let clients = common.clients;
         let client_index = client.index;
-        let client_count = |count: u64| (count + clients - 1 - client_index) / clients;
-        let record_limit = (own.count > 0).then(|| client_count(own.count));
+        let records_for_client = |count: u64| (count + clients - 1 - client_index) / clients;
+        let record_limit = (own.count > 0).then(|| records_for_client(own.count));
         let started_at = clock.now();
         let pace = SubmitSchedule {
             total_records_per_sec: own.rate,

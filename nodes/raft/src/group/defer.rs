@@ -5,10 +5,10 @@
 //! not notice. If it needs the stale node's vote, each of its requests finds that the stale node
 //! has already voted for itself in that term, and only luck ends the race.
 //!
-//! So a node without a leader defers to a candidate that is not among its voters and has a longer
-//! log. It stops its election timer for one maximum election timeout, which is enough for the
-//! candidate to learn the term from the rejection and retry. Meanwhile it ignores candidates with
-//! shorter logs, which would raise the term too.
+//! So a node without a leader defers to a candidate that is not among its voters and has a more
+//! up-to-date log. It stops its election timer for one maximum election timeout, which is enough
+//! for the candidate to learn the term from the rejection and retry. Meanwhile it ignores
+//! candidates with less up-to-date logs, which would raise the term too.
 //!
 //! This only delays timers and drops messages, so it cannot affect safety. A node defers at most
 //! once per term, so a candidate that never receives the response cannot keep it from campaigning.
@@ -43,7 +43,7 @@ impl RaftGroup {
     }
 
     /// Returns whether the message requests the vote that this node is reserving for a candidate
-    /// with a longer log.
+    /// with a more up-to-date log.
     pub(super) fn requests_reserved_vote(&self, now: Mono, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgRequestVote
             && self

@@ -134,14 +134,11 @@ pub(super) async fn stop_request_reaches_current_and_later_waiters(
     env.ask_stop("n2");
     first.wait(&clock).await?;
     let node = remote.clone();
-    let later = spawn_on_main_thread(
-        &remote,
-        "one who waits for a stop after it was asked for",
-        async move {
+    let later =
+        spawn_on_main_thread(&remote, "a waiter that starts after the stop request", async move {
             node.stopping().await;
             Ok(())
-        },
-    );
+        });
     later.wait(&clock).await
 }
 
