@@ -3,6 +3,7 @@
 //! chooses to keep is stored, so a run of a million events needs no more memory than a run of ten.
 
 use std::any::{Any, TypeId};
+use std::collections::BTreeSet;
 use std::task::{Context, Poll, Waker};
 
 use host::{DigestInputBuffer, Event, EventWeight, Role};
@@ -166,6 +167,11 @@ pub struct History {
     pub(crate) in_prepare_phase: bool,
     pub(crate) acked_op_count: u64,
     pub(crate) metrics: Vec<Measure>,
+    /// Follows the events rather than the world, so that a fault's own trace line still shows the
+    /// role of the host that it hit.
+    paused_hosts: BTreeSet<usize>,
+    /// Like `paused_hosts`, but a disk stall outlasts a crash.
+    disk_stalled_hosts: BTreeSet<usize>,
     /// The name of the `sometimes` check whose first occurrence is recorded in
     /// `sometimes_reached_at`.
     pub(crate) target_sometimes_check: Option<String>,
@@ -210,7 +216,7 @@ impl History {
             self.role_since[host] = now;
             self.had_leader |= role.word == "leader";
         }
-        self.track_client_event(event);
+        self.track_builtin_event(host, event);
         self.fire_matching_triggers(host, event_name);
         self.event_waiters.notify(event_name);
         self.write_trace_line(world, host, now, event);
@@ -260,7 +266,7 @@ impl History {
         }
     }
 
-    fn track_client_event(&mut self, event: &dyn Event) {
+    fn track_builtin_event(&mut self, host: usize, event: &dyn Event) {
         let any: &dyn std::any::Any = event;
         match any.downcast_ref() {
             Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) if !self.in_prepare_phase => {
@@ -268,6 +274,26 @@ impl History {
             }
             Some(ClientEvent::Invoked { client, op, .. }) if self.trace_level == Trace::Ops => {
                 self.invoked_op_ids.push((*client, *op));
+            }
+            _ => {}
+        }
+        match any.downcast_ref() {
+            Some(KernelEvent::Paused) => {
+                self.paused_hosts.insert(host);
+            }
+            Some(
+                KernelEvent::Resumed { .. }
+                | KernelEvent::Crashed { .. }
+                | KernelEvent::OutOfMemory { .. }
+                | KernelEvent::PowerLost { .. },
+            ) => {
+                self.paused_hosts.remove(&host);
+            }
+            Some(KernelEvent::DiskStalled) => {
+                self.disk_stalled_hosts.insert(host);
+            }
+            Some(KernelEvent::DiskGoesOn { .. }) => {
+                self.disk_stalled_hosts.remove(&host);
             }
             _ => {}
         }
@@ -307,8 +333,11 @@ impl History {
         if self.trace.len() >= TRACE_LINES_MAX {
             compact_trace(&mut self.trace);
         }
-        let is_stalled =
-            |h: usize| world.env.hosts[h].is_paused_or_in_gc() || world.storage.is_stalled(h);
+        let is_stalled = |h: usize| {
+            self.paused_hosts.contains(&h)
+                || self.disk_stalled_hosts.contains(&h)
+                || world.env.hosts[h].is_in_gc_pause()
+        };
         let mark = |h: usize| match self.host_roles[h] {
             Some(role) if role.mark != '#' && is_stalled(h) => '~',
             Some(role) => role.mark,

@@ -88,7 +88,7 @@ impl BlockDevice {
         demand_ns: Time,
         job: DeviceJob,
     ) {
-        env.faults.count_effect(self.is_stalled().then_some(self.stall_plan_entry));
+        env.faults.count_effect((self.stall_depth > 0).then_some(self.stall_plan_entry));
         env.faults.count_effect(self.slowdown_factors.latest_plan_entry());
         self.fair_queue.submit(
             env.now(),
@@ -138,10 +138,6 @@ impl BlockDevice {
             self.stalled_at = env.now();
             env.event_outbox.push(host, KernelEvent::DiskStalled);
         }
-    }
-
-    pub(super) fn is_stalled(&self) -> bool {
-        self.stall_depth > 0
     }
 
     /// Undoes one stall. Returns whether there was one.

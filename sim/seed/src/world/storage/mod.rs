@@ -77,11 +77,6 @@ impl Storage {
         &mut self.device_table[device]
     }
 
-    /// Whether a fault has stalled the host's first device.
-    pub fn is_stalled(&self, host: usize) -> bool {
-        self.device_table[self.device_table.first_device(host)].is_stalled()
-    }
-
     /// The bytes that all files hold in the simulator's memory.
     pub(super) fn simulator_memory_bytes(&self) -> u64 {
         self.disks.iter().map(|disk| disk.files().memory_bytes()).sum()
