@@ -81,7 +81,7 @@ const INVALID_EDITS: &[InvalidEdit] = &[
         "11:12",
         &["hartbeat", "`heartbeat`"],
     ),
-    invalid_edit("unknown_section", ("[shows]", "[show]"), "32:12", &["show.symptoms"]),
+    invalid_edit("unknown_section", ("[shows]", "[show]"), "31:2", &["show: ", "`shows`"]),
     invalid_edit(
         "bare_duration",
         ("\"50ms\"", "50"),
