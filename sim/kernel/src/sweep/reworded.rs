@@ -30,6 +30,9 @@ fn reword_by_template(text: &str, current: &str, former: &str) -> Option<String>
 /// check, longer templates come first, because they may contain the shorter ones.
 #[rustfmt::skip]
 const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
+    ("", "of wall time (--seed-timeout)", "of wall time"),
+    ("", "out of memory (--memory)", "more memory than the sweep's --memory"),
+    ("", "worker died (exit status unknown)", "worker died (in some way)"),
     ("", "the transaction read {}, which contradicts its own earlier operations", "it read {}, against its own earlier steps"),
     ("", "the transaction read {}, an intermediate state of another transaction", "it read {}, amid the appends of another"),
     ("", "{} values were never dequeued, and only {} dequeues were indeterminate", "{} values were never taken, and {} dequeues had no answer"),
@@ -187,6 +190,16 @@ mod tests {
     #[test]
     fn real_violations_map_back_to_the_released_text() {
         let cases = [
+            (
+                "kernel",
+                "no result after 1s of wall time (--seed-timeout), twice",
+                "no result after 1s of wall time, twice",
+            ),
+            (
+                "kernel",
+                "worker died (signal 6: SIGABRT): out of memory (--memory), twice",
+                "worker died (signal 6: SIGABRT): more memory than the sweep's --memory, twice",
+            ),
             (
                 "group_settles",
                 "group readers did not stabilise: orders-3 has no owner",
