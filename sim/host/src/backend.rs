@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{Addr, Chunks, Event, Mono, Wall, Work};
+use crate::tcp::TcpSetting;
+use crate::{Addr, Chunks, Event, Mono, NoteKind, Wall, Work};
 
 /// Identifies a submitted operation.
 pub type Ticket = u64;
@@ -33,6 +34,9 @@ pub type TaskId = u64;
 pub type ReservationId = u64;
 /// A task's boxed future, as passed to [`Backend::spawn`].
 pub type BoxFuture = Pin<Box<dyn Future<Output = ()> + Send + 'static>>;
+
+/// A value that the caller of a run makes available to its hosts. See [`crate::Host::attachment`].
+pub type Attachment = Arc<dyn Any + Send + Sync>;
 
 /// State that survives a process restart in the host's memory.
 pub type RetainedState = Box<dyn Any + Send>;
@@ -240,6 +244,34 @@ pub trait Backend: Send + Sync + 'static {
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
         let _ = (conn, silence);
     }
+    /// Like [`Op::Dial`] for a stream, from `source_port`.
+    fn submit_dial_from(&self, source_port: u16, addr: &Addr, timeout: Duration) -> Ticket {
+        let _ = source_port;
+        self.submit(Op::Dial { addr: addr.clone(), within: timeout, style: DeliveryMode::Stream })
+    }
+    /// Starts an operation that fails when the connection does. Returns `None` if unsupported.
+    fn submit_wait_for_failure(&self, conn: ConnId) -> Option<Ticket> {
+        let _ = conn;
+        None
+    }
+    /// Changes the state of a connection's socket.
+    fn set_tcp(&self, conn: ConnId, setting: TcpSetting) {
+        let _ = (conn, setting);
+    }
+    /// The port from which the peer connected, if it named one.
+    fn peer_port(&self, conn: ConnId) -> Option<u16> {
+        let _ = conn;
+        None
+    }
+    /// Returns how many of the `remaining` bytes of a write arrive together.
+    fn next_burst_len(&self, conn: ConnId, remaining: usize) -> usize {
+        let _ = conn;
+        remaining
+    }
+    /// Ignores SYNs once the listener has had `total` connections.
+    fn limit_connections(&self, listener: ListenerId, total: u64) {
+        let _ = (listener, total);
+    }
     /// Closes a file.
     fn close_file(&self, file: FileId);
     /// Stops listening.
@@ -255,12 +287,24 @@ pub trait Backend: Send + Sync + 'static {
     }
     /// Records an event.
     fn emit(&self, event: &dyn Event);
+    /// Adds a note to the report of the run.
+    fn note(&self, kind: NoteKind, text: &str) {
+        let _ = (kind, text);
+    }
     /// Stores a value in the host's memory for the next boot. A power loss discards it.
     fn leave(&self, state: RetainedState) {
         drop(state);
     }
     /// Takes the value that the previous boot stored with [`Backend::leave`].
     fn inherit(&self) -> Option<RetainedState> {
+        None
+    }
+    /// The value that the caller of the run attached to it.
+    fn attachment(&self) -> Option<Attachment> {
+        None
+    }
+    /// The virtual time of the run, if one is in progress.
+    fn virtual_time_ns(&self) -> Option<u64> {
         None
     }
     /// Returns whether the named injected bug is enabled.
@@ -312,6 +356,12 @@ impl OpFuture {
     #[inline]
     pub fn started(backend: Arc<dyn Backend>, op: Op) -> OpFuture {
         let ticket = backend.submit(op);
+        OpFuture::from_ticket(backend, ticket)
+    }
+
+    /// Wraps an operation that was already submitted.
+    #[inline]
+    pub(crate) fn from_ticket(backend: Arc<dyn Backend>, ticket: Ticket) -> OpFuture {
         OpFuture(backend, OpState::Submitted(ticket))
     }
 }

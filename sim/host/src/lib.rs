@@ -10,7 +10,8 @@
 //! handle belongs to one boot of one host. After a crash, handles from the old boot have no effect,
 //! even in `Drop`.
 //!
-//! By design, the interface has no feature that only one backend could provide.
+//! By design, the interface for nodes has no feature that only one backend could provide. [`tcp`]
+//! and [`Host::attachment`] serve the simulation of unmodified programs.
 //!
 //! # Example
 //!
@@ -53,12 +54,14 @@ mod lock;
 mod members;
 mod memory;
 mod net;
+mod note;
 mod plants;
 mod problem;
 pub mod real;
 mod rng;
 pub mod settings;
 pub mod statistics;
+pub mod tcp;
 pub mod text;
 mod thread;
 pub mod unit;
@@ -79,6 +82,7 @@ pub use members::{Member, Members};
 pub use memory::Reservation as Claim;
 pub use memory::{Memory, Reservation};
 pub use net::{Addr, Conn, Listener, Net, Receiver, Sender};
+pub use note::NoteKind;
 pub use plants::{InjectedBug, concat_bug_lists};
 pub use rng::Rng;
 pub use thread::{CancelOnDrop, Task, Thread, Work};
@@ -165,6 +169,11 @@ impl Host {
         self.backend.emit(&event);
     }
 
+    /// Adds a note to the report of a simulated run. Repeats of a note are dropped.
+    pub fn note(&self, kind: NoteKind, text: &str) {
+        self.backend.note(kind, text);
+    }
+
     /// Completes when a graceful shutdown is requested, or immediately if it already has been.
     pub async fn stopping(&self) {
         let _ = self.op_future(Op::Stopping).await;
@@ -204,6 +213,18 @@ impl Host {
     #[doc(hidden)]
     pub fn planted(&self, bug: InjectedBug) -> bool {
         self.is_bug_enabled(bug)
+    }
+
+    /// Returns the value that the caller of a simulated run attached to it, if it is a `T`.
+    /// Debugging tools reach into a run this way. They must not change its course.
+    pub fn attachment<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        self.backend.attachment()?.downcast().ok()
+    }
+
+    /// The virtual time of the run in nanoseconds, as traces show it. Unlike the host's clocks, no
+    /// fault affects it. Returns `None` after the run has ended, and on a real machine.
+    pub fn virtual_time_ns(&self) -> Option<u64> {
+        self.backend.virtual_time_ns()
     }
 
     fn op_future(&self, op: Op) -> impl Future<Output = std::io::Result<OpOutput>> + Send + use<> {

@@ -14,6 +14,7 @@ use crate::backend::{
     Backend, CloseMode, ConnId, DeliveryMode, IoClass, ListenerId, Op, OpFuture, OpOutput,
     TrySendError, expect_done, submit_on_poll,
 };
+use crate::tcp::TcpSocket;
 
 /// An address to connect to or listen on: `n3:7000` in simulation, or `127.0.0.1:7000` on a real
 /// machine. Simulated hosts also have UDP ports, such as `n3:53/udp`.
@@ -59,7 +60,7 @@ impl Net {
     }
 }
 
-fn expect_conn(backend: &Arc<dyn Backend>, done: OpOutput) -> io::Result<Conn> {
+pub(crate) fn expect_conn(backend: &Arc<dyn Backend>, done: OpOutput) -> io::Result<Conn> {
     expect_done!(done, Conn(id, peer) => Conn {
         peer,
         tx: Sender { backend: backend.clone(), id, closed: false },
@@ -69,8 +70,8 @@ fn expect_conn(backend: &Arc<dyn Backend>, done: OpOutput) -> io::Result<Conn> {
 
 /// A listener for incoming connections. Dropping it stops listening.
 pub struct Listener {
-    backend: Arc<dyn Backend>,
-    id: ListenerId,
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) id: ListenerId,
 }
 
 impl Listener {
@@ -103,6 +104,11 @@ impl Conn {
     /// The name of the peer.
     pub fn peer(&self) -> &str {
         &self.peer
+    }
+
+    /// Returns a handle for socket-level control.
+    pub fn tcp_socket(&self) -> TcpSocket {
+        TcpSocket { backend: self.tx.backend.clone(), id: self.tx.id }
     }
 
     /// Splits the connection into its sending and receiving halves.

@@ -35,6 +35,21 @@ pub trait Settings: Default + Clone + Send + Sync + 'static {
     fn get(&self, name: &str) -> Option<String>;
 }
 
+/// Two structs that are read from the same table. Their keys must differ.
+impl<A: Settings, B: Settings> Settings for (A, B) {
+    fn fields() -> Vec<SettingField> {
+        A::fields().into_iter().chain(B::fields()).collect()
+    }
+
+    fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+        if self.0.get(name).is_some() { self.0.set(name, text) } else { self.1.set(name, text) }
+    }
+
+    fn get(&self, name: &str) -> Option<String> {
+        self.0.get(name).or_else(|| self.1.get(name))
+    }
+}
+
 /// A type that a setting's value can have.
 pub trait Setting: Sized {
     /// The type's name, as shown to users.
@@ -322,7 +337,7 @@ macro_rules! settings {
         $crate::settings! { $($more)* }
     };
     (
-        $(#[doc = $about:literal])*
+        $(#[$attribute:meta])*
         pub struct $name:ident {
             $(
                 $(#[doc = $doc:literal])+
@@ -331,7 +346,7 @@ macro_rules! settings {
         }
         $($more:tt)*
     ) => {
-        $(#[doc = $about])*
+        $(#[$attribute])*
         #[derive(Clone, Debug)]
         pub struct $name {
             $( $(#[doc = $doc])+ pub $field: $kind, )*

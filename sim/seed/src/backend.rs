@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::arm::{
-    Arm, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput, RetainedState,
-    TaskId, ThreadId, Ticket,
+    Arm, Attachment, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput,
+    RetainedState, TaskId, ThreadId, Ticket,
 };
-use host::{Chunks, Event, IoClass, Mono, TrySendError, Wall};
+use host::tcp::TcpSetting;
+use host::{Addr, Chunks, DeliveryMode, Event, IoClass, Mono, NoteKind, TrySendError, Wall};
 
 use crate::draw::hash_pair;
 use crate::shared::{RunHandle, RunStateGuard};
@@ -89,7 +90,7 @@ fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
         Op::SyncDir => return storage.submit_dir_fsync(env, host),
         Op::Accept { listener } => return network.submit_accept(env, host, listener),
         Op::Dial { addr, within, style } => {
-            return network.submit_connect(env, host, &addr, within, style);
+            return network.submit_connect(env, host, None, &addr, within, style);
         }
         Op::Send { conn, class, frame } => {
             return network.submit_send(env, host, conn as usize, class, frame);
@@ -219,6 +220,37 @@ impl Arm for SimBackend {
         self.with_world(|world| world.network.set_user_timeout(conn as usize, silence));
     }
 
+    fn submit_dial_from(&self, source_port: u16, addr: &Addr, timeout: Duration) -> Ticket {
+        let connect = |World { env, network, .. }: &mut World| {
+            let mode = DeliveryMode::Stream;
+            network.submit_connect(env, self.host_index, Some(source_port), addr, timeout, mode)
+        };
+        self.with_world(connect).unwrap_or(NEVER_COMPLETING_TICKET)
+    }
+
+    fn submit_wait_for_failure(&self, conn: ConnId) -> Option<Ticket> {
+        self.with_world(|w| {
+            w.network.submit_wait_for_failure(&mut w.env, self.host_index, conn as usize)
+        })
+    }
+
+    fn set_tcp(&self, conn: ConnId, setting: TcpSetting) {
+        self.with_world(|w| w.network.apply_tcp_setting(&mut w.env, conn as usize, setting));
+    }
+
+    fn peer_port(&self, conn: ConnId) -> Option<u16> {
+        self.world_in_this_boot()?.network.peer_port(conn as usize)
+    }
+
+    fn next_burst_len(&self, conn: ConnId, remaining: usize) -> usize {
+        self.with_world(|w| w.network.next_burst_len(&w.env, conn as usize, remaining))
+            .unwrap_or(remaining)
+    }
+
+    fn limit_connections(&self, listener: ListenerId, total: u64) {
+        self.with_world(|world| world.network.limit_connections(listener, total));
+    }
+
     fn close_file(&self, file: FileId) {
         self.with_world(|world| world.storage.close(self.host_index, file));
     }
@@ -263,6 +295,18 @@ impl Arm for SimBackend {
 
     fn emit(&self, event: &dyn Event) {
         self.with_world(|world| self.run_handle.emit_event(world, self.host_index, event));
+    }
+
+    fn note(&self, kind: NoteKind, text: &str) {
+        self.with_world_in_any_boot(|world| world.env.add_note(&self.host_name, kind, text));
+    }
+
+    fn attachment(&self) -> Option<Attachment> {
+        self.run_handle.try_world()?.env.attachment.clone()
+    }
+
+    fn virtual_time_ns(&self) -> Option<u64> {
+        self.with_world_in_any_boot(|world| world.now())
     }
 
     fn planted(&self, bug: &'static str) -> bool {

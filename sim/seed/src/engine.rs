@@ -89,6 +89,8 @@ pub(crate) struct EngineConfig {
     /// natural end.
     pub world_snapshot_at: Option<Time>,
     pub observers: RunObservers,
+    /// See [`host::Host::attachment`].
+    pub attachment: Option<host::backend::Attachment>,
 }
 
 /// The engine's part of a run's result.

@@ -4,6 +4,7 @@
 //!
 //! Evidence is derived from events that are already in the digest, so it is not part of the digest.
 
+pub use host::NoteKind;
 use serde::{Deserialize, Serialize};
 
 use crate::Time;
@@ -25,6 +26,22 @@ pub struct CheckEvidence {
     pub violation_operations: Vec<ViolationOperation>,
     /// The clients' history as EDN. Only a run with an observer renders it.
     pub history_edn: Option<String>,
+    /// The hosts' notes, in the order in which they were made.
+    pub notes: Vec<RunNote>,
+}
+
+/// An explanation that a host added to the report. See [`host::Host::note`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RunNote {
+    /// What the note is about.
+    pub kind: NoteKind,
+    /// When the note was first made.
+    pub at_ns: Time,
+    /// The host that first made it.
+    pub host: String,
+    /// A sentence. Any further lines are preformatted.
+    pub text: String,
 }
 
 impl CheckEvidence {

@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use host::backend::Attachment;
 use host::unit::nanos;
 use madsim::runtime::Runtime;
 
@@ -74,13 +75,25 @@ pub fn run_with_evidence(
     options: &Options,
     observers: RunObservers,
 ) -> Result<OutcomeWithEvidence, String> {
+    run_with_attachment(scenario, registry, options, observers, None)
+}
+
+/// Like [`run_with_evidence`], with a value that hosts get from [`host::Host::attachment`].
+pub fn run_with_attachment(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    observers: RunObservers,
+    attachment: Option<Attachment>,
+) -> Result<OutcomeWithEvidence, String> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
-    let mut run = run_once(scenario, registry, options, observers)?;
+    let mut run = run_once(scenario, registry, options, observers, attachment)?;
     let OutcomeWithEvidence { outcome, evidence } = &mut run;
     let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
-        let mut fault_free = run_once(scenario, registry, &fault_free, RunObservers::default())?;
+        let mut fault_free =
+            run_once(scenario, registry, &fault_free, RunObservers::default(), None)?;
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             outcome.undecided.push("no client succeeded under this seed's faults".to_string());
             return Ok(run);
@@ -103,6 +116,7 @@ fn run_once(
     registry: &'static Registry,
     options: &Options,
     observers: RunObservers,
+    attachment: Option<Attachment>,
 ) -> Result<OutcomeWithEvidence, String> {
     let streams = RandomStreams::new(options.seed);
     let boot = scenario.node_boot_fn(registry, &streams)?;
@@ -128,6 +142,7 @@ fn run_once(
     }
     let active_checks = build_active_checks(scenario, registry, &options.mute)?;
     let setup = build_run_setup(scenario, registry, boot, (&plan, fork_from), options, observers)?;
+    let setup = EngineConfig { attachment, ..setup };
     install_panic_hook();
     let scenario = scenario.clone();
     let options = options.clone();
@@ -229,6 +244,7 @@ fn build_run_setup(
         first_branch_entry,
         world_snapshot_at: options.look_at,
         observers,
+        attachment: None,
     })
 }
 

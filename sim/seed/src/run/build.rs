@@ -31,6 +31,7 @@ pub(super) fn build_world(
         faults.start_recording_disk_events();
     }
     let mut env = Env::new(profile, streams, nodes, clients, faults);
+    env.attachment.clone_from(&setup.attachment);
     env.digest.set_recorded_range(options.window.clone());
     if let Some(observer) = &setup.observers.observer {
         let names: Vec<&str> = env.hosts.names().collect();

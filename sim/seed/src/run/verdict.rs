@@ -125,6 +125,7 @@ fn collect_evidence(
 ) -> CheckEvidence {
     let mut evidence = history.collect_evidence(world);
     evidence.vacuity_reasons.extend(report.untested_reasons.iter().cloned());
+    evidence.notes.clone_from(&world.env.notes);
     let wants_leader = |on: &Selector| match on {
         Selector::Named(names) => names.iter().any(|name| name == "leader"),
         other => *other == Selector::Leader,

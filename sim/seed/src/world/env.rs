@@ -1,6 +1,7 @@
 //! The services that all components of the world need. None of them depends on a component.
 
-use host::DigestInputBuffer;
+use host::backend::Attachment;
+use host::{DigestInputBuffer, NoteKind};
 
 use super::faults::{DiskEvent, Faults};
 use super::hosts::Hosts;
@@ -13,8 +14,12 @@ use crate::Time;
 use crate::digest::Digest;
 use crate::draw::RandomStreams;
 use crate::event::KernelEvent;
+use crate::evidence::RunNote;
 use crate::observe::{Actor, ObservedActivity};
 use crate::profile::Profile;
+
+/// The most notes of one kind that a run keeps.
+const NOTES_PER_KIND_MAX: usize = 100;
 
 /// The services that are passed to the network, storage, CPU, clock and memory components.
 #[derive(Default)]
@@ -29,6 +34,8 @@ pub(crate) struct Env {
     pub digest: Digest,
     pub event_outbox: KernelEventOutbox,
     pub observer: OptionalObserver,
+    pub attachment: Option<Attachment>,
+    pub notes: Vec<RunNote>,
 }
 
 impl Env {
@@ -47,6 +54,15 @@ impl Env {
     #[inline]
     pub fn now(&self) -> Time {
         self.scheduler.now()
+    }
+
+    /// Keeps a host's note, unless a host has already made it.
+    pub fn add_note(&mut self, host: &str, kind: NoteKind, text: &str) {
+        let same_kind = || self.notes.iter().filter(|note| note.kind == kind);
+        if same_kind().count() < NOTES_PER_KIND_MAX && same_kind().all(|note| note.text != text) {
+            let at_ns = self.now();
+            self.notes.push(RunNote { kind, at_ns, host: host.into(), text: text.into() });
+        }
     }
 
     /// Adds an internal event to the digest.

@@ -104,6 +104,8 @@ impl World {
         // A host whose process is dead still has a page cache to lose.
         let tasks =
             if self.env.hosts[host].has_process() { self.end_process(host, false) } else { 0 };
+        // Sockets that the kernel was still closing for a dead process are lost too.
+        self.network.end_process(&mut self.env, host, false);
         self.env.hosts[host].power_off();
         let loss = self.storage.disk_mut(host).lose_power(&mut self.env, rng, exact, params);
         let effects = match params {

@@ -31,6 +31,7 @@ pub(crate) struct Syn {
     /// The connect request that waits for the SYN-ACK.
     pub connect_ticket: Ticket,
     pub from_host: usize,
+    pub from_port: Option<u16>,
     pub to_host: usize,
     pub to_port: Port,
     pub delivery_mode: DeliveryMode,

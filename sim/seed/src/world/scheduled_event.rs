@@ -65,6 +65,10 @@ pub(crate) enum NetworkEvent {
     ZeroWindowTimeout {
         endpoint: usize,
     },
+    /// The keepalive timer expires.
+    Keepalive {
+        endpoint: usize,
+    },
     /// A reset arrives.
     Reset {
         endpoint: usize,

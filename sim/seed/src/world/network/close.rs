@@ -4,6 +4,9 @@
 //! middlebox has forgotten the connection, the reset is lost, and the peer stays half-open until it
 //! sends or times out.
 //!
+//! A killed node resets its connections. A killed program's sockets close as they do on Linux: with
+//! a FIN after the queued data, or with a reset if received data is unread.
+//!
 //! Not modelled: lingering.
 
 use std::io::ErrorKind;
@@ -110,9 +113,20 @@ impl Network {
         }
         env.observer.report_unread_lost(env.now(), end, e.inbox.len());
         self.buffered_bytes -= e.inbox.drain(..).map(|body| body.len()).sum::<u64>();
-        for ticket in e.pending_recv.take().into_iter().chain(senders.into_iter().flatten()) {
+        let receivers = e.pending_recv.take().into_iter().chain(e.failure_waiter.take());
+        for ticket in receivers.chain(senders.into_iter().flatten()) {
             env.scheduler.complete_request(ticket, Err(kind.into()));
         }
+    }
+
+    /// Closes the socket of a killed process as `close` would. The kernel keeps sending its data.
+    fn orphan_endpoint(&mut self, env: &mut Env, end: usize) {
+        let e = &mut self.endpoints[end];
+        e.pending_recv = None;
+        e.failure_waiter = None;
+        e.send_queue.iter_mut().for_each(|(ticket, _)| *ticket = None);
+        self.close_read(env, end);
+        self.close_write(env, end);
     }
 
     /// Closes all sockets of a host. A host that loses power sends no resets.
@@ -124,6 +138,11 @@ impl Network {
                 continue;
             }
             let intact = e.is_alive_without_error();
+            let has_unread_data = !e.read_closed && (e.has_unread_data || !e.inbox.is_empty());
+            if send_resets && intact && e.is_graceful_on_kill && !has_unread_data {
+                self.orphan_endpoint(env, end);
+                continue;
+            }
             self.fail_endpoint(env, end, ErrorKind::ConnectionAborted);
             self.endpoints[end].process_ended = true;
             env.observer.report_unread_lost(env.now(), end, usize::MAX);

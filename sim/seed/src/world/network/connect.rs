@@ -2,9 +2,10 @@
 //!
 //! A host whose process is dead or not listening refuses the connection. A host without power or
 //! behind a partitioned link does not respond, and the SYN is retransmitted with exponential
-//! backoff until the caller's timeout.
+//! backoff until the caller's timeout. It is also retransmitted if the refusal is lost, or if the
+//! listener's accept queue is full.
 //!
-//! Not modelled: bounded backlogs, ephemeral ports, simultaneous opens.
+//! Not modelled: simultaneous opens.
 
 use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
@@ -48,6 +49,12 @@ fn handshake_backoff(env: &Env, attempt: u32) -> Time {
     )
 }
 
+fn retransmit_syn(env: &mut Env, syn: Syn) {
+    let delay = handshake_backoff(env, syn.retransmissions);
+    let syn = Syn { retransmissions: syn.retransmissions + 1, ..syn };
+    env.scheduler.schedule_in(delay, NetworkEvent::Syn(syn));
+}
+
 /// Builds the result of a successful connect or accept.
 fn connection_result(env: &Env, end: usize, peer_host: usize) -> Result<OpOutput> {
     Ok(OpOutput::Conn(end as u64, env.hosts[peer_host].name().to_string()))
@@ -65,13 +72,25 @@ impl Network {
         }
         self.last_listener_id += 1;
         let id = self.last_listener_id;
-        let listener = Listener { id, backlog: VecDeque::new(), accept_waiters: VecDeque::new() };
+        let listener = Listener {
+            id,
+            backlog: VecDeque::new(),
+            accept_waiters: VecDeque::new(),
+            connection_count: 0,
+            connection_limit: None,
+        };
         self.listeners.insert((host, port), listener);
         Ok(OpOutput::Number(id))
     }
 
     pub(super) fn is_listening(&self, env: &Env, host: usize, port: Port) -> bool {
         env.hosts[host].has_process() && self.listeners.contains_key(&(host, port))
+    }
+
+    pub fn limit_connections(&mut self, listener_id: u64, total: u64) {
+        if let Some(listener) = self.listeners.values_mut().find(|l| l.id == listener_id) {
+            listener.connection_limit = Some(total);
+        }
     }
 
     pub fn submit_accept(&mut self, env: &mut Env, host: usize, id: u64) -> Ticket {
@@ -105,6 +124,7 @@ impl Network {
         &mut self,
         env: &mut Env,
         host: usize,
+        from_port: Option<u16>,
         addr: &Addr,
         timeout: Duration,
         delivery_mode: DeliveryMode,
@@ -121,6 +141,7 @@ impl Network {
             Syn {
                 connect_ticket,
                 from_host: host,
+                from_port,
                 to_host,
                 to_port,
                 delivery_mode,
@@ -132,13 +153,13 @@ impl Network {
 
     fn send_syn(&mut self, env: &mut Env, syn: Syn) {
         let route = (syn.from_host, syn.to_host);
-        let (delay, retransmissions) = if self.is_reachable(env, route) {
-            (self.links[route].sample_control_latency(env, route), syn.retransmissions)
+        if self.is_reachable(env, route) {
+            let latency = self.links[route].sample_control_latency(env, route);
+            env.scheduler.schedule_in(latency, NetworkEvent::Syn(syn));
         } else {
             self.links[route].count_blocked_packet(env, None);
-            (handshake_backoff(env, syn.retransmissions), syn.retransmissions + 1)
-        };
-        env.scheduler.schedule_in(delay, NetworkEvent::Syn(Syn { retransmissions, ..syn }));
+            retransmit_syn(env, syn);
+        }
     }
 
     pub(super) fn on_syn(&mut self, env: &mut Env, syn: Syn) {
@@ -155,10 +176,19 @@ impl Network {
             if self.is_reachable(env, back) {
                 let latency = self.links[back].sample_control_latency(env, back);
                 env.scheduler.schedule_in(latency, NetworkEvent::ConnectRefused(connect_ticket));
+            } else {
+                self.links[back].count_blocked_packet(env, None);
+                retransmit_syn(env, syn);
             }
             return;
         }
+        let listener = &self.listeners[&(to_host, to_port)];
+        if listener.connection_limit.is_some_and(|limit| listener.connection_count >= limit) {
+            return retransmit_syn(env, syn);
+        }
         let end = self.establish_connection(env, (from_host, to_host), to_port, delivery_mode);
+        let accepted = self.endpoints[end].peer_endpoint;
+        self.endpoints[accepted].peer_port = syn.from_port;
         if self.active_message_fault_count > 0 && delivery_mode == DeliveryMode::Stream {
             self.maybe_start_replay_capture(env, end, to_port);
         }
@@ -192,6 +222,7 @@ impl Network {
             .listeners
             .get_mut(&(to, port))
             .expect("the caller checked that the host is listening");
+        listener.connection_count += 1;
         match listener.accept_waiters.pop_front() {
             Some(acceptor) => {
                 env.scheduler.complete_request(acceptor, connection_result(env, accepted, from))

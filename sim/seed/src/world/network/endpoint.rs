@@ -7,6 +7,7 @@ use host::arm::Ticket;
 use host::unit::nanos;
 use host::{Chunks, DeliveryMode, IoClass};
 
+use super::keepalive::KeepaliveTimer;
 use super::link::HostPair;
 use crate::Time;
 use crate::model::overlaps::ActiveFaultValues;
@@ -42,6 +43,16 @@ pub(super) struct Endpoint {
     /// The process that owned the socket has ended.
     pub process_ended: bool,
     pub error: Option<ErrorKind>,
+    /// A request that waits for `error`.
+    pub failure_waiter: Option<Ticket>,
+    /// The port from which the peer connected, if it named one.
+    pub peer_port: Option<u16>,
+    pub keepalive: Option<Box<KeepaliveTimer>>,
+    /// Whether the kernel sends a FIN and not a reset if the process is killed with nothing unread.
+    pub is_graceful_on_kill: bool,
+    /// Whether data has arrived since the program last reported that it had read everything.
+    pub has_unread_data: bool,
+    pub last_received_at: Time,
 
     pub inbox: VecDeque<Chunks>,
     /// The number of messages in the inbox that a slow reader may already read.

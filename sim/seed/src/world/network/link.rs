@@ -106,7 +106,7 @@ impl Link {
         self.connections_opened
     }
 
-    fn sample_jitter(&mut self, env: &Env, route: HostPair) -> u64 {
+    pub fn sample_jitter(&mut self, env: &Env, route: HostPair) -> u64 {
         self.jitter.sample(&env.rng_streams, "link", env.hosts.link_rng_key(route), env.now())
     }
 

@@ -11,6 +11,7 @@
 mod close;
 mod connect;
 mod endpoint;
+mod keepalive;
 mod link;
 mod link_faults;
 mod message_faults;
@@ -20,6 +21,7 @@ mod receive;
 mod replay;
 mod retransmit;
 mod send;
+mod tcp;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, ErrorKind};
@@ -42,6 +44,10 @@ struct Listener {
     /// Endpoints that have not been accepted.
     backlog: VecDeque<usize>,
     accept_waiters: VecDeque<Ticket>,
+    /// The number of connections so far.
+    connection_count: u64,
+    /// The count at which the accept queue is full, if the listener has set one.
+    connection_limit: Option<u64>,
 }
 
 /// The links, connections and listeners of all hosts.
@@ -104,6 +110,7 @@ impl Network {
             NetworkEvent::ZeroWindowTimeout { endpoint } => {
                 self.on_zero_window_timeout(env, endpoint)
             }
+            NetworkEvent::Keepalive { endpoint } => self.on_keepalive_timer(env, endpoint),
             NetworkEvent::Reset { endpoint } => self.on_reset(env, endpoint),
             NetworkEvent::ReplayConnection { endpoint, plan_entry } => {
                 self.on_connection_replay(env, endpoint, plan_entry)

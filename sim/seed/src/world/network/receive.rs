@@ -47,7 +47,10 @@ impl Network {
         } else if let Packet::Message(_, _, number) = packet {
             env.observer.push_unread_message(end, number);
         }
-        if e.process_ended || e.is_closed() {
+        e.last_received_at = now;
+        // A socket that its program has closed still acknowledges the peer's FIN.
+        let awaits_fin = e.is_graceful_on_kill && matches!(packet, Packet::Fin);
+        if e.process_ended || (e.is_closed() && !awaits_fin) {
             return self.send_reset(env, end);
         }
         if e.error.is_some() {
@@ -78,6 +81,7 @@ impl Network {
         if e.read_closed {
             return self.open_window(env, end, bytes);
         }
+        e.has_unread_data = true;
         let reader = &mut self.read_throttles[e.host];
         if reader.is_limited() {
             env.faults.count_effect(reader.limiting_plan_entry());
@@ -107,6 +111,7 @@ impl Network {
         let may_read = e.readable_message_count > 0 || !self.read_throttles[e.host].is_limited();
         if let Some(body) = e.inbox.pop_front_if(|_| may_read) {
             e.readable_message_count = e.readable_message_count.saturating_sub(1);
+            e.has_unread_data = true;
             let bytes = body.len();
             self.buffered_bytes -= bytes;
             self.open_window(env, end, bytes);

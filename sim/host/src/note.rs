@@ -1,0 +1,31 @@
+//! Notes: explanations that a host adds to the report of a run. Unlike an event, a note is not part
+//! of the digest and no check sees it, so it may depend on the real machine.
+
+/// What a note is about, which decides when the report shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum NoteKind {
+    /// A process crashed. The lines after the first are its backtrace.
+    Crash,
+    /// A likely mistake in the setup, with its fix. Shown if the run does not pass.
+    Hint,
+    /// A syscall or flag that the simulated kernel refused. Shown if the run does not pass.
+    Refusal,
+    /// Something that may keep the seed from replaying.
+    ReplayRisk,
+    /// Something that the run does not check although the user may expect it.
+    Unchecked,
+}
+
+impl NoteKind {
+    /// The kind's name in `--format json` output.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            NoteKind::Crash => "crash",
+            NoteKind::Hint => "hint",
+            NoteKind::Refusal => "refusal",
+            NoteKind::ReplayRisk => "replay_risk",
+            NoteKind::Unchecked => "unchecked",
+        }
+    }
+}
