@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::DurationRange;
-use programs::{OutputLine, Program, ProgramEvent, run_with_listener};
+use programs::{Launch, OutputLine, ProgramEvent, ProjectSettings, run_with_listener};
 use seed::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
@@ -58,18 +58,22 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients run a command repeatedly, and again after the final fault. The operations that it \
     prints are checked.";
 
-pub fn make_workload(params: ProgramParams) -> Result<impl Workload, String> {
-    if !params.run.0.is_empty() {
-        programs::find(&params.run.0)?;
-    }
+pub fn make_workload(
+    (params, project): (ProgramParams, ProjectSettings),
+) -> Result<impl Workload, String> {
+    project.validate(&params.run.0)?;
     let client_count = params.clients;
-    let new_load =
-        move || ClientProgramLoad { params: params.clone(), load_runs_by_client: Mutex::default() };
+    let new_load = move || ClientProgramLoad {
+        params: params.clone(),
+        project: project.clone(),
+        load_runs_by_client: Mutex::default(),
+    };
     Ok(PerRunWorkload { client_count, new_load })
 }
 
 struct ClientProgramLoad {
     params: ProgramParams,
+    project: ProjectSettings,
     /// The number of times that each client has started its command during the load phase.
     load_runs_by_client: Mutex<BTreeMap<u64, u64>>,
 }
@@ -86,13 +90,13 @@ impl ClientProgramLoad {
     async fn run_command(&self, client: &Client, phase: WorkloadPhase, op: u64) -> Option<i32> {
         let reporter = HistoryRecorder::start_run(client, phase == WorkloadPhase::ReadBack);
         if phase == WorkloadPhase::Load {
-            client.record_invocation(op, COMMAND_RUN_OP_KIND, &self.params.run.0, 0);
+            self.record_invocation(client, op);
         }
         let transcript = Arc::new(Mutex::new(ClientOutputRecorder::new(reporter, op)));
         let recorder = transcript.clone();
         let listener = Arc::new(move |line: OutputLine<'_>| lock(&recorder).process_line(line));
-        let exit = match self.build_program(client, phase, op) {
-            Ok(program) => run_with_listener(client.host.clone(), program, listener).await,
+        let exit = match self.prepare_launch(client, phase, op) {
+            Ok(launch) => run_with_listener(client.host.clone(), launch, listener).await,
             Err(why) => Err(std::io::Error::other(why)),
         };
         match exit {
@@ -110,15 +114,25 @@ impl ClientProgramLoad {
         }
     }
 
-    fn build_program(
+    /// Records the command with the paths that it sees, which are the same in every checkout.
+    fn record_invocation(&self, client: &Client, op: u64) {
+        let line = &self.params.run.0;
+        let launch = Launch::new(line, client.host.name(), &client.members, &self.project);
+        let line = launch.map_or_else(|_| line.clone(), |launch| launch.to_simulated(line));
+        client.record_invocation(op, COMMAND_RUN_OP_KIND, &line, 0);
+    }
+
+    fn prepare_launch(
         &self,
         client: &Client,
         phase: WorkloadPhase,
         op: u64,
-    ) -> Result<Program, String> {
+    ) -> Result<Launch, String> {
         let mut load_runs = lock(&self.load_runs_by_client);
         let runs = load_runs.entry(client.number).or_default();
-        let mut program = Program::new(&self.params.run.0, client.host.name(), &client.members)?;
+        let mut launch =
+            Launch::new(&self.params.run.0, client.host.name(), &client.members, &self.project)?;
+        let program = &mut launch.program;
         program.ends_with_first = true;
         program.run = op + u64::from(phase == WorkloadPhase::ReadBack);
         let phase_name = if phase == WorkloadPhase::Load { "load" } else { "after" };
@@ -127,7 +141,7 @@ impl ClientProgramLoad {
         program.env.push(format!("WAVETANK_RUN={runs}"));
         program.framed = self.params.cluster == ClusterSoftware::BuiltInNodes;
         *runs += u64::from(phase == WorkloadPhase::Load);
-        Ok(program)
+        Ok(launch)
     }
 }
 
@@ -163,7 +177,7 @@ impl WorkloadRun for ClientProgramLoad {
         Box::pin(async move {
             let deadline = client.host.now() + self.params.within;
             let op = op_id_of_command_run(&client, self.params.count);
-            client.record_invocation(op, COMMAND_RUN_OP_KIND, &self.params.run.0, 0);
+            self.record_invocation(&client, op);
             loop {
                 let exit = self.run_command(&client, WorkloadPhase::ReadBack, op).await;
                 if matches!(exit, None | Some(0)) || client.host.now() >= deadline {

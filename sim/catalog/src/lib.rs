@@ -99,9 +99,13 @@ fn builtin_node_types() -> Vec<Definition<BootFn>> {
             "program",
             "Any unmodified program: runs a command on each host.",
             &[],
-            &[programs::ProgramEvent::WORDS, programs::HistoryEvent::WORDS],
-            programs::Config::validate,
-            programs::node,
+            &[
+                programs::ProgramEvent::WORDS,
+                programs::HistoryEvent::WORDS,
+                programs::SanitizerEvent::WORDS,
+            ],
+            programs::validate_node_settings,
+            programs::node_in_project,
         )
         .with_default_checks(&["linearizable"])
         .with_default_duration_jitter("25%")

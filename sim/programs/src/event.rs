@@ -4,6 +4,8 @@
 
 use host::{DigestInputBuffer, Event, EventWeight};
 
+use crate::abi::Signal;
+
 /// An event observed in a program or its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProgramEvent {
@@ -25,7 +27,7 @@ pub enum ProgramEvent {
     Damaged { key: String, value: String },
     /// The host cannot continue to run the program.
     Stuck { why: String },
-    /// A process was killed by a signal that it caused itself.
+    /// A process was killed by a signal that dumps core.
     Died { program: String, signal: u64 },
 }
 
@@ -67,7 +69,7 @@ impl Event for ProgramEvent {
         match self {
             ProgramEvent::Printed { text } => format!("prints: {text}"),
             ProgramEvent::Unanswered { call, program } => {
-                let call = crate::call::name(*call as i64);
+                let call = crate::syscall::name(*call);
                 format!("{program} makes the unsupported syscall `{call}`")
             }
             ProgramEvent::Unserved { why } => format!("gets no service: {why}"),
@@ -80,7 +82,7 @@ impl Event for ProgramEvent {
             ProgramEvent::Damaged { key, value } => format!("reads {key} as {value:?}"),
             ProgramEvent::Stuck { why } => why.clone(),
             ProgramEvent::Died { program, signal } => {
-                format!("{program} was killed by signal {signal}")
+                format!("{program} was killed by {}", Signal(*signal as i32).long_name())
             }
         }
     }
@@ -109,5 +111,52 @@ impl Event for ProgramEvent {
     fn warns(&self) -> bool {
         use ProgramEvent::*;
         !matches!(self, Printed { .. } | Ended { .. } | Listens { only_here: false, .. })
+    }
+}
+
+/// An error that a sanitizer compiled into a program has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SanitizerEvent {
+    /// A sanitizer has finished printing a report.
+    Report {
+        /// Its name, such as `AddressSanitizer`.
+        sanitizer: String,
+        /// The kind of error and its place, from the report's last line.
+        summary: String,
+    },
+}
+
+impl SanitizerEvent {
+    /// The event names that a trigger can wait for.
+    pub const WORDS: &'static [&'static str] = &["sanitizer_report"];
+}
+
+impl Event for SanitizerEvent {
+    fn source(&self) -> &'static str {
+        "program"
+    }
+
+    fn word(&self) -> &'static str {
+        "sanitizer_report"
+    }
+
+    fn text(&self) -> String {
+        let SanitizerEvent::Report { sanitizer, summary } = self;
+        format!("{sanitizer}: {summary}")
+    }
+
+    /// The summary is omitted, because it names the directory in which the program was built.
+    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
+        let SanitizerEvent::Report { sanitizer, .. } = self;
+        facts.text(sanitizer);
+    }
+
+    fn weight(&self) -> EventWeight {
+        EventWeight::Story
+    }
+
+    fn warns(&self) -> bool {
+        true
     }
 }

@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 use object::read::elf::{Dyn, FileHeader, ProgramHeader};
 use object::{Architecture, Object, ObjectSection, ObjectSymbol, SectionKind, elf};
 
-use crate::call::{entries, int, name};
-use crate::filter::NATIVE;
+use crate::abi::structs::FromUser;
+use crate::launch::{Shebang, find_executable};
+use crate::syscall::{name, table};
 
-/// Where libraries lie, after the folders that a program names itself. Source: ld.so(8).
-const FOLDERS: &[&str] = &[
+/// Where libraries are searched, after the directories that a program names itself. Source: ld.so(8).
+const LIBRARY_DIRECTORIES: &[&str] = &[
     "/lib/x86_64-linux-gnu",
     "/usr/lib/x86_64-linux-gnu",
     "/usr/local/lib",
@@ -24,10 +25,16 @@ const FOLDERS: &[&str] = &[
     "/lib",
     "/usr/lib",
 ];
-/// How far calls between functions of C's library are followed.
-const DEPTH: usize = 2;
-/// Bytes before a call's instruction in which its number is looked for.
-const BEFORE: usize = 40;
+/// How many levels of calls within the C library are followed.
+const CALL_DEPTH: usize = 2;
+/// How far before a `syscall` instruction its number is looked for.
+const LOOKBACK_BYTES: usize = 40;
+/// How many scripts may name another script as their interpreter.
+const INTERPRETER_DEPTH_MAX: usize = 5;
+/// Prefixes of the symbols of well-known just-in-time compilers: the JVM's launcher, V8, LuaJIT,
+/// PCRE2, Ruby, PyPy and LLVM.
+const JIT_SYMBOLS: &[&str] =
+    &["JLI_Launch", "_ZN2v8", "luaJIT_", "pcre2_jit_compile", "rb_yjit_", "pypy_", "LLVMOrc"];
 
 /// An unsupported syscall and the code that may make it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,60 +57,91 @@ pub struct Report {
     pub gaps: BTreeSet<Gap>,
 }
 
-/// A program's file, or why it cannot run here. A script counts as its interpreter.
-pub fn readable(path: &Path) -> Result<(PathBuf, Vec<u8>), String> {
-    let shown = path.display();
-    let bytes = std::fs::read(path).map_err(|error| format!("{shown}: {error}"))?;
-    if let Some(line) = bytes.strip_prefix(b"#!") {
-        let line = String::from_utf8_lossy(&line[..line.len().min(255)]).into_owned();
-        let mut words = line.lines().next().unwrap_or_default().split_whitespace();
-        let first = words.next().ok_or_else(|| format!("{shown} has no interpreter after `#!`"))?;
-        let named = if first.ends_with("/env") { words.next().unwrap_or(first) } else { first };
-        let interpreter = crate::command::find(named).map_err(|why| format!("{shown}: {why}"))?;
-        return if interpreter == path {
-            Err(format!("{shown} names itself as its `#!` interpreter"))
-        } else {
-            readable(&interpreter)
-        };
+/// Reads the ELF file that runs for `path`, which for a script is its interpreter. Commands are
+/// looked up as from `directory`. The error says why the program cannot run.
+pub fn read_executable(path: &Path, directory: &Path) -> Result<(PathBuf, Vec<u8>), String> {
+    let mut path = path.to_path_buf();
+    for _ in 0..INTERPRETER_DEPTH_MAX {
+        let shown = path.display();
+        let bytes = std::fs::read(&path).map_err(|error| format!("{shown}: {error}"))?;
+        if !bytes.starts_with(b"#!") {
+            check_architecture(&path, &bytes)?;
+            return Ok((path, bytes));
+        }
+        let shebang =
+            Shebang::parse(&bytes).ok_or(format!("{shown} has no interpreter after `#!`"))?;
+        if shebang.interpreter.ends_with('\r')
+            || shebang.argument.as_ref().is_some_and(|word| word.ends_with('\r'))
+        {
+            return Err(format!("{shown} has Windows line endings, which break its `#!` line"));
+        }
+        path = find_executable(shebang.command(), directory)
+            .map_err(|why| format!("{shown}: {why}"))?;
     }
-    let file = object::File::parse(bytes.as_slice());
+    Err(format!("the `#!` lines that lead to {} form a loop", path.display()))
+}
+
+fn check_architecture(path: &Path, bytes: &[u8]) -> Result<(), String> {
+    let shown = path.display();
+    let file = object::File::parse(bytes);
     let file =
         file.map_err(|_| format!("{shown} is neither a Linux executable nor a script with `#!`"))?;
     if file.architecture() != Architecture::X86_64 {
         let other = format!("{:?}", file.architecture()).to_lowercase();
         return Err(format!("{shown} is built for {other}; only x86_64 programs are supported"));
     }
-    Ok((path.to_path_buf(), bytes))
+    Ok(())
+}
+
+pub(crate) fn generated_code_warning(program: &str) -> String {
+    format!(
+        "{program} generates machine code at run time, where `rdrand` and `cpuid` are not \
+         intercepted; seeds replay unless that code uses them, which `verify` tests"
+    )
+}
+
+/// Returns a sentence for each known reason why runs of the inspected program may not replay.
+pub fn replay_risks(report: &Report) -> Vec<String> {
+    let has_jit = |path: &PathBuf| {
+        let bytes = std::fs::read(path).unwrap_or_default();
+        let Ok(file) = object::File::parse(bytes.as_slice()) else { return false };
+        let mut names = file.dynamic_symbols().filter_map(|symbol| symbol.name().ok());
+        names.any(|name| JIT_SYMBOLS.iter().any(|prefix| name.starts_with(prefix)))
+    };
+    // A library such as PCRE2 has a compiler that most programs never call.
+    let program = report.files.first().filter(|program| has_jit(program));
+    let name = program.and_then(|program| program.file_name());
+    name.map(|name| generated_code_warning(&name.to_string_lossy())).into_iter().collect()
 }
 
 /// Scans a program and its libraries for unsupported syscalls.
 pub fn inspect(program: &Path) -> Result<Report, String> {
-    let answered: BTreeSet<i64> =
-        entries().map(|entry| entry.number).chain(NATIVE.iter().copied()).collect();
-    let gap = |number: &i64| !answered.contains(number) && *number != libc::SYS_mmap;
+    let is_unsupported = |number: &u64| table::support(*number).is_none();
+    let directory = std::env::current_dir().unwrap_or_default();
     let mut report = Report::default();
-    let (first, bytes) = readable(program)?;
-    let mut waiting = vec![(first, bytes)];
+    let mut unscanned = vec![read_executable(program, &directory)?];
     let mut imported = BTreeMap::<String, PathBuf>::new();
-    let mut library = None;
-    while let Some((path, bytes)) = waiting.pop() {
+    let mut c_library = None;
+    while let Some((path, bytes)) = unscanned.pop() {
         if report.files.contains(&path) {
             continue;
         }
         report.files.push(path.clone());
-        let (needed, folders) = needs(&path, &bytes)?;
+        let (needed, search_path) = dependencies(&path, &bytes)?;
         for name in needed {
-            let places = folders.iter().cloned().chain(FOLDERS.iter().map(PathBuf::from));
-            let found = places.map(|folder| folder.join(&name)).find(|file| file.exists());
+            let candidates =
+                search_path.iter().cloned().chain(LIBRARY_DIRECTORIES.iter().map(PathBuf::from));
+            let found =
+                candidates.map(|directory| directory.join(&name)).find(|file| file.exists());
             let found = found.ok_or_else(|| {
                 format!("{} needs the library {name}, which was not found", path.display())
             })?;
-            waiting.push(readable(&found.canonicalize().unwrap_or(found))?);
+            unscanned.push(read_executable(&found.canonicalize().unwrap_or(found), &directory)?);
         }
         let file = object::File::parse(bytes.as_slice()).map_err(|error| error.to_string())?;
-        let name_of = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if name_of.starts_with("libc.so") || name_of.starts_with("libc-") {
-            library = Some(bytes);
+        let file_name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        if file_name.starts_with("libc.so") || file_name.starts_with("libc-") {
+            c_library = Some(bytes);
             continue;
         }
         for symbol in file.dynamic_symbols().filter(|symbol| symbol.is_undefined()) {
@@ -111,38 +149,38 @@ pub fn inspect(program: &Path) -> Result<Report, String> {
                 imported.entry(name.to_string()).or_insert(path.clone());
             }
         }
-        // The loader arranges things before a program begins; what it needs it gets.
-        if !name_of.starts_with("ld-") {
-            for number in own_calls(&file).iter().filter(|n| gap(n)) {
-                report.gaps.insert(Gap { call: name(*number), by: None, file: path.clone() });
+        // The dynamic loader is known to work, although it contains syscalls that it never makes.
+        if !file_name.starts_with("ld-") {
+            for number in direct_syscalls(&file).into_iter().filter(is_unsupported) {
+                report.gaps.insert(Gap { call: name(number), by: None, file: path.clone() });
             }
         }
     }
     report.functions = imported.len();
-    if let Some(library) = &library {
-        let library = Library::read(library)?;
+    if let Some(bytes) = &c_library {
+        let library = CLibrary::parse(bytes)?;
         for (function, file) in &imported {
-            for number in library.calls(function).iter().filter(|n| gap(n)) {
+            for number in library.syscalls_of(function).into_iter().filter(is_unsupported) {
                 let by = Some(function.clone());
-                report.gaps.insert(Gap { call: name(*number), by, file: file.clone() });
+                report.gaps.insert(Gap { call: name(number), by, file: file.clone() });
             }
         }
     }
     Ok(report)
 }
 
-/// The libraries that a file asks for, and where it says that they lie.
-fn needs(path: &Path, bytes: &[u8]) -> Result<(Vec<String>, Vec<PathBuf>), String> {
-    let bad = |error: object::Error| format!("{}: {error}", path.display());
-    let header = elf::FileHeader64::<object::Endianness>::parse(bytes).map_err(bad)?;
-    let endian = header.endian().map_err(bad)?;
-    let sections = header.sections(endian, bytes).map_err(bad)?;
+/// The libraries that a file needs, and the directories in its `RPATH` or `RUNPATH`.
+fn dependencies(path: &Path, bytes: &[u8]) -> Result<(Vec<String>, Vec<PathBuf>), String> {
+    let invalid = |error: object::Error| format!("{}: {error}", path.display());
+    let header = elf::FileHeader64::<object::Endianness>::parse(bytes).map_err(invalid)?;
+    let endian = header.endian().map_err(invalid)?;
+    let sections = header.sections(endian, bytes).map_err(invalid)?;
     let mut needed = Vec::new();
-    let mut folders = Vec::new();
-    for segment in header.program_headers(endian, bytes).map_err(bad)? {
-        let Some(entries) = segment.dynamic(endian, bytes).map_err(bad)? else { continue };
-        let Some((_, link)) = sections.dynamic(endian, bytes).map_err(bad)? else { continue };
-        let strings = sections.strings(endian, bytes, link).map_err(bad)?;
+    let mut search_path = Vec::new();
+    for segment in header.program_headers(endian, bytes).map_err(invalid)? {
+        let Some(entries) = segment.dynamic(endian, bytes).map_err(invalid)? else { continue };
+        let Some((_, link)) = sections.dynamic(endian, bytes).map_err(invalid)? else { continue };
+        let strings = sections.strings(endian, bytes, link).map_err(invalid)?;
         for entry in entries {
             let tag = entry.tag(endian);
             let Ok(text) = entry.string(endian, strings) else { continue };
@@ -152,48 +190,47 @@ fn needs(path: &Path, bytes: &[u8]) -> Result<(Vec<String>, Vec<PathBuf>), Strin
                 elf::DT_RPATH | elf::DT_RUNPATH => {
                     let origin = path.parent().unwrap_or(Path::new("/")).display().to_string();
                     let text = text.replace("$ORIGIN", &origin).replace("${ORIGIN}", &origin);
-                    folders.extend(text.split(':').map(PathBuf::from));
+                    search_path.extend(text.split(':').map(PathBuf::from));
                 }
                 _ => {}
             }
         }
     }
-    Ok((needed, folders))
+    Ok((needed, search_path))
 }
 
-/// The calls that a file makes by instructions of its own.
-fn own_calls(file: &object::File<'_>) -> BTreeSet<i64> {
+/// The syscalls that a file makes with its own `syscall` instructions.
+fn direct_syscalls(file: &object::File<'_>) -> BTreeSet<u64> {
     let code = file.sections().filter(|section| section.kind() == SectionKind::Text);
-    code.filter_map(|section| section.data().ok()).flat_map(calls_in).collect()
+    code.filter_map(|section| section.data().ok()).flat_map(syscalls_in).collect()
 }
 
-/// Numbers that are loaded shortly before the instruction `syscall`.
-fn calls_in(code: &[u8]) -> BTreeSet<i64> {
+/// The numbers that are loaded shortly before a `syscall` instruction.
+fn syscalls_in(code: &[u8]) -> BTreeSet<u64> {
     let mut found = BTreeSet::new();
     let instruction = |(_, two): &(usize, &[u8])| *two == [0x0f, 0x05];
     for (at, _) in code.windows(2).enumerate().filter(instruction) {
-        let before = &code[at.saturating_sub(BEFORE)..at];
+        let before = &code[at.saturating_sub(LOOKBACK_BYTES)..at];
         // mov eax, number
         let load = (0..before.len().saturating_sub(4)).rev().find(|i| before[*i] == 0xb8);
-        if let Some(i) = load {
-            let number = int(&before[i + 1..i + 5]) as i32;
-            if (0..512).contains(&number) {
-                found.insert(i64::from(number));
-            }
-        }
+        let number = load.and_then(|i| u32::from_prefix(&before[i + 1..]));
+        found.extend(number.map(u64::from).filter(|number| *number < 512));
     }
     found
 }
 
-/// C's library: its functions by name and by place.
-struct Library<'a> {
+/// The code and the exported functions of the C library.
+struct CLibrary<'a> {
+    /// The text sections, with their addresses.
     code: Vec<(u64, &'a [u8])>,
+    /// The address and size of each function.
     functions: BTreeMap<String, (u64, u64)>,
+    /// The sizes of the functions, by address.
     sizes: BTreeMap<u64, u64>,
 }
 
-impl<'a> Library<'a> {
-    fn read(bytes: &'a [u8]) -> Result<Library<'a>, String> {
+impl<'a> CLibrary<'a> {
+    fn parse(bytes: &'a [u8]) -> Result<CLibrary<'a>, String> {
         let file = object::File::parse(bytes).map_err(|error| error.to_string())?;
         let code = file.sections().filter(|section| section.kind() == SectionKind::Text);
         let code =
@@ -206,31 +243,32 @@ impl<'a> Library<'a> {
             })
             .collect();
         let sizes = functions.values().copied().collect();
-        Ok(Library { code, functions, sizes })
+        Ok(CLibrary { code, functions, sizes })
     }
 
     fn bytes(&self, at: u64, len: u64) -> &'a [u8] {
         let inside =
             self.code.iter().find(|(from, code)| (*from..from + code.len() as u64).contains(&at));
         let Some((from, code)) = inside else { return &[] };
-        let (from, end) = ((at - from) as usize, (at - from + len) as usize);
-        &code[from..end.min(code.len())]
+        let rest = &code[(at - from) as usize..];
+        &rest[..rest.len().min(len as usize)]
     }
 
-    /// The calls that a function makes, and those that it calls for that.
-    fn calls(&self, function: &str) -> BTreeSet<i64> {
+    /// The syscalls that a function makes, directly or through the functions that it calls.
+    fn syscalls_of(&self, function: &str) -> BTreeSet<u64> {
         let Some(first) = self.functions.get(function) else { return BTreeSet::new() };
         let mut found = BTreeSet::new();
         let mut seen = BTreeSet::from([first.0]);
         let mut level = vec![*first];
-        for _ in 0..=DEPTH {
+        for _ in 0..=CALL_DEPTH {
             let mut next = Vec::new();
             for (at, len) in level {
                 let code = self.bytes(at, len);
-                found.extend(calls_in(code));
-                for (i, five) in code.windows(5).enumerate().filter(|(_, five)| five[0] == 0xe8) {
-                    let by = int(&five[1..]) as i32;
-                    let to = (at + i as u64 + 5).wrapping_add_signed(i64::from(by));
+                found.extend(syscalls_in(code));
+                // call rel32
+                for (i, call) in code.windows(5).enumerate().filter(|(_, call)| call[0] == 0xe8) {
+                    let distance = i32::from_prefix(&call[1..]).unwrap_or_default();
+                    let to = (at + i as u64 + 5).wrapping_add_signed(distance.into());
                     if let Some(len) = self.sizes.get(&to).filter(|_| seen.insert(to)) {
                         next.push((to, *len));
                     }
@@ -247,22 +285,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_found_by_the_number_before_it() {
+    fn syscall_is_found_by_the_number_loaded_before_it() {
         // mov edi, 1; mov eax, 60; syscall
         let code = [0xbf, 1, 0, 0, 0, 0xb8, 60, 0, 0, 0, 0x0f, 0x05];
-        assert_eq!(calls_in(&code), BTreeSet::from([60]));
-        assert_eq!(calls_in(&code[..11]), BTreeSet::new());
+        assert_eq!(syscalls_in(&code), BTreeSet::from([60]));
+        assert_eq!(syscalls_in(&code[..11]), BTreeSet::new());
     }
 
     #[test]
-    fn shells_have_all_that_they_ask_for() {
+    fn the_shell_makes_no_unsupported_syscall() {
         let report = inspect(Path::new("/bin/sh")).expect("a program");
         assert!(report.functions > 20 && report.files.len() >= 2, "{report:?}");
         assert_eq!(report.gaps, BTreeSet::new());
     }
 
     #[test]
-    fn what_is_no_program_is_refused_in_a_sentence() {
+    fn file_that_is_not_a_program_is_rejected() {
         let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml");
         assert!(inspect(&here).unwrap_err().contains("neither a Linux executable nor a script"));
     }

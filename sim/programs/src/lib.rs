@@ -3,9 +3,16 @@
 //! or a multi-threaded tokio service therefore runs against the simulated disks, links, clocks and
 //! crashes, with no changes and no source code. The seed determines the run.
 //!
-//! `os` is the only module with unsafe code. `filter` selects the syscalls that the real kernel
-//! handles, `turns` schedules threads, and `machine` runs one boot of a host. Each other module
-//! handles one group of syscalls and lists them in `CALLS`.
+//! | module | job |
+//! | --- | --- |
+//! | `launch` | turns a command line into a program, as the user's shell would |
+//! | `boot`, `machine` | run one boot of a host, and hold the simulated kernel's state |
+//! | `tracer` | controls the real processes |
+//! | `sched` | chooses the next thread; wait queues, futexes, clocks and timers |
+//! | `syscall` | the table of syscalls, and their handlers |
+//! | `process`, `fd`, `vfs`, `net` | processes and signals, descriptors, files, sockets |
+//! | `abi` | Linux's numbers and structs as types |
+//! | `debug` | logs, traces, crash reports and gdb |
 //!
 //! Threads switch only at syscalls, so races between two syscalls are not found. Only Linux on
 //! x86-64 is supported.
@@ -35,69 +42,38 @@
 //! always = ["acked_durable"]
 //! ```
 
-mod address;
-mod alarm;
-mod bell;
-mod call;
-mod clock;
-mod command;
-mod connect;
-mod datagram;
-mod descriptor;
-mod disk;
-mod epoll;
-mod errno;
+mod abi;
+mod boot;
+mod context;
+mod debug;
 mod event;
-mod fifos;
-mod files;
-mod filter;
-mod folders;
-mod futex;
+mod fd;
 mod history;
-mod inet;
 mod inspect;
-mod interfaces;
-mod io;
-mod life;
-mod local;
-mod locks;
+mod launch;
 mod machine;
-mod maps;
-mod messages;
-mod names;
+mod net;
 mod node;
-mod objects;
-mod os;
-mod output;
-mod page;
-mod path;
-mod poll;
-mod proc;
 mod process;
-mod queue;
-mod segments;
-mod signals;
-mod socket;
-mod stat;
-mod system;
-mod timers;
-mod told;
-mod tracee;
-mod turns;
-mod watch;
+mod sched;
+mod syscall;
+mod tracer;
+mod vfs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use host::Members;
 
-pub use command::check as find;
-pub use event::ProgramEvent;
+pub use boot::{run, run_with_listener};
+pub use debug::{DebugOptions, GdbOptions, GdbStop, GdbTarget, LogLine, LogSink, LogSource};
+pub use event::{ProgramEvent, SanitizerEvent};
+pub use fd::{Listener, OutputLine};
 pub use history::{HistoryEvent, Request};
-pub use inspect::{Gap, Report, inspect};
-pub use machine::{run, run_with_listener};
-pub use node::{Config, Journal, node};
-pub use output::{Listener, OutputLine};
+pub use inspect::{Gap, Report, inspect, replay_risks};
+pub use launch::{Launch, ProjectSettings, find, find_in};
+pub use node::{Config, Journal, NodeSettings, node, node_in_project, validate_node_settings};
+pub use syscall::table::markdown as syscall_table;
 
 /// A callback for each line that a program prints. Returns `true` to keep the line out of the
 /// timeline.
@@ -119,14 +95,18 @@ pub struct Program {
     /// Directories of the real machine that stay visible even under paths reserved for the
     /// simulated disk, such as `/home` and `/tmp`.
     pub shown: Vec<String>,
+    /// The hosts whose names the program can resolve.
     pub members: Members,
+    /// What an fsync guarantees about directory entries.
     pub journal: Journal,
+    /// The number of CPUs that the program sees.
     pub cores: u64,
     /// Whether the program's peers are Wavetank nodes, which exchange length-prefixed messages.
     pub framed: bool,
     /// Whether all processes are killed when the first one exits, as for a client command rather
     /// than a service.
     pub ends_with_first: bool,
+    /// Receives the lines that the program prints.
     pub hears: Option<Hears>,
     /// Distinguishes program runs on the same host, so that each has its own random streams.
     pub run: u64,

@@ -6,14 +6,17 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use host::settings::Text;
 use host::{Host, Members};
 
-use crate::bell::lock;
-use crate::machine::{Exit, supervise};
-use crate::{OutputLine, Program, ProgramEvent, command};
+use crate::abi::{Signal, WaitStatus};
+use crate::boot::{Exit, supervise};
+use crate::{Launch, OutputLine, ProgramEvent, ProjectSettings};
+
+/// How much of a program's last line an error quotes.
+const QUOTED_CHARS_MAX: usize = 300;
 
 host::settings! {
     /// What an fsync of a file guarantees about directory entries.
@@ -47,66 +50,92 @@ host::settings! {
     }
 }
 
+/// All keys of the node's `[cluster.config]`.
+pub type NodeSettings = (Config, ProjectSettings);
+
 impl Config {
     /// Checks that each command can run, that the sources in `files` exist, and that `folder` is
     /// absolute.
     pub fn validate(config: &Config) -> Result<(), String> {
-        // Settings are checked one at a time too, when there is no command yet.
-        for line in [&config.run.0, &config.others.0].into_iter().filter(|line| !line.is_empty()) {
-            command::check(line)?;
-        }
-        file_mappings(&config.files.0)?;
-        if config.folder.0.starts_with('/') {
-            Ok(())
-        } else {
-            Err("`folder` must be an absolute path, starting with `/`".into())
-        }
+        validate_node_settings(&(config.clone(), ProjectSettings::default()))
+    }
+}
+
+/// Like [`Config::validate`], for a command from a given project.
+pub fn validate_node_settings((config, project): &NodeSettings) -> Result<(), String> {
+    project.validate(&config.run.0)?;
+    project.validate(&config.others.0)?;
+    if !config.run.0.is_empty() {
+        file_mappings(&config.files.0, &project.directory()?)?;
+    }
+    if config.folder.0.starts_with('/') {
+        Ok(())
+    } else {
+        Err("`folder` must be an absolute path, starting with `/`".into())
     }
 }
 
 /// Runs the command until it exits. A non-zero exit code is an error, unless the host was shutting
 /// down.
 pub async fn node(host: Host, config: Config, members: Members) -> io::Result<()> {
+    node_in_project(host, (config, ProjectSettings::default()), members).await
+}
+
+/// Like [`node`], for a command from a given project.
+pub async fn node_in_project(
+    host: Host,
+    settings: NodeSettings,
+    members: Members,
+) -> io::Result<()> {
+    // A listener must be thread-safe.
     let last_line = Arc::new(Mutex::new(String::new()));
     let remembered = last_line.clone();
     let listener = Arc::new(move |line: OutputLine<'_>| {
         if !line.text.is_empty() {
-            *lock(&remembered) = line.text.chars().take(QUOTED_CHARS_MAX).collect();
+            *remembered.lock().unwrap_or_else(PoisonError::into_inner) =
+                line.text.chars().take(QUOTED_CHARS_MAX).collect();
         }
         false
     });
-    let exit = match program(&host, &config, &members) {
-        Ok(program) => supervise(host.clone(), program, Some(listener)).await,
+    let exit = match prepare_launch(&host, &settings, &members) {
+        Ok(launch) => supervise(host.clone(), launch, Some(listener)).await,
         Err(error) => Err(error),
     };
     let exit = exit.inspect_err(|why| host.emit(ProgramEvent::Stuck { why: why.to_string() }))?;
     if is_clean(&exit) {
         return Ok(());
     }
-    host.emit(ProgramEvent::Ended { code: exit.code });
-    let last_line = lock(&last_line);
+    let code = exit.status.shell_code();
+    host.emit(ProgramEvent::Ended { code });
+    let last_line = last_line.lock().unwrap_or_else(PoisonError::into_inner);
     let quote = if last_line.is_empty() { String::new() } else { format!(": {last_line}") };
-    Err(io::Error::other(format!("the program exited with {}{quote}", exit.code)))
+    Err(io::Error::other(format!("the program exited with {code}{quote}")))
 }
 
-/// How much of a program's last line an error quotes.
-const QUOTED_CHARS_MAX: usize = 300;
-
-/// Whether an exit is no failure. After SIGTERM any exit code is fine (lighttpd exits with 1), and so is the
-/// SIGKILL that follows it; a crash during the shutdown is still a crash.
+/// Whether an exit is not a failure. After SIGTERM any exit code is accepted (lighttpd exits with
+/// 1), and so is the SIGKILL that follows it. A crash during the shutdown is still a crash.
 fn is_clean(exit: &Exit) -> bool {
-    let obeyed = matches!(exit.signal, None | Some(libc::SIGTERM | libc::SIGKILL));
-    exit.code == 0 || (exit.terminated && obeyed)
+    match exit.status {
+        WaitStatus::Exited(0) => true,
+        WaitStatus::Exited(_) | WaitStatus::Killed(Signal::SIGTERM | Signal::SIGKILL) => {
+            exit.was_asked_to_stop
+        }
+        _ => false,
+    }
 }
 
-/// What runs on this host.
-fn program(host: &Host, config: &Config, members: &Members) -> io::Result<Program> {
-    let line = match members.me {
-        1 => &config.run.0,
-        _ if config.others.0.is_empty() => &config.run.0,
-        _ => &config.others.0,
+fn prepare_launch(
+    host: &Host,
+    (config, project): &NodeSettings,
+    members: &Members,
+) -> io::Result<Launch> {
+    let line = if members.me == 1 || config.others.0.is_empty() {
+        &config.run.0
+    } else {
+        &config.others.0
     };
-    let mut program = Program::new(line, host.name(), members).map_err(io::Error::other)?;
+    let mut launch = Launch::new(line, host.name(), members, project).map_err(io::Error::other)?;
+    let program = &mut launch.program;
     program.journal = config.journal;
     program.cores = config.processors;
     program.folder.clone_from(&config.folder.0);
@@ -116,45 +145,49 @@ fn program(host: &Host, config: &Config, members: &Members) -> io::Result<Progra
         program.env.retain(|default| default.split('=').next() != name);
         program.env.push(variable);
     }
-    for (source, destination) in file_mappings(&config.files.0).map_err(io::Error::other)? {
-        if source.is_dir() {
-            collect(&source, destination.trim_end_matches('/'), &mut program.files)?;
-        } else {
-            program.files.insert(destination, std::fs::read(&source)?);
-        }
+    let mappings =
+        project.directory().and_then(|directory| file_mappings(&config.files.0, &directory));
+    for (source, destination) in mappings.map_err(io::Error::other)? {
+        read_files(&source, destination.trim_end_matches('/'), &mut program.files)?;
     }
-    Ok(program)
+    Ok(launch)
 }
 
-/// The setting `files` as pairs of a path on this machine and a path on the simulated disk.
-fn file_mappings(files: &str) -> Result<Vec<(PathBuf, String)>, String> {
-    if Path::new(files).is_dir() {
-        return Ok(vec![(files.into(), "/".to_string())]);
+/// The setting `files`, as pairs of a path on the real machine and a path on the simulated disk.
+fn file_mappings(files: &str, directory: &Path) -> Result<Vec<(PathBuf, String)>, String> {
+    if !files.is_empty() && directory.join(files).is_dir() {
+        return Ok(vec![(directory.join(files), "/".to_string())]);
     }
     let mapping = |word: String| {
         let Some((source, destination)) = word.rsplit_once(":/") else {
             return Err(format!("files: `{word}` is neither a directory nor SOURCE:/DESTINATION"));
         };
-        if !Path::new(source).exists() {
+        if !directory.join(source).exists() {
             return Err(format!("files: `{source}` does not exist"));
         }
-        Ok((source.into(), format!("/{destination}")))
+        Ok((directory.join(source), format!("/{destination}")))
     };
     let words = shlex::split(files).ok_or("files: unclosed quotation mark")?;
     words.into_iter().map(mapping).collect()
 }
 
-/// The files below a folder, by their paths from there.
-fn collect(folder: &Path, below: &str, files: &mut BTreeMap<String, Vec<u8>>) -> io::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
+/// Adds the file `source`, or all files below it, to `files` at `destination`.
+fn read_files(
+    source: &Path,
+    destination: &str,
+    files: &mut BTreeMap<String, Vec<u8>>,
+) -> io::Result<()> {
+    if !source.is_dir() {
+        files.insert(destination.to_string(), std::fs::read(source)?);
+        return Ok(());
+    }
+    for entry in std::fs::read_dir(source)? {
         let entry = entry?;
-        let path = entry.path();
-        let name = format!("{below}/{}", entry.file_name().to_string_lossy());
-        if path.is_dir() {
-            collect(&path, &name, files)?;
-        } else {
-            files.insert(name, std::fs::read(&path)?);
-        }
+        read_files(
+            &entry.path(),
+            &format!("{destination}/{}", entry.file_name().to_string_lossy()),
+            files,
+        )?;
     }
     Ok(())
 }

@@ -1,14 +1,18 @@
-//! A program's stdout and stderr. Output is split into lines, and each line becomes an event of the host
-//! unless a listener consumes it. An unterminated line is delivered when the last descriptor closes.
+//! A program's stdout and stderr. Output is split into lines, and each line becomes an event of the
+//! host unless a listener consumes it. An unterminated line is delivered when the last descriptor
+//! closes.
 //!
 //! Both are pipes as far as the program can tell, so C's stdio and Python buffer stdout in blocks.
 
-use std::sync::{Arc, Mutex};
+use std::cell::RefCell;
+use std::sync::Arc;
 
 use host::Host;
 
-use crate::bell::lock;
+use crate::abi::Pid;
+use crate::debug::{Log, LogSource};
 use crate::event::ProgramEvent;
+use crate::process::Thread;
 
 /// A longer line is delivered in pieces.
 const LINE_BYTES_MAX: usize = 16 << 20;
@@ -32,46 +36,60 @@ pub type Listener = Arc<dyn Fn(OutputLine<'_>) -> bool + Send + Sync>;
 
 /// stdout or stderr.
 pub struct Output {
-    pending: Mutex<Pending>,
-    is_stdout: bool,
+    pending: RefCell<PendingLine>,
+    source: LogSource,
     host: Host,
+    log: Log,
     listener: Option<Listener>,
 }
 
 #[derive(Default)]
-struct Pending {
-    line: Vec<u8>,
+struct PendingLine {
+    bytes: Vec<u8>,
+    /// The number of writes so far.
     writes: u64,
+    /// The process and thread of the last write.
+    writer: (Pid, Pid),
 }
 
 impl Output {
-    pub fn new(host: Host, is_stdout: bool, listener: Option<Listener>) -> Output {
-        Output { pending: Mutex::default(), is_stdout, host, listener }
+    pub fn new(host: &Host, source: LogSource, listener: Option<Listener>) -> Output {
+        Output {
+            pending: RefCell::default(),
+            source,
+            host: host.clone(),
+            log: Log::of(host),
+            listener,
+        }
     }
 
-    /// Takes the bytes of one write.
-    pub fn print(&self, data: &[u8]) {
-        let mut pending = lock(&self.pending);
+    pub fn write(&self, thread: &Thread, data: &[u8]) {
+        let mut pending = self.pending.borrow_mut();
         pending.writes += 1;
+        pending.writer = (thread.process.pid, thread.tid);
+        // This also gives the log a time for a line that is cut off by the end of the run.
+        self.log.update_time();
         for part in data.split_inclusive(|byte| *byte == b'\n') {
-            pending.line.extend_from_slice(part);
-            if part.ends_with(b"\n") || pending.line.len() >= LINE_BYTES_MAX {
+            pending.bytes.extend_from_slice(part);
+            if part.ends_with(b"\n") || pending.bytes.len() >= LINE_BYTES_MAX {
                 self.deliver(&mut pending);
             }
         }
     }
 
-    fn deliver(&self, pending: &mut Pending) {
-        let bytes = std::mem::take(&mut pending.line);
+    fn deliver(&self, pending: &mut PendingLine) {
+        let bytes = std::mem::take(&mut pending.bytes);
         let text = String::from_utf8_lossy(&bytes);
         let line = OutputLine {
             text: text.trim_end(),
-            is_stdout: self.is_stdout,
+            is_stdout: self.source == LogSource::Stdout,
             write: pending.writes,
             is_terminated: bytes.ends_with(b"\n"),
         };
-        let consumed = self.listener.as_ref().is_some_and(|listener| listener(line));
-        if !consumed && !line.text.is_empty() {
+        let (pid, tid) = pending.writer;
+        self.log.write(self.source, pid, tid, line.text);
+        let is_consumed = self.listener.as_ref().is_some_and(|listener| listener(line));
+        if !is_consumed && !line.text.is_empty() {
             self.host.emit(ProgramEvent::Printed { text: line.text.to_string() });
         }
     }
@@ -79,8 +97,8 @@ impl Output {
 
 impl Drop for Output {
     fn drop(&mut self) {
-        let mut pending = lock(&self.pending);
-        if !pending.line.is_empty() {
+        let mut pending = self.pending.take();
+        if !pending.bytes.is_empty() {
             self.deliver(&mut pending);
         }
     }

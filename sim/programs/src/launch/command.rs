@@ -10,17 +10,16 @@ use std::path::{Path, PathBuf};
 
 use host::Members;
 
+use super::search_path::{find_command, installation_of, is_virtualenv_bin, program_path};
+use super::{Launch, Project, ProjectSettings};
 use crate::{Journal, Program};
 
-/// Where programs are looked for, after the folder from which the simulator was started.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// What every program finds around it. The last one keeps OpenSSL from asking the processor for random
-/// numbers, which would differ from run to run. Source: OPENSSL_ia32cap(3), bit 62.
-const ENV: &[&str] =
-    &["HOME=/data", "USER=user", "LANG=C.UTF-8", "TZ=UTC", "OPENSSL_ia32cap=~0x4000000000000000"];
+/// The environment of every program, apart from `PATH`. LeakSanitizer would try to trace the
+/// process, which already has a tracer.
+const ENVIRONMENT: &[&str] =
+    &["HOME=/data", "USER=user", "LANG=C.UTF-8", "TZ=UTC", "LSAN_OPTIONS=detect_leaks=0"];
 
-/// The words of a command line.
-pub fn words(line: &str) -> Result<Vec<String>, String> {
+fn split(line: &str) -> Result<Vec<String>, String> {
     match shlex::split(line) {
         Some(words) if !words.is_empty() => Ok(words),
         Some(_) => Err("the command is missing".into()),
@@ -28,103 +27,140 @@ pub fn words(line: &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Where a program lies: a path is one already, a name is looked for.
-pub fn find(name: &str) -> Result<PathBuf, String> {
-    let here = std::env::current_dir()
-        .map_err(|error| format!("cannot determine the current directory: {error}"))?;
-    let places: Vec<PathBuf> = match name.contains('/') {
-        true => vec![here.join(name)],
-        false => PATH.split(':').map(|folder| Path::new(folder).join(name)).collect(),
-    };
-    let found = places.iter().find(|place| place.is_file());
-    let found = found.ok_or_else(|| match name.contains('/') {
-        true => format!("there is no file `{name}`"),
-        false => format!("there is no program `{name}` in {}", PATH.replace(':', ", ")),
-    })?;
-    if found.metadata().is_ok_and(|data| data.mode() & 0o111 == 0) {
-        return Err(format!("`{name}` is not executable; run `chmod +x {name}`"));
-    }
-    // Not where a link leads: some programs do what their name says.
-    std::path::absolute(found).map_err(|error| format!("{}: {error}", found.display()))
+/// Returns the path of a command line's executable, or an error if it cannot run in the simulator.
+pub fn find(line: &str) -> Result<PathBuf, String> {
+    find_in(line, &ProjectSettings::default().directory()?)
 }
 
-/// Returns the path of a command line's executable, or an error if it cannot run in the simulator.
-pub fn check(line: &str) -> Result<PathBuf, String> {
-    let path = find(&words(line)?[0])?;
-    crate::inspect::readable(&path)?;
-    crate::watch::begin();
+/// Like [`find`], for a command whose paths are relative to `directory`.
+pub fn find_in(line: &str, directory: &Path) -> Result<PathBuf, String> {
+    let path = find_executable(&split(line)?[0], directory)?;
+    crate::inspect::read_executable(&path, directory)?;
     Ok(path)
 }
 
-/// Fills in what differs from host to host.
-fn fill(word: &str, me: &str, members: &Members) -> String {
-    let names = |others: bool, port: &str| {
-        let named = members.all.iter().filter(|m| !others || m.name != me);
+/// Resolves a path, or looks up a name. Symbolic links stay, because some programs act on the name
+/// by which they are called.
+pub(crate) fn find_executable(name: &str, directory: &Path) -> Result<PathBuf, String> {
+    if !name.contains('/') {
+        let hint = if directory.join(name).is_file() {
+            format!("; did you mean `./{name}`?")
+        } else {
+            String::new()
+        };
+        return find_command(name, directory)
+            .ok_or(format!("there is no program `{name}` on the PATH{hint}"));
+    }
+    let path: PathBuf = directory.join(name).components().collect();
+    let file = path.metadata().ok().filter(|file| file.is_file());
+    if file.ok_or(format!("there is no file `{name}`"))?.mode() & 0o111 == 0 {
+        return Err(format!("`{name}` is not executable; run `chmod +x {name}`"));
+    }
+    Ok(path)
+}
+
+fn expand_placeholders(word: &str, me: &str, members: &Members) -> String {
+    let names = |only_peers: bool, port: &str| {
+        let named = members.all.iter().filter(|member| !only_peers || member.name != me);
         let port = if port.is_empty() { String::new() } else { format!(":{port}") };
-        named.map(|m| format!("{}{port}", m.name)).collect::<Vec<_>>().join(",")
+        named.map(|member| format!("{}{port}", member.name)).collect::<Vec<_>>().join(",")
     };
-    let mut out = word.replace("{id}", &members.me.to_string()).replace("{host}", me);
-    for (key, others) in [("peers", true), ("hosts", false)] {
-        out = out.replace(&format!("{{{key}}}"), &names(others, ""));
-        while let Some((before, rest)) = out.split_once(&format!("{{{key}:")) {
+    let mut text = word.replace("{id}", &members.me.to_string()).replace("{host}", me);
+    for (key, only_peers) in [("peers", true), ("hosts", false)] {
+        text = text.replace(&format!("{{{key}}}"), &names(only_peers, ""));
+        while let Some((before, rest)) = text.split_once(&format!("{{{key}:")) {
             let Some((port, after)) = rest.split_once('}') else { break };
-            out = format!("{before}{}{after}", names(others, port));
+            text = format!("{before}{}{after}", names(only_peers, port));
         }
     }
-    out
+    text
+}
+
+/// The executable, and the files that the arguments name by absolute path.
+pub(super) fn named_files(program: &Program) -> Vec<PathBuf> {
+    let paths = [&program.path].into_iter().chain(program.args.iter().skip(1)).map(PathBuf::from);
+    paths.filter(|path| path.is_absolute() && path.is_file()).collect()
+}
+
+pub(super) fn prepare(
+    line: &str,
+    me: &str,
+    members: &Members,
+    settings: &ProjectSettings,
+) -> Result<Launch, String> {
+    let directory = settings.directory()?;
+    let mut args: Vec<String> =
+        split(line)?.iter().map(|word| expand_placeholders(word, me, members)).collect();
+    let executable = find_executable(&args[0], &directory)?;
+    // The program starts in another directory, so relative paths would not lead to these files. A
+    // name that was looked up stays if the program's own `PATH` leads to the same place.
+    if args[0].contains('/') || !executable.starts_with("/usr") {
+        args[0] = executable.display().to_string();
+    }
+    for arg in args[1..].iter_mut().filter(|_| !settings.copy_project) {
+        let path: PathBuf = directory.join(&*arg).components().collect();
+        if !arg.starts_with('/') && path.is_file() {
+            *arg = path.display().to_string();
+        }
+    }
+    let mut program = Program {
+        path: executable.display().to_string(),
+        args,
+        env: ENVIRONMENT.iter().map(|variable| variable.to_string()).collect(),
+        folder: "/data".into(),
+        files: BTreeMap::new(),
+        shown: Vec::new(),
+        members: members.clone(),
+        journal: Journal::default(),
+        cores: 2,
+        framed: false,
+        ends_with_first: false,
+        hears: None,
+        run: 0,
+    };
+    let files = named_files(&program);
+    let is_explicit = !settings.project.0.is_empty() || settings.copy_project;
+    let project =
+        if is_explicit { Project::at(&directory) } else { Project::around(&directory, &files) };
+    program.env.push(format!("PATH={}", program_path(&executable, &project.directory)));
+    if imports_from_working_directory(line, &executable) {
+        program.env.push(format!("PYTHONPATH={}", project.directory.display()));
+    }
+    let canonical = files.iter().filter_map(|file| file.canonicalize().ok());
+    let files = files.iter().cloned().chain(canonical);
+    let shown =
+        files.filter_map(|file| installation_of(&file)?.canonicalize().ok()).chain([directory]);
+    program.shown =
+        shown.map(|path| path.display().to_string()).filter(|path| path != "/").collect();
+    Ok(Launch { program, project, copies_project: settings.copy_project })
+}
+
+/// Whether the command is Python that would find modules in the shell's working directory: with
+/// `-m` or `-c`, or as a server from a virtualenv, such as `uvicorn app:app`.
+fn imports_from_working_directory(line: &str, executable: &Path) -> bool {
+    let is_python =
+        |word: &str| word.rsplit('/').next().is_some_and(|name| name.starts_with("python"));
+    let words = line.split(|c: char| c.is_whitespace() || c == '\'' || c == '"');
+    let options = words.skip_while(|word| !is_python(word)).skip(1);
+    let mut options = options.take_while(|word| word.starts_with('-') || word.is_empty());
+    let is_console_script = executable.parent().is_some_and(is_virtualenv_bin)
+        && !is_python(&executable.to_string_lossy());
+    is_console_script
+        || options.any(|option| !option.starts_with("--") && option.contains(['m', 'c']))
 }
 
 impl Program {
     /// Builds the program that host `me` runs for the command `line`.
     pub fn new(line: &str, me: &str, members: &Members) -> Result<Program, String> {
-        let mut args: Vec<String> =
-            words(line)?.iter().map(|word| fill(word, me, members)).collect();
-        let path = find(&args[0])?.display().to_string();
-        let here = std::env::current_dir()
-            .map_err(|error| format!("cannot determine the current directory: {error}"))?;
-        // A program starts in another folder than the one in which its files were named.
-        for arg in args[1..]
-            .iter_mut()
-            .filter(|arg| !arg.starts_with('/') && here.join(arg.as_str()).is_file())
-        {
-            *arg = here.join(arg.as_str()).display().to_string();
-        }
-        let behind = Path::new(&path).canonicalize().unwrap_or_default();
-        let folders = [Path::new(&path), &behind]
-            .map(|file| file.parent().map(Path::to_path_buf).unwrap_or_default());
-        // A script that is named is meant to be found, and what lies beside it too.
-        let named = args[1..].iter().filter_map(|arg| here.join(arg).canonicalize().ok());
-        let beside = named
-            .filter(|file| file.is_file())
-            .filter_map(|file| Some(file.parent()?.to_path_buf()));
-        let shown = [here.clone()]
-            .into_iter()
-            .chain(folders)
-            .chain(beside)
-            .map(|folder| folder.display().to_string());
-        let path_of_programs = format!("PATH={}:{PATH}", here.display());
-        Ok(Program {
-            env: ENV.iter().map(|text| text.to_string()).chain([path_of_programs]).collect(),
-            shown: shown.filter(|folder| folder != "/").collect(),
-            path,
-            args,
-            folder: "/data".into(),
-            files: BTreeMap::new(),
-            members: members.clone(),
-            journal: Journal::default(),
-            cores: 2,
-            framed: false,
-            ends_with_first: false,
-            hears: None,
-            run: 0,
-        })
+        prepare(line, me, members, &ProjectSettings::default()).map(|launch| launch.program)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use host::{Addr, Member};
+
+    use super::*;
 
     fn members() -> Members {
         let member = |id| Member {
@@ -137,21 +173,30 @@ mod tests {
     }
 
     #[test]
-    fn each_host_gets_its_own_words() {
-        let fill = |word| fill(word, "n2", &members());
-        assert_eq!(fill("--id={id}"), "--id=2");
-        assert_eq!(fill("{host}/{peers}"), "n2/n1,n3");
-        assert_eq!(fill("{peers:7000} {hosts:80}"), "n1:7000,n3:7000 n1:80,n2:80,n3:80");
-        assert_eq!(fill("{peers:7"), "{peers:7");
-        assert_eq!(fill("{\"json\": 1}"), "{\"json\": 1}");
+    fn placeholders_expand_for_each_host() {
+        let expand = |word| expand_placeholders(word, "n2", &members());
+        assert_eq!(expand("--id={id}"), "--id=2");
+        assert_eq!(expand("{host}/{peers}"), "n2/n1,n3");
+        assert_eq!(expand("{peers:7000} {hosts:80}"), "n1:7000,n3:7000 n1:80,n2:80,n3:80");
+        assert_eq!(expand("{peers:7"), "{peers:7");
+        assert_eq!(expand("{\"json\": 1}"), "{\"json\": 1}");
     }
 
     #[test]
-    fn what_can_not_be_run_is_said() {
-        assert_eq!(words("a 'b c'").unwrap(), ["a", "b c"]);
-        assert!(words("a 'b").unwrap_err().contains("quotation"));
-        assert!(words("  ").unwrap_err().contains("missing"));
+    fn errors_name_the_cause() {
+        assert_eq!(split("a 'b c'").unwrap(), ["a", "b c"]);
+        assert!(split("a 'b").unwrap_err().contains("quotation"));
+        assert!(split("  ").unwrap_err().contains("missing"));
         assert!(find("no-such-program").unwrap_err().contains("no program `no-such-program`"));
         assert!(find("./no-such-file").unwrap_err().contains("no file"));
+    }
+
+    #[test]
+    fn python_imports_from_the_project_only_where_a_shell_would() {
+        let imports = |line| imports_from_working_directory(line, Path::new("/usr/bin/true"));
+        assert!(imports("python3 -u -m pkg"));
+        assert!(imports("sh -c 'exec .venv/bin/python -um pkg'"));
+        assert!(!imports("python3 app.py -m 3"));
+        assert!(!imports("sh -c true"));
     }
 }

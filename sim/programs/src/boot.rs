@@ -1,0 +1,200 @@
+//! Runs a host's processes for one boot, in one task of the host.
+//!
+//! Virtual time does not advance while a thread computes. Instead, syscalls are charged in batches
+//! at the profile's `system_calls` cost. When a crash or power loss drops the task, the processes
+//! are killed immediately, without unwinding or flushing.
+
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use host::{Host, Work};
+use send_wrapper::SendWrapper;
+
+use crate::Program;
+use crate::abi::{SigInfo, Signal, WaitStatus};
+use crate::context::Context;
+use crate::fd::{Listener, OutputLine};
+use crate::launch::Launch;
+use crate::machine::Machine;
+use crate::net::{Network, PortHistory};
+use crate::process::{Process, exit, signal, spawn};
+use crate::sched::{BootTime, Clocks, Tasks, turn};
+use crate::vfs::{DirtyPages, Vfs};
+
+/// The number of turns that are charged together.
+const TURNS_PER_CHARGE: u64 = 64;
+/// The time between SIGTERM and SIGKILL. Source: docs.docker.com, `docker container stop`.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
+
+/// Runs a program until it and all its descendants have exited. Returns the exit code of the first
+/// process, or 128 plus the signal number if a signal killed it.
+pub async fn run(host: Host, program: Program) -> io::Result<i32> {
+    let listener = program
+        .hears
+        .clone()
+        .map(|hears| Arc::new(move |line: OutputLine<'_>| hears(line.text)) as Listener);
+    Ok(supervise(host, Launch::of_program(program)?, listener).await?.status.shell_code())
+}
+
+/// Like [`run`], with a listener that takes the place of [`Program::hears`].
+pub async fn run_with_listener(host: Host, launch: Launch, listener: Listener) -> io::Result<i32> {
+    Ok(supervise(host, launch, Some(listener)).await?.status.shell_code())
+}
+
+/// How a program's first process ended.
+pub struct Exit {
+    pub status: WaitStatus,
+    /// Whether the simulator had sent it SIGTERM.
+    pub was_asked_to_stop: bool,
+}
+
+pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -> io::Result<Exit> {
+    // The future must be `Send`, but ptrace ties it to the thread that first polls it anyway.
+    let mut boot = SendWrapper::new(Box::pin(async move {
+        let boot = Boot::start(host, launch).await?;
+        let first = spawn::start_first_process(&boot.machine, listener)?;
+        boot.run(&first).await
+    }));
+    std::future::poll_fn(|cx| boot.as_mut().poll(cx)).await
+}
+
+/// The kernel's memory. It survives a crash of the processes, but not a power loss.
+#[derive(Clone)]
+struct KernelMemory {
+    boot_time: BootTime,
+    dirty_pages: DirtyPages,
+    ports: PortHistory,
+}
+
+/// Kills the processes when the boot ends, however it ends.
+struct Boot {
+    machine: Rc<Machine>,
+}
+
+impl Drop for Boot {
+    fn drop(&mut self) {
+        let machine = &self.machine;
+        machine.debugger.before_boot_ends(machine);
+        for process in machine.live_processes() {
+            exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
+        }
+        machine.tasks.cancel_all();
+        machine.host.retain_for_next_boot(KernelMemory {
+            boot_time: machine.clocks.boot_time,
+            dirty_pages: machine.vfs.mappings.dirty_pages(),
+            ports: machine.network.ports.history(),
+        });
+    }
+}
+
+impl Boot {
+    async fn start(host: Host, launch: Launch) -> io::Result<Boot> {
+        let retained = host.take_retained::<KernelMemory>();
+        let was_powered_off = retained.is_none();
+        let memory = retained.unwrap_or_else(|| KernelMemory {
+            boot_time: BootTime::now(&host.clock()),
+            dirty_pages: DirtyPages::default(),
+            ports: PortHistory::default(),
+        });
+        if !was_powered_off {
+            // A crash during the mount must not look like a power loss.
+            host.retain_for_next_boot(memory.clone());
+        }
+        let clocks = Clocks { host: host.clock(), boot_time: memory.boot_time };
+        let tasks = Rc::<Tasks>::default();
+        let cached = (!was_powered_off).then_some(memory.dirty_pages);
+        let vfs = Vfs::mount(&host, &tasks, &launch, cached).await?;
+        let program = launch.into_simulated_program();
+        let network = Network::new(host.clone(), tasks.clone(), memory.ports, program.framed);
+        Ok(Boot { machine: Rc::new(Machine::new(host, program, clocks, tasks, vfs, network)) })
+    }
+
+    async fn run(&self, first: &Rc<Process>) -> io::Result<Exit> {
+        let machine = &self.machine;
+        let was_asked_to_stop = Rc::new(Cell::new(false));
+        let shutdown =
+            shut_down_on_request(machine.clone(), first.clone(), was_asked_to_stop.clone());
+        let _shutdown = machine.tasks.spawn(shutdown);
+        let mut uncharged_turns = 0;
+        loop {
+            let next = std::future::poll_fn(|cx| {
+                machine.scheduler.poll_woken();
+                turn::wake_spinning_threads(machine);
+                machine.scheduler.poll_woken();
+                if let Some(status) = self.final_status(first, was_asked_to_stop.get()) {
+                    return Poll::Ready(Err(status));
+                }
+                let Some(next) = machine.scheduler.next() else {
+                    machine.scheduler.wake_when_needed(cx.waker());
+                    return Poll::Pending;
+                };
+                Poll::Ready(Ok(next))
+            });
+            let (thread, resume) = match next.await {
+                Ok(next) => next,
+                Err(status) => {
+                    return Ok(Exit { status, was_asked_to_stop: was_asked_to_stop.get() });
+                }
+            };
+            machine.turns.update(|turns| turns + 1);
+            turn::run(&Context { machine: machine.clone(), thread }, resume)?;
+            uncharged_turns += 1;
+            if uncharged_turns == TURNS_PER_CHARGE {
+                self.charge(std::mem::take(&mut uncharged_turns)).await;
+            }
+        }
+    }
+
+    /// The status of the first process, if the program is over.
+    ///
+    /// A client's command ends with its first process, and so does a service whose first process
+    /// fails. After an exit with 0, as in daemonizing, or during a shutdown, a service lives while
+    /// any process does.
+    fn final_status(&self, first: &Process, was_asked_to_stop: bool) -> Option<WaitStatus> {
+        first.exit_status.get().filter(|status| {
+            let has_failed = *status != WaitStatus::Exited(0) && !was_asked_to_stop;
+            has_failed
+                || self.machine.program.ends_with_first
+                || self.machine.scheduler.thread_count() == 0
+        })
+    }
+
+    /// Lets the time of `syscalls` syscalls pass.
+    async fn charge(&self, syscalls: u64) {
+        let host = &self.machine.host;
+        let before = host.now();
+        host.thread("main").run_job(Work { kind: "system_calls", bytes: syscalls }, || ()).await;
+        if host.now() == before {
+            // Time must pass even if the profile has no cost, or a loop that polls would not end.
+            host.clock().sleep(Duration::from_nanos(syscalls)).await;
+        }
+    }
+}
+
+/// Stops the processes as a container runtime does: SIGTERM for the first, then for those that
+/// outlive it, and SIGKILL for all after the grace period.
+async fn shut_down_on_request(machine: Rc<Machine>, first: Rc<Process>, was_asked: Rc<Cell<bool>>) {
+    machine.host.stopping().await;
+    let clock = machine.host.clock();
+    let deadline = clock.now() + SHUTDOWN_GRACE;
+    let send = |process: &Rc<Process>, signal: Signal| {
+        signal::send_to_process(&machine, process, SigInfo::from_process(signal, libc::SI_USER, 0));
+    };
+    if !first.has_exited() {
+        was_asked.set(true);
+        send(&first, Signal::SIGTERM);
+        let first_exits = async {
+            while !first.has_exited() {
+                first.exec_or_exit.notified().await;
+            }
+        };
+        clock.timeout(SHUTDOWN_GRACE, first_exits).await;
+    }
+    machine.live_processes().iter().for_each(|process| send(process, Signal::SIGTERM));
+    clock.sleep_until(deadline).await;
+    machine.live_processes().iter().for_each(|process| send(process, Signal::SIGKILL));
+}

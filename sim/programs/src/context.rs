@@ -1,0 +1,172 @@
+//! The thread on whose behalf the simulated kernel acts, and the ways in which it can block.
+
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+use host::{Mono, NoteKind};
+
+use crate::abi::{ClockId, Errno, Fd, SysResult};
+use crate::fd::OpenFile;
+use crate::machine::Machine;
+use crate::process::{Process, Thread};
+use crate::sched::{WaitQueue, any_notified};
+use crate::tracer::Memory;
+
+/// The longest that one unsuccessful poll takes.
+const BACK_OFF_MAX: Duration = Duration::from_millis(1);
+
+/// A thread and its host.
+#[derive(Clone)]
+pub struct Context {
+    pub machine: Rc<Machine>,
+    pub thread: Rc<Thread>,
+}
+
+/// How long an operation may block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blocking {
+    Never,
+    Until(Mono),
+    Indefinitely,
+}
+
+/// Why [`Context::wait`] returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wakeup {
+    /// The caller's condition may hold now.
+    Notified,
+    TimedOut,
+}
+
+impl Context {
+    pub fn process(&self) -> &Rc<Process> {
+        &self.thread.process
+    }
+
+    pub fn memory(&self) -> Memory {
+        self.process().memory()
+    }
+
+    /// Looks up a file descriptor.
+    pub fn file(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
+        self.process().files().get(fd)
+    }
+
+    /// Notes for the report that the simulated kernel refuses `what`, although Linux supports it.
+    /// Returns `errno`.
+    pub fn refuse(&self, what: impl Display, errno: Errno) -> Errno {
+        let text = format!("{}: {what} = {errno}", self.process().image().name());
+        self.machine.host.note(NoteKind::Refusal, &text);
+        errno
+    }
+
+    /// Blocks until one of `queues` is notified or `deadline` passes. Fails with `ERESTARTSYS` if
+    /// the thread has a signal to handle. Call it in a loop that first checks the awaited condition.
+    pub async fn wait(
+        &self,
+        queues: impl IntoIterator<Item = Rc<WaitQueue>>,
+        deadline: Option<Mono>,
+    ) -> SysResult<Wakeup> {
+        if self.thread.deliverable_signal().is_some() {
+            return Err(Errno::ERESTARTSYS);
+        }
+        let notified = any_notified(queues.into_iter().chain([self.thread.wakeups.clone()]));
+        let Some(deadline) = deadline else {
+            notified.await;
+            return Ok(Wakeup::Notified);
+        };
+        let clock = &self.machine.clocks.host;
+        let timeout = deadline.since(clock.now());
+        if timeout.is_zero() || clock.timeout(timeout, notified).await.is_none() {
+            return Ok(Wakeup::TimedOut);
+        }
+        Ok(Wakeup::Notified)
+    }
+
+    /// Repeats `attempt` whenever one of `queues` is notified, until it returns something other than
+    /// `EAGAIN` or may block no longer. With a deadline, a signal never restarts the syscall.
+    pub async fn retry<T>(
+        &self,
+        queues: &[Rc<WaitQueue>],
+        blocking: Blocking,
+        mut attempt: impl FnMut() -> SysResult<T>,
+    ) -> SysResult<T> {
+        loop {
+            match attempt() {
+                Err(Errno::EAGAIN) => {}
+                result => return result,
+            }
+            let queues = queues.iter().cloned();
+            let wakeup = match blocking {
+                Blocking::Never => Wakeup::TimedOut,
+                Blocking::Until(deadline) => {
+                    self.wait(queues, Some(deadline)).await.map_err(Errno::without_restart)?
+                }
+                Blocking::Indefinitely => self.wait(queues, None).await?,
+            };
+            if wakeup == Wakeup::TimedOut {
+                return Err(Errno::EAGAIN);
+            }
+        }
+    }
+
+    /// Writes all of `data` with repeated calls of `write`, or as much as `blocking` allows. An
+    /// error after some bytes have been written becomes a short count.
+    pub async fn write_all(
+        &self,
+        queues: &[Rc<WaitQueue>],
+        blocking: Blocking,
+        data: &[u8],
+        mut write: impl FnMut(&[u8]) -> SysResult<usize>,
+    ) -> SysResult<usize> {
+        let mut written = 0;
+        loop {
+            match self.retry(queues, blocking, || write(&data[written..])).await {
+                Ok(len) => written += len,
+                Err(_) if written > 0 => return Ok(written),
+                Err(errno) => return Err(errno),
+            }
+            if written == data.len() || blocking == Blocking::Never {
+                return Ok(written);
+            }
+        }
+    }
+
+    /// Lets time pass after a poll that found nothing. Consecutive polls take longer and longer, or
+    /// a thread that waits for a time by polling would need a thousand turns per millisecond.
+    pub async fn back_off(&self) {
+        self.thread.idle_polls.update(|polls| polls.saturating_add(1));
+        let delay = Duration::from_micros(self.thread.idle_polls.get().into()).min(BACK_OFF_MAX);
+        self.machine.clocks.host.sleep(delay).await;
+        self.add_cpu_time(delay);
+    }
+
+    /// Charges CPU time to the thread, which may expire CPU timers.
+    pub fn add_cpu_time(&self, time: Duration) {
+        self.thread.cpu_time.update(|total| total + time);
+        self.process().cpu_time.update(|total| total + time);
+        self.process().timers.expire_cpu_timers(self);
+    }
+
+    /// Reads any clock, including CPU clocks.
+    pub fn read_clock(&self, clock: ClockId) -> SysResult<Duration> {
+        // Source: include/linux/posix-timers.h.
+        let id = !(clock.0 >> 3) as u32;
+        let is_thread_clock = clock.0 & 4 != 0;
+        let time = match clock {
+            ClockId::CLOCK_PROCESS_CPUTIME_ID => Some(self.process().cpu_time.get()),
+            ClockId::CLOCK_THREAD_CPUTIME_ID => Some(self.thread.cpu_time.get()),
+            ClockId(0..) => return self.machine.clocks.read(clock),
+            _ if is_thread_clock => {
+                let tid = if id == 0 { self.thread.tid } else { id };
+                self.machine.scheduler.thread(tid).map(|thread| thread.cpu_time.get())
+            }
+            _ => {
+                let pid = if id == 0 { self.process().pid } else { id };
+                self.machine.process(pid).map(|process| process.cpu_time.get())
+            }
+        };
+        time.ok_or(Errno::EINVAL)
+    }
+}

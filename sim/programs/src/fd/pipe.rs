@@ -1,0 +1,182 @@
+//! Pipes, and named pipes (FIFOs). Source: pipe(7), fifo(7).
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::{Rc, Weak};
+
+use crate::abi::{Errno, Events, OpenFlags, SysResult};
+use crate::context::Context;
+use crate::sched::WaitQueue;
+
+/// The capacity of a new pipe.
+pub const PIPE_BYTES: usize = 65_536;
+/// `fs.pipe-max-size`.
+const PIPE_BYTES_MAX: usize = 1 << 20;
+
+/// The state of the reading or the writing side.
+#[derive(Default)]
+struct Side {
+    open_count: Cell<usize>,
+    /// How often the side has been opened.
+    opens: Cell<u64>,
+    waiters: Rc<WaitQueue>,
+}
+
+#[derive(Default)]
+struct Pipe {
+    buffer: RefCell<VecDeque<u8>>,
+    /// The capacity, if `F_SETPIPE_SZ` has changed it.
+    capacity: Cell<Option<usize>>,
+    reader: Side,
+    writer: Side,
+}
+
+impl Pipe {
+    fn capacity(&self) -> usize {
+        self.capacity.get().unwrap_or(PIPE_BYTES)
+    }
+
+    /// Whether an atomic write of the largest size would fit.
+    fn is_writable(&self) -> bool {
+        self.buffer.borrow().len() + libc::PIPE_BUF <= self.capacity()
+    }
+}
+
+/// An open end of a pipe. A FIFO can be open for reading and writing at once.
+pub struct PipeEnd {
+    pipe: Rc<Pipe>,
+    access: OpenFlags,
+    /// For a FIFO that was opened without a writer: the writer's `opens` at that time. Such an end
+    /// does not hang up until a writer has come and gone.
+    writer_opens_at_open: Option<u64>,
+}
+
+impl PipeEnd {
+    /// Creates a pipe, and returns its reading and its writing end.
+    pub fn pair() -> [PipeEnd; 2] {
+        let pipe = Rc::default();
+        let writer = PipeEnd::open(&pipe, OpenFlags::O_WRONLY);
+        [PipeEnd::open(&pipe, OpenFlags::empty()), writer]
+    }
+
+    fn open(pipe: &Rc<Pipe>, access: OpenFlags) -> PipeEnd {
+        let has_no_writer = pipe.writer.open_count.get() == 0;
+        let writer_opens_at_open = has_no_writer.then(|| pipe.writer.opens.get());
+        let end = PipeEnd { pipe: pipe.clone(), access, writer_opens_at_open };
+        for (side, opposite) in end.sides() {
+            side.open_count.update(|count| count + 1);
+            side.opens.update(|opens| opens + 1);
+            opposite.waiters.notify();
+        }
+        end
+    }
+
+    /// The sides that this end has open, each with the opposite one.
+    fn sides(&self) -> impl Iterator<Item = (&Side, &Side)> {
+        let Pipe { reader, writer, .. } = &*self.pipe;
+        let reading = self.access.is_readable().then_some((reader, writer));
+        reading.into_iter().chain(self.access.is_writable().then_some((writer, reader)))
+    }
+
+    pub fn wait_queues(&self) -> Vec<Rc<WaitQueue>> {
+        self.sides().map(|(side, _)| side.waiters.clone()).collect()
+    }
+
+    pub fn buffered_bytes(&self) -> usize {
+        self.pipe.buffer.borrow().len()
+    }
+
+    pub fn capacity(&self) -> usize {
+        self.pipe.capacity()
+    }
+
+    /// Sets the capacity to at least `bytes`, and returns it.
+    pub fn set_capacity(&self, bytes: usize) -> SysResult<usize> {
+        let capacity = bytes.max(libc::PIPE_BUF).next_power_of_two();
+        if capacity > PIPE_BYTES_MAX {
+            return Err(Errno::EPERM);
+        }
+        if capacity < self.buffered_bytes() {
+            return Err(Errno::EBUSY);
+        }
+        self.pipe.capacity.set(Some(capacity));
+        self.pipe.writer.waiters.notify();
+        Ok(capacity)
+    }
+
+    pub fn read(&self, limit: usize) -> SysResult<Vec<u8>> {
+        let len = self.buffered_bytes().min(limit);
+        if len == 0 && self.pipe.writer.open_count.get() > 0 {
+            return Err(Errno::EAGAIN);
+        }
+        let was_writable = self.pipe.is_writable();
+        let data = self.pipe.buffer.borrow_mut().drain(..len).collect();
+        if !was_writable {
+            self.pipe.writer.waiters.notify();
+        }
+        Ok(data)
+    }
+
+    /// Writes as much of `data` as fits. `total_len` is the size of the whole write, which is atomic
+    /// up to `PIPE_BUF`.
+    pub fn write(&self, data: &[u8], total_len: usize) -> SysResult<usize> {
+        if data.is_empty() {
+            return Ok(0);
+        }
+        if self.pipe.reader.open_count.get() == 0 {
+            return Err(Errno::EPIPE);
+        }
+        let len = data.len().min(self.capacity() - self.buffered_bytes());
+        if len == 0 || (len < data.len() && total_len <= libc::PIPE_BUF) {
+            return Err(Errno::EAGAIN);
+        }
+        self.pipe.buffer.borrow_mut().extend(&data[..len]);
+        self.pipe.reader.waiters.notify();
+        Ok(len)
+    }
+
+    pub fn readiness(&self) -> Events {
+        let Pipe { reader, writer, .. } = &*self.pipe;
+        let has_hung_up =
+            writer.open_count.get() == 0 && self.writer_opens_at_open != Some(writer.opens.get());
+        let reading =
+            Events::EPOLLIN.when(self.buffered_bytes() > 0) | Events::EPOLLHUP.when(has_hung_up);
+        let writing = Events::EPOLLOUT.when(self.pipe.is_writable())
+            | Events::EPOLLERR.when(reader.open_count.get() == 0);
+        reading.when(self.access.is_readable()) | writing.when(self.access.is_writable())
+    }
+}
+
+impl Drop for PipeEnd {
+    fn drop(&mut self) {
+        for (side, opposite) in self.sides() {
+            side.open_count.update(|count| count - 1);
+            if side.open_count.get() == 0 {
+                opposite.waiters.notify();
+            }
+        }
+    }
+}
+
+/// The open FIFOs of a host, by inode number.
+#[derive(Default)]
+pub struct Fifos(RefCell<BTreeMap<u64, Weak<Pipe>>>);
+
+impl Fifos {
+    /// Opens a FIFO. Without `O_NONBLOCK`, this blocks until its other side has been opened.
+    pub async fn open(&self, ctx: &Context, inode: u64, flags: OpenFlags) -> SysResult<PipeEnd> {
+        let pipe = self.0.borrow().get(&inode).and_then(Weak::upgrade).unwrap_or_default();
+        self.0.borrow_mut().insert(inode, Rc::downgrade(&pipe));
+        let blocks = !flags.contains(OpenFlags::O_NONBLOCK);
+        if !blocks && !flags.is_readable() && pipe.reader.open_count.get() == 0 {
+            return Err(Errno::ENXIO);
+        }
+        let end = PipeEnd::open(&pipe, flags);
+        let opposite = if flags.is_readable() { &pipe.writer } else { &pipe.reader };
+        let opens = opposite.opens.get();
+        while blocks && opposite.open_count.get() == 0 && opposite.opens.get() == opens {
+            ctx.wait(end.wait_queues(), None).await?;
+        }
+        Ok(end)
+    }
+}

@@ -1,0 +1,78 @@
+//! The file descriptor table of a process.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::{FileKind, Listener, OpenFile, Output};
+use crate::abi::{Errno, Fd, OpenFlags, SysResult};
+use crate::debug::LogSource;
+use crate::machine::Machine;
+use crate::vfs::Device;
+
+#[derive(Clone)]
+struct Descriptor {
+    file: Rc<OpenFile>,
+    cloexec: bool,
+}
+
+#[derive(Clone, Default)]
+pub struct FdTable(RefCell<BTreeMap<Fd, Descriptor>>);
+
+impl FdTable {
+    /// A table in which stdin is `/dev/null`, and stdout and stderr go to the host's output.
+    pub fn with_standard_streams(machine: &Machine, listener: Option<Listener>) -> FdTable {
+        let output =
+            |source| FileKind::Output(Output::new(&machine.host, source, listener.clone()));
+        let streams =
+            [FileKind::Device(Device::Null), output(LogSource::Stdout), output(LogSource::Stderr)];
+        let table = FdTable::default();
+        for (fd, kind) in (0..).zip(streams) {
+            table.replace(Fd(fd), OpenFile::new(kind, OpenFlags::O_RDWR), false);
+        }
+        table
+    }
+
+    /// A copy without the descriptors that have `FD_CLOEXEC`.
+    pub fn for_exec(&self) -> FdTable {
+        let copy = self.clone();
+        copy.0.borrow_mut().retain(|_, descriptor| !descriptor.cloexec);
+        copy
+    }
+
+    pub fn get(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
+        self.0.borrow().get(&fd).map(|descriptor| descriptor.file.clone()).ok_or(Errno::EBADF)
+    }
+
+    pub fn lowest_free(&self, range: Range<Fd>) -> SysResult<Fd> {
+        let descriptors = self.0.borrow();
+        let used = descriptors.range(range.start..).map(|(fd, _)| fd.0);
+        let consecutive = used.zip(range.start.0..).take_while(|(used, next)| used == next).count();
+        let fd = Fd(range.start.0 + consecutive as i32);
+        if fd < range.end { Ok(fd) } else { Err(Errno::EMFILE) }
+    }
+
+    /// Makes `fd` refer to `file`, and returns what it referred to before.
+    pub fn replace(&self, fd: Fd, file: Rc<OpenFile>, cloexec: bool) -> Option<Rc<OpenFile>> {
+        self.0.borrow_mut().insert(fd, Descriptor { file, cloexec }).map(|old| old.file)
+    }
+
+    pub fn remove(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
+        self.0.borrow_mut().remove(&fd).map(|descriptor| descriptor.file).ok_or(Errno::EBADF)
+    }
+
+    pub fn cloexec(&self, fd: Fd) -> SysResult<bool> {
+        self.0.borrow().get(&fd).map(|descriptor| descriptor.cloexec).ok_or(Errno::EBADF)
+    }
+
+    pub fn set_cloexec(&self, fd: Fd, cloexec: bool) -> SysResult {
+        self.0.borrow_mut().get_mut(&fd).ok_or(Errno::EBADF)?.cloexec = cloexec;
+        Ok(())
+    }
+
+    /// The descriptors in use, in ascending order.
+    pub fn fds(&self) -> Vec<Fd> {
+        self.0.borrow().keys().copied().collect()
+    }
+}

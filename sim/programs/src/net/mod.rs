@@ -1,0 +1,71 @@
+//! Sockets: TCP and UDP within a host and between hosts, Unix sockets, and `rtnetlink` queries.
+//!
+//! Traffic between hosts goes through the simulated network, so programs see its latency, loss and
+//! partitions. Traffic within a host is immediate and never fails.
+//!
+//! Not supported: urgent data, raw sockets, SCTP, multicast, and IPv6 between hosts.
+
+pub mod address;
+mod connect;
+mod datagram;
+pub mod interfaces;
+mod listen;
+mod options;
+mod ports;
+mod socket;
+mod stream;
+mod tcp;
+mod udp;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+
+use host::{Host, IoClass};
+
+pub use address::Address;
+pub use listen::BACKLOG_MAX;
+pub use ports::PortHistory;
+pub use socket::{Incoming, Outgoing, Socket};
+
+use crate::sched::Tasks;
+use listen::PortListeners;
+use ports::Ports;
+use udp::UdpReceiver;
+
+/// The class by which faults can select the traffic of programs.
+const IO_CLASS: IoClass = IoClass("program");
+
+/// The network stack of a host.
+pub struct Network {
+    host: Host,
+    ip: Ipv4Addr,
+    tasks: Rc<Tasks>,
+    pub ports: Ports,
+    tcp_listeners: RefCell<BTreeMap<u16, PortListeners>>,
+    udp_receivers: RefCell<BTreeMap<u16, UdpReceiver>>,
+    /// Whether the peers are Wavetank's own nodes, which exchange length-prefixed messages.
+    is_framed: bool,
+    next_socket_id: Cell<u64>,
+}
+
+impl Network {
+    pub fn new(host: Host, tasks: Rc<Tasks>, history: PortHistory, is_framed: bool) -> Rc<Network> {
+        Rc::new(Network {
+            ip: address::ip_of_host(host.name()),
+            ports: Ports::new(host.clock(), history),
+            tcp_listeners: RefCell::default(),
+            udp_receivers: RefCell::default(),
+            next_socket_id: Cell::new(0),
+            host,
+            tasks,
+            is_framed,
+        })
+    }
+
+    /// Whether `ip` is an address of this host.
+    fn is_local(&self, ip: std::net::IpAddr) -> bool {
+        ip.is_loopback() || ip.is_unspecified() || ip == self.ip
+    }
+}

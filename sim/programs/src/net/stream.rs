@@ -1,0 +1,315 @@
+//! One end of a connection: its receive buffer, and which directions are still open. The same state
+//! machine serves TCP, Unix stream sockets and Unix sequenced packets. Source: `tcp_recvmsg`,
+//! `tcp_poll`, `tcp_close` and `tcp_reset` in net/ipv4; `unix_release_sock` in net/unix/af_unix.c.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+
+use bytes::{Buf, Bytes};
+
+use super::tcp::TcpConnection;
+use super::{Incoming, Socket};
+use crate::abi::{Errno, Events, SocketType, SysResult};
+use crate::fd::OpenFile;
+use crate::sched::WaitQueue;
+
+/// Data that arrived together, with the files that were passed with its first byte.
+struct Segment {
+    data: Bytes,
+    files: Vec<Rc<OpenFile>>,
+}
+
+/// How data reaches the other end.
+pub(super) enum Transport {
+    /// The peer is on this host. It is gone once its socket is closed.
+    Local(Weak<Stream>),
+    Remote(TcpConnection),
+}
+
+pub(super) struct Stream {
+    /// The socket's queue.
+    pub waiters: Rc<WaitQueue>,
+    /// Notified when the program has read data.
+    pub drained: Rc<WaitQueue>,
+    pub transport: OnceCell<Transport>,
+    is_tcp: bool,
+    keeps_boundaries: bool,
+    pub send_buffer_bytes: Cell<usize>,
+    pub receive_buffer_bytes: Cell<usize>,
+
+    received: RefCell<VecDeque<Segment>>,
+    unread_bytes: Cell<usize>,
+    /// Whether a writer has found no room since it was last notified.
+    has_blocked_writer: Cell<bool>,
+
+    /// Whether the peer has shut down its sending side.
+    peer_finished: Cell<bool>,
+    read_shut_down: Cell<bool>,
+    write_shut_down: Cell<bool>,
+    /// Whether this end sent its FIN before it received the peer's.
+    finished_first: Cell<bool>,
+    /// Whether the connection was reset or timed out.
+    is_broken: Cell<bool>,
+    error: Cell<Option<Errno>>,
+}
+
+impl Stream {
+    pub fn new(socket: &Socket) -> Rc<Stream> {
+        let options = socket.options.borrow();
+        Rc::new(Stream {
+            waiters: socket.waiters.clone(),
+            drained: Rc::default(),
+            transport: OnceCell::new(),
+            is_tcp: !socket.is_unix(),
+            keeps_boundaries: socket.kind == SocketType::SOCK_SEQPACKET,
+            send_buffer_bytes: Cell::new(options.send_buffer_bytes()),
+            receive_buffer_bytes: Cell::new(options.receive_buffer_bytes()),
+            received: RefCell::default(),
+            unread_bytes: Cell::new(0),
+            has_blocked_writer: Cell::new(false),
+            peer_finished: Cell::new(false),
+            read_shut_down: Cell::new(false),
+            write_shut_down: Cell::new(false),
+            finished_first: Cell::new(false),
+            is_broken: Cell::new(false),
+            error: Cell::new(None),
+        })
+    }
+
+    /// Creates the two ends of a connection within the host.
+    pub fn pair(sockets: [&Socket; 2]) -> [Rc<Stream>; 2] {
+        let [one, other] = sockets.map(Stream::new);
+        one.transport.get_or_init(|| Transport::Local(Rc::downgrade(&other)));
+        other.transport.get_or_init(|| Transport::Local(Rc::downgrade(&one)));
+        [one, other]
+    }
+
+    fn local_peer(&self) -> Option<Rc<Stream>> {
+        if let Some(Transport::Local(peer)) = self.transport.get() { peer.upgrade() } else { None }
+    }
+
+    pub fn remote(&self) -> Option<&TcpConnection> {
+        if let Some(Transport::Remote(tcp)) = self.transport.get() { Some(tcp) } else { None }
+    }
+
+    pub fn unread_bytes(&self) -> usize {
+        self.unread_bytes.get()
+    }
+
+    pub fn take_error(&self) -> Option<Errno> {
+        self.error.take()
+    }
+
+    /// Whether this is a TCP connection in the state CLOSE.
+    pub fn is_closed(&self) -> bool {
+        self.is_tcp
+            && (self.is_broken.get() || self.write_shut_down.get() && self.peer_finished.get())
+    }
+
+    pub fn enters_time_wait(&self) -> bool {
+        self.is_tcp && self.finished_first.get() && !self.is_broken.get()
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.peer_finished.get() || self.read_shut_down.get()
+    }
+
+    /// Reads up to `limit` bytes. Data that arrived before an error is read first.
+    pub fn read(&self, limit: usize, peek: bool) -> SysResult<Incoming> {
+        let hides_error = self.is_tcp && self.peer_finished.get();
+        if self.received.borrow().is_empty() && !hides_error {
+            self.error.take().map_or(Ok(()), Err)?;
+        }
+        self.read_keeping_error(limit, peek)
+    }
+
+    /// Like [`Stream::read`], but a pending error reads as the end of the stream.
+    pub fn read_keeping_error(&self, limit: usize, peek: bool) -> SysResult<Incoming> {
+        let mut received = self.received.borrow_mut();
+        let mut incoming = Incoming::default();
+        if received.is_empty() {
+            return if self.is_at_end() { Ok(incoming) } else { Err(Errno::EAGAIN) };
+        }
+        let mut finished_segments = 0;
+        for segment in received.iter_mut() {
+            let len = segment.data.len().min(limit - incoming.data.len());
+            incoming.data.extend_from_slice(&segment.data[..len]);
+            incoming.files.clone_from(&segment.files);
+            if self.keeps_boundaries {
+                incoming.truncated_bytes = segment.data.len() - len;
+            }
+            if !peek {
+                segment.files.clear();
+                segment.data.advance(len + incoming.truncated_bytes);
+                finished_segments += usize::from(segment.data.is_empty());
+            }
+            // Passed files end a read. Source: unix(7).
+            if self.keeps_boundaries || !incoming.files.is_empty() || incoming.data.len() == limit {
+                break;
+            }
+        }
+        received.drain(..finished_segments);
+        drop(received);
+        if !peek {
+            self.on_read(incoming.data.len() + incoming.truncated_bytes);
+        }
+        Ok(incoming)
+    }
+
+    fn on_read(&self, len: usize) {
+        self.unread_bytes.update(|unread| unread - len);
+        self.drained.notify();
+        self.local_peer().inspect(|peer| peer.on_send_room());
+        if let Some(tcp) = self.remote().filter(|_| self.unread_bytes.get() == 0) {
+            tcp.on_all_read();
+        }
+    }
+
+    /// The number of bytes that a write would accept now.
+    fn send_room(&self) -> usize {
+        let capacity = self.send_buffer_bytes.get();
+        match (self.local_peer(), self.remote()) {
+            (Some(peer), _) => {
+                let window = if self.is_tcp { peer.receive_buffer_bytes.get() } else { 0 };
+                (capacity + window).saturating_sub(peer.unread_bytes.get())
+            }
+            (None, Some(tcp)) => capacity.saturating_sub(tcp.queued_bytes()),
+            (None, None) => capacity,
+        }
+    }
+
+    /// Whether `poll` reports the socket as writable: a third of its send buffer is free.
+    fn is_writable(&self) -> bool {
+        let is_writable = self.send_room() >= self.send_buffer_bytes.get() / 3;
+        self.has_blocked_writer.update(|has_blocked| has_blocked || !is_writable);
+        is_writable
+    }
+
+    /// Wakes a blocked writer if enough room has become free.
+    pub fn on_send_room(&self) {
+        if self.has_blocked_writer.get() && self.is_writable() {
+            self.has_blocked_writer.set(false);
+            self.waiters.notify();
+        }
+    }
+
+    /// Writes as much of `data` as fits in the send buffer. `files` go with the first byte.
+    pub fn write(&self, data: &[u8], files: &mut Vec<Rc<OpenFile>>) -> SysResult<usize> {
+        if self.write_shut_down.get() {
+            return Err(self.error.take().filter(|_| self.is_tcp).unwrap_or(Errno::EPIPE));
+        }
+        if self.keeps_boundaries && data.len() > self.send_buffer_bytes.get() {
+            return Err(Errno::EMSGSIZE);
+        }
+        if data.is_empty() && !self.keeps_boundaries {
+            return Ok(0);
+        }
+        let room = self.send_room();
+        let len = if self.keeps_boundaries { data.len() } else { data.len().min(room) };
+        if room < data.len() {
+            self.has_blocked_writer.set(true);
+        }
+        if room == 0 {
+            return Err(Errno::EAGAIN);
+        }
+        let data = Bytes::copy_from_slice(&data[..len]);
+        match (self.local_peer(), self.remote()) {
+            (Some(peer), _) => peer.on_data(data, std::mem::take(files)),
+            (None, Some(tcp)) => tcp.send(data),
+            // The peer has closed its socket, and responds with a reset.
+            (None, None) => self.on_failure(Errno::ECONNRESET),
+        }
+        // An edge-triggered poller waits for a notification after a short write.
+        self.on_send_room();
+        Ok(len)
+    }
+
+    pub fn shutdown(&self, reading: bool, writing: bool) -> SysResult {
+        if self.is_closed() {
+            return Err(Errno::ENOTCONN);
+        }
+        if reading {
+            self.read_shut_down.set(true);
+            // A TCP peer is not told, and may keep writing.
+            self.local_peer().filter(|_| !self.is_tcp).inspect(|peer| peer.on_peer_stops_reading());
+        }
+        if writing {
+            self.finish_writing();
+        }
+        self.waiters.notify();
+        Ok(())
+    }
+
+    /// Sends a FIN, once.
+    fn finish_writing(&self) {
+        if !self.write_shut_down.replace(true) {
+            self.finished_first.set(!self.peer_finished.get());
+            self.remote().inspect(|tcp| tcp.finish());
+        }
+        self.local_peer().inspect(|peer| peer.on_fin());
+    }
+
+    /// Closes this end. Unread data makes that a reset. Source: RFC 1122, section 4.2.2.13.
+    pub fn close(&self, abort: bool) {
+        let resets = abort || self.unread_bytes.get() > 0;
+        let peer = self.local_peer();
+        if self.is_broken.get() {
+            return;
+        }
+        if resets && self.is_tcp {
+            self.is_broken.set(true);
+            self.remote().inspect(|tcp| tcp.abort());
+            peer.inspect(|peer| peer.on_failure(Errno::ECONNRESET));
+            return;
+        }
+        self.finish_writing();
+        if let Some(peer) = peer {
+            if resets {
+                peer.error.set(Some(Errno::ECONNRESET));
+            }
+            if !self.is_tcp {
+                peer.on_peer_stops_reading();
+            }
+        }
+    }
+
+    pub fn on_data(&self, data: Bytes, files: Vec<Rc<OpenFile>>) {
+        self.unread_bytes.update(|unread| unread + data.len());
+        self.received.borrow_mut().push_back(Segment { data, files });
+        self.waiters.notify();
+    }
+
+    pub fn on_fin(&self) {
+        if !self.peer_finished.replace(true) {
+            self.waiters.notify();
+        }
+    }
+
+    fn on_peer_stops_reading(&self) {
+        self.write_shut_down.set(true);
+        self.waiters.notify();
+    }
+
+    /// Handles a reset or a timeout.
+    pub fn on_failure(&self, errno: Errno) {
+        if self.is_closed() {
+            return;
+        }
+        let is_close_wait = self.peer_finished.get() && errno == Errno::ECONNRESET;
+        self.error.set(Some(if is_close_wait { Errno::EPIPE } else { errno }));
+        self.is_broken.set(true);
+        self.read_shut_down.set(true);
+        self.write_shut_down.set(true);
+        self.waiters.notify();
+    }
+
+    pub fn readiness(&self) -> Events {
+        let is_write_shut_down = self.write_shut_down.get();
+        Events::EPOLLIN.when(self.is_at_end() || !self.received.borrow().is_empty())
+            | Events::EPOLLRDHUP.when(self.is_at_end())
+            | Events::EPOLLOUT.when(is_write_shut_down || self.is_writable())
+            | Events::EPOLLHUP.when(self.is_at_end() && is_write_shut_down)
+            | Events::EPOLLERR.when(self.error.get().is_some())
+    }
+}

@@ -1,0 +1,60 @@
+//! What the simulated kernel knows about a process's memory. The real kernel manages the mappings.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::ops::Range;
+
+use host::{Host, Mono, NoteKind};
+
+use crate::tracer::instructions::Patches;
+use crate::tracer::vdso::SimulatorPages;
+use crate::tracer::{CodeScan, Memory};
+use crate::vfs::SharedMapping;
+
+/// An address space. A child of `vfork` shares its parent's until it calls `execve`.
+#[derive(Clone)]
+pub struct AddressSpace {
+    /// Unique among the live address spaces of a host.
+    pub id: u64,
+    pub pages: SimulatorPages,
+    /// The time that was last written to `pages`.
+    pub published_at: Cell<Option<Mono>>,
+    pub patches: RefCell<Patches>,
+    /// The shared mappings of files on the simulated disk. Some may have been unmapped since.
+    pub shared_mappings: RefCell<Vec<SharedMapping>>,
+    pub has_sanitizer: Cell<bool>,
+    /// Whether the process has mapped memory in which it can generate code.
+    pub generates_code: Cell<bool>,
+}
+
+impl AddressSpace {
+    pub fn new(id: u64, pages: SimulatorPages) -> AddressSpace {
+        AddressSpace {
+            id,
+            pages,
+            published_at: Cell::new(None),
+            patches: RefCell::default(),
+            shared_mappings: RefCell::default(),
+            has_sanitizer: Cell::new(false),
+            generates_code: Cell::new(false),
+        }
+    }
+
+    /// Prepares a private, executable mapping that starts at `offset` in a scanned file.
+    pub fn on_code_mapped(
+        &self,
+        host: &Host,
+        memory: Memory,
+        scan: &CodeScan,
+        mapping: Range<u64>,
+        offset: u64,
+    ) -> io::Result<()> {
+        self.has_sanitizer.update(|has_sanitizer| has_sanitizer || scan.has_sanitizer);
+        if scan.has_leak_sanitizer {
+            let text =
+                "LeakSanitizer cannot run under ptrace and is turned off, so leaks are not found";
+            host.note(NoteKind::Unchecked, text);
+        }
+        self.patches.borrow_mut().apply(memory, scan, mapping, offset)
+    }
+}

@@ -1,0 +1,115 @@
+//! Ends threads and processes.
+
+use std::rc::Rc;
+
+use super::{Process, Thread, signal};
+use crate::abi::structs::robust_list_head;
+use crate::abi::{DefaultAction, Ptr, SigInfo, Signal, SysResult, WaitStatus};
+use crate::context::Context;
+use crate::debug::crash;
+use crate::event::ProgramEvent;
+use crate::machine::Machine;
+use crate::sched::futex::ANY_BITSET;
+use crate::tracer::{reap, sys};
+
+/// The most entries of a robust list that are followed. Source: `ROBUST_LIST_LIMIT` in futex.h.
+const ROBUST_LIST_LIMIT: usize = 2048;
+
+/// Ends the calling thread. If it is the last one, the process exits with `code`.
+pub fn exit_thread(ctx: &Context, code: u8) -> SysResult {
+    let Context { machine, thread } = ctx;
+    if ctx.process().threads.borrow().len() == 1 {
+        exit_process(machine, ctx.process(), WaitStatus::Exited(code));
+        return Ok(());
+    }
+    // The leader stays in its ptrace stop until the process ends, so that its pid remains usable.
+    if !thread.is_leader() {
+        thread.tracee.exit_thread()?;
+    }
+    release_robust_futexes(machine, thread);
+    let tid_word = thread.clear_child_tid.get();
+    if !tid_word.is_null() && ctx.memory().write(tid_word, 0).is_ok() {
+        let key = machine.vfs.mappings.futex_key(ctx.process(), tid_word.address, false);
+        machine.futexes.wake(key, ANY_BITSET, usize::MAX);
+    }
+    thread.remove(machine);
+    Ok(())
+}
+
+/// Ends a process because of a signal that `thread` received and that has no handler.
+pub fn kill_by_signal(machine: &Rc<Machine>, thread: &Rc<Thread>, info: SigInfo) {
+    if info.signal().default_action() == DefaultAction::CoreDump {
+        emit_death(machine, &thread.process, info.signal());
+        crash::report(&Context { machine: machine.clone(), thread: thread.clone() }, &info);
+    }
+    exit_process(machine, &thread.process, WaitStatus::Killed(info.signal()));
+}
+
+/// Records the end of a process that the simulated kernel did not kill itself.
+pub fn on_killed_by_real_kernel(ctx: &Context, signal: Signal) {
+    emit_death(&ctx.machine, ctx.process(), signal);
+    exit_process(&ctx.machine, ctx.process(), WaitStatus::Killed(signal));
+}
+
+fn emit_death(machine: &Machine, process: &Process, signal: Signal) {
+    let program = process.image().path.clone();
+    machine.host.emit(ProgramEvent::Died { program, signal: signal.0 as u64 });
+}
+
+/// Ends a process, whatever its threads are doing.
+pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitStatus) {
+    if process.has_exited() {
+        return;
+    }
+    machine.debugger.before_exit(process, status);
+    process.exit_status.set(Some(status));
+    let threads = process.threads();
+    threads.iter().for_each(|thread| release_robust_futexes(machine, thread));
+    sys::kill(process.host_pid, Signal::SIGKILL);
+    for thread in threads.iter().filter(|thread| !thread.is_leader()) {
+        reap(thread.tracee.host_tid);
+    }
+    reap(process.host_pid);
+    threads.iter().for_each(|thread| thread.remove(machine));
+    process.timers.delete_all();
+    drop(process.files.take());
+    machine.vfs.locks.changes.notify();
+    process.exec_or_exit.notify();
+    for child in process.children.take() {
+        let signal = child.parent_death_signal.get();
+        if signal != Signal::NONE {
+            let info = SigInfo::from_process(signal, libc::SI_USER, process.pid);
+            signal::send_to_process(machine, &child, info);
+        }
+    }
+    if let Some(parent) = process.live_parent().filter(|parent| parent.signals.ignores_children()) {
+        parent.children.borrow_mut().retain(|child| child.pid != process.pid);
+    }
+    signal::notify_parent(machine, process, status);
+}
+
+/// Marks the robust mutexes that a dying thread holds, and wakes a waiter of each. Source: the
+/// kernel's Documentation/locking/robust-futexes.rst.
+fn release_robust_futexes(machine: &Machine, thread: &Thread) {
+    let memory = thread.process.memory();
+    let head_address = thread.robust_list.replace(Ptr::<robust_list_head>::NULL);
+    let Ok(Some(head)) = memory.read_if_not_null(head_address) else { return };
+    // The lowest bit of a link marks a mutex with priority inheritance.
+    let untagged = |link: u64| link & !1;
+    let entries = std::iter::successors(Some(untagged(head.list.next as u64)), |entry| {
+        memory.read(Ptr::new(*entry)).ok().map(untagged)
+    });
+    let entries = entries.take_while(|entry| ![0, head_address.address].contains(entry));
+    let pending = Some(untagged(head.list_op_pending as u64)).filter(|entry| *entry != 0);
+    for entry in entries.take(ROBUST_LIST_LIMIT).chain(pending) {
+        let word = Ptr::<u32>::new(entry.wrapping_add_signed(head.futex_offset));
+        let Ok(value) = memory.read(word) else { continue };
+        if value & libc::FUTEX_TID_MASK == thread.tid {
+            let _ = memory.write(word, value & libc::FUTEX_WAITERS | libc::FUTEX_OWNER_DIED);
+            for is_private in [false, true] {
+                let key = machine.vfs.mappings.futex_key(&thread.process, word.address, is_private);
+                machine.futexes.wake(key, ANY_BITSET, 1);
+            }
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Processes and threads as a program sees them. The real kernel creates them, and the simulated
+//! kernel gives them pids and tids that are the same in every run.
+//!
+//! Not modelled: users and groups. A program runs as uid 1000 with full access to its disk.
+
+mod address_space;
+pub mod exec;
+pub mod exit;
+mod limits;
+mod sanitizer;
+pub mod signal;
+pub mod spawn;
+mod thread;
+pub mod timers;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use host::Rng;
+
+pub use address_space::AddressSpace;
+pub use limits::Limits;
+pub use sanitizer::SanitizerOutput;
+pub use thread::Thread;
+
+use crate::abi::{Fd, OpenFlags, Pid, Signal, SysResult, WaitStatus};
+use crate::fd::{FdTable, FileKind, OpenFile};
+use crate::sched::WaitQueue;
+use crate::tracer::{HostPid, Memory};
+use crate::vfs::Directory;
+use signal::SignalState;
+use timers::Timers;
+
+/// The program that a process is running. Paths are those that programs see.
+#[derive(Default)]
+pub struct Image {
+    /// The path that was passed to `execve`.
+    pub path: String,
+    /// The ELF file, after symbolic links and `#!`.
+    pub executable: String,
+    pub args: Vec<Vec<u8>>,
+    pub env: Vec<Vec<u8>>,
+}
+
+impl Image {
+    pub fn name(&self) -> &str {
+        self.path.rsplit('/').next().unwrap_or_default()
+    }
+}
+
+pub struct Process {
+    pub pid: Pid,
+    pub host_pid: HostPid,
+    /// The real process group, which all processes of a boot share.
+    pub host_group: HostPid,
+    pub parent: Weak<Process>,
+    /// The children, until they have been waited for.
+    pub children: RefCell<Vec<Rc<Process>>>,
+    pub threads: RefCell<BTreeMap<Pid, Rc<Thread>>>,
+    pub group: Cell<Pid>,
+    pub session: Cell<Pid>,
+
+    image: RefCell<Rc<Image>>,
+    address_space: RefCell<Rc<AddressSpace>>,
+    files: RefCell<Rc<FdTable>>,
+    pub working_directory: RefCell<Rc<Directory>>,
+    pub umask: Cell<u32>,
+    pub limits: RefCell<Limits>,
+    pub signals: SignalState,
+    /// The signal of `PR_SET_PDEATHSIG`.
+    pub parent_death_signal: Cell<Signal>,
+    pub timers: Timers,
+    pub cpu_time: Cell<Duration>,
+    /// The CPU time of the children that have been waited for.
+    pub children_cpu_time: Cell<Duration>,
+    pub sanitizer_output: RefCell<SanitizerOutput>,
+    rng: RefCell<Rng>,
+
+    pub exit_status: Cell<Option<WaitStatus>>,
+    /// Whether a signal has stopped the process.
+    pub is_stopped: Cell<bool>,
+    /// A stop or continuation that the parent has not waited for.
+    pub unreported_change: Cell<Option<WaitStatus>>,
+    /// Notified when a child changes its state.
+    pub child_changes: Rc<WaitQueue>,
+    /// Notified when the process calls `execve` or exits, which ends its parent's `vfork`.
+    pub exec_or_exit: Rc<WaitQueue>,
+}
+
+impl Process {
+    /// Creates a process without a parent or threads.
+    fn new(
+        pid: Pid,
+        host_pid: HostPid,
+        address_space: Rc<AddressSpace>,
+        files: Rc<FdTable>,
+        working_directory: Rc<Directory>,
+        rng: Rng,
+    ) -> Process {
+        Process {
+            pid,
+            host_pid,
+            host_group: host_pid,
+            parent: Weak::new(),
+            children: RefCell::default(),
+            threads: RefCell::default(),
+            group: Cell::new(pid),
+            session: Cell::new(pid),
+            image: RefCell::default(),
+            address_space: RefCell::new(address_space),
+            files: RefCell::new(files),
+            working_directory: RefCell::new(working_directory),
+            umask: Cell::new(0o022),
+            limits: RefCell::default(),
+            signals: SignalState::default(),
+            parent_death_signal: Cell::new(Signal::NONE),
+            timers: Timers::default(),
+            cpu_time: Cell::default(),
+            children_cpu_time: Cell::default(),
+            sanitizer_output: RefCell::default(),
+            rng: RefCell::new(rng),
+            exit_status: Cell::new(None),
+            is_stopped: Cell::new(false),
+            unreported_change: Cell::new(None),
+            child_changes: Rc::default(),
+            exec_or_exit: Rc::default(),
+        }
+    }
+
+    pub fn memory(&self) -> Memory {
+        Memory(self.host_pid)
+    }
+
+    pub fn image(&self) -> Rc<Image> {
+        self.image.borrow().clone()
+    }
+
+    pub fn address_space(&self) -> Rc<AddressSpace> {
+        self.address_space.borrow().clone()
+    }
+
+    pub fn files(&self) -> Rc<FdTable> {
+        self.files.borrow().clone()
+    }
+
+    /// The threads in order of tid.
+    pub fn threads(&self) -> Vec<Rc<Thread>> {
+        self.threads.borrow().values().cloned().collect()
+    }
+
+    /// The parent, unless it has exited.
+    pub fn live_parent(&self) -> Option<Rc<Process>> {
+        self.parent.upgrade().filter(|parent| !parent.has_exited())
+    }
+
+    /// The parent's pid, or 1 if the process is orphaned.
+    pub fn parent_pid(&self) -> Pid {
+        self.live_parent().map_or(1, |parent| parent.pid)
+    }
+
+    pub fn has_exited(&self) -> bool {
+        self.exit_status.get().is_some()
+    }
+
+    /// Gives an open file description the lowest free descriptor from `lowest` on.
+    pub fn add_fd(&self, file: Rc<OpenFile>, cloexec: bool, lowest: Fd) -> SysResult<Fd> {
+        let fd = self.lowest_free_fd(lowest)?;
+        self.files().replace(fd, file, cloexec);
+        Ok(fd)
+    }
+
+    pub fn lowest_free_fd(&self, lowest: Fd) -> SysResult<Fd> {
+        self.files().lowest_free(lowest..self.limits.borrow().fd_limit())
+    }
+
+    /// Opens `kind`, with the status flags and `O_CLOEXEC` from `flags`.
+    pub fn open(&self, kind: FileKind, flags: OpenFlags) -> SysResult<Fd> {
+        self.add_fd(OpenFile::new(kind, flags), flags.contains(OpenFlags::O_CLOEXEC), Fd(0))
+    }
+
+    pub fn random_bytes(&self, len: usize) -> Vec<u8> {
+        let mut bytes = vec![0; len];
+        self.rng.borrow_mut().fill(&mut bytes);
+        bytes
+    }
+
+    pub fn random_u64(&self) -> u64 {
+        self.rng.borrow_mut().bits()
+    }
+}

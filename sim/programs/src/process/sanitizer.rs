@@ -1,0 +1,64 @@
+//! Recognises the reports of AddressSanitizer, ThreadSanitizer and their relatives in what a
+//! process writes, wherever its stderr or `log_path` leads.
+
+use crate::abi::Fd;
+use crate::event::SanitizerEvent;
+
+/// The most bytes of a report that are kept.
+const REPORT_BYTES_MAX: usize = 64 << 10;
+
+/// A report that a process is writing.
+#[derive(Default)]
+pub struct SanitizerOutput {
+    /// The descriptor, and the text from the start of the report.
+    unfinished: Option<(Fd, String)>,
+}
+
+impl SanitizerOutput {
+    /// Takes the data of one `write`. If it completes a report, returns its event and its text.
+    pub fn on_write(&mut self, fd: Fd, data: &[u8]) -> Option<(SanitizerEvent, String)> {
+        if self.unfinished.is_none() {
+            memchr::memmem::find(data, b"Sanitizer: ")?;
+            let text = String::from_utf8_lossy(data);
+            let starts_report = ["ERROR: ", "WARNING: ", "SUMMARY: "].iter().any(|label| {
+                text.split(label).skip(1).any(|rest| sanitizer_and_message(rest).is_some())
+            });
+            self.unfinished = starts_report.then(|| (fd, String::new()));
+        }
+        let (_, report) = self.unfinished.as_mut().filter(|(report_fd, _)| *report_fd == fd)?;
+        let text = String::from_utf8_lossy(data);
+        if report.len() < REPORT_BYTES_MAX {
+            report.push_str(&text);
+        }
+        let summary = text.split("SUMMARY: ").nth(1)?.lines().next()?;
+        let (sanitizer, message) = sanitizer_and_message(summary)?;
+        let event = SanitizerEvent::Report { sanitizer: sanitizer.into(), summary: message.into() };
+        self.unfinished.take().map(|(_, report)| (event, report))
+    }
+}
+
+/// Splits `AddressSanitizer: heap-use-after-free ...`.
+fn sanitizer_and_message(text: &str) -> Option<(&str, &str)> {
+    let (name, message) = text.split_once(": ")?;
+    let is_sanitizer = name.ends_with("Sanitizer") && name.bytes().all(|b| b.is_ascii_alphabetic());
+    is_sanitizer.then_some((name, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn report_is_collected_from_its_own_descriptor() {
+        let mut output = SanitizerOutput::default();
+        assert!(output.on_write(Fd(2), b"built with AddressSanitizer: yes\n").is_none());
+        assert!(output.on_write(Fd(2), b"==100==ERROR: AddressSanitizer: SEGV\n").is_none());
+        assert!(output.on_write(Fd(5), b"SUMMARY: OtherSanitizer: no\n").is_none());
+        assert!(output.on_write(Fd(2), b"    #0 main a.c:3\n").is_none());
+        let summary = b"SUMMARY: AddressSanitizer: SEGV a.c:3 in main\n";
+        let (event, report) = output.on_write(Fd(2), summary).unwrap();
+        let SanitizerEvent::Report { sanitizer, summary } = event;
+        assert_eq!((&*sanitizer, &*summary), ("AddressSanitizer", "SEGV a.c:3 in main"));
+        assert_eq!(report.lines().count(), 3);
+    }
+}

@@ -1,0 +1,140 @@
+//! Creates processes and threads.
+
+use std::cell::{Cell, RefCell};
+use std::ffi::CString;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::rc::Rc;
+
+use super::{AddressSpace, Process, Thread, exec};
+use crate::abi::{CloneFlags, Errno, Pid, Ptr, SysResult};
+use crate::context::Context;
+use crate::fd::{FdTable, Listener};
+use crate::machine::Machine;
+use crate::sched::Watchdog;
+use crate::tracer::vdso::SimulatorPages;
+use crate::tracer::{HostPid, Resume, Tracee, seccomp, sys};
+use crate::vfs::Directory;
+
+/// Starts the boot's program.
+pub fn start_first_process(
+    machine: &Rc<Machine>,
+    listener: Option<Listener>,
+) -> io::Result<Rc<Process>> {
+    let program = &machine.program;
+    let real_directory = CString::new(machine.vfs.real.exec_directory().as_os_str().as_bytes())?;
+    let tracee = Tracee::of_spawned(sys::spawn(&real_directory, &seccomp::FILTER)?)?;
+    let pid = machine.allocate_id();
+    let process = Rc::new(Process::new(
+        pid,
+        tracee.host_tid,
+        Rc::new(AddressSpace::new(pid.into(), SimulatorPages::map(&tracee)?)),
+        Rc::new(FdTable::with_standard_streams(machine, listener)),
+        Rc::new(Directory::at(&machine.vfs, &program.folder)),
+        machine.process_rng(pid),
+    ));
+    machine.add_process(&process);
+    let thread = Thread::add(machine, &process, pid, tracee);
+    let bytes = |strings: &[String]| strings.iter().map(|s| s.clone().into_bytes()).collect();
+    let ctx = Context { machine: machine.clone(), thread };
+    exec::execute(&ctx, &program.path, bytes(&program.args), bytes(&program.env)).map_err(
+        |errno| {
+            let kind = io::Error::from(errno).kind();
+            io::Error::new(kind, format!("{}: {}", program.path, errno.description()))
+        },
+    )?;
+    Ok(process)
+}
+
+/// The arguments of `clone`.
+pub struct CloneArgs {
+    pub flags: CloneFlags,
+    pub stack: u64,
+    pub parent_tid: Ptr<Pid>,
+    pub child_tid: Ptr<Pid>,
+    pub tls: u64,
+}
+
+/// Creates a thread or a process, and returns its id.
+pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
+    let CloneArgs { flags, stack, parent_tid, child_tid, tls } = args;
+    let namespaces = CloneFlags::CLONE_NEWNS
+        | CloneFlags::CLONE_NEWUSER
+        | CloneFlags::CLONE_NEWPID
+        | CloneFlags::CLONE_NEWNET
+        | CloneFlags::CLONE_NEWIPC
+        | CloneFlags::CLONE_NEWUTS
+        | CloneFlags::CLONE_NEWCGROUP;
+    if flags.intersects(namespaces) {
+        return Err(ctx.refuse(format_args!("clone({})", flags & namespaces), Errno::EPERM));
+    }
+    if flags.contains(CloneFlags::CLONE_PIDFD) {
+        return Err(ctx.refuse("clone(CLONE_PIDFD)", Errno::EINVAL));
+    }
+    let is_thread = flags.contains(CloneFlags::CLONE_THREAD);
+    // The simulated kernel blocks the parent of a vfork, and writes the simulated tids.
+    let emulated = CloneFlags::CLONE_VFORK
+        | CloneFlags::CLONE_UNTRACED
+        | CloneFlags::CLONE_PARENT_SETTID
+        | CloneFlags::CLONE_CHILD_SETTID
+        | CloneFlags::CLONE_CHILD_CLEARTID;
+    let mut real_flags = flags.difference(emulated);
+    // Every real process is a child of the simulator, which reaps it. No program gets a real
+    // SIGCHLD.
+    real_flags.set(CloneFlags::CLONE_PARENT, !is_thread);
+    let real_args = [real_flags.bits().into(), stack, 0, 0, tls, 0];
+    let group = (!is_thread).then_some(ctx.process().host_group);
+    let tracee = ctx.thread.tracee.inject_clone(real_args, group)?;
+
+    let machine = &ctx.machine;
+    let id = machine.allocate_id();
+    let process =
+        if is_thread { ctx.process().clone() } else { add_child(ctx, id, tracee.host_tid, flags) };
+    let thread = Thread::add(machine, &process, id, tracee);
+    machine.scheduler.make_runnable(&thread, Resume::Return(0));
+    // Linux ignores bad addresses here.
+    if flags.contains(CloneFlags::CLONE_PARENT_SETTID) {
+        let _ = ctx.memory().write(parent_tid, id);
+    }
+    if flags.contains(CloneFlags::CLONE_CHILD_SETTID) {
+        let _ = process.memory().write(child_tid, id);
+    }
+    if flags.contains(CloneFlags::CLONE_CHILD_CLEARTID) {
+        thread.clear_child_tid.set(child_tid);
+    }
+    if !is_thread {
+        Watchdog::start_timer(&thread)?;
+    }
+    if flags.contains(CloneFlags::CLONE_VFORK) {
+        process.exec_or_exit.notified().await;
+    }
+    Ok(id)
+}
+
+/// Creates a child of the calling process, without threads.
+fn add_child(ctx: &Context, pid: Pid, host_pid: HostPid, flags: CloneFlags) -> Rc<Process> {
+    let parent = ctx.process();
+    let mut address_space = parent.address_space();
+    if !flags.contains(CloneFlags::CLONE_VM) {
+        Rc::make_mut(&mut address_space).id = pid.into();
+    }
+    let mut files = parent.files();
+    if !flags.contains(CloneFlags::CLONE_FILES) {
+        Rc::make_mut(&mut files);
+    }
+    let directory = parent.working_directory.borrow().clone();
+    let child = Rc::new(Process {
+        host_group: parent.host_group,
+        parent: Rc::downgrade(parent),
+        group: Cell::new(parent.group.get()),
+        session: Cell::new(parent.session.get()),
+        image: RefCell::new(parent.image()),
+        umask: Cell::new(parent.umask.get()),
+        limits: parent.limits.clone(),
+        signals: parent.signals.for_child(),
+        ..Process::new(pid, host_pid, address_space, files, directory, ctx.machine.process_rng(pid))
+    });
+    parent.children.borrow_mut().push(child.clone());
+    ctx.machine.add_process(&child);
+    child
+}

@@ -1,0 +1,80 @@
+//! The state of a thread.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::Process;
+use crate::abi::structs::robust_list_head;
+use crate::abi::{Pid, Ptr, SigSet};
+use crate::machine::Machine;
+use crate::sched::WaitQueue;
+use crate::tracer::Tracee;
+
+pub struct Thread {
+    pub tid: Pid,
+    pub process: Rc<Process>,
+    pub tracee: Tracee,
+    /// The futex word that is cleared when the thread exits. See set_tid_address(2).
+    pub clear_child_tid: Cell<Ptr<u32>>,
+    pub robust_list: Cell<Ptr<robust_list_head>>,
+    pub cpu_time: Cell<Duration>,
+
+    /// Notified when the thread should look again at whatever it waits for, as after a signal.
+    pub wakeups: Rc<WaitQueue>,
+    /// The mask that replaces the real one during `ppoll` and similar syscalls.
+    pub temporary_mask: Cell<Option<SigSet>>,
+    /// The signals that the thread is waiting for in `rt_sigtimedwait`.
+    pub awaited_signals: Cell<SigSet>,
+
+    /// The number of consecutive polls that found nothing.
+    pub idle_polls: Cell<u32>,
+    /// The length of the loop in which the thread was descheduled, in instructions.
+    pub spin_period: Cell<Option<usize>>,
+    /// The last pause for spinning since the last syscall.
+    pub spin_pause: Cell<Duration>,
+    /// Whether the watchdog has preempted the thread since its last syscall.
+    pub was_preempted: Cell<bool>,
+}
+
+impl Thread {
+    /// Adds a thread to a process and to the scheduler. It is not runnable yet.
+    pub(super) fn add(
+        machine: &Machine,
+        process: &Rc<Process>,
+        tid: Pid,
+        tracee: Tracee,
+    ) -> Rc<Thread> {
+        let thread = Rc::new(Thread {
+            tid,
+            process: process.clone(),
+            tracee,
+            clear_child_tid: Cell::new(Ptr::NULL),
+            robust_list: Cell::new(Ptr::NULL),
+            cpu_time: Cell::default(),
+            wakeups: Rc::default(),
+            temporary_mask: Cell::new(None),
+            awaited_signals: Cell::default(),
+            idle_polls: Cell::new(0),
+            spin_period: Cell::new(None),
+            spin_pause: Cell::default(),
+            was_preempted: Cell::new(false),
+        });
+        process.threads.borrow_mut().insert(tid, thread.clone());
+        machine.scheduler.add(thread.clone());
+        thread
+    }
+
+    /// Removes the thread from its process and from the scheduler.
+    pub(super) fn remove(&self, machine: &Machine) {
+        self.process.threads.borrow_mut().remove(&self.tid);
+        self.process.signals.discard_pending_for(self.tid);
+        machine.watchdog.spinning.borrow_mut().remove(&self.tid);
+        machine.scheduler.remove(self.tid);
+    }
+
+    /// Whether this is the thread-group leader on the real machine.
+    pub fn is_leader(&self) -> bool {
+        self.tracee.host_tid == self.process.host_pid
+    }
+}

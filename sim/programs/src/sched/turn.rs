@@ -1,0 +1,180 @@
+//! One turn of a thread: it runs until it makes a syscall, receives a signal, or is found to be
+//! waiting without a syscall.
+
+use std::io;
+use std::time::Duration;
+
+use syscalls::Sysno;
+
+use super::watchdog::{Decision, TurnWatch};
+use crate::abi::structs::SigAction;
+use crate::abi::{Ptr, Signal, WaitStatus};
+use crate::context::Context;
+use crate::machine::Machine;
+use crate::process::{exit, signal};
+use crate::syscall;
+use crate::tracer::instructions::Trap;
+use crate::tracer::spin::{SpinLoop, Start};
+use crate::tracer::vdso::READS_PER_UPDATE;
+use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL, sys};
+
+/// After this many `rdtsc` in a turn, the thread is assumed to wait for time to pass.
+const CLOCK_TRAPS_PER_TURN: u32 = 16;
+/// The same for other emulated instructions. The dynamic loader executes hundreds of `cpuid`.
+const OTHER_TRAPS_PER_TURN: u32 = 4096;
+/// A spinning thread runs again after this time even if nothing has changed, because it may have
+/// been stopped while it held a lock. The time doubles up to the maximum.
+const SPIN_PAUSE_MIN: Duration = Duration::from_micros(10);
+const SPIN_PAUSE_MAX: Duration = Duration::from_millis(10);
+/// Each preemption costs much real time, so the pauses after it grow faster and longer.
+const PREEMPT_PAUSE_MIN: Duration = Duration::from_millis(1);
+const PREEMPT_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Extra steps for proving a loop again, in case it now takes a longer path.
+const REPROOF_EXTRA_STEPS: usize = 32;
+
+/// Runs the thread's turn. Afterwards it is runnable, blocked or gone. An error ends the run.
+pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
+    let Context { machine, thread } = ctx;
+    machine.debugger.before_turn(machine);
+    publish_time(ctx);
+    let mut signal = thread.tracee.prepare(resume)?;
+    let mut decision = match thread.spin_period.take().filter(|_| signal == Signal::NONE) {
+        Some(period) => {
+            machine.watchdog.probe(ctx, Start::Deterministic, period + REPROOF_EXTRA_STEPS)?
+        }
+        None => Decision::Continue,
+    };
+    let mut watch = TurnWatch::default();
+    let mut traps = 0;
+    loop {
+        let stop = match std::mem::replace(&mut decision, Decision::Continue) {
+            Decision::Continue => {
+                machine.debugger.run_thread(ctx, std::mem::replace(&mut signal, Signal::NONE))?
+            }
+            Decision::Handle(stop) => stop,
+            Decision::Spinning(spin) => break deschedule_spinning(ctx, spin),
+            Decision::Preempt => break deschedule_preempted(ctx),
+        };
+        match stop {
+            Stop::Syscall => break enter_syscall(ctx)?,
+            // A tick depends on the real machine, so it must not end the turn or draw a number.
+            Stop::Signal(WATCHDOG_SIGNAL) => {
+                decision = machine.watchdog.on_tick(ctx, &mut watch)?
+            }
+            Stop::Signal(signal) => {
+                let Some(traps_per_turn) = emulate_instruction(ctx, signal)? else {
+                    let signal = signal::deliver(ctx, signal)?;
+                    break machine.scheduler.make_runnable(thread, Resume::Continue(signal));
+                };
+                traps += 1;
+                if traps >= traps_per_turn {
+                    break deschedule_polling(ctx);
+                }
+            }
+            Stop::Killed(signal) => break exit::on_killed_by_real_kernel(ctx, signal),
+            Stop::Exited(code) => {
+                break exit::exit_process(machine, ctx.process(), WaitStatus::Exited(code));
+            }
+            Stop::SyscallBoundary | Stop::Event(_) => {
+                return Err(io::Error::other(format!("a program stopped with {stop:?}")));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Updates the time that the process reads through its vDSO.
+fn publish_time(ctx: &Context) {
+    let space = ctx.process().address_space();
+    let now = ctx.machine.clocks.now();
+    // Reads advance the published time by a nanosecond each, and it must not go back.
+    if space.published_at.get().is_none_or(|last| now.0 > last.0 + READS_PER_UPDATE) {
+        space.published_at.set(Some(now));
+        space.pages.publish_time(ctx.memory(), ctx.machine.clocks.by_id());
+    }
+}
+
+fn enter_syscall(ctx: &Context) -> io::Result<()> {
+    let thread = &ctx.thread;
+    thread.spin_pause.take();
+    thread.was_preempted.set(false);
+    ctx.machine.watchdog.on_syscall();
+    for signal in ctx.process().signals.reset_by_kernel.take().iter() {
+        let action = Ptr::<SigAction>::new(ctx.process().address_space().pages.scratch());
+        ctx.memory().write(action, ctx.process().signals.action(signal))?;
+        thread.tracee.inject(Sysno::rt_sigaction, &[signal.0 as u64, action.address, 0, 8])?;
+    }
+    syscall::dispatch(ctx);
+    Ok(())
+}
+
+/// Emulates the instruction that raised `signal`, if it is a trapped one. Returns how many such
+/// traps a turn may have.
+fn emulate_instruction(ctx: &Context, signal: Signal) -> io::Result<Option<u32>> {
+    let process = ctx.process();
+    let tracee = &ctx.thread.tracee;
+    let trap = Trap::recognise(tracee, signal, &process.address_space().patches.borrow())?;
+    let Some(trap) = trap else { return Ok(None) };
+    let limit = if trap.reads_clock() { CLOCK_TRAPS_PER_TURN } else { OTHER_TRAPS_PER_TURN };
+    trap.emulate(tracee, || ctx.machine.next_time_stamp(), || process.random_u64())?;
+    // If the signal was blocked, the kernel has unblocked it and reset its handler. A thread that
+    // blocks SIGILL is taken to have blocked every signal.
+    let mask = sys::signal_mask(tracee.host_tid)?;
+    if mask.contains(Signal::SIGILL) {
+        sys::set_signal_mask(tracee.host_tid, mask.with(signal))?;
+        process.signals.reset_by_kernel.update(|signals| signals.with(signal));
+    }
+    Ok(Some(limit))
+}
+
+/// Lets time pass for a thread that keeps executing emulated instructions.
+fn deschedule_polling(ctx: &Context) {
+    let waiting = ctx.clone();
+    let wait = async move {
+        waiting.back_off().await;
+        Resume::Continue(Signal::NONE)
+    };
+    ctx.machine.scheduler.block(&ctx.thread, Box::pin(wait));
+}
+
+fn deschedule_spinning(ctx: &Context, spin: SpinLoop) {
+    let previous_pause = ctx.thread.spin_pause.get();
+    if previous_pause.is_zero() {
+        // This thread may be waiting for a lock that another spinning thread holds.
+        wake_threads(&ctx.machine, ctx.machine.watchdog.spinning.take().into_keys());
+    }
+    ctx.thread.spin_period.set(Some(spin.period));
+    ctx.machine.watchdog.spinning.borrow_mut().insert(ctx.thread.tid, spin);
+    pause(ctx, (2 * previous_pause).clamp(SPIN_PAUSE_MIN, SPIN_PAUSE_MAX));
+}
+
+fn deschedule_preempted(ctx: &Context) {
+    pause(ctx, (10 * ctx.thread.spin_pause.get()).clamp(PREEMPT_PAUSE_MIN, PREEMPT_PAUSE_MAX));
+}
+
+/// Blocks a busy thread for `duration`, or until it is woken. The time counts as CPU time.
+fn pause(ctx: &Context, duration: Duration) {
+    ctx.thread.spin_pause.set(duration);
+    let waiting = ctx.clone();
+    let wait = async move {
+        let clocks = &waiting.machine.clocks;
+        let start = clocks.now();
+        // A signal ends the pause, and the thread receives it when it continues.
+        let _ = waiting.wait([], Some(start + duration)).await;
+        waiting.machine.watchdog.spinning.borrow_mut().remove(&waiting.thread.tid);
+        waiting.add_cpu_time(clocks.now().since(start));
+        Resume::Continue(Signal::NONE)
+    };
+    ctx.machine.scheduler.block(&ctx.thread, Box::pin(wait));
+}
+
+/// Wakes the spinning threads whose loops may now end.
+pub fn wake_spinning_threads(machine: &Machine) {
+    wake_threads(machine, machine.watchdog.take_threads_with_new_input());
+}
+
+fn wake_threads(machine: &Machine, tids: impl IntoIterator<Item = u32>) {
+    for thread in tids.into_iter().filter_map(|tid| machine.scheduler.thread(tid)) {
+        thread.wakeups.notify();
+    }
+}

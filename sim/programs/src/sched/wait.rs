@@ -1,0 +1,89 @@
+//! Wait queues. A notification means that a blocked operation may now succeed: data arrived, buffer
+//! space was freed, or a child exited. It carries no data, so waiters check their condition again.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, Waker};
+
+/// Receives every notification of the queues to which it subscribes, as epoll does.
+pub trait Subscriber {
+    /// The queue that was subscribed to with `key` has been notified.
+    fn on_notify(&self, key: u64);
+}
+
+#[derive(Default)]
+pub struct WaitQueue {
+    notifications: Cell<u64>,
+    /// The waiters in order of arrival.
+    waiters: RefCell<BTreeMap<u64, Waker>>,
+    next_waiter_id: Cell<u64>,
+    subscribers: RefCell<Vec<(Weak<dyn Subscriber>, u64)>>,
+}
+
+impl WaitQueue {
+    /// Wakes all waiters.
+    pub fn notify(&self) {
+        self.notifications.update(|count| count + 1);
+        self.waiters.take().into_values().for_each(Waker::wake);
+        self.subscribers.borrow_mut().retain(|(subscriber, _)| subscriber.strong_count() > 0);
+        let subscribers = self.subscribers.borrow().clone();
+        for (subscriber, key) in subscribers {
+            subscriber.upgrade().inspect(|subscriber| subscriber.on_notify(key));
+        }
+    }
+
+    /// Completes at the next notification.
+    pub fn notified(self: &Rc<Self>) -> Notified {
+        any_notified([self.clone()])
+    }
+
+    pub fn subscribe(&self, subscriber: Weak<dyn Subscriber>, key: u64) {
+        self.subscribers.borrow_mut().push((subscriber, key));
+    }
+
+    pub fn unsubscribe(&self, subscriber: &Weak<dyn Subscriber>, key: u64) {
+        let mut subscribers = self.subscribers.borrow_mut();
+        subscribers.retain(|(other, other_key)| *other_key != key || !other.ptr_eq(subscriber));
+    }
+}
+
+/// Completes when any of the queues is notified after this call.
+pub fn any_notified(queues: impl IntoIterator<Item = Rc<WaitQueue>>) -> Notified {
+    let waiter = |queue: Rc<WaitQueue>| {
+        queue.next_waiter_id.update(|id| id + 1);
+        Waiter { id: queue.next_waiter_id.get(), seen: queue.notifications.get(), queue }
+    };
+    Notified(queues.into_iter().map(waiter).collect())
+}
+
+struct Waiter {
+    queue: Rc<WaitQueue>,
+    id: u64,
+    /// The queue's notifications when the wait began.
+    seen: u64,
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.queue.waiters.borrow_mut().remove(&self.id);
+    }
+}
+
+/// The future of [`any_notified`].
+pub struct Notified(Vec<Waiter>);
+
+impl Future for Notified {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if self.0.iter().any(|waiter| waiter.queue.notifications.get() != waiter.seen) {
+            return Poll::Ready(());
+        }
+        for waiter in &self.0 {
+            waiter.queue.waiters.borrow_mut().insert(waiter.id, cx.waker().clone());
+        }
+        Poll::Pending
+    }
+}

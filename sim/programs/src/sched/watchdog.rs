@@ -1,0 +1,178 @@
+//! Deschedules threads that run without making syscalls.
+//!
+//! A real CPU timer interrupts each process every few milliseconds. At those ticks the watchdog
+//! tries to prove that the thread is spinning (see `tracer::spin`), with a budget that grows with
+//! the time that the thread has run. A proof deschedules it at a point that is the same in every
+//! run. Without one the thread keeps running, so a long computation replays too.
+//!
+//! The last resort, for a loop that waits in a way that cannot be proved, is preemption after
+//! [`PREEMPT_AFTER`]. That depends on the real machine, and the report says so.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::time::Duration;
+
+use host::{NoteKind, Rng};
+use syscalls::Sysno;
+
+use crate::abi::structs::{SigEvent, itimerspec, timespec};
+use crate::abi::time::TimeValue;
+use crate::abi::{Pid, Ptr, SysResult};
+use crate::context::Context;
+use crate::process::Thread;
+use crate::tracer::spin::{self, Probe, SpinLoop, Start};
+use crate::tracer::{Registers, Stop, WATCHDOG_SIGNAL, sys};
+
+/// The period of the timer. The kernel rounds it up to its own tick.
+const TICK: Duration = Duration::from_millis(2);
+/// The instructions that a proof may step for each millisecond that the thread has run. A step
+/// takes about 20 us, so proofs that fail add about a fifth to a long computation.
+const STEPS_PER_CPU_MS: usize = 5;
+/// The budget of the first proof, if the thread has stayed in the same stack frame for a tick.
+const STEPS_IF_STATIONARY: usize = 400;
+const STATIONARY_STACK_BYTES: u64 = 512;
+/// The longest iteration that can be proved.
+const STEPS_MAX: usize = 8192;
+const PREEMPT_AFTER: Duration = Duration::from_secs(2);
+/// The time slice of a thread that has been preempted since its last syscall.
+const PREEMPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// The run is abandoned if no thread of the host makes a syscall for this much CPU time.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
+
+/// What to do with a thread that the watchdog has examined.
+pub enum Decision {
+    Continue,
+    /// The thread stopped during a proof, and the stop has to be handled.
+    Handle(Stop),
+    /// The thread is in a loop that only another thread or a signal can end.
+    Spinning(SpinLoop),
+    Preempt,
+}
+
+/// The watchdog's observations during one turn of a thread.
+#[derive(Default)]
+pub struct TurnWatch {
+    /// The process's real CPU time and the thread's stack pointer at the first tick.
+    first_tick: Option<(Duration, u64)>,
+    last_tick_cpu_time: Duration,
+    /// The time since the first tick after which the next proof is tried.
+    next_proof_at: Duration,
+}
+
+/// The watchdog of a host.
+pub struct Watchdog {
+    /// Chooses the instruction of a loop at which its thread is descheduled.
+    rng: RefCell<Rng>,
+    /// The instructions of the loops found so far. They only make later proofs start earlier.
+    known_loops: RefCell<BTreeSet<u64>>,
+    /// The descheduled threads that wait for memory to change.
+    pub spinning: RefCell<BTreeMap<Pid, SpinLoop>>,
+    /// The real CPU time since the last syscall or proof on the host.
+    unexplained_cpu_time: Cell<Duration>,
+}
+
+impl Watchdog {
+    pub fn new(rng: Rng) -> Watchdog {
+        Watchdog {
+            rng: RefCell::new(rng),
+            known_loops: RefCell::default(),
+            spinning: RefCell::default(),
+            unexplained_cpu_time: Cell::default(),
+        }
+    }
+
+    /// Starts the timer in the process of `thread`, which is new or has just called `execve`.
+    pub fn start_timer(thread: &Thread) -> SysResult {
+        let memory = thread.process.memory();
+        let event = Ptr::<SigEvent>::new(thread.process.address_space().pages.scratch());
+        let setting = Ptr::<itimerspec>::new(event.element(1).address);
+        let id = Ptr::<i32>::new(setting.element(1).address);
+        let sigev_signo = WATCHDOG_SIGNAL.0;
+        memory.write(event, SigEvent { sigev_signo, ..SigEvent::default() })?;
+        let tick = timespec::from_duration(TICK);
+        memory.write(setting, itimerspec { it_interval: tick, it_value: tick })?;
+        let clock = libc::CLOCK_PROCESS_CPUTIME_ID as u64;
+        thread.tracee.inject(Sysno::timer_create, &[clock, event.address, id.address])?;
+        let id = memory.read(id)? as u64;
+        thread.tracee.inject(Sysno::timer_settime, &[id, 0, setting.address]).map(drop)
+    }
+
+    pub fn on_syscall(&self) {
+        self.unexplained_cpu_time.take();
+    }
+
+    /// Handles a tick of the timer. An error ends the run.
+    pub fn on_tick(&self, ctx: &Context, watch: &mut TurnWatch) -> io::Result<Decision> {
+        let Registers { rip, rsp, .. } = ctx.thread.tracee.registers()?;
+        let cpu_time = sys::cpu_time(ctx.process().host_pid);
+        let is_first_tick = watch.first_tick.is_none();
+        let (first_cpu_time, first_rsp) = *watch.first_tick.get_or_insert((cpu_time, rsp));
+        let previous_cpu_time = std::mem::replace(&mut watch.last_tick_cpu_time, cpu_time);
+        if is_first_tick {
+            let is_known = self.known_loops.borrow().contains(&rip);
+            let budget = if is_known { STEPS_IF_STATIONARY } else { 0 };
+            return self.probe(ctx, Start::Arbitrary, budget);
+        }
+        self.unexplained_cpu_time.update(|time| time + cpu_time.saturating_sub(previous_cpu_time));
+        let elapsed = cpu_time.saturating_sub(first_cpu_time);
+        if elapsed < watch.next_proof_at {
+            return self.last_resort(ctx, elapsed);
+        }
+        let mut budget = (elapsed.as_millis() as usize * STEPS_PER_CPU_MS).min(STEPS_MAX);
+        if watch.next_proof_at.is_zero() && rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES {
+            budget = budget.max(STEPS_IF_STATIONARY);
+        }
+        watch.next_proof_at = 2 * elapsed + TICK;
+        self.probe(ctx, Start::Arbitrary, budget)
+    }
+
+    /// Tries to prove that the thread is spinning, in at most `step_budget` instructions.
+    pub fn probe(&self, ctx: &Context, start: Start, step_budget: usize) -> io::Result<Decision> {
+        if step_budget == 0 {
+            return Ok(Decision::Continue);
+        }
+        let choose = |count: usize| self.rng.borrow_mut().below(count as u64) as usize;
+        let before_step = || ctx.machine.debugger.before_instruction(ctx);
+        Ok(match spin::probe(&ctx.thread.tracee, start, step_budget, choose, &before_step)? {
+            Probe::Inconclusive => Decision::Continue,
+            Probe::Stopped(stop) => Decision::Handle(stop),
+            Probe::Spinning(spin) => {
+                self.unexplained_cpu_time.take();
+                self.known_loops.borrow_mut().extend(&spin.instructions);
+                Decision::Spinning(spin)
+            }
+        })
+    }
+
+    fn last_resort(&self, ctx: &Context, elapsed: Duration) -> io::Result<Decision> {
+        let program = &ctx.process().image().path;
+        if self.unexplained_cpu_time.get() >= GIVE_UP_AFTER {
+            return Err(io::Error::other(format!(
+                "{program} has computed for {} s without a syscall",
+                GIVE_UP_AFTER.as_secs()
+            )));
+        }
+        let was_preempted = ctx.thread.was_preempted.get();
+        let time_slice = if was_preempted { PREEMPT_AGAIN_AFTER } else { PREEMPT_AFTER };
+        let has_others =
+            ctx.machine.scheduler.thread_count() > 1 || ctx.process().timers.any_armed();
+        if elapsed < time_slice || !has_others {
+            return Ok(Decision::Continue);
+        }
+        let text = format!(
+            "{program} was preempted after {} s of computation without a syscall, at a point that \
+             depends on the real machine; a sleep or `sched_yield` in that loop avoids this",
+            PREEMPT_AFTER.as_secs()
+        );
+        ctx.machine.host.note(NoteKind::ReplayRisk, &text);
+        ctx.thread.was_preempted.set(true);
+        Ok(Decision::Preempt)
+    }
+
+    /// Removes and returns the spinning threads whose loops read memory that has changed.
+    pub fn take_threads_with_new_input(&self) -> Vec<Pid> {
+        let mut spinning = self.spinning.borrow_mut();
+        spinning.extract_if(.., |_, spin| spin.has_new_input()).map(|(tid, _)| tid).collect()
+    }
+}

@@ -1,0 +1,119 @@
+//! Mappings of files and of executable memory, and System V shared memory. The real kernel handles
+//! all other memory without the simulator.
+
+use host::NoteKind;
+
+use super::argument::{Address, Out};
+use super::pass_to_real_kernel;
+use crate::abi::structs::ShmInfo;
+use crate::abi::{Errno, Fd, MapFlags, MsyncFlags, Protection, ShmCommand, SysResult};
+use crate::context::Context;
+use crate::fd::FileKind;
+use crate::tracer::{CodeScan, maps, scan_file};
+use crate::vfs::{Device, MapRequest, ReadOnlyFile, map_real_file};
+
+pub async fn mmap(
+    ctx: &Context,
+    addr: Address,
+    length: u64,
+    prot: Protection,
+    flags: MapFlags,
+    fd: Fd,
+    offset: u64,
+) -> SysResult<Address> {
+    let request = MapRequest { addr: addr.0, length, prot, flags, offset };
+    if flags.contains(MapFlags::MAP_ANONYMOUS) {
+        return request.inject(ctx, -1).inspect(|_| note_generated_code(ctx)).map(Address);
+    }
+    let file = ctx.file(fd)?;
+    if flags.contains(MapFlags::MAP_SYNC) {
+        // No disk here is persistent memory.
+        return Err(Errno::EOPNOTSUPP);
+    }
+    let is_code = prot.contains(Protection::PROT_EXEC);
+    let is_private_code = is_code && !flags.contains(MapFlags::MAP_SHARED);
+    let (address, scan) = match &file.kind {
+        FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {
+            let address = map_real_file(ctx, &real.real_path, false, request)?;
+            (address, is_private_code.then(|| scan_file(&real.real_path)))
+        }
+        FileKind::Disk(disk_file) => {
+            let may_write = file.flags.get().is_writable();
+            let (address, content) =
+                ctx.machine.vfs.mappings.map(ctx, disk_file, request, may_write).await?;
+            let scan = || CodeScan::of(&std::fs::read(content).unwrap_or_default()).into();
+            (address, is_private_code.then(scan))
+        }
+        FileKind::Device(Device::Zero) => (
+            MapRequest { flags: flags | MapFlags::MAP_ANONYMOUS, ..request }.inject(ctx, -1)?,
+            None,
+        ),
+        _ => return Err(Errno::ENODEV),
+    };
+    match scan {
+        Some(scan) => {
+            let range = address..address + length;
+            ctx.process().address_space().on_code_mapped(
+                &ctx.machine.host,
+                ctx.memory(),
+                &scan,
+                range,
+                offset,
+            )?
+        }
+        None if is_code => note_generated_code(ctx),
+        None => {}
+    }
+    Ok(Address(address))
+}
+
+/// The seccomp filter passes this on only with `PROT_EXEC`.
+pub fn mprotect(ctx: &Context, addr: Address, _len: u64, _prot: Protection) -> SysResult {
+    pass_to_real_kernel(ctx)?;
+    let is_anonymous =
+        |mapping: &maps::Mapping| mapping.range.contains(&addr.0) && mapping.name.is_empty();
+    if !ctx.process().address_space().generates_code.get()
+        && maps::read(ctx.process().host_pid).iter().any(is_anonymous)
+    {
+        note_generated_code(ctx);
+    }
+    Ok(())
+}
+
+fn note_generated_code(ctx: &Context) {
+    if !ctx.process().address_space().generates_code.replace(true) {
+        let image = ctx.process().image();
+        let name = image.executable.rsplit('/').next().unwrap_or_default();
+        ctx.machine.host.note(NoteKind::ReplayRisk, &crate::inspect::generated_code_warning(name));
+    }
+}
+
+pub async fn msync(ctx: &Context, addr: Address, length: u64, flags: MsyncFlags) -> SysResult {
+    let range = addr.0..addr.0.saturating_add(length);
+    ctx.machine.vfs.mappings.msync(ctx, range, flags.contains(MsyncFlags::MS_SYNC)).await
+}
+
+pub fn shmget(ctx: &Context, key: i32, size: u64, shmflg: i32) -> SysResult<i32> {
+    ctx.machine.vfs.shm.get_or_create(
+        key,
+        size,
+        shmflg & libc::IPC_CREAT != 0,
+        shmflg & libc::IPC_EXCL != 0,
+    )
+}
+
+pub fn shmat(ctx: &Context, shmid: i32, shmaddr: Address, shmflg: i32) -> SysResult<Address> {
+    ctx.machine.vfs.shm.attach(ctx, shmid, shmaddr.0, shmflg & libc::SHM_RDONLY != 0).map(Address)
+}
+
+pub fn shmdt(ctx: &Context, shmaddr: Address) -> SysResult {
+    ctx.machine.vfs.shm.detach(ctx, shmaddr.0)
+}
+
+pub fn shmctl(ctx: &Context, shmid: i32, op: ShmCommand, buf: Out<ShmInfo>) -> SysResult {
+    match op {
+        ShmCommand::IPC_RMID => ctx.machine.vfs.shm.remove(shmid),
+        ShmCommand::IPC_STAT => ctx.memory().write(buf.0, ctx.machine.vfs.shm.info(shmid)?),
+        _ => Err(ctx.refuse(format_args!("shmctl({op})"), Errno::EINVAL)),
+    }
+}

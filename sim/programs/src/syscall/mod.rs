@@ -1,0 +1,90 @@
+//! The syscalls of the simulated kernel. `table` lists them all. A handler is a function, or an
+//! async function if it can block, whose parameters are typed and named as in the man page. Their
+//! types also tell `strace` how to print them.
+
+mod argument;
+mod descriptor;
+mod directory;
+mod file;
+mod futex;
+mod handler;
+mod io;
+mod memory;
+mod message;
+mod metadata;
+mod poll;
+mod process;
+mod signal;
+mod socket;
+mod strace;
+mod system;
+pub mod table;
+mod time;
+
+use std::time::Duration;
+
+use syscalls::Sysno;
+
+use crate::abi::{Errno, SysResult};
+use crate::context::Context;
+use crate::event::ProgramEvent;
+use crate::tracer::{Resume, SyscallArgs};
+use strace::Tracer;
+use table::Support;
+
+/// The CPU time that a syscall adds to its thread's clock. Computation takes no virtual time.
+const SYSCALL_CPU_TIME: Duration = Duration::from_nanos(100);
+
+/// The name of a syscall.
+pub fn name(number: u64) -> &'static str {
+    Sysno::new(number as usize).map_or("unknown", |syscall| syscall.name())
+}
+
+/// Starts the syscall at which the thread has stopped.
+pub fn dispatch(ctx: &Context) {
+    let (number, args) = ctx.thread.tracee.syscall();
+    let caller = ctx.clone();
+    let syscall = async move {
+        let idle_polls = caller.thread.idle_polls.get();
+        let execution = execute(&caller, number, args);
+        let result = match Tracer::if_enabled(&caller, number, args) {
+            Some(tracer) => tracer.trace(execution).await,
+            None => execution.await,
+        };
+        if caller.thread.idle_polls.get() == idle_polls {
+            caller.thread.idle_polls.set(0);
+        }
+        caller.add_cpu_time(SYSCALL_CPU_TIME);
+        match result {
+            Ok(value) => Resume::Return(value),
+            Err(Errno::ERESTARTSYS) if caller.thread.restarts_syscall() => Resume::Restart,
+            Err(errno) => Resume::Return(-i64::from(errno.without_restart().0)),
+        }
+    };
+    ctx.machine.scheduler.block(&ctx.thread, Box::pin(syscall));
+}
+
+async fn execute(ctx: &Context, number: u64, args: SyscallArgs) -> SysResult<i64> {
+    match table::support(number) {
+        Some(Support::Handled(handler)) => handler.call(ctx, args).await,
+        Some(Support::Native) => pass_to_real_kernel(ctx),
+        Some(Support::Ignored) => Ok(0),
+        Some(Support::Refused(errno)) => Err(ctx.refuse(name(number), *errno)),
+        Some(Support::Superseded) => Err(Errno::ENOSYS),
+        None => {
+            let mut reported = ctx.machine.unsupported_syscalls.borrow_mut();
+            if !reported.contains(&number) {
+                reported.push(number);
+                let program = ctx.process().image().path.clone();
+                ctx.machine.host.emit(ProgramEvent::Unanswered { call: number, program });
+            }
+            Err(ctx.refuse(name(number), Errno::ENOSYS))
+        }
+    }
+}
+
+/// Lets the real kernel execute the thread's syscall unchanged.
+fn pass_to_real_kernel(ctx: &Context) -> SysResult<i64> {
+    let (number, args) = ctx.thread.tracee.syscall();
+    ctx.thread.tracee.inject(Sysno::new(number as usize).ok_or(Errno::ENOSYS)?, &args)
+}

@@ -1,0 +1,226 @@
+//! Syscalls that create, replace, end, identify and wait for processes and threads.
+
+use std::rc::Rc;
+
+use super::argument::{Address, Out, PathPtr, StringArray};
+use super::pass_to_real_kernel;
+use super::system::resource_usage;
+use crate::abi::structs::{FromUser, rusage};
+use crate::abi::{
+    CloneFlags, Errno, IdType, Pid, PrctlOption, Ptr, SigInfo, Signal, SysResult, WaitOptions,
+    WaitStatus,
+};
+use crate::context::Context;
+use crate::process::spawn::{self, CloneArgs};
+use crate::process::{Process, exec, exit};
+
+/// The low byte of the flags of `fork`.
+const SEND_SIGCHLD: CloneFlags = CloneFlags::from_bits_retain(libc::SIGCHLD as u32);
+
+pub async fn clone(
+    ctx: &Context,
+    flags: CloneFlags,
+    stack: Address,
+    parent_tid: Out<Pid>,
+    child_tid: Out<Pid>,
+    tls: Address,
+) -> SysResult<Pid> {
+    spawn::clone(
+        ctx,
+        CloneArgs {
+            flags,
+            stack: stack.0,
+            parent_tid: parent_tid.0,
+            child_tid: child_tid.0,
+            tls: tls.0,
+        },
+    )
+    .await
+}
+
+async fn clone_process(ctx: &Context, flags: CloneFlags) -> SysResult<Pid> {
+    clone(ctx, flags | SEND_SIGCHLD, Address(0), Out(Ptr::NULL), Out(Ptr::NULL), Address(0)).await
+}
+
+pub async fn fork(ctx: &Context) -> SysResult<Pid> {
+    clone_process(ctx, CloneFlags::empty()).await
+}
+
+pub async fn vfork(ctx: &Context) -> SysResult<Pid> {
+    clone_process(ctx, CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK).await
+}
+
+pub fn execve(ctx: &Context, pathname: PathPtr, argv: StringArray, envp: StringArray) -> SysResult {
+    exec::execute(ctx, &pathname.read(ctx)?, argv.read(ctx.memory())?, envp.read(ctx.memory())?)
+}
+
+pub fn exit(ctx: &Context, status: i32) -> SysResult {
+    exit::exit_thread(ctx, status as u8)
+}
+
+pub async fn exit_group(ctx: &Context, status: i32) -> SysResult {
+    // A disk error is not the exiting program's to see.
+    let _ = ctx.machine.vfs.mappings.write_back_all().await;
+    exit::exit_process(&ctx.machine, ctx.process(), WaitStatus::Exited(status as u8));
+    Ok(())
+}
+
+/// Waits for a change of state in a child that `is_wanted`. Returns `None` if there is none and
+/// `options` has `WNOHANG`.
+async fn wait_for_child(
+    ctx: &Context,
+    is_wanted: impl Fn(&Process) -> bool,
+    options: WaitOptions,
+) -> SysResult<Option<(Rc<Process>, WaitStatus)>> {
+    let parent = ctx.process();
+    let is_reported = |status: &WaitStatus| {
+        options.contains(match status {
+            WaitStatus::Exited(_) | WaitStatus::Killed(_) => WaitOptions::WEXITED,
+            WaitStatus::Stopped(_) => WaitOptions::WUNTRACED,
+            WaitStatus::Continued => WaitOptions::WCONTINUED,
+        })
+    };
+    let change = |child: Rc<Process>| {
+        let status =
+            child.exit_status.get().or(child.unreported_change.get()).filter(is_reported)?;
+        Some((child, status))
+    };
+    loop {
+        let children: Vec<_> =
+            parent.children.borrow().iter().filter(|child| is_wanted(child)).cloned().collect();
+        if children.is_empty() {
+            return Err(Errno::ECHILD);
+        }
+        if let Some((child, status)) = children.into_iter().find_map(change) {
+            if !options.contains(WaitOptions::WNOWAIT) {
+                consume_change(parent, &child);
+            }
+            return Ok(Some((child, status)));
+        }
+        if options.contains(WaitOptions::WNOHANG) {
+            return Ok(None);
+        }
+        ctx.wait([parent.child_changes.clone()], None).await?;
+    }
+}
+
+fn consume_change(parent: &Process, child: &Process) {
+    child.unreported_change.take();
+    if child.has_exited() {
+        parent.children.borrow_mut().retain(|other| other.pid != child.pid);
+        parent
+            .children_cpu_time
+            .update(|time| time + child.cpu_time.get() + child.children_cpu_time.get());
+    }
+}
+
+/// Whether `process` is among those that the `pid` argument of `wait4` or `kill` selects.
+pub(super) fn is_selected(ctx: &Context, pid: i32, process: &Process) -> bool {
+    match pid {
+        -1 => true,
+        0 => process.group.get() == ctx.process().group.get(),
+        1.. => process.pid == pid as Pid,
+        _ => process.group.get() == pid.unsigned_abs(),
+    }
+}
+
+pub async fn wait4(
+    ctx: &Context,
+    pid: i32,
+    wstatus: Out<i32>,
+    options: WaitOptions,
+    usage: Out<rusage>,
+) -> SysResult<Pid> {
+    let change =
+        wait_for_child(ctx, |child| is_selected(ctx, pid, child), options | WaitOptions::WEXITED);
+    let Some((child, status)) = change.await? else { return Ok(0) };
+    ctx.memory().write_if_not_null(wstatus.0, status.encode())?;
+    ctx.memory().write_if_not_null(usage.0, resource_usage(child.cpu_time.get()))?;
+    Ok(child.pid)
+}
+
+pub async fn waitid(
+    ctx: &Context,
+    idtype: IdType,
+    id: i32,
+    infop: Out<SigInfo>,
+    options: WaitOptions,
+) -> SysResult {
+    let pid = match idtype {
+        IdType::P_ALL => -1,
+        IdType::P_PID if id > 0 => id,
+        IdType::P_PGID if id >= 0 => -id,
+        _ => return Err(Errno::EINVAL),
+    };
+    let change = wait_for_child(ctx, |child| is_selected(ctx, pid, child), options).await?;
+    let info = change
+        .map_or(SigInfo::all_zero(), |(child, status)| SigInfo::from_child(child.pid, status));
+    ctx.memory().write_if_not_null(infop.0, info)
+}
+
+pub fn getpid(ctx: &Context) -> SysResult<Pid> {
+    Ok(ctx.process().pid)
+}
+
+pub fn gettid(ctx: &Context) -> SysResult<Pid> {
+    Ok(ctx.thread.tid)
+}
+
+pub fn getppid(ctx: &Context) -> SysResult<Pid> {
+    Ok(ctx.process().parent_pid())
+}
+
+/// The process `pid`, or the caller for 0.
+pub(super) fn process_or_self(ctx: &Context, pid: Pid) -> SysResult<Rc<Process>> {
+    if pid == 0 { Ok(ctx.process().clone()) } else { ctx.machine.process(pid).ok_or(Errno::ESRCH) }
+}
+
+pub fn getpgrp(ctx: &Context) -> SysResult<Pid> {
+    getpgid(ctx, 0)
+}
+
+pub fn getpgid(ctx: &Context, pid: Pid) -> SysResult<Pid> {
+    Ok(process_or_self(ctx, pid)?.group.get())
+}
+
+pub fn setpgid(ctx: &Context, pid: Pid, pgid: Pid) -> SysResult {
+    let process = process_or_self(ctx, pid)?;
+    process.group.set(if pgid == 0 { process.pid } else { pgid });
+    Ok(())
+}
+
+pub fn getsid(ctx: &Context, pid: Pid) -> SysResult<Pid> {
+    Ok(process_or_self(ctx, pid)?.session.get())
+}
+
+/// Unlike on Linux, this succeeds for the leader of a group. The first process is one only because
+/// it has no parent.
+pub fn setsid(ctx: &Context) -> SysResult<Pid> {
+    let process = ctx.process();
+    process.session.set(process.pid);
+    process.group.set(process.pid);
+    Ok(process.pid)
+}
+
+pub fn set_tid_address(ctx: &Context, tidptr: Address) -> SysResult<Pid> {
+    ctx.thread.clear_child_tid.set(Ptr::new(tidptr.0));
+    Ok(ctx.thread.tid)
+}
+
+/// Options that are not listed are ignored.
+pub fn prctl(ctx: &Context, op: PrctlOption, arg2: Address) -> SysResult<i64> {
+    match op {
+        PrctlOption::PR_SET_NAME | PrctlOption::PR_GET_NAME => pass_to_real_kernel(ctx),
+        PrctlOption::PR_GET_DUMPABLE => Ok(1),
+        PrctlOption::PR_SET_PDEATHSIG => {
+            let signal = Signal(arg2.0 as i32);
+            signal.validate()?;
+            ctx.process().parent_death_signal.set(signal);
+            Ok(0)
+        }
+        PrctlOption::PR_SET_SECCOMP | PrctlOption::PR_CAPBSET_READ => {
+            Err(ctx.refuse(format_args!("prctl({op})"), Errno::EINVAL))
+        }
+        _ => Ok(0),
+    }
+}

@@ -1,0 +1,140 @@
+//! Syscalls that query the system and the caller's identity and resources. The results are the same
+//! on every machine that runs the simulator.
+
+use std::time::Duration;
+
+use super::argument::{Out, OutBuffer};
+use super::process::process_or_self;
+use crate::abi::structs::{__kernel_old_timeval, FromUser, SysInfo, new_utsname, rlimit64, rusage};
+use crate::abi::{Errno, Pid, Ptr, Resource, SysResult, USER_ID};
+use crate::context::Context;
+use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
+
+/// The most that one `getrandom` returns.
+const RANDOM_BYTES_MAX: usize = 32 << 20;
+
+pub fn getuid(_: &Context) -> SysResult<u32> {
+    Ok(USER_ID)
+}
+
+pub fn getresuid(ctx: &Context, ruid: Out<u32>, euid: Out<u32>, suid: Out<u32>) -> SysResult {
+    [ruid, euid, suid].into_iter().try_for_each(|id| ctx.memory().write(id.0, USER_ID))
+}
+
+/// There are no supplementary groups.
+pub fn getgroups(_: &Context) -> SysResult<usize> {
+    Ok(0)
+}
+
+pub async fn sched_yield(ctx: &Context) -> SysResult {
+    ctx.back_off().await;
+    Ok(())
+}
+
+pub fn sched_getaffinity(
+    ctx: &Context,
+    _pid: Pid,
+    cpusetsize: usize,
+    mask: Out<u64>,
+) -> SysResult<usize> {
+    if cpusetsize < size_of::<u64>() {
+        return Err(Errno::EINVAL);
+    }
+    ctx.memory().write(mask.0, u64::MAX >> (64 - ctx.machine.program.cores.clamp(1, 64)))?;
+    Ok(size_of::<u64>())
+}
+
+pub fn sched_getscheduler(_: &Context, _pid: Pid) -> SysResult<i32> {
+    Ok(libc::SCHED_OTHER)
+}
+
+/// `SCHED_OTHER` has a single static priority.
+pub fn sched_get_priority_max(_: &Context, _policy: i32) -> SysResult<i32> {
+    Ok(0)
+}
+
+pub fn getcpu(ctx: &Context, cpu: Out<u32>, node: Out<u32>) -> SysResult {
+    ctx.memory().write_if_not_null(cpu.0, 0)?;
+    ctx.memory().write_if_not_null(node.0, 0)
+}
+
+/// The syscall returns 20 less the nice value.
+pub fn getpriority(_: &Context, _which: i32, _who: Pid) -> SysResult<i32> {
+    Ok(20)
+}
+
+pub fn getrandom(ctx: &Context, buf: OutBuffer, buflen: usize, _flags: u32) -> SysResult<usize> {
+    ctx.memory()
+        .buffer(buf.0, buflen)
+        .scatter(&ctx.process().random_bytes(buflen.min(RANDOM_BYTES_MAX)))
+}
+
+pub fn uname(ctx: &Context, buf: Out<new_utsname>) -> SysResult {
+    let field = |text: &str| {
+        std::array::from_fn(|index| text.as_bytes().get(index).map_or(0, |byte| *byte as _))
+    };
+    let name = new_utsname {
+        sysname: field("Linux"),
+        nodename: field(ctx.machine.host.name()),
+        release: field(KERNEL_RELEASE),
+        version: field("#1 SMP"),
+        machine: field("x86_64"),
+        domainname: field("(none)"),
+    };
+    ctx.memory().write(buf.0, name)
+}
+
+pub fn sysinfo(ctx: &Context, info: Out<SysInfo>) -> SysResult {
+    let statistics = SysInfo {
+        uptime: ctx.machine.clocks.uptime().as_secs() as i64,
+        totalram: MEMORY_BYTES,
+        freeram: MEMORY_BYTES / 2,
+        procs: ctx.machine.scheduler.thread_count() as u16,
+        mem_unit: 1,
+        ..SysInfo::default()
+    };
+    ctx.memory().write(info.0, statistics)
+}
+
+/// All CPU time counts as user time.
+pub(super) fn resource_usage(cpu_time: Duration) -> rusage {
+    let ru_utime = __kernel_old_timeval {
+        tv_sec: cpu_time.as_secs() as i64,
+        tv_usec: cpu_time.subsec_micros().into(),
+    };
+    rusage { ru_utime, ..rusage::all_zero() }
+}
+
+pub fn getrusage(ctx: &Context, who: i32, usage: Out<rusage>) -> SysResult {
+    let cpu_time = match who {
+        libc::RUSAGE_SELF => &ctx.process().cpu_time,
+        libc::RUSAGE_CHILDREN => &ctx.process().children_cpu_time,
+        libc::RUSAGE_THREAD => &ctx.thread.cpu_time,
+        _ => return Err(Errno::EINVAL),
+    };
+    ctx.memory().write(usage.0, resource_usage(cpu_time.get()))
+}
+
+pub fn getrlimit(ctx: &Context, resource: Resource, rlim: Out<rlimit64>) -> SysResult {
+    prlimit64(ctx, 0, resource, Ptr::NULL, rlim)
+}
+
+pub fn setrlimit(ctx: &Context, resource: Resource, rlim: Ptr<rlimit64>) -> SysResult {
+    prlimit64(ctx, 0, resource, rlim, Out(Ptr::NULL))
+}
+
+pub fn prlimit64(
+    ctx: &Context,
+    pid: Pid,
+    resource: Resource,
+    new_limit: Ptr<rlimit64>,
+    old_limit: Out<rlimit64>,
+) -> SysResult {
+    let process = process_or_self(ctx, pid)?;
+    let mut limits = process.limits.borrow_mut();
+    let old = limits.get(resource)?;
+    if let Some(new) = ctx.memory().read_if_not_null(new_limit)? {
+        limits.set(resource, new)?;
+    }
+    ctx.memory().write_if_not_null(old_limit.0, old)
+}

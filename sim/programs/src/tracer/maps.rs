@@ -1,0 +1,49 @@
+//! The real mappings of a traced process. Source: proc_pid_maps(5).
+
+use std::ops::Range;
+
+use super::HostPid;
+
+/// One line of `/proc/PID/maps`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mapping {
+    pub range: Range<u64>,
+    /// Such as `r-xp`.
+    pub permissions: String,
+    /// The offset in the file.
+    pub offset: u64,
+    /// The inode number on the real machine.
+    pub inode: u64,
+    /// A real path, a name in brackets, or nothing.
+    pub name: String,
+}
+
+impl Mapping {
+    pub fn parse(line: &str) -> Option<Mapping> {
+        let hex = |text: &str| u64::from_str_radix(text, 16).ok();
+        let mut fields = line.splitn(6, ' ');
+        let (start, end) = fields.next()?.split_once('-')?;
+        Some(Mapping {
+            range: hex(start)?..hex(end)?,
+            permissions: fields.next()?.to_string(),
+            offset: hex(fields.next()?)?,
+            inode: fields.nth(1)?.parse().ok()?,
+            name: fields.next().unwrap_or_default().trim_start().to_string(),
+        })
+    }
+
+    pub fn is_executable(&self) -> bool {
+        self.permissions.contains('x')
+    }
+
+    /// Whether `name` is the path of a file that still exists.
+    pub fn is_file(&self) -> bool {
+        self.name.starts_with('/') && !self.name.ends_with(" (deleted)")
+    }
+}
+
+/// The process's mappings in order of address. Empty if the process is gone.
+pub fn read(process: HostPid) -> Vec<Mapping> {
+    let maps = std::fs::read(format!("/proc/{process}/maps")).unwrap_or_default();
+    String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect()
+}

@@ -1,0 +1,19 @@
+//! Control of the real processes: ptrace, the seccomp filter, their memory, and the instructions
+//! that would reveal the real machine. This module knows nothing about the simulated kernel.
+
+pub mod elf;
+pub mod instructions;
+pub mod maps;
+mod memory;
+mod scan;
+pub mod seccomp;
+pub mod spin;
+pub mod sys;
+mod tracee;
+pub mod vdso;
+mod vdso_code;
+
+pub use memory::{Buffers, Memory};
+pub use scan::{CodeScan, scan_file};
+pub use sys::{HostPid, Registers, Stop};
+pub use tracee::{Resume, SyscallArgs, Tracee, WATCHDOG_SIGNAL, reap};

@@ -1,0 +1,64 @@
+//! The seccomp filter. The real kernel handles only syscalls that manage a process's own memory and
+//! signal mask. Every other syscall, including unknown ones, stops the thread and goes to the
+//! simulated kernel, so none reaches the real machine by accident.
+//!
+//! Not supported: 32-bit syscalls. The filter kills a process that makes one.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule, TargetArch, apply_filter,
+};
+use syscalls::Sysno;
+
+/// The syscalls that always go to the real kernel. None of them opens, writes, connects, waits or
+/// reads a clock.
+pub const NATIVE_SYSCALLS: &[Sysno] = &[
+    Sysno::brk,
+    Sysno::munmap,
+    Sysno::mremap,
+    Sysno::madvise,
+    Sysno::mlock,
+    Sysno::munlock,
+    Sysno::membarrier,
+    Sysno::arch_prctl,
+    Sysno::sigaltstack,
+    Sysno::rt_sigreturn,
+    Sysno::rt_sigprocmask,
+];
+
+/// The compiled BPF program.
+pub struct Filter(BpfProgram);
+
+pub static FILTER: LazyLock<Filter> = LazyLock::new(Filter::compile);
+
+impl Filter {
+    fn compile() -> Filter {
+        let mut allowed: BTreeMap<i64, Vec<SeccompRule>> =
+            NATIVE_SYSCALLS.iter().map(|syscall| (syscall.id().into(), vec![])).collect();
+        // Executable memory is intercepted, because its code may contain `rdrand`.
+        let is_not_executable = || argument_bits(2, libc::PROT_EXEC, 0);
+        let is_anonymous = argument_bits(3, libc::MAP_ANONYMOUS, libc::MAP_ANONYMOUS);
+        let rule = |conditions| vec![SeccompRule::new(conditions).expect("it has a condition")];
+        allowed.insert(libc::SYS_mmap, rule(vec![is_anonymous, is_not_executable()]));
+        allowed.insert(libc::SYS_mprotect, rule(vec![is_not_executable()]));
+        let otherwise = SeccompAction::Trace(0);
+        let filter =
+            SeccompFilter::new(allowed, otherwise, SeccompAction::Allow, TargetArch::x86_64);
+        Filter(filter.and_then(BpfProgram::try_from).expect("the rules are constant"))
+    }
+
+    /// Installs the filter on the calling thread, without allocating.
+    pub fn apply(&self) -> bool {
+        apply_filter(&self.0).is_ok()
+    }
+}
+
+/// The condition `args[index] & mask == value`.
+fn argument_bits(index: u8, mask: i32, value: i32) -> SeccompCondition {
+    let comparison = SeccompCmpOp::MaskedEq(mask as u64);
+    SeccompCondition::new(index, SeccompCmpArgLen::Dword, comparison, value as u64)
+        .expect("the index is below 6")
+}

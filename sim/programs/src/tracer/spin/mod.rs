@@ -1,0 +1,163 @@
+//! Proves by single-stepping that a thread is in a loop that only another thread can end, and stops
+//! it at a point that does not depend on when the proof began.
+//!
+//! The proof begins at a moment that depends on the wall clock, so it must have no effect unless it
+//! succeeds, and the state afterwards must depend only on the loop. Two kinds of loop qualify:
+//!
+//! - In a *fixed point*, an iteration leaves all registers and memory unchanged. The number of
+//!   iterations so far cannot matter.
+//! - In a *counting loop*, an iteration also adds constants to counters on which no branch and no
+//!   address depends (see `counters`). The counters are advanced to the next multiple of
+//!   [`ITERATION_QUANTUM`] iterations, a state that the loop would have reached by itself.
+
+mod counters;
+mod trace;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use super::{Memory, Stop, Tracee};
+use counters::Snapshot;
+use trace::{Interruption, Stepper, Trace};
+
+/// More iterations than a thread can run before the watchdog finds it, and few enough that an `int`
+/// counter does not overflow.
+const ITERATION_QUANTUM: i128 = 1 << 28;
+/// The most passes through the starting instruction that one proof examines.
+const CANDIDATE_PERIODS_MAX: usize = 256;
+
+/// Where a proof starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// Where the thread was descheduled, which is the same in every run.
+    Deterministic,
+    /// Where the watchdog interrupted the thread.
+    Arbitrary,
+}
+
+/// The result of [`probe`].
+pub enum Probe {
+    Spinning(SpinLoop),
+    /// Nothing was proved. The thread has made progress and can continue.
+    Inconclusive,
+    /// The thread stopped for a reason that the caller must handle.
+    Stopped(Stop),
+}
+
+/// A loop that a thread cannot leave by itself.
+pub struct SpinLoop {
+    /// The addresses of the loop's instructions.
+    pub instructions: BTreeSet<u64>,
+    /// The number of instructions that one iteration executes.
+    pub period: usize,
+    memory: Memory,
+    /// The memory that the loop reads, by address and length, with its current content.
+    inputs: BTreeMap<(u64, usize), Option<Vec<u8>>>,
+}
+
+impl SpinLoop {
+    /// Whether memory that the loop reads has changed since the thread was stopped.
+    pub fn has_new_input(&self) -> bool {
+        let mut inputs = self.inputs.iter();
+        inputs.any(|((address, len), old)| self.memory.read_bytes(*address, *len).ok() != *old)
+    }
+}
+
+/// Executes up to `step_budget` instructions in search of a loop, and a few more iterations if it
+/// finds one. `choose` picks one of the loop's `n` instructions to stop at, so that the thread is
+/// not always stopped while it holds a lock. `before_step` is called before each instruction.
+pub fn probe(
+    tracee: &Tracee,
+    start: Start,
+    step_budget: usize,
+    choose: impl FnOnce(usize) -> usize,
+    before_step: &dyn Fn() -> io::Result<()>,
+) -> io::Result<Probe> {
+    let mut stepper = Stepper::new(tracee, before_step)?;
+    match prove_and_stop(&mut stepper, start, step_budget, choose) {
+        Ok(spin) => Ok(Probe::Spinning(spin)),
+        Err(Interruption::Unprovable) => Ok(Probe::Inconclusive),
+        Err(Interruption::Stopped(stop)) => Ok(Probe::Stopped(stop)),
+        Err(Interruption::Failed(error)) => Err(error),
+    }
+}
+
+fn prove_and_stop(
+    stepper: &mut Stepper<'_>,
+    start: Start,
+    step_budget: usize,
+    choose: impl FnOnce(usize) -> usize,
+) -> Result<SpinLoop, Interruption> {
+    let (iteration, has_counters) = find_iteration(stepper, step_budget)?;
+    let period = iteration.steps.len();
+    let head = iteration.canonical_step(has_counters).ok_or(Interruption::Unprovable)?;
+    let steps_to_stop = if has_counters {
+        stepper.advance(head)?;
+        normalise_counters(stepper, &iteration, start)?;
+        choose(period)
+    } else {
+        (head + choose(period)) % period
+    };
+    stepper.advance(steps_to_stop)?;
+    let memory = stepper.memory();
+    let reads = iteration.steps.iter().flat_map(|step| &step.reads);
+    let content = |cell: &(u64, usize)| (*cell, memory.read_bytes(cell.0, cell.1).ok());
+    Ok(SpinLoop {
+        instructions: iteration.steps.iter().map(|step| step.instruction.ip()).collect(),
+        inputs: reads.collect::<BTreeSet<_>>().into_iter().map(content).collect(),
+        period,
+        memory,
+    })
+}
+
+/// Steps until the instructions so far are proved to repeat forever. Returns them, and whether they
+/// change counters.
+fn find_iteration(
+    stepper: &mut Stepper<'_>,
+    step_budget: usize,
+) -> Result<(Trace, bool), Interruption> {
+    let mut trace = Trace::begin(stepper)?;
+    let mut candidates = 0;
+    while trace.steps.len() < step_budget && candidates < CANDIDATE_PERIODS_MAX {
+        trace.record_step(stepper)?;
+        if !trace.is_back_at_start(stepper) {
+            continue;
+        }
+        candidates += 1;
+        let changes = trace.changes(stepper);
+        let has_counters = !changes.is_empty();
+        if (!has_counters || counters::are_only_counted(&trace, changes))
+            && trace.has_same_vector_registers(stepper)?
+        {
+            return Ok((trace, has_counters));
+        }
+    }
+    Err(Interruption::Unprovable)
+}
+
+/// Confirms that the counters grow linearly. If the proof began at an arbitrary point, also
+/// advances them to a value that is the same in every run.
+fn normalise_counters(
+    stepper: &mut Stepper<'_>,
+    iteration: &Trace,
+    start: Start,
+) -> Result<(), Interruption> {
+    let period = iteration.steps.len();
+    let mut snapshots = vec![Snapshot::take(stepper, iteration)?];
+    for _ in 0..2 {
+        stepper.advance(period)?;
+        snapshots.push(Snapshot::take(stepper, iteration)?);
+    }
+    let increments = snapshots[2].increments_since(&snapshots[1]);
+    if increments != snapshots[1].increments_since(&snapshots[0]) {
+        return Err(Interruption::Unprovable);
+    }
+    if start == Start::Arbitrary {
+        let iterations = snapshots[2].iteration_count(&increments);
+        let skipped = ITERATION_QUANTUM - iterations.rem_euclid(ITERATION_QUANTUM);
+        snapshots[2].extrapolate(stepper, &increments, skipped)?;
+        // A real iteration recomputes the flags, and truncates registers of 32 bits.
+        stepper.advance(period)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,264 @@
+//! The tracer's interface to the real kernel. Each function wraps one operation and is safe to call
+//! with any arguments.
+//!
+//! A program runs as a separate process, traced by the current thread. It stops on entry to each
+//! syscall that the seccomp filter selects. When the tracing thread exits, its tracees are killed
+//! (`PTRACE_O_EXITKILL`). Source: ptrace(2), seccomp(2).
+#![allow(unsafe_code)]
+
+use std::ffi::{CStr, c_int, c_uint, c_void};
+use std::io;
+use std::time::Duration;
+
+use bytemuck::Zeroable;
+pub use libc::user_regs_struct as Registers;
+
+use super::seccomp::Filter;
+use crate::abi::{SigInfo, SigSet, Signal};
+
+/// A process or thread id on the real machine. Programs never see it.
+pub type HostPid = libc::pid_t;
+
+/// Why a thread is no longer running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    /// The seccomp filter intercepted a syscall.
+    Syscall,
+    /// The thread is entering or leaving an injected syscall.
+    SyscallBoundary,
+    /// A `PTRACE_EVENT_*`.
+    Event(c_int),
+    /// A signal is about to be delivered.
+    Signal(Signal),
+    Exited(u8),
+    Killed(Signal),
+}
+
+/// How far a resumed thread runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunUntil {
+    NextStop,
+    SyscallBoundary,
+    NextInstruction,
+}
+
+const PTRACE_OPTIONS: c_int = libc::PTRACE_O_TRACESYSGOOD
+    | libc::PTRACE_O_TRACESECCOMP
+    | libc::PTRACE_O_TRACECLONE
+    | libc::PTRACE_O_TRACEFORK
+    | libc::PTRACE_O_TRACEVFORK
+    | libc::PTRACE_O_TRACEEXEC
+    | libc::PTRACE_O_EXITKILL;
+
+/// Every program's stack limit. The layout of its address space depends on it.
+pub const STACK_BYTES: u64 = 8 << 20;
+/// The exit code of a new process that cannot disable address randomisation.
+const PERSONALITY_DENIED: u8 = 126;
+/// The register set of `XSAVE`. Source: elf.h.
+const NT_X86_XSTATE: usize = 0x202;
+/// An upper bound on the size of that set, including AMX tiles.
+const XSTATE_BYTES_MAX: usize = 16 << 10;
+
+/// Forks a process that this thread traces, in a new session and with `directory` as its real
+/// working directory. It is stopped at an intercepted syscall, ready for an injected `execve`.
+pub fn spawn(directory: &CStr, filter: &Filter) -> io::Result<HostPid> {
+    // SAFETY: the child calls only async-signal-safe functions, on memory that was prepared here.
+    let child = match unsafe { libc::fork() } {
+        -1 => return Err(io::Error::last_os_error()),
+        0 => prepare_child(directory, filter),
+        child => child,
+    };
+    let unexpected = |stop| io::Error::other(format!("a new process stopped with {stop:?}"));
+    match wait(child)? {
+        Stop::Signal(Signal::SIGSTOP) => {}
+        Stop::Exited(PERSONALITY_DENIED) => {
+            return Err(io::Error::other(
+                "cannot disable address randomisation, which replay needs; in a container, allow \
+                 the `personality` syscall",
+            ));
+        }
+        other => return Err(unexpected(other)),
+    }
+    ptrace(libc::PTRACE_SETOPTIONS, child, 0, PTRACE_OPTIONS as usize)?;
+    resume(child, RunUntil::NextStop, Signal::NONE)?;
+    match wait(child)? {
+        Stop::Syscall => Ok(child),
+        other => Err(unexpected(other)),
+    }
+}
+
+/// Runs in the forked child, and resets everything that a program would inherit from the simulator:
+/// open files, signal state, limits and access to the time stamp counter.
+fn prepare_child(directory: &CStr, filter: &Filter) -> ! {
+    let limit = |soft, hard| libc::rlimit { rlim_cur: soft, rlim_max: hard };
+    // SAFETY: these are syscalls with integers, or with pointers to locals and to data that `spawn`
+    // keeps alive. Nothing allocates or locks.
+    unsafe {
+        libc::setsid();
+        libc::chdir(directory.as_ptr());
+        libc::syscall(libc::SYS_close_range, 0, c_uint::MAX, 0);
+        let default_action = [0_u64; 4];
+        for signal in 1..=64 {
+            libc::syscall(libc::SYS_rt_sigaction, signal, &default_action, 0, 8);
+        }
+        libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &0_u64, 0, 8);
+        libc::setrlimit(libc::RLIMIT_STACK, &limit(STACK_BYTES, libc::RLIM_INFINITY));
+        libc::setrlimit(libc::RLIMIT_CORE, &limit(0, 0));
+        // A sweep's worker limits its own memory, but a program must behave there as under `run`.
+        let mut data = limit(0, 0);
+        if libc::getrlimit(libc::RLIMIT_DATA, &mut data) == 0 {
+            libc::setrlimit(libc::RLIMIT_DATA, &limit(data.rlim_max, data.rlim_max));
+        }
+        if libc::personality(libc::ADDR_NO_RANDOMIZE as _) == -1 {
+            libc::_exit(PERSONALITY_DENIED.into());
+        }
+        libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV);
+        libc::ptrace(libc::PTRACE_TRACEME, 0, 0, 0);
+        libc::kill(libc::getpid(), libc::SIGSTOP);
+        if filter.apply() {
+            // Any intercepted syscall will do.
+            libc::syscall(libc::SYS_getppid);
+        }
+        libc::_exit(127)
+    }
+}
+
+fn ptrace(request: c_uint, thread: HostPid, address: usize, data: usize) -> io::Result<()> {
+    // SAFETY: the kernel validates `thread` and `address`. Where `data` is a pointer, the callers in
+    // this file pass that of a live value of the size that the request accesses.
+    let result = unsafe { libc::ptrace(request, thread, address, data) };
+    if result == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Blocks until `thread` stops or exits. No virtual time passes.
+pub fn wait(thread: HostPid) -> io::Result<Stop> {
+    waitpid(thread).map(|(_, stop)| stop)
+}
+
+/// Blocks until any thread in the real process group `group` stops or exits.
+pub fn wait_in_group(group: HostPid) -> io::Result<(HostPid, Stop)> {
+    waitpid(-group)
+}
+
+fn waitpid(target: HostPid) -> io::Result<(HostPid, Stop)> {
+    let mut status = 0;
+    let thread = loop {
+        // SAFETY: `status` outlives the call.
+        let thread = unsafe { libc::waitpid(target, &mut status, libc::__WALL) };
+        if thread != -1 {
+            break thread;
+        }
+        let error = io::Error::last_os_error();
+        if error.kind() != io::ErrorKind::Interrupted {
+            return Err(error);
+        }
+    };
+    let stop = match status >> 16 {
+        _ if libc::WIFEXITED(status) => Stop::Exited(libc::WEXITSTATUS(status) as u8),
+        _ if libc::WIFSIGNALED(status) => Stop::Killed(Signal(libc::WTERMSIG(status))),
+        0 if libc::WSTOPSIG(status) == libc::SIGTRAP | 0x80 => Stop::SyscallBoundary,
+        0 => Stop::Signal(Signal(libc::WSTOPSIG(status))),
+        libc::PTRACE_EVENT_SECCOMP => Stop::Syscall,
+        event => Stop::Event(event),
+    };
+    Ok((thread, stop))
+}
+
+/// Resumes a stopped thread, delivering `signal` if it stopped for one.
+pub fn resume(thread: HostPid, until: RunUntil, signal: Signal) -> io::Result<()> {
+    let request = match until {
+        RunUntil::NextStop => libc::PTRACE_CONT,
+        RunUntil::SyscallBoundary => libc::PTRACE_SYSCALL,
+        RunUntil::NextInstruction => libc::PTRACE_SINGLESTEP,
+    };
+    ptrace(request, thread, 0, signal.0 as usize)
+}
+
+pub fn registers(thread: HostPid) -> io::Result<Registers> {
+    // SAFETY: the type consists of integers.
+    let mut registers = unsafe { std::mem::zeroed::<Registers>() };
+    ptrace(libc::PTRACE_GETREGS, thread, 0, &raw mut registers as usize)?;
+    Ok(registers)
+}
+
+pub fn set_registers(thread: HostPid, registers: &Registers) -> io::Result<()> {
+    ptrace(libc::PTRACE_SETREGS, thread, 0, &raw const *registers as usize)
+}
+
+/// The floating-point and vector registers in the format of `XSAVE`. The first 512 bytes have the
+/// format of `FXSAVE`.
+pub fn vector_registers(thread: HostPid) -> io::Result<Vec<u8>> {
+    let mut state = vec![0_u8; XSTATE_BYTES_MAX];
+    let mut buffer = libc::iovec { iov_base: state.as_mut_ptr().cast(), iov_len: state.len() };
+    ptrace(libc::PTRACE_GETREGSET, thread, NT_X86_XSTATE, &raw mut buffer as usize)?;
+    state.truncate(buffer.iov_len);
+    Ok(state)
+}
+
+/// The id of the thread whose creation `thread` has just reported.
+pub fn new_thread_id(thread: HostPid) -> io::Result<HostPid> {
+    let mut message: libc::c_ulong = 0;
+    ptrace(libc::PTRACE_GETEVENTMSG, thread, 0, &raw mut message as usize)?;
+    Ok(message as HostPid)
+}
+
+/// The signal that is about to be delivered.
+pub fn signal_info(thread: HostPid) -> io::Result<SigInfo> {
+    let mut info = SigInfo::zeroed();
+    ptrace(libc::PTRACE_GETSIGINFO, thread, 0, &raw mut info as usize)?;
+    Ok(info)
+}
+
+pub fn set_signal_info(thread: HostPid, info: &SigInfo) -> io::Result<()> {
+    ptrace(libc::PTRACE_SETSIGINFO, thread, 0, &raw const *info as usize)
+}
+
+pub fn signal_mask(thread: HostPid) -> io::Result<SigSet> {
+    let mut mask = SigSet::default();
+    ptrace(libc::PTRACE_GETSIGMASK, thread, size_of::<SigSet>(), &raw mut mask as usize)?;
+    Ok(mask)
+}
+
+pub fn set_signal_mask(thread: HostPid, mask: SigSet) -> io::Result<()> {
+    ptrace(libc::PTRACE_SETSIGMASK, thread, size_of::<SigSet>(), &raw const mask as usize)
+}
+
+/// Copies from a process's memory. Returns fewer bytes than requested if the rest is not mapped.
+pub fn read_memory(process: HostPid, address: u64, into: &mut [u8]) -> usize {
+    let local = libc::iovec { iov_base: into.as_mut_ptr().cast::<c_void>(), iov_len: into.len() };
+    let remote = libc::iovec { iov_base: address as *mut c_void, iov_len: into.len() };
+    // SAFETY: `local` is a live slice, and the kernel validates `remote`.
+    let copied = unsafe { libc::process_vm_readv(process, &local, 1, &remote, 1, 0) };
+    usize::try_from(copied).unwrap_or(0)
+}
+
+/// Copies into a process's memory. Returns fewer bytes than given if the rest is not writable.
+pub fn write_memory(process: HostPid, address: u64, from: &[u8]) -> usize {
+    let local = libc::iovec { iov_base: from.as_ptr() as *mut c_void, iov_len: from.len() };
+    let remote = libc::iovec { iov_base: address as *mut c_void, iov_len: from.len() };
+    // SAFETY: `local` is a live slice that the kernel only reads, and it validates `remote`.
+    let copied = unsafe { libc::process_vm_writev(process, &local, 1, &remote, 1, 0) };
+    usize::try_from(copied).unwrap_or(0)
+}
+
+/// Sends a signal to one thread. Its id cannot have been reused, because it is still traced.
+pub fn tkill(thread: HostPid, signal: Signal) {
+    // SAFETY: the arguments are integers.
+    unsafe { libc::syscall(libc::SYS_tkill, thread, signal.0) };
+}
+
+/// Sends a signal to a traced process.
+pub fn kill(process: HostPid, signal: Signal) {
+    // SAFETY: the arguments are integers.
+    unsafe { libc::kill(process, signal.0) };
+}
+
+/// The real CPU time that a process has used.
+pub fn cpu_time(process: HostPid) -> Duration {
+    // Source: `make_process_cpuclock` in include/linux/posix-timers.h, with `CPUCLOCK_SCHED`.
+    let clock = !process << 3 | 2;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` outlives the call. It is a raw syscall because madsim replaces the C function.
+    unsafe { libc::syscall(libc::SYS_clock_gettime, clock, &mut time) };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}

@@ -1,0 +1,254 @@
+//! Generated files: `/proc`, `/sys`, `/dev` and the name databases in `/etc`. They are the same on
+//! every machine that runs the simulator. Source: proc(5).
+//!
+//! Not modelled: load, memory use and other statistics.
+
+use std::rc::Rc;
+
+use super::path::{Entry, is_at_or_below};
+use super::{Device, ReadOnlyFile};
+use crate::abi::{Fd, USER_ID};
+use crate::context::Context;
+use crate::fd::{FileKind, OpenFile};
+use crate::launch::search_path::USER_COMMANDS;
+use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
+use crate::net::address::hosts_file;
+use crate::process::Process;
+use crate::tracer::maps;
+
+const MOUNTS: &str = "disk / ext4 rw 0 0\n";
+
+type SystemFile = (&'static str, fn(&Context) -> String);
+type ProcessFile = (&'static str, fn(&Context, &Process) -> Vec<u8>);
+
+const SYSTEM_FILES: &[SystemFile] = &[
+    ("/etc/group", |_| format!("root:x:0:\nuser:x:{USER_ID}:\n")),
+    ("/etc/hostname", |ctx| format!("{}\n", ctx.machine.host.name())),
+    ("/etc/hosts", |ctx| hosts_file(ctx.machine.host.name(), &ctx.machine.program.members)),
+    ("/etc/machine-id", |_| "00000000000000000000000000000001\n".into()),
+    ("/etc/mtab", |_| MOUNTS.into()),
+    ("/etc/nsswitch.conf", |_| {
+        "passwd: files\ngroup: files\nhosts: files\nservices: files\n".into()
+    }),
+    ("/etc/passwd", |_| {
+        format!("root:x:0:0:root:/root:/bin/sh\nuser:x:{USER_ID}:{USER_ID}:user:/data:/bin/sh\n")
+    }),
+    ("/etc/resolv.conf", |_| String::new()),
+    ("/proc/cpuinfo", |ctx| for_each_cpu(ctx, |cpu| format!("processor\t: {cpu}\n\n"))),
+    ("/proc/loadavg", |_| "0.00 0.00 0.00 1/10 100\n".into()),
+    ("/proc/meminfo", |_| {
+        let total = MEMORY_BYTES >> 10;
+        let free = total / 2;
+        format!("MemTotal: {total} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n")
+    }),
+    ("/proc/mounts", |_| MOUNTS.into()),
+    ("/proc/stat", system_stat),
+    ("/proc/sys/fs/file-max", |_| "1048576\n".into()),
+    ("/proc/sys/kernel/osrelease", |_| format!("{KERNEL_RELEASE}\n")),
+    ("/proc/sys/kernel/pid_max", |_| "4194304\n".into()),
+    ("/proc/sys/kernel/random/uuid", random_uuid),
+    ("/proc/sys/net/core/somaxconn", |_| format!("{}\n", crate::net::BACKLOG_MAX)),
+    ("/proc/sys/vm/max_map_count", |_| "262144\n".into()),
+    ("/proc/sys/vm/overcommit_memory", |_| "1\n".into()),
+    ("/proc/uptime", |ctx| format!("{0:.2} {0:.2}\n", ctx.machine.clocks.uptime().as_secs_f64())),
+    ("/proc/version", |_| format!("Linux version {KERNEL_RELEASE}\n")),
+    ("/sys/devices/system/cpu/online", cpu_range),
+    ("/sys/devices/system/cpu/possible", cpu_range),
+    ("/sys/kernel/mm/transparent_hugepage/enabled", |_| "always madvise [never]\n".into()),
+];
+
+const PROCESS_FILES: &[ProcessFile] = &[
+    ("cgroup", |_, _| b"0::/\n".into()),
+    ("cmdline", |_, process| nul_terminated(&process.image().args)),
+    ("comm", |_, process| format!("{}\n", command_name(process)).into()),
+    ("environ", |_, process| nul_terminated(&process.image().env)),
+    ("maps", process_maps),
+    ("mountinfo", |_, _| b"1 1 8:1 / / rw - ext4 disk rw\n".into()),
+    ("mounts", |_, _| MOUNTS.into()),
+    ("oom_score_adj", |_, _| b"0\n".into()),
+    ("stat", process_stat),
+    ("statm", |_, _| b"10000 5000 1000 100 0 4000 0\n".into()),
+    ("status", process_status),
+];
+
+/// Looks up a resolved path. Returns `None` if it is not a generated file.
+pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
+    let link = |target: String| Some(Entry::GeneratedLink(target));
+    let pid = ctx.process().pid;
+    match path {
+        "/dev/null" => Some(Entry::Device(Device::Null)),
+        "/dev/zero" => Some(Entry::Device(Device::Zero)),
+        "/dev/random" | "/dev/urandom" => Some(Entry::Device(Device::Random)),
+        "/dev/fd" => link("/proc/self/fd".into()),
+        "/dev/stdin" => link("/proc/self/fd/0".into()),
+        "/dev/stdout" => link("/proc/self/fd/1".into()),
+        "/dev/stderr" => link("/proc/self/fd/2".into()),
+        "/proc/self" => link(pid.to_string()),
+        "/proc/thread-self" => link(format!("{pid}/task/{}", ctx.thread.tid)),
+        "/wavetank" | USER_COMMANDS => Some(Entry::GeneratedDirectory(Vec::new())),
+        _ => system_file(path)
+            .or_else(|| system_directory(ctx, path))
+            .or_else(|| process_entry(ctx, path)),
+    }
+}
+
+fn system_file(path: &str) -> Option<Entry> {
+    let (_, generate) = SYSTEM_FILES.iter().find(|(name, _)| *name == path)?;
+    Some(Entry::Generated(Box::new(move |ctx| generate(ctx).into_bytes())))
+}
+
+fn system_directory(ctx: &Context, path: &str) -> Option<Entry> {
+    if !is_at_or_below(path, "/proc") && !is_at_or_below(path, "/sys") {
+        return None;
+    }
+    let below =
+        SYSTEM_FILES.iter().filter_map(|(name, _)| name.strip_prefix(path)?.strip_prefix('/'));
+    let mut names: Vec<String> =
+        below.filter_map(|rest| rest.split('/').next()).map(String::from).collect();
+    if path == "/proc" {
+        names.extend(ctx.machine.processes().iter().map(|process| process.pid.to_string()));
+        names.push("self".into());
+    }
+    (!names.is_empty()).then_some(Entry::GeneratedDirectory(names))
+}
+
+/// Looks up `/proc/PID/...`. A thread's directory has the same content as its process's.
+fn process_entry(ctx: &Context, path: &str) -> Option<Entry> {
+    let components: Vec<&str> = path.strip_prefix("/proc/")?.split('/').collect();
+    let process = ctx.machine.process(components[0].parse().ok()?)?;
+    let rest = match &components[1..] {
+        ["task", tid, rest @ ..] if process.threads.borrow().contains_key(&tid.parse().ok()?) => {
+            rest
+        }
+        rest => rest,
+    };
+    let directory = |names: Vec<String>| Some(Entry::GeneratedDirectory(names));
+    match rest {
+        [] => {
+            let files = PROCESS_FILES.iter().map(|(name, _)| *name);
+            directory(files.chain(["cwd", "exe", "fd", "root", "task"]).map(String::from).collect())
+        }
+        ["task"] => directory(process.threads.borrow().keys().map(u32::to_string).collect()),
+        ["fd"] => directory(process.files().fds().iter().map(|fd| fd.0.to_string()).collect()),
+        ["fd", fd] => {
+            let fd = Fd(fd.parse().ok()?);
+            Some(descriptor_link(process.files().get(fd).ok()?, fd))
+        }
+        ["cwd"] => Some(Entry::GeneratedLink(process.working_directory.borrow().path())),
+        ["exe"] => Some(Entry::GeneratedLink(process.image().executable.clone())),
+        ["root"] => Some(Entry::GeneratedLink("/".into())),
+        [name] => {
+            let (_, generate) = PROCESS_FILES.iter().find(|(other, _)| other == name)?;
+            Some(Entry::Generated(Box::new(move |ctx| generate(ctx, &process))))
+        }
+        _ => None,
+    }
+}
+
+fn descriptor_link(file: Rc<OpenFile>, Fd(fd): Fd) -> Entry {
+    let description = match &file.kind {
+        FileKind::Disk(disk) if disk.inode.link_count() == 0 => {
+            format!("{} (deleted)", disk.inode.path())
+        }
+        FileKind::Disk(disk) => return Entry::GeneratedLink(disk.inode.path()),
+        FileKind::Directory(directory) => return Entry::GeneratedLink(directory.path()),
+        FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {
+            return Entry::GeneratedLink(real.path.clone());
+        }
+        FileKind::Device(Device::Null) => return Entry::GeneratedLink("/dev/null".into()),
+        FileKind::Socket(_) => format!("socket:[{fd}]"),
+        FileKind::Pipe(_) | FileKind::Output(_) => format!("pipe:[{fd}]"),
+        _ => format!("anon_inode:[{fd}]"),
+    };
+    Entry::Anonymous(file, description)
+}
+
+fn for_each_cpu(ctx: &Context, line: impl Fn(u64) -> String) -> String {
+    (0..ctx.machine.program.cores).map(line).collect()
+}
+
+fn cpu_range(ctx: &Context) -> String {
+    format!("0-{}\n", ctx.machine.program.cores.saturating_sub(1))
+}
+
+fn system_stat(ctx: &Context) -> String {
+    let times = " 0".repeat(10);
+    let cpus = for_each_cpu(ctx, |cpu| format!("cpu{cpu}{times}\n"));
+    let clocks = &ctx.machine.clocks;
+    let boot_time = clocks.realtime().saturating_sub(clocks.uptime()).as_secs();
+    format!(
+        "cpu {times}\n{cpus}intr 0\nctxt 0\nbtime {boot_time}\nprocesses {}\nprocs_running 1\n\
+         procs_blocked 0\nsoftirq 0\n",
+        ctx.process().pid
+    )
+}
+
+/// Source: RFC 9562, version 4.
+fn random_uuid(ctx: &Context) -> String {
+    let hex: String =
+        ctx.process().random_bytes(16).iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{}-{}-4{}-a{}-{}\n", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
+}
+
+fn nul_terminated(strings: &[Vec<u8>]) -> Vec<u8> {
+    strings.iter().flat_map(|string| string.iter().copied().chain([0])).collect()
+}
+
+fn command_name(process: &Process) -> String {
+    process.image().name().chars().take(15).collect()
+}
+
+/// The real mappings, with the paths and inode numbers that programs see.
+fn process_maps(ctx: &Context, process: &Process) -> Vec<u8> {
+    let line = |mapping: maps::Mapping| {
+        let maps::Mapping { range, permissions, offset, .. } = &mapping;
+        let name = ctx.machine.vfs.real.project.to_simulated(&mapping.name);
+        let (device, inode) =
+            if mapping.is_file() { (3, super::real::inode_number(&name)) } else { (0, 0) };
+        let start = format!(
+            "{:08x}-{:08x} {permissions} {offset:08x} 00:{device:02x} {inode} ",
+            range.start, range.end
+        );
+        if name.is_empty() { start + "\n" } else { format!("{start:<73}{name}\n") }
+    };
+    maps::read(process.host_pid).into_iter().map(line).collect::<String>().into_bytes()
+}
+
+fn process_state(process: &Process) -> &'static str {
+    if process.has_exited() {
+        "Z (zombie)"
+    } else if process.is_stopped.get() {
+        "T (stopped)"
+    } else {
+        "S (sleeping)"
+    }
+}
+
+fn process_stat(_: &Context, process: &Process) -> Vec<u8> {
+    let identity =
+        format!("{} ({}) {}", process.pid, command_name(process), &process_state(process)[..1]);
+    let relatives =
+        format!("{} {} {}", process.parent_pid(), process.group.get(), process.session.get());
+    let user_ticks = process.cpu_time.get().as_millis() / 10;
+    let threads = process.threads.borrow().len();
+    // The terminal, flags and page faults; times; priorities, threads and start time; memory.
+    let statistics = format!(
+        "0 -1 0 0 0 0 0 {user_ticks} 0 0 0 20 0 {threads} 0 100 40960000 5000 {}",
+        u64::MAX
+    );
+    format!("{identity} {relatives} {statistics}{}\n", " 0".repeat(27)).into_bytes()
+}
+
+fn process_status(_: &Context, process: &Process) -> Vec<u8> {
+    let ids = format!("\t{USER_ID}").repeat(4);
+    format!(
+        "Name:\t{}\nState:\t{}\nTgid:\t{pid}\nPid:\t{pid}\nPPid:\t{}\nUid:{ids}\nGid:{ids}\n\
+         Threads:\t{}\nVmRSS:\t20000 kB\n",
+        command_name(process),
+        process_state(process),
+        process.parent_pid(),
+        process.threads.borrow().len(),
+        pid = process.pid,
+    )
+    .into_bytes()
+}
