@@ -115,6 +115,41 @@ visit("search finds lost messages, and the filter and colour scheme change the d
   assert.equal(await page.textContent("#listed"), "0 found");
 });
 
+/** Returns the triangles that the next drawing of the lanes fills, each as its three corners. */
+const triangles = (page) => page.evaluate(async () => {
+  const [pen, found] = [window.sheet.lanes.canvas.getContext("2d"), []];
+  let corners = [];
+  const spy = (name, note) => {
+    pen[name] = (...values) => {
+      note(values);
+      CanvasRenderingContext2D.prototype[name].apply(pen, values);
+    };
+  };
+  spy("beginPath", () => (corners = []));
+  for (const name of ["moveTo", "lineTo"]) spy(name, (point) => corners.push(point));
+  spy("fill", () => corners.length === 3 && found.push(corners));
+  dispatchEvent(new Event("scheme"));
+  await new Promise(requestAnimationFrame);
+  return found;
+});
+
+visit("arrowheads point at the receiver, however many messages are visible", failing, async (page) => {
+  await press(page, "Escape 0");
+  assert.ok(await page.evaluate(() => window.sheet.run.things.filter((t) => t.kind === "message").length > 500));
+  assert.ok((await triangles(page)).length > 50);
+  // Without other messages, the only arrowheads are those of the selection and its causes and effects.
+  await page.selectOption("[aria-label='Message filter']", "No messages");
+  for (const [query, isDown] of [["message vote to n5", true], ["message vote to n1", false]]) {
+    await page.fill("[aria-label=Search]", query);
+    await page.locator("#list .row", { hasText: new RegExp(`${query.slice(-5)}$`) }).first().click();
+    await page.mouse.move(0, 0);
+    await press(page, "f");
+    const [[tip, left, right]] = await triangles(page);
+    assert.equal(tip[1] > (left[1] + right[1]) / 2, isDown, query);
+  }
+  assert.equal(await page.locator("#logs").count(), 0);
+});
+
 looks(report("long", 0, "run leader_crash"), async (page) => {
   assert.match(await page.textContent("#left-out"), /Omitted.* of [\d,]+ messages/);
 });
@@ -129,7 +164,8 @@ fs.writeFileSync(scenario, example("files_synced_keep_writes.toml").replace("fil
 
 looks(report("program", 0, "run", scenario, "--set", "duration=2s", "min_acks=1"), async (page) => {
   await page.keyboard.type("/onerror\n");
-  for (const place of ["header", "#list", "#details"]) assert.ok((await page.textContent(place)).includes(MARKUP), place);
+  await drawn(page);
+  for (const place of ["header", "#list", "#details", "#log-lines"]) assert.ok((await page.textContent(place)).includes(MARKUP), place);
 });
 
 const stale = scratch("stale.toml");
@@ -144,4 +180,68 @@ visit("a program's report opens on the operations of its violation, without Raft
   assert.ok((await stretch(page)).length < 0.5);
   const legend = await page.textContent(".legend");
   assert.ok(legend.includes("involved in the violation") && !legend.includes("leader"), legend);
+});
+
+// Two servers that print 50,000 lines each, 1,000 every 100 ms.
+const chatty = scratch("chatty.toml");
+fs.writeFileSync(scratch("chatty.py"), `import socket, time
+for batch in range(50):
+    lines = (f"INFO request {batch * 1000 + n} served by {socket.gethostname()} from the cache" for n in range(1000))
+    print("\\n".join(lines), flush=True)
+    time.sleep(0.1)
+time.sleep(1000)
+`);
+fs.writeFileSync(chatty, `title = "Long logs"\nprofile = "ssd_lan"\n[cluster]\nhosts = 2\nprogram = "python3 {here}/chatty.py"\n`
+  + `[[workload]]\nkind = "program"\nrun = "sleep 5"\ncount = 1\n[check]\nalways = ["command_succeeds"]\n`);
+const longLogs = report("logs", 0, "run --final-fault none", chatty);
+
+const logLines = (page) => page.locator("#log-lines .row span:last-child").allTextContents();
+const logCount = async (page, id = "count") => parseInt((await page.textContent(`#log-${id}`)).replaceAll(",", ""));
+
+visit("100,000 log lines are all there, scroll, and follow the visible range", longLogs, async (page) => {
+  await press(page, "0");
+  assert.equal(await page.textContent("#log-count"), "100,000 of 100,000 lines");
+  const [lanes, logs] = [await page.locator("#lanes").boundingBox(), await page.locator("#log-lines").boundingBox()];
+  assert.ok(lanes.height > 100 && logs.height > 150 && logs.y + logs.height <= 900, "the lanes and the logs fit one screen");
+  assert.match((await logLines(page))[0], /^INFO request 0 served/);
+  await page.$eval("#log-lines", (pane) => (pane.scrollTop = pane.scrollHeight));
+  await drawn(page);
+  const last = await logLines(page);
+  assert.match(last.at(-1), /^INFO request 49999 served/);
+  assert.ok(last.length < 50);
+
+  await page.goto(`${page.url().split("#")[0]}#1000000000,5000000000,`);
+  await press(page, "+ +");
+  const [{ from, length }, shown] = [await stretch(page), await logCount(page)];
+  assert.ok(Math.abs(shown - length * 20_000) <= 2_000, `${shown} lines in ${length} s`);
+  assert.equal(shown + await logCount(page, "earlier") + await logCount(page, "later"), 100_000);
+  const firstTime = Number((await page.textContent("#log-lines time")).replaceAll(" ", ""));
+  assert.ok(firstTime >= from && firstTime < from + 0.11);
+  await page.screenshot({ path: scratch("logs.png") });
+  await page.click("#log-later");
+  await drawn(page);
+  assert.ok((await stretch(page)).from > from);
+  assert.equal(await chosen(page), (await page.locator("#log-lines [aria-current=true] span").allTextContents()).join(" prints: "));
+});
+
+visit("logs are filtered by host and text, and share their selection with the diagram", longLogs, async (page) => {
+  await press(page, "0 g");
+  await page.keyboard.type("31415 REQUEST");
+  assert.equal(await logCount(page), 2);
+  await page.selectOption("[aria-label='Log host']", { label: "n2" });
+  const line = "INFO request 31415 served by n2 from the cache";
+  assert.deepEqual(await logLines(page), [line]);
+  await page.click("#log-lines .row");
+  assert.equal(await chosen(page), `n2 prints: ${line}`);
+  // Clearing the filter shows the selected line in its context.
+  await press(page, "g Escape");
+  assert.equal(await logCount(page), 50_000);
+  assert.ok((await logLines(page)).includes(line.replace("31415", "31414")));
+  await press(page, "l");
+  assert.match(await page.textContent("#log-lines [aria-current=true]"), /request 31416 /);
+  await press(page, "g");
+  await page.keyboard.type("request 27182\n");
+  assert.match(await chosen(page), /^n2 prints: INFO request 27182 /);
+  await page.keyboard.type(" no such text\n");
+  assert.deepEqual(await logLines(page), []);
 });

@@ -1,5 +1,5 @@
-//! The HTML report of one run: the verdict, the interactive diagram with the timeline beside it,
-//! and below them the commands, the metrics and the terminal output. Everything except the
+//! The HTML report of one run: the verdict, the interactive diagram with the timeline and the
+//! programs' logs beside it, and below them the commands, the metrics and the terminal output. Everything except the
 //! recording has a fixed size limit; the recording is trimmed to the space that is left.
 
 use kernel::evidence::ViolationOperation;
@@ -18,7 +18,7 @@ use crate::run::timeline;
 use crate::text::{format_seconds, truncate_with_ellipsis};
 use host::text::shell_quote;
 
-/// The maximum size of the HTML file.
+/// The maximum size of the HTML file, excluding the programs' logs.
 const HTML_BYTES_MAX: usize = 1_990_000;
 /// The maximum number of faults drawn above the lanes. If there are more, the first and the last
 /// ones are kept.
@@ -40,6 +40,7 @@ pub fn render_html_report(report: &RunReport<'_>, mut recording: RunRecording) -
         .with_style(include_str!("html/run.css"))
         .with_script(include_str!("html/run_model.js"))
         .with_script(include_str!("html/run_lanes.js"))
+        .with_script(include_str!("html/run_logs.js"))
         .with_script(include_str!("html/run.js"));
     let free_bytes = HTML_BYTES_MAX.saturating_sub(html_page.render().len());
     html_page

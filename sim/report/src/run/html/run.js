@@ -1,6 +1,6 @@
 // The view state of a run's report (visible range and selection) and its controls: pointer, keyboard, search,
 // and the lists beside the diagram. The URL fragment stores the range and selection, so links restore them.
-const { make, addKeys, run, lanes } = window.sheet;
+const { make, addKeys, run, lanes, logs } = window.sheet;
 const { hosts, things } = run;
 
 const SPAN_MIN_NS = 2e3;
@@ -38,7 +38,10 @@ let frame, remembering;
 
 function redraw() {
   cancelAnimationFrame(frame);
-  frame = requestAnimationFrame(() => lanes.draw(view));
+  frame = requestAnimationFrame(() => {
+    lanes.draw(view);
+    logs.follow(view);
+  });
   stretch.textContent = `${run.duration(view.to - view.from)} from ${run.instant(view.from)} s`;
   for (const row of list.querySelectorAll("button")) {
     const thing = things[row.dataset.place];
@@ -249,7 +252,7 @@ function build() {
   const stage = make("div", { class: "stage", style: `min-height: ${lanes.heightMin}px` }, lanes.canvas);
   const leftOut = make("p", { id: "left-out", class: "warn" }, run.leftOut());
   document.getElementById("picture").append(
-    make("div", { class: "left" }, bar, lanes.strip, stage, legend(), leftOut),
+    make("div", { class: "left" }, bar, lanes.strip, stage, legend(), leftOut, ...(run.logs.length ? [logs.build({ choose, point })] : [])),
     make("aside", {}, make("div", { class: "bar" }, heading, search), list, details), tip);
 }
 
@@ -292,6 +295,7 @@ addKeys([
   ["v", "go to the violation", ["v"], () => choose(run.violations[0])],
   ["m", "switch the message filter", ["m"], nextFilter],
   ["/", "search (Enter selects the first result)", ["/"], () => search.focus()],
+  ...(run.logs.length ? [["g", "filter the logs (Enter selects the next line that matches)", ["g"], logs.focusFilter]] : []),
   ["Esc", "clear the search or the selection", ["Escape"], clear],
 ]);
 fillList();

@@ -6,6 +6,8 @@ const { hosts, nodes, things } = run;
 // Layout sizes, in pixels.
 const [LEFT, RIGHT, AXIS, FAULT_ROW, STRIP, BAND] = [44, 12, 40, 19, 34, 18];
 const FAULT_ROWS_MAX = 6;
+/** The length of an arrowhead, and the least distance between two that point at one lane from the same side. */
+const HEAD = 8;
 const COLOURS = "raised sunk ink soft line accent good warn bad leader candidate follower down fault".split(" ");
 
 const canvas = make("canvas", { id: "lanes", tabindex: 0, role: "application", "aria-label": "One lane per host; press ? for keyboard shortcuts" });
@@ -25,6 +27,7 @@ for (const fault of run.faults) {
 }
 const lanesTop = AXIS + faultRows.length * FAULT_ROW + 4;
 const clientHeight = Math.min(20, 130 / Math.max(1, hosts.length - nodes));
+const operationHeight = Math.max(1, Math.min(10, clientHeight - 3));
 const clientsHeight = clientHeight * (hosts.length - nodes) + 6;
 const heightMin = lanesTop + nodes * 36 + clientsHeight;
 
@@ -126,6 +129,7 @@ function drawGround() {
     label([`${(ns / 1e9).toFixed(digits)} s`], x(ns) + 4, 11, width - x(ns) - 4, "soft");
   }
   hatch(run.reels.detail.gaps, lanesTop, nodes * tall);
+  hatch(run.reels.logs.gaps, height - 4, 4);
   hatch(run.reels.operations.gaps, height - clientsHeight, clientsHeight);
 }
 
@@ -170,31 +174,35 @@ function drawHosts() {
     label([busy.text], left, lanes[busy.host] + BAND / 2 + 16, cut ? width : wide, cut ? "bad" : "soft");
     named[busy.host] = left + pen.measureText(busy.text).width;
   }
-  const tall = Math.max(1, clientHeight - 3);
   for (const op of visible("operation")) {
     const colour = { ok: "good", failed: "bad", unknown: "warn", involved: "accent", impossible: "accent" }[op.end] ?? "soft";
-    bar(op, lanes[op.host] - tall / 2, tall, colour, { good: 0.45, soft: 0.25 }[colour] ?? 0.6);
+    bar(op, lanes[op.host] - operationHeight / 2, operationHeight, colour, { good: 0.45, soft: 0.25 }[colour] ?? 0.6);
   }
 }
 
 /** Returns a message's line from the sender's lane to the receiver's, or a short stub if it never arrived. */
 function way(thing) {
   const down = thing.to > thing.host ? 1 : -1;
-  const edge = (host) => (host < nodes ? BAND / 2 : 0) * down;
+  const edge = (host) => (host < nodes ? BAND / 2 : operationHeight / 2) * down;
   const short = thing.lost ? 6 * down : 0;
   const [x1, y1] = [x(thing.at), lanes[thing.host] + edge(thing.host)];
   const [x2, y2] = thing.arrived === null ? [x1 + 4, y1 + down * 16] : [x(thing.arrived), lanes[thing.to] - edge(thing.to) - short];
   return { thing, x1, y1, x2, y2, behind: 2 };
 }
 
-function arrow({ thing, x1, y1, x2, y2 }, head) {
+function stroke({ thing, x1, y1, x2, y2 }) {
   line(x1, y1, x2, y2);
-  if (thing.lost) {
-    for (const side of [-3, 3]) line(x2 - 3, y2 - side, x2 + 3, y2 + side);
-  } else if (head) {
-    const angle = Math.atan2(y2 - y1, x2 - x1);
-    for (const side of [-0.4, 0.4]) line(x2, y2, x2 - 7 * Math.cos(angle + side), y2 - 7 * Math.sin(angle + side));
-  }
+  if (thing.lost) for (const side of [-3, 3]) line(x2 - 3, y2 - side, x2 + 3, y2 + side);
+}
+
+/** Draws an arrowhead at the receiver's end of a message. A lost message ends in a cross instead. */
+function arrowhead({ thing, x1, y1, x2, y2 }) {
+  if (thing.lost) return;
+  const angle = Math.atan2(y2 - y1, x2 - x1);
+  pen.beginPath();
+  pen.moveTo(x2, y2);
+  for (const side of [-0.4, 0.4]) pen.lineTo(x2 - HEAD * Math.cos(angle + side), y2 - HEAD * Math.sin(angle + side));
+  pen.fill();
 }
 
 function drawMessages() {
@@ -202,6 +210,8 @@ function drawMessages() {
   // Messages get fainter as their number grows. Only one is drawn per pixel.
   const faint = Math.max(0.07, Math.min(0.6, 5 / Math.sqrt(shown.length)));
   const drawn = new Set();
+  // The position of the latest arrowhead on each side of each lane.
+  const heads = new Map();
   for (const thing of shown) {
     const shape = way(thing);
     const colour = thing.lost ? "bad" : thing.trouble ? "warn" : "soft";
@@ -210,7 +220,12 @@ function drawMessages() {
     drawn.add(key);
     shapes.push(shape);
     ink(colour, { bad: 0.85, warn: faint * 1.5, soft: faint }[colour]);
-    arrow(shape, shown.length < 150);
+    stroke(shape);
+    const side = `${thing.to} ${thing.to > thing.host}`;
+    if (thing.lost || Math.abs(shape.x2 - heads.get(side)) < HEAD) continue;
+    heads.set(side, shape.x2);
+    ink(colour, Math.max(0.55, faint * 1.5));
+    arrowhead(shape);
   }
 }
 
@@ -257,7 +272,8 @@ function drawChoice() {
     ink("accent", 1, main ? 2.5 : 1.5);
     if (thing.kind === "message") {
       const shape = { ...way(thing), behind: -1 };
-      arrow(shape, true);
+      stroke(shape);
+      arrowhead(shape);
       shapes.push(shape);
       // Put the label just before the arrowhead, where it covers no lane.
       const back = Math.min(0.5, 20 / Math.abs(shape.y2 - shape.y1));

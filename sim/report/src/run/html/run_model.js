@@ -6,6 +6,8 @@ const { hosts, nodes, words, reels } = window.sheet.data("film");
 const TIMER = -1;
 /** The weight of events that are notable enough for the timeline. */
 const STORY = 2;
+/** The weight of events that are drawn only if there is room for them. */
+const DETAIL = 1;
 const CAUSES_MAX = 8;
 
 function message(thing, [frame, to, word, bytes, arrived, read, lost, trouble]) {
@@ -23,13 +25,18 @@ function event(_, [source, word, text, weight]) {
   return { source: words[source], word: words[word], text, weight, ...phase };
 }
 
+/** A line that a program printed. It is a minor event, with the same text as in the timeline. */
+function log(_, [line]) {
+  return { kind: "event", source: "program", word: "printed", text: `prints: ${line}`, weight: DETAIL, line };
+}
+
 function span(thing, [ns, name, end]) {
   return { until: thing.at + ns, end: words[end], text: end ? `${name}: ${words[end]}` : name };
 }
 
 function read([kind, at, host, thread, cause, ...rest]) {
   const thing = { kind: words[kind], at, until: at, host, thread: words[thread], cause };
-  return Object.assign(thing, ({ message, event }[thing.kind] ?? span)(thing, rest));
+  return Object.assign(thing, ({ message, event, log }[thing.kind] ?? span)(thing, rest));
 }
 
 const things = Object.values(reels).flatMap((reel) => reel.rows.map(read));
@@ -58,6 +65,9 @@ things.push(...faults, ...violations, ...suspects);
 things.sort(byTime);
 story.push(...violations);
 story.sort(byTime);
+
+/** The lines that programs printed, in time order. */
+const logs = things.filter((thing) => thing.line !== undefined);
 
 const frames = new Map();
 things.forEach((thing, place) => {
@@ -113,7 +123,7 @@ function facts(t) {
   return [...lines, t.about, t.claim && `Property: ${t.claim}`].filter(Boolean);
 }
 
-const NOUNS = { detail: "messages and minor events", operations: "operations", story: "notable events", roles: "role changes" };
+const NOUNS = { detail: "messages and minor events", operations: "operations", story: "notable events", roles: "role changes", logs: "log lines" };
 
 /** Describes the data that was omitted from the report. Empty if the report is complete. */
 function leftOut() {
@@ -122,11 +132,11 @@ function leftOut() {
   const parts = Object.entries(NOUNS).flatMap(([name, noun]) => of(missing(reels[name]), reels[name].rows.length, noun));
   parts.push(...of(outline.faults_left_out, faults.length, "faults"));
   if (!parts.length) return "";
-  return `Omitted to keep this file below 2 MB (hatched areas): ${parts.join(", ")}. Data near violations, faults `
+  return `Omitted to limit the size of this file (hatched areas): ${parts.join(", ")}. Data near violations, faults `
     + "and elections is kept. Use --perfetto for a complete trace.";
 }
 
 window.sheet.run = {
-  STORY, hosts, nodes, things, story, faults, violations, suspects, hasRoles, reels, end: Math.max(outline.end, 1e3),
+  STORY, hosts, nodes, things, story, logs, faults, violations, suspects, hasRoles, reels, end: Math.max(outline.end, 1e3),
   causes, effects, search, facts, leftOut, grouped, instant, duration,
 };

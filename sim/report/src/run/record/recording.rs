@@ -1,16 +1,18 @@
-//! The data behind the diagram in a run's HTML report. Rows are stored in four buffers that are
-//! trimmed independently, so a million messages cannot evict ten role changes. Trimming keeps the
-//! rows nearest to violations, faults, phase changes and re-elections.
+//! The data behind the diagram in a run's HTML report. Rows are stored in five buffers that are
+//! trimmed independently, so a million messages or log lines cannot evict ten role changes. Trimming
+//! keeps the rows nearest to violations, faults, phase changes and re-elections.
 //!
 //! In the embedded JSON, rows are arrays and repeated strings are indexes into one table.
 //! `html/run_model.js` decodes them.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 
 use host::{Event, EventWeight};
 use kernel::Time;
 use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
 use kernel::outcome::Violation;
+use programs::ProgramEvent;
 use serde::Serialize;
 
 use super::buffer::{DroppedRange, RetentionPriority, TrimmedTimelineBuffer};
@@ -20,6 +22,10 @@ use crate::text::{humanise_units, truncate_with_ellipsis};
 
 /// The maximum length of a row's text.
 const ROW_CHARS_MAX: usize = 300;
+/// The maximum length of a log line, in characters.
+const LOG_LINE_CHARS_MAX: usize = 1_000;
+/// The maximum size of the programs' logs in the JSON, in addition to the space of the other rows.
+const LOG_BYTES_MAX: usize = 20_000_000;
 /// Space reserved for the string table and the lists of gaps.
 const RESERVED_JSON_BYTES: usize = 30_000;
 
@@ -36,6 +42,7 @@ struct RecordedMessage {
 
 enum TimelineRowKind {
     Event { source: &'static str, name: &'static str, text: String, importance: EventWeight },
+    Log(String),
     Message(RecordedMessage),
     Span { kind: SpanKind, to_ns: Time, name: String, outcome: &'static str },
 }
@@ -79,6 +86,8 @@ type StringIndex = usize;
 enum RecordedRowJson<'a> {
     /// The common fields, followed by the event's source, name, text and weight.
     Event(StringIndex, Time, usize, StringIndex, i64, StringIndex, StringIndex, &'a str, u8),
+    /// The common fields, followed by the line that a program printed.
+    Log(StringIndex, Time, usize, StringIndex, i64, &'a str),
     /// The common fields, followed by the message's id, receiver, class, size, arrival time, read
     /// time, reason for loss, and whether it was delayed or corrupted.
     Message(
@@ -110,6 +119,7 @@ pub struct RunRecording {
     timeline_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
     operation_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
     minor_event_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
+    log_rows: TrimmedTimelineBuffer<RecordedTimelineRow>,
     /// The sequence numbers in `minor_event_rows` of messages that are neither read nor lost yet,
     /// by message id.
     in_flight_messages: BTreeMap<u64, u64>,
@@ -155,6 +165,11 @@ impl Observer for RunRecording {
 
 impl RunRecording {
     fn record_event(&mut self, at_ns: Time, by: Actor, event: &dyn Event) {
+        if let Some(ProgramEvent::Printed { text }) = (event as &dyn Any).downcast_ref() {
+            let kind = TimelineRowKind::Log(truncate_with_ellipsis(text, LOG_LINE_CHARS_MAX));
+            self.log_rows.push(at_ns, RecordedTimelineRow { at_ns, actor: by, kind });
+            return;
+        }
         let source = event.source();
         let name = event.word();
         let importance = event.weight();
@@ -226,27 +241,28 @@ impl RunRecording {
         buffer.push(to_ns, RecordedTimelineRow { at_ns: from_ns, actor: by, kind: what });
     }
 
-    /// Returns the buffers as (JSON name, divisor, buffer). Each may use 1/divisor of the space
-    /// that the earlier ones leave.
+    /// Returns the buffers that share the report's space, as (divisor, buffer). Each may use
+    /// 1/divisor of the space that the earlier ones leave.
     fn buffers_with_shares(
         &mut self,
-    ) -> [(&'static str, usize, &mut TrimmedTimelineBuffer<RecordedTimelineRow>); 4] {
+    ) -> [(usize, &mut TrimmedTimelineBuffer<RecordedTimelineRow>); 4] {
         [
-            ("roles", 8, &mut self.role_rows),
-            ("story", 6, &mut self.timeline_rows),
-            ("operations", 5, &mut self.operation_rows),
-            ("detail", 1, &mut self.minor_event_rows),
+            (8, &mut self.role_rows),
+            (6, &mut self.timeline_rows),
+            (5, &mut self.operation_rows),
+            (1, &mut self.minor_event_rows),
         ]
     }
 
     fn retain_around(&mut self, at_ns: Time, mark: RetentionPriority) {
         self.buffers_with_shares()
             .into_iter()
-            .for_each(|(.., buffer)| buffer.retain_around(at_ns, mark));
+            .for_each(|(_, buffer)| buffer.retain_around(at_ns, mark));
+        self.log_rows.retain_around(at_ns, mark);
     }
 
-    /// Trims the recording so that its JSON takes at most `free_bytes`, and returns it for
-    /// embedding.
+    /// Trims the recording so that its JSON takes at most `free_bytes` plus the logs, and returns it
+    /// for embedding.
     pub fn trim_to_fit(
         &mut self,
         free_bytes: usize,
@@ -259,12 +275,20 @@ impl RunRecording {
         let mut free_bytes =
             free_bytes.saturating_sub(script_safe_json(&cluster).len() + RESERVED_JSON_BYTES);
         let mut words = vec![""];
+        let mut row_bytes =
+            |row: &RecordedTimelineRow| script_safe_json(&row.to_json_row(&mut words)).len() + 1;
+        for (divisor, buffer) in self.buffers_with_shares() {
+            free_bytes -= buffer.trim(RetentionPriority::Low, free_bytes / divisor, &mut row_bytes);
+        }
+        self.log_rows.trim(RetentionPriority::Low, LOG_BYTES_MAX, row_bytes);
         let mut buffers = BTreeMap::new();
-        for (name, divisor, buffer) in self.buffers_with_shares() {
-            let bytes = |row: &RecordedTimelineRow| {
-                script_safe_json(&row.to_json_row(&mut words)).len() + 1
-            };
-            free_bytes -= buffer.trim(RetentionPriority::Low, free_bytes / divisor, bytes);
+        for (name, buffer) in [
+            ("roles", &self.role_rows),
+            ("story", &self.timeline_rows),
+            ("operations", &self.operation_rows),
+            ("detail", &self.minor_event_rows),
+            ("logs", &self.log_rows),
+        ] {
             let gaps = buffer.dropped_ranges();
             let rows = buffer.items().map(|row| row.to_json_row(&mut words)).collect();
             buffers.insert(name, RowBufferJson { rows, gaps });
@@ -304,6 +328,9 @@ impl RecordedTimelineRow {
                     text,
                     *importance as u8,
                 )
+            }
+            TimelineRowKind::Log(line) => {
+                RecordedRowJson::Log(intern("log"), at, host, thread, cause, line)
             }
             TimelineRowKind::Message(m) => {
                 let [kind, class, lost, trouble] =
