@@ -54,6 +54,7 @@ mod runner;
 mod saved;
 mod seeds;
 mod shrink;
+mod shrink_programs;
 mod stored;
 mod structure;
 mod study;

@@ -3,10 +3,12 @@
 //! [`Shrinker`] shrinks a seed on all CPUs. [`shrink`] is only the search strategy, and delegates
 //! running the candidates to a [`ShrinkJudge`].
 
+mod clients;
 mod search;
 mod strategy;
 mod trial;
 
+pub use clients::ClientActivity;
 pub use search::{
     FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrink_and_count,
 };

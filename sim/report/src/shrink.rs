@@ -1,20 +1,25 @@
 //! The output of `shrink`: a table with one row per step, and then the smallest plan.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use host::human::count_with_noun;
 use host::text::shell_quote;
 use kernel::error::Error;
 use kernel::outcome::{FailureClass, Outcome};
 use kernel::plan::{FiredFault, LatencyJitterMode, When};
 use kernel::replay::SavedPlan;
-use kernel::shrink::{FailingRunSize, ShrinkResult};
+use kernel::shrink::{ClientActivity, FailingRunSize, ShrinkResult};
 use serde::Serialize;
 
 use crate::run::text::{fault_table_cells, verdict_label};
 use crate::table::{render_table, wrap_text};
-use crate::text::{format_seconds, format_thousands};
+use crate::text::{format_seconds, format_thousands, truncate_with_ellipsis};
+
+/// If a client uses more keys than this, they are counted instead of listed.
+const LISTED_KEYS_MAX: usize = 4;
+/// The maximum length of a listed key, in characters.
+const KEY_CHARS_MAX: usize = 40;
 
 /// The error for a seed that does not fail.
 pub fn no_failure_error(outcome: &Outcome) -> Error {
@@ -82,17 +87,53 @@ pub fn render_smallest_plan(result: &ShrinkResult, command: &str) -> String {
     if !rows.is_empty() {
         text.push_str(&render_table(rows, 4, None));
     }
-    let mut clients: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-    for (client, op) in &result.smallest_case.asked {
-        clients.entry(*client).or_default().push(op.to_string());
+    if let Some(load_ns) = plan.load {
+        text.push_str(&format!("    the load phase ends after {}\n", format_seconds(load_ns)));
     }
-    let clients: Vec<String> = clients
-        .iter()
-        .map(|(client, ops)| format!("client c{}: operation IDs {}", client + 1, ops.join(", ")))
-        .collect();
-    text.push_str(&wrap_text(&clients.join("; "), 4, 100));
+    for client in &result.clients {
+        text.push_str(&wrap_text(&describe_client(client), 4, 100));
+    }
     text.push_str(&format!("\n  rerun      {command}\n"));
     text
+}
+
+/// Describes what a client does, such as `client c1: 2 writes and 1 read of "k"`.
+fn describe_client(client: &ClientActivity) -> String {
+    let operations = describe_operations(client);
+    let mut parts = Vec::new();
+    if client.command_runs > 0 {
+        let runs = count_with_noun(client.command_runs, "runs");
+        let printed = operations.map(|text| format!(", printing {text}")).unwrap_or_default();
+        parts.push(format!("{runs} of its command{printed}"));
+    } else {
+        parts.extend(operations);
+    }
+    if client.has_read_back_run {
+        parts.push("1 run to read back".to_string());
+    }
+    format!("client {}: {}", client.host, parts.join("; "))
+}
+
+/// Counts a client's operations by kind and names their keys. Returns `None` if there are none.
+fn describe_operations(client: &ClientActivity) -> Option<String> {
+    let count_kind = |(kind, count): (&&str, &usize)| match *kind {
+        "put" => count_with_noun(count, "writes"),
+        "get" => count_with_noun(count, "reads"),
+        _ => format!("{} `{kind}`", format_thousands(*count as u64)),
+    };
+    // In reverse alphabetical order, writes come before reads.
+    let counts: Vec<String> = client.operations_by_kind.iter().rev().map(count_kind).collect();
+    let counts = match counts.split_last()? {
+        (only, []) => only.clone(),
+        (last, others) => format!("{} and {last}", others.join(", ")),
+    };
+    let quote = |key: &String| format!("{:?}", truncate_with_ellipsis(key, KEY_CHARS_MAX));
+    let keys = match client.keys.len() {
+        0 => return Some(counts),
+        1..=LISTED_KEYS_MAX => client.keys.iter().map(quote).collect::<Vec<_>>().join(", "),
+        many => count_with_noun(many, "keys"),
+    };
+    Some(format!("{counts} of {keys}"))
 }
 
 /// Returns the table cells of one fault of the plan.

@@ -100,6 +100,9 @@ pub enum ObservedActivity<'a> {
     Began { by: Actor, ticket: u64, what: BusyReason },
     /// The work or fsync with this ticket finished, or its task stopped waiting for it.
     Ended { host: usize, ticket: u64 },
+    /// A client checked whether the plan skips this operation. A plan can skip only such
+    /// operations, and not those that follow from them, such as the ones that a command prints.
+    SkippableOp { client: u64, op: u64 },
 }
 
 // Released names.

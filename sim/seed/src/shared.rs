@@ -21,6 +21,7 @@ use madsim::task::NodeId;
 use madsim::time::TimeHandle;
 
 use crate::history::History;
+use crate::observe::ObservedActivity;
 use crate::world::World;
 
 /// Thread-local storage for the world or the history. It is not dropped at thread exit, because no
@@ -85,6 +86,14 @@ impl RunHandle {
         let mut world: RunStateGuard<World> = self.is_current().then(RunStateGuard::new)?;
         world.env.scheduler.sync_with_madsim();
         Some(world)
+    }
+
+    /// Reports an activity to the run's observer, if any. Unlike [`Self::try_world`], this never
+    /// wakes the executor, so it cannot affect the run.
+    pub(crate) fn notify_observer(self, activity: ObservedActivity<'_>) {
+        if self.is_current() {
+            RunStateGuard::<World>::new().env.notify_observer(|| activity);
+        }
     }
 
     /// Records an event, and schedules the faults that it triggers.

@@ -15,6 +15,7 @@ use host::{Host, Members};
 
 use crate::event::{ClientEvent, OpOutcome};
 use crate::mask::SkippedOps;
+use crate::observe::ObservedActivity;
 use crate::shared::RunHandle;
 pub use crate::world::{RetryOverride, RetryOverrides};
 
@@ -136,6 +137,7 @@ impl Client {
 
     /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.
     pub fn skips_op(&self, op: u64) -> bool {
+        self.run_handle.notify_observer(ObservedActivity::SkippableOp { client: self.number, op });
         self.skipped_ops.skips(self.number, op)
     }
 

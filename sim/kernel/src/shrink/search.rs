@@ -1,16 +1,18 @@
 //! Shrinks a failing seed: runs the strategy's candidates on threads, within a budget.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use seed::outcome::{FailureClass, Outcome, exit};
-use seed::plan::{Plan, When};
+use seed::plan::{ClientOpId, Plan, When};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use super::clients::ClientActivity;
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 use super::trial::CandidateRunner;
 use crate::error::Error;
+use crate::external_programs::has_external_programs;
 use crate::parallel::ShouldStopFn;
 use crate::session::Session;
 
@@ -83,6 +85,8 @@ pub struct ShrinkResult {
     pub original_size: FailingRunSize,
     /// The smallest failing case found.
     pub smallest_case: FailingCase,
+    /// The clients that issue operations in the smallest case.
+    pub clients: Vec<ClientActivity>,
     /// The steps that made the plan smaller.
     pub steps: Vec<ShrinkStep>,
     /// The number of runs, including the replay of the original.
@@ -115,6 +119,8 @@ impl Shrinker {
             expected_failure: failure.clone(),
             original_verdict: outcome.verdict,
             deadline_ns: None,
+            has_programs: has_external_programs(scenario),
+            observations: Mutex::default(),
         };
         let smallest_case = runner.reproduce_failure(&exact_replay_case(options, outcome)).ok_or_else(|| {
             let text = format!(
@@ -132,6 +138,7 @@ impl Shrinker {
             seed,
             failure,
             original_size: FailingRunSize::of(&smallest_case),
+            clients: runner.client_activity(&smallest_case),
             smallest_case,
             steps: Vec::new(),
             runs: 1,
@@ -163,7 +170,8 @@ impl Shrinker {
             result_so_far: result,
         };
         let smallest_case = shrink(start, &mut judge);
-        ShrinkResult { smallest_case, ..judge.result_so_far }
+        let clients = judge.runner.client_activity(&smallest_case);
+        ShrinkResult { smallest_case, clients, ..judge.result_so_far }
     }
 }
 
@@ -240,11 +248,20 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
 
     fn improved(&mut self, name: &'static str, best: &FailingCase) {
         self.result_so_far.smallest_case = best.clone();
+        self.result_so_far.clients = self.runner.client_activity(best);
         self.result_so_far.steps.push(ShrinkStep {
             name,
             size_after: FailingRunSize::of(best),
             runs_so_far: self.result_so_far.runs,
         });
         (self.on_progress)(&self.result_so_far);
+    }
+
+    fn has_slow_runs(&self) -> bool {
+        self.runner.has_programs
+    }
+
+    fn is_skippable(&self, op: ClientOpId) -> bool {
+        self.runner.is_skippable(op)
     }
 }

@@ -8,6 +8,8 @@
 //! 3. Replace fault times with triggering events, where that makes the failure more robust.
 //! 4. Reduce and round numbers.
 //!
+//! If runs are slow, `slow_runs` orders these steps differently.
+//!
 //! Dropping uses delta debugging (Zeller and Hildebrandt 2002): it removes halves, quarters and so
 //! on down to single items, until nothing can be removed. The result may be a local minimum of one
 //! interleaving, so a last round also tries other interleavings.
@@ -18,6 +20,7 @@
 //! Not supported: finding the global minimum; changing the cluster, its configuration or the seed.
 
 mod narrow;
+mod slow_runs;
 
 use std::collections::BTreeSet;
 
@@ -36,6 +39,8 @@ const SKIP_SECOND_PASS_SIZE: (usize, usize) = (3, 12);
 const INTERLEAVINGS_PER_ROUND: [&[usize]; 2] = [&[1, 4, 16], &[4, 16]];
 /// The number of other interleavings used to compare an event trigger with a fixed time.
 const ROBUSTNESS_INTERLEAVINGS: usize = 4;
+/// The load phase is not shortened to this length or less.
+const LOAD_MIN_NS: Time = 1_000_000;
 
 /// The identity of a failure: the check that failed, and the class.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,6 +134,15 @@ pub trait ShrinkJudge {
     fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)>;
     /// Called when a step of the strategy has made the plan smaller.
     fn improved(&mut self, step: &'static str, best: &FailingCase);
+    /// Whether runs are so slow that the search should reduce faults and duration first.
+    fn has_slow_runs(&self) -> bool {
+        false
+    }
+    /// Whether a plan can skip this operation of a failing case. The search does not try to drop
+    /// the others.
+    fn is_skippable(&self, _op: ClientOpId) -> bool {
+        true
+    }
 }
 
 /// Shrinks a failing case until no step improves it or the budget is exhausted.
@@ -140,6 +154,10 @@ pub fn shrink(start: FailingCase, judge: &mut dyn ShrinkJudge) -> FailingCase {
         out_of_budget: false,
         interleavings_per_case: 1,
     };
+    if work.judge.has_slow_runs() {
+        work.shrink_slow_runs();
+        return work.smallest_case;
+    }
     work.run_step("calm weather", ShrinkState::remove_jitter);
     work.run_step("shorter load", ShrinkState::shorten_load);
     for (rounds, goal) in
@@ -251,7 +269,7 @@ impl ShrinkState<'_> {
         self.repeat_while_improving(usize::MAX, |work| {
             let plan = work.best_plan();
             let load = work.smallest_case.load;
-            let shorter = [1, 2, 4, 6].map(|n| Some(load / 8 * n).filter(|ns| *ns > 1_000_000));
+            let shorter = [1, 2, 4, 6].map(|n| Some(load / 8 * n).filter(|ns| *ns > LOAD_MIN_NS));
             let plans = shorter.into_iter().flatten();
             let plans = plans.map(|ns| Plan { load: Some(ns), ..plan.clone() }).collect();
             !work.out_of_budget && work.adopt_first_failing(plans).is_some()
@@ -265,11 +283,18 @@ impl ShrinkState<'_> {
         self.delta_debug(faults, &build, &|_, _| true)
     }
 
-    /// Drops whole clients first, then single operations.
+    /// The operations of the best case that a plan can skip.
+    fn skippable_ops(&self) -> BTreeSet<ClientOpId> {
+        let issued = self.smallest_case.asked.iter().copied();
+        issued.filter(|op| self.judge.is_skippable(*op)).collect()
+    }
+
+    /// Drops whole clients first, then single operations. Returns whether any operation is gone.
     fn drop_ops(&mut self) -> bool {
+        let before = self.skippable_ops();
         // An operation that a `SkippedOps::Keeps` omits is never issued, and all others are in this
         // set.
-        self.issued_ops.extend(self.smallest_case.asked.iter().copied());
+        self.issued_ops.extend(&before);
         let known = self.issued_ops.clone();
         let build = |plan: &Plan, groups: &[BTreeSet<ClientOpId>]| {
             let kept = groups.iter().flatten().copied().collect();
@@ -278,18 +303,19 @@ impl ShrinkState<'_> {
         // Operations that the run no longer issues can be dropped without testing.
         let was_issued =
             |op: &BTreeSet<ClientOpId>, seen: &FailingCase| !op.is_disjoint(&seen.asked);
-        let kept = &self.smallest_case.asked;
-        let clients: BTreeSet<u64> = kept.iter().map(|op| op.0).collect();
-        let ops_of = |client: u64| kept.iter().filter(|op| op.0 == client).copied().collect();
+        let clients: BTreeSet<u64> = before.iter().map(|op| op.0).collect();
+        let ops_of = |client: u64| before.iter().filter(|op| op.0 == client).copied().collect();
         let groups: Vec<BTreeSet<ClientOpId>> = clients.into_iter().map(ops_of).collect();
         if groups.is_empty() {
             return false;
         }
-        let improved = self.delta_debug(groups, &build, &was_issued);
-        let kept = &self.smallest_case.asked;
+        self.delta_debug(groups, &build, &was_issued);
         let singles: Vec<BTreeSet<ClientOpId>> =
-            kept.iter().map(|op| BTreeSet::from([*op])).collect();
-        self.delta_debug(singles, &build, &was_issued) || improved
+            self.skippable_ops().into_iter().map(|op| BTreeSet::from([op])).collect();
+        self.delta_debug(singles, &build, &was_issued);
+        // A candidate is also adopted if its workload ignores the mask. That is no progress, and
+        // repeating the step for it would never end.
+        !before.is_subset(&self.smallest_case.asked)
     }
 
     /// Delta debugging: tries to remove all parts, then halves, quarters and so on down to single

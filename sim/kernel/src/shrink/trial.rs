@@ -1,17 +1,21 @@
 //! Runs one shrink candidate, and decides whether it fails like the original: with the same check,
 //! class and verdict.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 
 use host::unit::nanos;
 use seed::history::Trace;
+use seed::observe::RunObservers;
 use seed::outcome::{Outcome, Verdict};
-use seed::plan::When;
+use seed::plan::{ClientOpId, When};
 use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use super::clients::{ClientActivity, ClientObserver};
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, infer_event_trigger};
+use crate::parallel::lock_ignoring_poison;
 
 /// The settings for running candidates, and the failure that they must reproduce.
 pub(super) struct CandidateRunner {
@@ -24,10 +28,21 @@ pub(super) struct CandidateRunner {
     pub original_verdict: Verdict,
     /// The virtual time at which a candidate run is abandoned.
     pub deadline_ns: Option<u64>,
+    /// Whether the scenario runs external programs. The clients of every candidate are then
+    /// observed, which costs little next to the programs.
+    pub has_programs: bool,
+    pub observations: Mutex<ClientObservations>,
+}
+
+/// What the clients did in the observed candidates that failed.
+#[derive(Default)]
+pub(super) struct ClientObservations {
+    skippable_ops: BTreeSet<ClientOpId>,
+    activity_by_digest: BTreeMap<String, Vec<ClientActivity>>,
 }
 
 impl CandidateRunner {
-    fn run(&self, case: &ShrinkCase, trace: Trace) -> Option<Outcome> {
+    fn run(&self, case: &ShrinkCase, trace: Trace, observers: RunObservers) -> Option<Outcome> {
         let options = Options {
             plan: Some(case.plan.clone()),
             weave: case.weave,
@@ -35,18 +50,51 @@ impl CandidateRunner {
             until: self.deadline_ns,
             ..self.base_options.clone()
         };
-        seed::run::run(&self.scenario, self.registry, &options).ok()
+        seed::run::run_observed(&self.scenario, self.registry, &options, observers).ok()
     }
 
     /// Runs the case; `None` unless it fails in the same way.
     pub fn reproduce_failure(&self, case: &ShrinkCase) -> Option<FailingCase> {
-        let outcome = self.run(case, Trace::Ops)?;
+        self.run_candidate(case, self.has_programs)
+    }
+
+    /// Whether a plan can skip this operation of a failing case.
+    pub fn is_skippable(&self, op: ClientOpId) -> bool {
+        !self.has_programs || lock_ignoring_poison(&self.observations).skippable_ops.contains(&op)
+    }
+
+    /// Returns what each client did in a failing case. Runs the case again unless it was observed.
+    pub fn client_activity(&self, failing: &FailingCase) -> Vec<ClientActivity> {
+        let observed = || {
+            let observations = lock_ignoring_poison(&self.observations);
+            observations.activity_by_digest.get(&failing.digest).cloned()
+        };
+        if observed().is_none() {
+            self.run_candidate(&failing.case, true);
+        }
+        observed().unwrap_or_default()
+    }
+
+    fn run_candidate(&self, case: &ShrinkCase, is_observed: bool) -> Option<FailingCase> {
+        let clients = Arc::new(Mutex::new(ClientObserver::default()));
+        let mut observers = RunObservers::default();
+        if is_observed {
+            observers.observer = Some(clients.clone());
+        }
+        let outcome = self.run(case, Trace::Ops, observers)?;
         let same_verdict = [self.original_verdict, Verdict::Shown].contains(&outcome.verdict);
         if !same_verdict
             || FailureIdentity::of(&outcome, &self.scenario).as_ref()
                 != Some(&self.expected_failure)
         {
             return None;
+        }
+        if is_observed {
+            let clients = std::mem::take(&mut *lock_ignoring_poison(&clients));
+            let activity = clients.activity_by_client.into_values().collect();
+            let mut observations = lock_ignoring_poison(&self.observations);
+            observations.skippable_ops.extend(clients.skippable_ops);
+            observations.activity_by_digest.insert(outcome.digest.clone(), activity);
         }
         let head = &self.scenario.head;
         let load = outcome.virtual_ns.saturating_sub(nanos(head.boot));
@@ -63,7 +111,9 @@ impl CandidateRunner {
     /// Returns the index and triggering event of each planned fault that has a fixed time but was
     /// originally triggered by an event.
     pub fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, When)> {
-        let Some(outcome) = self.run(case, Trace::Full) else { return Vec::new() };
+        let Some(outcome) = self.run(case, Trace::Full, RunObservers::default()) else {
+            return Vec::new();
+        };
         let boot = nanos(self.scenario.head.boot);
         let lines = case.plan.exact.iter().enumerate().filter(|(_, line)| line.when.is_none());
         lines

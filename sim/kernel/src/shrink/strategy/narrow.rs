@@ -20,7 +20,7 @@ fn rounded_times(ns: Time) -> impl Iterator<Item = Time> {
 }
 
 /// Moves a fault to another time, and clears its recorded trigger, which no longer applies.
-fn reschedule_fault(fault: &mut FiredFault, at: Time) {
+pub(super) fn reschedule_fault(fault: &mut FiredFault, at: Time) {
     fault.at = at;
     fault.trigger.clear();
 }
@@ -37,7 +37,10 @@ impl ShrinkState<'_> {
         }
         if let Some(load) = self.best_plan().load {
             let plan = self.best_plan();
-            let plans = rounded_times(load).map(|ns| Plan { load: Some(ns), ..plan.clone() });
+            // In a slow scenario, a longer load could bring back operations that no later step drops.
+            let load_max = if self.judge.has_slow_runs() { load } else { Time::MAX };
+            let loads = rounded_times(load).filter(|ns| *ns <= load_max);
+            let plans = loads.map(|ns| Plan { load: Some(ns), ..plan.clone() });
             improved |= self.adopt_first_failing(plans.collect()).is_some();
         }
         improved
@@ -78,7 +81,7 @@ impl ShrinkState<'_> {
     }
 
     /// Moves all faults with a fixed time earlier, to shorten the wait before the first one.
-    fn shift_faults_earlier(&mut self) -> bool {
+    pub(super) fn shift_faults_earlier(&mut self) -> bool {
         self.repeat_while_improving(HALVINGS_MAX, |work| {
             let plan = work.best_plan();
             let timed = |fault: &&FiredFault| fault.when.is_none();

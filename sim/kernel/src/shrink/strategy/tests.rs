@@ -149,3 +149,81 @@ fn shrinking_escapes_a_local_minimum_under_another_interleaving() {
     assert_eq!((fault_ids(&best.case), best.asked.len()), (vec![1, 5, 7], 0));
     assert_eq!(best.case.weave, 3);
 }
+
+/// A judge whose workload issues one operation whatever the mask says.
+struct UnskippableOpJudge<'a>(FakeShrinkJudge<'a>);
+
+impl ShrinkJudge for UnskippableOpJudge<'_> {
+    fn width(&self) -> usize {
+        1
+    }
+
+    fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>> {
+        let mut results = self.0.judge(cases)?;
+        for failing in results.iter_mut().flatten() {
+            failing.asked.insert((0, 1_000));
+        }
+        Some(results)
+    }
+
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+        self.0.events(case)
+    }
+
+    fn improved(&mut self, _: &'static str, _: &FailingCase) {}
+}
+
+#[test]
+fn search_ends_if_a_workload_ignores_the_mask() {
+    let fails = |_: &ShrinkCase, issued_ops: &BTreeSet<ClientOpId>| issued_ops.contains(&(5, 5));
+    let runs_max = 200;
+    let mut judge =
+        UnskippableOpJudge(FakeShrinkJudge { runs_max, ..FakeShrinkJudge::new(&fails, 1) });
+    let start = judge.judge(&[ShrinkCase::default()]).unwrap().remove(0).unwrap();
+    let best = shrink(start, &mut judge);
+    assert_eq!(best.asked, BTreeSet::from([(0, 1_000), (5, 5)]));
+    assert!(judge.0.run_count < runs_max, "{} runs", judge.0.run_count);
+}
+
+/// A judge that asks for the order of steps for slow runs.
+struct SlowJudge<'a>(FakeShrinkJudge<'a>);
+
+impl ShrinkJudge for SlowJudge<'_> {
+    fn width(&self) -> usize {
+        1
+    }
+
+    fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>> {
+        self.0.judge(cases)
+    }
+
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+        self.0.events(case)
+    }
+
+    fn improved(&mut self, _: &'static str, _: &FailingCase) {}
+
+    fn has_slow_runs(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn slow_runs_find_an_early_instant_at_which_the_fault_hits() {
+    // The fake load phase lasts from 1 s to 2 s. Fault 3 hits only in two narrow intervals.
+    let fails = |case: &ShrinkCase, _: &BTreeSet<ClientOpId>| {
+        let load_end = 1_000_000_000 + case.plan.load.unwrap_or(1_000_000_000);
+        case.plan.exact.iter().any(|fault| {
+            let hits = matches!(fault.at / 1_000_000, 1_042 | 1_900);
+            fault.origin.0 == 3 && hits && fault.at < load_end
+        })
+    };
+    let mut judge = SlowJudge(FakeShrinkJudge::new(&fails, 1));
+    let exact = (0..6).map(|n| FiredFault { at: 1_900_000_000, ..crash_fault(n) }).collect();
+    let case = ShrinkCase { plan: Plan { exact, ..Plan::default() }, weave: 0 };
+    let start = judge.0.evaluate(&case).expect("the original fails");
+    let best = shrink(start, &mut judge);
+    assert_eq!(fault_ids(&best.case), [3]);
+    assert_eq!(best.case.plan.exact[0].at, 1_042_000_000);
+    assert!(best.load < 150_000_000, "{}", best.load);
+}
