@@ -4,6 +4,7 @@
 
 mod bench_table;
 mod branches;
+mod break_on;
 mod broken;
 mod broker_loads;
 mod bystander;

@@ -64,6 +64,8 @@ mod worker;
 
 // For the other crates of this workspace. These modules may change with any version.
 #[doc(hidden)]
+pub mod breakpoint;
+#[doc(hidden)]
 pub mod date;
 #[doc(hidden)]
 pub mod diagnosis;

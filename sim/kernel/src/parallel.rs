@@ -18,7 +18,7 @@ use crate::session::Session;
 pub type ShouldStopFn<'a> = &'a (dyn Fn() -> bool + Sync);
 
 /// Locks a mutex, ignoring poisoning. Use it only for data that a panic cannot leave half updated.
-pub fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock_ignoring_poison<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -1,5 +1,6 @@
 //! Reports of a single run.
 
+pub mod breakpoint;
 pub mod files;
 mod html;
 pub(crate) mod idle;

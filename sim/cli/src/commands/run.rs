@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use clap::{Args, ValueEnum};
+use kernel::breakpoint::EventBreakpoint;
 use kernel::cause::CauseSearchConfig;
 use kernel::changes::RunOverrides;
 use kernel::diagnosis::FinalFaultDiagnosis;
@@ -24,6 +25,7 @@ use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
 use report::progress::run_with_progress_updates;
+use report::run::breakpoint::run_with_breakpoint;
 use report::run::files::RunOutputFiles;
 use report::run::text::{MetricFilter, RunReport};
 use report::terminal::{print_stderr, print_stdout};
@@ -86,6 +88,10 @@ pub struct RunArgs {
     /// Do not also run the scenario's fix (`shows.cure`) for comparison.
     #[arg(long)]
     pub no_cure: bool,
+    /// Under gdb, stop in the built-in node that emits this event, or at `violation`; optionally
+    /// only on one host, and from a virtual time on.
+    #[arg(long, value_name = "EVENT[:HOST][@TIME]", value_parser = EventBreakpoint::parse)]
+    pub break_on: Option<EventBreakpoint>,
 }
 
 /// Runs one seed and prints its report.
@@ -109,7 +115,9 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         args.perfetto.as_deref(),
         args.keep_history.as_deref(),
     )?;
-    let mut run = run_seed_with_progress(session, &scenario, &options, files.observer())?;
+    let mut run = run_with_breakpoint(args.break_on.as_ref(), files.observer(), |observer| {
+        run_seed_with_progress(session, &scenario, &options, observer)
+    })?;
     files.finish(&mut run)?;
     let outcome = &run.outcome;
     session.check_metric_columns(&scenario, outcome)?;
