@@ -30,7 +30,7 @@ when = "10ms..400ms"
 lasts = "20ms"
 times = "3"
 [check]
-always = ["linearizable"]
+always = ["linearizable", "command_succeeds"]
 "#;
 
 /// Shrinks seed 1 with a limit that a finished search stays below, and returns the output.
