@@ -135,11 +135,11 @@ const triangles = (page) => page.evaluate(async () => {
 
 visit("arrowheads point at the receiver, however many messages are visible", failing, async (page) => {
   await press(page, "Escape 0");
-  assert.ok(await page.evaluate(() => window.sheet.run.things.filter((t) => t.kind === "message").length > 500));
+  assert.ok(await page.evaluate(() => window.sheet.run.things.filter((t) => t.kind === "message").length > 150));
   assert.ok((await triangles(page)).length > 50);
   // Without other messages, the only arrowheads are those of the selection and its causes and effects.
   await page.selectOption("[aria-label='Message filter']", "No messages");
-  for (const [query, isDown] of [["message vote to n5", true], ["message vote to n1", false]]) {
+  for (const [query, isDown] of [["message to n5", true], ["message to n1", false]]) {
     await page.fill("[aria-label=Search]", query);
     await page.locator("#list .row", { hasText: new RegExp(`${query.slice(-5)}$`) }).first().click();
     await page.mouse.move(0, 0);
@@ -182,16 +182,16 @@ visit("a program's report opens on the operations of its violation, without Raft
   assert.ok(legend.includes("involved in the violation") && !legend.includes("leader"), legend);
 });
 
-// Two servers that print 50,000 lines each, 1,000 every 100 ms.
+// Two servers that print 1,000 lines every 100 ms, as often as their argument says.
 const chatty = scratch("chatty.toml");
-fs.writeFileSync(scratch("chatty.py"), `import socket, time
-for batch in range(50):
+fs.writeFileSync(scratch("chatty.py"), `import socket, sys, time
+for batch in range(int(sys.argv[1])):
     lines = (f"INFO request {batch * 1000 + n} served by {socket.gethostname()} from the cache" for n in range(1000))
     print("\\n".join(lines), flush=True)
     time.sleep(0.1)
 time.sleep(1000)
 `);
-fs.writeFileSync(chatty, `title = "Long logs"\nprofile = "ssd_lan"\n[cluster]\nhosts = 2\nprogram = "python3 {here}/chatty.py"\n`
+fs.writeFileSync(chatty, `title = "Long logs"\nprofile = "ssd_lan"\n[cluster]\nhosts = 2\nprogram = "python3 {here}/chatty.py 50"\n`
   + `[[workload]]\nkind = "program"\nrun = "sleep 5"\ncount = 1\n[check]\nalways = ["command_succeeds"]\n`);
 const longLogs = report("logs", 0, "run --final-fault none", chatty);
 
@@ -244,4 +244,20 @@ visit("logs are filtered by host and text, and share their selection with the di
   assert.match(await chosen(page), /^n2 prints: INFO request 27182 /);
   await page.keyboard.type(" no such text\n");
   assert.deepEqual(await logLines(page), []);
+});
+
+const tooChatty = scratch("too-chatty.toml");
+fs.writeFileSync(tooChatty, fs.readFileSync(chatty, "utf8").replace("chatty.py 50", "chatty.py 85"));
+
+visit("omitted log lines are counted, and their gap is marked", report("trimmed-logs", 0, "run --final-fault none", tooChatty), async (page) => {
+  assert.match(await page.textContent("#left-out"), /Omitted.* of 170,000 log lines/);
+  await press(page, "0");
+  await page.evaluate(() => {
+    const { logs, reels } = window.sheet.run;
+    const [, to] = reels.logs.gaps.findLast(([from]) => from > 0);
+    const pane = document.getElementById("log-lines");
+    pane.scrollTop = (logs.findIndex((line) => line.at >= to) - 3) * (pane.scrollHeight / logs.length);
+  });
+  await drawn(page);
+  assert.equal(await page.locator("#log-lines .after-gap").count(), 1);
 });

@@ -33,9 +33,11 @@ function firstWhere(holds) {
   return low;
 }
 
-function row(thing) {
+/** Creates the element of `thing`, which follows `previous` in the list. */
+function row(thing, previous) {
+  const followsGap = previous?.at < thing.at && run.reels.logs.gaps.some(([from, to]) => previous.at <= from && to <= thing.at);
   const attributes = {
-    class: "row", style: `height: ${LINE}px`,
+    class: followsGap ? "row after-gap" : "row", title: followsGap && "Lines before this one are omitted", style: `height: ${LINE}px`,
     click: () => actions.choose(thing), pointerenter: () => actions.point(thing), pointerleave: () => actions.point(null),
   };
   const time = run.instant(thing.at).padStart(run.instant(run.end).length);
@@ -52,7 +54,7 @@ function fill() {
   // Replacing unchanged elements would lose the user's text selection.
   if (wanted.length !== rendered.length || wanted.some((thing, n) => thing !== rendered[n])) {
     rendered = wanted;
-    content.replaceChildren(...wanted.map(row));
+    content.replaceChildren(...wanted.map((thing, n) => row(thing, matching[top + n - 1])));
   }
   content.style.paddingTop = `${(top - first) * LINE}px`;
   const current = matching[currentIndex()];
