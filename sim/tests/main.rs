@@ -4,6 +4,7 @@
 
 mod bench_table;
 mod branches;
+mod break_on;
 mod broken;
 mod broker_loads;
 mod bystander;
@@ -54,6 +55,7 @@ mod runner;
 mod saved;
 mod seeds;
 mod shrink;
+mod shrink_programs;
 mod stored;
 mod structure;
 mod study;
