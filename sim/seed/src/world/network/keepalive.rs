@@ -17,7 +17,7 @@ use crate::world::scheduled_event::NetworkEvent;
 /// The keepalive state of an endpoint.
 pub(super) struct KeepaliveTimer {
     timing: Keepalive,
-    /// When the timer expires next. An event for any other time is stale.
+    /// When the timer expires next. An earlier event is stale.
     due_at: Time,
     /// When the peer last acknowledged a probe.
     acknowledged_at: Time,
@@ -61,7 +61,7 @@ impl Network {
         if !e.is_alive_without_error() || e.is_closed() {
             return;
         }
-        let Some(timer) = e.keepalive.as_mut().filter(|timer| timer.due_at == now) else { return };
+        let Some(timer) = e.keepalive.as_mut().filter(|timer| timer.due_at <= now) else { return };
         let Keepalive { idle, interval, probes, .. } = timer.timing;
         // While data is outstanding, the retransmission timer watches the connection.
         let is_sending = !e.retransmit_queue.is_empty() || !e.send_queue.is_empty();
