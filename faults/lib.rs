@@ -82,6 +82,7 @@ cfg_if! {
         mod reader_slow;
         mod retry_storm;
         mod sector_error;
+        mod segments_split;
         mod stop;
         mod suspend;
         mod sync_error;

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
+use host::tcp::TcpSocket;
 use host::{Addr, DeliveryMode, Host, IoClass, Receiver, Sender};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
@@ -207,6 +208,7 @@ fn decode_chunked(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, String> {
 
 /// A connection to a service.
 pub(crate) struct ServiceConnection {
+    socket: TcpSocket,
     sender: Sender,
     receiver: Receiver,
     protocol: WireProtocol,
@@ -222,8 +224,10 @@ impl ServiceConnection {
         protocol: WireProtocol,
     ) -> Option<ServiceConnection> {
         let conn = host.net().dial(to, CONNECT_TIMEOUT, DeliveryMode::Stream).await.ok()?;
+        let socket = conn.tcp_socket();
         let (sender, receiver) = conn.split();
         Some(ServiceConnection {
+            socket,
             sender,
             receiver,
             protocol,
@@ -239,8 +243,11 @@ impl ServiceConnection {
         request: ServiceRequest<'_>,
     ) -> Result<ServiceResponse, String> {
         let disconnected = |_| String::new();
-        let bytes = self.protocol.encode(request);
-        self.sender.send(IoClass("client"), bytes.into()).await.map_err(disconnected)?;
+        let mut bytes = Bytes::from(self.protocol.encode(request));
+        while !bytes.is_empty() {
+            let burst = bytes.split_to(self.socket.next_burst_len(bytes.len()));
+            self.sender.send(IoClass("client"), burst.into()).await.map_err(disconnected)?;
+        }
         let is_get = matches!(request, ServiceRequest::Get { .. });
         let mut closed = false;
         loop {

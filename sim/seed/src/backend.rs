@@ -243,7 +243,7 @@ impl Arm for SimBackend {
     }
 
     fn next_burst_len(&self, conn: ConnId, remaining: usize) -> usize {
-        self.with_world(|w| w.network.next_burst_len(&w.env, conn as usize, remaining))
+        self.with_world(|w| w.network.next_burst_len(&mut w.env, conn as usize, remaining))
             .unwrap_or(remaining)
     }
 

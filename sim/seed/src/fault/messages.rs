@@ -73,6 +73,16 @@ impl FaultControl<'_> {
         );
     }
 
+    /// Splits the fraction `share` of the writes to a byte stream at a random byte, and delays the
+    /// rest by up to `gap_ns`.
+    pub fn split_segments(&mut self, from: usize, to: usize, share: Ratio, gap_ns: u64) {
+        self.begin_message_fault(
+            from,
+            to,
+            MessageFaultKind::Split { fraction: share, max_gap_ns: gap_ns },
+        );
+    }
+
     /// Drops the fraction `share` of the messages of `class`, even from the middle of a stream.
     pub fn drop_class(&mut self, from: usize, to: usize, class: &str, share: Ratio) {
         let class = self.world.network.intern_message_class(class);

@@ -53,6 +53,8 @@ pub(super) struct Endpoint {
     /// Whether data has arrived since the program last reported that it had read everything.
     pub has_unread_data: bool,
     pub last_received_at: Time,
+    /// How long after the next packet the one that follows it arrives, at the earliest.
+    pub gap_after_next_packet: Time,
 
     pub inbox: VecDeque<Chunks>,
     /// The number of messages in the inbox that a slow reader may already read.

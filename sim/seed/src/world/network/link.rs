@@ -41,6 +41,9 @@ pub(crate) enum MessageFaultKind {
     /// Affected messages of one class are dropped. `message_class_id` is an id from
     /// `Network::intern_message_class`.
     Drop { message_class_id: usize, fraction: Ratio },
+    /// Affected writes to a byte stream are split at any byte. The rest arrives at most
+    /// `max_gap_ns` later.
+    Split { fraction: Ratio, max_gap_ns: u64 },
 }
 
 /// A fault that affects individual messages.

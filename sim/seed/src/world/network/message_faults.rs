@@ -1,4 +1,4 @@
-//! Faults on individual messages: duplication, delay, corruption and loss.
+//! Faults on individual messages: duplication, delay, corruption, loss and splitting.
 //!
 //! Each fault has a separate random stream. Its key is the fault's entry in the scenario, the link,
 //! and the message's millisecond and ordinal within that millisecond (or the connection's number,
@@ -57,6 +57,21 @@ impl Network {
         false
     }
 
+    /// Returns where a fault splits the next `len` bytes of a byte stream, if one does.
+    pub(super) fn sample_split(&mut self, env: &mut Env, end: usize, len: usize) -> Option<usize> {
+        if self.active_message_fault_count == 0 || len < 2 {
+            return None;
+        }
+        let route = self.endpoints[end].route();
+        let (faults, n) = self.links[route].faults_for_next_message(env.now());
+        faults.into_iter().find_map(|fault| {
+            let Kind::Split { fraction, max_gap_ns } = fault.kind else { return None };
+            let mut rng = sample_fault_hit(env, fault, fraction, "segments_split", route, n)?;
+            self.endpoints[end].gap_after_next_packet = 1 + rng.below(max_gap_ns.max(1));
+            Some(1 + rng.below(len as u64 - 1) as usize)
+        })
+    }
+
     /// Applies the link's faults to a stream packet. Returns the extra delay.
     pub(super) fn apply_stream_faults(
         &mut self,
@@ -88,7 +103,7 @@ impl Network {
                         }
                     }
                 }
-                Kind::Duplicate { .. } | Kind::Drop { .. } => {}
+                Kind::Duplicate { .. } | Kind::Drop { .. } | Kind::Split { .. } => {}
             }
         }
         delay
@@ -135,7 +150,7 @@ impl Network {
                         corrupt_one_byte(env, end, &mut packet, &mut rng);
                     }
                 }
-                Kind::Drop { .. } => {}
+                Kind::Drop { .. } | Kind::Split { .. } => {}
             }
         }
         if let (Some(later), Packet::Message(class, body, _)) = (duplicate_after, &packet) {

@@ -134,7 +134,8 @@ impl Network {
                     _ => self.apply_stream_faults(env, end, &mut packet),
                 };
                 let at = LinkModel::in_order(at, late, self.endpoints[end].last_sent_arrives_at);
-                self.endpoints[end].last_sent_arrives_at = at;
+                let gap = std::mem::take(&mut self.endpoints[end].gap_after_next_packet);
+                self.endpoints[end].last_sent_arrives_at = at + gap;
                 self.schedule_arrival(env, end, at, packet);
             }
             Some(TransmitOutcome::Held | TransmitOutcome::Lost) => {

@@ -34,13 +34,14 @@ impl Network {
     }
 
     /// Samples how many of the `remaining` bytes of a write arrive together.
-    pub fn next_burst_len(&mut self, env: &Env, end: usize, remaining: usize) -> usize {
-        if remaining <= SEGMENT_BYTES {
-            return remaining;
+    pub fn next_burst_len(&mut self, env: &mut Env, end: usize, remaining: usize) -> usize {
+        let mut len = remaining;
+        if len > SEGMENT_BYTES {
+            let route = self.endpoints[end].route();
+            let segments = 1 + self.links[route].sample_jitter(env, route) % BURST_SEGMENTS_MAX;
+            len = len.min(segments as usize * SEGMENT_BYTES);
         }
-        let route = self.endpoints[end].route();
-        let segments = 1 + self.links[route].sample_jitter(env, route) % BURST_SEGMENTS_MAX;
-        remaining.min(segments as usize * SEGMENT_BYTES)
+        self.sample_split(env, end, len).unwrap_or(len)
     }
 
     /// Submits a request that fails when the endpoint does.
