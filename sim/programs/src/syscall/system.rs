@@ -105,7 +105,8 @@ pub(super) fn resource_usage(cpu_time: Duration) -> rusage {
     rusage { ru_utime, ..rusage::all_zero() }
 }
 
-pub fn getrusage(ctx: &Context, who: i32, usage: Out<rusage>) -> SysResult {
+pub async fn getrusage(ctx: &Context, who: i32, usage: Out<rusage>) -> SysResult {
+    ctx.back_off().await;
     let cpu_time = match who {
         libc::RUSAGE_SELF => &ctx.process().cpu_time,
         libc::RUSAGE_CHILDREN => &ctx.process().children_cpu_time,

@@ -123,7 +123,12 @@ pub fn alarm(ctx: &Context, seconds: u32) -> SysResult<u64> {
     Ok((remaining + Duration::from_millis(500)).as_secs().max(u64::from(!remaining.is_zero())))
 }
 
-pub fn getitimer(ctx: &Context, which: IntervalTimerKind, curr_value: Out<itimerval>) -> SysResult {
+pub async fn getitimer(
+    ctx: &Context,
+    which: IntervalTimerKind,
+    curr_value: Out<itimerval>,
+) -> SysResult {
+    ctx.back_off().await;
     let timer = ctx.process().timers.get(TimerId::Interval(which))?;
     ctx.memory().write(curr_value.0, timer.setting(ctx).to_itimerval())
 }
@@ -192,7 +197,8 @@ pub fn timer_settime(
     ctx.memory().write_if_not_null(old_value.0, old.to_itimerspec())
 }
 
-pub fn timer_gettime(ctx: &Context, timerid: i32, curr_value: Out<itimerspec>) -> SysResult {
+pub async fn timer_gettime(ctx: &Context, timerid: i32, curr_value: Out<itimerspec>) -> SysResult {
+    ctx.back_off().await;
     let timer = ctx.process().timers.get(TimerId::Posix(timerid))?;
     ctx.memory().write(curr_value.0, timer.setting(ctx).to_itimerspec())
 }
