@@ -8,6 +8,7 @@ use std::rc::{Rc, Weak};
 use bytes::Bytes;
 
 use super::address::destination;
+use super::ancillary::{ControlMessage, IpHeader};
 use super::ports::Claim;
 use super::udp::UdpLinks;
 use super::{Address, Incoming, Network, Outgoing, Socket, interfaces};
@@ -25,6 +26,7 @@ struct Datagram {
     from: Address,
     data: Bytes,
     files: Vec<Rc<OpenFile>>,
+    ip_header: Option<IpHeader>,
 }
 
 #[derive(Default)]
@@ -100,7 +102,7 @@ impl Socket {
             Domain::AF_NETLINK => {
                 let response =
                     interfaces::respond_to_netlink(self.network.ip, ctx.process().pid, &data)?;
-                self.deliver(Address::Netlink(0), response.into(), Vec::new());
+                self.deliver(Address::Netlink(0), response.into(), Vec::new(), None);
             }
             Domain::AF_UNIX => {
                 self.send_unix(ctx, message.to, data, message.files, blocking).await?
@@ -108,7 +110,7 @@ impl Socket {
             _ => {
                 let to = message.to.or_else(|| self.peer.borrow().clone());
                 let to = to.and_then(|to| to.as_inet()).ok_or(Errno::EDESTADDRREQ)?;
-                self.send_udp(destination(to), data).await?;
+                self.send_udp(destination(to), data, &message.control).await?;
             }
         }
         Ok(message.data.len())
@@ -143,13 +145,19 @@ impl Socket {
             if receiver.datagrams.is_full() {
                 return Err(Errno::EAGAIN);
             }
-            receiver.deliver(self.local_address(), data.clone(), std::mem::take(&mut files));
+            receiver.deliver(self.local_address(), data.clone(), std::mem::take(&mut files), None);
             Ok(())
         };
         ctx.retry(&room, blocking, attempt).await
     }
 
-    async fn send_udp(self: &Rc<Self>, to: SocketAddr, data: Bytes) -> SysResult {
+    async fn send_udp(
+        self: &Rc<Self>,
+        to: SocketAddr,
+        data: Bytes,
+        control: &[ControlMessage],
+    ) -> SysResult {
+        let header = IpHeader::new(to.ip(), control)?;
         if data.len() > UDP_PAYLOAD_BYTES_MAX {
             return Err(Errno::EMSGSIZE);
         }
@@ -159,7 +167,7 @@ impl Socket {
             return self.datagrams.links.send(&self.network, from.port(), to, &data);
         }
         // Only a connected socket learns that the port is unreachable.
-        if !self.network.deliver_udp(from, to, data)
+        if !self.network.deliver_udp(from, to, header, data)
             && *self.peer.borrow() == Some(Address::Inet(to))
         {
             self.error.set(Some(Errno::ECONNREFUSED));
@@ -178,9 +186,15 @@ impl Socket {
     }
 
     /// Queues a datagram for the program, unless the queue is full.
-    fn deliver(&self, from: Address, data: Bytes, files: Vec<Rc<OpenFile>>) {
+    fn deliver(
+        &self,
+        from: Address,
+        data: Bytes,
+        files: Vec<Rc<OpenFile>>,
+        ip_header: Option<IpHeader>,
+    ) {
         if !self.datagrams.is_full() {
-            self.datagrams.queue.borrow_mut().push_back(Datagram { from, data, files });
+            self.datagrams.queue.borrow_mut().push_back(Datagram { from, data, files, ip_header });
             self.waiters.notify();
         }
     }
@@ -194,7 +208,7 @@ impl Socket {
         self.error.take().map_or(Ok(()), Err)?;
         let was_full = self.datagrams.is_full();
         let mut queue = self.datagrams.queue.borrow_mut();
-        let Some(Datagram { from, data, files }) = queue.front() else {
+        let Some(Datagram { from, data, files, ip_header }) = queue.front() else {
             let would_wait_forever =
                 self.datagrams.read_shut_down.get() && blocking != Blocking::Never;
             return if would_wait_forever { Ok(Incoming::default()) } else { Err(Errno::EAGAIN) };
@@ -205,6 +219,7 @@ impl Socket {
             truncated_bytes: data.len() - len,
             from: Some(from.clone()).filter(|from| *from != Address::Unix(Vec::new())),
             files: files.clone(),
+            control: ip_header.map_or(Vec::new(), |header| header.control_messages(self)),
         };
         if !peek {
             queue.pop_front();
@@ -254,7 +269,13 @@ impl Socket {
 impl Network {
     /// Delivers a UDP datagram to the socket that matches best. Returns `false` if none does.
     /// Source: `compute_score` in net/ipv4/udp.c.
-    pub(super) fn deliver_udp(&self, from: SocketAddr, to: SocketAddr, data: Bytes) -> bool {
+    pub(super) fn deliver_udp(
+        &self,
+        from: SocketAddr,
+        to: SocketAddr,
+        header: IpHeader,
+        data: Bytes,
+    ) -> bool {
         let score = |socket: &Socket| {
             let peer = socket.peer.borrow().as_ref().and_then(Address::as_inet);
             let specificity = Claim::of(socket).specificity(to.ip())?;
@@ -267,7 +288,7 @@ impl Network {
         sockets.retain(|socket| score(socket) == Some(best));
         // Sockets that share a port each get the datagrams of some senders.
         let receiver = &sockets[usize::from(from.port()) % sockets.len()];
-        receiver.deliver(Address::Inet(from), data, Vec::new());
+        receiver.deliver(Address::Inet(from), data, Vec::new(), Some(header));
         true
     }
 }

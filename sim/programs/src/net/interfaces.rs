@@ -14,6 +14,9 @@ use crate::tracer::Memory;
 
 const PREFIX_LEN: u8 = 8;
 
+pub(super) const LOOPBACK_INDEX: i32 = 1;
+pub(super) const ETHERNET_INDEX: i32 = 2;
+
 struct Interface {
     index: i32,
     name: &'static str,
@@ -30,7 +33,7 @@ fn interfaces(ip: Ipv4Addr) -> [Interface; 2] {
     let [a, b, c, d] = ip.octets();
     [
         Interface {
-            index: 1,
+            index: LOOPBACK_INDEX,
             name: "lo",
             ip: Ipv4Addr::LOCALHOST,
             flags: up | libc::IFF_LOOPBACK,
@@ -39,7 +42,7 @@ fn interfaces(ip: Ipv4Addr) -> [Interface; 2] {
             mtu: 65_536,
         },
         Interface {
-            index: 2,
+            index: ETHERNET_INDEX,
             name: "eth0",
             ip,
             flags: up | libc::IFF_BROADCAST | libc::IFF_MULTICAST,

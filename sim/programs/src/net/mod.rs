@@ -6,6 +6,7 @@
 //! Not supported: urgent data, raw sockets, SCTP, multicast, and IPv6 between hosts.
 
 pub mod address;
+mod ancillary;
 mod connect;
 mod datagram;
 pub mod interfaces;
@@ -25,6 +26,7 @@ use std::rc::Rc;
 use host::{Host, IoClass};
 
 pub use address::Address;
+pub use ancillary::ControlMessage;
 pub use listen::BACKLOG_MAX;
 pub use ports::PortHistory;
 pub use socket::{Incoming, Outgoing, Socket};

@@ -48,8 +48,12 @@ impl Options {
         self.int(socket_level(option)) != 0
     }
 
+    pub fn is_enabled(&self, level: OptionLevel, name: i32) -> bool {
+        self.int((level, name)) != 0
+    }
+
     pub fn is_ipv6_only(&self) -> bool {
-        self.int((OptionLevel::IPPROTO_IPV6, libc::IPV6_V6ONLY)) != 0
+        self.is_enabled(OptionLevel::IPPROTO_IPV6, libc::IPV6_V6ONLY)
     }
 
     pub fn send_buffer_bytes(&self) -> usize {

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use super::ancillary::ControlMessage;
 use super::datagram::DatagramState;
 use super::listen::AcceptQueue;
 use super::options::Options;
@@ -36,11 +37,13 @@ pub struct Outgoing<'a> {
     pub to: Option<Address>,
     /// The files of `SCM_RIGHTS`.
     pub files: Vec<Rc<OpenFile>>,
+    /// The other ancillary data.
+    pub control: Vec<ControlMessage>,
 }
 
 impl Outgoing<'_> {
     pub fn data(data: &[u8]) -> Outgoing<'_> {
-        Outgoing { data, to: None, files: Vec::new() }
+        Outgoing { data, to: None, files: Vec::new(), control: Vec::new() }
     }
 }
 
@@ -52,6 +55,7 @@ pub struct Incoming {
     pub truncated_bytes: usize,
     pub from: Option<Address>,
     pub files: Vec<Rc<OpenFile>>,
+    pub control: Vec<ControlMessage>,
 }
 
 pub struct Socket {

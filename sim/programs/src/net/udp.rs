@@ -14,6 +14,7 @@ use bytes::Bytes;
 use host::{Addr, Conn, DeliveryMode, Host, Receiver, Sender};
 
 use super::address::{host_with_ip, ip_of_host};
+use super::ancillary::IpHeader;
 use super::ports::Claim;
 use super::{IO_CLASS, Network, Socket};
 use crate::abi::{Errno, SocketType, SysResult};
@@ -171,6 +172,7 @@ async fn receive_from_link(network: Rc<Network>, port: u16, conn: Conn) {
         network.deliver_udp(
             (peer_ip, from_port).into(),
             (network.ip, port).into(),
+            IpHeader::with_defaults(network.ip.into()),
             message.slice(2..),
         );
         if !network.udp_receivers.borrow().contains_key(&port) {

@@ -6,15 +6,17 @@ use std::rc::Rc;
 use super::argument::{InBuffer, InSockaddr, Out, OutBuffer, OutSockaddr};
 use super::socket::lookup;
 use crate::abi::structs::{FromUser, ToUser, cmsghdr, mmsghdr, msghdr};
-use crate::abi::{Domain, Errno, Fd, MessageFlags, Ptr, SysResult, field};
+use crate::abi::{Domain, Errno, Fd, MessageFlags, OptionLevel, Ptr, SysResult, field};
 use crate::context::Context;
 use crate::fd::OpenFile;
-use crate::net::{Incoming, Outgoing, Socket};
+use crate::net::{ControlMessage, Incoming, Outgoing, Socket};
 
 /// The most messages of `sendmmsg` and `recvmmsg`. `UIO_MAXIOV`.
 const MESSAGES_MAX: usize = 1024;
 /// The most ancillary data that can be sent. `net.core.optmem_max`.
 const CONTROL_BYTES_MAX: usize = 20_480;
+/// The level and type of the message that passes descriptors.
+const RIGHTS: (OptionLevel, i32) = (OptionLevel::SOL_SOCKET, libc::SCM_RIGHTS);
 
 pub async fn sendto(
     ctx: &Context,
@@ -72,32 +74,45 @@ pub async fn sendmsg(
         return Err(Errno::ENOBUFS);
     }
     let control = ctx.memory().read_bytes(header.msg_control as u64, header.msg_controllen)?;
+    let control = parse_control(&control)?;
     let files = passed_files(ctx, &socket, &control)?;
     let to = InSockaddr(header.msg_name as u64).read_if_not_null(ctx, header.msg_namelen as u32)?;
     let data =
         ctx.memory().buffers(Ptr::new(header.msg_iov as u64), header.msg_iovlen)?.gather()?;
-    socket.send(ctx, Outgoing { data: &data, to, files }, flags, blocking).await
+    socket.send(ctx, Outgoing { data: &data, to, files, control }, flags, blocking).await
 }
 
-/// The files that the ancillary data passes. Other messages are ignored.
+fn parse_control(mut control: &[u8]) -> SysResult<Vec<ControlMessage>> {
+    let mut messages = Vec::new();
+    while let Some(header) = cmsghdr::from_prefix(control) {
+        let data =
+            control.get(size_of::<cmsghdr>()..header.cmsg_len).ok_or(Errno::EINVAL)?.to_vec();
+        messages.push(ControlMessage {
+            level: OptionLevel(header.cmsg_level),
+            kind: header.cmsg_type,
+            data,
+        });
+        control = control.get(header.cmsg_len.next_multiple_of(8)..).unwrap_or_default();
+    }
+    Ok(messages)
+}
+
+/// The files that the ancillary data passes.
 fn passed_files(
     ctx: &Context,
     socket: &Socket,
-    mut control: &[u8],
+    control: &[ControlMessage],
 ) -> SysResult<Vec<Rc<OpenFile>>> {
-    let mut files = Vec::new();
-    while let Some(header) = cmsghdr::from_prefix(control) {
-        let data = control.get(size_of::<cmsghdr>()..header.cmsg_len).ok_or(Errno::EINVAL)?;
-        if (header.cmsg_level, header.cmsg_type) == (libc::SOL_SOCKET, libc::SCM_RIGHTS)
-            && socket.domain == Domain::AF_UNIX
-        {
-            for fd in data.chunks_exact(size_of::<i32>()).filter_map(i32::from_prefix) {
-                files.push(ctx.file(Fd(fd))?);
-            }
-        }
-        control = control.get(header.cmsg_len.next_multiple_of(8)..).unwrap_or_default();
-    }
-    Ok(files)
+    control
+        .iter()
+        .filter(|message| {
+            (message.level, message.kind) == RIGHTS && socket.domain == Domain::AF_UNIX
+        })
+        .flat_map(|message| {
+            message.data.chunks_exact(size_of::<i32>()).filter_map(i32::from_prefix)
+        })
+        .map(|fd| ctx.file(Fd(fd)))
+        .collect()
 }
 
 pub async fn recvmsg(
@@ -110,7 +125,7 @@ pub async fn recvmsg(
     let memory = ctx.memory();
     let header = memory.read(msg.0)?;
     let buffers = memory.buffers(Ptr::new(header.msg_iov as u64), header.msg_iovlen)?;
-    let incoming = socket.receive(ctx, buffers.capacity(), flags, blocking).await?;
+    let mut incoming = socket.receive(ctx, buffers.capacity(), flags, blocking).await?;
     buffers.scatter(&incoming.data)?;
     OutSockaddr(header.msg_name as u64).write(
         ctx,
@@ -120,14 +135,22 @@ pub async fn recvmsg(
 
     let control_capacity = if header.msg_control.is_null() { 0 } else { header.msg_controllen };
     let fds = install_files(ctx, &incoming.files, control_capacity, flags);
-    let mut control = rights_message(&fds);
-    control.truncate(control_capacity);
+    if !fds.is_empty() {
+        let (level, kind) = RIGHTS;
+        incoming.control.push(ControlMessage {
+            level,
+            kind,
+            data: bytemuck::cast_slice(&fds).to_vec(),
+        });
+    }
+    let (control, is_control_truncated) = encode_control(&incoming.control, control_capacity);
     memory.write_bytes(header.msg_control as u64, &control)?;
     memory.write(field!(msg.0, msghdr.msg_controllen), control.len())?;
 
     let mut result_flags = flags & MessageFlags::MSG_CMSG_CLOEXEC;
     result_flags.set(MessageFlags::MSG_TRUNC, incoming.truncated_bytes > 0);
-    result_flags.set(MessageFlags::MSG_CTRUNC, fds.len() < incoming.files.len());
+    result_flags
+        .set(MessageFlags::MSG_CTRUNC, is_control_truncated || fds.len() < incoming.files.len());
     memory.write(field!(msg.0, msghdr.msg_flags), result_flags.bits())?;
     Ok(received_len(&incoming, flags))
 }
@@ -145,17 +168,23 @@ fn install_files(
     files.iter().take(capacity).map_while(install).map(|fd| fd.0).collect()
 }
 
-/// An `SCM_RIGHTS` message with its padding, or nothing if there are no descriptors.
-fn rights_message(fds: &[i32]) -> Vec<u8> {
-    if fds.is_empty() {
-        return Vec::new();
+/// Encodes as much of `messages` as fits, and returns whether any was truncated. Source: `put_cmsg`
+/// in net/core/scm.c.
+fn encode_control(messages: &[ControlMessage], capacity: usize) -> (Vec<u8>, bool) {
+    let mut control = Vec::new();
+    let mut is_truncated = false;
+    for ControlMessage { level, kind, data } in messages {
+        let Some(room) = (capacity - control.len()).checked_sub(size_of::<cmsghdr>()) else {
+            return (control, true);
+        };
+        is_truncated |= data.len() > room;
+        let data = &data[..data.len().min(room)];
+        let cmsg_len = size_of::<cmsghdr>() + data.len();
+        control.extend(cmsghdr { cmsg_len, cmsg_level: level.0, cmsg_type: *kind }.to_bytes());
+        control.extend(data);
+        control.resize(control.len().next_multiple_of(8).min(capacity), 0);
     }
-    let cmsg_len = size_of::<cmsghdr>() + size_of_val(fds);
-    let mut message =
-        cmsghdr { cmsg_len, cmsg_level: libc::SOL_SOCKET, cmsg_type: libc::SCM_RIGHTS }.to_bytes();
-    message.extend_from_slice(bytemuck::cast_slice(fds));
-    message.resize(cmsg_len.next_multiple_of(8), 0);
-    message
+    (control, is_truncated)
 }
 
 pub async fn sendmmsg(
