@@ -22,6 +22,9 @@ pub fn report_skipped(reason: &str) {
     std::io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
+/// The `PATH` of simulated programs in tests, so that a developer's own Python does not change them.
+pub const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
 /// The project's root directory.
 pub fn project_root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -33,6 +36,8 @@ pub fn wavetank_command<S: AsRef<str>>(dir: &Path, arguments: &[S]) -> Command {
     command.args(arguments.iter().map(AsRef::as_ref)).current_dir(dir);
     command.env_remove("GITHUB_ACTIONS").env_remove("GITHUB_STEP_SUMMARY");
     command.env_remove("MADSIM_TEST_SEED").env("NO_COLOR", "1");
+    let path = std::env::var("PATH").unwrap_or_default();
+    command.env("PATH", format!("{SYSTEM_PATH}:{path}")).env_remove("VIRTUAL_ENV");
     command
 }
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::program::{report_skipped, run_wavetank, scratch_dir};
+use crate::program::{SYSTEM_PATH, report_skipped, run_wavetank, scratch_dir};
 
 /// Returns the path of the `conform` example, which exercises common syscalls.
 fn conform_example_path() -> PathBuf {
@@ -19,9 +19,7 @@ fn conform_example_path() -> PathBuf {
 /// Returns whether an optional tool works, by running the command `probe`. If it does not, the
 /// caller returns early.
 pub fn tool_works(probe: &[&str]) -> bool {
-    // The simulator looks for programs in these directories, not in the caller's `PATH`.
-    let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-    let error = match Command::new(probe[0]).args(&probe[1..]).env("PATH", path).output() {
+    let error = match Command::new(probe[0]).args(&probe[1..]).env("PATH", SYSTEM_PATH).output() {
         Ok(output) if output.status.success() => return true,
         Ok(output) => format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)),
         Err(error) => error.to_string(),
@@ -31,7 +29,7 @@ pub fn tool_works(probe: &[&str]) -> bool {
 }
 
 /// Writes a scenario with one idle host and one client that runs `command` once. Returns its path.
-fn write_scenario(name: &str, command: &str, more: &str) -> String {
+pub fn write_scenario(name: &str, command: &str, more: &str) -> String {
     let path = scratch_dir(name).join("scenario.toml");
     let text = format!(
         "title = \"test\"\nprofile = \"ssd_lan\"\nduration = \"60s\"\n[cluster]\nhosts = 1\n\
@@ -43,7 +41,7 @@ fn write_scenario(name: &str, command: &str, more: &str) -> String {
 }
 
 /// Runs the scenario, and returns the lines that the client printed during the load phase.
-fn client_output(path: &str, seed: &str) -> Vec<String> {
+pub fn client_output(path: &str, seed: &str) -> Vec<String> {
     let output = run_wavetank(&["run", path, "--seed", seed, "--trace", "full"]);
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{stdout}");
@@ -65,9 +63,14 @@ fn client_output(path: &str, seed: &str) -> Vec<String> {
 
 /// Asserts that a program prints the same on a simulated host as on the real machine, and at least
 /// `min_lines` lines.
-fn assert_matches_native(name: &str, program: &[&str], min_lines: usize) {
+pub fn assert_matches_native(name: &str, program: &[&str], min_lines: usize) {
     let dir = scratch_dir(name);
-    let real = Command::new(program[0]).args(&program[1..]).current_dir(&dir).output().unwrap();
+    let real = Command::new(program[0])
+        .args(&program[1..])
+        .current_dir(&dir)
+        .env("PATH", SYSTEM_PATH)
+        .output()
+        .unwrap();
     assert!(real.status.success(), "{real:?}");
     let real: Vec<String> =
         String::from_utf8(real.stdout).unwrap().lines().map(|l| l.trim_end().into()).collect();
@@ -93,7 +96,7 @@ fn rare_syscalls_match_the_real_kernel() {
 }
 
 #[test]
-fn spinning_thread_is_preempted() {
+fn spinning_thread_is_descheduled() {
     let path = write_scenario("spins", &format!("{} spins", conform_example_path().display()), "");
     assert_eq!(client_output(&path, "1"), ["seen"]);
 }

@@ -1,0 +1,126 @@
+// Programs whose behaviour would depend on the real CPU or the real clock, unless the simulator prevents it.
+// Usage: cpu MODE. Build with `cc -O2 -pthread -mrdrnd -mrdseed`.
+#define _GNU_SOURCE
+#include <cpuid.h>
+#include <immintrin.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <time.h>
+#include <unistd.h>
+#include <x86intrin.h>
+
+static atomic_int flag;
+
+static double seconds(clockid_t clock) {
+    struct timespec now;
+    clock_gettime(clock, &now);
+    return now.tv_sec + now.tv_nsec / 1e9;
+}
+
+static void *set_flag_later(void *unused) {
+    usleep(3000);
+    flag = 1;
+    return unused;
+}
+
+static void start_thread(void *(*body)(void *)) {
+    pthread_t thread;
+    pthread_create(&thread, NULL, body, NULL);
+}
+
+static void print_random_numbers(void) {
+    unsigned long long number;
+    while (!_rdrand64_step(&number)) {}
+    printf("rdrand %llx\n", number);
+    while (!_rdseed64_step(&number)) {}
+    printf("rdseed %llx\n", number);
+}
+
+static void print_core_numbers(void) {
+    unsigned a, b, c, d, from_rdtscp;
+    __cpuid(1, a, b, c, d);
+    unsigned initial_apic_id = b >> 24;
+    __cpuid_count(0xb, 0, a, b, c, d);
+    __rdtscp(&from_rdtscp);
+    printf("cores %u %u %u\n", initial_apic_id, d, from_rdtscp);
+}
+
+// Generates `rdrand eax; ret`, as a JIT compiler would.
+static void run_generated_code(void) {
+    void *code = mmap(NULL, 4096, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    memcpy(code, "\x0f\xc7\xf0\xc3", 4);
+    ((unsigned (*)(void))code)();
+}
+
+static void spin(void) {
+    start_thread(set_flag_later);
+    while (!flag) _mm_pause();
+    printf("flag set at %.9f\n", seconds(CLOCK_MONOTONIC));
+}
+
+static void spin_and_count(void) {
+    start_thread(set_flag_later);
+    unsigned long iterations = 0;
+    while (!flag) iterations++;
+    printf("flag set after %lu iterations\n", iterations);
+}
+
+static void wait_on_rdtsc(void) {
+    unsigned long long start = __rdtsc();
+    while (__rdtsc() - start < 300000000) {}
+    printf("waited until %.9f\n", seconds(CLOCK_MONOTONIC));
+}
+
+static void *exec_echo(void *unused) {
+    execlp("echo", "echo", "replaced", NULL);
+    return unused;
+}
+
+static void on_timer(union sigval value) { flag = value.sival_int; }
+
+// These print the same on a real machine.
+static void use_threads_and_clocks(void) {
+    timer_t timer;
+    struct sigevent event = {.sigev_notify = SIGEV_THREAD, .sigev_notify_function = on_timer, .sigev_value = {7}};
+    timer_create(CLOCK_MONOTONIC, &event, &timer);
+    timer_settime(timer, 0, &(struct itimerspec){.it_value = {0, 1000000}}, NULL);
+    while (!flag) usleep(1000);
+    printf("the timer's thread received %d\n", flag);
+
+    double before = seconds(CLOCK_PROCESS_CPUTIME_ID);
+    usleep(300000);
+    printf("sleep counts as CPU time: %d\n", seconds(CLOCK_PROCESS_CPUTIME_ID) - before > 0.1);
+
+    fflush(stdout);
+    start_thread(exec_echo);
+    pause();
+}
+
+static void print_uptime_and_wait(void) {
+    printf("monotonic %.0f\n", seconds(CLOCK_MONOTONIC));
+    fflush(stdout);
+    pause();
+}
+
+int main(int argc, char **argv) {
+    const struct {
+        const char *name;
+        void (*run)(void);
+    } modes[] = {
+        {"random", print_random_numbers}, {"cores", print_core_numbers},     {"jit", run_generated_code},
+        {"spin", spin},                   {"count", spin_and_count},         {"rdtsc", wait_on_rdtsc},
+        {"threads", use_threads_and_clocks}, {"uptime", print_uptime_and_wait},
+    };
+    for (size_t i = 0; argc == 2 && i < sizeof modes / sizeof *modes; i++) {
+        if (strcmp(argv[1], modes[i].name) == 0) {
+            modes[i].run();
+            return 0;
+        }
+    }
+    return 64;
+}
