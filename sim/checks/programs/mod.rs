@@ -3,6 +3,7 @@
 cfg_if! {
     if #[cfg(all())] {
         mod command_succeeds;
+        mod sanitizer;
         mod test_setup;
         mod unanswered;
     }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use judge::recorded::JepsenEventType;
-use programs::{HistoryEvent, ProgramEvent, Request};
+use programs::{HistoryEvent, ProgramEvent, Request, SanitizerEvent};
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
@@ -66,7 +66,7 @@ struct SetupMistakeDetector {
     /// Commands that exited after the final fault.
     read_back_command_attempts: AttemptCounts,
     /// Whether the run has something that this check cannot assess: clients that are not programs,
-    /// or a failed node that is not a program.
+    /// a failed node that is not a program, or a sanitizer's report, which is a bug in any setup.
     is_out_of_scope: bool,
     /// The clients with at least one successful operation in their current run.
     clients_with_success: BTreeSet<usize>,
@@ -288,7 +288,7 @@ fn describe_listeners(name: &str, host: &HostDiagnostics) -> String {
 }
 
 impl Check for SetupMistakeDetector {
-    hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent);
+    hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent, SanitizerEvent);
 
     fn observes_whole_run(&self) -> bool {
         true
@@ -301,6 +301,8 @@ impl Check for SetupMistakeDetector {
     ) -> Result<(), Finding> {
         if observed.get::<ClientEvent>().is_some() {
             self.is_out_of_scope |= !self.is_reading_back_by_client.contains_key(&observed.host);
+        } else if observed.get::<SanitizerEvent>().is_some() {
+            self.is_out_of_scope = true;
         } else if let Some(event) = observed.get() {
             self.on_simulator_event(observed, event, view);
         } else if let Some(event) = observed.get() {

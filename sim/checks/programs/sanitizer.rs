@@ -1,0 +1,40 @@
+//! Fails a run in which a sanitizer, such as AddressSanitizer or ThreadSanitizer, reports an error.
+//! The run stops at the report, before the program exits, so the violation names the bug rather
+//! than an exit code.
+//!
+//! It is defined as a group of metrics, because those run in every scenario without being named.
+
+use programs::SanitizerEvent;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::registry::CheckDefinition;
+
+use crate::common::entry::{define_metric_group, make_without_argument};
+
+pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
+    "a run fails if a sanitizer compiled into a program reports an error",
+    make_without_argument::<SanitizerReports>,
+);
+
+#[derive(Default)]
+struct SanitizerReports;
+
+impl Check for SanitizerReports {
+    hears!(SanitizerEvent);
+
+    fn observes_whole_run(&self) -> bool {
+        true
+    }
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(SanitizerEvent::Report { sanitizer, summary }) = observed.get() else {
+            return Ok(());
+        };
+        // Failures are grouped by the words without digits: here, the kind of error and the function.
+        let host = view.host_name(observed.host);
+        Err(Finding::on_host(observed.host, format!("{host}: {sanitizer}: {summary}")))
+    }
+}
