@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use seed::evidence::{TestMistake, ViolationOperation};
+use seed::evidence::{CheckEvidence, NoteKind, RunNote, TestMistake, ViolationOperation};
 use seed::outcome::{
-    Excuse, FailureClass, FaultTally, IneffectiveFault, OutcomeWithEvidence, SymptomResult,
-    Verdict, Violation,
+    Excuse, FailureClass, FaultTally, IneffectiveFault, Outcome, OutcomeWithEvidence,
+    SymptomResult, Verdict, Violation,
 };
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +95,42 @@ pub struct SeedDetails {
     /// The client operations that show the first violation.
     #[serde(default)]
     pub operations: Vec<ViolationOperation>,
+    /// The hosts' notes. They may depend on the real machine, so two runs of a seed may differ here.
+    #[serde(default)]
+    pub notes: Vec<SeedNote>,
+}
+
+/// A [`RunNote`] as it is stored and printed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SeedNote {
+    /// What the note is about, as [`NoteKind::as_str`] names it.
+    pub kind: String,
+    /// The virtual time at which the note was first made.
+    pub at_ns: u64,
+    /// The host that first made it.
+    pub host: String,
+    /// A sentence. Any further lines are preformatted.
+    pub text: String,
+}
+
+impl SeedNote {
+    fn of(note: &RunNote) -> SeedNote {
+        SeedNote {
+            kind: note.kind.as_str().to_string(),
+            at_ns: note.at_ns,
+            host: note.host.clone(),
+            text: note.text.clone(),
+        }
+    }
+}
+
+/// Returns the notes that a run reports. Hints and refusals only explain a run that did not pass.
+pub fn reported_notes<'a>(outcome: &Outcome, evidence: &'a CheckEvidence) -> Vec<&'a RunNote> {
+    let is_reported = |note: &&RunNote| {
+        outcome.failed() || !matches!(note.kind, NoteKind::Hint | NoteKind::Refusal)
+    };
+    evidence.notes.iter().filter(is_reported).collect()
 }
 
 /// How often a `sometimes` check was reached.
@@ -175,6 +211,7 @@ impl SeedResult {
             undecided: outcome.undecided.clone(),
             mistake: evidence.test_mistake.clone(),
             operations: evidence.violation_operations.clone(),
+            notes: reported_notes(outcome, evidence).into_iter().map(SeedNote::of).collect(),
         };
         SeedResult {
             class: outcome.class,
@@ -266,6 +303,19 @@ impl SeedResult {
     /// The exit code of this seed alone.
     pub fn exit_code(&self) -> i32 {
         self.verdict.exit_code(self.class)
+    }
+
+    /// The reasons why the seed may not replay.
+    pub(crate) fn replay_risks(&self) -> impl Iterator<Item = &str> {
+        let notes = self.details.iter().flat_map(|details| &details.notes);
+        notes.filter(|note| note.kind == NoteKind::ReplayRisk.as_str()).map(|note| &*note.text)
+    }
+
+    /// The part of the result that the seed determines.
+    pub(crate) fn without_notes(&self) -> SeedResult {
+        let mut result = self.clone();
+        result.details.iter_mut().for_each(|details| details.notes.clear());
+        result
     }
 
     /// The mistake in the test that the seed found, if any.

@@ -1,11 +1,12 @@
 //! The output of `check-program`: the unsupported syscalls that a program and its libraries may
-//! make.
+//! make, and the reasons why its runs may not replay.
 
 use std::path::Path;
 
-use programs::Report;
+use programs::{Report, replay_risks};
 use serde::Serialize;
 
+use crate::run::text::format_labelled;
 use crate::table::render_table;
 
 /// The findings about the program at `path`, as text.
@@ -28,6 +29,7 @@ pub fn render_findings_text(path: &Path, report: &Report) -> String {
         text += &render_table(rows.collect(), 4, None);
         text += "  programs often never make these calls; a run that makes one does not pass\n";
     }
+    text.extend(replay_risks(report).iter().map(|risk| format_labelled("may not replay", risk)));
     text
 }
 
@@ -36,6 +38,7 @@ struct CheckProgramJson<'a> {
     program: String,
     functions: usize,
     gaps: Vec<UnsupportedSyscall<'a>>,
+    replay_risks: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -56,5 +59,6 @@ pub fn render_findings_json(path: &Path, report: &Report) -> String {
         program: path.display().to_string(),
         functions: report.functions,
         gaps: gaps.collect(),
+        replay_risks: replay_risks(report),
     })
 }

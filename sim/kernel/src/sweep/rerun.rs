@@ -34,10 +34,10 @@ pub fn combine_with_rerun_result(first: SeedResult, second: &SeedResult) -> Seed
         // A busy machine can cause a timeout, so it is no evidence of nondeterminism.
         return if first.verdict == Verdict::Fail { first } else { second.clone() };
     }
-    if first == *second {
+    if first.without_notes() == second.without_notes() {
         return SeedResult { again: Some(RerunComparison::Same), ..first };
     }
-    let text = describe_difference(&first, second);
+    let text = describe_difference(&first.without_notes(), &second.without_notes());
     let mut run = first;
     run.violations
         .insert(0, Violation { check: "again".to_string(), at_ns: 0, hosts: Vec::new(), text });

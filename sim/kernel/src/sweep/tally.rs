@@ -35,6 +35,9 @@ const EXAMPLE_CHARS_MAX: usize = 400;
 /// The maximum number of seeds listed as not showing the symptoms, or as inconclusive.
 const LISTED_SEEDS_MAX: usize = 5;
 
+/// The maximum number of listed reasons why seeds may not replay.
+const REPLAY_RISKS_MAX: usize = 5;
+
 /// The fractions of seeds that may be inconclusive without failing the sweep.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -203,6 +206,8 @@ pub struct SweepTally {
     pub low_activity_seeds: InconclusiveSeeds,
     /// The first mistake in the test that a seed found.
     pub first_test_mistake: Option<String>,
+    /// The reasons why seeds may not replay, one sentence each.
+    pub replay_risks: BTreeSet<String>,
     /// The amount of checking done by the passing seeds, as descriptions with their total counts.
     pub checked_item_totals: Vec<CheckedItemCount>,
     /// Whether the scenario is the fix of another one, and so may avoid its faults altogether.
@@ -251,6 +256,10 @@ impl SweepTally {
         self.branches_and_branched_seeds.1 += u64::from(branches > 0);
         self.add_verdict(run);
         self.coverage.add(run);
+        self.replay_risks.extend(run.replay_risks().map(str::to_string));
+        while self.replay_risks.len() > REPLAY_RISKS_MAX {
+            self.replay_risks.pop_last();
+        }
         for ineffective in run.details.iter().flat_map(|details| &details.idle) {
             let reasons = self.no_effect_faults.entry(ineffective.kind.clone()).or_default();
             *reasons.entry(ineffective.why.word().to_string()).or_default() += 1;

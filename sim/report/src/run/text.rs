@@ -4,6 +4,7 @@
 //! masked digest.
 
 mod evidence;
+mod notes;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -11,10 +12,11 @@ use std::sync::LazyLock;
 use kernel::check::{FinalFault, Measure};
 use kernel::claims::SimulatedQuantity;
 use kernel::diagnosis::FinalFaultDiagnosis;
-use kernel::evidence::CheckEvidence;
+use kernel::evidence::{CheckEvidence, NoteKind};
 use kernel::outcome::{FailureClass, Outcome, SymptomResult, Verdict, Violation, exit};
 use kernel::plan::FiredFault;
 use kernel::registry::Registry;
+use kernel::result::reported_notes;
 use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric};
 use kernel::scenario::{Scenario, Symptom};
 
@@ -138,6 +140,9 @@ impl<'a> RunReport<'a> {
         if let Some(violation) = self.deciding_violation() {
             parts.push(self.render_violation(violation));
         }
+        let notes = reported_notes(self.outcome, self.evidence);
+        parts.extend(notes::render_crashes(&notes));
+        parts.extend(notes::render_remarks(&notes));
         parts.extend(self.render_symptoms());
         parts.extend(evidence::render_involved_ops(self.evidence));
         parts.extend(self.render_fault_plan());
@@ -149,6 +154,7 @@ impl<'a> RunReport<'a> {
             self.deciding_violation()
                 .and_then(|violation| evidence::render_last_output(self.outcome, violation)),
         );
+        parts.extend(notes::render_refusals(&notes));
         parts.extend(self.render_metrics_table());
         parts.push(self.render_footer());
         parts.join("\n")
@@ -411,6 +417,12 @@ impl<'a> RunReport<'a> {
         if o.class.is_some() {
             text.push_str(&format!(
                 "  shrink     {program} shrink {scenario_arg} --seed {seed}{change_args}\n"
+            ));
+        }
+        if let Some(crash) = self.evidence.notes.iter().find(|note| note.kind == NoteKind::Crash) {
+            text.push_str(&format!(
+                "  debug      {program} run {scenario_arg} --seed {seed}{change_args} --gdb {}\n",
+                crash.host
             ));
         }
         text

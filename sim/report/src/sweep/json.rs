@@ -1,6 +1,6 @@
 //! The summary of a sweep as JSON. `sim/docs/output.md` describes every field.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kernel::origin::RunProvenance;
 use kernel::outcome::{FaultTally, exit};
@@ -29,6 +29,7 @@ struct SweepSummaryJson<'a> {
     branches: u64,
     checked: &'a [CheckedItemCount],
     kinds: Vec<FailureKindJson<'a>>,
+    replay_risks: &'a BTreeSet<String>,
     sometimes: Vec<SometimesCheckJson<'a>>,
     faults: Vec<FaultTally>,
     idle: Vec<IneffectiveFaultsJson<'a>>,
@@ -122,6 +123,7 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         branches: tally.branches_and_branched_seeds.0,
         checked: &tally.checked_item_totals,
         kinds: failure_kinds_json(tally),
+        replay_risks: &tally.replay_risks,
         sometimes: sometimes.collect(),
         faults: faults.collect(),
         idle: idle.collect(),

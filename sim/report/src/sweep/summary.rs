@@ -158,6 +158,11 @@ impl SweepSummary<'_> {
         let parts = [
             notes,
             failures,
+            self.tally
+                .replay_risks
+                .iter()
+                .map(|risk| format_labelled("may not replay", risk))
+                .collect(),
             sometimes,
             self.render_fault_counts(colour),
             coverage::render_coverage(&self.tally.coverage),
