@@ -5,37 +5,89 @@
 //! Not covered: files that a program only opens at run time, such as libraries and imported
 //! modules.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use seed::scenario::Scenario;
 
 use crate::hash::short_hash;
 
-/// The command lines of the scenario's nodes and clients.
-fn external_command_lines(scenario: &Scenario) -> impl Iterator<Item = &str> {
-    let is_command = |key: &str| {
-        matches!(key, "cluster.config.run" | "cluster.config.others")
-            || (key.starts_with("workload.") && key.ends_with(".run"))
-    };
-    let commands = scenario.effective.iter().filter(move |value| is_command(&value.key));
-    commands.map(|value| value.value.as_str())
+/// The table with the settings of the cluster's nodes.
+const NODE_TABLE: &str = "cluster.config";
+
+/// The command line of a node or a client.
+struct ExternalCommand<'a> {
+    /// The table that has the command: `cluster.config` or `workload.N`.
+    table: &'a str,
+    line: &'a str,
+}
+
+impl ExternalCommand<'_> {
+    /// The directory to which the command's paths are relative.
+    fn directory(&self, scenario: &Scenario) -> PathBuf {
+        let key = format!("{}.project", self.table);
+        let project = scenario.effective.iter().find(|setting| setting.key == key);
+        let current = std::env::current_dir().unwrap_or_default();
+        current.join(project.map_or("", |setting| &setting.value))
+    }
+
+    /// The executable, and the files among the arguments.
+    fn files(&self, scenario: &Scenario) -> Vec<PathBuf> {
+        let directory = self.directory(scenario);
+        let words = self.line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
+        let arguments = words.map(|word| directory.join(word)).filter(|path| path.is_file());
+        programs::find_in(self.line, &directory).into_iter().chain(arguments).collect()
+    }
+}
+
+fn external_commands(scenario: &Scenario) -> impl Iterator<Item = ExternalCommand<'_>> {
+    scenario.effective.iter().filter_map(|setting| {
+        let (table, name) = setting.key.rsplit_once('.')?;
+        let is_command = match name {
+            "run" => can_have_command(table),
+            "others" => table == NODE_TABLE,
+            _ => false,
+        };
+        is_command.then_some(ExternalCommand { table, line: &setting.value })
+    })
+}
+
+fn can_have_command(table: &str) -> bool {
+    table == NODE_TABLE || table.starts_with("workload.")
+}
+
+/// Returns whether `key` only says where a project is checked out, which does not affect a run.
+pub(crate) fn is_project_location(key: &str) -> bool {
+    key.strip_suffix(".project").is_some_and(can_have_command)
 }
 
 /// Returns whether any node or client of the scenario is an external program.
 pub fn has_external_programs(scenario: &Scenario) -> bool {
-    external_command_lines(scenario).next().is_some()
+    external_commands(scenario).next().is_some()
+}
+
+/// Returns the names of the hosts that run an external program: nodes first, then clients.
+pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
+    let has_command = |table: &str| external_commands(scenario).any(|found| found.table == table);
+    let mut hosts = Vec::new();
+    if has_command(NODE_TABLE) {
+        hosts.extend((1..=scenario.cluster.hosts).map(|number| format!("n{number}")));
+    }
+    let mut first_client = 1;
+    for (index, workload) in scenario.workloads.iter().enumerate() {
+        let clients = first_client..first_client + workload.clients();
+        first_client = clients.end;
+        if has_command(&format!("workload.{index}")) {
+            hosts.extend(clients.map(|number| format!("c{number}")));
+        }
+    }
+    hosts
 }
 
 /// Hashes each command's executable and the files among its arguments. Returns `None` if the
 /// scenario has no programs.
 pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
-    let files = |line: &str| {
-        let words = line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
-        let arguments = words.map(Path::new).filter(|path| path.is_file()).map(PathBuf::from);
-        programs::find(line).into_iter().chain(arguments).collect::<Vec<_>>()
-    };
-    let contents = external_command_lines(scenario)
-        .flat_map(files)
+    let contents = external_commands(scenario)
+        .flat_map(|command| command.files(scenario))
         .filter_map(|file| std::fs::read(file).ok());
     let hashes: String = contents.map(|bytes| short_hash(&bytes)).collect();
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))

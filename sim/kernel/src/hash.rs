@@ -10,6 +10,8 @@ use seed::history::Trace;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use crate::external_programs::is_project_location;
+
 /// A hash of the bytes, as 16 hexadecimal digits.
 pub fn short_hash(bytes: &[u8]) -> String {
     let mut digest = Digest::default();
@@ -17,10 +19,12 @@ pub fn short_hash(bytes: &[u8]) -> String {
     digest.hex()[..16].to_string()
 }
 
-/// A digest of the scenario's values whose keys `wanted` selects.
+/// A digest of the scenario's values whose keys `wanted` selects. It is the same in every checkout
+/// of a project.
 pub(crate) fn scenario_digest(scenario: &Scenario, wanted: impl Fn(&str) -> bool) -> Digest {
     let mut digest = Digest::default();
-    for entry in scenario.effective.iter().filter(|entry| wanted(&entry.key)) {
+    let entries = scenario.effective.iter().filter(|entry| !is_project_location(&entry.key));
+    for entry in entries.filter(|entry| wanted(&entry.key)) {
         digest.add(|b| b.extend_from_slice(format!("{}={}", entry.key, entry.value).as_bytes()));
     }
     digest

@@ -92,4 +92,5 @@ pub mod tour;
 #[doc(hidden)]
 pub mod trace_file;
 
+pub use external_programs::program_hosts;
 pub use serve::serve_if_worker;

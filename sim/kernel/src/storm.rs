@@ -2,6 +2,8 @@
 //! the cluster, the clients and the checks come from a [`StormConfig`]. The result is an ordinary
 //! scenario file, which users can edit and pass to any command.
 
+mod paths;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
 use crate::text::quote_toml_string;
+use paths::ProjectPaths;
 
 const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
 /// The comment in `default.toml` that marks the start of all faults.
@@ -48,6 +51,8 @@ pub struct StormConfig {
     pub env: Vec<String>,
     /// Files to copy onto each disk, as `SOURCE:DESTINATION`.
     pub files_to_copy: Vec<String>,
+    /// Whether the program and the client command start in a copy of the current directory.
+    pub copy_project: bool,
     /// Whether fsync guarantees only what POSIX requires, and not what ext4 does.
     pub posix_only_fsync: bool,
     /// The protocol of the built-in clients. By default it is inferred from the program's name.
@@ -108,6 +113,7 @@ impl StormConfig {
             other_hosts_command: None,
             env: Vec::new(),
             files_to_copy: Vec::new(),
+            copy_project: false,
             posix_only_fsync: false,
             protocol: None,
             port: None,
@@ -129,23 +135,24 @@ impl StormConfig {
             session
                 .emit_diagnostic("note: --others has no effect with a single host; add --hosts\n");
         }
-        let text = self.scenario_toml()?;
-        let path = match path {
+        let (path, text) = match path {
             Some(path) => {
                 check_writable(path, "toml")?;
-                path.to_path_buf()
+                let paths = ProjectPaths::new(path.parent().unwrap_or(Path::new("")))?;
+                (path.to_path_buf(), self.scenario_toml(&paths)?)
             }
             None => {
                 let directory = session.state_dir("storms");
                 std::fs::create_dir_all(&directory)
                     .map_err(|error| Error::io(&directory, &error))?;
+                let text = self.scenario_toml(&ProjectPaths::new(&directory)?)?;
                 // Outside a project, all storms share one directory. The hash suffix stops a later
                 // storm from overwriting a file that a printed command refers to.
                 let suffix = match session.library.root() {
                     Some(_) => String::new(),
                     None => format!("-{}", &short_hash(text.as_bytes())[..8]),
                 };
-                directory.join(format!("{}{suffix}.toml", self.program_name()))
+                (directory.join(format!("{}{suffix}.toml", self.program_name())), text)
             }
         };
         write_atomically(&path, &text)?;
@@ -181,7 +188,7 @@ impl StormConfig {
     }
 
     /// The text of the scenario.
-    fn scenario_toml(&self) -> Result<String, Error> {
+    fn scenario_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
         let duration = host::unit::show_duration(CLIENT_START_DELAY + self.load_duration);
         let end = if self.final_fault_only {
             Some(FAULTS_START_MARKER)
@@ -195,39 +202,50 @@ impl StormConfig {
             "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
             quote_toml_string(&format!("{} under the default storm faults", self.program_name())),
             faults.replace("{duration}", &duration).trim_end(),
-            self.cluster_toml(),
-            self.workload_toml()?,
+            self.cluster_toml(paths),
+            self.workload_toml(paths)?,
             self.checks_toml()
         ))
     }
 
-    fn cluster_toml(&self) -> String {
+    fn cluster_toml(&self, paths: &ProjectPaths) -> String {
         let option = self.known_server().and_then(|known| known.remote_access_flag);
         let option = option.filter(|[name, _]| !self.command.iter().any(|word| word == name));
-        let command = self.command.iter().map(String::as_str).chain(option.into_iter().flatten());
-        let line = |words: &mut dyn Iterator<Item = &str>| {
-            words.map(shell_quote).collect::<Vec<_>>().join(" ")
-        };
+        let arguments =
+            self.command[1..].iter().map(String::as_str).chain(option.into_iter().flatten());
+        let command =
+            std::iter::once(paths.executable(&self.command[0])).chain(arguments.map(shell_quote));
+        let files =
+            self.files_to_copy.iter().map(|mapping| shell_quote(&paths.file_mapping(mapping)));
         let settings = [
-            ("run", line(&mut { command })),
-            ("others", self.other_hosts_command.clone().unwrap_or_default()),
-            ("env", line(&mut self.env.iter().map(String::as_str))),
-            ("files", line(&mut self.files_to_copy.iter().map(String::as_str))),
+            ("run", join_words(command)),
+            ("others", paths.command_line(self.other_hosts_command.as_deref().unwrap_or_default())),
+            ("env", join_words(self.env.iter().map(|variable| shell_quote(variable)))),
+            ("files", join_words(files)),
             ("journal", if self.posix_only_fsync { "posix".into() } else { String::new() }),
         ];
         let head = format!(
             "[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n",
             self.host_count
         );
-        head + &format_toml_assignments(&settings)
+        head + &format_toml_assignments(&settings) + &self.project_toml(paths)
     }
 
-    fn workload_toml(&self) -> Result<String, Error> {
+    /// The keys that accompany each command.
+    fn project_toml(&self, paths: &ProjectPaths) -> String {
+        format_toml_assignments(&[
+            ("project", paths.project_setting()),
+            ("copy_project", if self.copy_project { "on".into() } else { String::new() }),
+        ])
+    }
+
+    fn workload_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
         let kind_keys = match &self.client_command {
             Some(client) => {
-                let run = quote_toml_string(client);
+                let run = quote_toml_string(&paths.command_line(client));
+                let project = self.project_toml(paths);
                 format!(
-                    "kind = \"program\"\nrun = {run}\nthink = \"100ms..300ms\"\nwithin = \"20s\"\n"
+                    "kind = \"program\"\nrun = {run}\n{project}think = \"100ms..300ms\"\nwithin = \"20s\"\n"
                 )
             }
             None => {
@@ -276,6 +294,10 @@ impl StormConfig {
             )),
         }
     }
+}
+
+fn join_words(words: impl Iterator<Item = String>) -> String {
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// Formats a TOML assignment for each non-empty value.

@@ -93,6 +93,10 @@ pub struct StormArgs {
     /// appended.
     #[arg(long = "file", value_name = "SOURCE[:DESTINATION]", value_parser = parse_file_mapping)]
     pub files: Vec<String>,
+    /// Start the program and the client in a copy of the current directory, instead of an empty
+    /// /data.
+    #[arg(long)]
+    pub copy_project: bool,
     /// A different command to run on every host except the first.
     #[arg(long, value_name = "COMMAND")]
     pub others: Option<String>,
@@ -156,6 +160,7 @@ impl StormArgs {
         storm.other_hosts_command = self.others.clone();
         storm.env = self.env.clone();
         storm.files_to_copy = self.files.clone();
+        storm.copy_project = self.copy_project;
         storm.posix_only_fsync = self.journal == JournalModeArg::Posix;
         storm.protocol = self.speaks.map(|speaks| match speaks {
             ProtocolArg::Redis => ClientProtocol::Redis,
