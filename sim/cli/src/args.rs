@@ -1,6 +1,7 @@
 //! The flags and value parsers that several commands share. A command's own flags are in its file.
 
 mod changes;
+mod debug;
 mod findings;
 pub mod machine;
 mod runner;
@@ -9,6 +10,7 @@ mod values;
 use clap::ValueEnum;
 
 pub use changes::{CheckFlags, RunOverrideArgs};
+pub use debug::{GdbProcessArg, ProgramDebugArgs, StopArg};
 pub use findings::CiReportArgs;
 pub use runner::{InconclusiveLimitArgs, SweepRunnerArgs};
 pub use values::{parse_memory_limit, parse_seed, parse_seed_range, setting};

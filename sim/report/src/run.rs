@@ -2,9 +2,11 @@
 
 pub mod breakpoint;
 pub mod files;
+pub mod gdb;
 mod html;
 pub(crate) mod idle;
 pub mod json;
+pub mod logs;
 pub mod progress;
 mod record;
 pub mod text;

@@ -38,6 +38,11 @@ pub fn format_virtual_time(ns: u64) -> String {
     format!("{}.{:03} {:03}", us / 1_000_000, us / 1_000 % 1_000, us % 1_000)
 }
 
+/// Formats nanoseconds as `20.301305`: seconds as one word, which flags accept as a time.
+pub(crate) fn format_instant(ns: u64) -> String {
+    format!("{}.{:06}", ns / 1_000_000_000, ns / 1_000 % 1_000_000)
+}
+
 /// Formats a metric's value in its unit (`ms`, `bytes` or `1/s`). Other units print the bare
 /// number.
 pub fn format_quantity(value: f64, unit: &str) -> String {

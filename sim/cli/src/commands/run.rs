@@ -4,6 +4,8 @@
 //! Command-line changes do not apply to the fix, except for the plan and the interleaving, because
 //! runs with different faults could not be compared.
 
+mod debug;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,7 +22,7 @@ use kernel::observe::{Observer, RunObservers};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
 use kernel::replay::{ReplayComparison, exact_replay_plan};
-use kernel::run::{Options, run_with_evidence};
+use kernel::run::{Options, run_with_attachment};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
@@ -31,7 +33,8 @@ use report::run::text::{MetricFilter, RunReport};
 use report::terminal::{print_stderr, print_stdout};
 
 use super::cause;
-use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
+use crate::args::{OutputFormat, ProgramDebugArgs, RunOverrideArgs, parse_seed};
+use debug::ProgramDebugging;
 
 /// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -92,6 +95,8 @@ pub struct RunArgs {
     /// only on one host, and from a virtual time on.
     #[arg(long, value_name = "EVENT[:HOST][@TIME]", value_parser = EventBreakpoint::parse)]
     pub break_on: Option<EventBreakpoint>,
+    #[command(flatten)]
+    pub debug: ProgramDebugArgs,
 }
 
 /// Runs one seed and prints its report.
@@ -110,21 +115,28 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     if let Some(filter) = &args.log {
         report::log::init_logging(filter)?;
     }
+    let debugging = ProgramDebugging::from_args(
+        session,
+        (&scenario, seed),
+        (&args.debug, args.format),
+        || run_seed_with_progress(session, &scenario, &options),
+    )?;
     let mut files = RunOutputFiles::open(
         args.report.as_deref(),
         args.perfetto.as_deref(),
         args.keep_history.as_deref(),
     )?;
     let mut run = run_with_breakpoint(args.break_on.as_ref(), files.observer(), |observer| {
-        run_seed_with_progress(session, &scenario, &options, observer)
+        run_seed_with_debugging(session, &scenario, &options, observer, &debugging)
     })?;
+    debugging.finish()?;
     files.finish(&mut run)?;
     let outcome = &run.outcome;
     session.check_metric_columns(&scenario, outcome)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
-    let fix_run = fix.map(|fix| run_seed_with_progress(session, &fix, &base, None)).transpose()?;
+    let fix_run = fix.map(|fix| run_seed_with_progress(session, &fix, &base)).transpose()?;
     if let Some(path) = &args.keep_plan {
         let plan = exact_replay_plan(session, &args.changes, &scenario, &options, outcome)?;
         write_atomically(path, &plan.to_toml())?;
@@ -189,7 +201,8 @@ pub fn run_and_render(
 ) -> Result<String, Error> {
     let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
     let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
-    let run = run_seed_with_progress(session, &scenario, &options, None)?;
+    let debugging = ProgramDebugging::with_core_files(session, &scenario, seed);
+    let run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
     let report = RunReport {
         override_args: overrides.to_shell_arguments(),
         evidence: &run.evidence,
@@ -211,7 +224,7 @@ fn diagnose_with_progress(
         name_or_path,
         overrides,
         run,
-        &|scenario, options| run_seed_with_progress(session, scenario, options, None),
+        &|scenario, options| run_seed_with_progress(session, scenario, options),
     )
 }
 
@@ -233,15 +246,26 @@ fn run_seed_with_progress(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
+) -> Result<OutcomeWithEvidence, Error> {
+    run_seed_with_debugging(session, scenario, options, None, &ProgramDebugging::default())
+}
+
+/// Like [`run_seed_with_progress`], for the run that is reported.
+fn run_seed_with_debugging(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
     observer: Option<Arc<Mutex<dyn Observer>>>,
+    debugging: &ProgramDebugging,
 ) -> Result<OutcomeWithEvidence, Error> {
     let mut progress = report::run::progress::run_progress_line(scenario, options);
     let reached_ns = Arc::new(AtomicU64::new(0));
     let observers = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
-    let outcome = run_with_progress_updates(
-        || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed)),
-        || run_with_evidence(scenario, session.registry, options, observers),
-    );
+    let attachment = Some(debugging.attachment());
+    let run = || run_with_attachment(scenario, session.registry, options, observers, attachment);
+    let tick = || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed));
+    let outcome =
+        if debugging.uses_terminal() { run() } else { run_with_progress_updates(tick, run) };
     progress.clear();
     outcome.map_err(Error::invalid_data)
 }
