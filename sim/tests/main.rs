@@ -12,6 +12,7 @@ mod claims;
 mod clients;
 mod compare;
 mod cuts;
+mod debugging;
 mod elections;
 mod excerpt;
 mod explained;

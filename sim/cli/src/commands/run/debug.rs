@@ -15,6 +15,9 @@ use report::run::logs::{LogDestination, LogFilter, LogWriter};
 
 use crate::args::{GdbProcessArg, OutputFormat, ProgramDebugArgs, StopArg};
 
+/// The virtual time that a wrapper script may take to exit after its program has crashed.
+const CRASH_TO_VIOLATION_NS_MAX: u64 = 100_000_000;
+
 /// What one run records about its programs. The default only adds backtraces to crashes.
 #[derive(Default)]
 pub struct ProgramDebugging {
@@ -154,12 +157,13 @@ fn listen_for_gdb(
     Ok(Some(options))
 }
 
-/// If the violation is a crash on `host`, the process is gone by then, so the run stops at the crash.
+/// If the violation follows a crash on `host`, the process is gone by then, so the run stops at the
+/// crash.
 fn stop_at_violation(run: &OutcomeWithEvidence, host: &str) -> Option<GdbStop> {
-    let violation = run.outcome.violations.first()?;
+    let at_ns = run.outcome.violations.first()?.at_ns;
+    let just_before = at_ns.saturating_sub(CRASH_TO_VIOLATION_NS_MAX)..=at_ns;
     let has_crashed = run.evidence.notes.iter().any(|note| {
-        note.kind == NoteKind::Crash && note.host == host && note.at_ns <= violation.at_ns
+        note.kind == NoteKind::Crash && note.host == host && just_before.contains(&note.at_ns)
     });
-    let is_crash = has_crashed && violation.hosts.iter().any(|violator| violator == host);
-    Some(if is_crash { GdbStop::AtCrash } else { GdbStop::At(violation.at_ns) })
+    Some(if has_crashed { GdbStop::AtCrash } else { GdbStop::At(at_ns) })
 }

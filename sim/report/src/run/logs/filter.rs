@@ -70,7 +70,7 @@ impl TimeRange {
 
 /// A regular expression that may match anywhere in a line. Its character classes are ASCII.
 #[derive(Clone, Debug)]
-pub struct LogPattern(dense::DFA<Vec<u32>>);
+pub struct LogPattern(Box<dense::DFA<Vec<u32>>>);
 
 impl LogPattern {
     /// Compiles a pattern in the syntax of the `regex` crate.
@@ -81,7 +81,7 @@ impl LogPattern {
             .thompson(thompson::Config::new().utf8(false).nfa_size_limit(limit))
             .configure(dense::Config::new().dfa_size_limit(limit).determinize_size_limit(limit))
             .build(pattern);
-        built.map(LogPattern).map_err(|error| root_cause(&error))
+        built.map(|dfa| LogPattern(Box::new(dfa))).map_err(|error| root_cause(&error))
     }
 
     fn matches(&self, text: &str) -> bool {
