@@ -337,7 +337,12 @@ impl Library {
         }
         let known: Vec<&str> = base.effective.iter().map(|e| e.key.as_str()).collect();
         for (key, value) in sets {
-            doc.set(&resolve_set_key(key, &known)?, value);
+            let key = resolve_set_key(key, &known)?;
+            doc.set(&key, value);
+            // The shorthand has already been expanded.
+            if key == "cluster.program" {
+                doc.set("cluster.config.run", value);
+            }
         }
         read(&doc)
     }
