@@ -1,7 +1,7 @@
 //! TCP keepalive. After a connection has been idle, its kernel probes the peer. A live peer
 //! acknowledges the probe, a rebooted one resets the connection, and silence times it out.
 //!
-//! Not modelled: the latency and random loss of probes. Source: tcp(7), and `tcp_keepalive_timer`
+//! Not modelled: the latency of probes. Source: tcp(7), and `tcp_keepalive_timer`
 //! in net/ipv4/tcp_timer.c.
 
 use std::io::ErrorKind;
@@ -11,6 +11,7 @@ use host::unit::nanos;
 
 use super::Network;
 use crate::Time;
+use crate::model::link::TransmitOutcome;
 use crate::world::env::Env;
 use crate::world::scheduled_event::NetworkEvent;
 
@@ -94,8 +95,14 @@ impl Network {
     /// Returns whether the peer acknowledges the probe.
     fn send_keepalive_probe(&mut self, env: &mut Env, end: usize) -> bool {
         let peer = self.endpoints[end].peer_endpoint;
-        let delivers = |from: usize| {
-            self.can_transmit(env, from) && !self.links[self.endpoints[from].route()].is_held()
+        let mut delivers = |from: usize| {
+            let route = self.endpoints[from].route();
+            self.can_transmit(env, from)
+                && !self.links[route].is_held()
+                && matches!(
+                    self.links[route].transmit_datagram(env, route, 0),
+                    TransmitOutcome::Arrives(_)
+                )
         };
         let is_delivered = delivers(end);
         let is_reply_delivered = delivers(peer);
