@@ -81,7 +81,7 @@ fn failed_open_of_a_project_file_suggests_the_copy() {
         [("start", "#!/bin/sh\necho more >> conf/log; cat conf/name\n"), ("conf/name", "copied\n")];
     let project = create_project("project_copy", &files);
     let report = run_in(&project, "./start", &[], "");
-    assert!(report.contains("FAIL") && report.contains("--copy-project"), "{report}");
+    assert!(!report.contains("PASS") && report.contains("`--copy-project`"), "{report}");
     assert_prints(&run_in(&project, "./start", &[], "copy_project = 'on'"), "copied");
     assert!(!project.join("conf/log").exists());
 }

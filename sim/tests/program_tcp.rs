@@ -43,7 +43,7 @@ fn tcp_between_hosts_matches_the_real_kernel() {
     assert_eq!(real.len(), 22, "{real:?}");
 
     let script = directory.join("tcp.py").display().to_string();
-    let outage = "[[fault]]\nkind = 'network_partition'\non = 'n1'\nothers = 'clients'\n\
+    let outage = "[[fault]]\nkind = 'link_flaps'\nperiod = '1min'\non = 'n1'\nothers = 'clients'\n\
                   when = { event = 'renamed' }\nlasts = '5s'\n";
     let server = format!("{script} serve sh -c 'touch old; mv old new'");
     let path = write_scenario("tcp", &server, &format!("{script} ask n1"), outage);

@@ -213,7 +213,7 @@ pub fn not_found(ctx: &Context, path: &str) -> Errno {
         let text = format!(
             "{} did not find `{relative}` in its working directory {directory}, but your directory has \
              it; to start in a copy of yours, pass `--copy-project` to `storm`, or set \
-             `copy_project = true` beside the command in the scenario",
+             `copy_project = \"on\"` beside the command in the scenario",
             ctx.process().image().name()
         );
         machine.host.note(NoteKind::Hint, &text);
