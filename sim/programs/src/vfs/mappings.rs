@@ -29,6 +29,8 @@ use crate::process::Process;
 use crate::sched::futex::FutexKey;
 use crate::tracer::maps::{self, Mapping};
 
+/// How much of a mapped file is compared at once. It fits in a CPU cache.
+const SCAN_BYTES: usize = 128 << 10;
 const WRITE_BACK_INTERVAL: Duration = Duration::from_millis(100);
 /// Each shadow is an open file of the simulator. At this number, and each time that it doubles, the
 /// unused ones are closed immediately.
@@ -109,22 +111,27 @@ impl Shadow {
     /// Returns the pages that differ from the disk, and assumes that they will be written.
     fn take_dirty_extents(&self) -> Vec<(u64, Vec<u8>)> {
         let mut written_back = self.written_back.borrow_mut();
-        let mut buffer = [0; PAGE_BYTES as usize];
+        let mut buffer = vec![0; SCAN_BYTES];
         let mut extents: Vec<(u64, Vec<u8>)> = Vec::new();
-        let pages =
-            written_back.iter_mut().flat_map(|content| content.chunks_mut(PAGE_BYTES as usize));
-        for (offset, old) in (0..).step_by(PAGE_BYTES as usize).zip(pages) {
-            let page = &mut buffer[..old.len()];
-            if self.memory.read_exact_at(page, offset).is_err() || old == page {
+        let blocks = written_back.iter_mut().flat_map(|content| content.chunks_mut(SCAN_BYTES));
+        for (start, old) in (0..).step_by(SCAN_BYTES).zip(blocks) {
+            let new = &mut buffer[..old.len()];
+            if self.memory.read_exact_at(new, start).is_err() || old == new {
                 continue;
             }
-            old.copy_from_slice(page);
-            match extents.last_mut() {
-                Some((start, data)) if *start + data.len() as u64 == offset => {
-                    data.extend_from_slice(page)
+            let page_bytes = PAGE_BYTES as usize;
+            let pages = (start..)
+                .step_by(page_bytes)
+                .zip(old.chunks(page_bytes).zip(new.chunks(page_bytes)));
+            for (offset, (_, page)) in pages.filter(|(_, (old, new))| old != new) {
+                match extents.last_mut() {
+                    Some((start, data)) if *start + data.len() as u64 == offset => {
+                        data.extend_from_slice(page)
+                    }
+                    _ => extents.push((offset, page.to_vec())),
                 }
-                _ => extents.push((offset, page.to_vec())),
             }
+            old.copy_from_slice(new);
         }
         extents
     }
