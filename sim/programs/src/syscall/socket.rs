@@ -41,8 +41,6 @@ fn socket_type(
         )
         | (Domain::AF_INET | Domain::AF_INET6, Type::SOCK_STREAM, 0 | libc::IPPROTO_TCP)
         | (Domain::AF_INET | Domain::AF_INET6, Type::SOCK_DGRAM, 0 | libc::IPPROTO_UDP) => Ok(kind),
-        // UDP-Lite differs from UDP only in its checksum.
-        (Domain::AF_INET | Domain::AF_INET6, Type::SOCK_DGRAM, libc::IPPROTO_UDPLITE) => Ok(kind),
         (Domain::AF_NETLINK, Type::SOCK_RAW | Type::SOCK_DGRAM, libc::NETLINK_ROUTE) => {
             Ok(Type::SOCK_DGRAM)
         }
