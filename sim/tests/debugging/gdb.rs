@@ -117,6 +117,28 @@ fn stop_at_a_violation_finds_the_crashed_process_and_its_peers() {
 }
 
 #[test]
+fn default_stop_is_at_a_sanitizers_report() {
+    let source = "#include <stdlib.h>
+        #include <unistd.h>
+        static int read_freed(int *p, int tag) { free(p); return *p + tag; }
+        int main(int argc, char **argv) {
+            return atoi(argv[1]) == 1 ? pause() : read_freed(malloc(4), 7);
+        }";
+    let Some(project) = Project::with_c_server("report", source, "-fsanitize=address") else {
+        return;
+    };
+    if !tool_works(&["gdb", "--version"]) {
+        return;
+    }
+    project.write_scenario("./server {id}");
+    let commands = ["frame function read_freed", "print tag"];
+    let (run, gdb) = debug(&project, "run test.toml --gdb n2", &commands);
+    run.assert(1, &["is stopped at a sanitizer's report"]);
+    gdb.assert(0, &["server.c:3", "$1 = 7"]);
+    assert_eq!(run.json(), project.run("run test.toml --format json").json());
+}
+
+#[test]
 fn gdb_cannot_change_the_run_and_may_take_its_time() {
     let source = "#include <stdio.h>
         #include <unistd.h>

@@ -39,6 +39,14 @@ fn crash_has_a_symbolised_backtrace_and_a_core_file() {
 }
 
 #[test]
+fn storm_shows_the_backtrace_of_a_crash_at_startup() {
+    let source = CRASHING_SERVER.replace("sleep(1);", "");
+    let Some(project) = Project::with_c_server("startup", &source, "") else { return };
+    let storm = project.run("storm --client true --seed 0 -- ./server");
+    storm.assert(6, &["NOT TESTED", "crash on n1", "store", "server.c:2", "core file: "]);
+}
+
+#[test]
 fn refusals_and_hints_appear_once_and_only_if_the_run_fails() {
     let source = r#"#include <fcntl.h>
         #include <sys/socket.h>
@@ -109,7 +117,9 @@ fn address_sanitizer_reports_are_grouped_by_bug() {
     };
     let phrases =
         ["FAIL safety", "sanitizer:", "AddressSanitizer: heap-", "server.c:", "crash on n"];
-    project.run("run test.toml").assert(1, &phrases).assert(1, &["not checked: LeakSanitizer"]);
+    let run = project.run("run test.toml");
+    run.assert(1, &phrases).assert(1, &["not checked: LeakSanitizer"]);
+    assert_eq!(run.stdout.matches("SUMMARY: ").count(), 1, "{}", run.stdout);
 
     let sweep = project.run("sweep test.toml --seeds 0..10 --format json");
     assert!(

@@ -66,9 +66,12 @@ fn copy_project_starts_the_server_and_the_client_in_a_copy() {
         .write_executable("server.sh", "#!/bin/sh\ncat conf/a && echo b > conf/a && sleep 1000\n");
     project.write_executable("client.sh", "#!/bin/sh\ncat conf/a\n");
     project.write("conf/a", "a\n");
-    let storm = |flags| project.run(&format!("{STORM} {flags} -- ./server.sh"));
-    storm("--client ./client.sh").assert(6, &["--copy-project"]);
-    storm("--client ./client.sh --copy-project").assert(0, &["\"verdict\":\"pass\""]);
+    let hint = "hint: cat did not find `conf/a`";
+    let without_copy = project.run("storm --seed 0 --client ./client.sh -- ./server.sh");
+    without_copy.assert(6, &["NOT TESTED", hint, "--copy-project"]);
+    let with_copy =
+        project.run(&format!("{STORM} --client ./client.sh --copy-project -- ./server.sh"));
+    with_copy.assert(0, &["\"verdict\":\"pass\""]);
     assert_eq!(fs::read_to_string(project.directory.join("conf/a")).unwrap(), "a\n");
 }
 

@@ -199,10 +199,7 @@ pub fn run_and_render(
     overrides: &RunOverrides,
     seed: u64,
 ) -> Result<String, Error> {
-    let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
-    let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
-    let debugging = ProgramDebugging::with_core_files(session, &scenario, seed);
-    let run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
+    let (scenario, run) = load_and_run(session, name_or_path, overrides, seed)?;
     let report = RunReport {
         override_args: overrides.to_shell_arguments(),
         evidence: &run.evidence,
@@ -211,6 +208,31 @@ pub fn run_and_render(
         ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
     };
     Ok(report.render())
+}
+
+/// Runs a seed and returns only the notes of its report.
+pub fn run_and_render_notes(
+    session: &Session,
+    name_or_path: &str,
+    overrides: &RunOverrides,
+    seed: u64,
+) -> Result<String, Error> {
+    let (scenario, run) = load_and_run(session, name_or_path, overrides, seed)?;
+    let report = RunReport::new(session, name_or_path, &scenario, &run.outcome);
+    Ok(RunReport { evidence: &run.evidence, ..report }.render_notes())
+}
+
+fn load_and_run(
+    session: &Session,
+    name_or_path: &str,
+    overrides: &RunOverrides,
+    seed: u64,
+) -> Result<(Arc<Scenario>, OutcomeWithEvidence), Error> {
+    let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
+    let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
+    let debugging = ProgramDebugging::with_core_files(session, &scenario, seed);
+    let run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
+    Ok((scenario, run))
 }
 
 fn diagnose_with_progress(

@@ -3,8 +3,8 @@
 //! are injected. Then all faults are healed, and the acknowledged writes are read back.
 //!
 //! The arguments become a scenario, which is saved and then swept like any other. The text output
-//! ends with the report of the first failing seed; the JSON output has a line for each seed and no
-//! summary.
+//! ends with the report of the first failing seed or, if nothing was tested, with the notes of such a
+//! seed. The JSON output has a line for each seed and no summary.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
 use kernel::storm::{ClientProtocol, StormConfig};
-use kernel::sweep::Sweep;
+use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
 use report::sweep::{CiReporter, SweepHtmlReport};
 use report::terminal::print_stdout;
@@ -218,6 +218,10 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
             &overrides,
             failed.seed,
         )?);
+    } else if let Some(seed) = first_untested_seed(&result.tally).filter(|_| code == exit::VACUOUS)
+    {
+        let scenario = &result.run_spec.scenario;
+        print_stdout(&super::run::run_and_render_notes(session, scenario, &overrides, seed)?);
     }
     if code != exit::VACUOUS {
         let program = session.registry.launch_command();
@@ -228,4 +232,13 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         ));
     }
     Ok(code)
+}
+
+/// Returns a seed that ran but tested nothing, preferably one with a mistake in the test.
+fn first_untested_seed(tally: &SweepTally) -> Option<u64> {
+    let mistakes =
+        tally.listed_failures.iter().filter(|failed| failed.unreplayable_reason.is_none());
+    let inconclusive = [&tally.unknown_verdict_seeds, &tally.low_activity_seeds];
+    let inconclusive = inconclusive.into_iter().flat_map(|seeds| seeds.first_seeds.iter().copied());
+    mistakes.map(|failed| failed.seed).chain(inconclusive).next()
 }

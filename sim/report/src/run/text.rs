@@ -151,8 +151,9 @@ impl<'a> RunReport<'a> {
                 .map(|story| story + &self.render_omitted_hint()),
         );
         parts.extend(
-            self.deciding_violation()
-                .and_then(|violation| evidence::render_last_output(self.outcome, violation)),
+            self.deciding_violation().and_then(|violation| {
+                evidence::render_last_output(self.outcome, violation, &notes)
+            }),
         );
         parts.extend(notes::render_refusals(&notes));
         parts.extend(self.render_metrics_table());
@@ -167,6 +168,17 @@ impl<'a> RunReport<'a> {
             return page;
         }
         format!("{page}\n{}", timeline::render_full_trace(&self.outcome.trace, self.colour_mode))
+    }
+
+    /// Renders only the hosts' notes: crashes, hints and refused syscalls. Replay risks are omitted,
+    /// because this follows the summary of a sweep, which has them.
+    pub fn render_notes(&self) -> String {
+        let mut notes = reported_notes(self.outcome, self.evidence);
+        notes.retain(|note| note.kind != NoteKind::ReplayRisk);
+        let mut parts = notes::render_crashes(&notes);
+        parts.extend(notes::render_remarks(&notes));
+        parts.extend(notes::render_refusals(&notes));
+        parts.join("\n")
     }
 
     /// Renders how much was checked, and which violations were excused.

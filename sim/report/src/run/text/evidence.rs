@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use kernel::evidence::{CheckEvidence, ViolationOperation};
+use kernel::evidence::{CheckEvidence, RunNote, ViolationOperation};
 use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
 
 use crate::run::idle;
@@ -99,10 +99,17 @@ pub fn render_involved_ops(evidence: &CheckEvidence) -> Option<String> {
 }
 
 /// Renders the last lines that the servers, and the clients involved, printed before the violation.
-pub fn render_last_output(outcome: &Outcome, violation: &Violation) -> Option<String> {
+/// A sanitizer's report is omitted, because `notes` already show it.
+pub fn render_last_output(
+    outcome: &Outcome,
+    violation: &Violation,
+    notes: &[&RunNote],
+) -> Option<String> {
+    let noted: BTreeSet<&str> = notes.iter().flat_map(|note| note.text.lines().skip(1)).collect();
     let is_involved =
         |line: &RunTraceLine| line.host.starts_with('n') || violation.hosts.contains(&line.host);
     let printed = outcome.trace.iter().filter(|line| line.word == "printed");
+    let printed = printed.filter(|line| !noted.contains(printed_text(line)));
     let printed: Vec<&RunTraceLine> =
         printed.filter(|line| line.at <= violation.at_ns && is_involved(line)).collect();
     let hosts: BTreeSet<&str> = printed.iter().map(|line| line.host.as_str()).collect();
@@ -112,12 +119,15 @@ pub fn render_last_output(outcome: &Outcome, violation: &Violation) -> Option<St
     for host in hosts {
         let host_lines: Vec<_> = printed.iter().filter(|line| line.host == host).collect();
         for line in &host_lines[host_lines.len().saturating_sub(lines_per_host)..] {
-            let output = line.text.strip_prefix("prints: ").unwrap_or(&line.text);
-            let output = truncate_with_ellipsis(output, QUOTED_LINE_CHARS_MAX);
+            let output = truncate_with_ellipsis(printed_text(line), QUOTED_LINE_CHARS_MAX);
             text.push_str(&format!("    {}  {host} | {output}\n", format_seconds(line.at)));
         }
     }
     Some(text)
+}
+
+fn printed_text(line: &RunTraceLine) -> &str {
+    line.text.strip_prefix("prints: ").unwrap_or(&line.text)
 }
 
 /// Renders `label: text`. The first line is wrapped; any further lines are a program's output, and
