@@ -17,12 +17,14 @@ const NAME_BYTES_MAX: usize = 255;
 /// The most symbolic links that one resolution follows.
 const LINKS_MAX: usize = 40;
 
+type Generator = dyn Fn(&Context) -> Vec<u8>;
+
 /// What a resolved path refers to.
 pub enum Entry {
     Disk(Rc<Inode>),
     Real(Rc<RealFile>),
     /// A file whose content is generated when it is opened.
-    Generated(Box<dyn Fn(&Context) -> Vec<u8>>),
+    Generated(Box<Generator>),
     /// A directory of generated files, with their names.
     GeneratedDirectory(Vec<String>),
     GeneratedLink(String),
