@@ -87,6 +87,14 @@ fn failed_open_of_a_project_file_suggests_the_copy() {
 }
 
 #[test]
+fn initial_file_can_have_a_path_in_the_project() {
+    let project = create_project("project_files", &[("source", "given\n")]);
+    let path = project.join("etc/conf").display().to_string();
+    let node = format!("[cluster.config]\nfiles = 'source:{path}'\nrun = 'tail -f {path}'");
+    assert_prints(&run_in(&project, "true", &[], &node), "given");
+}
+
+#[test]
 fn project_looks_the_same_in_every_checkout() {
     let list = "#!/bin/sh\ncd $(dirname $0); pwd; find . -name '*.py*' -printf '%p %i %T@\\n'\n";
     let printed_in = |name: &str, files: &[(&str, &str)]| {

@@ -68,7 +68,7 @@ fn generated_code_that_cannot_be_trapped_is_reported() {
 
 #[test]
 fn busy_waits_end_at_the_same_point_in_every_run() {
-    for mode in ["spin", "count", "rdtsc"] {
+    for mode in ["spin", "count", "wrap", "together", "rdtsc"] {
         let path = scenario_for(mode);
         let first = client_output(&path, "1");
         assert_eq!(first.len(), 1, "{mode}");
@@ -82,6 +82,11 @@ fn busy_waits_end_at_the_same_point_in_every_run() {
 #[test]
 fn timer_threads_cpu_clocks_and_exec_from_a_thread_match_the_real_kernel() {
     assert_matches_native("cpu_threads", &[&CPU_PROGRAM, "threads"], 3);
+}
+
+#[test]
+fn traps_and_ticks_do_not_disturb_the_signals_of_a_program() {
+    assert_matches_native("cpu_signals", &[&CPU_PROGRAM, "signals"], 6);
 }
 
 #[test]

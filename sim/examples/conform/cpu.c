@@ -2,14 +2,18 @@
 // Usage: cpu MODE. Build with `cc -O2 -pthread -mrdrnd -mrdseed`.
 #define _GNU_SOURCE
 #include <cpuid.h>
+#include <fcntl.h>
 #include <immintrin.h>
 #include <pthread.h>
+#include <setjmp.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/mman.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 #include <x86intrin.h>
@@ -70,6 +74,37 @@ static void spin_and_count(void) {
     printf("flag set after %lu iterations\n", iterations);
 }
 
+static void spin_and_wrap(void) {
+    start_thread(set_flag_later);
+    static volatile unsigned sum;
+    while (!flag) sum += 1500;
+    printf("flag set at the sum %u\n", sum);
+}
+
+static void *count_shared(void *unused) {
+    static atomic_long count;
+    while (!flag) count++;
+    return unused;
+}
+
+static void *poll_under_lock(void *unused) {
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    while (!flag) {
+        pthread_mutex_lock(&mutex);
+        pthread_mutex_unlock(&mutex);
+    }
+    return unused;
+}
+
+static void spin_together(void) {
+    for (int i = 0; i < 2; i++) {
+        start_thread(count_shared);
+        start_thread(poll_under_lock);
+    }
+    usleep(50000);
+    puts("time has passed");
+}
+
 static void wait_on_rdtsc(void) {
     unsigned long long start = __rdtsc();
     while (__rdtsc() - start < 300000000) {}
@@ -101,6 +136,68 @@ static void use_threads_and_clocks(void) {
     pause();
 }
 
+static volatile sig_atomic_t handled;
+static sigjmp_buf after_fault;
+
+static void count_signal(int signal) { handled += signal != 0; }
+
+static void read_tsc_and_recover(int signal) {
+    handled += __rdtsc() != 0;
+    siglongjmp(after_fault, signal);
+}
+
+static void set_blocked(int how, int signal) {
+    sigset_t set;
+    sigemptyset(&set);
+    sigaddset(&set, signal);
+    sigprocmask(how, &set, NULL);
+}
+
+// The simulator's own signals must not disturb the program's. This prints the same on a real machine.
+static void use_signals(void) {
+    signal(SIGCONT, count_signal);
+    set_blocked(SIG_BLOCK, SIGCONT);
+    raise(SIGCONT);
+    for (volatile long i = 0; i < 50000000; i++) {}
+    set_blocked(SIG_UNBLOCK, SIGCONT);
+    printf("SIGCONT after a long computation: %d\n", handled);
+
+    signal(SIGTRAP, count_signal);
+    set_blocked(SIG_BLOCK, SIGTRAP);
+    unsigned registers[4];
+    __asm__ volatile("cpuid" : "=a"(registers[0]), "=b"(registers[1]), "=c"(registers[2]), "=d"(registers[3]) : "a"(0));
+    raise(SIGTRAP);
+    printf("SIGTRAP while blocked: %d\n", handled);
+    set_blocked(SIG_UNBLOCK, SIGTRAP);
+    printf("SIGTRAP after cpuid: %d\n", handled);
+
+    signal(SIGSEGV, read_tsc_and_recover);
+    volatile int *page = mmap(NULL, 4096, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    for (volatile int i = 0; i < 3; i++) {
+        if (!sigsetjmp(after_fault, 1)) *page = 1;
+    }
+    printf("SIGSEGV with rdtsc in its handler: %d\n", handled);
+
+    // The child can take the lock only after the exec below, and the new program waits for the child.
+    flock(open("lock", O_CREAT | O_RDWR | O_CLOEXEC, 0600), LOCK_EX);
+    fflush(stdout);
+    if (fork() == 0) {
+        closefrom(3);
+        _exit(flock(open("lock", O_RDWR), LOCK_EX));
+    }
+    usleep(10000);
+    set_blocked(SIG_BLOCK, SIGUSR1);
+    raise(SIGUSR1);
+    execl("/proc/self/exe", "cpu", "after_exec", NULL);
+}
+
+static void after_exec(void) {
+    sigset_t pending;
+    sigpending(&pending);
+    printf("pending after exec: %d\n", sigismember(&pending, SIGUSR1));
+    printf("lock released by exec: %d\n", wait(NULL) > 0);
+}
+
 static void print_uptime_and_wait(void) {
     printf("monotonic %.0f\n", seconds(CLOCK_MONOTONIC));
     fflush(stdout);
@@ -112,9 +209,18 @@ int main(int argc, char **argv) {
         const char *name;
         void (*run)(void);
     } modes[] = {
-        {"random", print_random_numbers}, {"cores", print_core_numbers},     {"jit", run_generated_code},
-        {"spin", spin},                   {"count", spin_and_count},         {"rdtsc", wait_on_rdtsc},
-        {"threads", use_threads_and_clocks}, {"uptime", print_uptime_and_wait},
+        {"random", print_random_numbers},
+        {"cores", print_core_numbers},
+        {"jit", run_generated_code},
+        {"spin", spin},
+        {"count", spin_and_count},
+        {"wrap", spin_and_wrap},
+        {"together", spin_together},
+        {"rdtsc", wait_on_rdtsc},
+        {"threads", use_threads_and_clocks},
+        {"signals", use_signals},
+        {"after_exec", after_exec},
+        {"uptime", print_uptime_and_wait},
     };
     for (size_t i = 0; argc == 2 && i < sizeof modes / sizeof *modes; i++) {
         if (strcmp(argv[1], modes[i].name) == 0) {

@@ -56,9 +56,19 @@ impl Context {
     /// Notes for the report that the simulated kernel refuses `what`, although Linux supports it.
     /// Returns `errno`.
     pub fn refuse(&self, what: impl Display, errno: Errno) -> Errno {
-        let text = format!("{}: {what} = {errno}", self.process().image().name());
-        self.machine.host.note(NoteKind::Refusal, &text);
+        self.note_refusal(format_args!("{what} = {errno}"));
         errno
+    }
+
+    /// Notes for the report that `what` succeeds without the effect that it has on Linux.
+    pub fn ignore(&self, what: impl Display) {
+        self.note_refusal(format_args!("{what} has no effect"));
+    }
+
+    fn note_refusal(&self, refusal: impl Display) {
+        let text = format!("{}: {refusal}", self.process().image().name());
+        tracing::debug!("refused for {text}");
+        self.machine.host.note(NoteKind::Refusal, &text);
     }
 
     /// Blocks until one of `queues` is notified or `deadline` passes. Fails with `ERESTARTSYS` if

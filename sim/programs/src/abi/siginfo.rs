@@ -57,6 +57,16 @@ impl SigInfo {
         Signal(self.si_signo)
     }
 
+    pub fn si_timerid(&self) -> i32 {
+        self.si_pid as i32
+    }
+
+    /// Adds to a timer's `si_overrun`, and returns the sum.
+    pub fn add_overrun(&mut self, count: u32) -> u32 {
+        self.si_uid = self.si_uid.saturating_add(count);
+        self.si_uid
+    }
+
     /// Whether the kernel raised the signal, as opposed to a process.
     pub fn is_from_kernel(&self) -> bool {
         self.si_code > 0

@@ -19,7 +19,7 @@ use super::{DebugOptions, GdbOptions, GdbStop, GdbTarget, Log};
 use crate::abi::{Pid, Ptr, Signal, WaitStatus};
 use crate::context::Context;
 use crate::machine::Machine;
-use crate::process::Process;
+use crate::process::{Process, forced_signal};
 use crate::tracer::instructions::INT3;
 use crate::tracer::sys::{self, RunUntil};
 use crate::tracer::{Stop, WATCHDOG_SIGNAL, maps};
@@ -264,12 +264,6 @@ fn run_to_breakpoint(
     }
     registers.rip -= 1;
     sys::set_registers(tracee.host_tid, &registers)?;
-    if mask.contains(Signal::SIGTRAP) {
-        // The trap has unblocked its signal.
-        sys::set_signal_mask(
-            tracee.host_tid,
-            sys::signal_mask(tracee.host_tid)?.with(Signal::SIGTRAP),
-        )?;
-    }
+    forced_signal::undo(ctx, Signal::SIGTRAP, |_| mask.contains(Signal::SIGTRAP))?;
     Ok(None)
 }

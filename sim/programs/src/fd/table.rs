@@ -34,11 +34,14 @@ impl FdTable {
         table
     }
 
-    /// A copy without the descriptors that have `FD_CLOEXEC`.
-    pub fn for_exec(&self) -> FdTable {
-        let copy = self.clone();
-        copy.0.borrow_mut().retain(|_, descriptor| !descriptor.cloexec);
-        copy
+    /// A copy without the descriptors that have `FD_CLOEXEC`, and the files of those.
+    pub fn split_for_exec(&self) -> (FdTable, Vec<Rc<OpenFile>>) {
+        let mut kept = self.0.borrow().clone();
+        let closed = kept
+            .extract_if(.., |_, descriptor| descriptor.cloexec)
+            .map(|(_, descriptor)| descriptor.file)
+            .collect();
+        (FdTable(RefCell::new(kept)), closed)
     }
 
     pub fn get(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {

@@ -107,13 +107,18 @@ impl Launch {
         files.extend(
             given.map(|(path, content)| (path.clone(), InitialFile::File(content.clone()))),
         );
-        Ok(files)
+        Ok(files.into_iter().map(|(path, file)| (self.to_simulated(&path), file)).collect())
     }
 
     /// The program with the paths that it sees.
     pub(crate) fn into_simulated_program(self) -> Program {
         let Launch { mut program, project, .. } = self;
-        for text in program.args.iter_mut().chain(&mut program.env).chain([&mut program.path]) {
+        for text in program
+            .args
+            .iter_mut()
+            .chain(&mut program.env)
+            .chain([&mut program.path, &mut program.folder])
+        {
             *text = project.to_simulated(text);
         }
         program

@@ -37,11 +37,23 @@ pub fn execute(ctx: &Context, path: &str, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>)
     let tracee =
         ctx.thread.tracee.inject_execve(&arguments, process.host_pid, process.host_group)?;
 
-    process.threads().iter().for_each(|thread| thread.remove(&ctx.machine));
+    tracing::debug!(
+        pid = process.pid,
+        executable = image.executable,
+        "a process executes a program"
+    );
+    for thread in process.threads() {
+        thread.remove(&ctx.machine);
+        if thread.tid != ctx.thread.tid {
+            process.signals.discard_pending_for(thread.tid);
+        }
+    }
     ctx.machine.debugger.on_exec(process);
     process.image.replace(Rc::new(image));
-    process.files.replace(Rc::new(process.files().for_exec()));
-    process.signals.reset_handlers();
+    let (kept, closed) = process.files().split_for_exec();
+    process.files.replace(Rc::new(kept));
+    closed.into_iter().for_each(|file| ctx.machine.vfs.locks.on_close(process, &file));
+    process.signals.on_exec(process.pid);
     process.timers.delete_posix_timers();
     process.exec_or_exit.notify();
     let thread = Thread::add(&ctx.machine, process, process.pid, tracee);

@@ -33,6 +33,7 @@ pub fn exit_thread(ctx: &Context, code: u8) -> SysResult {
         machine.futexes.wake(key, ANY_BITSET, usize::MAX);
     }
     thread.remove(machine);
+    thread.process.signals.discard_pending_for(thread.tid);
     Ok(())
 }
 
@@ -62,6 +63,7 @@ pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitSt
         return;
     }
     machine.debugger.before_exit(process, status);
+    tracing::debug!(pid = process.pid, ?status, "a process exits");
     process.exit_status.set(Some(status));
     let threads = process.threads();
     threads.iter().for_each(|thread| release_robust_futexes(machine, thread));

@@ -6,6 +6,7 @@
 mod address_space;
 pub mod exec;
 pub mod exit;
+pub mod forced_signal;
 mod limits;
 mod sanitizer;
 pub mod signal;
@@ -72,6 +73,8 @@ pub struct Process {
     /// The signal of `PR_SET_PDEATHSIG`.
     pub parent_death_signal: Cell<Signal>,
     pub timers: Timers,
+    /// The id of the real timer that `sched::watchdog` has created.
+    pub watchdog_timer: Cell<i32>,
     pub cpu_time: Cell<Duration>,
     /// The CPU time of the children that have been waited for.
     pub children_cpu_time: Cell<Duration>,
@@ -117,6 +120,7 @@ impl Process {
             signals: SignalState::default(),
             parent_death_signal: Cell::new(Signal::NONE),
             timers: Timers::default(),
+            watchdog_timer: Cell::new(0),
             cpu_time: Cell::default(),
             children_cpu_time: Cell::default(),
             sanitizer_output: RefCell::default(),

@@ -39,8 +39,9 @@ pub struct SignalState {
     pending: RefCell<BTreeMap<(Signal, Target), VecDeque<SigInfo>>>,
     /// Notified when a signal becomes pending.
     pub arrivals: Rc<WaitQueue>,
-    /// Signals whose real handler a trapped instruction has reset. The next syscall restores it.
-    pub reset_by_kernel: Cell<SigSet>,
+    /// Whether the real process was sent SIGCONT since its last syscall. That discards a pending
+    /// tick of the watchdog, which is a SIGSTOP.
+    pub has_sent_sigcont: Cell<bool>,
 }
 
 impl SignalState {
@@ -48,9 +49,14 @@ impl SignalState {
         SignalState { actions: self.actions.clone(), ..SignalState::default() }
     }
 
-    /// Applies `execve`, which keeps only ignored signals.
-    pub fn reset_handlers(&self) {
+    /// Applies `execve` by the only remaining thread, which becomes the thread `leader`. Ignored and
+    /// pending signals stay so.
+    pub fn on_exec(&self, leader: Pid) {
         self.actions.borrow_mut().retain(|_, action| action.sa_handler == libc::SIG_IGN as u64);
+        let pending = self.pending.take().into_iter();
+        let renamed =
+            pending.map(|((signal, target), queue)| ((signal, target.and(Some(leader))), queue));
+        self.pending.replace(renamed.collect());
     }
 
     pub fn action(&self, signal: Signal) -> SigAction {
@@ -122,9 +128,8 @@ impl SignalState {
     pub fn add_timer_overrun(&self, id: i32, count: u32) -> Option<u32> {
         let mut pending = self.pending.borrow_mut();
         let mut infos = pending.values_mut().flatten();
-        let info = infos.find(|info| info.si_code == libc::SI_TIMER && info.si_pid == id as u32)?;
-        info.si_uid = info.si_uid.saturating_add(count);
-        Some(info.si_uid)
+        let info = infos.find(|info| info.si_code == libc::SI_TIMER && info.si_timerid() == id)?;
+        Some(info.add_overrun(count))
     }
 }
 
@@ -173,6 +178,14 @@ fn send(machine: &Rc<Machine>, process: &Rc<Process>, target: Option<&Rc<Thread>
     if process.has_exited() || signal == Signal::NONE {
         return;
     }
+    // SIGCONT and the stop signals cancel each other.
+    let is_stop = |signal: Signal| signal.default_action() == DefaultAction::Stop;
+    let cancels = |a: Signal, b: Signal| a == Signal::SIGCONT && is_stop(b);
+    process
+        .signals
+        .pending
+        .borrow_mut()
+        .retain(|(pending, _), _| !cancels(signal, *pending) && !cancels(*pending, signal));
     if signal == Signal::SIGCONT && process.is_stopped.replace(false) {
         report_change(machine, process, WaitStatus::Continued);
     }
@@ -195,13 +208,28 @@ fn send(machine: &Rc<Machine>, process: &Rc<Process>, target: Option<&Rc<Thread>
 
 fn make_pending(process: &Process, thread: Option<&Thread>, info: SigInfo) {
     if process.signals.push_pending(thread.map(|thread| thread.tid), info) {
-        match thread {
-            Some(thread) => sys::tkill(thread.tracee.host_tid, info.signal()),
-            None => sys::kill(process.host_pid, info.signal()),
-        }
+        send_real(process, thread, info.signal());
     }
     thread.inspect(|thread| thread.wakeups.notify());
     process.signals.arrivals.notify();
+}
+
+fn send_real(process: &Process, thread: Option<&Thread>, signal: Signal) {
+    process.signals.has_sent_sigcont.update(|has_sent| has_sent || signal == Signal::SIGCONT);
+    match thread {
+        Some(thread) => sys::tkill(thread.tracee.host_tid, signal),
+        None => sys::kill(process.host_pid, signal),
+    }
+}
+
+/// Sends the thread's pending SIGCONT again, because each tick of the watchdog discards the real one.
+pub fn resend_sigcont(ctx: &Context) {
+    for thread in [Some(&*ctx.thread), None] {
+        let key = (Signal::SIGCONT, thread.map(|thread| thread.tid));
+        if ctx.process().signals.pending.borrow().contains_key(&key) {
+            send_real(ctx.process(), thread, Signal::SIGCONT);
+        }
+    }
 }
 
 fn take_default_action(
@@ -244,8 +272,9 @@ pub fn deliver(ctx: &Context, signal: Signal) -> io::Result<Signal> {
     let host_tid = ctx.thread.tracee.host_tid;
     let real_info = sys::signal_info(host_tid)?;
     let is_fault = real_info.is_from_kernel();
-    let recorded = if is_fault { None } else { signals.pop_pending(ctx.thread.tid, signal) };
-    let info = recorded.unwrap_or(real_info);
+    let info = if is_fault { Some(real_info) } else { signals.pop_pending(ctx.thread.tid, signal) };
+    // The simulated kernel has discarded the signal, or it comes from outside the simulation.
+    let Some(info) = info else { return Ok(Signal::NONE) };
     ctx.machine.debugger.log.signal(ctx, &info);
     match signals.disposition(signal) {
         Disposition::Handle => {
@@ -290,6 +319,7 @@ pub async fn with_mask<T>(
     if let (Some(mask), Err(Errno::EINTR)) = (mask, &result) {
         // The handler must run under the temporary mask, and its return must restore the old one.
         // An interrupted `ppoll` makes the real kernel arrange that.
+        resend_sigcont(ctx);
         let [mask, timeout] = write_set_and_zero_timeout(ctx, mask)?;
         let _ = ctx.thread.tracee.inject(Sysno::ppoll, &[0, 0, timeout, mask, 8]);
     }

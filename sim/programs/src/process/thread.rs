@@ -4,6 +4,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use host::Mono;
+
 use super::Process;
 use crate::abi::structs::robust_list_head;
 use crate::abi::{Pid, Ptr, SigSet};
@@ -33,6 +35,10 @@ pub struct Thread {
     pub spin_period: Cell<Option<usize>>,
     /// The last pause for spinning since the last syscall.
     pub spin_pause: Cell<Duration>,
+    /// Whether another thread ended that pause.
+    pub was_pause_cut_short: Cell<bool>,
+    /// The start of a period, and how often the thread has begun to spin in it.
+    pub recent_spins: Cell<(Mono, u32)>,
     /// Whether the watchdog has preempted the thread since its last syscall.
     pub was_preempted: Cell<bool>,
 }
@@ -58,6 +64,8 @@ impl Thread {
             idle_polls: Cell::new(0),
             spin_period: Cell::new(None),
             spin_pause: Cell::default(),
+            was_pause_cut_short: Cell::new(false),
+            recent_spins: Cell::new((Mono(0), 0)),
             was_preempted: Cell::new(false),
         });
         process.threads.borrow_mut().insert(tid, thread.clone());
@@ -68,7 +76,6 @@ impl Thread {
     /// Removes the thread from its process and from the scheduler.
     pub(super) fn remove(&self, machine: &Machine) {
         self.process.threads.borrow_mut().remove(&self.tid);
-        self.process.signals.discard_pending_for(self.tid);
         machine.watchdog.spinning.borrow_mut().remove(&self.tid);
         machine.scheduler.remove(self.tid);
     }

@@ -169,11 +169,10 @@ impl ProcessTimer {
             return;
         }
         if info.si_code == libc::SI_TIMER {
-            if let Some(overrun) = process.signals.add_timer_overrun(info.si_pid as i32, count) {
+            if let Some(overrun) = process.signals.add_timer_overrun(info.si_timerid(), count) {
                 return self.overrun.set(overrun);
             }
-            info.si_uid = count - 1;
-            self.overrun.set(count - 1);
+            self.overrun.set(info.add_overrun(count - 1));
         }
         match thread.map(|tid| machine.scheduler.thread(tid)) {
             None => signal::send_to_process(machine, process, info),

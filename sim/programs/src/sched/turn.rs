@@ -4,19 +4,16 @@
 use std::io;
 use std::time::Duration;
 
-use syscalls::Sysno;
-
-use super::watchdog::{Decision, TurnWatch};
-use crate::abi::structs::SigAction;
-use crate::abi::{Ptr, Signal, WaitStatus};
-use crate::context::Context;
+use super::watchdog::{Decision, TurnWatch, Watchdog};
+use crate::abi::{Signal, WaitStatus};
+use crate::context::{Context, Wakeup};
 use crate::machine::Machine;
-use crate::process::{exit, signal};
+use crate::process::{exit, forced_signal, signal};
 use crate::syscall;
 use crate::tracer::instructions::Trap;
 use crate::tracer::spin::{SpinLoop, Start};
 use crate::tracer::vdso::READS_PER_UPDATE;
-use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL, sys};
+use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL};
 
 /// After this many `rdtsc` in a turn, the thread is assumed to wait for time to pass.
 const CLOCK_TRAPS_PER_TURN: u32 = 16;
@@ -26,6 +23,7 @@ const OTHER_TRAPS_PER_TURN: u32 = 4096;
 /// been stopped while it held a lock. The time doubles up to the maximum.
 const SPIN_PAUSE_MIN: Duration = Duration::from_micros(10);
 const SPIN_PAUSE_MAX: Duration = Duration::from_millis(10);
+const SPINS_PER_TIME_SLICE: u32 = 4;
 /// Each preemption costs much real time, so the pauses after it grow faster and longer.
 const PREEMPT_PAUSE_MIN: Duration = Duration::from_millis(1);
 const PREEMPT_PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -44,15 +42,17 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
         }
         None => Decision::Continue,
     };
+    let is_same_loop = matches!(decision, Decision::Spinning(_));
     let mut watch = TurnWatch::default();
     let mut traps = 0;
     loop {
         let stop = match std::mem::replace(&mut decision, Decision::Continue) {
             Decision::Continue => {
+                signal::resend_sigcont(ctx);
                 machine.debugger.run_thread(ctx, std::mem::replace(&mut signal, Signal::NONE))?
             }
             Decision::Handle(stop) => stop,
-            Decision::Spinning(spin) => break deschedule_spinning(ctx, spin),
+            Decision::Spinning(spin) => break deschedule_spinning(ctx, spin, is_same_loop),
             Decision::Preempt => break deschedule_preempted(ctx),
         };
         match stop {
@@ -99,10 +99,8 @@ fn enter_syscall(ctx: &Context) -> io::Result<()> {
     thread.spin_pause.take();
     thread.was_preempted.set(false);
     ctx.machine.watchdog.on_syscall();
-    for signal in ctx.process().signals.reset_by_kernel.take().iter() {
-        let action = Ptr::<SigAction>::new(ctx.process().address_space().pages.scratch());
-        ctx.memory().write(action, ctx.process().signals.action(signal))?;
-        thread.tracee.inject(Sysno::rt_sigaction, &[signal.0 as u64, action.address, 0, 8])?;
+    if ctx.process().signals.has_sent_sigcont.take() {
+        Watchdog::arm_timer(thread)?;
     }
     syscall::dispatch(ctx);
     Ok(())
@@ -117,13 +115,8 @@ fn emulate_instruction(ctx: &Context, signal: Signal) -> io::Result<Option<u32>>
     let Some(trap) = trap else { return Ok(None) };
     let limit = if trap.reads_clock() { CLOCK_TRAPS_PER_TURN } else { OTHER_TRAPS_PER_TURN };
     trap.emulate(tracee, || ctx.machine.next_time_stamp(), || process.random_u64())?;
-    // If the signal was blocked, the kernel has unblocked it and reset its handler. A thread that
-    // blocks SIGILL is taken to have blocked every signal.
-    let mask = sys::signal_mask(tracee.host_tid)?;
-    if mask.contains(Signal::SIGILL) {
-        sys::set_signal_mask(tracee.host_tid, mask.with(signal))?;
-        process.signals.reset_by_kernel.update(|signals| signals.with(signal));
-    }
+    // A thread that blocks SIGILL is taken to have blocked every signal.
+    forced_signal::undo(ctx, signal, |mask| mask.contains(Signal::SIGILL))?;
     Ok(Some(limit))
 }
 
@@ -137,15 +130,33 @@ fn deschedule_polling(ctx: &Context) {
     ctx.machine.scheduler.block(&ctx.thread, Box::pin(wait));
 }
 
-fn deschedule_spinning(ctx: &Context, spin: SpinLoop) {
+/// `is_same_loop` says that the thread has not left the loop since its last pause.
+fn deschedule_spinning(ctx: &Context, spin: SpinLoop, is_same_loop: bool) {
     let previous_pause = ctx.thread.spin_pause.get();
     if previous_pause.is_zero() {
         // This thread may be waiting for a lock that another spinning thread holds.
         wake_threads(&ctx.machine, ctx.machine.watchdog.spinning.take().into_keys());
     }
     ctx.thread.spin_period.set(Some(spin.period));
-    ctx.machine.watchdog.spinning.borrow_mut().insert(ctx.thread.tid, spin);
+    if !is_same_loop && has_used_time_slice(ctx) {
+        return pause(ctx, SPIN_PAUSE_MAX);
+    }
+    // Threads that write to the same memory would otherwise wake each other while no time passes.
+    let was_woken_in_vain = ctx.thread.was_pause_cut_short.get() && is_same_loop;
+    if !was_woken_in_vain {
+        ctx.machine.watchdog.spinning.borrow_mut().insert(ctx.thread.tid, spin);
+    }
     pause(ctx, (2 * previous_pause).clamp(SPIN_PAUSE_MIN, SPIN_PAUSE_MAX));
+}
+
+/// Counts a new spin, and returns whether the thread has had many in a short time. Busy threads that
+/// contend for a mutex do that, and must let time pass too.
+fn has_used_time_slice(ctx: &Context) -> bool {
+    let now = ctx.machine.clocks.now();
+    let (since, count) = ctx.thread.recent_spins.get();
+    let recent = if now.since(since) < SPIN_PAUSE_MAX { (since, count + 1) } else { (now, 1) };
+    ctx.thread.recent_spins.set(recent);
+    recent.1 >= SPINS_PER_TIME_SLICE
 }
 
 fn deschedule_preempted(ctx: &Context) {
@@ -160,7 +171,8 @@ fn pause(ctx: &Context, duration: Duration) {
         let clocks = &waiting.machine.clocks;
         let start = clocks.now();
         // A signal ends the pause, and the thread receives it when it continues.
-        let _ = waiting.wait([], Some(start + duration)).await;
+        let wakeup = waiting.wait([], Some(start + duration)).await;
+        waiting.thread.was_pause_cut_short.set(wakeup == Ok(Wakeup::Notified));
         waiting.machine.watchdog.spinning.borrow_mut().remove(&waiting.thread.tid);
         waiting.add_cpu_time(clocks.now().since(start));
         Resume::Continue(Signal::NONE)

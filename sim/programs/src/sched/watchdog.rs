@@ -21,7 +21,7 @@ use crate::abi::time::TimeValue;
 use crate::abi::{Pid, Ptr, SysResult};
 use crate::context::Context;
 use crate::process::Thread;
-use crate::tracer::spin::{self, Probe, SpinLoop, Start};
+use crate::tracer::spin::{self, CounterJump, Probe, SpinLoop, Start};
 use crate::tracer::{Registers, Stop, WATCHDOG_SIGNAL, sys};
 
 /// The period of the timer. The kernel rounds it up to its own tick.
@@ -32,7 +32,7 @@ const STEPS_PER_CPU_MS: usize = 5;
 /// The budget of the first proof, if the thread has stayed in the same stack frame for a tick.
 const STEPS_IF_STATIONARY: usize = 400;
 const STATIONARY_STACK_BYTES: u64 = 512;
-/// The longest iteration that can be proved.
+/// The largest budget of a proof.
 const STEPS_MAX: usize = 8192;
 const PREEMPT_AFTER: Duration = Duration::from_secs(2);
 /// The time slice of a thread that has been preempted since its last syscall.
@@ -86,15 +86,21 @@ impl Watchdog {
     pub fn start_timer(thread: &Thread) -> SysResult {
         let memory = thread.process.memory();
         let event = Ptr::<SigEvent>::new(thread.process.address_space().pages.scratch());
-        let setting = Ptr::<itimerspec>::new(event.element(1).address);
-        let id = Ptr::<i32>::new(setting.element(1).address);
+        let id = Ptr::<i32>::new(event.element(1).address);
         let sigev_signo = WATCHDOG_SIGNAL.0;
         memory.write(event, SigEvent { sigev_signo, ..SigEvent::default() })?;
-        let tick = timespec::from_duration(TICK);
-        memory.write(setting, itimerspec { it_interval: tick, it_value: tick })?;
         let clock = libc::CLOCK_PROCESS_CPUTIME_ID as u64;
         thread.tracee.inject(Sysno::timer_create, &[clock, event.address, id.address])?;
-        let id = memory.read(id)? as u64;
+        thread.process.watchdog_timer.set(memory.read(id)?);
+        Watchdog::arm_timer(thread)
+    }
+
+    /// Sets the timer again. The kernel may stop a timer whose pending signal is discarded.
+    pub fn arm_timer(thread: &Thread) -> SysResult {
+        let setting = Ptr::<itimerspec>::new(thread.process.address_space().pages.scratch());
+        let tick = timespec::from_duration(TICK);
+        thread.process.memory().write(setting, itimerspec { it_interval: tick, it_value: tick })?;
+        let id = thread.process.watchdog_timer.get() as u64;
         thread.tracee.inject(Sysno::timer_settime, &[id, 0, setting.address]).map(drop)
     }
 
@@ -140,6 +146,8 @@ impl Watchdog {
             Probe::Spinning(spin) => {
                 self.unexplained_cpu_time.take();
                 self.known_loops.borrow_mut().extend(&spin.instructions);
+                tracing::debug!(tid = ctx.thread.tid, period = spin.period, "a thread is spinning");
+                spin.counter_jump.inspect(|jump| note_counter_jump(ctx, *jump));
                 Decision::Spinning(spin)
             }
         })
@@ -174,5 +182,20 @@ impl Watchdog {
     pub fn take_threads_with_new_input(&self) -> Vec<Pid> {
         let mut spinning = self.spinning.borrow_mut();
         spinning.extract_if(.., |_, spin| spin.has_new_input()).map(|(tid, _)| tid).collect()
+    }
+}
+
+fn note_counter_jump(ctx: &Context, jump: CounterJump) {
+    let program = &ctx.process().image().path;
+    let hint = format!(
+        "{program} counts the iterations of a busy loop, and each wait there adds up to 2^28, so a \
+         32-bit counter overflows sooner than on a real machine; a sleep in that loop avoids this"
+    );
+    ctx.machine.host.note(NoteKind::Hint, &hint);
+    if jump == CounterJump::NearBoundary {
+        let risk = format!(
+            "the counter of a busy loop in {program} may depend on the real machine's speed"
+        );
+        ctx.machine.host.note(NoteKind::ReplayRisk, &risk);
     }
 }

@@ -50,7 +50,7 @@ pub async fn mmap(
         ),
         _ => return Err(Errno::ENODEV),
     };
-    match scan {
+    match scan.filter(|scan| scan.is_elf) {
         Some(scan) => {
             let range = address..address + length;
             ctx.process().address_space().on_code_mapped(
@@ -70,10 +70,11 @@ pub async fn mmap(
 /// The seccomp filter passes this on only with `PROT_EXEC`.
 pub fn mprotect(ctx: &Context, addr: Address, _len: u64, _prot: Protection) -> SysResult {
     pass_to_real_kernel(ctx)?;
-    let is_anonymous =
-        |mapping: &maps::Mapping| mapping.range.contains(&addr.0) && mapping.name.is_empty();
+    // The loader makes the stack executable for a library that asks for it.
+    let may_be_new_code =
+        |mapping: &maps::Mapping| mapping.range.contains(&addr.0) && mapping.name != "[stack]";
     if !ctx.process().address_space().generates_code.get()
-        && maps::read(ctx.process().host_pid).iter().any(is_anonymous)
+        && maps::read(ctx.process().host_pid).iter().any(may_be_new_code)
     {
         note_generated_code(ctx);
     }

@@ -5,7 +5,8 @@ use std::rc::Rc;
 
 use super::argument::{InBuffer, InSockaddr, Out, OutBuffer, OutSockaddr};
 use super::socket::lookup;
-use crate::abi::structs::{FromUser, ToUser, cmsghdr, mmsghdr, msghdr};
+use super::time::read_timeout;
+use crate::abi::structs::{FromUser, ToUser, cmsghdr, mmsghdr, msghdr, timespec};
 use crate::abi::{Domain, Errno, Fd, MessageFlags, OptionLevel, Ptr, SysResult, field};
 use crate::context::Context;
 use crate::fd::OpenFile;
@@ -197,16 +198,23 @@ pub async fn sendmmsg(
     for_each_message(ctx, msgvec, vlen, async |_, msg| sendmsg(ctx, sockfd, msg, flags).await).await
 }
 
-/// Waits only for the first message, as with `MSG_WAITFORONE`.
+/// As on Linux, the timeout is checked only after each message.
 pub async fn recvmmsg(
     ctx: &Context,
     sockfd: Fd,
     msgvec: Ptr<mmsghdr>,
     vlen: u32,
     flags: MessageFlags,
+    timeout: Ptr<timespec>,
 ) -> SysResult<usize> {
+    let clocks = &ctx.machine.clocks;
+    let deadline = read_timeout(ctx, timeout)?.map(|timeout| clocks.after(timeout));
     let receive = async |index, msg| {
-        let flags = if index == 0 { flags } else { flags | MessageFlags::MSG_DONTWAIT };
+        if index > 0 && deadline.is_some_and(|deadline| clocks.now() >= deadline) {
+            return Err(Errno::EAGAIN);
+        }
+        let has_waited = index > 0 && flags.contains(MessageFlags::MSG_WAITFORONE);
+        let flags = if has_waited { flags | MessageFlags::MSG_DONTWAIT } else { flags };
         recvmsg(ctx, sockfd, Out(msg), flags).await
     };
     for_each_message(ctx, msgvec, vlen, receive).await

@@ -207,7 +207,6 @@ pub fn set_tid_address(ctx: &Context, tidptr: Address) -> SysResult<Pid> {
     Ok(ctx.thread.tid)
 }
 
-/// Options that are not listed are ignored.
 pub fn prctl(ctx: &Context, op: PrctlOption, arg2: Address) -> SysResult<i64> {
     match op {
         PrctlOption::PR_SET_NAME | PrctlOption::PR_GET_NAME => pass_to_real_kernel(ctx),
@@ -221,6 +220,9 @@ pub fn prctl(ctx: &Context, op: PrctlOption, arg2: Address) -> SysResult<i64> {
         PrctlOption::PR_SET_SECCOMP | PrctlOption::PR_CAPBSET_READ => {
             Err(ctx.refuse(format_args!("prctl({op})"), Errno::EINVAL))
         }
-        _ => Ok(0),
+        _ => {
+            ctx.ignore(format_args!("prctl({op})"));
+            Ok(0)
+        }
     }
 }

@@ -161,6 +161,11 @@ pub fn setsockopt(
     optlen: u32,
 ) -> SysResult {
     let (socket, _) = lookup(ctx, sockfd)?;
+    if let (OptionLevel::IPPROTO_IP, libc::IP_ADD_MEMBERSHIP)
+    | (OptionLevel::IPPROTO_IPV6, libc::IPV6_ADD_MEMBERSHIP) = (level, optname.0)
+    {
+        ctx.ignore("joining a multicast group");
+    }
     socket.set_option(
         level,
         optname.0,

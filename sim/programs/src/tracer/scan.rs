@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic};
-use object::{Object, ObjectSection, ObjectSegment, ObjectSymbol, SectionKind};
+use object::{Object, ObjectSection, ObjectSegment, SectionKind};
 
 use super::elf::Elf;
 
@@ -28,6 +28,7 @@ const RESYNC_BYTES: usize = 64;
 /// What the tracer needs to know about the code in a file.
 #[derive(Debug, Default)]
 pub struct CodeScan {
+    pub is_elf: bool,
     /// The instructions to trap, by their offset in the file.
     pub instructions: BTreeMap<u64, Instruction>,
     /// Whether the file contains the runtime of a sanitizer.
@@ -68,14 +69,14 @@ impl CodeScan {
                     .extend(found.map(|instruction| (offset + instruction.ip(), instruction)));
             }
         }
-        let defines = |name: &str| {
-            let mut symbols = elf.file.dynamic_symbols().chain(elf.file.symbols());
-            symbols
-                .any(|symbol| symbol.is_definition() && symbol.name_bytes() == Ok(name.as_bytes()))
+        // A stripped file has no symbols, but it has the messages of the runtime.
+        let constants = elf.file.section_by_name(".rodata").and_then(|section| section.data().ok());
+        let contains = |text: &str| {
+            memchr::memmem::find(constants.unwrap_or(bytes), text.as_bytes()).is_some()
         };
-        let has_sanitizer = defines("__sanitizer_set_report_path");
-        let has_leak_sanitizer = has_sanitizer && defines("__lsan_do_leak_check");
-        CodeScan { instructions, has_sanitizer, has_leak_sanitizer }
+        let has_sanitizer = contains("SUMMARY: %s: %s");
+        let has_leak_sanitizer = has_sanitizer && contains("LeakSanitizer has encountered");
+        CodeScan { is_elf: true, instructions, has_sanitizer, has_leak_sanitizer }
     }
 }
 

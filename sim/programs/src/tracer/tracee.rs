@@ -91,9 +91,7 @@ impl Tracee {
 
     /// Sets the registers for resuming, and returns the signal to pass to [`Tracee::run`].
     pub fn prepare(&self, resume: Resume) -> io::Result<Signal> {
-        for signal in self.deferred_signals.take() {
-            sys::tkill(self.host_tid, signal);
-        }
+        self.resend_deferred_signals();
         let mut registers = match resume {
             Resume::Continue(signal) => return Ok(signal),
             Resume::Return(_) | Resume::Restart => self.suspended().registers,
@@ -108,6 +106,12 @@ impl Tracee {
         self.syscall.set(None);
         sys::set_registers(self.host_tid, &registers)?;
         Ok(Signal::NONE)
+    }
+
+    fn resend_deferred_signals(&self) {
+        for signal in self.deferred_signals.take() {
+            sys::tkill(self.host_tid, signal);
+        }
     }
 
     /// Runs the thread until it stops.
@@ -167,6 +171,23 @@ impl Tracee {
             Stop::SyscallBoundary => self.injection_result(),
             other => Err(unexpected_stop(other).into()),
         }
+    }
+
+    /// Like [`Tracee::inject`], for a thread that is not in a syscall. `instruction` is the address of
+    /// any `syscall` instruction.
+    pub fn inject_between_instructions(
+        &self,
+        instruction: u64,
+        number: Sysno,
+        args: &[u64],
+    ) -> io::Result<()> {
+        let registers = sys::registers(self.host_tid)?;
+        self.syscall.set(Some(SuspendedSyscall { registers, instruction, is_at_entry: false }));
+        let result = self.inject(number, args);
+        self.syscall.set(None);
+        self.resend_deferred_signals();
+        sys::set_registers(self.host_tid, &registers)?;
+        Ok(result.map(drop)?)
     }
 
     /// Injects `clone`, and returns the stopped child, which will return 0 from this thread's own

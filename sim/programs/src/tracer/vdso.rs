@@ -21,6 +21,7 @@ use crate::abi::{Errno, PAGE_BYTES, SysResult};
 pub const SCRATCH_BYTES: usize = 4 << 20;
 /// An upper bound on the size of the real vDSO.
 const VDSO_BYTES_MAX: usize = 4 * PAGE_BYTES as usize;
+const SYSCALL_OPCODE: [u8; 2] = [0x0f, 0x05];
 
 enum Replacement {
     /// Jump to this offset in `vdso_code`.
@@ -61,20 +62,25 @@ impl SimulatorPages {
         let functions = function_offsets(memory, vdso);
         // The new program has no known `syscall` instruction yet, so borrow a function's place.
         let borrowed = vdso + functions.get(REPLACEMENTS[0].0).ok_or(Errno::ENOEXEC)?;
-        memory.patch([(borrowed, [0x0f, 0x05])])?;
+        memory.patch([(borrowed, SYSCALL_OPCODE)])?;
         tracee.set_syscall_instruction(borrowed);
         let pages = SimulatorPages::map(tracee)?;
         let code = vdso_code::code();
         memory.write_bytes(pages.0, code)?;
         let read_execute = (libc::PROT_READ | libc::PROT_EXEC) as u64;
         tracee.inject(Sysno::mprotect, &[pages.0, PAGE_BYTES, read_execute])?;
-        let syscall = memchr::memmem::find(code, &[0x0f, 0x05]).expect("the code makes syscalls");
-        tracee.set_syscall_instruction(pages.0 + syscall as u64);
+        tracee.set_syscall_instruction(pages.syscall_instruction());
         memory.patch(REPLACEMENTS.iter().filter_map(|(name, replacement)| {
             let address = vdso + functions.get(name)?;
             Some((address, pages.stub(address, replacement)))
         }))?;
         Ok(pages)
+    }
+
+    /// The address of a `syscall` instruction, for injections.
+    pub fn syscall_instruction(self) -> u64 {
+        let offset = memchr::memmem::find(vdso_code::code(), &SYSCALL_OPCODE);
+        self.0 + offset.expect("the code makes syscalls") as u64
     }
 
     /// The code that overwrites the vDSO function at `address`.

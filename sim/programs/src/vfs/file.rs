@@ -43,6 +43,8 @@ impl DiskFile {
     /// Writes at `offset`, or at the end. Returns the offset after the data.
     pub async fn write(&self, vfs: &Vfs, offset: Option<u64>, data: &[u8]) -> SysResult<u64> {
         let old_size = self.size().await?;
+        let start = offset.unwrap_or(old_size);
+        vfs.mappings.check_size(self.inode.number, start.saturating_add(data.len() as u64))?;
         let start = match offset {
             None => self.file.append(IO_CLASS, to_chunks(data)).await?,
             Some(offset) => {
@@ -57,6 +59,7 @@ impl DiskFile {
     }
 
     pub async fn truncate(&self, vfs: &Vfs, size: u64) -> SysResult {
+        vfs.mappings.check_size(self.inode.number, size)?;
         self.file.truncate(size).await?;
         vfs.disk.on_write(&self.inode, true);
         vfs.mappings.on_truncate(self.inode.number, size);

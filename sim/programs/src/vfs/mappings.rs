@@ -22,7 +22,7 @@ use syscalls::Sysno;
 
 use super::disk::{IO_CLASS, to_chunks};
 use super::{DirtyPages, DiskFile, Inode};
-use crate::abi::{MapFlags, PAGE_BYTES, Protection, SysResult};
+use crate::abi::{Errno, MapFlags, PAGE_BYTES, Protection, SysResult};
 use crate::context::Context;
 use crate::machine::Machine;
 use crate::process::Process;
@@ -31,6 +31,8 @@ use crate::tracer::maps::{self, Mapping};
 
 /// How much of a mapped file is compared at once. It fits in a CPU cache.
 const SCAN_BYTES: usize = 128 << 10;
+/// The simulator keeps a copy of each file that can be written through a mapping.
+const WRITABLE_BYTES_MAX: u64 = 4 << 30;
 const WRITE_BACK_INTERVAL: Duration = Duration::from_millis(100);
 /// Each shadow is an open file of the simulator. At this number, and each time that it doubles, the
 /// unused ones are closed immediately.
@@ -158,6 +160,9 @@ impl Mappings {
         request: MapRequest,
         may_write: bool,
     ) -> SysResult<(u64, PathBuf)> {
+        if file.size().await? > WRITABLE_BYTES_MAX {
+            return Err(ctx.refuse("mmap of a file of more than 4 GiB", Errno::ENOMEM));
+        }
         let shadow = match self.shadow(file.inode.number) {
             Some(shadow) => shadow,
             None => self.create_shadow(&ctx.machine, file).await?,
@@ -203,6 +208,14 @@ impl Mappings {
             self.drop_unmapped(machine);
         }
         Ok(shadow)
+    }
+
+    /// Fails if a file that can be written through a mapping would grow too large.
+    pub fn check_size(&self, inode_number: u64, size: u64) -> SysResult {
+        let is_writable = |shadow: Rc<Shadow>| shadow.written_back.borrow().is_some();
+        let is_too_large =
+            size > WRITABLE_BYTES_MAX && self.shadow(inode_number).is_some_and(is_writable);
+        if is_too_large { Err(Errno::EFBIG) } else { Ok(()) }
     }
 
     /// Applies a write syscall to the file's shadow.

@@ -121,13 +121,15 @@ impl Snapshot {
         self.0.iter().zip(&earlier.0).map(increment).collect()
     }
 
-    /// A number that grows by one in each iteration, derived from the widest counter.
-    pub fn iteration_count(&self, increments: &[i64]) -> i128 {
+    /// A number that grows by one in each iteration, also when counters wrap. It is derived from the
+    /// counter that takes longest to repeat, assuming that a register has only 32 bits.
+    pub fn iteration_count(&self, increments: &[i64]) -> u64 {
         let counters = self.0.iter().zip(increments).filter(|(_, increment)| **increment != 0);
-        counters.max_by_key(|((cell, _), _)| cell.bits()).map_or(0, |((_, value), increment)| {
-            let increment = i128::from(*increment);
-            i128::from(*value) / increment.abs() * increment.signum()
-        })
+        let period_bits = |cell: Cell, increment: i64| {
+            cell.bits().min(32).saturating_sub(increment.trailing_zeros())
+        };
+        let slowest = counters.max_by_key(|((cell, _), increment)| period_bits(*cell, **increment));
+        slowest.map_or(0, |((_, value), increment)| wrapping_quotient(*value, *increment))
     }
 
     /// Sets the counters to their values after `iterations` more iterations.
@@ -135,11 +137,11 @@ impl Snapshot {
         &self,
         stepper: &mut Stepper<'_>,
         increments: &[i64],
-        iterations: i128,
+        iterations: u64,
     ) -> Result<(), Interruption> {
         let counters = self.0.iter().zip(increments).filter(|(_, increment)| **increment != 0);
         for ((cell, value), increment) in counters {
-            let value = (i128::from(*value) + i128::from(*increment) * iterations) as u64;
+            let value = value.wrapping_add((*increment as u64).wrapping_mul(iterations));
             match *cell {
                 Cell::Register(index) => *general_registers(&mut stepper.registers)[index] = value,
                 Cell::Memory { address, len } => {
@@ -148,5 +150,32 @@ impl Snapshot {
             }
         }
         Ok(stepper.store_registers()?)
+    }
+}
+
+/// The number of times that `increment` was added to reach `value`, in wrapping arithmetic.
+fn wrapping_quotient(value: u64, increment: i64) -> u64 {
+    let shift = increment.trailing_zeros();
+    let odd = (increment >> shift) as u64;
+    // Newton's method doubles the correct bits of the inverse, of which `odd` itself has three.
+    let refine =
+        |inverse: u64, _| inverse.wrapping_mul(2u64.wrapping_sub(odd.wrapping_mul(inverse)));
+    (value >> shift).wrapping_mul((0..5).fold(odd, refine))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn quotient_counts_additions_across_wraps(start: u64, increment: i64, additions: u32) {
+            prop_assume!(increment.trailing_zeros() <= 32);
+            let end = start.wrapping_add((increment as u64).wrapping_mul(additions.into()));
+            let counted = wrapping_quotient(end, increment).wrapping_sub(wrapping_quotient(start, increment));
+            prop_assert_eq!(counted as u32, additions);
+        }
     }
 }

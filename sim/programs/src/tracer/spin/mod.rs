@@ -20,9 +20,9 @@ use super::{Memory, Stop, Tracee};
 use counters::Snapshot;
 use trace::{Interruption, Stepper, Trace};
 
-/// More iterations than a thread can run before the watchdog finds it, and few enough that an `int`
-/// counter does not overflow.
-const ITERATION_QUANTUM: i128 = 1 << 28;
+/// Many times the iterations that a thread runs before the watchdog finds it, and an eighth of what
+/// an `int` can count.
+const ITERATION_QUANTUM: u64 = 1 << 28;
 /// The most passes through the starting instruction that one proof examines.
 const CANDIDATE_PERIODS_MAX: usize = 256;
 
@@ -44,12 +44,21 @@ pub enum Probe {
     Stopped(Stop),
 }
 
+/// How safely a proof has advanced the counters of a loop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CounterJump {
+    Reproducible,
+    /// They were so close to the next multiple that a later proof might have found them past it.
+    NearBoundary,
+}
+
 /// A loop that a thread cannot leave by itself.
 pub struct SpinLoop {
     /// The addresses of the loop's instructions.
     pub instructions: BTreeSet<u64>,
     /// The number of instructions that one iteration executes.
     pub period: usize,
+    pub counter_jump: Option<CounterJump>,
     memory: Memory,
     /// The memory that the loop reads, by address and length, with its current content.
     inputs: BTreeMap<(u64, usize), Option<Vec<u8>>>,
@@ -91,12 +100,11 @@ fn prove_and_stop(
     let (iteration, has_counters) = find_iteration(stepper, step_budget)?;
     let period = iteration.steps.len();
     let head = iteration.canonical_step(has_counters).ok_or(Interruption::Unprovable)?;
-    let steps_to_stop = if has_counters {
+    let (counter_jump, steps_to_stop) = if has_counters {
         stepper.advance(head)?;
-        normalise_counters(stepper, &iteration, start)?;
-        choose(period)
+        (normalise_counters(stepper, &iteration, start)?, choose(period))
     } else {
-        (head + choose(period)) % period
+        (None, (head + choose(period)) % period)
     };
     stepper.advance(steps_to_stop)?;
     let memory = stepper.memory();
@@ -106,6 +114,7 @@ fn prove_and_stop(
         instructions: iteration.steps.iter().map(|step| step.instruction.ip()).collect(),
         inputs: reads.collect::<BTreeSet<_>>().into_iter().map(content).collect(),
         period,
+        counter_jump,
         memory,
     })
 }
@@ -141,7 +150,7 @@ fn normalise_counters(
     stepper: &mut Stepper<'_>,
     iteration: &Trace,
     start: Start,
-) -> Result<(), Interruption> {
+) -> Result<Option<CounterJump>, Interruption> {
     let period = iteration.steps.len();
     let mut snapshots = vec![Snapshot::take(stepper, iteration)?];
     for _ in 0..2 {
@@ -152,12 +161,13 @@ fn normalise_counters(
     if increments != snapshots[1].increments_since(&snapshots[0]) {
         return Err(Interruption::Unprovable);
     }
-    if start == Start::Arbitrary {
-        let iterations = snapshots[2].iteration_count(&increments);
-        let skipped = ITERATION_QUANTUM - iterations.rem_euclid(ITERATION_QUANTUM);
-        snapshots[2].extrapolate(stepper, &increments, skipped)?;
-        // A real iteration recomputes the flags, and truncates registers of 32 bits.
-        stepper.advance(period)?;
+    if start == Start::Deterministic {
+        return Ok(None);
     }
-    Ok(())
+    let skipped = ITERATION_QUANTUM - snapshots[2].iteration_count(&increments) % ITERATION_QUANTUM;
+    snapshots[2].extrapolate(stepper, &increments, skipped)?;
+    // A real iteration recomputes the flags, and truncates registers of 32 bits.
+    stepper.advance(period)?;
+    let is_near = skipped < ITERATION_QUANTUM / 8;
+    Ok(Some(if is_near { CounterJump::NearBoundary } else { CounterJump::Reproducible }))
 }
