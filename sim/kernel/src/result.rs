@@ -305,10 +305,10 @@ impl SeedResult {
         self.verdict.exit_code(self.class)
     }
 
-    /// The reasons why the seed may not replay.
-    pub(crate) fn replay_risks(&self) -> impl Iterator<Item = &str> {
+    /// The texts of the notes of one kind.
+    pub(crate) fn notes(&self, kind: NoteKind) -> impl Iterator<Item = &str> {
         let notes = self.details.iter().flat_map(|details| &details.notes);
-        notes.filter(|note| note.kind == NoteKind::ReplayRisk.as_str()).map(|note| &*note.text)
+        notes.filter(move |note| note.kind == kind.as_str()).map(|note| &*note.text)
     }
 
     /// The part of the result that the seed determines.

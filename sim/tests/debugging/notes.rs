@@ -39,6 +39,18 @@ fn crash_has_a_symbolised_backtrace_and_a_core_file() {
 }
 
 #[test]
+fn sweep_reports_a_worker_that_crashed_in_passing_seeds() {
+    let source = "#include <stdlib.h>
+        #include <unistd.h>
+        int main(void) { if (fork() == 0) abort(); sleep(1000); }";
+    let Some(project) = Project::with_c_server("worker", source, "") else { return };
+    let warning = "a process crashed in 3 of the seeds that did not fail, first in seed 2";
+    project.run("sweep test.toml --seeds 2..5").assert(0, &[warning, "SIGABRT"]);
+    let json = project.run("sweep test.toml --seeds 2..5 --format json").json();
+    assert_eq!(json["summary"]["survived_crashes"]["seeds"], 3, "{json}");
+}
+
+#[test]
 fn storm_shows_the_backtrace_of_a_crash_at_startup() {
     let source = CRASHING_SERVER.replace("sleep(1);", "");
     let Some(project) = Project::with_c_server("startup", &source, "") else { return };

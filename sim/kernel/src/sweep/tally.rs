@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host::statistics::quantile;
 use host::unit::Ratio;
+use seed::evidence::NoteKind;
 use seed::outcome::{FailureClass, Verdict, exit};
 use seed::scenario::Scenario;
 
@@ -37,6 +38,18 @@ const LISTED_SEEDS_MAX: usize = 5;
 
 /// The maximum number of listed reasons why seeds may not replay.
 const REPLAY_RISKS_MAX: usize = 5;
+
+/// The seeds that did not fail although a process crashed, such as a worker that its server replaced.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct SurvivedCrashes {
+    /// The number of such seeds.
+    pub seeds: u64,
+    /// The lowest of them.
+    pub first_seed: u64,
+    /// The first crash of that seed.
+    pub text: String,
+}
 
 /// The fractions of seeds that may be inconclusive without failing the sweep.
 #[derive(Clone, Copy, Debug)]
@@ -208,6 +221,8 @@ pub struct SweepTally {
     pub first_test_mistake: Option<String>,
     /// The reasons why seeds may not replay, one sentence each.
     pub replay_risks: BTreeSet<String>,
+    /// The seeds in which a process crashed without failing the run, if any.
+    pub survived_crashes: Option<SurvivedCrashes>,
     /// The amount of checking done by the passing seeds, as descriptions with their total counts.
     pub checked_item_totals: Vec<CheckedItemCount>,
     /// Whether the scenario is the fix of another one, and so may avoid its faults altogether.
@@ -256,10 +271,11 @@ impl SweepTally {
         self.branches_and_branched_seeds.1 += u64::from(branches > 0);
         self.add_verdict(run);
         self.coverage.add(run);
-        self.replay_risks.extend(run.replay_risks().map(str::to_string));
+        self.replay_risks.extend(run.notes(NoteKind::ReplayRisk).map(str::to_string));
         while self.replay_risks.len() > REPLAY_RISKS_MAX {
             self.replay_risks.pop_last();
         }
+        self.add_survived_crash(run);
         for ineffective in run.details.iter().flat_map(|details| &details.idle) {
             let reasons = self.no_effect_faults.entry(ineffective.kind.clone()).or_default();
             *reasons.entry(ineffective.why.word().to_string()).or_default() += 1;
@@ -285,6 +301,18 @@ impl SweepTally {
             let first = || (run.units.get(name).cloned().unwrap_or_default(), Vec::new());
             self.metric_samples.entry(name.clone()).or_insert_with(first).1.push(*value);
         }
+    }
+
+    fn add_survived_crash(&mut self, run: &SeedResult) {
+        let crash = run.notes(NoteKind::Crash).next().filter(|_| run.verdict != Verdict::Fail);
+        let Some(text) = crash.and_then(|note| note.lines().next()) else { return };
+        let earlier = self.survived_crashes.take();
+        let seeds = earlier.as_ref().map_or(0, |crashes| crashes.seeds) + 1;
+        self.survived_crashes =
+            Some(match earlier.filter(|crashes| crashes.first_seed < run.seed) {
+                Some(crashes) => SurvivedCrashes { seeds, ..crashes },
+                None => SurvivedCrashes { seeds, first_seed: run.seed, text: text.to_string() },
+            });
     }
 
     fn add_verdict(&mut self, run: &SeedResult) {

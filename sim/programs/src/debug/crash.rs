@@ -1,5 +1,6 @@
 //! Reports a process that a signal is about to kill, with a backtrace and a core file.
 
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use host::NoteKind;
@@ -14,37 +15,36 @@ const REPORTS_PER_RUN_MAX: u32 = 3;
 /// `ctx.thread` has received the signal in `info`.
 pub fn report(ctx: &Context, info: &SigInfo) {
     let debugger = &ctx.machine.debugger;
-    let Some(options) = &debugger.options else { return };
-    if options.crash_count.fetch_add(1, Ordering::Relaxed) < REPORTS_PER_RUN_MAX {
-        let process = ctx.process();
-        let address = if info.is_fault() {
-            format!(" at address {:#x}", info.fault_address())
-        } else {
-            String::new()
-        };
-        let mut text = format!(
-            "{} (pid {}) was killed by {}{address}",
-            process.image().path,
-            process.pid,
-            info.signal()
-        );
-        for frame in backtrace::of_thread(&ctx.thread) {
-            text += &format!("\n{frame}");
+    let process = ctx.process();
+    let mut text =
+        format!("{} (pid {}) was killed by {}", process.image().path, process.pid, info.signal());
+    if info.is_fault() {
+        text += &format!(" at address {:#x}", info.fault_address());
+    }
+    match &debugger.options {
+        None => ctx.machine.host.note(NoteKind::Crash, &text),
+        Some(options) => {
+            let number = options.crash_count.fetch_add(1, Ordering::Relaxed) + 1;
+            if number <= REPORTS_PER_RUN_MAX {
+                text.extend(
+                    backtrace::of_thread(&ctx.thread).into_iter().map(|frame| format!("\n{frame}")),
+                );
+                let name = format!("core.{}.{number}", ctx.machine.host.name());
+                let path = options.core_directory.as_ref().map(|directory| directory.join(name));
+                text.extend(path.map(|path| write_core_file(ctx, info, &path)));
+                ctx.machine.host.note(NoteKind::Crash, &text);
+            }
         }
-        if let Some(directory) = &options.core_directory {
-            let count = options.crash_count.load(Ordering::Relaxed);
-            let path = directory.join(format!("core.{}.{count}", ctx.machine.host.name()));
-            let executable = ctx.machine.vfs.real.project.to_real(&process.image().executable);
-            text += &match core_file::write(&path, &ctx.thread, info) {
-                Ok(()) => {
-                    let quote =
-                        |path: &std::path::Path| host::text::shell_quote(&path.to_string_lossy());
-                    format!("\ncore file: gdb {} {}", quote(&executable), quote(&path))
-                }
-                Err(error) => format!("\ncannot write the core file {}: {error}", path.display()),
-            };
-        }
-        ctx.machine.host.note(NoteKind::Crash, &text);
     }
     debugger.on_fatal_signal(ctx, info.signal());
+}
+
+/// Returns the line of the note that says how to open the file.
+fn write_core_file(ctx: &Context, info: &SigInfo, path: &Path) -> String {
+    let executable = ctx.machine.vfs.real.project.to_real(&ctx.process().image().executable);
+    let quote = |path: &Path| host::text::shell_quote(&path.to_string_lossy());
+    match core_file::write(path, &ctx.thread, info) {
+        Ok(()) => format!("\ncore file: gdb {} {}", quote(&executable), quote(path)),
+        Err(error) => format!("\ncannot write the core file {}: {error}", path.display()),
+    }
 }

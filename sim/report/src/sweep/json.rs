@@ -7,6 +7,7 @@ use kernel::outcome::{FaultTally, exit};
 use kernel::result::CheckedItemCount;
 use kernel::saved_plans::PlanReplayReport;
 use kernel::sweep::coverage::StateFaultCoverage;
+use kernel::sweep::tally::SurvivedCrashes;
 use kernel::sweep::{SweepResult, SweepTally};
 use serde::Serialize;
 
@@ -30,6 +31,7 @@ struct SweepSummaryJson<'a> {
     checked: &'a [CheckedItemCount],
     kinds: Vec<FailureKindJson<'a>>,
     replay_risks: &'a BTreeSet<String>,
+    survived_crashes: Option<&'a SurvivedCrashes>,
     sometimes: Vec<SometimesCheckJson<'a>>,
     faults: Vec<FaultTally>,
     idle: Vec<IneffectiveFaultsJson<'a>>,
@@ -124,6 +126,7 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         checked: &tally.checked_item_totals,
         kinds: failure_kinds_json(tally),
         replay_risks: &tally.replay_risks,
+        survived_crashes: tally.survived_crashes.as_ref(),
         sometimes: sometimes.collect(),
         faults: faults.collect(),
         idle: idle.collect(),

@@ -158,11 +158,7 @@ impl SweepSummary<'_> {
         let parts = [
             notes,
             failures,
-            self.tally
-                .replay_risks
-                .iter()
-                .map(|risk| format_labelled("may not replay", risk))
-                .collect(),
+            self.render_host_notes(),
             sometimes,
             self.render_fault_counts(colour),
             coverage::render_coverage(&self.tally.coverage),
@@ -258,6 +254,20 @@ impl SweepSummary<'_> {
                 .map(|text| format_labelled("mistake in the test", text)),
         );
         text + &seen
+    }
+
+    fn render_host_notes(&self) -> String {
+        let crashes = self.tally.survived_crashes.iter().map(|crashes| {
+            let text = format!(
+                "a process crashed in {} of the seeds that did not fail, first in seed {}: {}; `run` \
+                 prints its backtrace",
+                crashes.seeds, crashes.first_seed, crashes.text
+            );
+            format_labelled("warning", &text)
+        });
+        let risks =
+            self.tally.replay_risks.iter().map(|risk| format_labelled("may not replay", risk));
+        crashes.chain(risks).collect()
     }
 
     fn render_sometimes_checks(&self, colour: ColourMode) -> String {
