@@ -7,6 +7,8 @@
 
 use std::path::PathBuf;
 
+use host::settings::Settings;
+use programs::ProjectSettings;
 use seed::scenario::Scenario;
 
 use crate::hash::short_hash;
@@ -22,20 +24,25 @@ struct ExternalCommand<'a> {
 }
 
 impl ExternalCommand<'_> {
-    /// The directory to which the command's paths are relative.
-    fn directory(&self, scenario: &Scenario) -> PathBuf {
-        let key = format!("{}.project", self.table);
-        let project = scenario.effective.iter().find(|setting| setting.key == key);
-        let current = std::env::current_dir().unwrap_or_default();
-        current.join(project.map_or("", |setting| &setting.value))
+    fn project_settings(&self, scenario: &Scenario) -> ProjectSettings {
+        let mut settings = ProjectSettings::default();
+        for field in ProjectSettings::fields() {
+            let key = format!("{}.{}", self.table, field.name);
+            if let Some(setting) = scenario.effective.iter().find(|setting| setting.key == key) {
+                settings.set(field.name, &setting.value).expect("the scenario has been validated");
+            }
+        }
+        settings
     }
 
-    /// The executable, and the files among the arguments.
+    /// The executable, the files among the arguments, and those that are copied to the host.
     fn files(&self, scenario: &Scenario) -> Vec<PathBuf> {
-        let directory = self.directory(scenario);
+        let settings = self.project_settings(scenario);
+        let directory = settings.directory().unwrap_or_default();
         let words = self.line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
         let arguments = words.map(|word| directory.join(word)).filter(|path| path.is_file());
-        programs::find_in(self.line, &directory).into_iter().chain(arguments).collect()
+        let executable = programs::find_in(self.line, &directory).into_iter();
+        executable.chain(arguments).chain(settings.copied_files()).collect()
     }
 }
 
@@ -83,7 +90,7 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     hosts
 }
 
-/// Hashes each command's executable and the files among its arguments. Returns `None` if the
+/// Hashes each command's executable and the files that it is given. Returns `None` if the
 /// scenario has no programs.
 pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
     let contents = external_commands(scenario)

@@ -13,6 +13,7 @@ const FILE_COUNT_MAX: usize = 10_000;
 const BYTES_MAX: u64 = 64 << 20;
 /// Directories that differ between checkouts, and that programs do not need.
 const OMITTED: &[&str] = &[".git", ".hg", ".jj", "__pycache__"];
+const SWEEP_FILES: [&str; 2] = ["results.jsonl", "envelope.json"];
 
 /// Something that is on the disk at the first start.
 pub enum InitialFile {
@@ -53,6 +54,8 @@ pub fn list(root: &Path) -> Result<Vec<(String, Source)>, String> {
             .collect::<io::Result<Vec<_>>>()
             .map_err(failed)?;
         paths.retain(|path| !OMITTED.iter().any(|name| path.ends_with(name)));
+        // A sweep writes to its directory while its seeds run.
+        paths.retain(|path| !SWEEP_FILES.iter().all(|name| path.join(name).exists()));
         paths.sort();
         for path in paths {
             let metadata = path.symlink_metadata().map_err(failed)?;

@@ -45,6 +45,15 @@ impl ProjectSettings {
         }
     }
 
+    /// The files whose content `copy_project` copies. Each of them affects the run.
+    pub fn copied_files(&self) -> Vec<PathBuf> {
+        let directory = self.directory().ok().filter(|_| self.copy_project);
+        let entries = directory.and_then(|directory| copy::list(&directory).ok());
+        let file =
+            |(_, source)| if let copy::Source::File(path) = source { Some(path) } else { None };
+        entries.into_iter().flatten().filter_map(file).collect()
+    }
+
     /// Checks that the command `line` can run, and that the directory can be copied if requested.
     /// An empty line is accepted, because settings are also checked one at a time.
     pub fn validate(&self, line: &str) -> Result<(), String> {
