@@ -43,7 +43,9 @@ def names(events: int) -> str:
 
 
 def state(sock: socket.socket) -> str:
-    return names(wait_for(sock, select.POLLIN | select.POLLOUT | select.POLLRDHUP, 0))
+    """Returns the socket's readiness, and the number of its TCP state."""
+    events = names(wait_for(sock, select.POLLIN | select.POLLOUT | select.POLLRDHUP, 0))
+    return f"{events}/{sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]}"
 
 
 class Server:
@@ -84,13 +86,20 @@ class Server:
 
     def half_closed(self) -> None:
         with self.accept() as peer:
-            peer.sendall(b"".join(iter(lambda: peer.recv(100), b"")).upper())
+            for byte in b"".join(iter(lambda: peer.recv(100), b"")).upper():
+                peer.sendall(bytes([byte]))
+                time.sleep(0.05)
 
     def large(self) -> None:
         peer = self.accept()
         self.control.recv(1)
         reads = [len(data) for data in iter(lambda: peer.recv(LARGE), b"")]
         self.tell(f"{sum(reads)} bytes, in several reads: {len(reads) > 1}")
+
+    def interrupted(self) -> None:
+        with self.accept() as peer:
+            wait_for(peer, select.POLLIN)
+            time.sleep(0.3)
 
     def backlog(self) -> None:
         self.control.recv(1)
@@ -166,6 +175,8 @@ class Client:
         sock = self.connect()
         sock.sendall(b"abc")
         sock.shutdown(socket.SHUT_WR)
+        print("peek at all:", sock.recv(3, socket.MSG_PEEK | socket.MSG_WAITALL))
+        wait_for(sock, select.POLLRDHUP)
         print("half closed:", sock.recv(9), sock.recv(9), state(sock), outcome(lambda: sock.send(b".")))
 
     def large(self) -> None:
@@ -177,6 +188,11 @@ class Client:
         sock.sendall(data[sent:])
         sock.close()
         print("large send:", self.reply())
+
+    def interrupted(self) -> None:
+        sock = self.connect()
+        sent = sock.send(bytes(LARGE))
+        print("reset during a send:", 0 < sent < LARGE, outcome(lambda: sock.send(b".")))
 
     def backlog(self) -> None:
         established = [self.connect(), self.connect()]
@@ -233,5 +249,5 @@ def serve() -> None:
 if sys.argv[1] == "serve":
     serve()
 elif os.environ.get("WAVETANK_PHASE") != "after":
-    for case in ["killed", "closed", "half_closed", "large", "backlog", "time_wait", "outage"]:
+    for case in ["killed", "closed", "half_closed", "large", "interrupted", "backlog", "time_wait", "outage"]:
         getattr(Client(sys.argv[2], case), case)()

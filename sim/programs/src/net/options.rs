@@ -21,6 +21,17 @@ const BUFFER_BYTES: i32 = 212_992;
 const SEND_BUFFER_BYTES_MIN: i32 = 4608;
 const RECEIVE_BUFFER_BYTES_MIN: i32 = 2304;
 
+/// Source: include/net/tcp_states.h.
+#[derive(Clone, Copy)]
+pub(super) enum TcpState {
+    Established = 1,
+    SynSent = 2,
+    FinWait2 = 5,
+    Close = 7,
+    CloseWait = 8,
+    Listen = 10,
+}
+
 type Key = (OptionLevel, i32);
 
 fn socket_level(option: SocketOption) -> Key {
@@ -127,6 +138,10 @@ fn normalise(key: Key, value: Vec<u8>) -> SysResult<Vec<u8>> {
         (OptionLevel::SOL_SOCKET, libc::SO_RCVBUF) => buffer(RECEIVE_BUFFER_BYTES_MIN),
         (OptionLevel::SOL_SOCKET, libc::SO_REUSEADDR | libc::SO_REUSEPORT | libc::SO_KEEPALIVE)
         | (OptionLevel::IPPROTO_TCP, libc::TCP_NODELAY) => Ok(i32::from(int()? != 0).to_bytes()),
+        (OptionLevel::SOL_SOCKET, libc::SO_RCVTIMEO | libc::SO_SNDTIMEO) => {
+            let timeout = timeval::from_prefix(&value).ok_or(Errno::EINVAL)?;
+            if (0..1_000_000).contains(&timeout.tv_usec) { Ok(value) } else { Err(Errno::EDOM) }
+        }
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPIDLE | libc::TCP_KEEPINTVL) => int_in(1..=32_767),
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPCNT) => int_in(1..=127),
         (OptionLevel::IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => int_in(0..=i32::MAX),
@@ -162,6 +177,9 @@ impl Socket {
 
     pub fn get_option(&self, level: OptionLevel, name: i32) -> SysResult<Vec<u8>> {
         self.check_level(level)?;
+        if (level, name) == tcp_level(TcpOption::TCP_INFO) {
+            return Ok(self.tcp_info());
+        }
         let option = Some(SocketOption(name)).filter(|_| level == OptionLevel::SOL_SOCKET);
         let value = match option {
             Some(SocketOption::SO_ERROR) => self.take_error().map_or(0, |errno| errno.0),
@@ -181,6 +199,18 @@ impl Socket {
             _ => return Ok(self.options.borrow().get((level, name))),
         };
         Ok(value.to_bytes())
+    }
+
+    /// A `struct tcp_info` that has only its first member, the state.
+    fn tcp_info(&self) -> Vec<u8> {
+        let mut info = vec![0; size_of::<linux_raw_sys::net::tcp_info>()];
+        info[0] = match self.state() {
+            State::Unconnected => TcpState::Close,
+            State::Connecting { .. } => TcpState::SynSent,
+            State::Listening(_) => TcpState::Listen,
+            State::Connected(stream) => stream.tcp_state(),
+        } as u8;
+        info
     }
 
     /// Passes the options to the socket's connection, if it has one.

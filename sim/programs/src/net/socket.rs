@@ -174,7 +174,14 @@ impl Socket {
             return self.send_datagram(ctx, message, blocking).await;
         }
         let if_unconnected = if self.is_unix() { Errno::ENOTCONN } else { Errno::EPIPE };
-        let write = |rest: &[u8]| self.stream(if_unconnected)?.write(rest, &mut message.files);
+        let write = |rest: &[u8]| {
+            let stream = self.stream(if_unconnected)?;
+            // After a partial write, an error stays pending for the next syscall.
+            if rest.len() < message.data.len() && stream.has_error() {
+                return Err(Errno::EPIPE);
+            }
+            stream.write(rest, &mut message.files)
+        };
         let sent =
             ctx.write_all(std::slice::from_ref(&self.waiters), blocking, message.data, write).await;
         if sent == Err(Errno::EPIPE) && !flags.contains(MessageFlags::MSG_NOSIGNAL) {
@@ -205,10 +212,18 @@ impl Socket {
             return ctx.retry(queues, blocking, || self.take_datagram(limit, peek, blocking)).await;
         }
         let if_unconnected = if self.is_unix() { Errno::EINVAL } else { Errno::ENOTCONN };
-        let mut incoming =
-            ctx.retry(queues, blocking, || self.stream(if_unconnected)?.read(limit, peek)).await?;
         let waits_for_all =
             flags.contains(MessageFlags::MSG_WAITALL) && self.kind == SocketType::SOCK_STREAM;
+        let read = || self.stream(if_unconnected)?.read(limit, peek);
+        let mut incoming = ctx.retry(queues, blocking, read).await?;
+        if waits_for_all && peek && !self.is_unix() {
+            let stream = self.stream(if_unconnected)?;
+            let is_complete = || stream.unread_bytes() >= limit || stream.is_at_end();
+            let _ = ctx
+                .retry(queues, blocking, || is_complete().then_some(()).ok_or(Errno::EAGAIN))
+                .await;
+            return Ok(stream.read_keeping_error(limit, peek).unwrap_or(incoming));
+        }
         while waits_for_all
             && !peek
             && (1..limit).contains(&incoming.data.len())
@@ -252,6 +267,12 @@ impl Socket {
             State::Connected(stream) => stream.unread_bytes(),
             _ => self.datagrams.next_len(),
         }
+    }
+
+    /// The result of `SIOCOUTQ`: the bytes that wait for the peer's window.
+    pub fn unsent_bytes(&self) -> usize {
+        let State::Connected(stream) = self.state() else { return 0 };
+        stream.remote().map_or(0, |tcp| tcp.queued_bytes())
     }
 
     pub fn readiness(&self) -> Events {

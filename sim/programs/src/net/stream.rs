@@ -8,6 +8,7 @@ use std::rc::{Rc, Weak};
 
 use bytes::{Buf, Bytes};
 
+use super::options::TcpState;
 use super::tcp::TcpConnection;
 use super::{Incoming, Socket};
 use crate::abi::{Errno, Events, SocketType, SysResult};
@@ -97,6 +98,20 @@ impl Stream {
         self.unread_bytes.get()
     }
 
+    pub fn has_error(&self) -> bool {
+        self.error.get().is_some()
+    }
+
+    /// The state for `TCP_INFO`. Every segment is taken to have been acknowledged.
+    pub fn tcp_state(&self) -> TcpState {
+        match (self.write_shut_down.get(), self.peer_finished.get()) {
+            _ if self.is_closed() => TcpState::Close,
+            (true, _) => TcpState::FinWait2,
+            (false, true) => TcpState::CloseWait,
+            (false, false) => TcpState::Established,
+        }
+    }
+
     pub fn take_error(&self) -> Option<Errno> {
         self.error.take()
     }
@@ -111,7 +126,7 @@ impl Stream {
         self.is_tcp && self.finished_first.get() && !self.is_broken.get()
     }
 
-    fn is_at_end(&self) -> bool {
+    pub fn is_at_end(&self) -> bool {
         self.peer_finished.get() || self.read_shut_down.get()
     }
 

@@ -77,6 +77,9 @@ pub async fn fcntl(ctx: &Context, fd: Fd, op: FcntlCommand, arg: Address) -> Sys
         FcntlCommand::F_SETFD => files.set_cloexec(fd, int_arg & libc::FD_CLOEXEC != 0).map(|()| 0),
         FcntlCommand::F_GETFL => Ok(file.flags.get().bits() as i32),
         FcntlCommand::F_SETFL => {
+            if int_arg & libc::O_ASYNC != 0 {
+                ctx.ignore("fcntl(F_SETFL, O_ASYNC)");
+            }
             let settable = OpenFlags::O_NONBLOCK | OpenFlags::O_APPEND;
             let requested = OpenFlags::from_bits_truncate(int_arg as u32) & settable;
             file.flags.update(|flags| flags.difference(settable) | requested);
@@ -214,6 +217,9 @@ pub fn ioctl(ctx: &Context, fd: Fd, op: IoctlRequest, argp: Address) -> SysResul
         }
         (IoctlRequest::FIONREAD, FileKind::Socket(socket)) => {
             ctx.memory().write(int_arg, socket.readable_bytes() as i32)
+        }
+        (IoctlRequest::TIOCOUTQ, FileKind::Socket(socket)) => {
+            ctx.memory().write(int_arg, socket.unsent_bytes() as i32)
         }
         // SIGIO is never sent. nginx asks for it, and does not depend on it.
         (IoctlRequest::FIOASYNC, _) if file.is_pollable() => Ok(()),

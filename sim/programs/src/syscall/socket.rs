@@ -161,11 +161,15 @@ pub fn setsockopt(
     optlen: u32,
 ) -> SysResult {
     let (socket, _) = lookup(ctx, sockfd)?;
-    if let (OptionLevel::IPPROTO_IP, libc::IP_ADD_MEMBERSHIP)
-    | (OptionLevel::IPPROTO_IPV6, libc::IPV6_ADD_MEMBERSHIP) = (level, optname.0)
-    {
-        ctx.ignore("joining a multicast group");
-    }
+    let ignored = match (level, optname.0) {
+        (OptionLevel::SOL_SOCKET, libc::SO_RCVLOWAT) => Some("SO_RCVLOWAT"),
+        (OptionLevel::IPPROTO_TCP, libc::TCP_CORK) => Some("TCP_CORK"),
+        (OptionLevel::IPPROTO_TCP, libc::TCP_DEFER_ACCEPT) => Some("TCP_DEFER_ACCEPT"),
+        (OptionLevel::IPPROTO_IP, libc::IP_ADD_MEMBERSHIP) => Some("IP_ADD_MEMBERSHIP"),
+        (OptionLevel::IPPROTO_IPV6, libc::IPV6_ADD_MEMBERSHIP) => Some("IPV6_ADD_MEMBERSHIP"),
+        _ => None,
+    };
+    ignored.inspect(|name| ctx.ignore(format_args!("setsockopt({name})")));
     socket.set_option(
         level,
         optname.0,
