@@ -1,6 +1,6 @@
 //! Kills the process while the host keeps running, as a panic, an abort or the OOM killer does.
 //! Written data stays in the page cache and will reach the disk. The process's memory is lost. The
-//! host responds to the dead process's peers with resets.
+//! host resets a node's connections, and closes a program's as Linux does.
 //!
 //! The process restarts after `lasts`. If several crashes or power losses overlap on one host, it
 //! restarts when the last one ends.
