@@ -50,21 +50,12 @@ fn external_commands(scenario: &Scenario) -> impl Iterator<Item = ExternalComman
     scenario.effective.iter().filter_map(|setting| {
         let (table, name) = setting.key.rsplit_once('.')?;
         let is_command = match name {
-            "run" => can_have_command(table),
+            "run" => table == NODE_TABLE || table.starts_with("workload."),
             "others" => table == NODE_TABLE,
             _ => false,
         };
         is_command.then_some(ExternalCommand { table, line: &setting.value })
     })
-}
-
-fn can_have_command(table: &str) -> bool {
-    table == NODE_TABLE || table.starts_with("workload.")
-}
-
-/// Returns whether `key` only says where a project is checked out, which does not affect a run.
-pub(crate) fn is_project_location(key: &str) -> bool {
-    key.strip_suffix(".project").is_some_and(can_have_command)
 }
 
 /// Returns whether any node or client of the scenario is an external program.

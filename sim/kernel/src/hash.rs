@@ -10,13 +10,17 @@ use seed::history::Trace;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use crate::external_programs::is_project_location;
-
 /// A hash of the bytes, as 16 hexadecimal digits.
 pub fn short_hash(bytes: &[u8]) -> String {
     let mut digest = Digest::default();
     digest.add(|b| b.extend_from_slice(bytes));
     digest.hex()[..16].to_string()
+}
+
+/// Returns whether `key` only says where a project is checked out, which does not affect a run.
+fn is_project_location(key: &str) -> bool {
+    let table = key.strip_suffix(".project");
+    table.is_some_and(|table| table == "cluster.config" || table.starts_with("workload."))
 }
 
 /// A digest of the scenario's values whose keys `wanted` selects. It is the same in every checkout
