@@ -81,7 +81,7 @@ fn busy_waits_end_at_the_same_point_in_every_run() {
 
 #[test]
 fn timer_threads_cpu_clocks_and_exec_from_a_thread_match_the_real_kernel() {
-    assert_matches_native("cpu_threads", &[&CPU_PROGRAM, "threads"], 3);
+    assert_matches_native("cpu_threads", &[&CPU_PROGRAM, "threads"], 4);
 }
 
 #[test]

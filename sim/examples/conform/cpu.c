@@ -131,6 +131,10 @@ static void use_threads_and_clocks(void) {
     usleep(300000);
     printf("sleep counts as CPU time: %d\n", seconds(CLOCK_PROCESS_CPUTIME_ID) - before > 0.1);
 
+    before = seconds(CLOCK_MONOTONIC);
+    for (int i = 0; i < 200; i++) usleep(1);
+    printf("short sleeps include the timer slack: %d\n", seconds(CLOCK_MONOTONIC) - before > 0.002);
+
     fflush(stdout);
     start_thread(exec_echo);
     pause();

@@ -19,6 +19,8 @@ use crate::sched::Schedule;
 
 /// The unit of `times`. `sysconf(_SC_CLK_TCK)` is 100.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
+/// Linux lets a sleep end this much late, so a shorter one is rare. Source: PR_SET_TIMERSLACK(2const).
+const TIMER_SLACK: Duration = Duration::from_micros(50);
 const ALARM: TimerId = TimerId::Interval(IntervalTimerKind::ITIMER_REAL);
 
 /// Reads a timeout. A null pointer means none.
@@ -76,8 +78,11 @@ pub async fn clock_nanosleep(
     let clocks = &ctx.machine.clocks;
     let time = ctx.memory().read(t)?.to_duration()?;
     let is_absolute = flags.contains(TimerFlags::TIMER_ABSTIME);
-    let deadline =
-        if is_absolute { clocks.deadline_at(clockid, time)? } else { clocks.after(time) };
+    let deadline = if is_absolute {
+        clocks.deadline_at(clockid, time)?
+    } else {
+        clocks.after(time.max(TIMER_SLACK))
+    };
     loop {
         match ctx.wait([], Some(deadline)).await {
             Ok(Wakeup::Notified) => {}
@@ -87,7 +92,7 @@ pub async fn clock_nanosleep(
             Err(_) => {
                 ctx.memory().write_if_not_null(
                     remain.0,
-                    timespec::from_duration(deadline.since(clocks.now())),
+                    timespec::from_duration(deadline.since(clocks.now()).min(time)),
                 )?;
                 return Err(Errno::EINTR);
             }
