@@ -68,7 +68,9 @@ fn generated_code_that_cannot_be_trapped_is_reported() {
 
 #[test]
 fn busy_waits_end_at_the_same_point_in_every_run() {
-    for mode in ["spin", "count", "wrap", "together", "rdtsc"] {
+    let modes =
+        ["spin", "count", "wrap", "repeat", "compute", "backoff", "ring", "together", "rdtsc"];
+    for mode in modes {
         let path = scenario_for(mode);
         let first = client_output(&path, "1");
         assert_eq!(first.len(), 1, "{mode}");

@@ -81,6 +81,52 @@ static void spin_and_wrap(void) {
     printf("flag set at the sum %u\n", sum);
 }
 
+// The total would overflow if every wait advanced the counter as the first one does.
+static void spin_and_count_repeatedly(void) {
+    static volatile int total;
+    for (int wait = 0; wait < 100; wait++) {
+        flag = 0;
+        start_thread(set_flag_later);
+        while (!flag) total++;
+        if (total < 0) abort();
+    }
+    printf("100 waits took %d iterations\n", total);
+}
+
+// The second use of the loop never has to wait, and reaches its breakpoint many times.
+static void spin_then_compute(void) {
+    static volatile unsigned long total;
+    start_thread(set_flag_later);
+    for (int i = 0; i < 10000000; i++) {
+        do total++;
+        while (!flag);
+    }
+    printf("the total is %lu\n", total);
+}
+
+static void spin_with_backoff(void) {
+    start_thread(set_flag_later);
+    for (int delay = 1; !flag; delay = delay < 1024 ? 2 * delay : delay) {
+        for (int i = 0; i < delay; i++) _mm_pause();
+    }
+    printf("flag set at %.9f\n", seconds(CLOCK_MONOTONIC));
+}
+
+static atomic_int ring[300];
+
+static void *fill_ring(void *unused) {
+    usleep(3000);
+    ring[100] = ring[200] = ring[299] = 1;
+    return unused;
+}
+
+static void poll_ring(void) {
+    start_thread(fill_ring);
+    int slot = 0;
+    while (!ring[slot]) slot = (slot + 1) % 300;
+    printf("found slot %d at %.9f\n", slot, seconds(CLOCK_MONOTONIC));
+}
+
 static void *count_shared(void *unused) {
     static atomic_long count;
     while (!flag) count++;
@@ -219,6 +265,10 @@ int main(int argc, char **argv) {
         {"spin", spin},
         {"count", spin_and_count},
         {"wrap", spin_and_wrap},
+        {"repeat", spin_and_count_repeatedly},
+        {"compute", spin_then_compute},
+        {"backoff", spin_with_backoff},
+        {"ring", poll_ring},
         {"together", spin_together},
         {"rdtsc", wait_on_rdtsc},
         {"threads", use_threads_and_clocks},

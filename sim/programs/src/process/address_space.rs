@@ -7,6 +7,7 @@ use std::ops::Range;
 use host::{Host, Mono, NoteKind};
 
 use crate::tracer::instructions::Patches;
+use crate::tracer::spin::LoopBreakpoints;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::{CodeScan, Memory};
 use crate::vfs::SharedMapping;
@@ -20,6 +21,7 @@ pub struct AddressSpace {
     /// The time that was last written to `pages`.
     pub published_at: Cell<Option<Mono>>,
     pub patches: RefCell<Patches>,
+    pub loop_breakpoints: RefCell<LoopBreakpoints>,
     /// The shared mappings of files on the simulated disk. Some may have been unmapped since.
     pub shared_mappings: RefCell<Vec<SharedMapping>>,
     pub has_sanitizer: Cell<bool>,
@@ -34,6 +36,7 @@ impl AddressSpace {
             pages,
             published_at: Cell::new(None),
             patches: RefCell::default(),
+            loop_breakpoints: RefCell::default(),
             shared_mappings: RefCell::default(),
             has_sanitizer: Cell::new(false),
             generates_code: Cell::new(false),
@@ -55,6 +58,7 @@ impl AddressSpace {
                 "LeakSanitizer cannot run under ptrace and is turned off, so leaks are not found";
             host.note(NoteKind::Unchecked, text);
         }
+        self.loop_breakpoints.borrow_mut().forget(&mapping);
         self.patches.borrow_mut().apply(memory, scan, mapping, offset)
     }
 }

@@ -11,7 +11,7 @@ use crate::machine::Machine;
 use crate::process::{exit, forced_signal, signal};
 use crate::syscall;
 use crate::tracer::instructions::Trap;
-use crate::tracer::spin::{SpinLoop, Start};
+use crate::tracer::spin::{Hit, SpinLoop};
 use crate::tracer::vdso::READS_PER_UPDATE;
 use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL};
 
@@ -24,11 +24,11 @@ const OTHER_TRAPS_PER_TURN: u32 = 4096;
 const SPIN_PAUSE_MIN: Duration = Duration::from_micros(10);
 const SPIN_PAUSE_MAX: Duration = Duration::from_millis(10);
 const SPINS_PER_TIME_SLICE: u32 = 4;
-/// Each preemption costs much real time, so the pauses after it grow faster and longer.
-const PREEMPT_PAUSE_MIN: Duration = Duration::from_millis(1);
-const PREEMPT_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Extra steps for proving a loop again, in case it now takes a longer path.
-const REPROOF_EXTRA_STEPS: usize = 32;
+/// A preemption, or the proof of a long loop, costs much real time, so the pauses after it grow
+/// faster and longer.
+const LONG_PAUSE_MIN: Duration = Duration::from_millis(1);
+const LONG_PAUSE_MAX: Duration = Duration::from_secs(1);
+const LONG_LOOP_INSTRUCTIONS: usize = 400;
 
 /// Runs the thread's turn. Afterwards it is runnable, blocked or gone. An error ends the run.
 pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
@@ -37,9 +37,7 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     publish_time(ctx);
     let mut signal = thread.tracee.prepare(resume)?;
     let mut decision = match thread.spin_period.take().filter(|_| signal == Signal::NONE) {
-        Some(period) => {
-            machine.watchdog.probe(ctx, Start::Deterministic, period + REPROOF_EXTRA_STEPS)?
-        }
+        Some(period) => machine.watchdog.prove_again(ctx, period)?,
         None => Decision::Continue,
     };
     let is_same_loop = matches!(decision, Decision::Spinning(_));
@@ -53,7 +51,7 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
             }
             Decision::Handle(stop) => stop,
             Decision::Spinning(spin) => break deschedule_spinning(ctx, spin, is_same_loop),
-            Decision::Preempt => break deschedule_preempted(ctx),
+            Decision::Preempt => break long_pause(ctx),
         };
         match stop {
             Stop::Syscall => break enter_syscall(ctx)?,
@@ -62,6 +60,10 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
                 decision = machine.watchdog.on_tick(ctx, &mut watch)?
             }
             Stop::Signal(signal) => {
+                if let Some(hit) = recognise_loop_breakpoint(ctx, signal)? {
+                    decision = machine.watchdog.on_breakpoint(ctx, &hit)?;
+                    continue;
+                }
                 let Some(traps_per_turn) = emulate_instruction(ctx, signal)? else {
                     let signal = signal::deliver(ctx, signal)?;
                     break machine.scheduler.make_runnable(thread, Resume::Continue(signal));
@@ -115,9 +117,22 @@ fn emulate_instruction(ctx: &Context, signal: Signal) -> io::Result<Option<u32>>
     let Some(trap) = trap else { return Ok(None) };
     let limit = if trap.reads_clock() { CLOCK_TRAPS_PER_TURN } else { OTHER_TRAPS_PER_TURN };
     trap.emulate(tracee, || ctx.machine.next_time_stamp(), || process.random_u64())?;
-    // A thread that blocks SIGILL is taken to have blocked every signal.
-    forced_signal::undo(ctx, signal, |mask| mask.contains(Signal::SIGILL))?;
+    hide_trap(ctx, signal)?;
     Ok(Some(limit))
+}
+
+fn recognise_loop_breakpoint(ctx: &Context, signal: Signal) -> io::Result<Option<Hit>> {
+    let space = ctx.process().address_space();
+    let hit = space.loop_breakpoints.borrow().recognise(&ctx.thread.tracee, signal)?;
+    if hit.is_some() {
+        hide_trap(ctx, signal)?;
+    }
+    Ok(hit)
+}
+
+fn hide_trap(ctx: &Context, signal: Signal) -> io::Result<()> {
+    // A thread that blocks SIGILL is taken to have blocked every signal.
+    forced_signal::undo(ctx, signal, |mask| mask.contains(Signal::SIGILL))
 }
 
 /// Lets time pass for a thread that keeps executing emulated instructions.
@@ -144,7 +159,11 @@ fn deschedule_spinning(ctx: &Context, spin: SpinLoop, is_same_loop: bool) {
     // Threads that write to the same memory would otherwise wake each other while no time passes.
     let was_woken_in_vain = ctx.thread.was_pause_cut_short.get() && is_same_loop;
     if !was_woken_in_vain {
+        let may_pause_long = spin.period > LONG_LOOP_INSTRUCTIONS && !spin.may_hold_lock;
         ctx.machine.watchdog.spinning.borrow_mut().insert(ctx.thread.tid, spin);
+        if may_pause_long {
+            return long_pause(ctx);
+        }
     }
     pause(ctx, (2 * previous_pause).clamp(SPIN_PAUSE_MIN, SPIN_PAUSE_MAX));
 }
@@ -159,8 +178,8 @@ fn has_used_time_slice(ctx: &Context) -> bool {
     recent.1 >= SPINS_PER_TIME_SLICE
 }
 
-fn deschedule_preempted(ctx: &Context) {
-    pause(ctx, (10 * ctx.thread.spin_pause.get()).clamp(PREEMPT_PAUSE_MIN, PREEMPT_PAUSE_MAX));
+fn long_pause(ctx: &Context) {
+    pause(ctx, (10 * ctx.thread.spin_pause.get()).clamp(LONG_PAUSE_MIN, LONG_PAUSE_MAX));
 }
 
 /// Blocks a busy thread for `duration`, or until it is woken. The time counts as CPU time.

@@ -21,7 +21,8 @@ use crate::abi::time::TimeValue;
 use crate::abi::{Pid, Ptr, SysResult};
 use crate::context::Context;
 use crate::process::Thread;
-use crate::tracer::spin::{self, CounterJump, Probe, SpinLoop, Start};
+use crate::tracer::instructions::register_values;
+use crate::tracer::spin::{self, CounterJump, Hit, Probe, SpinLoop, Start};
 use crate::tracer::{Registers, Stop, WATCHDOG_SIGNAL, sys};
 
 /// The period of the timer. The kernel rounds it up to its own tick.
@@ -29,11 +30,15 @@ const TICK: Duration = Duration::from_millis(2);
 /// The instructions that a proof may step for each millisecond that the thread has run. A step
 /// takes about 20 us, so proofs that fail add about a fifth to a long computation.
 const STEPS_PER_CPU_MS: usize = 5;
+/// The same if two ticks found the same registers, as they soon do in a fixed point.
+const STEPS_PER_CPU_MS_IF_REPEATING: usize = 50;
 /// The budget of the first proof, if the thread has stayed in the same stack frame for a tick.
 const STEPS_IF_STATIONARY: usize = 400;
 const STATIONARY_STACK_BYTES: u64 = 512;
 /// The largest budget of a proof.
-const STEPS_MAX: usize = 8192;
+const STEPS_MAX: usize = 32_768;
+/// Extra steps for proving a known loop again, in case it now takes a longer path.
+const REPROOF_EXTRA_STEPS: usize = 32;
 const PREEMPT_AFTER: Duration = Duration::from_secs(2);
 /// The time slice of a thread that has been preempted since its last syscall.
 const PREEMPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
@@ -50,6 +55,12 @@ pub enum Decision {
     Preempt,
 }
 
+impl Decision {
+    fn is_exit(&self) -> bool {
+        matches!(self, Decision::Handle(Stop::Exited(_) | Stop::Killed(_)))
+    }
+}
+
 /// The watchdog's observations during one turn of a thread.
 #[derive(Default)]
 pub struct TurnWatch {
@@ -58,14 +69,43 @@ pub struct TurnWatch {
     last_tick_cpu_time: Duration,
     /// The time since the first tick after which the next proof is tried.
     next_proof_at: Duration,
+    /// The instruction pointer and the general-purpose registers at each tick.
+    states: BTreeSet<(u64, [u64; 16])>,
+    has_repeated_state: bool,
+    largest_budget: usize,
+}
+
+impl TurnWatch {
+    /// The budget for a proof at this tick, `elapsed` after the first. It is 0 if none is due.
+    fn step_budget(&mut self, registers: &Registers, first_rsp: u64, elapsed: Duration) -> usize {
+        self.has_repeated_state |=
+            !self.states.insert((registers.rip, register_values(*registers)));
+        // Whether a loop is proved or preempted must not depend on the timing of the ticks.
+        let is_last_chance =
+            self.has_repeated_state && elapsed >= PREEMPT_AFTER && self.largest_budget < STEPS_MAX;
+        if elapsed < self.next_proof_at && !is_last_chance {
+            return 0;
+        }
+        let steps_per_ms =
+            if self.has_repeated_state { STEPS_PER_CPU_MS_IF_REPEATING } else { STEPS_PER_CPU_MS };
+        let mut budget = (elapsed.as_millis() as usize * steps_per_ms).min(STEPS_MAX);
+        let is_stationary = registers.rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES;
+        if self.next_proof_at.is_zero() && is_stationary {
+            budget = budget.max(STEPS_IF_STATIONARY);
+        }
+        self.next_proof_at = 2 * elapsed + TICK;
+        self.largest_budget = self.largest_budget.max(budget);
+        budget
+    }
 }
 
 /// The watchdog of a host.
 pub struct Watchdog {
     /// Chooses the instruction of a loop at which its thread is descheduled.
     rng: RefCell<Rng>,
-    /// The instructions of the loops found so far. They only make later proofs start earlier.
-    known_loops: RefCell<BTreeSet<u64>>,
+    /// The instructions of the loops found so far, each with its loop's period. They only make
+    /// later proofs start earlier.
+    known_loops: RefCell<BTreeMap<u64, usize>>,
     /// The descheduled threads that wait for memory to change.
     pub spinning: RefCell<BTreeMap<Pid, SpinLoop>>,
     /// The real CPU time since the last syscall or proof on the host.
@@ -110,34 +150,50 @@ impl Watchdog {
 
     /// Handles a tick of the timer. An error ends the run.
     pub fn on_tick(&self, ctx: &Context, watch: &mut TurnWatch) -> io::Result<Decision> {
-        let Registers { rip, rsp, .. } = ctx.thread.tracee.registers()?;
+        let registers = ctx.thread.tracee.registers()?;
         let cpu_time = sys::cpu_time(ctx.process().host_pid);
         let is_first_tick = watch.first_tick.is_none();
-        let (first_cpu_time, first_rsp) = *watch.first_tick.get_or_insert((cpu_time, rsp));
+        let (first_cpu_time, first_rsp) =
+            *watch.first_tick.get_or_insert((cpu_time, registers.rsp));
         let previous_cpu_time = std::mem::replace(&mut watch.last_tick_cpu_time, cpu_time);
         if is_first_tick {
-            let is_known = self.known_loops.borrow().contains(&rip);
-            let budget = if is_known { STEPS_IF_STATIONARY } else { 0 };
-            return self.probe(ctx, Start::Arbitrary, budget);
+            let period = self.known_loops.borrow().get(&registers.rip).copied();
+            let Some(period) = period else { return Ok(Decision::Continue) };
+            return self.probe(ctx, Start::Arbitrary, period.max(STEPS_IF_STATIONARY));
         }
         self.unexplained_cpu_time.update(|time| time + cpu_time.saturating_sub(previous_cpu_time));
         let elapsed = cpu_time.saturating_sub(first_cpu_time);
-        if elapsed < watch.next_proof_at {
-            return self.last_resort(ctx, elapsed);
+        match watch.step_budget(&registers, first_rsp, elapsed) {
+            0 => self.last_resort(ctx, elapsed),
+            budget => self.probe(ctx, Start::Arbitrary, budget),
         }
-        let mut budget = (elapsed.as_millis() as usize * STEPS_PER_CPU_MS).min(STEPS_MAX);
-        if watch.next_proof_at.is_zero() && rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES {
-            budget = budget.max(STEPS_IF_STATIONARY);
+    }
+
+    /// Checks whether a thread that has hit the breakpoint of a loop is spinning there.
+    pub fn on_breakpoint(&self, ctx: &Context, hit: &Hit) -> io::Result<Decision> {
+        let decision = self.prove_again(ctx, hit.period)?;
+        if !decision.is_exit() {
+            let was_spinning = matches!(decision, Decision::Spinning(_));
+            let space = ctx.process().address_space();
+            space.loop_breakpoints.borrow_mut().record(ctx.memory(), hit, was_spinning)?;
         }
-        watch.next_proof_at = 2 * elapsed + TICK;
-        self.probe(ctx, Start::Arbitrary, budget)
+        Ok(decision)
+    }
+
+    /// Checks whether a thread that is in a known loop of `period` instructions is spinning. The
+    /// thread must be at the same point in every run.
+    pub fn prove_again(&self, ctx: &Context, period: usize) -> io::Result<Decision> {
+        let space = ctx.process().address_space();
+        space.loop_breakpoints.borrow_mut().disable(ctx.memory())?;
+        let decision = self.probe(ctx, Start::Deterministic, period + REPROOF_EXTRA_STEPS)?;
+        if !decision.is_exit() {
+            space.loop_breakpoints.borrow().enable(ctx.memory())?;
+        }
+        Ok(decision)
     }
 
     /// Tries to prove that the thread is spinning, in at most `step_budget` instructions.
-    pub fn probe(&self, ctx: &Context, start: Start, step_budget: usize) -> io::Result<Decision> {
-        if step_budget == 0 {
-            return Ok(Decision::Continue);
-        }
+    fn probe(&self, ctx: &Context, start: Start, step_budget: usize) -> io::Result<Decision> {
         let choose = |count: usize| self.rng.borrow_mut().below(count as u64) as usize;
         let before_step = || ctx.machine.debugger.before_instruction(ctx);
         Ok(match spin::probe(&ctx.thread.tracee, start, step_budget, choose, &before_step)? {
@@ -145,9 +201,12 @@ impl Watchdog {
             Probe::Stopped(stop) => Decision::Handle(stop),
             Probe::Spinning(spin) => {
                 self.unexplained_cpu_time.take();
-                self.known_loops.borrow_mut().extend(&spin.instructions);
+                let periods = spin.instructions.iter().map(|address| (*address, spin.period));
+                self.known_loops.borrow_mut().extend(periods);
                 tracing::debug!(tid = ctx.thread.tid, period = spin.period, "a thread is spinning");
-                spin.counter_jump.inspect(|jump| note_counter_jump(ctx, *jump));
+                if let Some(jump) = spin.counter_jump {
+                    on_counter_jump(ctx, jump, spin.period)?;
+                }
                 Decision::Spinning(spin)
             }
         })
@@ -185,17 +244,20 @@ impl Watchdog {
     }
 }
 
-fn note_counter_jump(ctx: &Context, jump: CounterJump) {
+/// Reports the jump, and sets a breakpoint so that the loop needs no other.
+fn on_counter_jump(ctx: &Context, jump: CounterJump, period: usize) -> io::Result<()> {
     let program = &ctx.process().image().path;
     let hint = format!(
-        "{program} counts the iterations of a busy loop, and each wait there adds up to 2^28, so a \
-         32-bit counter overflows sooner than on a real machine; a sleep in that loop avoids this"
+        "{program} counts the iterations of a busy loop, and its first wait there counted up to \
+         2^28 of them; a sleep in that loop avoids this"
     );
     ctx.machine.host.note(NoteKind::Hint, &hint);
-    if jump == CounterJump::NearBoundary {
+    if jump.is_near_boundary {
         let risk = format!(
             "the counter of a busy loop in {program} may depend on the real machine's speed"
         );
         ctx.machine.host.note(NoteKind::ReplayRisk, &risk);
     }
+    let space = ctx.process().address_space();
+    space.loop_breakpoints.borrow_mut().add(ctx.memory(), jump.instruction, period)
 }

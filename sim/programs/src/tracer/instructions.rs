@@ -159,6 +159,11 @@ pub fn general_registers(r: &mut Registers) -> [&mut u64; 16] {
     ]
 }
 
+/// The values of the general-purpose registers.
+pub fn register_values(mut registers: Registers) -> [u64; 16] {
+    general_registers(&mut registers).map(|value| *value)
+}
+
 /// Writes a register of 16, 32 or 64 bits as an instruction would.
 fn write_register(registers: &mut Registers, register: Register, value: u64) {
     let full = &mut *general_registers(registers)[register.full_register().number()];

@@ -4,35 +4,39 @@ use std::collections::BTreeSet;
 
 use iced_x86::{InstructionInfoFactory, Mnemonic, Register};
 
-use super::trace::{
-    Interruption, Location, Step, Stepper, Trace, flags, is_read, is_write, register_values,
-};
-use crate::tracer::instructions::general_registers;
+use super::trace::{Interruption, Location, Step, Stepper, Trace, flags, is_read, is_write};
+use crate::tracer::instructions::{general_registers, register_values};
 
-/// Whether the values in `changed`, and all that are derived from them, are only copied and added
-/// to in `iteration`. If so, no branch or address depends on them, and every later iteration
-/// executes the same instructions.
-pub fn are_only_counted(iteration: &Trace, mut changed: BTreeSet<Location>) -> bool {
+/// Checks that the values in `changed`, and all that are derived from them, are only copied and
+/// added to in `iteration`. If so, no branch or address depends on them, and every later iteration
+/// executes the same instructions. Returns the addresses of the instructions that use the values.
+pub fn counting_instructions(
+    iteration: &Trace,
+    mut changed: BTreeSet<Location>,
+) -> Option<BTreeSet<u64>> {
     let mut info = InstructionInfoFactory::new();
     loop {
         let mut varying = changed.clone();
-        if !iteration.steps.iter().all(|step| propagate(step, &mut varying, &mut info)) {
-            return false;
+        let mut addresses = BTreeSet::new();
+        for step in &iteration.steps {
+            if propagate(step, &mut varying, &mut info)? {
+                addresses.insert(step.instruction.ip());
+            }
         }
         if varying.is_subset(&changed) {
-            return true;
+            return Some(addresses);
         }
         changed.extend(varying);
     }
 }
 
-/// Updates the locations that vary between iterations for one instruction. Returns `false` if the
-/// instruction does anything but linear arithmetic with a varying value.
+/// Updates the locations that vary between iterations for one instruction, and returns whether it
+/// reads one. Returns `None` if it does anything but linear arithmetic with a varying value.
 fn propagate(
     step: &Step,
     varying: &mut BTreeSet<Location>,
     info: &mut InstructionInfoFactory,
-) -> bool {
+) -> Option<bool> {
     use Mnemonic::{Add, Cdqe, Dec, Inc, Lea, Mov, Movsxd, Pop, Push, Sub, Xadd};
     let instruction = &step.instruction;
     let info = info.info(instruction);
@@ -44,7 +48,7 @@ fn propagate(
     };
     let address_registers = info.used_memory().iter().flat_map(|used| [used.base(), used.index()]);
     if address_registers.filter_map(location).any(|register| varying.contains(&register)) {
-        return false;
+        return None;
     }
     let registers_read = info.used_registers().iter().filter(|used| is_read(used.access()));
     let mut inputs = registers_read
@@ -57,7 +61,7 @@ fn propagate(
         Add | Sub | Inc | Dec | Xadd | Lea | Mov | Movsxd | Cdqe | Push | Pop
     );
     if is_varying && !is_linear {
-        return false;
+        return None;
     }
     let mut outputs = bytes(&step.writes);
     outputs.extend(flags(instruction.rflags_modified()));
@@ -77,7 +81,7 @@ fn propagate(
             varying.remove(&output);
         }
     }
-    true
+    Some(is_varying)
 }
 
 /// A register, or an integer in memory that the loop writes.

@@ -8,8 +8,10 @@
 //!   iterations so far cannot matter.
 //! - In a *counting loop*, an iteration also adds constants to counters on which no branch and no
 //!   address depends (see `counters`). The counters are advanced to the next multiple of
-//!   [`ITERATION_QUANTUM`] iterations, a state that the loop would have reached by itself.
+//!   [`ITERATION_QUANTUM`] iterations, a state that the loop would have reached by itself. That
+//!   happens once: the loop then gets a breakpoint (see `breakpoints`).
 
+mod breakpoints;
 mod counters;
 mod trace;
 
@@ -17,19 +19,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::{Memory, Stop, Tracee};
+pub use breakpoints::{Hit, LoopBreakpoints};
 use counters::Snapshot;
 use trace::{Interruption, Stepper, Trace};
 
 /// Many times the iterations that a thread runs before the watchdog finds it, and an eighth of what
 /// an `int` can count.
 const ITERATION_QUANTUM: u64 = 1 << 28;
-/// The most passes through the starting instruction that one proof examines.
-const CANDIDATE_PERIODS_MAX: usize = 256;
+/// The most passes through the starting instruction that one proof examines for counters.
+const COUNTING_PASSES_MAX: usize = 256;
 
 /// Where a proof starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// Where the thread was descheduled, which is the same in every run.
+    /// Where the thread was descheduled or hit a breakpoint, which is the same in every run.
     Deterministic,
     /// Where the watchdog interrupted the thread.
     Arbitrary,
@@ -44,12 +47,14 @@ pub enum Probe {
     Stopped(Stop),
 }
 
-/// How safely a proof has advanced the counters of a loop.
+/// A proof has advanced the counters of a loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CounterJump {
-    Reproducible,
+pub struct CounterJump {
+    /// The address of an instruction that uses a counter. It is less likely than the others to be
+    /// executed when the thread does not have to wait.
+    pub instruction: u64,
     /// They were so close to the next multiple that a later proof might have found them past it.
-    NearBoundary,
+    pub is_near_boundary: bool,
 }
 
 /// A loop that a thread cannot leave by itself.
@@ -59,6 +64,8 @@ pub struct SpinLoop {
     /// The number of instructions that one iteration executes.
     pub period: usize,
     pub counter_jump: Option<CounterJump>,
+    /// Whether the thread may have been stopped while it holds a lock that each iteration takes.
+    pub may_hold_lock: bool,
     memory: Memory,
     /// The memory that the loop reads, by address and length, with its current content.
     inputs: BTreeMap<(u64, usize), Option<Vec<u8>>>,
@@ -97,48 +104,54 @@ fn prove_and_stop(
     step_budget: usize,
     choose: impl FnOnce(usize) -> usize,
 ) -> Result<SpinLoop, Interruption> {
-    let (iteration, has_counters) = find_iteration(stepper, step_budget)?;
+    let (iteration, counting_instruction) = find_iteration(stepper, step_budget)?;
     let period = iteration.steps.len();
+    let has_counters = counting_instruction.is_some();
     let head = iteration.canonical_step(has_counters).ok_or(Interruption::Unprovable)?;
-    let (counter_jump, steps_to_stop) = if has_counters {
+    let (counter_jump, steps_to_stop) = if let Some(instruction) = counting_instruction {
         stepper.advance(head)?;
-        (normalise_counters(stepper, &iteration, start)?, choose(period))
+        (normalise_counters(stepper, &iteration, start, instruction)?, choose(period))
     } else {
         (None, (head + choose(period)) % period)
     };
     stepper.advance(steps_to_stop)?;
     let memory = stepper.memory();
-    let reads = iteration.steps.iter().flat_map(|step| &step.reads);
-    let content = |cell: &(u64, usize)| (*cell, memory.read_bytes(cell.0, cell.1).ok());
+    let content = |(address, len)| ((address, len), memory.read_bytes(address, len).ok());
     Ok(SpinLoop {
         instructions: iteration.steps.iter().map(|step| step.instruction.ip()).collect(),
-        inputs: reads.collect::<BTreeSet<_>>().into_iter().map(content).collect(),
+        inputs: iteration.ranges_read().into_iter().map(content).collect(),
         period,
         counter_jump,
+        may_hold_lock: iteration.has_atomic_write(),
         memory,
     })
 }
 
-/// Steps until the instructions so far are proved to repeat forever. Returns them, and whether they
-/// change counters.
+/// Steps until the instructions so far are proved to repeat forever. Returns them, and the lowest
+/// address of one that uses a counter.
 fn find_iteration(
     stepper: &mut Stepper<'_>,
     step_budget: usize,
-) -> Result<(Trace, bool), Interruption> {
+) -> Result<(Trace, Option<u64>), Interruption> {
     let mut trace = Trace::begin(stepper)?;
-    let mut candidates = 0;
-    while trace.steps.len() < step_budget && candidates < CANDIDATE_PERIODS_MAX {
+    let mut passes = 0;
+    while trace.steps.len() < step_budget {
         trace.record_step(stepper)?;
         if !trace.is_back_at_start(stepper) {
             continue;
         }
-        candidates += 1;
-        let changes = trace.changes(stepper);
-        let has_counters = !changes.is_empty();
-        if (!has_counters || counters::are_only_counted(&trace, changes))
+        passes += 1;
+        let counting = if trace.is_unchanged(stepper) {
+            Some(BTreeSet::new())
+        } else if passes <= COUNTING_PASSES_MAX {
+            counters::counting_instructions(&trace, trace.changes(stepper))
+        } else {
+            None
+        };
+        if let Some(counting) = counting
             && trace.has_same_vector_registers(stepper)?
         {
-            return Ok((trace, has_counters));
+            return Ok((trace, counting.first().copied()));
         }
     }
     Err(Interruption::Unprovable)
@@ -150,6 +163,7 @@ fn normalise_counters(
     stepper: &mut Stepper<'_>,
     iteration: &Trace,
     start: Start,
+    instruction: u64,
 ) -> Result<Option<CounterJump>, Interruption> {
     let period = iteration.steps.len();
     let mut snapshots = vec![Snapshot::take(stepper, iteration)?];
@@ -161,13 +175,12 @@ fn normalise_counters(
     if increments != snapshots[1].increments_since(&snapshots[0]) {
         return Err(Interruption::Unprovable);
     }
-    if start == Start::Deterministic {
+    if start == Start::Deterministic || increments.iter().all(|increment| *increment == 0) {
         return Ok(None);
     }
     let skipped = ITERATION_QUANTUM - snapshots[2].iteration_count(&increments) % ITERATION_QUANTUM;
     snapshots[2].extrapolate(stepper, &increments, skipped)?;
     // A real iteration recomputes the flags, and truncates registers of 32 bits.
     stepper.advance(period)?;
-    let is_near = skipped < ITERATION_QUANTUM / 8;
-    Ok(Some(if is_near { CounterJump::NearBoundary } else { CounterJump::Reproducible }))
+    Ok(Some(CounterJump { instruction, is_near_boundary: skipped < ITERATION_QUANTUM / 8 }))
 }

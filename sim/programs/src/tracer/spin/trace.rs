@@ -8,7 +8,7 @@ use iced_x86::{
 };
 
 use crate::abi::{Errno, Signal};
-use crate::tracer::instructions::{STATUS_FLAGS, decode, general_registers};
+use crate::tracer::instructions::{STATUS_FLAGS, decode, register_values};
 use crate::tracer::{Memory, Registers, Stop, Tracee, WATCHDOG_SIGNAL, sys};
 
 /// The bytes of the `XSAVE` area that describe its format and not the registers.
@@ -76,11 +76,6 @@ impl<'a> Stepper<'a> {
         state.drain(XSAVE_METADATA);
         Ok(state)
     }
-}
-
-/// The values of the general-purpose registers.
-pub fn register_values(mut registers: Registers) -> [u64; 16] {
-    general_registers(&mut registers).map(|value| *value)
 }
 
 /// A place that holds part of a thread's state.
@@ -165,6 +160,21 @@ impl Trace {
         Ok(stepper.vector_registers()? == self.initial_vector_registers)
     }
 
+    /// Whether [`Trace::changes`] is empty. This is much cheaper if it is not.
+    pub fn is_unchanged(&self, stepper: &Stepper<'_>) -> bool {
+        let initial = self.initial_registers;
+        // In reverse, the stack comes first, where a loop's variables are.
+        register_values(initial) == register_values(stepper.registers)
+            && (initial.eflags ^ stepper.registers.eflags) & STATUS_FLAGS == 0
+            && self.written.iter().rev().all(|range| self.changed_bytes(stepper, *range).is_empty())
+    }
+
+    fn changed_bytes(&self, stepper: &Stepper<'_>, (address, len): (u64, usize)) -> Vec<Location> {
+        let bytes = stepper.memory().read_bytes(address, len).unwrap_or_default();
+        let changed = (address..).zip(bytes).filter(|(at, byte)| self.initial_bytes[at] != *byte);
+        changed.map(|(address, _)| Location::Byte(address)).collect()
+    }
+
     /// The locations whose content differs from that before the first step.
     pub fn changes(&self, stepper: &Stepper<'_>) -> BTreeSet<Location> {
         let before = register_values(self.initial_registers);
@@ -174,13 +184,32 @@ impl Trace {
         if (self.initial_registers.eflags ^ stepper.registers.eflags) & STATUS_FLAGS != 0 {
             changes.extend(flags(u32::MAX));
         }
-        for &(address, len) in &self.written {
-            let bytes = stepper.memory().read_bytes(address, len).unwrap_or_default();
-            let changed =
-                (address..).zip(bytes).filter(|(at, byte)| self.initial_bytes[at] != *byte);
-            changes.extend(changed.map(|(address, _)| Location::Byte(address)));
-        }
+        changes.extend(self.written.iter().flat_map(|range| self.changed_bytes(stepper, *range)));
         changes
+    }
+
+    /// The memory that was read, as addresses and lengths. Adjacent ranges are merged.
+    pub fn ranges_read(&self) -> Vec<(u64, usize)> {
+        let reads: BTreeSet<_> = self.steps.iter().flat_map(|step| &step.reads).collect();
+        let mut ranges: Vec<(u64, usize)> = Vec::new();
+        for &(address, len) in reads {
+            match ranges.last_mut() {
+                Some((start, merged_len)) if address <= *start + *merged_len as u64 => {
+                    *merged_len = (*merged_len).max((address - *start) as usize + len);
+                }
+                _ => ranges.push((address, len)),
+            }
+        }
+        ranges
+    }
+
+    /// Whether any instruction is an atomic read-modify-write of memory.
+    pub fn has_atomic_write(&self) -> bool {
+        self.steps.iter().any(|Step { instruction, writes, .. }| {
+            let is_locked =
+                instruction.has_lock_prefix() || instruction.mnemonic() == Mnemonic::Xchg;
+            is_locked && !writes.is_empty()
+        })
     }
 
     /// Picks the same step of a loop's iteration wherever in the loop the trace began: the lowest
