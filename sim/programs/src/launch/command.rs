@@ -15,15 +15,9 @@ use super::{Launch, Project, ProjectSettings};
 use crate::{Journal, Program};
 
 /// The environment of every program, apart from `PATH`. LeakSanitizer would try to trace the
-/// process, which already has a tracer. A sanitizer's report is recognised by its summary.
-const ENVIRONMENT: &[&str] = &[
-    "HOME=/data",
-    "USER=user",
-    "LANG=C.UTF-8",
-    "TZ=UTC",
-    "LSAN_OPTIONS=detect_leaks=0",
-    "UBSAN_OPTIONS=print_summary=1",
-];
+/// process, which already has a tracer.
+const ENVIRONMENT: &[&str] =
+    &["HOME=/data", "USER=user", "LANG=C.UTF-8", "TZ=UTC", "LSAN_OPTIONS=detect_leaks=0"];
 
 fn split(line: &str) -> Result<Vec<String>, String> {
     match shlex::split(line) {

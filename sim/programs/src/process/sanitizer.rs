@@ -17,10 +17,13 @@ pub struct SanitizerOutput {
 impl SanitizerOutput {
     /// Takes the data of one `write`. If it completes a report, returns its event and its text.
     pub fn on_write(&mut self, fd: Fd, data: &[u8]) -> Option<(SanitizerEvent, String)> {
+        if let Some(report) = undefined_behaviour(data) {
+            return Some(report);
+        }
         if self.unfinished.is_none() {
             memchr::memmem::find(data, b"Sanitizer: ")?;
             let text = String::from_utf8_lossy(data);
-            let starts_report = ["ERROR: ", "WARNING: ", "SUMMARY: "].iter().any(|label| {
+            let starts_report = ["ERROR: ", "WARNING: "].iter().any(|label| {
                 text.split(label).skip(1).any(|rest| sanitizer_and_message(rest).is_some())
             });
             self.unfinished = starts_report.then(|| (fd, String::new()));
@@ -35,6 +38,29 @@ impl SanitizerOutput {
         let event = SanitizerEvent::Report { sanitizer: sanitizer.into(), summary: message.into() };
         self.unfinished.take().map(|(_, report)| (event, report))
     }
+}
+
+/// Recognises UBSan's `file.c:3:7: runtime error: ...`, which by default has no summary.
+fn undefined_behaviour(data: &[u8]) -> Option<(SanitizerEvent, String)> {
+    memchr::memmem::find(data, b" runtime error: ")?;
+    let text = without_colours(&String::from_utf8_lossy(data));
+    let (location, message) = text.lines().next()?.split_once(": runtime error: ")?;
+    let (file, line_and_column) = location.split_once(':').unwrap_or_default();
+    let is_source_location =
+        file.contains('.') && line_and_column.split(':').all(|part| part.parse::<u32>().is_ok());
+    let is_module_offset = location.starts_with('(') && location.contains("+0x");
+    if !is_source_location && !is_module_offset && location != "<unknown>" {
+        return None;
+    }
+    let sanitizer = "UndefinedBehaviorSanitizer".into();
+    Some((SanitizerEvent::Report { sanitizer, summary: format!("{message} at {location}") }, text))
+}
+
+/// Removes the escape sequences of the option `color=always`.
+fn without_colours(text: &str) -> String {
+    let mut parts = text.split("\x1b[");
+    let first = parts.next();
+    first.into_iter().chain(parts.filter_map(|part| Some(part.split_once('m')?.1))).collect()
 }
 
 /// Splits `AddressSanitizer: heap-use-after-free ...`.
@@ -60,5 +86,14 @@ mod tests {
         let SanitizerEvent::Report { sanitizer, summary } = event;
         assert_eq!((&*sanitizer, &*summary), ("AddressSanitizer", "SEGV a.c:3 in main"));
         assert_eq!(report.lines().count(), 3);
+    }
+
+    #[test]
+    fn runtime_error_is_a_report_only_after_a_code_location() {
+        let is_report = |line: &str| undefined_behaviour(line.as_bytes()).is_some();
+        assert!(is_report("src/a.c:3:70: runtime error: division by zero\n"));
+        assert!(is_report("\x1b[1ma.c:3:\x1b[1m\x1b[31m runtime error: \x1b[0mdivision by zero\n"));
+        assert!(!is_report("panic: runtime error: index out of range\n"));
+        assert!(!is_report("12:00:01: runtime error: no such key\n"));
     }
 }
