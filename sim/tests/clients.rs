@@ -249,7 +249,7 @@ fn server_exit_is_a_failure_unless_a_stop_was_requested() {
         ("sleep 1000 & sleep 1.5; echo fatal; exit 1", "", 3, "exited with 1: fatal"),
         ("sleep 1000 & exit 0", "", 0, "PASS"),
         (r#"trap "exit 1" TERM; sleep 1000 & wait"#, stop, 0, "1 fault injected"),
-        (r#"trap "kill -SEGV $$" TERM; sleep 1000 & wait"#, stop, 3, "exited with 139"),
+        (r#"trap "kill -SEGV $$" TERM; sleep 1000 & wait"#, stop, 3, "exited with 139/SIGSEGV"),
         ("echo bad option; exit 2", "", 6, "even without faults: n1 exited with 2 n1 | bad option"),
     ] {
         dir.write_scenario(&format!("sh -c '{server}'"), more)

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::changes::RunOverrides;
 use crate::error::Error;
-use crate::files::write_atomically;
+use crate::files::{relative_to_cwd, write_atomically};
 use crate::origin::RunProvenance;
 use crate::saved_plans;
 use crate::session::Session;
@@ -78,8 +78,9 @@ pub fn save_shrunk_plan(
         build_expect_table(root, &overrides, &result.scenario, &result.failure, &best.digest)?;
     let plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
     let path = saved_plans::choose_plan_path(root, &plan, directory)?;
-    write_atomically(&root.join(&path), &plan.to_toml())?;
-    overrides.plan_path = Some(path.clone());
+    let file = std::path::absolute(root.join(&path)).map_err(|error| Error::io(&path, &error))?;
+    write_atomically(&file, &plan.to_toml())?;
+    overrides.plan_path = Some(relative_to_cwd(&file).into());
     Ok(SavedPlan { path, replay_options: overrides })
 }
 

@@ -109,7 +109,12 @@ pub async fn node_in_project(
     host.emit(ProgramEvent::Ended { code });
     let last_line = last_line.lock().unwrap_or_else(PoisonError::into_inner);
     let quote = if last_line.is_empty() { String::new() } else { format!(": {last_line}") };
-    Err(io::Error::other(format!("the program exited with {code}{quote}")))
+    // The code and the signal are one word, so the signal does not change the kind of failure.
+    let status = match exit.status {
+        WaitStatus::Killed(signal) => format!("{code}/{signal}"),
+        _ => code.to_string(),
+    };
+    Err(io::Error::other(format!("the program exited with {status}{quote}")))
 }
 
 /// Whether an exit is not a failure. After SIGTERM any exit code is accepted (lighttpd exits with

@@ -10,7 +10,7 @@ use seed::scenario::Scenario;
 
 use super::clients::ClientActivity;
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
-use super::trial::CandidateRunner;
+use super::trial::{CandidateRunner, program_failure};
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
 use crate::parallel::ShouldStopFn;
@@ -117,6 +117,7 @@ impl Shrinker {
             registry: session.registry,
             base_options: Options { plan: None, ..options.clone() },
             expected_failure: failure.clone(),
+            expected_program_failure: program_failure(outcome),
             original_verdict: outcome.verdict,
             deadline_ns: None,
             has_programs: has_external_programs(scenario),

@@ -16,6 +16,19 @@ use seed::scenario::Scenario;
 use super::clients::{ClientActivity, ClientObserver};
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, infer_event_trigger};
 use crate::parallel::lock_ignoring_poison;
+use crate::sweep::kind::violation_signature;
+
+/// Tells apart the failures of external programs that share one check: returns the kind of a
+/// sanitizer's report, or the status with which a server exited.
+pub(super) fn program_failure(outcome: &Outcome) -> Option<String> {
+    outcome.violations.iter().find_map(|violation| {
+        if violation.check == "sanitizer" {
+            return Some(violation_signature(&violation.text));
+        }
+        let (_, status_and_quote) = violation.text.split_once("the program exited with ")?;
+        status_and_quote.split(':').next().map(str::to_string)
+    })
+}
 
 /// The settings for running candidates, and the failure that they must reproduce.
 pub(super) struct CandidateRunner {
@@ -24,6 +37,8 @@ pub(super) struct CandidateRunner {
     /// The seed, injected bugs and muted checks of every run.
     pub base_options: Options,
     pub expected_failure: FailureIdentity,
+    /// The original's [`program_failure`].
+    pub expected_program_failure: Option<String>,
     /// The original's verdict. A candidate may also be [`Verdict::Shown`].
     pub original_verdict: Verdict,
     /// The virtual time at which a candidate run is abandoned.
@@ -84,6 +99,7 @@ impl CandidateRunner {
         let outcome = self.run(case, Trace::Ops, observers)?;
         let same_verdict = [self.original_verdict, Verdict::Shown].contains(&outcome.verdict);
         if !same_verdict
+            || program_failure(&outcome) != self.expected_program_failure
             || FailureIdentity::of(&outcome, &self.scenario).as_ref()
                 != Some(&self.expected_failure)
         {

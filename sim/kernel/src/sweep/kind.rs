@@ -33,7 +33,7 @@ pub struct FailureKindKey {
 }
 
 /// Normalises a violation's text into the `place` of its kind.
-pub(super) fn violation_signature(text: &str) -> String {
+pub(crate) fn violation_signature(text: &str) -> String {
     let has_digit = |part: &str| part.contains(|c: char| c.is_ascii_digit());
     // Reduce a source location such as `src/log.rs:12:5` to its file.
     let normalise_word = |word| match str::split_once(word, ".rs:") {
