@@ -306,7 +306,7 @@ impl SeedResult {
     }
 
     /// The texts of the notes of one kind.
-    pub(crate) fn notes(&self, kind: NoteKind) -> impl Iterator<Item = &str> {
+    pub fn notes(&self, kind: NoteKind) -> impl Iterator<Item = &str> {
         let notes = self.details.iter().flat_map(|details| &details.notes);
         notes.filter(move |note| note.kind == kind.as_str()).map(|note| &*note.text)
     }

@@ -104,7 +104,14 @@ fn generated_code_is_a_replay_risk_in_every_command() {
         printed.assert(0, &[&format!("may not replay: {warning}")]);
         assert_eq!(printed.stdout.matches("may not replay").count(), 1, "{}", printed.stdout);
     }
-    let sweep = project.run("sweep test.toml --seeds 2..3 --format json").json();
+    let sweep = project.run("sweep test.toml --seeds 2..5 --format json");
+    assert!(
+        sweep.stderr.contains(&format!("seed 2 may not replay: {warning}")),
+        "{}",
+        sweep.stderr
+    );
+    assert_eq!(sweep.stderr.matches("may not replay").count(), 1, "{}", sweep.stderr);
+    let sweep = sweep.json();
     let inspection = project.run("check-program ./server --format json").json();
     for risks in [&sweep["summary"]["replay_risks"], &inspection["replay_risks"]] {
         assert!(risks[0].as_str().unwrap().starts_with(warning), "{risks}");
@@ -146,6 +153,69 @@ fn address_sanitizer_reports_are_grouped_by_bug() {
     ];
     assert_eq!(places, expected, "{summary}");
     assert_eq!(summary["failed"], 10);
+}
+
+#[test]
+fn undefined_behaviour_fails_the_run_with_any_options() {
+    let source = "#include <unistd.h>
+        int main(int argc, char **argv) { volatile int sum = 2147483647; sum += argc; sleep(1000); }";
+    let Some(project) = Project::with_c_server("ubsan", source, "-fsanitize=undefined") else {
+        return;
+    };
+    for options in ["", "print_stacktrace=1", "print_summary=1", "color=always", "log_path=log"] {
+        project.write_scenario(&format!("env UBSAN_OPTIONS={options} ./server"));
+        let phrases = ["FAIL safety", "UndefinedBehaviorSanitizer: signed integer", "server.c:2"];
+        project.run("run test.toml").assert(1, &phrases);
+    }
+}
+
+#[test]
+fn stripped_static_sanitizer_is_recognised() {
+    let source = "#include <stdlib.h>
+        #include <unistd.h>
+        int main(void) { if (fork() == 0) return ((volatile char *)malloc(1))[1]; sleep(1000); }";
+    let flags = "-fsanitize=address -static-libasan -s";
+    let Some(project) = Project::with_c_server("stripped", source, flags) else { return };
+    project.run("run test.toml").assert(1, &["AddressSanitizer: heap-buffer-overflow"]);
+}
+
+/// A shorter run crashes the host while its log is empty, which provokes the other bug.
+#[test]
+fn shrink_does_not_trade_one_bug_for_another() {
+    let source = r#"#include <fcntl.h>
+        #include <stdlib.h>
+        #include <sys/stat.h>
+        #include <unistd.h>
+        int main(void) {
+            struct stat log;
+            volatile char *buffer = malloc(8);
+            if (stat("log", &log) == 0) return log.st_size ? ORIGINAL : OTHER;
+            int fd = open("log", O_CREAT | O_WRONLY, 0600);
+            fsync(fd);
+            usleep(500000);
+            write(fd, "x", 1);
+            fsync(fd);
+            sleep(1000);
+        }"#;
+    let cases = [
+        ("-DORIGINAL='(abort(), 0)' -DOTHER=2", 3, "exited with 134/SIGABRT"),
+        (
+            "-fsanitize=address -DORIGINAL='(free(buffer), *buffer)' -DOTHER='buffer[8]'",
+            1,
+            "heap-use-after-free",
+        ),
+    ];
+    for (flags, code, failure) in cases {
+        let name = format!("shrink_{code}");
+        let Some(project) = Project::with_c_server(&name, source, &format!("-w {flags}")) else {
+            return;
+        };
+        let fault = "[[fault]]\\nkind = 'crash'\\nwhen = '1s..1.5s'\\nlasts = '20ms'\\n";
+        let shrunk =
+            project.shell(&format!("printf \"{fault}\" >> test.toml; wavetank shrink test.toml"));
+        let rerun = shrunk.assert(0, &[failure]).after("rerun ");
+        project.run(&rerun[rerun.find("run test.toml").unwrap()..]).assert(code, &[failure]);
+    }
 }
 
 #[test]

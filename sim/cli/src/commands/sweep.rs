@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use host::NoteKind;
 use kernel::error::{Error, worst_exit_code};
 use kernel::outcome::exit;
 use kernel::parallel::lock_ignoring_poison;
@@ -176,10 +177,19 @@ pub fn run_and_report(
     });
     let format = lock_ignoring_poison(reports).stdout_format;
     let mut progress = ProgressLine::new(&sweep.scenario().name, open.pending_seed_count());
+    let mut has_warned = false;
     let ran = open.run(&|| interrupt.is_stopped(), move |event| match event {
-        SweepEvent::NextSeedResult { json, .. } if format == OutputFormat::Json => {
-            progress.clear();
-            print_stdout(&format!("{json}\n"));
+        SweepEvent::NextSeedResult { result, json } => {
+            // The summary lists all reasons, but a long sweep should not have to finish first.
+            if let Some(risk) = result.notes(NoteKind::ReplayRisk).next().filter(|_| !has_warned) {
+                has_warned = true;
+                progress.clear();
+                print_stderr(&format!("warning: seed {} may not replay: {risk}\n", result.seed));
+            }
+            if format == OutputFormat::Json {
+                progress.clear();
+                print_stdout(&format!("{json}\n"));
+            }
         }
         SweepEvent::Progress { finished, failed } => progress.tick(finished, failed),
         _ => {}
