@@ -5,8 +5,6 @@
 //! Not covered: files that a program only opens at run time, such as libraries and imported
 //! modules.
 
-use std::path::PathBuf;
-
 use host::settings::Settings;
 use programs::ProjectSettings;
 use seed::scenario::Scenario;
@@ -35,14 +33,20 @@ impl ExternalCommand<'_> {
         settings
     }
 
-    /// The executable, the files among the arguments, and those that are copied to the host.
-    fn files(&self, scenario: &Scenario) -> Vec<PathBuf> {
+    /// Hashes the executable, the files among the arguments, and the copied project with its names.
+    fn file_hashes(&self, scenario: &Scenario) -> String {
         let settings = self.project_settings(scenario);
         let directory = settings.directory().unwrap_or_default();
         let words = self.line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
-        let arguments = words.map(|word| directory.join(word)).filter(|path| path.is_file());
+        let arguments = words.map(|word| directory.join(word));
         let executable = programs::find_in(self.line, &directory).into_iter();
-        executable.chain(arguments).chain(settings.copied_files()).collect()
+        let copied = settings.copied_paths();
+        let paths =
+            executable.chain(arguments).chain(copied.iter().map(|path| directory.join(path)));
+        let contents =
+            paths.filter(|path| path.is_file()).filter_map(|file| std::fs::read(file).ok());
+        let names = copied.iter().map(|path| short_hash(path.as_bytes()));
+        contents.map(|bytes| short_hash(&bytes)).chain(names).collect()
     }
 }
 
@@ -84,9 +88,7 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
 /// Hashes each command's executable and the files that it is given. Returns `None` if the
 /// scenario has no programs.
 pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
-    let contents = external_commands(scenario)
-        .flat_map(|command| command.files(scenario))
-        .filter_map(|file| std::fs::read(file).ok());
-    let hashes: String = contents.map(|bytes| short_hash(&bytes)).collect();
+    let hashes: String =
+        external_commands(scenario).map(|command| command.file_hashes(scenario)).collect();
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }

@@ -76,6 +76,27 @@ fn copy_project_starts_the_server_and_the_client_in_a_copy() {
 }
 
 #[test]
+fn fingerprint_of_a_copy_covers_what_affects_the_run() {
+    let project = Project::new("fingerprint");
+    project.write_executable("helper", "#!/bin/sh\n");
+    project.write("a.conf", "a\n");
+    // Only a failing run has an origin.
+    project.write_scenario("sh -c 'sleep 1; exit 1' ");
+    let origin_after = |change: &str| {
+        let run = "wavetank run test.toml --set cluster.config.copy_project=on --format json";
+        let result = project.shell(&format!("{change}\n{run}")).json();
+        (result["origin"]["build"].as_str().unwrap().to_string(), result["digest"].clone())
+    };
+    let mut previous = origin_after("");
+    for change in ["echo b > a.conf", "mv a.conf b.conf", "mkdir empty", "echo : >> helper"] {
+        let origin = origin_after(change);
+        assert_ne!(origin.0, previous.0, "{change}");
+        previous = origin;
+    }
+    assert_eq!(origin_after("mkdir -p faults/plans; echo > faults/plans/a.toml"), previous);
+}
+
+#[test]
 fn activated_virtualenv_is_found_without_activation() {
     let project = Project::new("virtualenv");
     if !tool_works(&["python3", "-c", "import venv"]) {

@@ -45,13 +45,11 @@ impl ProjectSettings {
         }
     }
 
-    /// The files whose content `copy_project` copies. Each of them affects the run.
-    pub fn copied_files(&self) -> Vec<PathBuf> {
+    /// The relative paths of what `copy_project` copies or links. Each of them affects the run.
+    pub fn copied_paths(&self) -> Vec<String> {
         let directory = self.directory().ok().filter(|_| self.copy_project);
         let entries = directory.and_then(|directory| copy::list(&directory).ok());
-        let file =
-            |(_, source)| if let copy::Source::File(path) = source { Some(path) } else { None };
-        entries.into_iter().flatten().filter_map(file).collect()
+        entries.into_iter().flatten().map(|(path, _)| path).collect()
     }
 
     /// Checks that the command `line` can run, and that the directory can be copied if requested.
