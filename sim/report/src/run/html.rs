@@ -64,7 +64,10 @@ fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
             Html::element("strong", "bad", [escaped_text(&v.check)]),
             sentence(&format!(" violated at {}: {}", format_seconds(v.at_ns), v.text)),
         ]),
-        None => sentence(&(report.render_checked_summary() + &report.render_why_inconclusive())),
+        None => {
+            let checked = report.render_checked_summary().replacen('\n', ";\n", 1);
+            sentence((checked + &report.render_why_inconclusive()).trim_end_matches([';', '\n']))
+        }
     };
     HtmlPage::new(&format!("{}, seed {}", o.scenario, o.seed))
         .with_badge(severity, &format!("{}{class}", verdict_label(o.verdict)))

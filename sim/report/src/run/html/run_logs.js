@@ -35,7 +35,8 @@ function firstWhere(holds) {
 
 /** Creates the element of `thing`, which follows `previous` in the list. */
 function row(thing, previous) {
-  const followsGap = previous?.at < thing.at && run.reels.logs.gaps.some(([from, to]) => previous.at <= from && to <= thing.at);
+  const since = previous?.at ?? -Infinity;
+  const followsGap = since < thing.at && run.reels.logs.gaps.some(([from, to]) => since <= from && to <= thing.at);
   const attributes = {
     class: followsGap ? "row after-gap" : "row", title: followsGap && "Lines before this one are omitted", style: `height: ${LINE}px`,
     click: () => actions.choose(thing), pointerenter: () => actions.point(thing), pointerleave: () => actions.point(null),
