@@ -92,6 +92,11 @@ fn traps_and_ticks_do_not_disturb_the_signals_of_a_program() {
 }
 
 #[test]
+fn send_queue_and_recvmmsg_match_the_real_kernel() {
+    assert_matches_native("cpu_sockets", &[&CPU_PROGRAM, "sockets"], 2);
+}
+
+#[test]
 fn monotonic_clock_restarts_after_a_power_loss_but_not_after_a_crash() {
     let uptimes_after = |kind: &str| {
         let fault = format!("[[fault]]\nkind = '{kind}'\non = 'n1'\nwhen = '20s'\nlasts = '1s'\n");

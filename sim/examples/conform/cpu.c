@@ -12,7 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -181,6 +183,14 @@ static void use_threads_and_clocks(void) {
     for (int i = 0; i < 200; i++) usleep(1);
     printf("short sleeps include the timer slack: %d\n", seconds(CLOCK_MONOTONIC) - before > 0.002);
 
+    before = seconds(CLOCK_MONOTONIC);
+    for (int i = 0; i < 200; i++) {
+        double until = seconds(CLOCK_MONOTONIC) + 5e-6;
+        struct timespec deadline = {until, (until - (long)until) * 1e9};
+        clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &deadline, NULL);
+    }
+    printf("so do sleeps until a deadline: %d\n", seconds(CLOCK_MONOTONIC) - before > 0.002);
+
     fflush(stdout);
     start_thread(exec_echo);
     pause();
@@ -238,6 +248,11 @@ static void use_signals(void) {
     usleep(10000);
     set_blocked(SIG_BLOCK, SIGUSR1);
     raise(SIGUSR1);
+    set_blocked(SIG_BLOCK, SIGUSR2);
+    timer_t timer;
+    timer_create(CLOCK_MONOTONIC, &(struct sigevent){.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGUSR2}, &timer);
+    timer_settime(timer, 0, &(struct itimerspec){.it_value = {0, 1000}}, NULL);
+    usleep(10000);
     execl("/proc/self/exe", "cpu", "after_exec", NULL);
 }
 
@@ -245,7 +260,28 @@ static void after_exec(void) {
     sigset_t pending;
     sigpending(&pending);
     printf("pending after exec: %d\n", sigismember(&pending, SIGUSR1));
+    // The signal of a timer would end the process, but exec has discarded it.
+    set_blocked(SIG_UNBLOCK, SIGUSR2);
     printf("lock released by exec: %d\n", wait(NULL) > 0);
+}
+
+// This prints the same on a real machine.
+static void use_local_sockets(void) {
+    int pair[2], queued;
+    socketpair(AF_UNIX, SOCK_STREAM, 0, pair);
+    send(pair[0], "x", 1, 0);
+    ioctl(pair[0], TIOCOUTQ, &queued);
+    printf("unread data counts as queued: %d\n", queued > 0);
+
+    socketpair(AF_UNIX, SOCK_DGRAM, 0, pair);
+    send(pair[0], "one", 3, 0);
+    send(pair[0], "three", 5, 0);
+    char data[8];
+    struct iovec buffer = {data, sizeof data};
+    struct mmsghdr messages[3];
+    for (int i = 0; i < 3; i++) messages[i] = (struct mmsghdr){.msg_hdr = {.msg_iov = &buffer, .msg_iovlen = 1}};
+    int count = recvmmsg(pair[1], messages, 3, MSG_WAITFORONE, NULL);
+    printf("recvmmsg: %d messages of %u and %u bytes\n", count, messages[0].msg_len, messages[1].msg_len);
 }
 
 static void print_uptime_and_wait(void) {
@@ -274,6 +310,7 @@ int main(int argc, char **argv) {
         {"threads", use_threads_and_clocks},
         {"signals", use_signals},
         {"after_exec", after_exec},
+        {"sockets", use_local_sockets},
         {"uptime", print_uptime_and_wait},
     };
     for (size_t i = 0; argc == 2 && i < sizeof modes / sizeof *modes; i++) {

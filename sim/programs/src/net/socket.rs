@@ -272,7 +272,7 @@ impl Socket {
     /// The result of `SIOCOUTQ`: the bytes that wait for the peer's window.
     pub fn unsent_bytes(&self) -> usize {
         let State::Connected(stream) = self.state() else { return 0 };
-        stream.remote().map_or(0, |tcp| tcp.queued_bytes())
+        stream.unsent_bytes()
     }
 
     pub fn readiness(&self) -> Events {

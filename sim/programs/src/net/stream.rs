@@ -181,6 +181,17 @@ impl Stream {
         }
     }
 
+    /// The number of bytes in the send buffer.
+    pub fn unsent_bytes(&self) -> usize {
+        match (self.local_peer(), self.remote()) {
+            (Some(peer), _) => {
+                let window = if self.is_tcp { peer.receive_buffer_bytes.get() } else { 0 };
+                peer.unread_bytes.get().saturating_sub(window)
+            }
+            (None, tcp) => tcp.map_or(0, TcpConnection::queued_bytes),
+        }
+    }
+
     /// The number of bytes that a write would accept now.
     fn send_room(&self) -> usize {
         let capacity = self.send_buffer_bytes.get();

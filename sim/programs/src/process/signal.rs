@@ -50,9 +50,14 @@ impl SignalState {
     }
 
     /// Applies `execve` by the only remaining thread, which becomes the thread `leader`. Ignored and
-    /// pending signals stay so.
+    /// pending signals stay so, except those of POSIX timers. Source: `flush_itimer_signals` in
+    /// kernel/signal.c.
     pub fn on_exec(&self, leader: Pid) {
         self.actions.borrow_mut().retain(|_, action| action.sa_handler == libc::SIG_IGN as u64);
+        self.pending.borrow_mut().retain(|_, queue| {
+            queue.retain(|info| info.si_code != libc::SI_TIMER);
+            !queue.is_empty()
+        });
         let pending = self.pending.take().into_iter();
         let renamed =
             pending.map(|((signal, target), queue)| ((signal, target.and(Some(leader))), queue));

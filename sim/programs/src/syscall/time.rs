@@ -78,11 +78,11 @@ pub async fn clock_nanosleep(
     let clocks = &ctx.machine.clocks;
     let time = ctx.memory().read(t)?.to_duration()?;
     let is_absolute = flags.contains(TimerFlags::TIMER_ABSTIME);
-    let deadline = if is_absolute {
-        clocks.deadline_at(clockid, time)?
-    } else {
-        clocks.after(time.max(TIMER_SLACK))
-    };
+    let mut deadline =
+        if is_absolute { clocks.deadline_at(clockid, time)? } else { clocks.after(time) };
+    if !is_absolute || deadline > clocks.now() {
+        deadline = deadline.max(clocks.after(TIMER_SLACK));
+    }
     loop {
         match ctx.wait([], Some(deadline)).await {
             Ok(Wakeup::Notified) => {}

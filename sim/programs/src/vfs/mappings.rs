@@ -31,8 +31,8 @@ use crate::tracer::maps::{self, Mapping};
 
 /// How much of a mapped file is compared at once. It fits in a CPU cache.
 const SCAN_BYTES: usize = 128 << 10;
-/// The simulator keeps a copy of each file that can be written through a mapping.
-const WRITABLE_BYTES_MAX: u64 = 4 << 30;
+/// The simulator keeps a copy of each mapped file in memory.
+const FILE_BYTES_MAX: u64 = 4 << 30;
 const WRITE_BACK_INTERVAL: Duration = Duration::from_millis(100);
 /// Each shadow is an open file of the simulator. At this number, and each time that it doubles, the
 /// unused ones are closed immediately.
@@ -160,7 +160,7 @@ impl Mappings {
         request: MapRequest,
         may_write: bool,
     ) -> SysResult<(u64, PathBuf)> {
-        if file.size().await? > WRITABLE_BYTES_MAX {
+        if file.size().await? > FILE_BYTES_MAX {
             return Err(ctx.refuse("mmap of a file of more than 4 GiB", Errno::ENOMEM));
         }
         let shadow = match self.shadow(file.inode.number) {
@@ -214,7 +214,7 @@ impl Mappings {
     pub fn check_size(&self, inode_number: u64, size: u64) -> SysResult {
         let is_writable = |shadow: Rc<Shadow>| shadow.written_back.borrow().is_some();
         let is_too_large =
-            size > WRITABLE_BYTES_MAX && self.shadow(inode_number).is_some_and(is_writable);
+            size > FILE_BYTES_MAX && self.shadow(inode_number).is_some_and(is_writable);
         if is_too_large { Err(Errno::EFBIG) } else { Ok(()) }
     }
 
