@@ -108,3 +108,31 @@ fn writes_are_split_only_at_segment_boundaries_unless_a_fault_is_active() {
     assert!(splits_of_the_small_write > 0);
     assert!(run_wavetank(&["verify", &faulty, "--seeds", "0..2"]).status.success());
 }
+
+/// Linux gives up 1.3 s after the window has closed: the timeout begins with the first probe.
+#[test]
+fn user_timeout_at_a_zero_window_is_not_late() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let server = r#"-c "
+import socket, time
+listener = socket.create_server(('', 7000))
+peers = []
+while True:
+    peers.append(listener.accept()[0])
+""#;
+    let client = r#"-c "
+import socket, time
+peer = socket.create_connection(('n1', 7000))
+peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000)
+began = time.monotonic()
+try:
+    peer.sendall(bytes(32 << 20))
+except TimeoutError:
+    print(time.monotonic() - began)
+""#;
+    let path = write_scenario("zero_window", server, client, "");
+    let seconds: f64 = client_output(&path, "1")[0].parse().unwrap();
+    assert!((1.0..=1.3).contains(&seconds), "{seconds}");
+}

@@ -99,8 +99,15 @@ impl Network {
         e.probing_window = false;
         let Some(timeout) = e.user_timeout.filter(|_| !e.send_queue.is_empty()) else { return };
         let peer = &self.endpoints[self.endpoints[end].peer_endpoint];
-        if peer.inbox.is_empty() || env.now() - peer.unread_since < timeout {
+        if peer.inbox.is_empty() {
             return self.arm_zero_window_timeout(env, end);
+        }
+        let deadline = peer.unread_since.saturating_add(timeout);
+        if env.now() < deadline {
+            self.endpoints[end].probing_window = true;
+            return env
+                .scheduler
+                .schedule(deadline, NetworkEvent::ZeroWindowTimeout { endpoint: end });
         }
         self.fail_endpoint(env, end, ErrorKind::TimedOut);
     }
