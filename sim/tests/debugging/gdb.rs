@@ -175,3 +175,29 @@ fn run_that_never_stops_says_why() {
         project.run(&format!("run test.toml --gdb n1 --at crash --gdb-port {}", address.port()));
     run.assert(74, &[&format!("cannot listen on {address}")]);
 }
+
+/// gdb would take the simulator's own `int3` for a breakpoint that the program contains.
+#[test]
+fn breakpoints_work_on_instructions_that_the_simulator_traps() {
+    let source = r#"#include <pthread.h>
+        #include <unistd.h>
+        static volatile long flag, total;
+        static void *set_later(void *unused) { usleep(3000); flag = 1; return unused; }
+        int main(void) {
+            for (pthread_t thread;; sleep(1)) {
+                flag = 0;
+                pthread_create(&thread, 0, set_later, 0);
+                __asm__ volatile("identify: cpuid" ::: "rax", "rbx", "rcx", "rdx");
+                while (!flag)
+                    total++;
+            }
+        }"#;
+    let Some(project) = Project::with_c_server("traps", source, "") else { return };
+    if !tool_works(&["gdb", "--version"]) {
+        return;
+    }
+    let commands = ["break *identify", "break server.c:11", "c", "x/i $pc", "c", "c", "c"];
+    let (run, gdb) = debug(&project, "run test.toml --gdb n1 --at 0.5s", &commands);
+    gdb.assert(0, &["Breakpoint 1,", ": cpuid", "Breakpoint 2,", "Breakpoint 2,", "Breakpoint 2,"]);
+    assert_eq!(run.json()["digest"], project.run("run test.toml --format json").json()["digest"]);
+}

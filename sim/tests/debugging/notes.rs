@@ -170,6 +170,21 @@ fn undefined_behaviour_fails_the_run_with_any_options() {
 }
 
 #[test]
+fn program_that_prints_like_a_sanitizer_passes() {
+    let source = r#"#include <stdio.h>
+        #include <unistd.h>
+        int main(void) {
+            fputs("script.lua:12: runtime error: no such key\n", stderr);
+            fputs("ERROR: AddressSanitizer: old\nSUMMARY: AddressSanitizer: old\n", stderr);
+            sleep(1000);
+        }"#;
+    let Some(project) = Project::with_c_server("quotes", source, "-fsanitize=address") else {
+        return;
+    };
+    project.run("run test.toml --logs").assert(0, &["runtime error", "PASS"]);
+}
+
+#[test]
 fn stripped_static_sanitizer_is_recognised() {
     let source = "#include <stdlib.h>
         #include <unistd.h>

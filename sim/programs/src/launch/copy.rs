@@ -54,7 +54,7 @@ pub fn list(root: &Path) -> Result<Vec<(String, Source)>, String> {
             .collect::<io::Result<Vec<_>>>()
             .map_err(failed)?;
         paths.retain(|path| !OMITTED.iter().any(|name| path.ends_with(name)));
-        paths.retain(|path| !holds_only_results(path));
+        paths.retain(|path| !holds_only_results(root, path));
         paths.sort();
         for path in paths {
             let metadata = path.symlink_metadata().map_err(failed)?;
@@ -86,14 +86,14 @@ pub fn list(root: &Path) -> Result<Vec<(String, Source)>, String> {
 
 /// Recognises the directories in which the simulator stores a sweep or saved plans. A copy of them
 /// would change the runs that they describe.
-fn holds_only_results(path: &Path) -> bool {
+fn holds_only_results(root: &Path, path: &Path) -> bool {
     let has_only_plans = || {
         let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
         entries.map(|entry| entry.file_name()).eq(["plans"])
     };
     SWEEP_FILES.iter().all(|name| path.join(name).exists())
-        || path.ends_with("faults/plans")
-        || path.ends_with("faults") && has_only_plans()
+        || path == root.join("faults/plans")
+        || path == root.join("faults") && has_only_plans()
 }
 
 /// Recognises `node_modules`, a virtualenv, a conda environment, and a cache such as Cargo's

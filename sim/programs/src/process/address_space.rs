@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use host::{Host, Mono, NoteKind};
 
-use crate::tracer::instructions::Patches;
+use crate::tracer::instructions::{INT3, Patches};
 use crate::tracer::spin::LoopBreakpoints;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::{CodeScan, Memory};
@@ -24,7 +24,8 @@ pub struct AddressSpace {
     pub loop_breakpoints: RefCell<LoopBreakpoints>,
     /// The shared mappings of files on the simulated disk. Some may have been unmapped since.
     pub shared_mappings: RefCell<Vec<SharedMapping>>,
-    pub has_sanitizer: Cell<bool>,
+    /// The code of the files that contain the runtime of a sanitizer.
+    pub sanitizer_code: RefCell<Vec<Range<u64>>>,
     /// Whether the process has mapped memory in which it can generate code.
     pub generates_code: Cell<bool>,
 }
@@ -38,8 +39,17 @@ impl AddressSpace {
             patches: RefCell::default(),
             loop_breakpoints: RefCell::default(),
             shared_mappings: RefCell::default(),
-            has_sanitizer: Cell::new(false),
+            sanitizer_code: RefCell::default(),
             generates_code: Cell::new(false),
+        }
+    }
+
+    /// Restores the program's own bytes in `data`, which was read from `address`.
+    pub fn hide_traps(&self, address: u64, data: &mut [u8]) {
+        let patches = self.patches.borrow();
+        let breakpoints = self.loop_breakpoints.borrow();
+        for (at, byte) in (address..).zip(data).filter(|(_, byte)| **byte == INT3) {
+            *byte = patches.original_byte(at).or(breakpoints.original_byte(at)).unwrap_or(INT3);
         }
     }
 
@@ -52,7 +62,9 @@ impl AddressSpace {
         mapping: Range<u64>,
         offset: u64,
     ) -> io::Result<()> {
-        self.has_sanitizer.update(|has_sanitizer| has_sanitizer || scan.has_sanitizer);
+        if scan.has_sanitizer {
+            self.sanitizer_code.borrow_mut().push(mapping.clone());
+        }
         if scan.has_leak_sanitizer {
             let text =
                 "LeakSanitizer cannot run under ptrace and is turned off, so leaks are not found";

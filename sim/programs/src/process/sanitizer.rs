@@ -46,8 +46,8 @@ fn undefined_behaviour(data: &[u8]) -> Option<(SanitizerEvent, String)> {
     let text = without_colours(&String::from_utf8_lossy(data));
     let (location, message) = text.lines().next()?.split_once(": runtime error: ")?;
     let (file, line_and_column) = location.split_once(':').unwrap_or_default();
-    let is_source_location =
-        file.contains('.') && line_and_column.split(':').all(|part| part.parse::<u32>().is_ok());
+    let is_source_location = file.parse::<u32>().is_err()
+        && line_and_column.split(':').all(|part| part.parse::<u32>().is_ok());
     let is_module_offset = location.starts_with('(') && location.contains("+0x");
     if !is_source_location && !is_module_offset && location != "<unknown>" {
         return None;
@@ -93,6 +93,7 @@ mod tests {
         let is_report = |line: &str| undefined_behaviour(line.as_bytes()).is_some();
         assert!(is_report("src/a.c:3:70: runtime error: division by zero\n"));
         assert!(is_report("\x1b[1ma.c:3:\x1b[1m\x1b[31m runtime error: \x1b[0mdivision by zero\n"));
+        assert!(is_report("/usr/include/c++/12/optional:9:4: runtime error: load of value 7\n"));
         assert!(!is_report("panic: runtime error: index out of range\n"));
         assert!(!is_report("12:00:01: runtime error: no such key\n"));
     }

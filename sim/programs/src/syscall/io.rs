@@ -1,5 +1,7 @@
 //! `read`, `write` and their variants.
 
+use std::ops::Range;
+
 use host::NoteKind;
 
 use super::argument::{InBuffer, InVector, OutBuffer, OutVector};
@@ -41,10 +43,19 @@ async fn write_from(
     let file = ctx.file(fd)?;
     let data = buffers.gather()?;
     let written = file.write(ctx, &data, offset).await;
-    if ctx.process().address_space().has_sanitizer.get() {
+    if is_called_by_sanitizer(ctx) {
         watch_for_sanitizer_report(ctx, fd, &data);
     }
     written
+}
+
+/// A sanitizer makes its syscalls itself, whereas the program's go through the C library.
+fn is_called_by_sanitizer(ctx: &Context) -> bool {
+    let space = ctx.process().address_space();
+    let is_caller = |code: &Range<u64>| {
+        ctx.thread.tracee.registers().is_ok_and(|registers| code.contains(&registers.rip))
+    };
+    space.sanitizer_code.borrow().iter().any(is_caller)
 }
 
 fn watch_for_sanitizer_report(ctx: &Context, fd: Fd, data: &[u8]) {

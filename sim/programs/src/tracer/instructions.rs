@@ -13,7 +13,7 @@ use iced_x86::{Instruction, Mnemonic, Register};
 
 use super::sys::{self, Registers};
 use super::{CodeScan, Memory, Tracee};
-use crate::abi::Signal;
+use crate::abi::{Ptr, Signal};
 
 pub const INT3: u8 = 0xcc;
 const CARRY_FLAG: u64 = 1;
@@ -22,7 +22,13 @@ pub const STATUS_FLAGS: u64 = 0x8d5;
 
 /// The patched instructions of an address space, by address.
 #[derive(Clone, Default)]
-pub struct Patches(BTreeMap<u64, Instruction>);
+pub struct Patches(BTreeMap<u64, Patch>);
+
+#[derive(Clone, Copy)]
+struct Patch {
+    instruction: Instruction,
+    original_byte: u8,
+}
 
 impl Patches {
     /// Patches a private mapping of a scanned file, which starts at `offset` in the file.
@@ -35,10 +41,19 @@ impl Patches {
     ) -> io::Result<()> {
         self.0.retain(|address, _| !mapping.contains(address));
         let mapped = scan.instructions.range(offset..offset + (mapping.end - mapping.start));
-        let mapped = mapped.map(|(at, instruction)| (mapping.start + (at - offset), *instruction));
-        memory.patch(mapped.clone().map(|(address, _)| (address, [INT3])))?;
-        self.0.extend(mapped);
-        Ok(())
+        let mut addresses = Vec::new();
+        for (at, &instruction) in mapped {
+            let address = mapping.start + (at - offset);
+            let original_byte = memory.read(Ptr::new(address)).unwrap_or(INT3);
+            self.0.insert(address, Patch { instruction, original_byte });
+            addresses.push(address);
+        }
+        memory.patch(addresses.into_iter().map(|address| (address, [INT3])))
+    }
+
+    /// The byte of the program that a patch at `address` has replaced.
+    pub fn original_byte(&self, address: u64) -> Option<u8> {
+        self.0.get(&address).map(|patch| patch.original_byte)
     }
 }
 
@@ -63,7 +78,7 @@ impl Trap {
         let mut registers = tracee.registers()?;
         let found = if signal == Signal::SIGTRAP {
             registers.rip -= 1;
-            patches.0.get(&registers.rip).copied()
+            patches.0.get(&registers.rip).map(|patch| patch.instruction)
         } else {
             let instruction = decode(Memory(tracee.host_tid), registers.rip);
             Some(instruction).filter(|i| matches!(i.mnemonic(), Mnemonic::Rdtsc | Mnemonic::Rdtscp))

@@ -96,7 +96,10 @@ impl MultiThreadBase for Target {
     fn read_addrs(&mut self, address: u64, data: &mut [u8], _: Tid) -> TargetResult<usize, Self> {
         match self.process.memory().read_into(address, data) {
             0 => Err(TargetError::Errno(libc::EFAULT as u8)),
-            len => Ok(len),
+            len => {
+                self.process.address_space().hide_traps(address, &mut data[..len]);
+                Ok(len)
+            }
         }
     }
 

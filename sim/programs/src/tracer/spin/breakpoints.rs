@@ -74,6 +74,11 @@ impl LoopBreakpoints {
         Ok(())
     }
 
+    /// The byte of the program that a breakpoint at `address` has replaced.
+    pub fn original_byte(&self, address: u64) -> Option<u8> {
+        self.0.get(&address).map(|breakpoint| breakpoint.original_byte)
+    }
+
     /// Restores the original code until [`LoopBreakpoints::enable`].
     pub fn disable(&mut self, memory: Memory) -> io::Result<()> {
         // The simulator does not see `munmap`.
