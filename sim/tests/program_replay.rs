@@ -82,6 +82,12 @@ fn busy_waits_end_at_the_same_point_in_every_run() {
 }
 
 #[test]
+fn busy_wait_that_cannot_be_proved_is_reported() {
+    let risks = replay_risks(&scenario_for("slow"));
+    assert!(risks.len() == 1 && risks[0].contains("was preempted"), "{risks:?}");
+}
+
+#[test]
 fn timer_threads_cpu_clocks_and_exec_from_a_thread_match_the_real_kernel() {
     assert_matches_native("cpu_threads", &[&CPU_PROGRAM, "threads"], 4);
 }

@@ -114,6 +114,17 @@ static void spin_with_backoff(void) {
     printf("flag set at %.9f\n", seconds(CLOCK_MONOTONIC));
 }
 
+// The inner loop makes an iteration too long for counters, wherever a proof starts.
+static void spin_slowly_and_count(void) {
+    static volatile long total;
+    start_thread(set_flag_later);
+    while (!flag) {
+        total++;
+        for (volatile int i = 0; i < 300; i++) {}
+        for (volatile int i = 0; i < 100; i++) _mm_pause();
+    }
+}
+
 static atomic_int ring[300];
 
 static void *fill_ring(void *unused) {
@@ -304,6 +315,7 @@ int main(int argc, char **argv) {
         {"repeat", spin_and_count_repeatedly},
         {"compute", spin_then_compute},
         {"backoff", spin_with_backoff},
+        {"slow", spin_slowly_and_count},
         {"ring", poll_ring},
         {"together", spin_together},
         {"rdtsc", wait_on_rdtsc},

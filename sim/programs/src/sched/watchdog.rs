@@ -10,6 +10,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::time::Duration;
 
@@ -69,32 +70,30 @@ pub struct TurnWatch {
     last_tick_cpu_time: Duration,
     /// The time since the first tick after which the next proof is tried.
     next_proof_at: Duration,
-    /// The instruction pointer and the general-purpose registers at each tick.
-    states: BTreeSet<(u64, [u64; 16])>,
+    /// A hash of the registers at each tick.
+    states: BTreeSet<u64>,
     has_repeated_state: bool,
-    largest_budget: usize,
 }
 
 impl TurnWatch {
+    fn record_state(&mut self, registers: &Registers, vector_registers: &[u8]) {
+        let mut hasher = DefaultHasher::new();
+        (registers.rip, register_values(*registers), vector_registers).hash(&mut hasher);
+        self.has_repeated_state |= !self.states.insert(hasher.finish());
+    }
+
     /// The budget for a proof at this tick, `elapsed` after the first. It is 0 if none is due.
-    fn step_budget(&mut self, registers: &Registers, first_rsp: u64, elapsed: Duration) -> usize {
-        self.has_repeated_state |=
-            !self.states.insert((registers.rip, register_values(*registers)));
-        // Whether a loop is proved or preempted must not depend on the timing of the ticks.
-        let is_last_chance =
-            self.has_repeated_state && elapsed >= PREEMPT_AFTER && self.largest_budget < STEPS_MAX;
-        if elapsed < self.next_proof_at && !is_last_chance {
+    fn step_budget(&mut self, elapsed: Duration, is_stationary: bool) -> usize {
+        if elapsed < self.next_proof_at {
             return 0;
         }
         let steps_per_ms =
             if self.has_repeated_state { STEPS_PER_CPU_MS_IF_REPEATING } else { STEPS_PER_CPU_MS };
         let mut budget = (elapsed.as_millis() as usize * steps_per_ms).min(STEPS_MAX);
-        let is_stationary = registers.rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES;
         if self.next_proof_at.is_zero() && is_stationary {
             budget = budget.max(STEPS_IF_STATIONARY);
         }
         self.next_proof_at = 2 * elapsed + TICK;
-        self.largest_budget = self.largest_budget.max(budget);
         budget
     }
 }
@@ -157,16 +156,28 @@ impl Watchdog {
             *watch.first_tick.get_or_insert((cpu_time, registers.rsp));
         let previous_cpu_time = std::mem::replace(&mut watch.last_tick_cpu_time, cpu_time);
         if is_first_tick {
-            let period = self.known_loops.borrow().get(&registers.rip).copied();
-            let Some(period) = period else { return Ok(Decision::Continue) };
-            return self.probe(ctx, Start::Arbitrary, period.max(STEPS_IF_STATIONARY));
+            return self.probe_known_loop(ctx, registers.rip);
         }
         self.unexplained_cpu_time.update(|time| time + cpu_time.saturating_sub(previous_cpu_time));
         let elapsed = cpu_time.saturating_sub(first_cpu_time);
-        match watch.step_budget(&registers, first_rsp, elapsed) {
+        watch.record_state(&registers, &sys::vector_registers(ctx.thread.tracee.host_tid)?);
+        let is_stationary = registers.rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES;
+        match watch.step_budget(elapsed, is_stationary) {
             0 => self.last_resort(ctx, elapsed),
             budget => self.probe(ctx, Start::Arbitrary, budget),
         }
+    }
+
+    /// Starts a proof early if `rip` is in a known loop. If it fails, the code also serves other
+    /// purposes, and the loop is forgotten.
+    fn probe_known_loop(&self, ctx: &Context, rip: u64) -> io::Result<Decision> {
+        let period = self.known_loops.borrow().get(&rip).copied();
+        let Some(period) = period else { return Ok(Decision::Continue) };
+        let decision = self.probe(ctx, Start::Arbitrary, period.max(STEPS_IF_STATIONARY))?;
+        if matches!(decision, Decision::Continue) {
+            self.known_loops.borrow_mut().retain(|_, other| *other != period);
+        }
+        Ok(decision)
     }
 
     /// Checks whether a thread that has hit the breakpoint of a loop is spinning there.
@@ -227,6 +238,13 @@ impl Watchdog {
         if elapsed < time_slice || !has_others {
             return Ok(Decision::Continue);
         }
+        if !was_preempted {
+            // Whether a loop is proved must not depend on the budgets that the ticks happened to give.
+            let decision = self.probe(ctx, Start::Arbitrary, STEPS_MAX)?;
+            if !matches!(decision, Decision::Continue) {
+                return Ok(decision);
+            }
+        }
         let text = format!(
             "{program} was preempted after {} s of computation without a syscall, at a point that \
              depends on the real machine; a sleep or `sched_yield` in that loop avoids this",
@@ -244,12 +262,12 @@ impl Watchdog {
     }
 }
 
-/// Reports the jump, and sets a breakpoint so that the loop needs no other.
+/// Reports the jump, and sets a breakpoint that catches later waits in the loop.
 fn on_counter_jump(ctx: &Context, jump: CounterJump, period: usize) -> io::Result<()> {
     let program = &ctx.process().image().path;
     let hint = format!(
-        "{program} counts the iterations of a busy loop, and its first wait there counted up to \
-         2^28 of them; a sleep in that loop avoids this"
+        "{program} counts the iterations of a busy loop, and a wait there has added up to 2^28, so \
+         a 32-bit counter may overflow sooner than on a real machine; a sleep in that loop avoids this"
     );
     ctx.machine.host.note(NoteKind::Hint, &hint);
     if jump.is_near_boundary {

@@ -8,8 +8,8 @@
 //!   iterations so far cannot matter.
 //! - In a *counting loop*, an iteration also adds constants to counters on which no branch and no
 //!   address depends (see `counters`). The counters are advanced to the next multiple of
-//!   [`ITERATION_QUANTUM`] iterations, a state that the loop would have reached by itself. That
-//!   happens once: the loop then gets a breakpoint (see `breakpoints`).
+//!   [`ITERATION_QUANTUM`] iterations, a state that the loop would have reached by itself. The
+//!   loop then gets a breakpoint, so that this usually happens once (see `breakpoints`).
 
 mod breakpoints;
 mod counters;
@@ -26,8 +26,9 @@ use trace::{Interruption, Stepper, Trace};
 /// Many times the iterations that a thread runs before the watchdog finds it, and an eighth of what
 /// an `int` can count.
 const ITERATION_QUANTUM: u64 = 1 << 28;
-/// The most passes through the starting instruction that one proof examines for counters.
-const COUNTING_PASSES_MAX: usize = 256;
+/// The most instructions in an iteration of a counting loop. The limit is the same wherever in the
+/// loop a proof starts, so it cannot make one run differ from another.
+const COUNTING_PERIOD_MAX: usize = 1024;
 
 /// Where a proof starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +123,7 @@ fn prove_and_stop(
         inputs: iteration.ranges_read().into_iter().map(content).collect(),
         period,
         counter_jump,
-        may_hold_lock: iteration.has_atomic_write(),
+        may_hold_lock: iteration.has_atomic_change,
         memory,
     })
 }
@@ -134,16 +135,14 @@ fn find_iteration(
     step_budget: usize,
 ) -> Result<(Trace, Option<u64>), Interruption> {
     let mut trace = Trace::begin(stepper)?;
-    let mut passes = 0;
     while trace.steps.len() < step_budget {
         trace.record_step(stepper)?;
         if !trace.is_back_at_start(stepper) {
             continue;
         }
-        passes += 1;
         let counting = if trace.is_unchanged(stepper) {
             Some(BTreeSet::new())
-        } else if passes <= COUNTING_PASSES_MAX {
+        } else if trace.steps.len() <= COUNTING_PERIOD_MAX {
             counters::counting_instructions(&trace, trace.changes(stepper))
         } else {
             None

@@ -105,6 +105,8 @@ pub struct Trace {
     initial_vector_registers: Vec<u8>,
     /// The distinct ranges of memory that were written.
     pub written: BTreeSet<(u64, usize)>,
+    /// Whether an atomic instruction has changed memory, as taking a lock does.
+    pub has_atomic_change: bool,
     /// The content of the written bytes before the first step.
     initial_bytes: BTreeMap<u64, u8>,
     decoded: BTreeMap<u64, Instruction>,
@@ -118,6 +120,7 @@ impl Trace {
             initial_registers: stepper.registers,
             initial_vector_registers: stepper.vector_registers()?,
             written: BTreeSet::new(),
+            has_atomic_change: false,
             initial_bytes: BTreeMap::new(),
             decoded: BTreeMap::new(),
             info: InstructionInfoFactory::new(),
@@ -147,8 +150,14 @@ impl Trace {
                 }
             }
         }
+        let is_atomic = instruction.has_lock_prefix() || instruction.mnemonic() == Mnemonic::Xchg;
+        let target = step.writes.first().copied().filter(|_| is_atomic);
+        let content = || target.map(|(address, len)| memory.read_bytes(address, len));
+        let before = content();
         self.steps.push(step);
-        stepper.advance(1)
+        stepper.advance(1)?;
+        self.has_atomic_change |= content() != before;
+        Ok(())
     }
 
     pub fn is_back_at_start(&self, stepper: &Stepper<'_>) -> bool {
@@ -201,15 +210,6 @@ impl Trace {
             }
         }
         ranges
-    }
-
-    /// Whether any instruction is an atomic read-modify-write of memory.
-    pub fn has_atomic_write(&self) -> bool {
-        self.steps.iter().any(|Step { instruction, writes, .. }| {
-            let is_locked =
-                instruction.has_lock_prefix() || instruction.mnemonic() == Mnemonic::Xchg;
-            is_locked && !writes.is_empty()
-        })
     }
 
     /// Picks the same step of a loop's iteration wherever in the loop the trace began: the lowest
