@@ -57,6 +57,7 @@ pub mod seeds;
 mod serve;
 pub mod session;
 pub mod shrink;
+mod signature;
 pub mod study;
 pub mod sweep;
 pub mod verify;

@@ -16,7 +16,7 @@ use seed::scenario::Scenario;
 use super::clients::{ClientActivity, ClientObserver};
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, infer_event_trigger};
 use crate::parallel::lock_ignoring_poison;
-use crate::sweep::kind::violation_signature;
+use crate::signature::violation_signature;
 
 /// Tells apart the failures of external programs that share one check: returns the kind of a
 /// sanitizer's report, or the status with which a server exited.

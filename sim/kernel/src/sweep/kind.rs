@@ -13,9 +13,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+pub(super) use crate::signature::violation_signature;
 
-/// The number of words of a violation's text that identify its kind.
-const SIGNATURE_WORD_COUNT: usize = 16;
 /// The supported version of the file format.
 const KNOWN_FAILURES_VERSION: u64 = 1;
 
@@ -30,23 +29,6 @@ pub struct FailureKindKey {
     pub check: String,
     /// The start of the violation's text, without numbers.
     pub place: String,
-}
-
-/// Normalises a violation's text into the `place` of its kind.
-pub(crate) fn violation_signature(text: &str) -> String {
-    let has_digit = |part: &str| part.contains(|c: char| c.is_ascii_digit());
-    // Reduce a source location such as `src/log.rs:12:5` to its file.
-    let normalise_word = |word| match str::split_once(word, ".rs:") {
-        Some((file, _)) => file,
-        None if has_digit(word) || word == "absent" => "#",
-        None => word,
-    };
-    // Text after a semicolon is detail, and is ignored.
-    let mut words: Vec<&str> =
-        text.split(';').next().unwrap_or(text).split_whitespace().map(normalise_word).collect();
-    words.dedup();
-    words.truncate(SIGNATURE_WORD_COUNT);
-    words.join(" ")
 }
 
 /// Reads a file of known kinds. A missing file counts as empty.
