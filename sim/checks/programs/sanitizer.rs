@@ -33,7 +33,7 @@ impl Check for SanitizerReports {
         let Some(SanitizerEvent::Report { sanitizer, summary }) = observed.get() else {
             return Ok(());
         };
-        // Failures are grouped by the words without digits: here, the kind of error and the function.
+        // Failures are grouped by this text: by the kind of error, and its function or location.
         let host = view.host_name(observed.host);
         Err(Finding::on_host(observed.host, format!("{host}: {sanitizer}: {summary}")))
     }

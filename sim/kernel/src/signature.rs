@@ -17,5 +17,30 @@ pub(crate) fn violation_signature(text: &str) -> String {
         text.split(';').next().unwrap_or(text).split_whitespace().map(normalise_word).collect();
     words.dedup();
     words.truncate(SIGNATURE_WORD_COUNT);
+    words.extend(undefined_behaviour_location(text));
     words.join(" ")
+}
+
+/// The source location that ends a report of UBSan. Other sanitizers name a function instead.
+fn undefined_behaviour_location(text: &str) -> Option<&str> {
+    let (_, summary) = text.lines().next()?.split_once("UndefinedBehaviorSanitizer: ")?;
+    summary.rsplit_once(" at ").map(|(_, location)| location)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undefined_behaviour_is_grouped_by_its_location() {
+        let signature = |host: &str, sum: &str, location: &str| {
+            violation_signature(&format!(
+                "{host}: UndefinedBehaviorSanitizer: signed integer overflow: {sum} cannot be \
+                 represented in type 'int' at {location}"
+            ))
+        };
+        let first = signature("n1", "2147483647 + 1", "server.c:2:7");
+        assert_eq!(first, signature("n3", "2147483640 + 9", "server.c:2:7"));
+        assert_ne!(first, signature("n1", "2147483647 + 1", "server.c:40:7"));
+    }
 }
