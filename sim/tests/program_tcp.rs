@@ -109,9 +109,9 @@ fn writes_are_split_only_at_segment_boundaries_unless_a_fault_is_active() {
     assert!(run_wavetank(&["verify", &faulty, "--seeds", "0..2"]).status.success());
 }
 
-/// Linux gives up 1.3 s after the window has closed: the timeout begins with the first probe.
+/// Linux took 1.3 s for this program: 1 s from the first probe, which follows 200 ms of silence.
 #[test]
-fn user_timeout_at_a_zero_window_is_not_late() {
+fn user_timeout_at_a_zero_window_counts_from_the_first_probe() {
     if !tool_works(&["python3", "--version"]) {
         return;
     }
@@ -134,5 +134,40 @@ except TimeoutError:
 ""#;
     let path = write_scenario("zero_window", server, client, "");
     let seconds: f64 = client_output(&path, "1")[0].parse().unwrap();
-    assert!((1.0..=1.3).contains(&seconds), "{seconds}");
+    assert!((1.2..=1.3).contains(&seconds), "{seconds}");
+}
+
+/// The window is full, opens, and is full again 0.9 s later. The first stall must not shorten the
+/// timeout of the second.
+#[test]
+fn user_timeout_restarts_when_the_window_closes_again() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let server = r#"-c "
+import socket, time
+listener = socket.create_server(('', 7000))
+peers = []
+while True:
+    peers.append(listener.accept()[0])
+    time.sleep(0.1)
+    peers[-1].recv(8 << 20, socket.MSG_WAITALL)
+""#;
+    let client = r#"-c "
+import socket, time
+peer = socket.create_connection(('n1', 7000))
+peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000)
+peer.sendall(bytes(8 << 20))
+time.sleep(0.2)
+peer.sendall(b'unread')
+time.sleep(0.7)
+began = time.monotonic()
+try:
+    peer.sendall(bytes(32 << 20))
+except TimeoutError:
+    print(time.monotonic() - began)
+""#;
+    let path = write_scenario("second_zero_window", server, client, "");
+    let seconds: f64 = client_output(&path, "1")[0].parse().unwrap();
+    assert!((1.2..=1.3).contains(&seconds), "{seconds}");
 }

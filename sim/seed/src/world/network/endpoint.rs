@@ -74,6 +74,9 @@ pub(super) struct Endpoint {
     pub retransmissions: u32,
     /// `TCP_USER_TIMEOUT`, if the node has set it.
     pub user_timeout: Option<Time>,
+    /// When `send_queue` last stopped being empty.
+    pub window_closed_at: Time,
+    /// Whether a check of the user timeout at a full window is scheduled.
     pub probing_window: bool,
     /// Bytes that were sent and that the peer's node has not read yet.
     pub window_used_bytes: u64,

@@ -14,6 +14,7 @@ use host::unit::nanos;
 
 use super::Network;
 use super::endpoint::report_delivery_step;
+use crate::Time;
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
@@ -81,34 +82,35 @@ impl Network {
         }
     }
 
-    /// If a user timeout is set, schedules a check after that time of whether the peer is reading.
-    /// Called when a send blocks on the window.
+    /// When the user timeout breaks a connection whose window stays full. Linux counts it from the
+    /// first window probe, which it sends one retransmission timeout after the window has closed
+    /// (`tcp_probe_timer`).
+    fn zero_window_deadline(&self, env: &Env, end: usize) -> Option<Time> {
+        let e = &self.endpoints[end];
+        let timeout = e.user_timeout.filter(|_| !e.send_queue.is_empty())?;
+        let peer = &self.endpoints[e.peer_endpoint];
+        // With an empty inbox the peer is not at fault: the data is still on its way.
+        let unread_since = if peer.inbox.is_empty() { env.now() } else { peer.unread_since };
+        let first_probe_delay = self.link_model(e.route()).law.retry_delay(0);
+        let first_probe = unread_since.max(e.window_closed_at).saturating_add(first_probe_delay);
+        Some(first_probe.saturating_add(timeout))
+    }
+
+    /// Schedules a check of the user timeout, if one is set. Called when a send blocks on the window.
     pub(super) fn arm_zero_window_timeout(&mut self, env: &mut Env, endpoint: usize) {
-        let e = &mut self.endpoints[endpoint];
-        if let Some(timeout) = e.user_timeout.filter(|_| !e.probing_window) {
-            e.probing_window = true;
-            let at = env.now().saturating_add(timeout);
+        let Some(deadline) = self.zero_window_deadline(env, endpoint) else { return };
+        if !std::mem::replace(&mut self.endpoints[endpoint].probing_window, true) {
+            let at = deadline.max(env.now());
             env.scheduler.schedule(at, NetworkEvent::ZeroWindowTimeout { endpoint });
         }
     }
 
-    /// Breaks the connection if its window is full and the peer has read nothing for the user
-    /// timeout.
+    /// Breaks the connection if its window is still full and the peer has read nothing since.
     pub(super) fn on_zero_window_timeout(&mut self, env: &mut Env, end: usize) {
-        let e = &mut self.endpoints[end];
-        e.probing_window = false;
-        let Some(timeout) = e.user_timeout.filter(|_| !e.send_queue.is_empty()) else { return };
-        let peer = &self.endpoints[self.endpoints[end].peer_endpoint];
-        if peer.inbox.is_empty() {
-            return self.arm_zero_window_timeout(env, end);
+        self.endpoints[end].probing_window = false;
+        if self.zero_window_deadline(env, end).is_some_and(|deadline| deadline <= env.now()) {
+            return self.fail_endpoint(env, end, ErrorKind::TimedOut);
         }
-        let deadline = peer.unread_since.saturating_add(timeout);
-        if env.now() < deadline {
-            self.endpoints[end].probing_window = true;
-            return env
-                .scheduler
-                .schedule(deadline, NetworkEvent::ZeroWindowTimeout { endpoint: end });
-        }
-        self.fail_endpoint(env, end, ErrorKind::TimedOut);
+        self.arm_zero_window_timeout(env, end);
     }
 }

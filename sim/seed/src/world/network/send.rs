@@ -33,7 +33,11 @@ impl Network {
         let packet = self.endpoints[end].build_packet(env, class, body);
         let ticket = env.scheduler.open_request(host, WaitReason::Send(end));
         self.buffered_bytes += packet.payload_len();
-        self.endpoints[end].send_queue.push_back((Some(ticket), packet));
+        let e = &mut self.endpoints[end];
+        if e.send_queue.is_empty() {
+            e.window_closed_at = env.now();
+        }
+        e.send_queue.push_back((Some(ticket), packet));
         self.arm_zero_window_timeout(env, end);
         ticket
     }
