@@ -66,7 +66,8 @@ class Story:
         """`latest`: nothing of what was there, all from the first one on that comes."""
         old, member = self.written, self.start("latest", reset="latest")
         together([member], PARTS)
-        until("a new record", lambda: self.writes(PARTS) and member.read, 30)
+        # The client looks up the end of each partition separately, some time after the assignment.
+        until("a new record of each partition", lambda: self.writes(PARTS) and len(member.partitions_read) == PARTS, 30)
         last = self.writes(50)
         until("the last records", lambda: set(last) <= set(member.read), 30)
         member.stop()

@@ -42,6 +42,7 @@ class Member:
                 "instance": instance, "cooperative": cooperative, "session": session}
         # Values that were read, and when; sets of partitions that it held one after the other; what else it said.
         self.read, self.times, self.held, self.said = [], [], [frozenset()], []
+        self.partitions_read = set()
         self.process = subprocess.Popen(command(client, asks), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                                         stderr=subprocess.PIPE)
         self.hearing = [threading.Thread(target=self.hears, args=[stream], daemon=True)
@@ -58,6 +59,7 @@ class Member:
             if verb == "r":
                 self.times.append(time.monotonic())
                 self.read.append(int(rest.split()[2]))
+                self.partitions_read.add(int(rest.split()[0]))
             elif verb == "h":
                 self.held.append(frozenset(map(int, rest.split())))
             elif told := re.search(r"rebalanced.*: (assigned:|revoked:|incremental \w+) (.*)", rest):
