@@ -13,6 +13,7 @@ const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
     (&["madsim"], &["sim/seed"]),
     (&["seed"], &["sim/kernel", "sim/checks", "workloads", "faults", "sim/catalog"]),
+    (&["filesystem"], &["sim/seed", "sim/programs", "sim/kernel"]),
     (&["kernel"], &["sim/report", "sim/tune", "sim/reproduce", "sim/cli"]),
     (&["report"], &["sim/tune", "sim/reproduce", "sim/cli"]),
     (&["tune", "reproduce"], &["sim/cli"]),

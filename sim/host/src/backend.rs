@@ -303,6 +303,10 @@ pub trait Backend: Send + Sync + 'static {
     fn attachment(&self) -> Option<Attachment> {
         None
     }
+    /// An interface of the simulator beyond this trait. See [`crate::Host::service`].
+    fn service(&self) -> Option<Box<dyn Any + Send>> {
+        None
+    }
     /// The virtual time of the run, if one is in progress.
     fn virtual_time_ns(&self) -> Option<u64> {
         None
@@ -361,7 +365,7 @@ impl OpFuture {
 
     /// Wraps an operation that was already submitted.
     #[inline]
-    pub(crate) fn from_ticket(backend: Arc<dyn Backend>, ticket: Ticket) -> OpFuture {
+    pub fn from_ticket(backend: Arc<dyn Backend>, ticket: Ticket) -> OpFuture {
         OpFuture(backend, OpState::Submitted(ticket))
     }
 }

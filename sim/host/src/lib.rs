@@ -221,6 +221,12 @@ impl Host {
         self.backend.attachment()?.downcast().ok()
     }
 
+    /// Returns the simulator's interface of type `T`. It is for the simulated Linux kernel, which
+    /// needs more of its disk than node code does. A real machine has none.
+    pub fn service<T: Any>(&self) -> Option<T> {
+        Some(*self.backend.service()?.downcast().ok()?)
+    }
+
     /// The virtual time of the run in nanoseconds, as traces show it. Unlike the host's clocks, no
     /// fault affects it. Returns `None` after the run has ended, and on a real machine.
     pub fn virtual_time_ns(&self) -> Option<u64> {

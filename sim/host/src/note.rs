@@ -15,6 +15,8 @@ pub enum NoteKind {
     ReplayRisk,
     /// Something that the run does not check although the user may expect it.
     Unchecked,
+    /// What a power loss dropped that made the run fail. The lines after the first name callers.
+    PowerLoss,
 }
 
 impl NoteKind {
@@ -26,6 +28,7 @@ impl NoteKind {
             NoteKind::Refusal => "refusal",
             NoteKind::ReplayRisk => "replay_risk",
             NoteKind::Unchecked => "unchecked",
+            NoteKind::PowerLoss => "power_loss",
         }
     }
 }

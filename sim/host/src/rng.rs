@@ -2,6 +2,8 @@
 //! stream, host, boot, key), so streams are independent of each other. Ranges are sampled without
 //! bias and without floating point, so a stream gives the same results on every machine.
 
+use std::collections::BTreeSet;
+
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 
@@ -47,6 +49,18 @@ impl Rng {
             Some(n) => low + self.below(n),
             None => self.bits(),
         }
+    }
+
+    /// Samples `count` different numbers below `n`, or all of them if there are fewer. This is
+    /// Floyd's algorithm.
+    pub fn sample_distinct(&mut self, n: u64, count: u64) -> BTreeSet<u64> {
+        let mut chosen = BTreeSet::new();
+        for highest in n.saturating_sub(count)..n {
+            if !chosen.insert(self.between(0, highest)) {
+                chosen.insert(highest);
+            }
+        }
+        chosen
     }
 
     /// Returns true with a probability of `ppm` parts per million.

@@ -23,7 +23,7 @@ use crate::machine::Machine;
 use crate::net::{Network, PortHistory};
 use crate::process::{Process, exit, signal, spawn};
 use crate::sched::{BootTime, Clocks, Tasks, turn};
-use crate::vfs::{DirtyPages, Vfs};
+use crate::vfs::{TmpfsContents, Vfs};
 
 /// The number of turns that are charged together.
 const TURNS_PER_CHARGE: u64 = 64;
@@ -55,7 +55,7 @@ pub struct Exit {
 pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -> io::Result<Exit> {
     // The future must be `Send`, but ptrace ties it to the thread that first polls it anyway.
     let mut boot = SendWrapper::new(Box::pin(async move {
-        let boot = Boot::start(host, launch).await?;
+        let boot = Boot::start(host, launch)?;
         let first = spawn::start_first_process(&boot.machine, listener)?;
         boot.run(&first).await
     }));
@@ -66,13 +66,15 @@ pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -
 #[derive(Clone)]
 struct KernelMemory {
     boot_time: BootTime,
-    dirty_pages: DirtyPages,
+    boot_id: [u8; 16],
+    tmpfs: TmpfsContents,
     ports: PortHistory,
 }
 
 /// Kills the processes when the boot ends, however it ends.
 struct Boot {
     machine: Rc<Machine>,
+    tmpfs: TmpfsContents,
 }
 
 impl Drop for Boot {
@@ -83,34 +85,36 @@ impl Drop for Boot {
             exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
         }
         machine.tasks.cancel_all();
+        machine.vfs.mappings.drop_unmapped(machine);
         machine.host.retain_for_next_boot(KernelMemory {
             boot_time: machine.clocks.boot_time,
-            dirty_pages: machine.vfs.mappings.dirty_pages(),
+            boot_id: machine.boot_id,
+            tmpfs: self.tmpfs.clone(),
             ports: machine.network.ports.history(),
         });
     }
 }
 
 impl Boot {
-    async fn start(host: Host, launch: Launch) -> io::Result<Boot> {
-        let retained = host.take_retained::<KernelMemory>();
-        let was_powered_off = retained.is_none();
-        let memory = retained.unwrap_or_else(|| KernelMemory {
-            boot_time: BootTime::now(&host.clock()),
-            dirty_pages: DirtyPages::default(),
-            ports: PortHistory::default(),
+    fn start(host: Host, launch: Launch) -> io::Result<Boot> {
+        let memory = host.take_retained().unwrap_or_else(|| {
+            let mut boot_id = [0; 16];
+            host.rng("boot_id", 0).fill(&mut boot_id);
+            KernelMemory {
+                boot_time: BootTime::now(&host.clock()),
+                boot_id,
+                tmpfs: TmpfsContents::new(&host, &launch),
+                ports: PortHistory::default(),
+            }
         });
-        if !was_powered_off {
-            // A crash during the mount must not look like a power loss.
-            host.retain_for_next_boot(memory.clone());
-        }
-        let clocks = Clocks { host: host.clock(), boot_time: memory.boot_time };
+        let KernelMemory { boot_time, boot_id, tmpfs, ports } = memory;
+        let clocks = Clocks { host: host.clock(), boot_time };
         let tasks = Rc::<Tasks>::default();
-        let cached = (!was_powered_off).then_some(memory.dirty_pages);
-        let vfs = Vfs::mount(&host, &tasks, &launch, cached).await?;
+        let vfs = Vfs::mount(&host, &launch, &tmpfs)?;
         let program = launch.into_simulated_program();
-        let network = Network::new(host.clone(), tasks.clone(), memory.ports, program.framed);
-        Ok(Boot { machine: Rc::new(Machine::new(host, program, clocks, tasks, vfs, network)) })
+        let network = Network::new(host.clone(), tasks.clone(), ports, program.framed);
+        let machine = Machine::new(host, program, clocks, tasks, vfs, network, boot_id);
+        Ok(Boot { machine: Rc::new(machine), tmpfs })
     }
 
     async fn run(&self, first: &Rc<Process>) -> io::Result<Exit> {
@@ -137,6 +141,7 @@ impl Boot {
             let (thread, resume) = match next.await {
                 Ok(next) => next,
                 Err(status) => {
+                    self.note_survivors();
                     return Ok(Exit { status, was_asked_to_stop: was_asked_to_stop.get() });
                 }
             };
@@ -146,6 +151,18 @@ impl Boot {
             if uncharged_turns == TURNS_PER_CHARGE {
                 self.charge(std::mem::take(&mut uncharged_turns)).await;
             }
+        }
+    }
+
+    /// Tells a crash test about the processes that are killed because the command has ended.
+    fn note_survivors(&self) {
+        let survivor = self.machine.live_processes().into_iter().next();
+        if let Some(process) = survivor.filter(|_| self.machine.vfs.is_crash_test) {
+            let text = format!(
+                "`{}` was still running when the command exited, so its later writes were not tested",
+                process.image().name()
+            );
+            self.machine.host.note(host::NoteKind::Unchecked, &text);
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::{Mono, NoteKind};
 
 use crate::abi::{ClockId, Errno, Fd, SysResult};
-use crate::fd::OpenFile;
+use crate::fd::{FileKind, OpenFile};
 use crate::machine::Machine;
 use crate::process::{Process, Thread};
 use crate::sched::{WaitQueue, any_notified};
@@ -48,8 +48,14 @@ impl Context {
         self.process().memory()
     }
 
-    /// Looks up a file descriptor.
+    /// Looks up a file descriptor. One that was opened with `O_PATH` counts as not open.
     pub fn file(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
+        let file = self.file_or_path(fd)?;
+        if matches!(file.kind, FileKind::Path(_)) { Err(Errno::EBADF) } else { Ok(file) }
+    }
+
+    /// Looks up a file descriptor, for the few syscalls that accept `O_PATH`.
+    pub fn file_or_path(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
         self.process().files().get(fd)
     }
 

@@ -72,7 +72,10 @@ pub use fd::{Listener, OutputLine};
 pub use history::{HistoryEvent, Request};
 pub use inspect::{Gap, Report, inspect, replay_risks};
 pub use launch::{Launch, ProjectSettings, find, find_in};
-pub use node::{Config, Journal, NodeSettings, node, node_in_project, validate_node_settings};
+pub use node::{
+    Config, FileSystemSettings, Journal, NodeSettings, node, node_in_project,
+    validate_node_settings,
+};
 pub use syscall::table::markdown as syscall_table;
 
 /// A callback for each line that a program prints. Returns `true` to keep the line out of the

@@ -33,6 +33,8 @@ pub struct Machine {
     pub vfs: Vfs,
     pub network: Rc<Network>,
     pub debugger: Debugger,
+    /// Random bytes that change when the host is powered on.
+    pub boot_id: [u8; 16],
     /// The number of turns so far. No thread has run while it stays the same.
     pub turns: Cell<u64>,
     /// The unsupported syscalls that have been reported.
@@ -51,6 +53,7 @@ impl Machine {
         tasks: Rc<Tasks>,
         vfs: Vfs,
         network: Rc<Network>,
+        boot_id: [u8; 16],
     ) -> Machine {
         Machine {
             scheduler: Scheduler::new(tasks.clone(), host.rng("turns", program.run)),
@@ -68,6 +71,7 @@ impl Machine {
             tasks,
             vfs,
             network,
+            boot_id,
         }
     }
 

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use filesystem::CrashModel;
 use host::settings::Text;
 use host::{Host, Members};
 
@@ -34,8 +35,7 @@ host::settings! {
         run: Text = "";
         /// The command for every host except the first. If empty, all hosts use `run`.
         others: Text = "";
-        /// What an fsync of a file guarantees about directory entries: the same as ext4, or only
-        /// what POSIX requires.
+        /// `posix` is the same as `crash_model = "posix"`.
         journal: Journal = "ext4";
         /// The number of CPUs that the program sees.
         processors: u64 = "2", "1..64";
@@ -48,21 +48,32 @@ host::settings! {
         /// The program's environment variables, as space-separated `NAME=value` pairs.
         env: Text = "";
     }
+
+    /// The file system on each host's disk.
+    #[non_exhaustive]
+    pub struct FileSystemSettings {
+        /// What a power loss can do to unsynced operations: what ext4 or Btrfs allows, or anything
+        /// that POSIX does.
+        crash_model: CrashModel = "ext4";
+    }
 }
 
 /// All keys of the node's `[cluster.config]`.
-pub type NodeSettings = (Config, ProjectSettings);
+pub type NodeSettings = (Config, (ProjectSettings, FileSystemSettings));
 
 impl Config {
     /// Checks that each command can run, that the sources in `files` exist, and that `folder` is
     /// absolute.
     pub fn validate(config: &Config) -> Result<(), String> {
-        validate_node_settings(&(config.clone(), ProjectSettings::default()))
+        validate_node_settings(&(config.clone(), Default::default()))
     }
 }
 
 /// Like [`Config::validate`], for a command from a given project.
-pub fn validate_node_settings((config, project): &NodeSettings) -> Result<(), String> {
+pub fn validate_node_settings((config, (project, files)): &NodeSettings) -> Result<(), String> {
+    if config.journal == Journal::Posix && files.crash_model == CrashModel::Btrfs {
+        return Err("`journal = \"posix\"` contradicts `crash_model`; remove `journal`".into());
+    }
     project.validate(&config.run.0)?;
     project.validate(&config.others.0)?;
     if !config.run.0.is_empty() {
@@ -78,7 +89,7 @@ pub fn validate_node_settings((config, project): &NodeSettings) -> Result<(), St
 /// Runs the command until it exits. A non-zero exit code is an error, unless the host was shutting
 /// down.
 pub async fn node(host: Host, config: Config, members: Members) -> io::Result<()> {
-    node_in_project(host, (config, ProjectSettings::default()), members).await
+    node_in_project(host, (config, Default::default()), members).await
 }
 
 /// Like [`node`], for a command from a given project.
@@ -131,7 +142,7 @@ fn is_clean(exit: &Exit) -> bool {
 
 fn prepare_launch(
     host: &Host,
-    (config, project): &NodeSettings,
+    (config, (project, files)): &NodeSettings,
     members: &Members,
 ) -> io::Result<Launch> {
     let line = if members.me == 1 || config.others.0.is_empty() {
@@ -140,16 +151,14 @@ fn prepare_launch(
         &config.others.0
     };
     let mut launch = Launch::new(line, host.name(), members, project).map_err(io::Error::other)?;
+    launch.crash_model = files.crash_model;
+    for variable in shlex::split(&config.env.0).unwrap_or_default() {
+        launch.set_variable(&variable);
+    }
     let program = &mut launch.program;
     program.journal = config.journal;
     program.cores = config.processors;
     program.folder.clone_from(&config.folder.0);
-    for variable in shlex::split(&config.env.0).unwrap_or_default() {
-        // getenv returns the first match, so a default of the same name has to go.
-        let name = variable.split('=').next();
-        program.env.retain(|default| default.split('=').next() != name);
-        program.env.push(variable);
-    }
     let mappings =
         project.directory().and_then(|directory| file_mappings(&config.files.0, &directory));
     for (source, destination) in mappings.map_err(io::Error::other)? {

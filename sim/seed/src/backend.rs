@@ -2,11 +2,16 @@
 //! requests into operations on the world, and does nothing once its boot or the run has ended. CPU,
 //! clock and disk behaviour is modelled in `world`, not here.
 
+mod linux_device;
+
+use std::any::Any;
 use std::io;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use filesystem::device::Device;
 use host::arm::{
     Arm, Attachment, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput,
     RetainedState, TaskId, ThreadId, Ticket,
@@ -23,11 +28,12 @@ use crate::world::{RequestKind, World};
 const NEVER_COMPLETING_TICKET: Ticket = Ticket::MAX;
 
 /// The backend for one boot of a simulated host.
+#[derive(Clone)]
 pub struct SimBackend {
     run_handle: RunHandle,
     host_index: usize,
     boot_number: u32,
-    host_name: String,
+    host_name: Arc<str>,
 }
 
 impl SimBackend {
@@ -37,7 +43,7 @@ impl SimBackend {
         boot_number: u32,
         host_name: String,
     ) -> SimBackend {
-        SimBackend { run_handle, host_index, boot_number, host_name }
+        SimBackend { run_handle, host_index, boot_number, host_name: host_name.into() }
     }
 
     /// Borrows the world, or returns `None` if this boot has ended.
@@ -303,6 +309,11 @@ impl Arm for SimBackend {
 
     fn attachment(&self) -> Option<Attachment> {
         self.run_handle.try_world()?.env.attachment.clone()
+    }
+
+    fn service(&self) -> Option<Box<dyn Any + Send>> {
+        let device: Box<dyn Device> = Box::new(self.clone());
+        Some(Box::new(device))
     }
 
     fn virtual_time_ns(&self) -> Option<u64> {

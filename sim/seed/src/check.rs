@@ -200,7 +200,7 @@ impl CheckView<'_> {
 
     /// The length of the prefix of a file that would survive a power loss now.
     pub fn durable_len(&self, host: usize, path: &str) -> u64 {
-        self.world.storage.disk(host).files().durable_len(path)
+        self.world.storage.disk(host).durable_len(path)
     }
 
     /// The virtual time at which the host's monotonic clock reads `mono_ns`, assuming that it keeps
@@ -240,9 +240,7 @@ impl CheckView<'_> {
 
     /// Bytes in the host's files whose names start with `prefix`, durable or not.
     pub fn file_bytes_with_prefix(&self, host: usize, prefix: &str) -> u64 {
-        let files = self.world.storage.disk(host).files();
-        let found = files.list(prefix).into_iter().filter_map(|path| files.find(&path));
-        found.map(|file| files.len(file)).sum()
+        self.world.storage.disk(host).file_bytes_with_prefix(prefix)
     }
 
     /// The released name of [`Self::file_bytes_with_prefix`].

@@ -237,6 +237,7 @@ impl Engine {
         let last_events = history.last_events_by_host.as_ref();
         let snapshot = world.snapshot(self.phase_name, last_events.unwrap_or(&Default::default()));
         self.report.world_snapshot = Some(snapshot);
+        world.storage.export_to_probe(&world.env);
     }
 
     /// Emits the simulator's pending events and drops the futures of discarded tasks.

@@ -44,6 +44,13 @@ pub struct RunNote {
     pub text: String,
 }
 
+impl RunNote {
+    /// A note that `host` made at `at_ns`.
+    pub fn new(kind: NoteKind, at_ns: Time, host: &str, text: impl Into<String>) -> RunNote {
+        RunNote { kind, at_ns, host: host.into(), text: text.into() }
+    }
+}
+
 impl CheckEvidence {
     /// Adds a count. `what` is a plural noun phrase that follows the number: "writes acknowledged".
     pub fn with_count(mut self, count: u64, what: &'static str) -> CheckEvidence {

@@ -66,7 +66,7 @@ fn copy_project_starts_the_server_and_the_client_in_a_copy() {
         .write_executable("server.sh", "#!/bin/sh\ncat conf/a && echo b > conf/a && sleep 1000\n");
     project.write_executable("client.sh", "#!/bin/sh\ncat conf/a\n");
     project.write("conf/a", "a\n");
-    let hint = "hint: cat did not find `conf/a`";
+    let hint = "hint: cat did not find `conf`";
     let without_copy = project.run("storm --seed 0 --client ./client.sh -- ./server.sh");
     without_copy.assert(6, &["NOT TESTED", hint, "--copy-project"]);
     let with_copy =

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::{Errno, SysResult};
+
 /// An integer argument that has symbolic names.
 pub trait Symbolic: Copy + fmt::Display + 'static {
     fn from_bits32(bits: u32) -> Self;
@@ -95,6 +97,12 @@ flags! {
     }
     /// The flags of `preadv2` and `pwritev2`.
     ReadWriteFlags { RWF_HIPRI RWF_DSYNC RWF_SYNC RWF_NOWAIT RWF_APPEND }
+    SyncRangeFlags { SYNC_FILE_RANGE_WAIT_BEFORE SYNC_FILE_RANGE_WRITE SYNC_FILE_RANGE_WAIT_AFTER }
+    InotifyMask {
+        IN_ACCESS IN_MODIFY IN_ATTRIB IN_CLOSE_WRITE IN_CLOSE_NOWRITE IN_OPEN IN_MOVED_FROM IN_MOVED_TO
+        IN_CREATE IN_DELETE IN_DELETE_SELF IN_MOVE_SELF IN_UNMOUNT IN_Q_OVERFLOW IN_IGNORED IN_ONLYDIR
+        IN_DONT_FOLLOW IN_EXCL_UNLINK IN_MASK_CREATE IN_MASK_ADD IN_ISDIR IN_ONESHOT
+    }
     FlockOperation { LOCK_SH LOCK_EX LOCK_NB LOCK_UN }
     Protection if_zero(7, PROT_NONE) { PROT_READ PROT_WRITE PROT_EXEC }
     MapFlags {
@@ -181,6 +189,13 @@ impl OpenFlags {
 
     pub fn is_writable(self) -> bool {
         self.intersects(OpenFlags::O_WRONLY | OpenFlags::O_RDWR)
+    }
+}
+
+impl AtFlags {
+    /// Fails if any flag outside `allowed` is set.
+    pub fn allow_only(self, allowed: AtFlags) -> SysResult {
+        if allowed.contains(self) { Ok(()) } else { Err(Errno::EINVAL) }
     }
 }
 

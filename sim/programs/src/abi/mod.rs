@@ -10,6 +10,7 @@ pub mod structs;
 pub mod time;
 
 pub use errno::{Errno, SysResult};
+pub use filesystem::{PAGE_BYTES, USER_ID};
 pub use flags::*;
 pub use pointer::Ptr;
 pub(crate) use pointer::field;
@@ -18,10 +19,6 @@ pub use signal::{DefaultAction, SigSet, Signal};
 
 /// A simulated process or thread id. It is the same in every run of a seed.
 pub type Pid = u32;
-
-/// The uid and gid of every program.
-pub const USER_ID: u32 = 1000;
-pub const PAGE_BYTES: u64 = 4096;
 
 /// A file descriptor, or `AT_FDCWD` where a syscall takes a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

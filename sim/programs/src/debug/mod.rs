@@ -1,7 +1,7 @@
 //! Looking inside a run: logs, syscall traces, crash reports and gdb. The caller attaches
 //! [`DebugOptions`] to the run. Nothing here changes the run or its digest.
 
-mod backtrace;
+pub mod backtrace;
 mod core_file;
 pub mod crash;
 mod debugger;

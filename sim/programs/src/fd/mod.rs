@@ -23,17 +23,22 @@ pub use table::FdTable;
 pub use timerfd::TimerFd;
 
 use crate::abi::{Events, OpenFlags};
-use crate::context::Blocking;
+use crate::context::{Blocking, Context};
 use crate::net::Socket;
 use crate::sched::WaitQueue;
-use crate::vfs::{Device, Directory, DiskFile, Inode, ReadOnlyFile};
+use crate::vfs::inotify::Inotify;
+use crate::vfs::path::{Entry, Place};
+use crate::vfs::{Device, Directory, Location, NodeId, ReadOnlyFile, RegularFile};
 
 /// What a file descriptor refers to.
 pub enum FileKind {
-    Disk(DiskFile),
+    Regular(RegularFile),
     ReadOnly(ReadOnlyFile),
     Directory(Directory),
+    /// Opened with `O_PATH`.
+    Path(Location),
     Device(Device),
+    Inotify(Rc<Inotify>),
     Pipe(PipeEnd),
     Socket(Rc<Socket>),
     Epoll(Rc<Epoll>),
@@ -58,7 +63,12 @@ impl OpenFile {
             | OpenFlags::O_RDWR
             | OpenFlags::O_NONBLOCK
             | OpenFlags::O_APPEND
-            | OpenFlags::O_SYNC;
+            | OpenFlags::O_SYNC
+            | OpenFlags::O_DIRECT
+            | OpenFlags::O_NOATIME
+            | OpenFlags::O_PATH
+            | OpenFlags::O_TMPFILE
+            | OpenFlags::O_NOFOLLOW;
         Rc::new(OpenFile { kind, flags: Cell::new(flags & kept), offset: Cell::new(0) })
     }
 
@@ -70,22 +80,42 @@ impl OpenFile {
         if self.has_flag(OpenFlags::O_NONBLOCK) { Blocking::Never } else { Blocking::Indefinitely }
     }
 
-    /// The file's inode, if it is on the simulated disk.
-    pub fn inode(&self) -> Option<&Rc<Inode>> {
+    /// Where the file is, if it was opened by a path and keeps track of that.
+    pub fn location(&self) -> Option<&Location> {
         match &self.kind {
-            FileKind::Disk(file) => Some(&file.inode),
-            FileKind::Directory(directory) => directory.inode.as_ref(),
+            FileKind::Regular(file) => Some(&file.location),
+            FileKind::Directory(directory) => Some(&directory.location),
+            FileKind::Path(location) => Some(location),
+            FileKind::Pipe(pipe) => pipe.fifo.as_ref(),
             _ => None,
         }
     }
 
+    /// The file's inode, if it is on a mount.
+    pub fn node_id(&self) -> Option<NodeId> {
+        Some(self.location()?.handle.as_ref()?.node.id())
+    }
+
+    /// The file, as if a path had led to it.
+    pub fn place(self: &Rc<Self>, ctx: &Context) -> Place {
+        let (path, entry) = match &self.kind {
+            _ if let Some(location) = self.location() => return location.place(ctx),
+            FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {
+                (real.path.as_str(), Entry::Real(real.clone()))
+            }
+            FileKind::Device(device) => (device.path(), Entry::Device(*device)),
+            _ => ("", Entry::Anonymous(self.clone())),
+        };
+        Place { path: path.into(), entry }
+    }
+
     /// Whether epoll can watch the file.
     pub fn is_pollable(&self) -> bool {
-        use FileKind::{Device as Dev, Directory, Disk, ReadOnly};
-        !matches!(
-            self.kind,
-            Disk(_) | ReadOnly(_) | Directory(_) | Dev(Device::Null | Device::Zero)
-        )
+        match self.kind {
+            FileKind::Regular(_) | FileKind::ReadOnly(_) | FileKind::Directory(_) => false,
+            FileKind::Device(device) => device == Device::Random,
+            _ => true,
+        }
     }
 
     /// The queues that are notified when [`OpenFile::readiness`] may have changed.
@@ -97,6 +127,7 @@ impl OpenFile {
             FileKind::EventFd(eventfd) => vec![eventfd.waiters.clone()],
             FileKind::TimerFd(timerfd) => vec![timerfd.waiters.clone()],
             FileKind::SignalFd(signalfd) => vec![signalfd.waiters.clone()],
+            FileKind::Inotify(inotify) => vec![inotify.waiters.clone()],
             _ => Vec::new(),
         }
     }
@@ -109,6 +140,7 @@ impl OpenFile {
             FileKind::EventFd(eventfd) => eventfd.readiness(),
             FileKind::TimerFd(timerfd) => Events::EPOLLIN.when(timerfd.has_expired()),
             FileKind::SignalFd(signalfd) => Events::EPOLLIN.when(signalfd.has_signal()),
+            FileKind::Inotify(inotify) => Events::EPOLLIN.when(inotify.has_events()),
             FileKind::Output(_) => Events::EPOLLOUT,
             _ => Events::EPOLLIN | Events::EPOLLOUT,
         };

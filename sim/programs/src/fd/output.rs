@@ -63,6 +63,10 @@ impl Output {
         }
     }
 
+    pub fn is_stdout(&self) -> bool {
+        self.source == LogSource::Stdout
+    }
+
     pub fn write(&self, thread: &Thread, data: &[u8]) {
         let mut pending = self.pending.borrow_mut();
         pending.writes += 1;
@@ -82,7 +86,7 @@ impl Output {
         let text = String::from_utf8_lossy(&bytes);
         let line = OutputLine {
             text: text.trim_end(),
-            is_stdout: self.source == LogSource::Stdout,
+            is_stdout: self.is_stdout(),
             write: pending.writes,
             is_terminated: bytes.ends_with(b"\n"),
         };

@@ -4,9 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
-use crate::abi::{Errno, Events, OpenFlags, SysResult};
+use crate::abi::{Errno, Events, InotifyMask, OpenFlags, SysResult};
 use crate::context::Context;
 use crate::sched::WaitQueue;
+use crate::vfs::{Location, NodeId};
 
 /// The capacity of a new pipe.
 pub const PIPE_BYTES: usize = 65_536;
@@ -49,6 +50,8 @@ pub struct PipeEnd {
     /// For a FIFO that was opened without a writer: the writer's `opens` at that time. Such an end
     /// does not hang up until a writer has come and gone.
     writer_opens_at_open: Option<u64>,
+    /// The FIFO by which this end was opened.
+    pub fifo: Option<Location>,
 }
 
 impl PipeEnd {
@@ -62,13 +65,20 @@ impl PipeEnd {
     fn open(pipe: &Rc<Pipe>, access: OpenFlags) -> PipeEnd {
         let has_no_writer = pipe.writer.open_count.get() == 0;
         let writer_opens_at_open = has_no_writer.then(|| pipe.writer.opens.get());
-        let end = PipeEnd { pipe: pipe.clone(), access, writer_opens_at_open };
+        let end = PipeEnd { pipe: pipe.clone(), access, writer_opens_at_open, fifo: None };
         for (side, opposite) in end.sides() {
             side.open_count.update(|count| count + 1);
             side.opens.update(|opens| opens + 1);
             opposite.waiters.notify();
         }
         end
+    }
+
+    /// Records that this end has been opened by the FIFO at `location`.
+    pub fn of_fifo(mut self, location: Location) -> PipeEnd {
+        location.notify(InotifyMask::IN_OPEN);
+        self.fifo = Some(location);
+        self
     }
 
     /// The sides that this end has open, each with the opposite one.
@@ -149,6 +159,7 @@ impl PipeEnd {
 
 impl Drop for PipeEnd {
     fn drop(&mut self) {
+        self.fifo.iter().for_each(|fifo| fifo.notify(InotifyMask::close(self.access)));
         for (side, opposite) in self.sides() {
             side.open_count.update(|count| count - 1);
             if side.open_count.get() == 0 {
@@ -158,13 +169,13 @@ impl Drop for PipeEnd {
     }
 }
 
-/// The open FIFOs of a host, by inode number.
+/// The open FIFOs of a host, by inode.
 #[derive(Default)]
-pub struct Fifos(RefCell<BTreeMap<u64, Weak<Pipe>>>);
+pub struct Fifos(RefCell<BTreeMap<NodeId, Weak<Pipe>>>);
 
 impl Fifos {
     /// Opens a FIFO. Without `O_NONBLOCK`, this blocks until its other side has been opened.
-    pub async fn open(&self, ctx: &Context, inode: u64, flags: OpenFlags) -> SysResult<PipeEnd> {
+    pub async fn open(&self, ctx: &Context, inode: NodeId, flags: OpenFlags) -> SysResult<PipeEnd> {
         let pipe = self.0.borrow().get(&inode).and_then(Weak::upgrade).unwrap_or_default();
         self.0.borrow_mut().insert(inode, Rc::downgrade(&pipe));
         let blocks = !flags.contains(OpenFlags::O_NONBLOCK);

@@ -126,13 +126,22 @@ pub(super) fn prepare(
     if imports_from_working_directory(line, &executable) {
         program.env.push(format!("PYTHONPATH={}", project.directory.display()));
     }
+    // A path such as `a/../b` needs `a` to exist. Showing `a/..` reveals nothing inside it.
+    let detours =
+        files.iter().flat_map(|file| file.ancestors()).filter(|path| path.ends_with(".."));
+    let detours = detours.filter_map(|path| Some(path.parent()?.canonicalize().ok()?.join("..")));
     let canonical = files.iter().filter_map(|file| file.canonicalize().ok());
     let files = files.iter().cloned().chain(canonical);
-    let shown =
-        files.filter_map(|file| installation_of(&file)?.canonicalize().ok()).chain([directory]);
+    let shown = files
+        .filter_map(|file| installation_of(&file)?.canonicalize().ok())
+        .chain(detours)
+        .chain([directory]);
     program.shown =
         shown.map(|path| path.display().to_string()).filter(|path| path != "/").collect();
-    Ok(Launch { program, project, copies_project: settings.copy_project })
+    Ok(Launch {
+        copies_project: settings.copy_project,
+        ..Launch::with_empty_disk(program, project)
+    })
 }
 
 /// Whether the command is Python that would find modules in the shell's working directory: with

@@ -1,48 +1,91 @@
 //! The copy of the project in which a program can start (`copy_project`).
 //!
-//! The simulated disk cannot execute files, and copying dependencies would take long. Executables
-//! and directories of dependencies therefore become symbolic links into the project.
+//! Copying dependencies and build output would take long, and programs look for their libraries
+//! beside themselves. Executables and directories of dependencies therefore become symbolic links
+//! into the project.
 
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use filesystem::{FileType, Inode, Timestamp};
+
 use super::Project;
 
-const FILE_COUNT_MAX: usize = 10_000;
-const BYTES_MAX: u64 = 64 << 20;
-/// Directories that differ between checkouts, and that programs do not need.
+/// Directories that differ between checkouts, and that servers do not need.
 const OMITTED: &[&str] = &[".git", ".hg", ".jj", "__pycache__"];
 const SWEEP_FILES: [&str; 2] = ["results.jsonl", "envelope.json"];
 
-/// Something that is on the disk at the first start.
-pub enum InitialFile {
-    File(Vec<u8>),
-    Directory,
-    Link(String),
+/// How faithful a copy is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fidelity {
+    /// The copy is the same in every checkout.
+    Portable,
+    /// It has every file, with its permissions. Among executables, only ELF files are linked.
+    Exact,
 }
 
-/// How an entry of the project is copied.
+impl Fidelity {
+    /// The most files and bytes.
+    fn limits(self) -> (usize, u64) {
+        if self == Fidelity::Portable { (10_000, 64 << 20) } else { (100_000, 1 << 30) }
+    }
+}
+
+/// How an entry of the project is copied. Files and directories have their permissions.
 pub enum Source {
-    File(PathBuf),
-    Directory,
+    File(PathBuf, u32),
+    Directory(u32),
     LinkTo(PathBuf),
 }
 
 impl Source {
-    pub fn load(&self, project: &Project) -> io::Result<InitialFile> {
+    fn of(root: &Path, path: &Path, fidelity: Fidelity) -> io::Result<Option<Source>> {
+        let metadata = path.symlink_metadata()?;
+        let is_exact = fidelity == Fidelity::Exact;
+        let permissions = |portable| if is_exact { metadata.mode() & 0o7777 } else { portable };
+        let is_executable = metadata.is_file() && metadata.mode() & 0o111 != 0;
+        let leaves_root = || path.canonicalize().is_ok_and(|target| !target.starts_with(root));
+        Ok(if metadata.is_symlink() && is_exact && !leaves_root() {
+            Some(Source::LinkTo(path.read_link()?))
+        } else if metadata.is_symlink()
+            || is_executable && (!is_exact || is_elf(path))
+            || holds_dependencies(path)
+        {
+            Some(Source::LinkTo(path.into()))
+        } else if metadata.is_dir() {
+            Some(Source::Directory(permissions(0o755)))
+        } else {
+            metadata.is_file().then(|| Source::File(path.into(), permissions(0o644)))
+        })
+    }
+
+    pub fn load(&self, project: &Project, now: Timestamp) -> io::Result<Inode> {
         Ok(match self {
-            Source::File(path) => InitialFile::File(std::fs::read(path)?),
-            Source::Directory => InitialFile::Directory,
-            Source::LinkTo(path) => {
-                InitialFile::Link(project.to_simulated(&path.to_string_lossy()))
+            Source::File(path, permissions) => {
+                let named = |error: io::Error| {
+                    io::Error::other(format!("cannot copy {}: {error}", path.display()))
+                };
+                Inode::file(std::fs::read(path).map_err(named)?, *permissions, now)
             }
+            Source::Directory(permissions) => Inode::new(FileType::Directory, *permissions, now),
+            Source::LinkTo(path) => match path.to_str() {
+                Some(path) => Inode::symlink(project.to_simulated(path), now),
+                None => Inode::symlink(path, now),
+            },
         })
     }
 }
 
+fn is_elf(path: &Path) -> bool {
+    let mut magic = [0; 4];
+    std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut magic)).is_ok()
+        && &magic == b"\x7fELF"
+}
+
 /// Lists what to copy from `root`, by relative path. A directory precedes its entries.
-pub fn list(root: &Path) -> Result<Vec<(String, Source)>, String> {
+pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, String> {
+    let (file_count_max, bytes_max) = fidelity.limits();
     let mut entries = Vec::new();
     let mut bytes = 0;
     let mut directories = vec![root.to_path_buf()];
@@ -53,30 +96,30 @@ pub fn list(root: &Path) -> Result<Vec<(String, Source)>, String> {
             .map(|entry| Ok(entry?.path()))
             .collect::<io::Result<Vec<_>>>()
             .map_err(failed)?;
-        paths.retain(|path| !OMITTED.iter().any(|name| path.ends_with(name)));
-        paths.retain(|path| !holds_only_results(root, path));
+        if fidelity == Fidelity::Portable {
+            paths.retain(|path| !OMITTED.iter().any(|name| path.ends_with(name)));
+            paths.retain(|path| !holds_only_results(root, path));
+        }
         paths.sort();
         for path in paths {
-            let metadata = path.symlink_metadata().map_err(failed)?;
-            let is_executable = metadata.is_file() && metadata.mode() & 0o111 != 0;
-            let source = if metadata.is_symlink() || is_executable || holds_dependencies(&path) {
-                Source::LinkTo(path.clone())
-            } else if metadata.is_dir() {
-                directories.push(path.clone());
-                Source::Directory
-            } else if metadata.is_file() {
-                bytes += metadata.len();
-                Source::File(path.clone())
-            } else {
-                continue;
-            };
-            entries.push((path.strip_prefix(root).unwrap_or(&path).display().to_string(), source));
-            if entries.len() > FILE_COUNT_MAX || bytes > BYTES_MAX {
+            let Some(source) = Source::of(root, &path, fidelity).map_err(failed)? else { continue };
+            match source {
+                Source::File(..) => bytes += path.metadata().map_err(failed)?.len(),
+                Source::Directory(_) => directories.push(path.clone()),
+                Source::LinkTo(_) => {}
+            }
+            entries.push((path.strip_prefix(root).unwrap_or(&path).into(), source));
+            if entries.len() > file_count_max || bytes > bytes_max {
+                let alternative = if fidelity == Fidelity::Portable {
+                    ", or name the needed files with `--file`"
+                } else {
+                    ""
+                };
                 return Err(format!(
-                    "cannot copy {}: it has more than {FILE_COUNT_MAX} files or {} MiB; start from a \
-                     smaller directory, or name the needed files with `--file`",
+                    "cannot copy {}: it has more than {file_count_max} files or {} MiB; start from a \
+                     smaller directory{alternative}",
                     root.display(),
-                    BYTES_MAX >> 20
+                    bytes_max >> 20
                 ));
             }
         }

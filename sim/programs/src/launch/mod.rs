@@ -10,16 +10,17 @@ mod shebang;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use filesystem::{CrashModel, Inode, Timestamp, Tree};
 use host::Members;
 use host::settings::Text;
 
 pub(crate) use command::find_executable;
 pub use command::{find, find_in};
-pub use copy::InitialFile;
 pub use project::{PROJECT_MOUNT, Project};
 pub use shebang::Shebang;
 
-use crate::Program;
+use crate::{Journal, Program};
+use copy::Fidelity;
 
 host::settings! {
     /// The user's project, from which a command's files come.
@@ -45,11 +46,12 @@ impl ProjectSettings {
         }
     }
 
-    /// The relative paths of what `copy_project` copies or links. Each of them affects the run.
+    /// The relative paths of what `copy_project` copies or links.
     pub fn copied_paths(&self) -> Vec<String> {
         let directory = self.directory().ok().filter(|_| self.copy_project);
-        let entries = directory.and_then(|directory| copy::list(&directory).ok());
-        entries.into_iter().flatten().map(|(path, _)| path).collect()
+        let entries =
+            directory.and_then(|directory| copy::list(&directory, Fidelity::Portable).ok());
+        entries.into_iter().flatten().map(|(path, _)| path.display().to_string()).collect()
     }
 
     /// Checks that the command `line` can run, and that the directory can be copied if requested.
@@ -60,7 +62,7 @@ impl ProjectSettings {
         }
         find_in(line, &self.directory()?)?;
         if self.copy_project {
-            copy::list(&self.directory()?)?;
+            copy::list(&self.directory()?, Fidelity::Portable)?;
         }
         Ok(())
     }
@@ -73,6 +75,10 @@ pub struct Launch {
     pub program: Program,
     pub(crate) project: Project,
     pub(crate) copies_project: bool,
+    /// Applies unless `program.journal` asks for POSIX.
+    pub crash_model: CrashModel,
+    /// What a new disk contains, instead of the initial files.
+    pub disk_image: Option<Tree>,
 }
 
 impl Launch {
@@ -89,7 +95,56 @@ impl Launch {
     /// Launches a program that the caller has built, from the current directory.
     pub(crate) fn of_program(program: Program) -> io::Result<Launch> {
         let project = Project::around(&std::env::current_dir()?, &command::named_files(&program));
-        Ok(Launch { program, project, copies_project: false })
+        Ok(Launch::with_empty_disk(program, project))
+    }
+
+    fn with_empty_disk(program: Program, project: Project) -> Launch {
+        Launch {
+            program,
+            project,
+            copies_project: false,
+            crash_model: CrashModel::Ext4,
+            disk_image: None,
+        }
+    }
+
+    pub(crate) fn effective_crash_model(&self) -> CrashModel {
+        if self.program.journal == Journal::Posix { CrashModel::Posix } else { self.crash_model }
+    }
+
+    /// A disk on which the working directory is an exact copy of the project's directory.
+    pub fn image_of_project(&self) -> io::Result<Tree> {
+        let now = crate::vfs::PROJECT_MTIME;
+        let mut tree =
+            crate::vfs::disk_tree(&Launch { copies_project: false, ..self.clone() }, now)?;
+        for (path, inode) in self.copied_files(Fidelity::Exact, now)? {
+            tree.install(&path, inode);
+        }
+        Ok(tree)
+    }
+
+    /// Makes the absolute paths in the arguments and the environment refer to the copy of the
+    /// project's directory.
+    pub fn redirect_paths_to_copy(&mut self) {
+        let Some(directory) = self.project.directory.to_str().filter(|it| *it != "/") else {
+            return;
+        };
+        for text in self.program.args.iter_mut().skip(1).chain(&mut self.program.env) {
+            *text = project::replace_directory(text, directory, &self.program.folder);
+        }
+    }
+
+    /// Sets an environment variable, given as `NAME=value`.
+    pub fn set_variable(&mut self, variable: &str) {
+        let name = variable.split('=').next();
+        // getenv returns the first match, so a default of the same name has to go.
+        self.program.env.retain(|default| default.split('=').next() != name);
+        self.program.env.push(variable.into());
+    }
+
+    /// The real path for one that programs see.
+    pub fn to_real(&self, path: &Path) -> PathBuf {
+        path.to_str().map_or_else(|| path.into(), |path| self.project.to_real(path))
     }
 
     /// Replaces the project's real path in `text` with the one that programs see.
@@ -97,24 +152,33 @@ impl Launch {
         self.project.to_simulated(text)
     }
 
-    /// The files on the disk at the first start, by path.
-    pub(crate) fn initial_files(&self) -> io::Result<Vec<(String, InitialFile)>> {
-        let mut files = Vec::new();
-        if self.copies_project {
-            for (relative, source) in
-                copy::list(&self.project.directory).map_err(io::Error::other)?
-            {
-                let path = format!("{}/{relative}", self.program.folder.trim_end_matches('/'));
-                if !self.program.files.contains_key(&path) {
-                    files.push((path, source.load(&self.project)?));
-                }
-            }
+    fn copied_files(
+        &self,
+        fidelity: Fidelity,
+        now: Timestamp,
+    ) -> io::Result<Vec<(PathBuf, Inode)>> {
+        let directory = PathBuf::from(self.to_simulated(&self.program.folder));
+        let sources = copy::list(&self.project.directory, fidelity).map_err(io::Error::other)?;
+        sources
+            .into_iter()
+            .map(|(path, it)| Ok((directory.join(path), it.load(&self.project, now)?)))
+            .collect()
+    }
+
+    /// The files on the disk at the first start, by path. Later ones replace earlier ones.
+    pub(crate) fn initial_files(&self, now: Timestamp) -> io::Result<Vec<(PathBuf, Inode)>> {
+        let mut files = if self.copies_project {
+            self.copied_files(Fidelity::Portable, now)?
+        } else {
+            Vec::new()
+        };
+        for (path, data) in &self.program.files {
+            // The modes of the sources are not known, so anything that can be executed may be.
+            let is_executable = data.starts_with(b"\x7fELF") || data.starts_with(b"#!");
+            let inode = Inode::file(data.clone(), if is_executable { 0o755 } else { 0o644 }, now);
+            files.push((self.to_simulated(path).into(), inode));
         }
-        let given = self.program.files.iter();
-        files.extend(
-            given.map(|(path, content)| (path.clone(), InitialFile::File(content.clone()))),
-        );
-        Ok(files.into_iter().map(|(path, file)| (self.to_simulated(&path), file)).collect())
+        Ok(files)
     }
 
     /// The program with the paths that it sees.

@@ -72,23 +72,8 @@ impl Project {
     /// Replaces the root in every path that occurs in `text`, unless the path leaves the project
     /// through `..`.
     pub fn to_simulated(&self, text: &str) -> String {
-        let Some(root) = self.root() else { return text.to_string() };
-        let is_path_char = |c: char| !c.is_whitespace() && !"\"'`:;,=<>|&()".contains(c);
-        let mut result = String::new();
-        let mut copied = 0;
-        for (start, _) in text.match_indices(root) {
-            let before = text[..start].rsplit(|c| !is_path_char(c)).next().unwrap_or_default();
-            let after =
-                text[start + root.len()..].split(|c| !is_path_char(c)).next().unwrap_or_default();
-            // An option such as `-I` may precede the path.
-            let starts_path = !before.contains(['/', '.']);
-            if starts_path && (after.is_empty() || after.starts_with('/')) && stays_inside(after) {
-                result += &text[copied..start];
-                result += PROJECT_MOUNT;
-                copied = start + root.len();
-            }
-        }
-        result + &text[copied..]
+        self.root()
+            .map_or_else(|| text.to_string(), |root| replace_directory(text, root, PROJECT_MOUNT))
     }
 
     /// The path below the mount point, if `path` is in the project: empty or starting with `/`.
@@ -104,6 +89,26 @@ impl Project {
             None => path.into(),
         }
     }
+}
+
+/// Replaces `directory` in every path that occurs in `text` and stays inside it.
+pub(super) fn replace_directory(text: &str, directory: &str, replacement: &str) -> String {
+    let is_path_char = |c: char| !c.is_whitespace() && !"\"'`:;,=<>|&()".contains(c);
+    let mut result = String::new();
+    let mut copied = 0;
+    for (start, _) in text.match_indices(directory) {
+        let before = text[..start].rsplit(|c| !is_path_char(c)).next().unwrap_or_default();
+        let after =
+            text[start + directory.len()..].split(|c| !is_path_char(c)).next().unwrap_or_default();
+        // An option such as `-I` may precede the path.
+        let starts_path = !before.contains(['/', '.']);
+        if starts_path && (after.is_empty() || after.starts_with('/')) && stays_inside(after) {
+            result += &text[copied..start];
+            result += replacement;
+            copied = start + directory.len();
+        }
+    }
+    result + &text[copied..]
 }
 
 /// Whether a path below a directory never leaves that directory.

@@ -1,10 +1,14 @@
 //! Binding and connecting sockets. Source: bind(2), connect(2), unix(7).
 
+use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use filesystem::FileType;
 use host::Addr;
 
 use super::address::{destination, host_with_ip};
@@ -13,10 +17,12 @@ use super::ports::UnixName;
 use super::socket::State;
 use super::stream::Stream;
 use super::{Address, Network, Socket, tcp};
-use crate::abi::{Domain, Errno, Fd, MessageFlags, Pid, SocketOption, SocketType, SysResult};
+use crate::abi::{
+    AccessMode, Domain, Errno, Fd, MessageFlags, Pid, SocketOption, SocketType, SysResult,
+};
 use crate::context::{Blocking, Context};
-use crate::vfs::InodeKind;
-use crate::vfs::path::{self, Entry, LastComponent};
+use crate::vfs::namespace;
+use crate::vfs::path::{self, LastLink};
 
 /// When a connection attempt fails. Source: tcp(7), with `tcp_syn_retries` = 6.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(127);
@@ -66,7 +72,7 @@ impl Socket {
                 self.network.ports.bind(self, address)?;
                 self.start_receiving_udp().await
             }
-            Address::Unix(name) => self.bind_unix(ctx, name).await,
+            Address::Unix(name) => self.bind_unix(ctx, name),
             Address::Netlink(_) | Address::Unspecified => {
                 self.local.replace(Address::Netlink(ctx.process().pid));
                 Ok(())
@@ -74,7 +80,7 @@ impl Socket {
         }
     }
 
-    async fn bind_unix(self: &Rc<Self>, ctx: &Context, mut name: Vec<u8>) -> SysResult {
+    fn bind_unix(self: &Rc<Self>, ctx: &Context, mut name: Vec<u8>) -> SysResult {
         if name.is_empty() {
             // Autobind.
             name = format!("\0{:05x}", self.id).into_bytes();
@@ -82,12 +88,11 @@ impl Socket {
         let key = if name[0] == 0 {
             UnixName::Abstract(self.kind, name.clone())
         } else {
-            let path = path::resolve_new(ctx, Fd::AT_FDCWD, &String::from_utf8_lossy(&name));
-            let path = path
+            let path = Path::new(OsStr::from_bytes(&name));
+            let parent = namespace::resolve_new(ctx, Fd::AT_FDCWD, path, FileType::Socket)
                 .map_err(|errno| if errno == Errno::EEXIST { Errno::EADDRINUSE } else { errno })?;
-            UnixName::Inode(
-                ctx.machine.vfs.disk.create(&path, InodeKind::Socket, 0o755).await?.number,
-            )
+            let inode = namespace::new_inode(ctx, FileType::Socket, 0o777);
+            UnixName::Inode(namespace::create(ctx, &parent, inode)?.node.id())
         };
         self.network.ports.bind_unix(self, key)?;
         self.local.replace(Address::Unix(name));
@@ -100,15 +105,15 @@ impl Socket {
             None => return Err(Errno::EINVAL),
             Some(0) => UnixName::Abstract(self.kind, name.to_vec()),
             Some(_) => {
-                let path = String::from_utf8_lossy(name);
-                match path::lookup(
+                let place = path::resolve(
                     ctx,
-                    &path::resolve(ctx, Fd::AT_FDCWD, &path, LastComponent::Follow)?,
-                ) {
-                    Entry::Disk(inode) => UnixName::Inode(inode.number),
-                    Entry::Missing => return Err(Errno::ENOENT),
-                    _ => return Err(Errno::ECONNREFUSED),
-                }
+                    Fd::AT_FDCWD,
+                    OsStr::from_bytes(name).as_ref(),
+                    LastLink::Follow,
+                )?;
+                let node = place.entry.node().ok_or(Errno::ECONNREFUSED)?;
+                node.check_access(AccessMode::W_OK)?;
+                UnixName::Inode(node.id())
             }
         };
         // A name may outlive its socket.

@@ -13,6 +13,7 @@ use host::{Clock, Mono};
 use super::socket::State;
 use super::{Address, Socket};
 use crate::abi::{Errno, SocketOption, SocketType, SysResult};
+use crate::vfs::NodeId;
 
 /// `net.ipv4.ip_local_port_range`.
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 32_768..=60_999;
@@ -70,7 +71,7 @@ impl Claim {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UnixName {
     Abstract(SocketType, Vec<u8>),
-    Inode(u64),
+    Inode(NodeId),
 }
 
 /// What the kernel remembers about ports after their processes are gone.

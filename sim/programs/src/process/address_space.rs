@@ -3,14 +3,16 @@
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::ops::Range;
+use std::rc::Rc;
 
+use filesystem::RangeSet;
 use host::{Host, Mono, NoteKind};
 
 use crate::tracer::instructions::{INT3, Patches};
 use crate::tracer::spin::LoopBreakpoints;
 use crate::tracer::vdso::SimulatorPages;
+use crate::tracer::write_tracker::WriteTracker;
 use crate::tracer::{CodeScan, Memory};
-use crate::vfs::SharedMapping;
 
 /// An address space. A child of `vfork` shares its parent's until it calls `execve`.
 #[derive(Clone)]
@@ -22,8 +24,11 @@ pub struct AddressSpace {
     pub published_at: Cell<Option<Mono>>,
     pub patches: RefCell<Patches>,
     pub loop_breakpoints: RefCell<LoopBreakpoints>,
-    /// The shared mappings of files on the simulated disk. Some may have been unmapped since.
-    pub shared_mappings: RefCell<Vec<SharedMapping>>,
+    /// Whether a file of a mount has been mapped.
+    pub has_mapped_shadow: Cell<bool>,
+    /// The addresses of the shared mappings of such files. Some may have been unmapped since.
+    pub shared_ranges: RefCell<RangeSet>,
+    pub write_tracker: RefCell<Option<Rc<WriteTracker>>>,
     /// The code of the files that contain the runtime of a sanitizer.
     pub sanitizer_code: RefCell<Vec<Range<u64>>>,
     /// Whether the process has mapped memory in which it can generate code.
@@ -38,7 +43,9 @@ impl AddressSpace {
             published_at: Cell::new(None),
             patches: RefCell::default(),
             loop_breakpoints: RefCell::default(),
-            shared_mappings: RefCell::default(),
+            has_mapped_shadow: Cell::new(false),
+            shared_ranges: RefCell::default(),
+            write_tracker: RefCell::default(),
             sanitizer_code: RefCell::default(),
             generates_code: Cell::new(false),
         }

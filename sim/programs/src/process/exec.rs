@@ -4,35 +4,49 @@
 //! The simulated kernel resolves the path and handles `#!`, so that no real path of the project
 //! reaches the program. Its length would shift the stack.
 //!
-//! Not supported: executables on the simulated disk.
+//! The real kernel executes a program that is on a mount from a copy in memory.
 
 use std::fs::File;
-use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::{AddressSpace, Image, Thread, exit};
-use crate::abi::{Errno, Fd, Ptr, Signal, SysResult, USER_ID, WaitStatus};
+use crate::abi::{AccessMode, Errno, Fd, Ptr, Signal, SysResult, USER_ID, WaitStatus};
 use crate::context::Context;
 use crate::launch::Shebang;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::{SCRATCH_BYTES, SimulatorPages};
 use crate::tracer::{Memory, Resume, Tracee, maps, scan_file};
-use crate::vfs::path::{self, Entry, LastComponent};
+use crate::vfs::path::{self, Entry, LastLink};
+use crate::vfs::{copy_to_memory_file, path_for_tracees};
 
 /// How many scripts may name another script as their interpreter. Source: execve(2).
 const INTERPRETER_DEPTH_MAX: usize = 5;
 /// How much of a file the kernel reads to find its format. `BINPRM_BUF_SIZE`.
-const HEADER_BYTES: u64 = 256;
+const HEADER_BYTES: usize = 256;
+/// The path of a copy in memory is padded to this length, whatever the simulator's pid is.
+const COPY_PATH_BYTES: usize = 40;
 
 /// Replaces the calling process's program. On success the calling thread is gone, and a new one is
 /// runnable.
-pub fn execute(ctx: &Context, path: &str, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>) -> SysResult {
-    let mut image = Image { path: path.to_string(), executable: String::new(), args, env };
-    resolve_executable(ctx, &mut image)?;
+pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>) -> SysResult {
+    let mut image =
+        Image { path: path.display().to_string(), executable: String::new(), args, env };
+    let copy = resolve_executable(ctx, path, &mut image)?;
     let process = ctx.process();
     // `AT_EXECFN` points to a copy of the real path, which is later overwritten with `path`.
-    let real_path = ctx.machine.vfs.real.exec_path(&image.executable, path.len());
+    let len = image.path.len();
+    let real_path = match &copy {
+        Some(copy) => format!(
+            "{:/>1$}",
+            path_for_tracees(copy).display().to_string(),
+            len.max(COPY_PATH_BYTES)
+        )
+        .into_bytes(),
+        None => ctx.machine.vfs.real.exec_path(&image.executable, len),
+    };
     let arguments = write_arguments(ctx, &real_path, &image)?;
     let tracee =
         ctx.thread.tracee.inject_execve(&arguments, process.host_pid, process.host_group)?;
@@ -66,35 +80,44 @@ pub fn execute(ctx: &Context, path: &str, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>)
 }
 
 /// Follows `#!` lines until `image.executable` is an ELF file, and adds them to the arguments.
-fn resolve_executable(ctx: &Context, image: &mut Image) -> SysResult {
-    let mut path = image.path.clone();
+/// Returns a copy of that file if the real machine does not have it.
+fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResult<Option<File>> {
+    let mut path = PathBuf::from(path);
     for _ in 0..INTERPRETER_DEPTH_MAX {
-        image.executable = path::resolve(ctx, Fd::AT_FDCWD, &path, LastComponent::Follow)?;
-        let mut header = Vec::new();
-        File::open(real_executable(ctx, &image.executable)?)?
-            .take(HEADER_BYTES)
-            .read_to_end(&mut header)?;
+        let place = path::resolve(ctx, Fd::AT_FDCWD, &path, LastLink::Follow)?;
+        image.executable = place.path.display().to_string();
+        let file = open_executable(ctx, &place.entry)?;
+        let mut header = vec![0; HEADER_BYTES];
+        let len = file.read_at(&mut header, 0)?;
         if header.starts_with(b"\x7fELF") {
-            return Ok(());
+            return Ok(place.entry.node().map(|_| file));
         }
-        let shebang = Shebang::parse(&header).ok_or(Errno::ENOEXEC)?;
+        let shebang = Shebang::parse(&header[..len]).ok_or(Errno::ENOEXEC)?;
         let real_files = &ctx.machine.vfs.real;
-        let script = real_files.script_path(&path);
-        path = real_files.project.to_simulated(&shebang.interpreter);
-        let prefix = [Some(path.clone()), shebang.argument, Some(script)];
+        let script = match path.to_str() {
+            Some(path) => real_files.script_path(path).into_bytes(),
+            None => path.as_os_str().as_bytes().to_vec(),
+        };
+        let interpreter = real_files.project.to_simulated(&shebang.interpreter);
+        path = PathBuf::from(&interpreter);
+        let prefix =
+            [Some(interpreter), shebang.argument].into_iter().flatten().map(String::into_bytes);
         let replaced = image.args.len().min(1);
-        image.args.splice(..replaced, prefix.into_iter().flatten().map(String::into_bytes));
+        image.args.splice(..replaced, prefix.chain([script]));
     }
     Err(Errno::ELOOP)
 }
 
-fn real_executable(ctx: &Context, path: &str) -> SysResult<PathBuf> {
-    match path::lookup(ctx, path) {
-        Entry::Real(file) if file.is_executable_file() => Ok(file.real_path.clone()),
-        Entry::Disk(inode) if inode.is_executable_file() => {
-            Err(ctx.refuse(format_args!("execve of {path}, on the simulated disk"), Errno::ENOEXEC))
+fn open_executable(ctx: &Context, entry: &Entry) -> SysResult<File> {
+    match entry {
+        Entry::Real(file) if file.is_executable_file() => Ok(File::open(&file.real_path)?),
+        Entry::Mounted(handle) => {
+            handle.node.check_access(AccessMode::X_OK)?;
+            ctx.machine.vfs.mappings.collect(&ctx.machine, &handle.node);
+            let copy = |contents| Ok(copy_to_memory_file(maps::EXECUTABLE_COPY, contents)?);
+            let files = handle.node.mount.files();
+            files.tree()[handle.node.number].contents().ok_or(Errno::EACCES).and_then(copy)
         }
-        Entry::Missing => Err(path::not_found(ctx, path)),
         _ => Err(Errno::EACCES),
     }
 }

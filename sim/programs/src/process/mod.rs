@@ -1,7 +1,7 @@
 //! Processes and threads as a program sees them. The real kernel creates them, and the simulated
 //! kernel gives them pids and tids that are the same in every run.
 //!
-//! Not modelled: users and groups. A program runs as uid 1000 with full access to its disk.
+//! Not modelled: users and groups. A program runs as uid 1000, which owns every file.
 
 mod address_space;
 pub mod exec;
@@ -30,7 +30,7 @@ use crate::abi::{Fd, OpenFlags, Pid, Signal, SysResult, WaitStatus};
 use crate::fd::{FdTable, FileKind, OpenFile};
 use crate::sched::WaitQueue;
 use crate::tracer::{HostPid, Memory};
-use crate::vfs::Directory;
+use crate::vfs::Location;
 use signal::SignalState;
 use timers::Timers;
 
@@ -66,7 +66,7 @@ pub struct Process {
     image: RefCell<Rc<Image>>,
     address_space: RefCell<Rc<AddressSpace>>,
     files: RefCell<Rc<FdTable>>,
-    pub working_directory: RefCell<Rc<Directory>>,
+    pub working_directory: RefCell<Rc<Location>>,
     pub umask: Cell<u32>,
     pub limits: RefCell<Limits>,
     pub signals: SignalState,
@@ -99,7 +99,7 @@ impl Process {
         host_pid: HostPid,
         address_space: Rc<AddressSpace>,
         files: Rc<FdTable>,
-        working_directory: Rc<Directory>,
+        working_directory: Rc<Location>,
         rng: Rng,
     ) -> Process {
         Process {

@@ -7,14 +7,15 @@ use std::os::unix::ffi::OsStrExt;
 use std::rc::Rc;
 
 use super::{AddressSpace, Process, Thread, exec};
-use crate::abi::{CloneFlags, Errno, Pid, Ptr, SysResult};
+use crate::abi::{CloneFlags, Errno, Fd, Pid, Ptr, SysResult};
 use crate::context::Context;
 use crate::fd::{FdTable, Listener};
 use crate::machine::Machine;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::{HostPid, Resume, Tracee, seccomp, sys};
-use crate::vfs::Directory;
+use crate::vfs::path::{self, LastLink};
+use crate::vfs::{Handle, Location};
 
 /// Starts the boot's program.
 pub fn start_first_process(
@@ -30,19 +31,21 @@ pub fn start_first_process(
         tracee.host_tid,
         Rc::new(AddressSpace::new(pid.into(), SimulatorPages::map(&tracee)?)),
         Rc::new(FdTable::with_standard_streams(machine, listener)),
-        Rc::new(Directory::at(&machine.vfs, &program.folder)),
+        Rc::new(Location::of_handle(Handle::new(machine.vfs.disk.root(), None), "/".into())),
         machine.process_rng(pid),
     ));
     machine.add_process(&process);
     let thread = Thread::add(machine, &process, pid, tracee);
     let bytes = |strings: &[String]| strings.iter().map(|s| s.clone().into_bytes()).collect();
     let ctx = Context { machine: machine.clone(), thread };
-    exec::execute(&ctx, &program.path, bytes(&program.args), bytes(&program.env)).map_err(
-        |errno| {
-            let kind = io::Error::from(errno).kind();
-            io::Error::new(kind, format!("{}: {}", program.path, errno.description()))
-        },
-    )?;
+    let describe = |path: &str, errno: Errno| {
+        io::Error::new(io::Error::from(errno).kind(), format!("{path}: {}", errno.description()))
+    };
+    let directory = path::resolve(&ctx, Fd::AT_FDCWD, program.folder.as_ref(), LastLink::Follow);
+    let directory = directory.map_err(|errno| describe(&program.folder, errno))?;
+    process.working_directory.replace(Rc::new(Location::of(directory)));
+    exec::execute(&ctx, program.path.as_ref(), bytes(&program.args), bytes(&program.env))
+        .map_err(|errno| describe(&program.path, errno))?;
     Ok(process)
 }
 
@@ -104,6 +107,9 @@ pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
     }
     if !is_thread {
         Watchdog::start_timer(&thread)?;
+    }
+    if !flags.contains(CloneFlags::CLONE_VM) {
+        machine.vfs.mappings.on_fork(&thread);
     }
     if flags.contains(CloneFlags::CLONE_VFORK) {
         process.exec_or_exit.notified().await;

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::WaitQueue;
+use crate::vfs::NodeId;
 
 /// Matches every waiter. `FUTEX_BITSET_MATCH_ANY`.
 pub const ANY_BITSET: u32 = u32::MAX;
@@ -23,7 +24,7 @@ pub enum FutexKey {
     },
     /// In a shared mapping of a file.
     File {
-        inode: u64,
+        file: NodeId,
         offset: u64,
     },
 }

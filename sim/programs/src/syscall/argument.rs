@@ -1,11 +1,16 @@
 //! The types of syscall parameters, and how each is printed in a trace.
 
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+
 use super::strace::{self, Describe};
 use crate::abi::structs::{FromUser, iovec, pollfd};
-use crate::abi::{Errno, Fd, Mode, Ptr, Symbolic, SysResult};
+use crate::abi::{AtFlags, Errno, Fd, Mode, Ptr, Symbolic, SysResult};
 use crate::context::Context;
 use crate::net;
 use crate::tracer::Memory;
+use crate::vfs::path::{self, LastLink, Place};
 
 /// The longest argument or environment variable. `MAX_ARG_STRLEN`.
 const ARGUMENT_BYTES_MAX: usize = 128 << 10;
@@ -193,9 +198,23 @@ output_pointers! {
 }
 
 impl PathPtr {
-    pub fn read(self, ctx: &Context) -> SysResult<String> {
-        let bytes = ctx.memory().read_c_string(self.0, libc::PATH_MAX as usize)?;
-        String::from_utf8(bytes).map_err(|_| ctx.refuse("a path that is not UTF-8", Errno::EILSEQ))
+    pub fn read(self, ctx: &Context) -> SysResult<PathBuf> {
+        Ok(OsString::from_vec(ctx.memory().read_c_string(self.0, libc::PATH_MAX as usize)?).into())
+    }
+
+    /// Resolves the path of a file that exists, observing `AT_EMPTY_PATH` and `AT_SYMLINK_NOFOLLOW`.
+    pub fn resolve(self, ctx: &Context, dirfd: Fd, flags: AtFlags) -> SysResult<Place> {
+        let allows_empty = flags.contains(AtFlags::AT_EMPTY_PATH);
+        let path = if self.0 == 0 && allows_empty { PathBuf::new() } else { self.read(ctx)? };
+        if allows_empty && path.as_os_str().is_empty() {
+            return path::start_of(ctx, dirfd);
+        }
+        path::resolve(
+            ctx,
+            dirfd,
+            &path,
+            LastLink::keep_if(flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW)),
+        )
     }
 }
 

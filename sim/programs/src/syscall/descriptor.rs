@@ -33,12 +33,12 @@ pub fn close_range(ctx: &Context, first: u32, last: u32, flags: CloseRangeFlags)
 }
 
 pub fn dup(ctx: &Context, oldfd: Fd) -> SysResult<Fd> {
-    ctx.process().add_fd(ctx.file(oldfd)?, false, Fd(0))
+    ctx.process().add_fd(ctx.file_or_path(oldfd)?, false, Fd(0))
 }
 
 pub fn dup2(ctx: &Context, oldfd: Fd, newfd: Fd) -> SysResult<Fd> {
     if oldfd == newfd {
-        ctx.file(oldfd).map(|_| newfd)
+        ctx.file_or_path(oldfd).map(|_| newfd)
     } else {
         dup3(ctx, oldfd, newfd, FdFlags::empty())
     }
@@ -51,7 +51,8 @@ pub fn dup3(ctx: &Context, oldfd: Fd, newfd: Fd, flags: FdFlags) -> SysResult<Fd
     if !is_within_limit(ctx, newfd) {
         return Err(Errno::EBADF);
     }
-    let replaced = ctx.process().files().replace(newfd, ctx.file(oldfd)?, !flags.is_empty());
+    let replaced =
+        ctx.process().files().replace(newfd, ctx.file_or_path(oldfd)?, !flags.is_empty());
     replaced.inspect(|file| ctx.machine.vfs.locks.on_close(ctx.process(), file));
     Ok(newfd)
 }
@@ -76,11 +77,13 @@ pub async fn fcntl(ctx: &Context, fd: Fd, op: FcntlCommand, arg: Address) -> Sys
         FcntlCommand::F_GETFD => Ok(if files.cloexec(fd)? { libc::FD_CLOEXEC } else { 0 }),
         FcntlCommand::F_SETFD => files.set_cloexec(fd, int_arg & libc::FD_CLOEXEC != 0).map(|()| 0),
         FcntlCommand::F_GETFL => Ok(file.flags.get().bits() as i32),
+        _ if file.has_flag(OpenFlags::O_PATH) => Err(Errno::EBADF),
         FcntlCommand::F_SETFL => {
             if int_arg & libc::O_ASYNC != 0 {
                 ctx.ignore("fcntl(F_SETFL, O_ASYNC)");
             }
-            let settable = OpenFlags::O_NONBLOCK | OpenFlags::O_APPEND;
+            let mut settable = OpenFlags::O_NONBLOCK | OpenFlags::O_APPEND | OpenFlags::O_NOATIME;
+            settable.set(OpenFlags::O_DIRECT, matches!(file.kind, FileKind::Regular(_)));
             let requested = OpenFlags::from_bits_truncate(int_arg as u32) & settable;
             file.flags.update(|flags| flags.difference(settable) | requested);
             Ok(0)
@@ -118,10 +121,10 @@ async fn record_lock(
     pointer: Ptr<Flock>,
 ) -> SysResult {
     let Flock { l_type, l_whence, l_start, l_len, .. } = ctx.memory().read(pointer)?;
-    let FileKind::Disk(disk_file) = &file.kind else { return Ok(()) };
+    let FileKind::Regular(regular) = &file.kind else { return Ok(()) };
     let origin = match Whence(l_whence.into()) {
         Whence::SEEK_CUR => file.offset.get(),
-        Whence::SEEK_END => disk_file.size().await?,
+        Whence::SEEK_END => regular.size(),
         _ => 0,
     };
     let start = (origin as i64).checked_add(l_start).ok_or(Errno::EINVAL)?;
@@ -140,17 +143,14 @@ async fn record_lock(
         }
         _ => Owner::Description(Rc::downgrade(file)),
     };
-    let request = Lock {
-        family: LockFamily::Record,
-        inode_number: disk_file.inode.number,
-        owner,
-        range,
-        mode,
-    };
+    let request =
+        Lock { family: LockFamily::Record, file: regular.node().id(), owner, range, mode };
     match op {
         FcntlCommand::F_GETLK | FcntlCommand::F_OFD_GETLK => {
             report_conflict(ctx, &request, pointer)
         }
+        _ if mode == LockMode::Shared && !file.flags.get().is_readable() => Err(Errno::EBADF),
+        _ if mode == LockMode::Exclusive && !file.flags.get().is_writable() => Err(Errno::EBADF),
         FcntlCommand::F_SETLK | FcntlCommand::F_OFD_SETLK => {
             acquire(ctx, &request, Blocking::Never).await
         }
@@ -185,15 +185,9 @@ pub async fn flock(ctx: &Context, fd: Fd, op: FlockOperation) -> SysResult {
         FlockOperation::LOCK_UN => LockMode::Unlocked,
         _ => return Err(Errno::EINVAL),
     };
-    let Some(inode) = file.inode() else { return Ok(()) };
+    let Some(node) = file.node_id() else { return Ok(()) };
     let owner = Owner::Description(Rc::downgrade(&file));
-    let request = Lock {
-        family: LockFamily::Flock,
-        inode_number: inode.number,
-        owner,
-        range: WHOLE_FILE,
-        mode,
-    };
+    let request = Lock { family: LockFamily::Flock, file: node, owner, range: WHOLE_FILE, mode };
     let blocking =
         if op.contains(FlockOperation::LOCK_NB) { Blocking::Never } else { Blocking::Indefinitely };
     acquire(ctx, &request, blocking).await
@@ -217,6 +211,12 @@ pub fn ioctl(ctx: &Context, fd: Fd, op: IoctlRequest, argp: Address) -> SysResul
         }
         (IoctlRequest::FIONREAD, FileKind::Socket(socket)) => {
             ctx.memory().write(int_arg, socket.readable_bytes() as i32)
+        }
+        (IoctlRequest::FIONREAD, FileKind::Inotify(inotify)) => {
+            ctx.memory().write(int_arg, inotify.readable_bytes() as i32)
+        }
+        (IoctlRequest::FIONREAD, FileKind::Regular(regular)) => {
+            ctx.memory().write(int_arg, regular.size().wrapping_sub(file.offset.get()) as i32)
         }
         (IoctlRequest::TIOCOUTQ, FileKind::Socket(socket)) => {
             ctx.memory().write(int_arg, socket.unsent_bytes() as i32)

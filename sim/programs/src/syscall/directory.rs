@@ -1,19 +1,16 @@
-//! Syscalls that list directories, and that create, rename and remove their entries. Entries of the
-//! real machine cannot be changed, as on a read-only mount.
+//! Syscalls that list directories, and that create, rename and remove their entries.
 
+use std::os::unix::ffi::OsStrExt;
 use std::rc::Rc;
+
+use filesystem::{FileType, Inode, RenameMode};
 
 use super::argument::{Address, OutBuffer, PathPtr};
 use crate::abi::{AtFlags, Errno, Fd, Mode, RenameFlags, SysResult};
 use crate::context::Context;
 use crate::fd::FileKind;
-use crate::vfs::path::{self, Entry, LastComponent};
-use crate::vfs::{Directory, InodeKind, device_of};
-
-/// Resolves a path that names a symbolic link itself.
-fn resolve_entry(ctx: &Context, dirfd: Fd, pathname: PathPtr) -> SysResult<String> {
-    path::resolve(ctx, dirfd, &pathname.read(ctx)?, LastComponent::Keep)
-}
+use crate::vfs::path::{self, LastLink, Place};
+use crate::vfs::{Location, namespace};
 
 pub fn getdents64(ctx: &Context, fd: Fd, dirp: Address, count: u32) -> SysResult<usize> {
     let file = ctx.file(fd)?;
@@ -24,49 +21,81 @@ pub fn getdents64(ctx: &Context, fd: Fd, dirp: Address, count: u32) -> SysResult
     Ok(records.len())
 }
 
-pub async fn mkdir(ctx: &Context, pathname: PathPtr, mode: Mode) -> SysResult {
-    mkdirat(ctx, Fd::AT_FDCWD, pathname, mode).await
+fn create(ctx: &Context, dirfd: Fd, pathname: PathPtr, inode: Inode) -> SysResult {
+    let parent = namespace::resolve_new(ctx, dirfd, &pathname.read(ctx)?, inode.file_type())?;
+    namespace::create(ctx, &parent, inode).map(drop)
 }
 
-pub async fn mkdirat(ctx: &Context, dirfd: Fd, pathname: PathPtr, mode: Mode) -> SysResult {
-    let path = path::resolve_new(ctx, dirfd, &pathname.read(ctx)?)?;
-    let permissions = mode.permissions() & !ctx.process().umask.get();
-    ctx.machine.vfs.disk.create(&path, InodeKind::Directory, permissions).await.map(drop)
+pub fn mkdir(ctx: &Context, pathname: PathPtr, mode: Mode) -> SysResult {
+    mkdirat(ctx, Fd::AT_FDCWD, pathname, mode)
 }
 
-pub async fn rmdir(ctx: &Context, pathname: PathPtr) -> SysResult {
-    unlinkat(ctx, Fd::AT_FDCWD, pathname, AtFlags::AT_REMOVEDIR).await
+pub fn mkdirat(ctx: &Context, dirfd: Fd, pathname: PathPtr, mode: Mode) -> SysResult {
+    let permissions = mode.permissions() & !(libc::S_ISUID | libc::S_ISGID);
+    create(ctx, dirfd, pathname, namespace::new_inode(ctx, FileType::Directory, permissions))
 }
 
-pub async fn unlink(ctx: &Context, pathname: PathPtr) -> SysResult {
-    unlinkat(ctx, Fd::AT_FDCWD, pathname, AtFlags::empty()).await
+pub fn mknod(ctx: &Context, pathname: PathPtr, mode: Mode) -> SysResult {
+    mknodat(ctx, Fd::AT_FDCWD, pathname, mode)
 }
 
-pub async fn unlinkat(ctx: &Context, dirfd: Fd, pathname: PathPtr, flags: AtFlags) -> SysResult {
-    let path = resolve_entry(ctx, dirfd, pathname)?;
-    let is_directory = path::lookup_writable(ctx, &path)?.kind == InodeKind::Directory;
-    match (flags.contains(AtFlags::AT_REMOVEDIR), is_directory) {
-        (true, false) => Err(Errno::ENOTDIR),
-        (false, true) => Err(Errno::EISDIR),
-        _ => ctx.machine.vfs.disk.remove(&path).await,
-    }
+pub fn mknodat(ctx: &Context, dirfd: Fd, pathname: PathPtr, mode: Mode) -> SysResult {
+    let file_type = match mode.0 & libc::S_IFMT {
+        libc::S_IFREG | 0 => FileType::Regular,
+        libc::S_IFIFO => FileType::Fifo,
+        libc::S_IFSOCK => FileType::Socket,
+        libc::S_IFDIR => return Err(Errno::EPERM),
+        libc::S_IFCHR | libc::S_IFBLK => {
+            namespace::resolve_new(ctx, dirfd, &pathname.read(ctx)?, FileType::Regular)?;
+            return Err(Errno::EPERM);
+        }
+        _ => return Err(Errno::EINVAL),
+    };
+    create(ctx, dirfd, pathname, namespace::new_inode(ctx, file_type, mode.permissions()))
 }
 
-pub async fn rename(ctx: &Context, oldpath: PathPtr, newpath: PathPtr) -> SysResult {
-    renameat(ctx, Fd::AT_FDCWD, oldpath, Fd::AT_FDCWD, newpath).await
+pub fn symlink(ctx: &Context, target: PathPtr, linkpath: PathPtr) -> SysResult {
+    symlinkat(ctx, target, Fd::AT_FDCWD, linkpath)
 }
 
-pub async fn renameat(
+pub fn symlinkat(ctx: &Context, target: PathPtr, newdirfd: Fd, linkpath: PathPtr) -> SysResult {
+    let target =
+        Some(target.read(ctx)?).filter(|it| !it.as_os_str().is_empty()).ok_or(Errno::ENOENT)?;
+    create(ctx, newdirfd, linkpath, Inode::symlink(target, ctx.machine.vfs.disk.now()))
+}
+
+pub fn rmdir(ctx: &Context, pathname: PathPtr) -> SysResult {
+    unlinkat(ctx, Fd::AT_FDCWD, pathname, AtFlags::AT_REMOVEDIR)
+}
+
+pub fn unlink(ctx: &Context, pathname: PathPtr) -> SysResult {
+    unlinkat(ctx, Fd::AT_FDCWD, pathname, AtFlags::empty())
+}
+
+pub fn unlinkat(ctx: &Context, dirfd: Fd, pathname: PathPtr, flags: AtFlags) -> SysResult {
+    flags.allow_only(AtFlags::AT_REMOVEDIR)?;
+    namespace::remove(
+        ctx,
+        &path::resolve_parent(ctx, dirfd, &pathname.read(ctx)?)?,
+        !flags.is_empty(),
+    )
+}
+
+pub fn rename(ctx: &Context, oldpath: PathPtr, newpath: PathPtr) -> SysResult {
+    renameat(ctx, Fd::AT_FDCWD, oldpath, Fd::AT_FDCWD, newpath)
+}
+
+pub fn renameat(
     ctx: &Context,
     olddirfd: Fd,
     oldpath: PathPtr,
     newdirfd: Fd,
     newpath: PathPtr,
 ) -> SysResult {
-    renameat2(ctx, olddirfd, oldpath, newdirfd, newpath, RenameFlags::empty()).await
+    renameat2(ctx, olddirfd, oldpath, newdirfd, newpath, RenameFlags::empty())
 }
 
-pub async fn renameat2(
+pub fn renameat2(
     ctx: &Context,
     olddirfd: Fd,
     oldpath: PathPtr,
@@ -74,26 +103,18 @@ pub async fn renameat2(
     newpath: PathPtr,
     flags: RenameFlags,
 ) -> SysResult {
-    let from = resolve_entry(ctx, olddirfd, oldpath)?;
-    let to = resolve_entry(ctx, newdirfd, newpath)?;
-    if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
-        return Err(ctx.refuse(format_args!("renameat2({flags})"), Errno::EINVAL));
-    }
-    if flags.contains(RenameFlags::RENAME_NOREPLACE) && path::lookup(ctx, &to).exists() {
-        return Err(Errno::EEXIST);
-    }
-    path::lookup_writable(ctx, &from)?;
-    if from == to {
-        return Ok(());
-    }
-    if path::is_at_or_below(&to, &from) {
-        return Err(Errno::EINVAL);
-    }
-    path::check_can_create(ctx, &to)?;
-    if device_of(&from) != device_of(&to) {
-        return Err(Errno::EXDEV);
-    }
-    ctx.machine.vfs.disk.rename(&from, &to).await
+    let mode = match flags {
+        RenameFlags::RENAME_NOREPLACE => RenameMode::NoReplace,
+        RenameFlags::RENAME_EXCHANGE => RenameMode::Exchange,
+        RenameFlags::RENAME_WHITEOUT => {
+            return Err(ctx.refuse(format_args!("renameat2({flags})"), Errno::EINVAL));
+        }
+        _ if flags.is_empty() => RenameMode::Replace,
+        _ => return Err(Errno::EINVAL),
+    };
+    let old = path::resolve_parent(ctx, olddirfd, &oldpath.read(ctx)?)?;
+    let new = path::resolve_parent(ctx, newdirfd, &newpath.read(ctx)?)?;
+    namespace::rename(ctx, &old, &new, mode)
 }
 
 pub fn link(ctx: &Context, oldpath: PathPtr, newpath: PathPtr) -> SysResult {
@@ -106,40 +127,16 @@ pub fn linkat(
     oldpath: PathPtr,
     newdirfd: Fd,
     newpath: PathPtr,
-    flags: AtFlags,
+    mut flags: AtFlags,
 ) -> SysResult {
-    let last = LastComponent::keep_if(!flags.contains(AtFlags::AT_SYMLINK_FOLLOW));
-    let from = path::resolve(ctx, olddirfd, &oldpath.read(ctx)?, last)?;
-    let to = path::resolve_new(ctx, newdirfd, &newpath.read(ctx)?)?;
-    match path::lookup(ctx, &from) {
-        Entry::Disk(inode) if inode.device() == device_of(&to) => {
-            ctx.machine.vfs.disk.link(inode, &to)
-        }
-        Entry::Missing => Err(Errno::ENOENT),
-        _ => Err(Errno::EXDEV),
-    }
+    flags.allow_only(AtFlags::AT_SYMLINK_FOLLOW | AtFlags::AT_EMPTY_PATH)?;
+    flags.set(AtFlags::AT_SYMLINK_NOFOLLOW, !flags.contains(AtFlags::AT_SYMLINK_FOLLOW));
+    let source = oldpath.resolve(ctx, olddirfd, flags)?;
+    let parent = namespace::resolve_new(ctx, newdirfd, &newpath.read(ctx)?, FileType::Regular)?;
+    namespace::link(ctx, &source, &parent)
 }
 
-pub async fn symlink(ctx: &Context, target: PathPtr, linkpath: PathPtr) -> SysResult {
-    symlinkat(ctx, target, Fd::AT_FDCWD, linkpath).await
-}
-
-pub async fn symlinkat(
-    ctx: &Context,
-    target: PathPtr,
-    newdirfd: Fd,
-    linkpath: PathPtr,
-) -> SysResult {
-    let path = path::resolve_new(ctx, newdirfd, &linkpath.read(ctx)?)?;
-    ctx.machine.vfs.disk.create(&path, InodeKind::Link(target.read(ctx)?), 0o777).await.map(drop)
-}
-
-pub fn readlink(
-    ctx: &Context,
-    pathname: PathPtr,
-    buf: OutBuffer,
-    bufsiz: usize,
-) -> SysResult<usize> {
+pub fn readlink(ctx: &Context, pathname: PathPtr, buf: OutBuffer, bufsiz: i32) -> SysResult<usize> {
     readlinkat(ctx, Fd::AT_FDCWD, pathname, buf, bufsiz)
 }
 
@@ -148,44 +145,44 @@ pub fn readlinkat(
     dirfd: Fd,
     pathname: PathPtr,
     buf: OutBuffer,
-    bufsiz: usize,
+    bufsiz: i32,
 ) -> SysResult<usize> {
-    let entry = path::lookup(ctx, &resolve_entry(ctx, dirfd, pathname)?);
-    let target = match &entry {
-        Entry::Missing => return Err(Errno::ENOENT),
-        Entry::Anonymous(_, description) => description,
-        entry => entry.link_target().ok_or(Errno::EINVAL)?,
+    let capacity = usize::try_from(bufsiz).ok().filter(|size| *size > 0).ok_or(Errno::EINVAL)?;
+    let place =
+        pathname.resolve(ctx, dirfd, AtFlags::AT_SYMLINK_NOFOLLOW | AtFlags::AT_EMPTY_PATH)?;
+    let Some(target) = place.entry.link_target() else {
+        return Err(if pathname.read(ctx)?.as_os_str().is_empty() {
+            Errno::ENOENT
+        } else {
+            Errno::EINVAL
+        });
     };
-    ctx.memory().buffer(buf.0, bufsiz).scatter(&target.as_bytes()[..target.len().min(bufsiz)])
+    let target = target.as_os_str().as_bytes();
+    ctx.memory().buffer(buf.0, capacity).scatter(&target[..target.len().min(capacity)])
 }
 
 pub fn getcwd(ctx: &Context, buf: OutBuffer, size: usize) -> SysResult<usize> {
-    let path = path::directory_path(ctx, Fd::AT_FDCWD)? + "\0";
+    let path = ctx.process().working_directory.borrow().path().ok_or(Errno::ENOENT)?;
+    let path = [path.as_os_str().as_bytes(), b"\0"].concat();
+    if path.len() > libc::PATH_MAX as usize {
+        return Err(Errno::ENAMETOOLONG);
+    }
     if size < path.len() {
         return Err(Errno::ERANGE);
     }
-    ctx.memory().buffer(buf.0, size).scatter(path.as_bytes())
+    ctx.memory().buffer(buf.0, size).scatter(&path)
 }
 
 pub fn chdir(ctx: &Context, path: PathPtr) -> SysResult {
-    change_directory(
-        ctx,
-        &path::resolve(ctx, Fd::AT_FDCWD, &path.read(ctx)?, LastComponent::Follow)?,
-    )
+    change_directory(ctx, path::resolve(ctx, Fd::AT_FDCWD, &path.read(ctx)?, LastLink::Follow)?)
 }
 
 pub fn fchdir(ctx: &Context, fd: Fd) -> SysResult {
-    ctx.file(fd)?;
-    change_directory(ctx, &path::directory_path(ctx, fd)?)
+    change_directory(ctx, ctx.file_or_path(fd)?.place(ctx))
 }
 
-fn change_directory(ctx: &Context, path: &str) -> SysResult {
-    match path::lookup(ctx, path) {
-        Entry::Missing => Err(path::not_found(ctx, path)),
-        entry if !entry.is_directory() => Err(Errno::ENOTDIR),
-        _ => {
-            ctx.process().working_directory.replace(Rc::new(Directory::at(&ctx.machine.vfs, path)));
-            Ok(())
-        }
-    }
+fn change_directory(ctx: &Context, place: Place) -> SysResult {
+    place.check_searchable(ctx)?;
+    ctx.process().working_directory.replace(Rc::new(Location::of(place)));
+    Ok(())
 }

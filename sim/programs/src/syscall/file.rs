@@ -1,13 +1,18 @@
-//! Syscalls that open, resize and fsync files.
-//!
-//! Not modelled: sparse files (`SEEK_DATA` finds data at every offset).
+//! Syscalls that open, resize and sync files.
+
+use filesystem::{FILE_BYTES_MAX, FileType, Inode, SyncScope};
 
 use super::argument::PathPtr;
-use crate::abi::{Errno, FallocateMode, Fd, MemfdFlags, Mode, OpenFlags, SysResult, Whence};
+use crate::abi::{
+    AccessMode, AtFlags, Errno, FallocateMode, Fd, MemfdFlags, Mode, OpenFlags, SyncRangeFlags,
+    SysResult, Whence,
+};
 use crate::context::Context;
 use crate::fd::FileKind;
-use crate::vfs::path::{self, LastComponent};
-use crate::vfs::{self, DiskFile, InodeKind};
+use crate::vfs::{self, Handle, RegularFile, namespace};
+
+/// The longest name of a memfd. `MFD_NAME_MAX_LEN`.
+const MEMFD_NAME_BYTES_MAX: usize = 249;
 
 pub async fn open(ctx: &Context, pathname: PathPtr, flags: OpenFlags, mode: Mode) -> SysResult<Fd> {
     openat(ctx, Fd::AT_FDCWD, pathname, flags, mode).await
@@ -27,133 +32,164 @@ pub async fn creat(ctx: &Context, pathname: PathPtr, mode: Mode) -> SysResult<Fd
     open(ctx, pathname, OpenFlags::O_CREAT | OpenFlags::O_WRONLY | OpenFlags::O_TRUNC, mode).await
 }
 
-pub async fn mknod(ctx: &Context, pathname: PathPtr, mode: Mode) -> SysResult {
-    mknodat(ctx, Fd::AT_FDCWD, pathname, mode).await
-}
-
-pub async fn mknodat(ctx: &Context, dirfd: Fd, pathname: PathPtr, mode: Mode) -> SysResult {
-    let kind = match mode.0 & libc::S_IFMT {
-        libc::S_IFIFO => InodeKind::Fifo,
-        libc::S_IFREG | 0 => InodeKind::File,
-        _ => return Err(Errno::EPERM),
-    };
-    let path = path::resolve_new(ctx, dirfd, &pathname.read(ctx)?)?;
-    let permissions = mode.permissions() & !ctx.process().umask.get();
-    ctx.machine.vfs.disk.create(&path, kind, permissions).await.map(drop)
-}
-
-/// The file is created in `/dev/shm` and unlinked.
-pub async fn memfd_create(ctx: &Context, _name: PathPtr, flags: MemfdFlags) -> SysResult<Fd> {
-    let vfs = &ctx.machine.vfs;
-    let path = format!("/dev/shm/memfd:{}", ctx.machine.allocate_id());
-    let file = DiskFile::open(vfs, vfs.disk.create(&path, InodeKind::File, 0o600).await?).await?;
-    vfs.disk.remove(&path).await?;
+pub fn memfd_create(ctx: &Context, name: PathPtr, flags: MemfdFlags) -> SysResult<Fd> {
+    let name = name.read(ctx)?;
+    if name.as_os_str().len() > MEMFD_NAME_BYTES_MAX {
+        return Err(Errno::EINVAL);
+    }
+    let mount = &ctx.machine.vfs.memfd_mount;
+    let inode = Inode::new(FileType::Regular, 0o777, mount.now());
+    let number = mount.files().create_unnamed(inode, false);
     let mut open_flags = OpenFlags::O_RDWR;
     open_flags.set(OpenFlags::O_CLOEXEC, flags.contains(MemfdFlags::MFD_CLOEXEC));
-    ctx.process().open(FileKind::Disk(file), open_flags)
+    let path = format!("/memfd:{}", name.display()).into();
+    let file = RegularFile::open(Handle::new(mount.node(number), None), path, open_flags);
+    ctx.process().open(FileKind::Regular(file), open_flags)
 }
 
-pub async fn lseek(ctx: &Context, fd: Fd, offset: i64, whence: Whence) -> SysResult<u64> {
+pub fn lseek(ctx: &Context, fd: Fd, offset: i64, whence: Whence) -> SysResult<u64> {
     let file = ctx.file(fd)?;
+    if !(Whence::SEEK_SET..=Whence::SEEK_HOLE).contains(&whence) {
+        return Err(Errno::EINVAL);
+    }
     let size = match &file.kind {
-        FileKind::Disk(file) => file.size().await? as i64,
+        FileKind::Regular(file) => file.size() as i64,
         FileKind::ReadOnly(file) => file.size() as i64,
         FileKind::Directory(_) => 0,
         FileKind::Device(_) => return Ok(0),
         _ => return Err(Errno::ESPIPE),
     };
-    let position = match whence {
-        Whence::SEEK_SET => offset,
-        Whence::SEEK_CUR => {
-            (file.offset.get() as i64).checked_add(offset).ok_or(Errno::EOVERFLOW)?
-        }
-        Whence::SEEK_END => size.checked_add(offset).ok_or(Errno::EOVERFLOW)?,
-        Whence::SEEK_DATA | Whence::SEEK_HOLE if offset >= size => return Err(Errno::ENXIO),
-        Whence::SEEK_DATA => offset,
-        Whence::SEEK_HOLE => size,
-        _ => return Err(Errno::EINVAL),
+    let position = match (whence, &file.kind) {
+        (Whence::SEEK_SET, _) => offset,
+        (Whence::SEEK_CUR, _) => (file.offset.get() as i64).wrapping_add(offset),
+        (Whence::SEEK_END, _) => size.wrapping_add(offset),
+        _ if !(0..size).contains(&offset) => return Err(Errno::ENXIO),
+        (_, FileKind::Regular(file)) => file.seek_extent(ctx, offset as u64, whence)? as i64,
+        (Whence::SEEK_DATA, _) => offset,
+        _ => size,
     };
-    file.offset.set(non_negative(position)?);
-    Ok(file.offset.get())
+    let position = non_negative(position)?;
+    if position > FILE_BYTES_MAX && matches!(file.kind, FileKind::Regular(_)) {
+        return Err(Errno::EINVAL);
+    }
+    file.offset.set(position);
+    Ok(position)
 }
 
 fn non_negative(value: i64) -> SysResult<u64> {
     u64::try_from(value).map_err(|_| Errno::EINVAL)
 }
 
-async fn sync_file(ctx: &Context, fd: Fd, data_only: bool) -> SysResult {
-    let vfs = &ctx.machine.vfs;
+async fn sync_file(ctx: &Context, fd: Fd, with_attributes: bool) -> SysResult {
     match &ctx.file(fd)?.kind {
-        FileKind::Disk(file) => {
-            vfs.mappings.write_back(file.inode.number).await?;
-            vfs.disk.fsync(&file.file, &file.inode, data_only).await
+        FileKind::Regular(file) => file.sync(ctx, 0..u64::MAX, with_attributes).await,
+        FileKind::Directory(directory) => {
+            let place = directory.location.place(ctx);
+            let Some(node) = place.entry.node() else { return Ok(()) };
+            node.mount.sync(SyncScope::Directory(node.number)).await
         }
-        FileKind::Directory(_) => vfs.disk.fsync_directories().await,
         FileKind::ReadOnly(_) => Ok(()),
         _ => Err(Errno::EINVAL),
     }
 }
 
 pub async fn fsync(ctx: &Context, fd: Fd) -> SysResult {
-    sync_file(ctx, fd, false).await
-}
-
-pub async fn fdatasync(ctx: &Context, fd: Fd) -> SysResult {
     sync_file(ctx, fd, true).await
 }
 
+pub async fn fdatasync(ctx: &Context, fd: Fd) -> SysResult {
+    sync_file(ctx, fd, false).await
+}
+
 pub async fn sync(ctx: &Context) -> SysResult {
-    ctx.machine.vfs.mappings.write_back_all().await?;
-    ctx.machine.vfs.disk.sync().await
+    ctx.machine.vfs.mappings.collect_on_disk(&ctx.machine);
+    ctx.machine.vfs.disk.sync(SyncScope::Everything).await
 }
 
 pub async fn syncfs(ctx: &Context, fd: Fd) -> SysResult {
-    ctx.file(fd)?;
-    sync(ctx).await
+    let place = ctx.file(fd)?.place(ctx);
+    let is_on_disk = place.entry.node().is_some_and(|node| node.mount.device.is_some());
+    if is_on_disk { sync(ctx).await } else { Ok(()) }
 }
 
-pub async fn truncate(ctx: &Context, path: PathPtr, length: i64) -> SysResult {
-    let length = non_negative(length)?;
-    let path = path::resolve(ctx, Fd::AT_FDCWD, &path.read(ctx)?, LastComponent::Follow)?;
-    let inode = path::lookup_writable(ctx, &path)?;
-    let vfs = &ctx.machine.vfs;
-    match inode.kind {
-        InodeKind::File => DiskFile::open(vfs, inode).await?.truncate(vfs, length).await,
-        InodeKind::Directory => Err(Errno::EISDIR),
-        _ => Err(Errno::EINVAL),
+/// Makes nothing durable, because it writes no metadata and does not flush the device's cache.
+pub fn sync_file_range(
+    ctx: &Context,
+    fd: Fd,
+    offset: i64,
+    nbytes: i64,
+    flags: SyncRangeFlags,
+) -> SysResult {
+    let file = ctx.file(fd)?;
+    let is_valid = offset >= 0 && offset.checked_add(nbytes).is_some_and(|end| end >= offset);
+    if !is_valid || !SyncRangeFlags::all().contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+    let waits = !flags.difference(SyncRangeFlags::SYNC_FILE_RANGE_WRITE).is_empty();
+    match &file.kind {
+        FileKind::Regular(file) if waits => file.take_write_error(),
+        FileKind::Regular(_) | FileKind::ReadOnly(_) | FileKind::Directory(_) => Ok(()),
+        _ => Err(Errno::ESPIPE),
     }
 }
 
-pub async fn ftruncate(ctx: &Context, fd: Fd, length: i64) -> SysResult {
+/// The advice has no effect.
+pub fn fadvise64(ctx: &Context, fd: Fd, _offset: i64, len: i64, advice: i32) -> SysResult {
+    match ctx.file(fd)?.kind {
+        FileKind::Pipe(_) | FileKind::Output(_) => Err(Errno::ESPIPE),
+        _ if len < 0 || !(0..=libc::POSIX_FADV_NOREUSE).contains(&advice) => Err(Errno::EINVAL),
+        _ => Ok(()),
+    }
+}
+
+pub fn truncate(ctx: &Context, path: PathPtr, length: i64) -> SysResult {
+    let length = non_negative(length)?;
+    let place = path.resolve(ctx, Fd::AT_FDCWD, AtFlags::empty())?;
+    if place.entry.is_directory() {
+        return Err(Errno::EISDIR);
+    }
+    let handle = namespace::copy_up(ctx, &place)?;
+    if handle.node.file_type() != FileType::Regular {
+        return Err(Errno::EINVAL);
+    }
+    handle.node.check_access(AccessMode::W_OK)?;
+    vfs::truncate(ctx, &handle, length)
+}
+
+pub fn ftruncate(ctx: &Context, fd: Fd, length: i64) -> SysResult {
     let length = non_negative(length)?;
     let file = ctx.file(fd)?;
     match &file.kind {
-        FileKind::Disk(disk_file) if file.flags.get().is_writable() => {
-            disk_file.truncate(&ctx.machine.vfs, length).await
+        FileKind::Regular(regular) if file.flags.get().is_writable() => {
+            regular.truncate(ctx, length)
         }
         _ => Err(Errno::EINVAL),
     }
 }
 
-/// Extends the file, without reserving space.
-pub async fn fallocate(
-    ctx: &Context,
-    fd: Fd,
-    mode: FallocateMode,
-    offset: i64,
-    len: i64,
-) -> SysResult {
+pub fn fallocate(ctx: &Context, fd: Fd, mode: FallocateMode, offset: i64, len: i64) -> SysResult {
     let file = ctx.file(fd)?;
-    let FileKind::Disk(file) = &file.kind else { return Err(Errno::EINVAL) };
     if offset < 0 || len <= 0 {
         return Err(Errno::EINVAL);
     }
-    let end = offset.checked_add(len).ok_or(Errno::EFBIG)? as u64;
-    if !FallocateMode::FALLOC_FL_KEEP_SIZE.contains(mode) {
-        return Err(ctx.refuse(format_args!("fallocate({mode})"), Errno::EOPNOTSUPP));
+    match mode.difference(FallocateMode::FALLOC_FL_KEEP_SIZE) {
+        FallocateMode::FALLOC_FL_PUNCH_HOLE
+            if mode.contains(FallocateMode::FALLOC_FL_KEEP_SIZE) => {}
+        FallocateMode::FALLOC_FL_ZERO_RANGE => {}
+        FallocateMode::FALLOC_FL_COLLAPSE_RANGE | FallocateMode::FALLOC_FL_INSERT_RANGE => {
+            return Err(ctx.refuse(format_args!("fallocate({mode})"), Errno::EOPNOTSUPP));
+        }
+        other if other.is_empty() => {}
+        _ => return Err(Errno::EOPNOTSUPP),
     }
-    if mode.is_empty() && end > file.size().await? {
-        file.truncate(&ctx.machine.vfs, end).await?;
-    }
-    Ok(())
+    let regular = match &file.kind {
+        _ if !file.flags.get().is_writable() => return Err(Errno::EBADF),
+        FileKind::Regular(regular) => regular,
+        FileKind::Pipe(_) | FileKind::Output(_) => return Err(Errno::ESPIPE),
+        _ => return Err(Errno::ENODEV),
+    };
+    let end = Some(offset as u64 + len as u64)
+        .filter(|end| *end <= FILE_BYTES_MAX)
+        .ok_or(Errno::EFBIG)?;
+    regular.allocate(ctx, mode, offset as u64..end)
 }

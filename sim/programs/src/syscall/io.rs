@@ -1,28 +1,48 @@
 //! `read`, `write` and their variants.
 
 use std::ops::Range;
+use std::rc::Rc;
 
+use filesystem::SECTOR_BYTES;
 use host::NoteKind;
 
 use super::argument::{InBuffer, InVector, OutBuffer, OutVector};
-use crate::abi::{Errno, Fd, Ptr, ReadWriteFlags, SysResult};
+use crate::abi::{Errno, Fd, OpenFlags, ReadWriteFlags, SysResult};
 use crate::context::Context;
-use crate::fd::FileKind;
+use crate::fd::{FileKind, OpenFile};
 use crate::tracer::Buffers;
-
-/// The most that one `sendfile` transfers.
-const SENDFILE_BYTES_MAX: usize = 256 << 10;
 
 fn position(offset: i64) -> SysResult<Option<u64>> {
     u64::try_from(offset).map(Some).map_err(|_| Errno::EINVAL)
 }
 
 /// The offset of `preadv2` and `pwritev2`, where -1 means the file's own.
-fn optional_position(ctx: &Context, offset: i64, flags: ReadWriteFlags) -> SysResult<Option<u64>> {
-    if !flags.is_empty() {
+fn optional_position(offset: i64) -> SysResult<Option<u64>> {
+    if offset == -1 { Ok(None) } else { position(offset) }
+}
+
+/// The status flags that have the same effect as `flags`.
+fn status_flags(ctx: &Context, flags: ReadWriteFlags) -> SysResult<OpenFlags> {
+    if flags.contains(ReadWriteFlags::RWF_NOWAIT) || !ReadWriteFlags::all().contains(flags) {
         return Err(ctx.refuse(flags, Errno::EOPNOTSUPP));
     }
-    if offset == -1 { Ok(None) } else { position(offset) }
+    let equivalents = [
+        (ReadWriteFlags::RWF_APPEND, OpenFlags::O_APPEND),
+        (ReadWriteFlags::RWF_DSYNC, OpenFlags::O_DSYNC),
+        (ReadWriteFlags::RWF_SYNC, OpenFlags::O_SYNC),
+    ];
+    Ok(equivalents
+        .into_iter()
+        .filter(|(flag, _)| flags.contains(*flag))
+        .map(|(_, status)| status)
+        .collect())
+}
+
+/// Looks up the file of a transfer. With `O_DIRECT`, the buffers must be aligned.
+fn file_for(ctx: &Context, fd: Fd, buffers: &Buffers) -> SysResult<Rc<OpenFile>> {
+    let file = ctx.file(fd)?;
+    let is_direct = matches!(file.kind, FileKind::Regular(_)) && file.has_flag(OpenFlags::O_DIRECT);
+    if is_direct && !buffers.is_aligned(SECTOR_BYTES) { Err(Errno::EINVAL) } else { Ok(file) }
 }
 
 async fn read_into(
@@ -31,7 +51,7 @@ async fn read_into(
     buffers: Buffers,
     offset: Option<u64>,
 ) -> SysResult<usize> {
-    buffers.scatter(&ctx.file(fd)?.read(ctx, buffers.capacity(), offset).await?)
+    buffers.scatter(&file_for(ctx, fd, &buffers)?.read(ctx, buffers.capacity(), offset).await?)
 }
 
 async fn write_from(
@@ -40,9 +60,19 @@ async fn write_from(
     buffers: Buffers,
     offset: Option<u64>,
 ) -> SysResult<usize> {
-    let file = ctx.file(fd)?;
+    write_with_flags(ctx, fd, buffers, offset, OpenFlags::empty()).await
+}
+
+async fn write_with_flags(
+    ctx: &Context,
+    fd: Fd,
+    buffers: Buffers,
+    offset: Option<u64>,
+    flags: OpenFlags,
+) -> SysResult<usize> {
+    let file = file_for(ctx, fd, &buffers)?;
     let data = buffers.gather()?;
-    let written = file.write(ctx, &data, offset).await;
+    let written = file.write(ctx, &data, offset, flags).await;
     if is_called_by_sanitizer(ctx) {
         watch_for_sanitizer_report(ctx, fd, &data);
     }
@@ -107,8 +137,8 @@ pub async fn preadv2(
     _offset_high: u64,
     flags: ReadWriteFlags,
 ) -> SysResult<usize> {
-    read_into(ctx, fd, ctx.memory().buffers(iov.0, iovcnt)?, optional_position(ctx, offset, flags)?)
-        .await
+    status_flags(ctx, flags)?;
+    read_into(ctx, fd, ctx.memory().buffers(iov.0, iovcnt)?, optional_position(offset)?).await
 }
 
 pub async fn write(ctx: &Context, fd: Fd, buf: InBuffer, count: usize) -> SysResult<usize> {
@@ -148,35 +178,6 @@ pub async fn pwritev2(
     _offset_high: u64,
     flags: ReadWriteFlags,
 ) -> SysResult<usize> {
-    write_from(
-        ctx,
-        fd,
-        ctx.memory().buffers(iov.0, iovcnt)?,
-        optional_position(ctx, offset, flags)?,
-    )
-    .await
-}
-
-pub async fn sendfile(
-    ctx: &Context,
-    out_fd: Fd,
-    in_fd: Fd,
-    offset: Ptr<i64>,
-    count: usize,
-) -> SysResult<usize> {
-    let output = ctx.file(out_fd)?;
-    let input = ctx.file(in_fd)?;
-    if !matches!(input.kind, FileKind::Disk(_) | FileKind::ReadOnly(_)) {
-        return Err(Errno::EINVAL);
-    }
-    let start = ctx.memory().read_if_not_null(offset)?.unwrap_or(input.offset.get() as i64);
-    let data = input.read(ctx, count.min(SENDFILE_BYTES_MAX), position(start)?).await?;
-    let sent = if data.is_empty() { 0 } else { output.write(ctx, &data, None).await? };
-    // The offset advances by what was sent, not by what was read.
-    let end = start + sent as i64;
-    if offset.is_null() {
-        input.offset.set(end as u64);
-    }
-    ctx.memory().write_if_not_null(offset, end)?;
-    Ok(sent)
+    let buffers = ctx.memory().buffers(iov.0, iovcnt)?;
+    write_with_flags(ctx, fd, buffers, optional_position(offset)?, status_flags(ctx, flags)?).await
 }

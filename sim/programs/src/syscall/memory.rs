@@ -6,7 +6,7 @@ use host::NoteKind;
 use super::argument::{Address, Out};
 use super::pass_to_real_kernel;
 use crate::abi::structs::ShmInfo;
-use crate::abi::{Errno, Fd, MapFlags, MsyncFlags, Protection, ShmCommand, SysResult};
+use crate::abi::{Errno, Fd, MapFlags, MsyncFlags, PAGE_BYTES, Protection, ShmCommand, SysResult};
 use crate::context::Context;
 use crate::fd::FileKind;
 use crate::tracer::{CodeScan, maps, scan_file};
@@ -30,6 +30,12 @@ pub async fn mmap(
         // No disk here is persistent memory.
         return Err(Errno::EOPNOTSUPP);
     }
+    let access = file.flags.get();
+    let stores_to_file =
+        flags.contains(MapFlags::MAP_SHARED) && prot.contains(Protection::PROT_WRITE);
+    if !access.is_readable() || stores_to_file && !access.is_writable() {
+        return Err(Errno::EACCES);
+    }
     let is_code = prot.contains(Protection::PROT_EXEC);
     let is_private_code = is_code && !flags.contains(MapFlags::MAP_SHARED);
     let (address, scan) = match &file.kind {
@@ -37,10 +43,9 @@ pub async fn mmap(
             let address = map_real_file(ctx, &real.real_path, false, request)?;
             (address, is_private_code.then(|| scan_file(&real.real_path)))
         }
-        FileKind::Disk(disk_file) => {
-            let may_write = file.flags.get().is_writable();
+        FileKind::Regular(regular) => {
             let (address, content) =
-                ctx.machine.vfs.mappings.map(ctx, disk_file, request, may_write).await?;
+                ctx.machine.vfs.mappings.map(ctx, regular, request, access.is_writable()).await?;
             let scan = || CodeScan::of(&std::fs::read(content).unwrap_or_default()).into();
             (address, is_private_code.then(scan))
         }
@@ -67,6 +72,18 @@ pub async fn mmap(
     Ok(Address(address))
 }
 
+pub fn mremap(
+    ctx: &Context,
+    old_address: Address,
+    _old_size: u64,
+    new_size: u64,
+    _flags: i32,
+) -> SysResult<Address> {
+    let address = pass_to_real_kernel(ctx)? as u64;
+    ctx.machine.vfs.mappings.on_remap(ctx.process(), old_address.0, address..address + new_size);
+    Ok(Address(address))
+}
+
 /// The seccomp filter passes this on only with `PROT_EXEC`.
 pub fn mprotect(ctx: &Context, addr: Address, _len: u64, _prot: Protection) -> SysResult {
     pass_to_real_kernel(ctx)?;
@@ -90,7 +107,12 @@ fn note_generated_code(ctx: &Context) {
 }
 
 pub async fn msync(ctx: &Context, addr: Address, length: u64, flags: MsyncFlags) -> SysResult {
-    let range = addr.0..addr.0.saturating_add(length);
+    let has_conflict = flags.contains(MsyncFlags::MS_SYNC | MsyncFlags::MS_ASYNC);
+    if !addr.0.is_multiple_of(PAGE_BYTES) || !MsyncFlags::all().contains(flags) || has_conflict {
+        return Err(Errno::EINVAL);
+    }
+    let end = addr.0.checked_add(length).and_then(|end| end.checked_next_multiple_of(PAGE_BYTES));
+    let range = addr.0..end.ok_or(Errno::ENOMEM)?;
     ctx.machine.vfs.mappings.msync(ctx, range, flags.contains(MsyncFlags::MS_SYNC)).await
 }
 

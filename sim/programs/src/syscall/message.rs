@@ -112,7 +112,7 @@ fn passed_files(
         .flat_map(|message| {
             message.data.chunks_exact(size_of::<i32>()).filter_map(i32::from_prefix)
         })
-        .map(|fd| ctx.file(Fd(fd)))
+        .map(|fd| ctx.file_or_path(Fd(fd)))
         .collect()
 }
 

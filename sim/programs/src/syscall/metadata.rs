@@ -1,70 +1,41 @@
-//! Syscalls that read and change the metadata of files and file systems. Permissions are stored,
-//! and only the execute bits are enforced.
+//! Syscalls that read the metadata of files and file systems.
 
 use super::argument::{Out, PathPtr};
-use crate::abi::structs::{self, FromUser, timespec};
-use crate::abi::time::TimeValue;
-use crate::abi::{AccessMode, AtFlags, Errno, Fd, Mode, PAGE_BYTES, Ptr, SysResult};
+use crate::abi::structs::{self, FromUser};
+use crate::abi::{AccessMode, AtFlags, Errno, Fd, PAGE_BYTES, SysResult};
 use crate::context::Context;
 use crate::vfs::Metadata;
-use crate::vfs::path::{self, Entry, LastComponent};
+use crate::vfs::path::Place;
 
-fn resolve(ctx: &Context, dirfd: Fd, pathname: &str, flags: AtFlags) -> SysResult<String> {
-    path::resolve(
-        ctx,
-        dirfd,
-        pathname,
-        LastComponent::keep_if(flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW)),
-    )
+/// The number of inodes that `statfs` reports, both in total and free.
+const INODE_COUNT: i64 = 1 << 20;
+/// The blocks that the file system itself occupies, in addition to the capacity for data.
+const METADATA_BLOCKS: i64 = 1;
+
+pub fn stat(ctx: &Context, pathname: PathPtr, statbuf: Out<structs::stat>) -> SysResult {
+    newfstatat(ctx, Fd::AT_FDCWD, pathname, statbuf, AtFlags::empty())
 }
 
-async fn metadata_at(
-    ctx: &Context,
-    dirfd: Fd,
-    pathname: PathPtr,
-    flags: AtFlags,
-) -> SysResult<Metadata> {
-    let allows_empty = flags.contains(AtFlags::AT_EMPTY_PATH);
-    let mut pathname =
-        if pathname.0 == 0 && allows_empty { String::new() } else { pathname.read(ctx)? };
-    if pathname.is_empty() && allows_empty {
-        if dirfd != Fd::AT_FDCWD {
-            return Metadata::of_file(ctx, &*ctx.file(dirfd)?).await;
-        }
-        pathname.push('.');
-    }
-    let path = resolve(ctx, dirfd, &pathname, flags)?;
-    match path::lookup(ctx, &path) {
-        Entry::Anonymous(file, _) if !flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW) => {
-            Metadata::of_file(ctx, &file).await
-        }
-        _ => Metadata::of_path(ctx, &path).await,
-    }
+pub fn lstat(ctx: &Context, pathname: PathPtr, statbuf: Out<structs::stat>) -> SysResult {
+    newfstatat(ctx, Fd::AT_FDCWD, pathname, statbuf, AtFlags::AT_SYMLINK_NOFOLLOW)
 }
 
-pub async fn stat(ctx: &Context, pathname: PathPtr, statbuf: Out<structs::stat>) -> SysResult {
-    newfstatat(ctx, Fd::AT_FDCWD, pathname, statbuf, AtFlags::empty()).await
+pub fn fstat(ctx: &Context, fd: Fd, statbuf: Out<structs::stat>) -> SysResult {
+    ctx.memory().write(statbuf.0, Metadata::of(ctx, &ctx.file_or_path(fd)?.place(ctx))?.to_stat())
 }
 
-pub async fn lstat(ctx: &Context, pathname: PathPtr, statbuf: Out<structs::stat>) -> SysResult {
-    newfstatat(ctx, Fd::AT_FDCWD, pathname, statbuf, AtFlags::AT_SYMLINK_NOFOLLOW).await
-}
-
-pub async fn fstat(ctx: &Context, fd: Fd, statbuf: Out<structs::stat>) -> SysResult {
-    ctx.memory().write(statbuf.0, Metadata::of_file(ctx, &*ctx.file(fd)?).await?.to_stat())
-}
-
-pub async fn newfstatat(
+pub fn newfstatat(
     ctx: &Context,
     dirfd: Fd,
     pathname: PathPtr,
     statbuf: Out<structs::stat>,
     flags: AtFlags,
 ) -> SysResult {
-    ctx.memory().write(statbuf.0, metadata_at(ctx, dirfd, pathname, flags).await?.to_stat())
+    ctx.memory()
+        .write(statbuf.0, Metadata::of(ctx, &pathname.resolve(ctx, dirfd, flags)?)?.to_stat())
 }
 
-pub async fn statx(
+pub fn statx(
     ctx: &Context,
     dirfd: Fd,
     pathname: PathPtr,
@@ -72,7 +43,8 @@ pub async fn statx(
     _mask: u32,
     statxbuf: Out<structs::statx>,
 ) -> SysResult {
-    ctx.memory().write(statxbuf.0, metadata_at(ctx, dirfd, pathname, flags).await?.to_statx())
+    ctx.memory()
+        .write(statxbuf.0, Metadata::of(ctx, &pathname.resolve(ctx, dirfd, flags)?)?.to_statx())
 }
 
 pub fn access(ctx: &Context, pathname: PathPtr, mode: AccessMode) -> SysResult {
@@ -90,88 +62,41 @@ pub fn faccessat2(
     mode: AccessMode,
     flags: AtFlags,
 ) -> SysResult {
-    let path = resolve(ctx, dirfd, &pathname.read(ctx)?, flags)?;
-    let metadata = Metadata::without_size(&path::lookup(ctx, &path))
-        .ok_or_else(|| path::not_found(ctx, &path))?;
-    if mode.contains(AccessMode::X_OK) && metadata.mode & 0o111 == 0 {
-        Err(Errno::EACCES)
-    } else {
-        Ok(())
+    if !AccessMode::all().contains(mode) {
+        return Err(Errno::EINVAL);
     }
-}
-
-pub async fn chmod(ctx: &Context, pathname: PathPtr, mode: Mode) -> SysResult {
-    fchmodat(ctx, Fd::AT_FDCWD, pathname, mode).await
-}
-
-pub async fn fchmodat(ctx: &Context, dirfd: Fd, pathname: PathPtr, mode: Mode) -> SysResult {
-    let inode =
-        path::lookup_writable(ctx, &resolve(ctx, dirfd, &pathname.read(ctx)?, AtFlags::empty())?)?;
-    ctx.machine.vfs.disk.set_permissions(&inode, mode.permissions()).await
-}
-
-pub async fn fchmod(ctx: &Context, fd: Fd, mode: Mode) -> SysResult {
-    match ctx.file(fd)?.inode() {
-        Some(inode) => ctx.machine.vfs.disk.set_permissions(inode, mode.permissions()).await,
-        None => Ok(()),
+    let place = pathname.resolve(ctx, dirfd, flags)?;
+    if let Some(node) = place.entry.node() {
+        return node.check_access(mode);
     }
+    // Any other file can be read, and written as a copy.
+    let is_executable = Metadata::of(ctx, &place)?.mode & 0o111 != 0;
+    if mode.contains(AccessMode::X_OK) && !is_executable { Err(Errno::EACCES) } else { Ok(()) }
 }
 
-/// Only checks that the file exists.
-pub fn chown(ctx: &Context, pathname: PathPtr, _owner: i32, _group: i32) -> SysResult {
-    faccessat2(ctx, Fd::AT_FDCWD, pathname, AccessMode::empty(), AtFlags::AT_SYMLINK_NOFOLLOW)
+pub fn statfs(ctx: &Context, path: PathPtr, buf: Out<structs::statfs>) -> SysResult {
+    write_statfs(ctx, &path.resolve(ctx, Fd::AT_FDCWD, AtFlags::empty())?, buf)
 }
 
-/// Sets the modification time. Access times are not stored.
-pub fn utimensat(
-    ctx: &Context,
-    dirfd: Fd,
-    pathname: PathPtr,
-    times: Ptr<[timespec; 2]>,
-    flags: AtFlags,
-) -> SysResult {
-    let inode = if pathname.0 == 0 {
-        ctx.file(dirfd)?.inode().cloned()
-    } else {
-        Some(path::lookup_writable(ctx, &resolve(ctx, dirfd, &pathname.read(ctx)?, flags)?)?)
-    };
-    let modified = match ctx.memory().read_if_not_null(times)? {
-        None | Some([_, timespec { tv_nsec: libc::UTIME_NOW, .. }]) => {
-            ctx.machine.clocks.realtime()
-        }
-        Some([_, timespec { tv_nsec: libc::UTIME_OMIT, .. }]) => return Ok(()),
-        Some([_, time]) => timespec { tv_sec: time.tv_sec.max(0), ..time }.to_duration()?,
-    };
-    inode.inspect(|inode| inode.modified.set(modified));
-    Ok(())
+pub fn fstatfs(ctx: &Context, fd: Fd, buf: Out<structs::statfs>) -> SysResult {
+    write_statfs(ctx, &ctx.file_or_path(fd)?.place(ctx), buf)
 }
 
-pub fn umask(ctx: &Context, mask: Mode) -> SysResult<u32> {
-    Ok(ctx.process().umask.replace(mask.0 & 0o777))
-}
-
-pub async fn statfs(ctx: &Context, path: PathPtr, buf: Out<structs::statfs>) -> SysResult {
-    access(ctx, path, AccessMode::empty())?;
-    write_statfs(ctx, buf).await
-}
-
-pub async fn fstatfs(ctx: &Context, fd: Fd, buf: Out<structs::statfs>) -> SysResult {
-    ctx.file(fd)?;
-    write_statfs(ctx, buf).await
-}
-
-/// Every file appears to be on a half-full ext4.
-async fn write_statfs(ctx: &Context, buf: Out<structs::statfs>) -> SysResult {
-    let free_blocks = (ctx.machine.vfs.disk.free_bytes().await? / PAGE_BYTES) as i64;
+/// A file that is not on a mount appears to be on the disk.
+fn write_statfs(ctx: &Context, place: &Place, buf: Out<structs::statfs>) -> SysResult {
+    let disk = &ctx.machine.vfs.disk;
+    let mount = place.entry.node().map_or(disk, |node| &node.mount);
+    let files = mount.files();
+    let free_blocks = (files.free_bytes() / PAGE_BYTES) as i64;
     let statistics = structs::statfs {
-        f_type: libc::EXT4_SUPER_MAGIC,
+        f_type: if mount.id == disk.id { libc::EXT4_SUPER_MAGIC } else { libc::TMPFS_MAGIC },
         f_bsize: PAGE_BYTES as i64,
         f_frsize: PAGE_BYTES as i64,
-        f_blocks: 2 * free_blocks,
+        f_blocks: (files.capacity_bytes() / PAGE_BYTES) as i64 + METADATA_BLOCKS,
         f_bfree: free_blocks,
         f_bavail: free_blocks,
-        f_files: 1 << 20,
-        f_ffree: 1 << 20,
+        f_files: INODE_COUNT,
+        f_ffree: INODE_COUNT,
         f_namelen: 255,
         ..structs::statfs::all_zero()
     };

@@ -3,11 +3,14 @@
 //! types also tell `strace` how to print them.
 
 mod argument;
+mod attributes;
+mod copy;
 mod descriptor;
 mod directory;
 mod file;
 mod futex;
 mod handler;
+mod inotify;
 mod io;
 mod memory;
 mod message;
@@ -43,6 +46,9 @@ pub fn name(number: u64) -> &'static str {
 /// Starts the syscall at which the thread has stopped.
 pub fn dispatch(ctx: &Context) {
     let (number, args) = ctx.thread.tracee.syscall();
+    if ctx.machine.vfs.is_crash_test {
+        ctx.machine.vfs.mappings.collect_on_disk(&ctx.machine);
+    }
     let caller = ctx.clone();
     let syscall = async move {
         let idle_polls = caller.thread.idle_polls.get();

@@ -1,5 +1,6 @@
 //! Syscalls that create, replace, end, identify and wait for processes and threads.
 
+use std::path::Path;
 use std::rc::Rc;
 
 use super::argument::{Address, Out, PathPtr, StringArray};
@@ -7,8 +8,8 @@ use super::pass_to_real_kernel;
 use super::system::resource_usage;
 use crate::abi::structs::{FromUser, rusage};
 use crate::abi::{
-    CloneFlags, Errno, IdType, Pid, PrctlOption, Ptr, SigInfo, Signal, SysResult, WaitOptions,
-    WaitStatus,
+    AtFlags, CloneFlags, Errno, Fd, IdType, Pid, PrctlOption, Ptr, SigInfo, Signal, SysResult,
+    WaitOptions, WaitStatus,
 };
 use crate::context::Context;
 use crate::process::spawn::{self, CloneArgs};
@@ -54,13 +55,30 @@ pub fn execve(ctx: &Context, pathname: PathPtr, argv: StringArray, envp: StringA
     exec::execute(ctx, &pathname.read(ctx)?, argv.read(ctx.memory())?, envp.read(ctx.memory())?)
 }
 
+pub fn execveat(
+    ctx: &Context,
+    dirfd: Fd,
+    pathname: PathPtr,
+    argv: StringArray,
+    envp: StringArray,
+    flags: AtFlags,
+) -> SysResult {
+    flags.allow_only(AtFlags::AT_EMPTY_PATH | AtFlags::AT_SYMLINK_NOFOLLOW)?;
+    if pathname.resolve(ctx, dirfd, flags)?.entry.link_target().is_some() {
+        return Err(Errno::ELOOP);
+    }
+    let mut path = pathname.read(ctx)?;
+    if dirfd != Fd::AT_FDCWD {
+        path = Path::new(&format!("/dev/fd/{}", dirfd.0)).join(path).components().collect();
+    }
+    exec::execute(ctx, &path, argv.read(ctx.memory())?, envp.read(ctx.memory())?)
+}
+
 pub fn exit(ctx: &Context, status: i32) -> SysResult {
     exit::exit_thread(ctx, status as u8)
 }
 
-pub async fn exit_group(ctx: &Context, status: i32) -> SysResult {
-    // A disk error is not the exiting program's to see.
-    let _ = ctx.machine.vfs.mappings.write_back_all().await;
+pub fn exit_group(ctx: &Context, status: i32) -> SysResult {
     exit::exit_process(&ctx.machine, ctx.process(), WaitStatus::Exited(status as u8));
     Ok(())
 }

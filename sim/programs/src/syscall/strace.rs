@@ -225,13 +225,13 @@ macro_rules! describe {
 }
 
 describe! {
-    u8, u64, [u64; 2], [i64; 4], mmsghdr, robust_list_head, rusage, statfs, new_utsname, SigEvent, SysInfo, ShmInfo:
+    u8, u64, [u64; 2], [i64; 2], [i64; 4], mmsghdr, robust_list_head, rusage, statfs, new_utsname, SigEvent, SysInfo, ShmInfo:
         |_value, _| None;
     i32, u32, i64, usize: |value, _| Some(format!("[{value}]"));
     [i32; 2]: |fds, _| Some(format!("{fds:?}"));
     timespec: |time, _| Some(format!("{{tv_sec={}, tv_nsec={}}}", time.tv_sec, time.tv_nsec));
     timeval: |time, _| Some(format!("{{tv_sec={}, tv_usec={}}}", time.tv_sec, time.tv_usec));
-    [timespec; 2]: |times, memory| Some(format!("[{}, {}]", times[0].describe(memory)?, times[1].describe(memory)?));
+    [timespec; 2], [timeval; 2]: |times, memory| Some(format!("[{}, {}]", times[0].describe(memory)?, times[1].describe(memory)?));
     itimerspec, itimerval: |timer, memory| {
         let interval = timer.it_interval.describe(memory)?;
         Some(format!("{{it_interval={interval}, it_value={}}}", timer.it_value.describe(memory)?))

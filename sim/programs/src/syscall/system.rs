@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use super::argument::{Out, OutBuffer};
 use super::process::process_or_self;
-use crate::abi::structs::{__kernel_old_timeval, FromUser, SysInfo, new_utsname, rlimit64, rusage};
+use crate::abi::structs::{
+    __kernel_old_timeval, FromUser, SysInfo, new_utsname, rlimit64, rusage, timespec,
+};
+use crate::abi::time::TimeValue;
 use crate::abi::{Errno, Pid, Ptr, Resource, SysResult, USER_ID};
 use crate::context::Context;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
@@ -46,6 +49,15 @@ pub fn sched_getaffinity(
 
 pub fn sched_getscheduler(_: &Context, _pid: Pid) -> SysResult<i32> {
     Ok(libc::SCHED_OTHER)
+}
+
+pub fn sched_getparam(ctx: &Context, _pid: Pid, param: Out<i32>) -> SysResult {
+    ctx.memory().write(param.0, 0)
+}
+
+/// A thread runs until its next syscall, so it has no time slice.
+pub fn sched_rr_get_interval(ctx: &Context, _pid: Pid, tp: Out<timespec>) -> SysResult {
+    ctx.memory().write(tp.0, timespec::from_duration(Duration::ZERO))
 }
 
 /// `SCHED_OTHER` has a single static priority.

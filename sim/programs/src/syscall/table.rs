@@ -6,8 +6,8 @@ use syscalls::Sysno;
 
 use super::handler::{Handler, IntoHandler};
 use super::{
-    descriptor, directory, file, futex, io, memory, message, metadata, poll, process, signal,
-    socket, system, time,
+    attributes, copy, descriptor, directory, file, futex, inotify, io, memory, message, metadata,
+    poll, process, signal, socket, system, time,
 };
 use crate::abi::Errno;
 use crate::tracer::seccomp::NATIVE_SYSCALLS;
@@ -51,9 +51,8 @@ macro_rules! syscalls {
 
 const IGNORED: &[Sysno] = syscalls! {
     setuid setgid setreuid setregid setresuid setresgid setgroups capget capset
-    fchown fchownat utime utimes
-    sched_setaffinity sched_setparam sched_setscheduler sched_getparam sched_rr_get_interval
-    setpriority ioprio_set mlockall munlockall fadvise64 readahead sync_file_range
+    sched_setaffinity sched_setparam sched_setscheduler
+    setpriority ioprio_set mlockall munlockall readahead
 };
 
 const REFUSED: &[(Errno, &[Sysno])] = &[
@@ -62,8 +61,8 @@ const REFUSED: &[(Errno, &[Sysno])] = &[
         syscalls! {
             futex_waitv sched_setattr sched_getattr get_mempolicy set_mempolicy mbind mincore mlock2
             pkey_alloc pkey_mprotect userfaultfd pidfd_open pidfd_send_signal pidfd_getfd kcmp ptrace
-            process_vm_readv process_vm_writev execveat io_setup io_uring_setup io_uring_enter
-            io_uring_register copy_file_range splice tee vmsplice openat2 fspick fanotify_init seccomp
+            process_vm_readv process_vm_writev io_setup io_uring_setup io_uring_enter
+            io_uring_register splice tee vmsplice openat2 fspick fanotify_init seccomp
             bpf perf_event_open landlock_create_ruleset
         },
     ),
@@ -81,35 +80,37 @@ const REFUSED: &[(Errno, &[Sysno])] = &[
             removexattr lremovexattr fremovexattr name_to_handle_at
         },
     ),
-    // As if the limit on instances were reached, which makes programs fall back to polling.
-    (Errno::EMFILE, syscalls! { inotify_init inotify_init1 }),
 ];
 
 const SUPERSEDED: &[Sysno] = syscalls! { clone3 rseq };
 
 fn build() -> Vec<Option<Support>> {
     let handled = handlers! {
+        attributes: umask chmod fchmod fchmodat fchmodat2 chown lchown fchown fchownat utime utimes
+            futimesat utimensat;
+        copy: sendfile copy_file_range;
         descriptor: close close_range dup dup2 dup3 fcntl flock ioctl pipe pipe2 eventfd eventfd2;
-        directory: getdents64 mkdir mkdirat rmdir unlink unlinkat rename renameat renameat2 link linkat
-            symlink symlinkat readlink readlinkat getcwd chdir fchdir;
-        file: open openat creat mknod mknodat memfd_create lseek fsync fdatasync sync syncfs truncate
-            ftruncate fallocate;
+        directory: getdents64 mkdir mkdirat mknod mknodat rmdir unlink unlinkat rename renameat renameat2
+            link linkat symlink symlinkat readlink readlinkat getcwd chdir fchdir;
+        file: open openat creat memfd_create lseek fsync fdatasync sync syncfs sync_file_range fadvise64
+            truncate ftruncate fallocate;
         futex: futex set_robust_list get_robust_list;
-        io: read pread64 readv preadv preadv2 write pwrite64 writev pwritev pwritev2 sendfile;
-        memory: mmap mprotect msync shmget shmat shmdt shmctl;
+        inotify: inotify_init inotify_init1 inotify_add_watch inotify_rm_watch;
+        io: read pread64 readv preadv preadv2 write pwrite64 writev pwritev pwritev2;
+        memory: mmap mremap mprotect msync shmget shmat shmdt shmctl;
         message: sendto recvfrom sendmsg recvmsg sendmmsg recvmmsg;
-        metadata: stat lstat fstat newfstatat statx access faccessat faccessat2 chmod fchmod fchmodat
-            chown[chown lchown] utimensat umask statfs fstatfs;
+        metadata: stat lstat fstat newfstatat statx access faccessat faccessat2 statfs fstatfs;
         poll: poll ppoll select pselect6 epoll_create epoll_create1 epoll_ctl epoll_wait epoll_pwait
             epoll_pwait2;
-        process: clone fork vfork execve exit exit_group wait4 waitid getpid gettid getppid getpgrp
-            getpgid setpgid getsid setsid set_tid_address prctl;
+        process: clone fork vfork execve execveat exit exit_group wait4 waitid getpid gettid getppid
+            getpgrp getpgid setpgid getsid setsid set_tid_address prctl;
         signal: rt_sigaction rt_sigpending rt_sigtimedwait rt_sigsuspend pause signalfd signalfd4 kill
             tkill tgkill rt_sigqueueinfo rt_tgsigqueueinfo restart_syscall;
         socket: socket socketpair bind listen accept accept4 connect shutdown getsockname getpeername
             setsockopt getsockopt;
         system: getuid[getuid geteuid getgid getegid setfsuid setfsgid] getresuid[getresuid getresgid]
             getgroups sched_yield sched_getaffinity sched_getscheduler
+            sched_getparam sched_rr_get_interval
             sched_get_priority_max[sched_get_priority_max sched_get_priority_min] getcpu getpriority
             getrandom uname sysinfo getrusage getrlimit setrlimit prlimit64;
         time: clock_gettime clock_getres gettimeofday time times nanosleep clock_nanosleep alarm

@@ -36,14 +36,42 @@ impl Mapping {
         self.permissions.contains('x')
     }
 
+    pub fn is_shared(&self) -> bool {
+        self.permissions.ends_with('s')
+    }
+
+    /// The offset in the file that is mapped at `address`.
+    pub fn offset_of(&self, address: u64) -> u64 {
+        self.offset + (address - self.range.start)
+    }
+
     /// Whether `name` is the path of a file that still exists.
     pub fn is_file(&self) -> bool {
         self.name.starts_with('/') && !self.name.ends_with(" (deleted)")
     }
 }
 
+/// The name of the file in memory from which a program on the simulated disk is executed.
+pub const EXECUTABLE_COPY: &str = "wavetank-executable";
+
+/// A real path of the process's executable, even if that is only in memory.
+pub fn executable_of(process: HostPid) -> String {
+    format!("/proc/{process}/exe")
+}
+
 /// The process's mappings in order of address. Empty if the process is gone.
 pub fn read(process: HostPid) -> Vec<Mapping> {
     let maps = std::fs::read(format!("/proc/{process}/maps")).unwrap_or_default();
-    String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect()
+    let mut mappings: Vec<Mapping> =
+        String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect();
+    for mapping in &mut mappings {
+        if mapping
+            .name
+            .strip_prefix("/memfd:")
+            .is_some_and(|name| name.starts_with(EXECUTABLE_COPY))
+        {
+            mapping.name = executable_of(process);
+        }
+    }
+    mappings
 }

@@ -126,6 +126,13 @@ impl Buffers {
         self.parts.iter().map(|(_, len)| *len).sum::<usize>().min(TRANSFER_BYTES_MAX)
     }
 
+    /// Whether every address and length is a multiple of `unit`.
+    pub fn is_aligned(&self, unit: u64) -> bool {
+        self.parts
+            .iter()
+            .all(|(address, len)| *len == 0 || (address | *len as u64).is_multiple_of(unit))
+    }
+
     /// Reads the first `limit` bytes.
     pub fn gather_up_to(&self, limit: usize) -> SysResult<Vec<u8>> {
         let mut data = Vec::new();

@@ -5,6 +5,7 @@ pub mod elf;
 pub mod instructions;
 pub mod maps;
 mod memory;
+mod page_ioctls;
 mod scan;
 pub mod seccomp;
 pub mod spin;
@@ -12,6 +13,7 @@ pub mod sys;
 mod tracee;
 pub mod vdso;
 mod vdso_code;
+pub mod write_tracker;
 
 pub use memory::{Buffers, Memory};
 pub use scan::{CodeScan, scan_file};

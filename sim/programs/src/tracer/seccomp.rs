@@ -18,7 +18,6 @@ use syscalls::Sysno;
 pub const NATIVE_SYSCALLS: &[Sysno] = &[
     Sysno::brk,
     Sysno::munmap,
-    Sysno::mremap,
     Sysno::madvise,
     Sysno::mlock,
     Sysno::munlock,

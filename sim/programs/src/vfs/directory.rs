@@ -1,50 +1,94 @@
-//! Open directories, and their listing for `getdents64`.
+//! Open directories, their listing for `getdents64`, and other long-lived references to a path.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::ffi::OsString;
+use std::path::PathBuf;
 
-use super::path::{self, Entry};
-use super::{Inode, Metadata, Vfs};
+use super::path::{Entry, Place};
+use super::{Handle, Metadata};
 use crate::abi::structs::DirentHeader;
-use crate::abi::{Errno, SysResult};
+use crate::abi::{Errno, InotifyMask, SysResult};
 use crate::context::Context;
 
+/// A place that a process keeps, such as its working directory. It follows renames.
+#[derive(Clone)]
+pub struct Location {
+    /// `None` if the file is not on a mount.
+    pub handle: Option<Handle>,
+    first_path: PathBuf,
+}
+
+impl Location {
+    pub fn of(place: Place) -> Location {
+        let handle = if let Entry::Mounted(handle) = place.entry { Some(handle) } else { None };
+        Location { handle, first_path: place.path }
+    }
+
+    pub fn of_handle(handle: Handle, path: PathBuf) -> Location {
+        Location { handle: Some(handle), first_path: path }
+    }
+
+    /// The current path, unless the file has been removed.
+    pub fn path(&self) -> Option<PathBuf> {
+        self.handle.as_ref().map_or_else(|| Some(self.first_path.clone()), Handle::path)
+    }
+
+    /// The text of a link in `/proc` that leads here.
+    pub fn link_text(&self) -> PathBuf {
+        self.path().unwrap_or_else(|| {
+            let mut text = self.first_path.clone();
+            text.as_mut_os_string().push(" (deleted)");
+            text
+        })
+    }
+
+    /// Reports an event on the open file.
+    pub fn notify(&self, event: InotifyMask) {
+        self.handle.iter().for_each(|handle| handle.notify(event));
+    }
+
+    pub fn place(&self, ctx: &Context) -> Place {
+        let Some(handle) = &self.handle else { return Place::at(ctx, &self.first_path) };
+        let path = handle.path().unwrap_or_else(|| self.first_path.clone());
+        Place { path, entry: Entry::Mounted(handle.clone()) }
+    }
+}
+
 struct DirectoryEntry {
-    name: String,
+    name: OsString,
     inode_number: u64,
     /// A `DT_*`.
     file_type: u8,
 }
 
-/// An open directory, or a working directory.
+/// An open directory.
 pub struct Directory {
-    /// `None` if it is not on the simulated disk.
-    pub inode: Option<Rc<Inode>>,
-    path_at_open: String,
+    pub location: Location,
     /// The entries as they were when the program last read from the beginning.
     listing: RefCell<Vec<DirectoryEntry>>,
 }
 
-impl Directory {
-    pub fn at(vfs: &Vfs, path: &str) -> Directory {
-        Directory {
-            inode: vfs.disk.lookup(path),
-            path_at_open: path.to_string(),
-            listing: RefCell::default(),
-        }
+impl Drop for Directory {
+    fn drop(&mut self) {
+        self.location.notify(InotifyMask::IN_CLOSE_NOWRITE);
     }
+}
 
-    /// The current path, which a rename may have changed.
-    pub fn path(&self) -> String {
-        self.inode.as_ref().map_or_else(|| self.path_at_open.clone(), |inode| inode.path())
+impl Directory {
+    pub fn open(place: Place) -> Directory {
+        let directory = Directory { location: Location::of(place), listing: RefCell::default() };
+        directory.location.notify(InotifyMask::IN_OPEN);
+        directory
     }
 
     /// Encodes the entries from index `start` on, in at most `limit` bytes. Also returns the index
     /// at which to continue.
     pub fn read(&self, ctx: &Context, start: u64, limit: usize) -> SysResult<(Vec<u8>, u64)> {
+        self.location.path().ok_or(Errno::ENOENT)?;
+        self.location.notify(InotifyMask::IN_ACCESS);
         if start == 0 || self.listing.borrow().is_empty() {
-            self.listing.replace(list(ctx, &self.path()));
+            self.listing.replace(list(ctx, &self.location.place(ctx)));
         }
         let mut records = Vec::new();
         let mut next = start;
@@ -62,30 +106,29 @@ impl Directory {
                 d_type: entry.file_type,
             };
             records.extend_from_slice(bytemuck::bytes_of(&header));
-            records.extend_from_slice(entry.name.as_bytes());
+            records.extend_from_slice(entry.name.as_encoded_bytes());
             records.resize(end, 0);
         }
         Ok((records, next))
     }
 }
 
-/// The entries of a directory in alphabetical order, after `.` and `..`.
-fn list(ctx: &Context, directory: &str) -> Vec<DirectoryEntry> {
-    let vfs = &ctx.machine.vfs;
-    let mut names: BTreeSet<String> = vfs.disk.list(directory).into_iter().collect();
-    match path::lookup(ctx, directory) {
-        Entry::GeneratedDirectory(generated) => names.extend(generated),
-        _ => {
-            let is_visible =
-                |name: &String| vfs.real.lookup(&path::join(directory, name)).is_some();
-            names.extend(vfs.real.list(directory).into_iter().filter(is_visible));
-        }
+/// The entries of a directory in order of name, after `.` and `..`.
+fn list(ctx: &Context, directory: &Place) -> Vec<DirectoryEntry> {
+    let real = &ctx.machine.vfs.real;
+    let mut names = BTreeSet::<OsString>::new();
+    if let Some(node) = directory.entry.node() {
+        node.with(|inode| names.extend(inode.entries().map(|(name, _)| name.into())));
     }
-    let dots = [(".", directory), ("..", path::parent_of(directory))]
-        .map(|(name, path)| (name.into(), path.into()));
-    let children = names.into_iter().map(|name| (name.clone(), path::join(directory, &name)));
-    let entry = |(name, path): (String, String)| {
-        let metadata = Metadata::without_size(&path::lookup(ctx, &path))?;
+    match (&directory.entry, directory.path.to_str()) {
+        (Entry::GeneratedDirectory(generated), _) => names.extend(generated.iter().map(Into::into)),
+        (_, Some(path)) => names.extend(real.list(path).into_iter().map(Into::into)),
+        _ => {}
+    }
+    let dots = [(".".into(), directory.clone()), ("..".into(), directory.parent(ctx))];
+    let children = names.into_iter().map(|name| (name.clone(), directory.child(ctx, &name)));
+    let entry = |(name, place): (OsString, Place)| {
+        let metadata = Metadata::of(ctx, &place).ok()?;
         // Source: `IFTODT` in dirent.h.
         Some(DirectoryEntry {
             name,

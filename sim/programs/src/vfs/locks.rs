@@ -8,7 +8,8 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 
-use crate::abi::{Errno, Pid, SysResult};
+use super::NodeId;
+use crate::abi::{Errno, OpenFlags, Pid, SysResult};
 use crate::fd::OpenFile;
 use crate::process::Process;
 use crate::sched::WaitQueue;
@@ -62,7 +63,7 @@ pub enum LockMode {
 #[derive(Clone)]
 pub struct Lock {
     pub family: LockFamily,
-    pub inode_number: u64,
+    pub file: NodeId,
     pub owner: Owner,
     pub range: Range<u64>,
     pub mode: LockMode,
@@ -70,7 +71,7 @@ pub struct Lock {
 
 impl Lock {
     fn overlaps(&self, other: &Lock) -> bool {
-        (self.family, self.inode_number) == (other.family, other.inode_number)
+        (self.family, self.file) == (other.family, other.file)
             && self.range.start < other.range.end
             && other.range.start < self.range.end
     }
@@ -122,11 +123,13 @@ impl Locks {
 
     /// Releases the process's record locks on a file of which it has closed a descriptor.
     pub fn on_close(&self, process: &Rc<Process>, file: &OpenFile) {
-        let Some(inode) = file.inode() else { return };
+        let Some(file) = file.node_id().filter(|_| !file.has_flag(OpenFlags::O_PATH)) else {
+            return;
+        };
         let owner = Owner::Process(Rc::downgrade(process));
         let release = Lock {
             family: LockFamily::Record,
-            inode_number: inode.number,
+            file,
             owner,
             range: WHOLE_FILE,
             mode: LockMode::Unlocked,

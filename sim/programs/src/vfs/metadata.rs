@@ -1,20 +1,17 @@
-//! File metadata for `stat` and `statx`. One user owns everything.
-//!
-//! Not modelled: separate access, change and birth times.
+//! File metadata for `stat` and `statx`.
 
-use std::time::Duration;
+use filesystem::{Attributes, FileType, Timestamp};
 
-use super::path::{self, Entry};
+use super::path::{Entry, Place};
 use super::real::{RealFile, inode_number};
-use super::{Inode, InodeKind, ReadOnlyFile, RealKind};
+use super::{GENERATED_DEVICE, Node, REAL_DEVICE, RealKind};
 use crate::abi::structs::{FromUser, stat, statx, statx_timestamp};
 use crate::abi::{Errno, PAGE_BYTES, SysResult, USER_ID};
 use crate::context::Context;
-use crate::fd::{FileKind, OpenFile};
+use crate::fd::FileKind;
 
-/// The device of generated files, pipes and sockets.
-const GENERATED_DEVICE: u64 = 2;
-const REAL_DEVICE: u64 = 3;
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
 
 pub struct Metadata {
     device: u64,
@@ -23,18 +20,32 @@ pub struct Metadata {
     pub mode: u32,
     link_count: u32,
     size: u64,
-    modified: Duration,
+    allocated_bytes: u64,
+    attributes: Attributes,
+    changed: Timestamp,
+    born: Timestamp,
 }
 
 impl Metadata {
-    fn generated(mode: u32) -> Metadata {
+    /// The metadata of a file that has no inode of its own.
+    fn synthetic(mode: u32, size: u64, time: Timestamp) -> Metadata {
         Metadata {
             device: GENERATED_DEVICE,
             inode_number: 1,
             mode,
             link_count: 1,
-            size: 0,
-            modified: Duration::ZERO,
+            size,
+            allocated_bytes: size.next_multiple_of(BLOCK_BYTES),
+            attributes: Attributes {
+                is_mtime_explicit: false,
+                permissions: mode,
+                uid: USER_ID,
+                gid: USER_ID,
+                accessed: time,
+                modified: time,
+            },
+            changed: time,
+            born: time,
         }
     }
 
@@ -47,128 +58,103 @@ impl Metadata {
         Metadata {
             device: REAL_DEVICE,
             inode_number: inode_number(&file.path),
-            mode: file_type | file.permissions,
-            link_count: 1,
-            size: file.size,
-            modified: Duration::from_secs(file.mtime_s),
+            ..Metadata::synthetic(file_type | file.permissions, file.size, file.mtime)
         }
     }
 
-    fn of_inode(inode: &Inode) -> Metadata {
-        Metadata {
-            device: inode.device(),
-            inode_number: inode.number,
-            mode: inode.kind.file_type() | inode.permissions(),
-            link_count: inode.link_count(),
-            size: if let InodeKind::Link(target) = &inode.kind {
-                target.len() as u64
-            } else {
-                PAGE_BYTES
-            },
-            modified: inode.modified.get(),
-        }
-    }
-
-    /// The metadata of an entry. The size of a regular file on the simulated disk is wrong.
-    pub fn without_size(entry: &Entry) -> Option<Metadata> {
-        Some(match entry {
-            Entry::Disk(inode) => Metadata::of_inode(inode),
-            Entry::Real(file) => Metadata::of_real(file),
-            Entry::Generated(_) => Metadata::generated(libc::S_IFREG | 0o444),
-            Entry::GeneratedDirectory(_) => Metadata::generated(libc::S_IFDIR | 0o555),
-            Entry::GeneratedLink(_) | Entry::Anonymous(..) => {
-                Metadata::generated(libc::S_IFLNK | 0o777)
+    fn of_node(node: &Node) -> Metadata {
+        let link_count = node.link_count();
+        node.with(|inode| {
+            let file_type = match inode.file_type() {
+                FileType::Regular => libc::S_IFREG,
+                FileType::Directory => libc::S_IFDIR,
+                FileType::Symlink => libc::S_IFLNK,
+                FileType::Fifo => libc::S_IFIFO,
+                FileType::Socket => libc::S_IFSOCK,
+            };
+            Metadata {
+                device: node.mount.id,
+                inode_number: node.number,
+                mode: file_type | inode.attributes.permissions,
+                link_count,
+                size: inode.size(),
+                allocated_bytes: if inode.is_directory() {
+                    inode.size()
+                } else {
+                    inode.allocated_bytes()
+                },
+                attributes: inode.attributes,
+                changed: inode.changed,
+                born: inode.born,
             }
-            Entry::Device(_) => Metadata::generated(libc::S_IFCHR | 0o666),
-            Entry::Missing => return None,
         })
     }
 
-    /// The metadata at a resolved path.
-    pub async fn of_path(ctx: &Context, path: &str) -> SysResult<Metadata> {
-        let entry = path::lookup(ctx, path);
-        let mut metadata =
-            Metadata::without_size(&entry).ok_or_else(|| path::not_found(ctx, path))?;
-        match entry {
-            Entry::Disk(inode) if inode.kind == InodeKind::File => {
-                metadata.size = ctx.machine.vfs.disk.open(&inode).await?.len().await?;
+    pub fn of(ctx: &Context, place: &Place) -> SysResult<Metadata> {
+        let (mode, size) = match &place.entry {
+            Entry::Mounted(handle) => return Ok(Metadata::of_node(&handle.node)),
+            Entry::Real(file) => return Ok(Metadata::of_real(file)),
+            Entry::Missing => return Err(Errno::ENOENT),
+            Entry::Generated(generate) if place.path.starts_with("/etc") => {
+                (libc::S_IFREG | 0o444, generate(ctx).len() as u64)
             }
             // Files in /proc and /sys have no size on Linux.
-            Entry::Generated(generate) if path.starts_with("/etc/") => {
-                metadata.size = generate(ctx).len() as u64
-            }
-            _ => {}
-        }
-        Ok(metadata)
-    }
-
-    pub async fn of_file(ctx: &Context, file: &OpenFile) -> SysResult<Metadata> {
-        Ok(match &file.kind {
-            FileKind::Disk(file) => {
-                Metadata { size: file.size().await?, ..Metadata::of_inode(&file.inode) }
-            }
-            FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => Metadata::of_real(real),
-            FileKind::ReadOnly(file) => {
-                Metadata { size: file.size(), ..Metadata::generated(libc::S_IFREG | 0o444) }
-            }
-            FileKind::Directory(directory) => match &directory.inode {
-                Some(inode) => Metadata::of_inode(inode),
-                None => Metadata::without_size(&path::lookup(ctx, &directory.path()))
-                    .ok_or(Errno::ENOENT)?,
+            Entry::Generated(_) => (libc::S_IFREG | 0o444, 0),
+            Entry::GeneratedDirectory(_) => (libc::S_IFDIR | 0o555, 0),
+            Entry::GeneratedLink(_) | Entry::DescriptorLink(..) => (libc::S_IFLNK | 0o777, 0),
+            Entry::Device(_) => (libc::S_IFCHR | 0o666, 0),
+            Entry::Anonymous(file) => match &file.kind {
+                FileKind::ReadOnly(file) => (libc::S_IFREG | 0o444, file.size()),
+                FileKind::Socket(_) => (libc::S_IFSOCK | 0o777, 0),
+                FileKind::Pipe(_) | FileKind::Output(_) => (libc::S_IFIFO | 0o600, 0),
+                _ => (libc::S_IFCHR | 0o666, 0),
             },
-            FileKind::Socket(_) => Metadata::generated(libc::S_IFSOCK | 0o777),
-            FileKind::Pipe(_) | FileKind::Output(_) => Metadata::generated(libc::S_IFIFO | 0o600),
-            _ => Metadata::generated(libc::S_IFCHR | 0o666),
-        })
-    }
-
-    fn blocks(&self) -> u64 {
-        self.size.div_ceil(512)
+        };
+        Ok(Metadata::synthetic(mode, size, Timestamp::default()))
     }
 
     pub fn to_stat(&self) -> stat {
-        let seconds = self.modified.as_secs();
-        let nanos = self.modified.subsec_nanos().into();
+        let Attributes { uid, gid, accessed, modified, .. } = self.attributes;
         stat {
             st_dev: self.device,
             st_ino: self.inode_number,
             st_nlink: self.link_count.into(),
             st_mode: self.mode,
-            st_uid: USER_ID,
-            st_gid: USER_ID,
+            st_uid: uid,
+            st_gid: gid,
             st_size: self.size as i64,
             st_blksize: PAGE_BYTES as i64,
-            st_blocks: self.blocks() as i64,
-            st_atime: seconds,
-            st_atime_nsec: nanos,
-            st_mtime: seconds,
-            st_mtime_nsec: nanos,
-            st_ctime: seconds,
-            st_ctime_nsec: nanos,
+            st_blocks: (self.allocated_bytes / BLOCK_BYTES) as i64,
+            st_atime: accessed.seconds as u64,
+            st_atime_nsec: accessed.nanos.into(),
+            st_mtime: modified.seconds as u64,
+            st_mtime_nsec: modified.nanos.into(),
+            st_ctime: self.changed.seconds as u64,
+            st_ctime_nsec: self.changed.nanos.into(),
             ..stat::all_zero()
         }
     }
 
     pub fn to_statx(&self) -> statx {
-        let time = statx_timestamp {
-            tv_sec: self.modified.as_secs() as i64,
-            tv_nsec: self.modified.subsec_nanos(),
+        let time = |time: Timestamp| statx_timestamp {
+            tv_sec: time.seconds,
+            tv_nsec: time.nanos,
             __reserved: 0,
         };
         statx {
-            stx_mask: libc::STATX_BASIC_STATS,
+            stx_mask: libc::STATX_BASIC_STATS | libc::STATX_BTIME,
             stx_blksize: PAGE_BYTES as u32,
             stx_nlink: self.link_count,
-            stx_uid: USER_ID,
-            stx_gid: USER_ID,
+            stx_uid: self.attributes.uid,
+            stx_gid: self.attributes.gid,
             stx_mode: self.mode as u16,
             stx_ino: self.inode_number,
             stx_size: self.size,
-            stx_blocks: self.blocks(),
-            stx_atime: time,
-            stx_btime: time,
-            stx_ctime: time,
-            stx_mtime: time,
+            stx_blocks: self.allocated_bytes / BLOCK_BYTES,
+            stx_atime: time(self.attributes.accessed),
+            stx_btime: time(self.born),
+            stx_ctime: time(self.changed),
+            stx_mtime: time(self.attributes.modified),
             stx_dev_minor: self.device as u32,
             ..statx::all_zero()
         }

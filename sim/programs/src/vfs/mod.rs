@@ -1,63 +1,130 @@
-//! The file system that programs see: the simulated disk, overlaid on a read-only view of the real
-//! machine, and generated files such as those in `/proc`.
+//! The files that programs see. The simulated disk is mounted at `/`, over a read-only view of the
+//! real machine and generated files such as those in `/proc`. `/run` and `/dev/shm` are tmpfs.
+//!
+//! The `filesystem` crate models the contents of a mount and their durability. This module adds
+//! paths, permissions, open files, mappings and notifications.
 
 mod directory;
-mod disk;
-mod file;
+mod initial;
+pub mod inotify;
 pub mod locks;
 mod mappings;
 mod metadata;
-mod names;
+mod mount;
+pub mod namespace;
+mod open;
 pub mod path;
 mod procfs;
+mod read_only;
 mod real;
+mod regular;
 mod shm;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use filesystem::device::{Device as BlockDevice, SharedFileSystem};
+use filesystem::{FileSystem, Tree};
 use host::Host;
 
-pub use directory::Directory;
-pub use disk::{DirtyPages, Inode, device_of};
-pub use file::{Device, DiskFile, ReadOnlyFile, open};
-pub use mappings::{MapRequest, SharedMapping, map_real_file};
+pub use directory::{Directory, Location};
+pub use initial::disk_tree;
+pub use mappings::{MapRequest, copy_to_memory_file, map_real_file, path_for_tracees};
 pub use metadata::Metadata;
-pub use names::InodeKind;
-pub use real::RealKind;
+pub use mount::{Handle, Mount, Node, NodeId};
+pub use open::open;
+pub use read_only::{Device, ReadOnlyFile};
+pub use real::{PROJECT_MTIME, RealKind};
+pub use regular::{RegularFile, truncate};
 
 use crate::fd::Fifos;
 use crate::launch::Launch;
-use crate::sched::Tasks;
+use crate::machine::MEMORY_BYTES;
+
+/// Where a tmpfs is mounted.
+const TMPFS_MOUNT_POINTS: [&str; 2] = ["/dev/shm", "/run"];
+/// The default size of a tmpfs.
+const TMPFS_BYTES: u64 = MEMORY_BYTES / 2;
+
+/// The values of `st_dev`.
+const DISK_DEVICE: u64 = 1;
+const GENERATED_DEVICE: u64 = 2;
+const REAL_DEVICE: u64 = 3;
+const MEMFD_DEVICE: u64 = 4;
+const FIRST_TMPFS_DEVICE: u64 = 5;
+
+/// The contents of the tmpfs mounts. They survive the processes, but not a power loss.
+#[derive(Clone)]
+pub struct TmpfsContents([SharedFileSystem; TMPFS_MOUNT_POINTS.len()]);
+
+impl TmpfsContents {
+    /// Empty, apart from the initial files that belong there.
+    pub fn new(host: &Host, launch: &Launch) -> TmpfsContents {
+        TmpfsContents(TMPFS_MOUNT_POINTS.map(|point| {
+            in_memory(initial::tmpfs_tree(launch, Path::new(point), mount::now(&host.clock())))
+        }))
+    }
+}
+
+fn in_memory(tree: Tree) -> SharedFileSystem {
+    SharedFileSystem::new(FileSystem::in_memory(tree, TMPFS_BYTES))
+}
 
 /// The file systems of a host, and the kernel's state for their files.
 pub struct Vfs {
-    pub disk: disk::Disk,
+    pub disk: Rc<Mount>,
+    tmpfs_mounts: Vec<Rc<Mount>>,
+    /// Holds the files of `memfd_create`. No path leads to it.
+    pub memfd_mount: Rc<Mount>,
     pub real: real::RealFiles,
     pub mappings: mappings::Mappings,
     pub locks: locks::Locks,
     pub fifos: Fifos,
     pub shm: shm::Segments,
+    /// The directories of packages that have been added in this boot. See `path`.
+    adopted_directories: RefCell<BTreeSet<PathBuf>>,
     /// Whether the working directory is a copy of the project.
     starts_in_copy: bool,
+    /// Whether `crash` runs the program. Stores to mappings are then collected before every syscall,
+    /// so that a recording has them in order with all other operations.
+    pub is_crash_test: bool,
 }
 
 impl Vfs {
-    /// `page_cache` is what the previous boot left in memory, or `None` after a power loss.
-    pub async fn mount(
-        host: &Host,
-        tasks: &Rc<Tasks>,
-        launch: &Launch,
-        page_cache: Option<DirtyPages>,
-    ) -> io::Result<Vfs> {
+    /// Mounts the file systems. The first boot also fills the disk.
+    pub fn mount(host: &Host, launch: &Launch, tmpfs: &TmpfsContents) -> io::Result<Vfs> {
+        let now = mount::now(&host.clock());
+        let device = host.service::<Box<dyn BlockDevice>>();
+        let disk = match &device {
+            Some(device) if let Some(files) = device.mount() => files,
+            Some(device) => device.format(disk_tree(launch, now)?, launch.effective_crash_model()),
+            // A real host has no simulated disk, so the files last as long as the program.
+            None => in_memory(disk_tree(launch, now)?),
+        };
+        let tmpfs_mounts = TMPFS_MOUNT_POINTS.iter().zip(&tmpfs.0).zip(FIRST_TMPFS_DEVICE..);
+        let tmpfs_mounts = tmpfs_mounts
+            .map(|((point, files), id)| Mount::new(host, point, id, files.clone(), None))
+            .collect();
         Ok(Vfs {
-            disk: disk::Disk::mount(host, tasks, launch, page_cache).await?,
+            disk: Mount::new(host, "/", DISK_DEVICE, disk, device),
+            tmpfs_mounts,
+            memfd_mount: Mount::new(host, "/", MEMFD_DEVICE, in_memory(Tree::new(now)), None),
             real: real::RealFiles::new(launch.project.clone(), launch.program.shown.clone()),
             mappings: mappings::Mappings::default(),
             locks: locks::Locks::default(),
             fifos: Fifos::default(),
             shm: shm::Segments::default(),
+            adopted_directories: RefCell::default(),
             starts_in_copy: launch.copies_project,
+            is_crash_test: launch.disk_image.is_some(),
         })
+    }
+
+    /// The tmpfs that is mounted at `path`.
+    fn tmpfs_at(&self, path: &Path) -> Option<&Rc<Mount>> {
+        self.tmpfs_mounts.iter().find(|mount| mount.point.as_os_str() == path.as_os_str())
     }
 }

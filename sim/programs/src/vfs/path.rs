@@ -1,15 +1,19 @@
-//! Path resolution. A name is looked up on the simulated disk first, then among the generated
+//! Path resolution. A name is looked up on the mounted file systems first, then among the generated
 //! files, and then on the real machine. Source: path_resolution(7).
 
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use filesystem::{Dentry, FileType, Inode};
 use host::NoteKind;
 
 use super::real::RealFile;
-use super::{Device, Inode, InodeKind, RealKind, procfs};
-use crate::abi::{Errno, Fd, SysResult};
+use super::{Device, Handle, Node, RealKind, procfs};
+use crate::abi::{AccessMode, Errno, Fd, SysResult};
 use crate::context::Context;
-use crate::fd::{FileKind, OpenFile};
+use crate::fd::OpenFile;
 use crate::launch::PROJECT_MOUNT;
 
 /// `NAME_MAX`.
@@ -19,25 +23,33 @@ const LINKS_MAX: usize = 40;
 
 type Generator = dyn Fn(&Context) -> Vec<u8>;
 
-/// What a resolved path refers to.
+/// What a path refers to.
+#[derive(Clone)]
 pub enum Entry {
-    Disk(Rc<Inode>),
+    /// A file of a mount.
+    Mounted(Handle),
     Real(Rc<RealFile>),
     /// A file whose content is generated when it is opened.
-    Generated(Box<Generator>),
+    Generated(Rc<Generator>),
     /// A directory of generated files, with their names.
     GeneratedDirectory(Vec<String>),
-    GeneratedLink(String),
-    /// A link in `/proc/PID/fd` to a file that has no path, with its description.
-    Anonymous(Rc<OpenFile>, String),
+    GeneratedLink(PathBuf),
+    /// A link in `/proc/PID/fd`, with its text. It leads to the file even if that has no path.
+    DescriptorLink(Rc<OpenFile>, PathBuf),
+    /// A file that is only in a descriptor table, such as a pipe.
+    Anonymous(Rc<OpenFile>),
     Device(Device),
     Missing,
 }
 
 impl Entry {
+    pub fn node(&self) -> Option<&Node> {
+        if let Entry::Mounted(handle) = self { Some(&handle.node) } else { None }
+    }
+
     pub fn is_directory(&self) -> bool {
         match self {
-            Entry::Disk(inode) => inode.kind == InodeKind::Directory,
+            Entry::Mounted(handle) => handle.node.file_type() == FileType::Directory,
             Entry::Real(file) => file.kind == RealKind::Directory,
             Entry::GeneratedDirectory(_) => true,
             _ => false,
@@ -49,174 +61,267 @@ impl Entry {
     }
 
     /// The target, if this is a symbolic link.
-    pub fn link_target(&self) -> Option<&str> {
+    pub fn link_target(&self) -> Option<PathBuf> {
         match self {
-            Entry::Disk(inode) if let InodeKind::Link(target) = &inode.kind => Some(target),
-            Entry::Real(file) if let RealKind::Link(target) = &file.kind => Some(target),
-            Entry::GeneratedLink(target) => Some(target),
+            Entry::Mounted(handle) => {
+                handle.node.with(|inode| inode.link_target().map(PathBuf::from))
+            }
+            Entry::Real(file) if let RealKind::Link(target) = &file.kind => Some(target.into()),
+            Entry::GeneratedLink(target) | Entry::DescriptorLink(_, target) => Some(target.clone()),
             _ => None,
+        }
+    }
+}
+
+/// The result of a resolution.
+#[derive(Clone)]
+pub struct Place {
+    /// Absolute, and without `.`, `..` and symbolic links.
+    pub path: PathBuf,
+    pub entry: Entry,
+}
+
+impl Place {
+    pub fn root(ctx: &Context) -> Place {
+        let root = Handle::new(ctx.machine.vfs.disk.root(), None);
+        Place { path: "/".into(), entry: Entry::Mounted(root) }
+    }
+
+    /// Looks up a path that is already resolved, regardless of permissions.
+    pub fn at(ctx: &Context, path: &Path) -> Place {
+        path.iter().skip(1).fold(Place::root(ctx), |directory, name| directory.child(ctx, name))
+    }
+
+    /// Looks up a name in this directory.
+    pub fn child(&self, ctx: &Context, name: &OsStr) -> Place {
+        let vfs = &ctx.machine.vfs;
+        let path = self.path.join(name);
+        let tmpfs = vfs.tmpfs_at(&path).map(|mount| Handle::new(mount.root(), None));
+        let mounted = || {
+            let directory = self.entry.node()?;
+            let number = directory.mount.files().tree().child(directory.number, name)?;
+            Some(Handle::new(
+                directory.mount.node(number),
+                Some(Dentry::new(directory.number, name)),
+            ))
+        };
+        let below = || {
+            // A removed directory may have had the path of a real one.
+            let path =
+                path.to_str().filter(|_| self.entry.node().is_none_or(|it| it.link_count() > 0))?;
+            procfs::lookup(ctx, path).or_else(|| vfs.real.lookup(path).map(Entry::Real))
+        };
+        let entry = tmpfs.or_else(mounted).map(Entry::Mounted).or_else(below);
+        let entry = entry.or_else(|| self.adopt_package_directory(ctx, name).map(Entry::Mounted));
+        Place { path, entry: entry.unwrap_or(Entry::Missing) }
+    }
+
+    /// Packages create directories under `/var` and `/run` that their programs expect. Here they are
+    /// empty, and appear when they are first looked up in a boot.
+    fn adopt_package_directory(&self, ctx: &Context, name: &OsStr) -> Option<Handle> {
+        let Node { mount, number: directory } = self.entry.node()?;
+        let is_for_state = self.path.starts_with("/var") || self.path.starts_with("/run");
+        let path = is_for_state.then(|| self.path.join(name)).filter(|path| path.is_dir())?;
+        if !ctx.machine.vfs.adopted_directories.borrow_mut().insert(path) {
+            return None;
+        }
+        let dentry = Dentry::new(*directory, name);
+        let inode = Inode::new(FileType::Directory, 0o755, mount.now());
+        let number = mount.files().install(&dentry, inode);
+        Some(Handle::new(mount.node(number), Some(dentry)))
+    }
+
+    /// The directory that `..` leads to. From the top of the project, it is the real one.
+    pub fn parent(&self, ctx: &Context) -> Place {
+        let project = ctx.machine.vfs.real.project.root();
+        let real = project.filter(|_| self.path == Path::new(PROJECT_MOUNT)).map(Path::new);
+        Place::at(ctx, real.unwrap_or(&self.path).parent().unwrap_or(Path::new("/")))
+    }
+
+    /// Fails unless names can be looked up here.
+    pub fn check_searchable(&self, ctx: &Context) -> SysResult {
+        match &self.entry {
+            Entry::Missing => Err(not_found(ctx, &self.path)),
+            entry if !entry.is_directory() => Err(Errno::ENOTDIR),
+            entry => entry.node().map_or(Ok(()), |node| node.check_access(AccessMode::X_OK)),
+        }
+    }
+
+    /// The file, which is about to be changed and so must be on a mount.
+    pub fn changeable(&self, ctx: &Context) -> SysResult<&Handle> {
+        match &self.entry {
+            Entry::Mounted(handle) => Ok(handle),
+            Entry::Missing => Err(Errno::ENOENT),
+            _ => Err(refuse_change(ctx, &self.path)),
+        }
+    }
+}
+
+pub(super) fn refuse_change(ctx: &Context, path: &Path) -> Errno {
+    ctx.refuse(
+        format_args!("changing {}, a file of the real machine", path.display()),
+        Errno::EROFS,
+    )
+}
+
+/// The last component of a path.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Last {
+    Name(OsString),
+    Dot,
+    DotDot,
+    /// The path consists of slashes.
+    Root,
+}
+
+/// A path that is resolved except for its last component.
+pub struct Parent {
+    pub directory: Place,
+    pub last: Last,
+    pub has_trailing_slash: bool,
+}
+
+impl Parent {
+    /// Looks up the last component, without following a link.
+    pub fn lookup(&self, ctx: &Context) -> SysResult<Place> {
+        let is_removed = self.directory.entry.node().is_some_and(|node| node.link_count() == 0);
+        match &self.last {
+            Last::Name(_) if is_removed => Err(Errno::ENOENT),
+            Last::Name(name) if name.len() > NAME_BYTES_MAX => Err(Errno::ENAMETOOLONG),
+            Last::Name(name) => Ok(self.directory.child(ctx, name)),
+            Last::DotDot => Ok(self.directory.parent(ctx)),
+            Last::Dot | Last::Root => Ok(self.directory.clone()),
         }
     }
 }
 
 /// What to do if the last component of a path is a symbolic link.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum LastComponent {
+pub enum LastLink {
     Follow,
     Keep,
 }
 
-impl LastComponent {
-    pub fn keep_if(condition: bool) -> LastComponent {
-        if condition { LastComponent::Keep } else { LastComponent::Follow }
+impl LastLink {
+    pub fn keep_if(condition: bool) -> LastLink {
+        if condition { LastLink::Keep } else { LastLink::Follow }
     }
 }
 
-pub fn is_at_or_below(path: &str, directory: &str) -> bool {
-    path.strip_prefix(directory)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || directory == "/")
+/// One resolution, which may follow links recursively.
+struct Walk<'a> {
+    ctx: &'a Context,
+    link_count: usize,
 }
 
-/// The directory that contains a resolved path.
-pub fn parent_of(path: &str) -> &str {
-    path.rfind('/').map_or("/", |slash| &path[..slash.max(1)])
-}
-
-pub fn join(directory: &str, name: &str) -> String {
-    format!("{}/{name}", directory.trim_end_matches('/'))
-}
-
-/// Returns the absolute path without `.`, `..` and links. The file need not exist.
-pub fn resolve(ctx: &Context, dirfd: Fd, path: &str, last: LastComponent) -> SysResult<String> {
-    if path.is_empty() {
-        return Err(Errno::ENOENT);
+impl Walk<'_> {
+    fn find_parent(&mut self, start: Place, path: &Path) -> SysResult<Parent> {
+        let bytes = path.as_os_str().as_bytes();
+        let directory = if path.is_absolute() { Place::root(self.ctx) } else { start };
+        let mut parent = Parent { directory, last: Last::Root, has_trailing_slash: false };
+        for name in bytes.split(|byte| *byte == b'/').filter(|name| !name.is_empty()) {
+            let directory = match parent.last {
+                Last::Root => parent.directory,
+                _ => self.finish(parent, LastLink::Follow, false)?.1,
+            };
+            directory.check_searchable(self.ctx)?;
+            let last = match name {
+                b"." => Last::Dot,
+                b".." => Last::DotDot,
+                _ => Last::Name(OsStr::from_bytes(name).into()),
+            };
+            parent = Parent { directory, last, has_trailing_slash: false };
+        }
+        Ok(Parent { has_trailing_slash: bytes.ends_with(b"/"), ..parent })
     }
-    let mut resolved =
-        if path.starts_with('/') { "/".to_string() } else { directory_path(ctx, dirfd)? };
-    // A trailing slash names the directory behind a link.
-    let follows_last = last == LastComponent::Follow || path.ends_with('/');
-    let mut remaining = reversed_components(path);
-    let mut link_count = 0;
-    while let Some(name) = remaining.pop() {
-        if name.len() > NAME_BYTES_MAX {
-            return Err(Errno::ENAMETOOLONG);
+
+    /// Looks up the last component. Also returns the directory in which the result was looked up.
+    fn finish(
+        &mut self,
+        parent: Parent,
+        link: LastLink,
+        may_create: bool,
+    ) -> SysResult<(Parent, Place)> {
+        if may_create && parent.has_trailing_slash && matches!(parent.last, Last::Name(_)) {
+            return Err(Errno::EISDIR);
         }
-        if name == ".." {
-            resolved = real_parent(ctx, &resolved);
-        }
-        if name == "." || name == ".." {
-            continue;
-        }
-        let next = join(&resolved, &name);
-        let entry = lookup(ctx, &next);
-        match entry.link_target() {
-            Some(target) if follows_last || !remaining.is_empty() => {
-                link_count += 1;
-                if link_count > LINKS_MAX {
-                    return Err(Errno::ELOOP);
-                }
-                if target.starts_with('/') {
-                    resolved = "/".to_string();
-                }
-                remaining.extend(reversed_components(target));
+        let mut place = parent.lookup(self.ctx)?;
+        let follows = link == LastLink::Follow || parent.has_trailing_slash;
+        if let Some(target) = follows.then(|| place.entry.link_target()).flatten() {
+            self.link_count += 1;
+            if self.link_count > LINKS_MAX {
+                return Err(Errno::ELOOP);
             }
-            _ if !remaining.is_empty() && entry.exists() && !entry.is_directory() => {
-                return Err(Errno::ENOTDIR);
-            }
-            _ => resolved = next,
+            let Entry::DescriptorLink(file, _) = &place.entry else {
+                let mut next = self.find_parent(parent.directory, &target)?;
+                next.has_trailing_slash |= parent.has_trailing_slash;
+                return self.finish(next, LastLink::Follow, may_create);
+            };
+            place = file.place(self.ctx);
         }
+        if parent.has_trailing_slash && place.entry.exists() && !place.entry.is_directory() {
+            return Err(Errno::ENOTDIR);
+        }
+        Ok((parent, place))
     }
-    Ok(resolved)
 }
 
-fn reversed_components(path: &str) -> Vec<String> {
-    path.split('/').filter(|name| !name.is_empty()).rev().map(String::from).collect()
-}
-
-/// The directory that `..` leads to. From the top of the project, it is the real one.
-fn real_parent(ctx: &Context, path: &str) -> String {
-    let root = ctx.machine.vfs.real.project.root().filter(|_| path == PROJECT_MOUNT);
-    parent_of(root.unwrap_or(path)).to_string()
-}
-
-/// The path of the directory `dirfd`, or of the working directory.
-pub fn directory_path(ctx: &Context, dirfd: Fd) -> SysResult<String> {
+/// The directory `dirfd`, or the working directory.
+pub fn start_of(ctx: &Context, dirfd: Fd) -> SysResult<Place> {
     if dirfd == Fd::AT_FDCWD {
-        return Ok(ctx.process().working_directory.borrow().path());
+        return Ok(ctx.process().working_directory.borrow().place(ctx));
     }
-    match &ctx.file(dirfd)?.kind {
-        FileKind::Directory(directory) => Ok(directory.path()),
-        _ => Err(Errno::ENOTDIR),
-    }
+    Ok(ctx.file_or_path(dirfd)?.place(ctx))
 }
 
-/// Looks up a resolved path.
-pub fn lookup(ctx: &Context, path: &str) -> Entry {
-    let vfs = &ctx.machine.vfs;
-    vfs.disk
-        .lookup(path)
-        .map(Entry::Disk)
-        .or_else(|| procfs::lookup(ctx, path))
-        .or_else(|| vfs.real.lookup(path).map(Entry::Real))
-        .or_else(|| package_directory(ctx, path).map(Entry::Disk))
-        .unwrap_or(Entry::Missing)
-}
-
-/// Packages create directories under `/var` and `/run` that their programs expect. Here they are
-/// empty directories of the simulated disk.
-fn package_directory(ctx: &Context, path: &str) -> Option<Rc<Inode>> {
-    let is_for_state = is_at_or_below(path, "/var") || is_at_or_below(path, "/run");
-    (is_for_state && std::path::Path::new(path).is_dir())
-        .then(|| ctx.machine.vfs.disk.adopt_directory(path))?
-}
-
-/// Resolves the path of something that is to be created.
-pub fn resolve_new(ctx: &Context, dirfd: Fd, path: &str) -> SysResult<String> {
-    let name =
-        if path.bytes().all(|byte| byte == b'/') { path } else { path.trim_end_matches('/') };
-    let path = resolve(ctx, dirfd, name, LastComponent::Keep)?;
-    if lookup(ctx, &path).exists() {
-        return Err(Errno::EEXIST);
-    }
-    check_can_create(ctx, &path)?;
-    Ok(path)
-}
-
-/// Fails unless a name can be created at the resolved `path`.
-pub fn check_can_create(ctx: &Context, path: &str) -> SysResult {
-    if !lookup(ctx, parent_of(path)).is_directory() {
+fn begin<'a>(ctx: &'a Context, dirfd: Fd, path: &Path) -> SysResult<(Walk<'a>, Parent)> {
+    if path.as_os_str().is_empty() {
         return Err(Errno::ENOENT);
     }
-    if ctx.machine.vfs.real.is_project_bytecode(path) { Err(Errno::EROFS) } else { Ok(()) }
+    let start = if path.is_absolute() { Place::root(ctx) } else { start_of(ctx, dirfd)? };
+    let mut walk = Walk { ctx, link_count: 0 };
+    let parent = walk.find_parent(start, path)?;
+    Ok((walk, parent))
 }
 
-/// Looks up something that is to be changed, which must be on the simulated disk.
-pub fn lookup_writable(ctx: &Context, path: &str) -> SysResult<Rc<Inode>> {
-    match lookup(ctx, path) {
-        Entry::Disk(inode) => Ok(inode),
-        Entry::Missing => Err(Errno::ENOENT),
-        _ => {
-            Err(ctx
-                .refuse(format_args!("changing {path}, a file of the real machine"), Errno::EROFS))
-        }
-    }
+/// Resolves all but the last component.
+pub fn resolve_parent(ctx: &Context, dirfd: Fd, path: &Path) -> SysResult<Parent> {
+    Ok(begin(ctx, dirfd, path)?.1)
+}
+
+/// Resolves the path of a file that exists.
+pub fn resolve(ctx: &Context, dirfd: Fd, path: &Path, link: LastLink) -> SysResult<Place> {
+    let (mut walk, parent) = begin(ctx, dirfd, path)?;
+    let (_, place) = walk.finish(parent, link, false)?;
+    if place.entry.exists() { Ok(place) } else { Err(not_found(ctx, &place.path)) }
+}
+
+/// Resolves the path of a regular file that is created if it is missing.
+pub fn resolve_to_create(
+    ctx: &Context,
+    dirfd: Fd,
+    path: &Path,
+    link: LastLink,
+) -> SysResult<(Parent, Place)> {
+    let (mut walk, parent) = begin(ctx, dirfd, path)?;
+    walk.finish(parent, link, true)
 }
 
 /// Returns `ENOENT` for a resolved path. If the program would have found the file when started from
 /// the user's shell, also notes how to get that.
-pub fn not_found(ctx: &Context, path: &str) -> Errno {
+fn not_found(ctx: &Context, path: &Path) -> Errno {
     let machine = &ctx.machine;
     let directory = &machine.program.folder;
-    let relative = path.strip_prefix(directory).and_then(|rest| rest.strip_prefix('/'));
-    let relative = relative.filter(|_| !machine.vfs.starts_in_copy);
+    let relative = path.strip_prefix(directory).ok().filter(|_| !machine.vfs.starts_in_copy);
     if let Some(relative) =
         relative.filter(|name| machine.vfs.real.project.directory.join(name).exists())
     {
         let text = format!(
-            "{} did not find `{relative}` in its working directory {directory}, but your directory has \
-             it; to start in a copy of yours, pass `--copy-project` to `storm`, or set \
+            "{} did not find `{}` in its working directory {directory}, but your directory has it; \
+             to start in a copy of yours, pass `--copy-project` to `storm`, or set \
              `copy_project = \"on\"` beside the command in the scenario",
-            ctx.process().image().name()
+            ctx.process().image().name(),
+            relative.display()
         );
         machine.host.note(NoteKind::Hint, &text);
     }

@@ -5,7 +5,8 @@
 
 use std::rc::Rc;
 
-use super::path::{Entry, is_at_or_below};
+use super::path::Entry;
+use super::real::is_at_or_below;
 use super::{Device, ReadOnlyFile};
 use crate::abi::{Fd, USER_ID};
 use crate::context::Context;
@@ -16,7 +17,8 @@ use crate::net::address::hosts_file;
 use crate::process::Process;
 use crate::tracer::maps;
 
-const MOUNTS: &str = "disk / ext4 rw 0 0\n";
+const MOUNTS: &str =
+    "disk / ext4 rw,noatime 0 0\ntmpfs /dev/shm tmpfs rw 0 0\ntmpfs /run tmpfs rw 0 0\n";
 
 type SystemFile = (&'static str, fn(&Context) -> String);
 type ProcessFile = (&'static str, fn(&Context, &Process) -> Vec<u8>);
@@ -46,7 +48,8 @@ const SYSTEM_FILES: &[SystemFile] = &[
     ("/proc/sys/fs/file-max", |_| "1048576\n".into()),
     ("/proc/sys/kernel/osrelease", |_| format!("{KERNEL_RELEASE}\n")),
     ("/proc/sys/kernel/pid_max", |_| "4194304\n".into()),
-    ("/proc/sys/kernel/random/uuid", random_uuid),
+    ("/proc/sys/kernel/random/boot_id", |ctx| uuid(&ctx.machine.boot_id)),
+    ("/proc/sys/kernel/random/uuid", |ctx| uuid(&ctx.process().random_bytes(16))),
     ("/proc/sys/net/core/somaxconn", |_| format!("{}\n", crate::net::BACKLOG_MAX)),
     ("/proc/sys/vm/max_map_count", |_| "262144\n".into()),
     ("/proc/sys/vm/overcommit_memory", |_| "1\n".into()),
@@ -73,11 +76,12 @@ const PROCESS_FILES: &[ProcessFile] = &[
 
 /// Looks up a resolved path. Returns `None` if it is not a generated file.
 pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
-    let link = |target: String| Some(Entry::GeneratedLink(target));
+    let link = |target: String| Some(Entry::GeneratedLink(target.into()));
     let pid = ctx.process().pid;
     match path {
         "/dev/null" => Some(Entry::Device(Device::Null)),
         "/dev/zero" => Some(Entry::Device(Device::Zero)),
+        "/dev/full" => Some(Entry::Device(Device::Full)),
         "/dev/random" | "/dev/urandom" => Some(Entry::Device(Device::Random)),
         "/dev/fd" => link("/proc/self/fd".into()),
         "/dev/stdin" => link("/proc/self/fd/0".into()),
@@ -94,7 +98,7 @@ pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
 
 fn system_file(path: &str) -> Option<Entry> {
     let (_, generate) = SYSTEM_FILES.iter().find(|(name, _)| *name == path)?;
-    Some(Entry::Generated(Box::new(move |ctx| generate(ctx).into_bytes())))
+    Some(Entry::Generated(Rc::new(move |ctx| generate(ctx).into_bytes())))
 }
 
 fn system_directory(ctx: &Context, path: &str) -> Option<Entry> {
@@ -134,33 +138,27 @@ fn process_entry(ctx: &Context, path: &str) -> Option<Entry> {
             let fd = Fd(fd.parse().ok()?);
             Some(descriptor_link(process.files().get(fd).ok()?, fd))
         }
-        ["cwd"] => Some(Entry::GeneratedLink(process.working_directory.borrow().path())),
-        ["exe"] => Some(Entry::GeneratedLink(process.image().executable.clone())),
+        ["cwd"] => Some(Entry::GeneratedLink(process.working_directory.borrow().link_text())),
+        ["exe"] => Some(Entry::GeneratedLink(process.image().executable.clone().into())),
         ["root"] => Some(Entry::GeneratedLink("/".into())),
         [name] => {
             let (_, generate) = PROCESS_FILES.iter().find(|(other, _)| other == name)?;
-            Some(Entry::Generated(Box::new(move |ctx| generate(ctx, &process))))
+            Some(Entry::Generated(Rc::new(move |ctx| generate(ctx, &process))))
         }
         _ => None,
     }
 }
 
 fn descriptor_link(file: Rc<OpenFile>, Fd(fd): Fd) -> Entry {
-    let description = match &file.kind {
-        FileKind::Disk(disk) if disk.inode.link_count() == 0 => {
-            format!("{} (deleted)", disk.inode.path())
-        }
-        FileKind::Disk(disk) => return Entry::GeneratedLink(disk.inode.path()),
-        FileKind::Directory(directory) => return Entry::GeneratedLink(directory.path()),
-        FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {
-            return Entry::GeneratedLink(real.path.clone());
-        }
-        FileKind::Device(Device::Null) => return Entry::GeneratedLink("/dev/null".into()),
-        FileKind::Socket(_) => format!("socket:[{fd}]"),
-        FileKind::Pipe(_) | FileKind::Output(_) => format!("pipe:[{fd}]"),
-        _ => format!("anon_inode:[{fd}]"),
+    let text = match &file.kind {
+        _ if let Some(location) = file.location() => location.link_text(),
+        FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => real.path.clone().into(),
+        FileKind::Device(device) => device.path().into(),
+        FileKind::Socket(_) => format!("socket:[{fd}]").into(),
+        FileKind::Pipe(_) | FileKind::Output(_) => format!("pipe:[{fd}]").into(),
+        _ => format!("anon_inode:[{fd}]").into(),
     };
-    Entry::Anonymous(file, description)
+    Entry::DescriptorLink(file, text)
 }
 
 fn for_each_cpu(ctx: &Context, line: impl Fn(u64) -> String) -> String {
@@ -184,9 +182,8 @@ fn system_stat(ctx: &Context) -> String {
 }
 
 /// Source: RFC 9562, version 4.
-fn random_uuid(ctx: &Context) -> String {
-    let hex: String =
-        ctx.process().random_bytes(16).iter().map(|byte| format!("{byte:02x}")).collect();
+fn uuid(random_bytes: &[u8]) -> String {
+    let hex: String = random_bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{}-{}-4{}-a{}-{}\n", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }
 
@@ -202,7 +199,10 @@ fn command_name(process: &Process) -> String {
 fn process_maps(ctx: &Context, process: &Process) -> Vec<u8> {
     let line = |mapping: maps::Mapping| {
         let maps::Mapping { range, permissions, offset, .. } = &mapping;
-        let name = ctx.machine.vfs.real.project.to_simulated(&mapping.name);
+        let is_copied = mapping.name == maps::executable_of(process.host_pid);
+        let name =
+            if is_copied { process.image().executable.clone() } else { mapping.name.clone() };
+        let name = ctx.machine.vfs.real.project.to_simulated(&name);
         let (device, inode) =
             if mapping.is_file() { (3, super::real::inode_number(&name)) } else { (0, 0) };
         let start = format!(

@@ -11,7 +11,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
-use super::path::is_at_or_below;
+use filesystem::Timestamp;
+
 use crate::launch::search_path::{USER_COMMANDS, find_user_command, installation_of};
 use crate::launch::{PROJECT_MOUNT, Project};
 
@@ -20,7 +21,7 @@ const HIDDEN: &[&str] = &["/data", "/dev", "/home", "/proc", "/run", "/sys", "/t
 /// Where not even a symbolic link in the project can lead.
 const ALWAYS_HIDDEN: &[&str] = &["/dev", "/proc", "/run", "/sys"];
 /// The modification time of the project's files: 2025-01-01T00:00:00Z, a year before a run starts.
-const PROJECT_MTIME_S: u64 = 1_735_689_600;
+pub const PROJECT_MTIME: Timestamp = Timestamp { seconds: 1_735_689_600, nanos: 0 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RealKind {
@@ -38,7 +39,7 @@ pub struct RealFile {
     pub kind: RealKind,
     pub permissions: u32,
     pub size: u64,
-    pub mtime_s: u64,
+    pub mtime: Timestamp,
 }
 
 impl RealFile {
@@ -131,14 +132,18 @@ impl RealFiles {
         let real_path = self.project.to_real(path);
         let metadata = real_path.symlink_metadata().ok()?;
         let is_source = self.is_project_source(path);
-        let mtime_s = if is_source { PROJECT_MTIME_S } else { metadata.mtime().max(0) as u64 };
+        let mtime = if is_source {
+            PROJECT_MTIME
+        } else {
+            Timestamp { seconds: metadata.mtime(), nanos: 0 }
+        };
         if metadata.is_symlink() {
             let target = std::fs::read_link(&real_path).ok()?;
             if self.is_shown(real_path.to_str()?) {
                 self.show_link_target(&real_path.with_file_name(&target));
             }
             return Some(RealFile {
-                mtime_s,
+                mtime,
                 ..link(path, self.project.to_simulated(target.to_str()?))
             });
         }
@@ -153,7 +158,7 @@ impl RealFiles {
             permissions if permissions & 0o100 != 0 => 0o755,
             _ => 0o644,
         };
-        Some(RealFile { path: path.to_string(), real_path, kind, permissions, size, mtime_s })
+        Some(RealFile { path: path.to_string(), real_path, kind, permissions, size, mtime })
     }
 
     /// Makes the target of a link of the user visible, such as the interpreter of a virtualenv.
@@ -204,6 +209,11 @@ impl RealFiles {
     }
 }
 
+pub(super) fn is_at_or_below(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || directory == "/")
+}
+
 fn link(path: &str, target: String) -> RealFile {
     RealFile {
         path: path.to_string(),
@@ -211,7 +221,7 @@ fn link(path: &str, target: String) -> RealFile {
         size: target.len() as u64,
         kind: RealKind::Link(target),
         permissions: 0o777,
-        mtime_s: PROJECT_MTIME_S,
+        mtime: PROJECT_MTIME,
     }
 }
 

@@ -138,7 +138,7 @@ impl FaultControl<'_> {
             return false;
         }
         self.world.env.hosts[host].keep_down(self.plan_entry_index);
-        let has_files = self.world.storage.disk(host).files().used() > 0;
+        let has_files = self.world.storage.disk(host).used_bytes() > 0;
         let had_effect = self.world.env.hosts[host].has_process() || has_files;
         self.world.replace_disk(host, None);
         self.world.storage.disk_mut(host).mark_wipe_active(self.plan_entry_index);

@@ -15,10 +15,10 @@
 
 use std::collections::VecDeque;
 
+use filesystem::extents::{ExtentList, Extents, total_extent_bytes};
 use host::Chunks;
 
 use super::Time;
-use super::extents::{ExtentList, Extents, total_extent_bytes};
 use super::latent::{LatentDamage, clip_extents};
 
 mod damage;

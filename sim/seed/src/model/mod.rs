@@ -11,7 +11,6 @@
 
 pub mod clock;
 pub mod disk;
-mod extents;
 pub mod files;
 mod inode;
 pub mod latent;

@@ -12,10 +12,10 @@ use host::unit::nanos;
 
 use super::World;
 use super::scheduled_event::EngineEvent;
-use super::storage::TornWriteParams;
+use super::{DiskImage, TornWriteParams};
 use crate::Time;
 use crate::event::KernelEvent;
-use crate::model::files::{Files, Survivor};
+use crate::model::files::Survivor;
 use crate::model::memory::AllocError;
 
 /// How long a supervisor waits before it restarts a node that failed.
@@ -107,7 +107,7 @@ impl World {
         // Sockets that the kernel was still closing for a dead process are lost too.
         self.network.end_process(&mut self.env, host, false);
         self.env.hosts[host].power_off();
-        let loss = self.storage.disk_mut(host).lose_power(&mut self.env, rng, exact, params);
+        let loss = self.storage.lose_power(&mut self.env, host, rng, exact, params);
         let effects = match params {
             Some(_) => loss.torn_sectors + u64::from(tasks > 0 || loss.lost_bytes > 0),
             None => tasks + u64::from(loss.lost_bytes > 0),
@@ -116,7 +116,7 @@ impl World {
     }
 
     /// Powers the host off and replaces its disk with `files`, or with an empty disk.
-    pub(crate) fn replace_disk(&mut self, host: usize, files: Option<Files>) {
+    pub(crate) fn replace_disk(&mut self, host: usize, files: Option<DiskImage>) {
         let mut unused = self.env.rng_streams.stream("change_disk", 0, 0);
         self.power_loss(host, &mut unused, Some(&[]), None);
         self.env.hosts[host].set_refused_to_serve(false);

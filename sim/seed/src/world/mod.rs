@@ -63,7 +63,7 @@ pub(crate) use snapshot_types::LastEventByKind;
 pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
 use storage::Storage;
-pub(crate) use storage::TornWriteParams;
+pub(crate) use storage::{DiskImage, TornWriteParams};
 
 /// All hosts of a run, with their resources and the scheduled events.
 #[derive(Default)]
@@ -121,6 +121,7 @@ impl World {
             }
             ScheduledEvent::BlockDeviceDue(device) => self.storage.advance_device(env, device),
             ScheduledEvent::Writeback(host) => self.storage.start_due_writeback(env, host),
+            ScheduledEvent::JournalCommit(host) => self.storage.commit_due_journal(env, host),
             ScheduledEvent::GcFinished { host, boot } => {
                 self.memory.on_gc_finished(env, &mut self.cpus, host, boot);
             }

@@ -24,6 +24,8 @@ pub(crate) enum ScheduledEvent {
     BlockDeviceDue(usize),
     /// A host's page cache may have dirty pages to write back.
     Writeback(usize),
+    /// A host's file system may have metadata to commit.
+    JournalCommit(usize),
     /// A garbage collection may have finished.
     GcFinished {
         host: usize,
@@ -128,6 +130,7 @@ impl ScheduledEvent {
                 self,
                 ScheduledEvent::Engine(AdvancePhase | BranchRng | SnapshotAndFinish)
                     | ScheduledEvent::Writeback(_)
+                    | ScheduledEvent::JournalCommit(_)
             )
     }
 

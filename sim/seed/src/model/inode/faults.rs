@@ -10,12 +10,12 @@
 //! Source: FoundationDB's AsyncFileNonDurable (pages and sectors after a reboot); Rebello et al.,
 //! USENIX ATC 2020 (what file systems do after a failed fsync).
 
-use bytes::Bytes;
+use filesystem::extents::ExtentList;
+use filesystem::latent::{flip_bits, garbage_bytes};
 use host::Chunks;
 
 use super::damage::{CorruptRange, RevealedDamage, SectorOutcome, SectorTearing};
 use super::{Inode, Time, UndoRecord, clip_extents};
-use crate::model::extents::ExtentList;
 use crate::model::latent::{
     DamageCause, DamageKind, DamageOnset, DeviceContents, LatentDamageRange,
 };
@@ -258,15 +258,7 @@ impl Inode {
 
     /// Returns the contents of the range with some bits flipped.
     pub fn read_with_flipped_bits(&self, at: u64, len: u64, seed: u64) -> ExtentList {
-        let mut bytes = self.read(at, len).to_bytes().to_vec();
-        for (byte, noise) in bytes.iter_mut().zip(garbage_bytes(seed, len)) {
-            // Corrupts about every fourth byte. The first byte is always flipped, below.
-            *byte ^= if noise % 4 == 0 { noise | 1 } else { 0 };
-        }
-        if let Some(first) = bytes.first_mut() {
-            *first ^= 0x40;
-        }
-        vec![(at, bytes.into())]
+        vec![(at, flip_bits(&self.read(at, len).to_bytes(), seed))]
     }
 
     /// Converts the first `len` bytes of a rope to extents that start at `at`.
@@ -303,18 +295,4 @@ impl UndoRecord {
             UndoRecord::Resize(_) => None,
         }
     }
-}
-
-/// Generates `len` pseudo-random bytes from `seed` (splitmix64).
-fn garbage_bytes(seed: u64, len: u64) -> Bytes {
-    let mut state = seed;
-    let word = move || {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    };
-    let words = std::iter::repeat_with(word);
-    words.flat_map(u64::to_le_bytes).take(len as usize).collect()
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use filesystem::SyncRequest;
 use host::arm::{OpOutput, Ticket};
 
 use crate::Time;
@@ -44,13 +45,23 @@ pub(super) enum DeviceJobKind {
         len: u64,
         direct: bool,
     },
-    /// A write that waits because the page cache is over its dirty limit, and its outcome.
-    ThrottledWrite {
+    /// A job that only takes time, such as a write while the page cache is over its dirty limit.
+    Wait {
         ticket: Ticket,
         outcome: OpOutput,
     },
     /// Background writeback, which no task waits for.
     Writeback,
+    /// A sync that a Linux program waits for.
+    LinuxSync {
+        ticket: Ticket,
+        request: SyncRequest,
+    },
+    /// Write-back or a journal commit of a Linux file system. A throttled writer may wait for it.
+    LinuxWriteback {
+        waiter: Option<Ticket>,
+        request: SyncRequest,
+    },
 }
 
 /// A block device.

@@ -4,38 +4,47 @@
 //! When capacity limits overlap, the lowest applies. Not modelled: gradual growth of other
 //! programs' files.
 
+mod faults;
+mod lifecycle;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 
+use filesystem::{FileSystem, SECTOR_BYTES};
 use host::arm::OpOutput;
 use host::unit::Size;
-use host::{Chunks, IoClass, OpenMode, Rng};
+use host::{Chunks, IoClass, OpenMode};
 
-use super::io_faults::{IoFaultKind, IoFaults, SECTOR_BYTES, eio_error};
+pub(super) use lifecycle::PowerLossOutcome;
+
+use super::io_faults::{FsyncFate, IoFaults, StrayWrite, eio_error, sample_sector};
+use super::linux::LinuxDisk;
 use super::losses::DiskLosses;
-use super::tearing::TornWriteParams;
 use crate::Time;
 use crate::draw::JitterStream;
-use crate::event::KernelEvent;
 use crate::model::disk::{DirtyPageTracker, DiskParams};
-use crate::model::files::{FileNo, Files, Survivor, SyncMark};
-use crate::model::latent::DamageCause;
+use crate::model::files::{FileNo, Files, SyncMark};
+use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
 use crate::model::overlaps::ActiveFaultValues;
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
 
-/// The result of a power loss on one disk.
-pub(crate) struct PowerLossOutcome {
-    pub survivors: Vec<Survivor>,
-    pub lost_bytes: u64,
-    pub torn_sectors: u64,
+/// A copy of what is durable on a disk.
+pub(crate) struct DiskImage {
+    files: Files,
+    linux: Option<FileSystem>,
 }
 
 /// The file system of a host.
 #[derive(Default)]
 pub(crate) struct HostFileSystem {
-    host: usize,
+    pub(super) host: usize,
+    capacity: Size,
+    /// The flat files of the host interface.
     files: Files,
+    /// The file system of Linux programs, once one has started.
+    pub(super) linux: Option<LinuxDisk>,
+    pub(super) is_journal_timer_armed: bool,
     /// The open files, by handle.
     open_files: BTreeMap<u64, FileNo>,
     dirty_pages: DirtyPageTracker,
@@ -50,10 +59,14 @@ pub(crate) struct HostFileSystem {
     capacity_limits: ActiveFaultValues<u64>,
     /// A copy of the files from the start of a fault, to be restored when it ends. Keyed by plan
     /// entry.
-    pre_fault_copies: Vec<(usize, Files)>,
+    pre_fault_copies: Vec<(usize, DiskImage)>,
     /// The active plan entries that have wiped this disk.
     active_wipes: ActiveFaultValues<()>,
-    losses: DiskLosses,
+    pub(super) losses: DiskLosses,
+}
+
+fn name_of(files: &Files, file: FileNo) -> String {
+    files.name(file).unwrap_or_default().to_string()
 }
 
 /// File operations.
@@ -61,6 +74,7 @@ impl HostFileSystem {
     pub(super) fn new(host: usize, capacity: Size, params: &DiskParams) -> HostFileSystem {
         HostFileSystem {
             host,
+            capacity,
             files: Files::new(capacity),
             dirty_pages: DirtyPageTracker::new(params),
             io_faults: IoFaults::new(host),
@@ -70,6 +84,43 @@ impl HostFileSystem {
 
     pub fn files(&self) -> &Files {
         &self.files
+    }
+
+    /// The Linux file system, which must exist, and the faults on its operations.
+    pub(super) fn linux_and_faults(&mut self) -> (&mut LinuxDisk, &mut IoFaults) {
+        (self.linux.as_mut().expect("the disk has been formatted"), &mut self.io_faults)
+    }
+
+    /// The space that files may use, which faults can reduce.
+    pub(super) fn capacity_bytes(&self) -> u64 {
+        self.capacity_limits.all().fold(self.capacity.0, u64::min)
+    }
+
+    /// The space that files use.
+    pub fn used_bytes(&self) -> u64 {
+        self.files.used() + self.linux.as_ref().map_or(0, |it| it.files().tree().allocated_bytes())
+    }
+
+    /// The bytes that the files hold in the simulator's memory.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.files.memory_bytes() + self.linux.as_ref().map_or(0, |it| it.files().memory_bytes())
+    }
+
+    /// The length of the prefix of a file that any power loss would leave unchanged.
+    pub fn durable_len(&self, path: &str) -> u64 {
+        match &self.linux {
+            Some(linux) => linux.find(path).map_or(0, |inode| linux.durable_len(inode)),
+            None => self.files.durable_len(path),
+        }
+    }
+
+    /// The total length of the files whose names start with `prefix`.
+    pub fn file_bytes_with_prefix(&self, prefix: &str) -> u64 {
+        let flat = self.files.list(prefix).into_iter().filter_map(|path| self.files.find(&path));
+        let linux = self.linux.iter().flat_map(|linux| {
+            linux.files_below(prefix).map(|inode| linux.files().tree()[inode].size())
+        });
+        flat.map(|file| self.files.len(file)).chain(linux).sum()
     }
 
     pub fn losses(&self) -> &DiskLosses {
@@ -88,7 +139,8 @@ impl HostFileSystem {
             let durable = self.files.durable_len(&path);
             Some((path, self.files.len(file), durable, self.dirty_pages.dirty(file)))
         };
-        self.files.list("").into_iter().filter_map(describe).collect()
+        let linux = self.linux.iter().flat_map(LinuxDisk::file_stats);
+        self.files.list("").into_iter().filter_map(describe).chain(linux).collect()
     }
 
     pub(super) fn resolve_handle(&self, handle: u64) -> Result<FileNo> {
@@ -134,10 +186,10 @@ impl HostFileSystem {
         data: Chunks,
     ) -> Result<(FileNo, OpOutput)> {
         let file = self.resolve_handle(handle)?;
-        self.io_faults.check_write(env, &self.files, file)?;
+        self.io_faults.check_write(env, file, || name_of(&self.files, file))?;
         let changes = usize::from(!data.is_empty());
         let offset = self.files.append(file, data)?;
-        self.io_faults.maybe_lose_or_misdirect(env, &mut self.files, file, changes);
+        self.maybe_lose_or_misdirect(env, file, changes);
         Ok((file, OpOutput::Number(offset)))
     }
 
@@ -149,14 +201,34 @@ impl HostFileSystem {
         extents: &[(u64, Chunks)],
     ) -> Result<(FileNo, OpOutput)> {
         let file = self.resolve_handle(handle)?;
-        self.io_faults.check_write(env, &self.files, file)?;
+        self.io_faults.check_write(env, file, || name_of(&self.files, file))?;
         self.files.write_at(file, extents)?;
         let changes = extents.iter().filter(|(_, data)| !data.is_empty()).count();
-        self.io_faults.maybe_lose_or_misdirect(env, &mut self.files, file, changes);
+        self.maybe_lose_or_misdirect(env, file, changes);
         Ok((file, OpOutput::Unit))
     }
 
-    pub(super) fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
+    /// May lose or misdirect the `changes` extents that were just written to the file.
+    fn maybe_lose_or_misdirect(&mut self, env: &mut Env, file: FileNo, changes: usize) {
+        let files = &mut self.files;
+        let sample = || self.io_faults.sample_stray_write(env, file, || name_of(files, file));
+        let Some(StrayWrite { cause, misdirected_below, mut rng }) =
+            (changes > 0).then(sample).flatten()
+        else {
+            return;
+        };
+        let written = files.last_write(file).map(|(at, len)| files.read_at(file, at, len));
+        files.lose_last_writes(file, changes, cause);
+        let Some((prefix, data)) = misdirected_below.zip(written) else { return };
+        let targets = files.list(&prefix).into_iter().filter_map(|path| files.find(&path));
+        let targets: Vec<_> =
+            targets.map(|it| (it, files.len(it).div_ceil(SECTOR_BYTES))).collect();
+        if let Some((target, sector)) = sample_sector(&targets, &mut rng) {
+            files.overwrite_on_device(target, sector * SECTOR_BYTES, &data, cause);
+        }
+    }
+
+    pub fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
         env.faults.count_effect(
             self.capacity_limits.latest_plan_entry().filter(|_| kind == ErrorKind::StorageFull),
         );
@@ -177,7 +249,7 @@ impl HostFileSystem {
             env.add_to_digest("bad_sector", env.hosts.rng_key(self.host), file);
             return Err(eio_error());
         }
-        self.io_faults.check_read(env, &self.files, file)?;
+        self.io_faults.check_read(env, file, || name_of(&self.files, file))?;
         Ok(file)
     }
 
@@ -220,7 +292,21 @@ impl HostFileSystem {
     }
 
     pub(super) fn end_fsync(&mut self, env: &mut Env, file: FileNo, mark: SyncMark) -> Result<()> {
-        self.io_faults.end_fsync(env, &mut self.files, &mut self.losses, file, mark)
+        match self.io_faults.sample_fsync_fate(env, file, || name_of(&self.files, file)) {
+            FsyncFate::Durable => self.files.sync_end(mark),
+            FsyncFate::Lies { durable_at } => self.files.ack_lying_fsync(mark, durable_at),
+            FsyncFate::Fails { plan_entry, reverts } => {
+                let shows = if reverts { DamageOnset::Now } else { DamageOnset::PowerLoss };
+                self.files.fail_sync(
+                    mark,
+                    DamageCause { line: plan_entry, shows, counts: DamageKind::Told },
+                );
+                self.losses.add_damage(env, self.host, self.files.take_damage_report());
+                return Err(eio_error());
+            }
+            FsyncFate::KeepsFailing => return Err(eio_error()),
+        }
+        Ok(())
     }
 
     pub(super) fn begin_dir_fsync(&mut self) -> SyncMark {
@@ -228,7 +314,11 @@ impl HostFileSystem {
     }
 
     pub(super) fn end_dir_fsync(&mut self, env: &mut Env, mark: SyncMark) {
-        self.io_faults.end_dir_fsync(env, &mut self.files, mark);
+        let Some(plan_entry) = self.io_faults.fault_faking_dir_fsyncs() else {
+            return self.files.sync_end(mark);
+        };
+        self.files.ack_lying_fsync(mark, Time::MAX);
+        env.faults.add_effects(plan_entry, u64::from(self.files.falsely_acked_dir_ops() > 0));
     }
 
     /// Returns the duration of a device job of this host, including slowdowns from I/O faults.
@@ -241,6 +331,11 @@ impl HostFileSystem {
 impl HostFileSystem {
     pub(super) fn is_cached(&self, file: FileNo) -> bool {
         self.cached_files.contains(&file)
+    }
+
+    /// Records that a file is read into the cache. Returns whether it was not there before.
+    pub(super) fn mark_cached(&mut self, file: FileNo) -> bool {
+        self.cached_files.insert(file)
     }
 
     /// Accounts for a write. Returns whether the cache is now over its dirty limit.
@@ -287,178 +382,5 @@ impl HostFileSystem {
             return None;
         };
         Some((file, self.dirty_pages.start_writeback(file)))
-    }
-}
-
-/// Boots, crashes and power losses.
-impl HostFileSystem {
-    pub(in crate::world) fn on_process_start(&mut self) {
-        self.losses.clear_corrupt_read();
-    }
-
-    pub(super) fn close_all_files(&mut self) {
-        self.open_files.clear();
-    }
-
-    /// Handles a process crash. The page cache survives.
-    pub(in crate::world) fn handle_process_crash(&mut self, env: &mut Env) {
-        self.files.process_crash();
-        self.losses.collect_new_damage(env, self.host, &mut self.files);
-    }
-
-    /// Discards the page cache, which exposes any latent damage. The surviving part of the data
-    /// that was not fsynced is given by `exact` if set, and sampled from `rng` otherwise.
-    pub(in crate::world) fn lose_power(
-        &mut self,
-        env: &mut Env,
-        rng: &mut Rng,
-        exact: Option<&[Survivor]>,
-        params: Option<TornWriteParams>,
-    ) -> PowerLossOutcome {
-        self.dirty_pages.clear();
-        self.cached_files.clear();
-        self.files.persist_due_lying_fsyncs(env.now());
-        let identity = env.hosts.rng_key(self.host);
-        let streams = env.rng_streams;
-        let mut torn_sectors = 0;
-        let mut outcomes = params
-            .map(|t| (t.sector_bytes, t.sector_sampler(streams, identity, &mut torn_sectors)));
-        let tear = outcomes.as_mut().map(|(sector, outcomes)| (*sector, outcomes as _));
-        let io_faults = &mut self.io_faults;
-        let survivors = match exact {
-            Some(record) => self.files.power_loss_exact(record, tear),
-            // Keeping nothing and keeping everything each find more bugs than keeping a uniformly
-            // random fraction.
-            None => self.files.power_loss(
-                &mut |path, n| {
-                    let kept = match rng.below(4) {
-                        // Only surviving data can be torn.
-                        0 | 1 if params.is_some() => n,
-                        0 | 1 => 0,
-                        2 => n,
-                        _ => rng.between(0, n),
-                    };
-                    if path.is_empty() {
-                        io_faults.sample_dir_ops_kept(n).unwrap_or(kept)
-                    } else {
-                        kept
-                    }
-                },
-                tear,
-            ),
-        };
-        drop(outcomes);
-        // The survivor without a path counts directory operations instead of bytes.
-        let directory = survivors.iter().filter(|s| s.path.is_empty());
-        let lost_dir_ops = directory.map(|s| s.dirty_bytes - s.kept_bytes).sum();
-        self.io_faults.count_lost_dir_ops(env, lost_dir_ops);
-        self.losses.collect_new_damage(env, self.host, &mut self.files);
-        let files = || survivors.iter().filter(|s| !s.path.is_empty());
-        let unsynced: u64 = files().map(|s| s.dirty_bytes).sum();
-        let lost = unsynced - files().map(|s| s.kept_bytes).sum::<u64>();
-        env.event_outbox
-            .push(self.host, KernelEvent::PowerLost { unsynced, lost, names: lost_dir_ops });
-        PowerLossOutcome { survivors, lost_bytes: lost, torn_sectors }
-    }
-
-    /// Replaces all files with `files`, or wipes the disk if it is `None`.
-    pub(in crate::world) fn replace_files_or_wipe(&mut self, env: &mut Env, files: Option<Files>) {
-        self.losses.note_disk_replaced();
-        match files {
-            Some(files) => self.files.replace_all_files(files),
-            None => self.files.wipe(),
-        }
-        env.add_to_digest("disk_changed", env.hosts.rng_key(self.host), self.files.used());
-    }
-}
-
-/// Disk faults. `plan_entry` is the index of the planned fault.
-impl HostFileSystem {
-    /// Leaves room for only `room` more bytes.
-    pub fn limit_free_space(&mut self, plan_entry: usize, room: Size) {
-        self.capacity_limits.put(plan_entry, self.files.used().saturating_add(room.0));
-        self.files.set_limit(self.capacity_limits.all().min());
-    }
-
-    pub fn lift_space_limit(&mut self, plan_entry: usize) {
-        self.capacity_limits.take(plan_entry);
-        self.files.set_limit(self.capacity_limits.all().min());
-    }
-
-    /// Injects `kind` into operations on paths that begin with `prefix`. `key` is the key of the
-    /// fault's random streams.
-    pub fn begin_io_fault(
-        &mut self,
-        env: &Env,
-        plan_entry: usize,
-        key: u64,
-        prefix: &str,
-        kind: IoFaultKind,
-    ) {
-        self.io_faults.begin(env, plan_entry, key, prefix, kind);
-    }
-
-    pub fn end_io_fault(&mut self, plan_entry: usize) {
-        self.io_faults.end(&mut self.files, plan_entry);
-    }
-
-    pub fn mark_wipe_active(&mut self, plan_entry: usize) {
-        self.active_wipes.put(plan_entry, ());
-    }
-
-    /// Ends a wipe. Returns whether the plan entry had wiped this disk.
-    pub fn clear_active_wipe(&mut self, plan_entry: usize) -> bool {
-        self.active_wipes.take(plan_entry).is_some()
-    }
-
-    pub fn save_pre_fault_copy(&mut self, plan_entry: usize) {
-        self.pre_fault_copies.push((plan_entry, self.files.durable_copy()));
-    }
-
-    pub fn take_pre_fault_copy(&mut self, plan_entry: usize) -> Option<Files> {
-        let index = self.pre_fault_copies.iter().position(|(owner, _)| *owner == plan_entry)?;
-        Some(self.pre_fault_copies.remove(index).1)
-    }
-
-    /// Returns the files under `prefix` that have corruptible sectors, each with the number of such
-    /// sectors.
-    pub fn corruptible_files(&self, prefix: &str, exclude_tail: bool) -> Vec<(FileNo, u64)> {
-        let sectors = |path: String| {
-            let sectors = self.files.corruptible_len(&path, exclude_tail) / SECTOR_BYTES;
-            Some((self.files.find(&path).filter(|_| sectors > 0)?, sectors))
-        };
-        self.files.list(prefix).into_iter().filter_map(sectors).collect()
-    }
-
-    /// Picks `count` random sectors from the result of [`HostFileSystem::corruptible_files`], and
-    /// makes them unreadable or flips bits in them.
-    pub fn corrupt_random_sectors(
-        &mut self,
-        env: &mut Env,
-        candidates: &[(FileNo, u64)],
-        count: u64,
-        unreadable: bool,
-        cause: DamageCause,
-        rng: &mut Rng,
-    ) {
-        let total = candidates.iter().map(|(_, sectors)| sectors).sum();
-        for _ in 0..count {
-            let mut sector = rng.below(total);
-            let seed = rng.bits();
-            let hit = candidates.iter().find(|(_, sectors)| {
-                let here = sector < *sectors;
-                sector -= if here { 0 } else { *sectors };
-                here
-            });
-            let file = hit.expect("every sampled sector belongs to a file").0;
-            let range = (sector * SECTOR_BYTES, SECTOR_BYTES);
-            if unreadable {
-                self.files.make_unreadable(file, range, cause);
-            } else {
-                self.files.flip_bits(file, range, seed, cause);
-            }
-            env.add_to_digest("damage", file, sector);
-        }
-        self.losses.collect_new_damage(env, self.host, &mut self.files);
     }
 }

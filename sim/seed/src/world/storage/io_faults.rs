@@ -13,18 +13,14 @@
 use std::collections::BTreeMap;
 use std::io::{Error, Result};
 
+use host::Rng;
 use host::unit::Ratio;
-use host::{Chunks, Rng};
 
-use super::losses::DiskLosses;
 use crate::Time;
 use crate::draw::hash_pair;
-use crate::model::files::{FileNo, Files, SyncMark};
+use crate::model::files::FileNo;
 use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
 use crate::world::env::Env;
-
-/// The unit of corruption and of misdirected writes, in bytes.
-pub(super) const SECTOR_BYTES: u64 = 512;
 
 /// A kind of fault on individual file operations. Each `Ratio` is the fraction of operations
 /// affected.
@@ -116,6 +112,55 @@ pub(super) fn eio_error() -> Error {
     Error::other("input/output error")
 }
 
+/// Whether a fault's `prefix` selects `path`. The leading `/` of a program's path is optional.
+pub(super) fn has_prefix(path: &str, prefix: &str) -> bool {
+    path.starts_with(prefix) || path.strip_prefix('/').is_some_and(|path| path.starts_with(prefix))
+}
+
+/// The outcome of an fsync.
+#[derive(Clone, Copy)]
+pub(super) enum FsyncFate {
+    Durable,
+    /// It reports success, but its data becomes durable only later.
+    Lies {
+        durable_at: Time,
+    },
+    /// It fails, and its pages count as clean. With `reverts`, the cache loses them too.
+    Fails {
+        plan_entry: usize,
+        reverts: bool,
+    },
+    /// It fails, and its pages stay dirty.
+    KeepsFailing,
+}
+
+impl FsyncFate {
+    fn lie(env: &Env, delay: Option<Time>) -> FsyncFate {
+        FsyncFate::Lies { durable_at: delay.map_or(Time::MAX, |ns| env.now() + ns) }
+    }
+}
+
+/// A write that does not reach its place on the device.
+pub(super) struct StrayWrite {
+    pub cause: DamageCause,
+    /// The prefix of the files among which it lands, unless it is simply lost.
+    pub misdirected_below: Option<String>,
+    pub rng: Rng,
+}
+
+/// Samples one sector from files that are given with their numbers of sectors.
+pub(super) fn sample_sector<F: Copy>(files: &[(F, u64)], rng: &mut Rng) -> Option<(F, u64)> {
+    let total: u64 = files.iter().map(|(_, sectors)| sectors).sum();
+    let mut sector = (total > 0).then(|| rng.below(total))?;
+    for (file, sectors) in files {
+        if sector < *sectors {
+            return Some((*file, sector));
+        }
+        sector -= sectors;
+    }
+    None
+}
+
 /// The faults on the file operations of one host.
 #[derive(Default)]
 pub(super) struct IoFaults {
@@ -154,30 +199,28 @@ impl IoFaults {
         });
     }
 
-    /// Ends a plan entry's fault. Data whose fsync was faked becomes durable, unless another fault
-    /// still fakes fsyncs.
-    pub fn end(&mut self, files: &mut Files, plan_entry: usize) {
-        let Some(index) = self.faults.iter().position(|fault| fault.plan_entry == plan_entry)
-        else {
-            return;
-        };
-        self.faults.remove(index);
-        if !self.faults.iter().any(|fault| matches!(fault.kind, IoFaultKind::SyncLies(_))) {
-            files.persist_due_lying_fsyncs(Time::MAX);
-        }
-        if !self.faults.iter().any(|fault| fault.kind.fakes_dir_fsync()) {
-            files.complete_lying_dir_fsyncs();
-        }
+    /// Ends a plan entry's fault. Returns whether there was one.
+    pub fn end(&mut self, plan_entry: usize) -> bool {
+        let index = self.faults.iter().position(|fault| fault.plan_entry == plan_entry);
+        index.map(|index| self.faults.remove(index)).is_some()
     }
 
-    /// Returns the first fault that hits this operation, as (plan entry, kind, random stream).
+    pub fn fakes_file_fsyncs(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, IoFaultKind::SyncLies(_)))
+    }
+
+    /// The plan entry that makes directory fsyncs report success without an effect.
+    pub fn fault_faking_dir_fsyncs(&self) -> Option<usize> {
+        self.faults.iter().find(|fault| fault.kind.fakes_dir_fsync()).map(|fault| fault.plan_entry)
+    }
+
+    /// Returns the first fault that hits an operation on the file at `path`, with its random stream.
     /// `fraction` returns the probability for the kinds that apply.
     #[inline]
     fn sample_fault_for_op(
         &mut self,
         env: &Env,
-        files: &Files,
-        file: FileNo,
+        path: impl FnOnce() -> String,
         fraction: impl Fn(IoFaultKind) -> Option<Ratio>,
     ) -> Option<(usize, IoFaultKind, Rng)> {
         if self.faults.is_empty() && self.failing_fsync_files.is_empty() {
@@ -188,8 +231,8 @@ impl IoFaults {
         let ordinal =
             if self.last_op_ms_and_ordinal.0 == ms { self.last_op_ms_and_ordinal.1 + 1 } else { 0 };
         self.last_op_ms_and_ordinal = (ms, ordinal);
-        let path = files.name(file).unwrap_or("");
-        self.faults.iter().filter(|fault| path.starts_with(&fault.path_prefix)).find_map(|fault| {
+        let path = path();
+        self.faults.iter().filter(|fault| has_prefix(&path, &fault.path_prefix)).find_map(|fault| {
             let fraction = fraction(fault.kind)?;
             let mut rng = env.rng_streams.stream(
                 "astray_io",
@@ -200,109 +243,83 @@ impl IoFaults {
         })
     }
 
-    /// Counts an injected error, adds it to the digest under `name`, and returns it.
-    fn inject_error(
-        &self,
-        env: &mut Env,
-        plan_entry: usize,
-        name: &str,
-        file: FileNo,
-    ) -> Result<()> {
+    /// Counts an injected error, and adds it to the digest under `name`.
+    fn count_error(&self, env: &mut Env, plan_entry: usize, name: &str, file: FileNo) -> Error {
         let now = env.now();
         env.faults.add_effects(plan_entry, 1);
         env.hosts[self.host].note_induced_error(now);
         env.add_to_digest(name, env.hosts.rng_key(self.host), file);
-        Err(eio_error())
+        eio_error()
     }
 
-    pub fn check_read(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
-        let fraction =
-            |kind| if let IoFaultKind::ReadError(fraction) = kind { Some(fraction) } else { None };
-        match self.sample_fault_for_op(env, files, file, fraction) {
-            Some((plan_entry, ..)) => self.inject_error(env, plan_entry, "read_error", file),
-            None => Ok(()),
-        }
-    }
-
-    pub fn check_write(&mut self, env: &mut Env, files: &Files, file: FileNo) -> Result<()> {
-        let fraction =
-            |kind| if let IoFaultKind::WriteError(fraction) = kind { Some(fraction) } else { None };
-        match self.sample_fault_for_op(env, files, file, fraction) {
-            Some((plan_entry, ..)) => self.inject_error(env, plan_entry, "write_error", file),
-            None => Ok(()),
-        }
-    }
-
-    /// May lose or misdirect the `changes` extents that were just written to the file.
-    pub fn maybe_lose_or_misdirect(
+    pub fn check_read(
         &mut self,
         env: &mut Env,
-        files: &mut Files,
         file: FileNo,
-        changes: usize,
-    ) {
-        if changes == 0 {
-            return;
+        path: impl FnOnce() -> String,
+    ) -> Result<()> {
+        let fraction =
+            |kind| if let IoFaultKind::ReadError(fraction) = kind { Some(fraction) } else { None };
+        match self.sample_fault_for_op(env, path, fraction) {
+            Some((plan_entry, ..)) => Err(self.count_error(env, plan_entry, "read_error", file)),
+            None => Ok(()),
         }
+    }
+
+    pub fn check_write(
+        &mut self,
+        env: &mut Env,
+        file: FileNo,
+        path: impl FnOnce() -> String,
+    ) -> Result<()> {
+        let fraction =
+            |kind| if let IoFaultKind::WriteError(fraction) = kind { Some(fraction) } else { None };
+        match self.sample_fault_for_op(env, path, fraction) {
+            Some((plan_entry, ..)) => Err(self.count_error(env, plan_entry, "write_error", file)),
+            None => Ok(()),
+        }
+    }
+
+    /// Decides whether a write that was just made is lost or misdirected.
+    pub fn sample_stray_write(
+        &mut self,
+        env: &mut Env,
+        file: FileNo,
+        path: impl FnOnce() -> String,
+    ) -> Option<StrayWrite> {
         let fraction = |kind| match kind {
             IoFaultKind::LoseWrite(fraction, _) | IoFaultKind::Misdirect(fraction, _) => {
                 Some(fraction)
             }
             _ => None,
         };
-        let Some((plan_entry, kind, mut rng)) =
-            self.sample_fault_for_op(env, files, file, fraction)
-        else {
-            return;
-        };
+        let (plan_entry, kind, rng) = self.sample_fault_for_op(env, path, fraction)?;
         let (IoFaultKind::LoseWrite(_, onset) | IoFaultKind::Misdirect(_, onset)) = kind else {
-            return;
+            return None;
         };
-        let cause = DamageCause { line: plan_entry, shows: onset, counts: DamageKind::Forgot };
         env.add_to_digest("astray", env.hosts.rng_key(self.host), file);
-        let written = files.last_write(file).map(|(at, len)| files.read_at(file, at, len));
-        files.lose_last_writes(file, changes, cause);
-        if let (IoFaultKind::Misdirect(..), Some(data)) = (kind, written) {
-            self.misdirect_write(files, &data, cause, &mut rng);
-        }
+        let fault = self.faults.iter().find(|fault| fault.plan_entry == plan_entry)?;
+        Some(StrayWrite {
+            cause: DamageCause { line: plan_entry, shows: onset, counts: DamageKind::Forgot },
+            misdirected_below: matches!(kind, IoFaultKind::Misdirect(..))
+                .then(|| fault.path_prefix.clone()),
+            rng,
+        })
     }
 
-    /// Writes the data at a random sector of the files that the fault applies to.
-    fn misdirect_write(&self, files: &mut Files, data: &Chunks, cause: DamageCause, rng: &mut Rng) {
-        let Some(fault) = self.faults.iter().find(|fault| fault.plan_entry == cause.line) else {
-            return;
-        };
-        let paths = files.list(&fault.path_prefix);
-        let found: Vec<FileNo> = paths.iter().filter_map(|path| files.find(path)).collect();
-        let total: u64 = found.iter().map(|file| files.len(*file).div_ceil(SECTOR_BYTES)).sum();
-        if total == 0 {
-            return;
-        }
-        let mut sector = rng.below(total);
-        for file in found {
-            let sectors = files.len(file).div_ceil(SECTOR_BYTES);
-            if sector < sectors {
-                files.overwrite_on_device(file, sector * SECTOR_BYTES, data, cause);
-                return;
-            }
-            sector -= sectors;
-        }
-    }
-
-    /// Decides whether an fsync that the device has finished succeeds, and which data is durable.
-    pub fn end_fsync(
+    /// Decides the outcome of an fsync that the device has finished.
+    pub fn sample_fsync_fate(
         &mut self,
         env: &mut Env,
-        files: &mut Files,
-        losses: &mut DiskLosses,
         file: FileNo,
-        mark: SyncMark,
-    ) -> Result<()> {
+        path: impl FnOnce() -> String,
+    ) -> FsyncFate {
         let boot = env.hosts[self.host].boot_number();
         if let Some(&(since, plan_entry)) = self.failing_fsync_files.get(&file)
             && since == boot
         {
-            return self.inject_error(env, plan_entry, "sync_error", file);
+            self.count_error(env, plan_entry, "sync_error", file);
+            return FsyncFate::KeepsFailing;
         }
         let fraction = |kind| match kind {
             IoFaultKind::SyncErrorClean(fraction)
@@ -311,42 +328,31 @@ impl IoFaults {
             IoFaultKind::SyncLies(_) => Some(Ratio(1_000_000)),
             _ => None,
         };
-        let Some((plan_entry, kind, _)) = self.sample_fault_for_op(env, files, file, fraction)
-        else {
-            files.sync_end(mark);
-            return Ok(());
+        let Some((plan_entry, kind, _)) = self.sample_fault_for_op(env, path, fraction) else {
+            return FsyncFate::Durable;
         };
-        match kind {
-            IoFaultKind::SyncLies(delay) => {
-                env.faults.add_effects(plan_entry, 1);
-                env.add_to_digest("sync_lies", env.hosts.rng_key(self.host), file);
-                files.ack_lying_fsync(mark, delay.map_or(Time::MAX, |ns| env.now() + ns));
-                return Ok(());
-            }
-            IoFaultKind::SyncErrorClean(_) | IoFaultKind::SyncErrorReverts(_) => {
-                let reverts = matches!(kind, IoFaultKind::SyncErrorReverts(_));
-                let onset = if reverts { DamageOnset::Now } else { DamageOnset::PowerLoss };
-                files.fail_sync(
-                    mark,
-                    DamageCause { line: plan_entry, shows: onset, counts: DamageKind::Told },
-                );
-                losses.collect_new_damage(env, self.host, files);
-            }
-            _ => _ = self.failing_fsync_files.insert(file, (boot, plan_entry)),
+        if let IoFaultKind::SyncLies(delay) = kind {
+            env.faults.add_effects(plan_entry, 1);
+            env.add_to_digest("sync_lies", env.hosts.rng_key(self.host), file);
+            return FsyncFate::lie(env, delay);
         }
-        self.inject_error(env, plan_entry, "sync_error", file)
+        self.count_error(env, plan_entry, "sync_error", file);
+        if let IoFaultKind::SyncErrorStays(_) = kind {
+            self.failing_fsync_files.insert(file, (boot, plan_entry));
+            return FsyncFate::KeepsFailing;
+        }
+        FsyncFate::Fails { plan_entry, reverts: matches!(kind, IoFaultKind::SyncErrorReverts(_)) }
     }
 
-    /// Handles a directory fsync that the device has finished.
-    pub fn end_dir_fsync(&self, env: &mut Env, files: &mut Files, mark: SyncMark) {
-        match self.faults.iter().find(|fault| fault.kind.fakes_dir_fsync()) {
-            None => files.sync_end(mark),
-            Some(fault) => {
-                files.ack_lying_fsync(mark, Time::MAX);
-                env.faults
-                    .add_effects(fault.plan_entry, u64::from(files.falsely_acked_dir_ops() > 0));
+    /// The outcome of any other sync of a Linux file system. It cannot fail, but it can be faked.
+    pub fn background_sync_fate(&self, env: &Env, path: impl Fn() -> String) -> FsyncFate {
+        let lie = |fault: &IoFault| match fault.kind {
+            IoFaultKind::SyncLies(delay) if has_prefix(&path(), &fault.path_prefix) => {
+                Some(FsyncFate::lie(env, delay))
             }
-        }
+            _ => None,
+        };
+        self.faults.iter().find_map(lie).unwrap_or(FsyncFate::Durable)
     }
 
     fn dir_ops_fault(&mut self) -> Option<&mut IoFault> {

@@ -2,7 +2,7 @@
 //! host.
 
 use crate::event::KernelEvent;
-use crate::model::files::Files;
+use crate::model::files::DamageReport;
 use crate::world::env::Env;
 
 /// The ways in which a disk has lost durable data.
@@ -48,10 +48,8 @@ impl DiskLosses {
         self.has_missing_data = true;
     }
 
-    /// Takes the newly exposed damage from the host's files, counts it as fault effects, and emits
-    /// an event.
-    pub(super) fn collect_new_damage(&mut self, env: &mut Env, host: usize, files: &mut Files) {
-        let damage = files.take_damage_report();
+    /// Records newly exposed damage, counts it as fault effects, and emits an event.
+    pub(super) fn add_damage(&mut self, env: &mut Env, host: usize, damage: DamageReport) {
         self.has_damage |= damage.damaged;
         self.lost_silently |= damage.forgot;
         self.has_missing_data |= damage.gone;

@@ -1,5 +1,6 @@
 //! Storage: the disk of each host, and the underlying block devices. `model::files` models a disk's
-//! contents, and `model::disk` the duration of operations.
+//! contents, and `model::disk` the duration of operations. A host that runs Linux programs has a
+//! file system instead; see `linux`.
 //!
 //! Directory operations and truncation take effect immediately. A write goes to the page cache
 //! immediately and returns after the copy. Uncached reads and fsyncs queue on the device, which is
@@ -8,7 +9,10 @@
 
 mod device;
 mod disk;
+mod export;
 mod io_faults;
+mod linux;
+mod linux_io;
 mod locks;
 mod losses;
 mod tearing;
@@ -18,16 +22,17 @@ use std::io::Result;
 
 use host::arm::{OpOutput, Ticket};
 use host::unit::nanos;
-use host::{Chunks, DigestInputBuffer, IoClass, OpenMode};
+use host::{Chunks, DigestInputBuffer, IoClass, OpenMode, Rng};
 
 use super::env::Env;
 use super::faults::DiskEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
 use crate::model::disk::DiskParams;
-use crate::model::files::FileNo;
+use crate::model::files::{FileNo, Survivor};
 use device::{BlockDevice, DeviceJob, DeviceJobKind};
-use disk::HostFileSystem;
+pub(crate) use disk::DiskImage;
+use disk::{HostFileSystem, PowerLossOutcome};
 pub use io_faults::IoFaultKind;
 use locks::FileLocks;
 pub(crate) use tearing::TornWriteParams;
@@ -79,7 +84,7 @@ impl Storage {
 
     /// The bytes that all files hold in the simulator's memory.
     pub(super) fn simulator_memory_bytes(&self) -> u64 {
-        self.disks.iter().map(|disk| disk.files().memory_bytes()).sum()
+        self.disks.iter().map(HostFileSystem::memory_bytes).sum()
     }
 
     fn next_handle_or_job_id(&mut self) -> u64 {
@@ -161,13 +166,16 @@ impl Storage {
         env.add_to_digest("write", file, bytes);
         let throttled = disk.add_dirty(env, file, bytes, class);
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
-        if throttled {
+        if let Some(inode) = linux::inode_of(file).filter(|_| throttled) {
+            let dirty_bytes = disk.take_dirty_bytes(file);
+            self.submit_inode_writeback(env, host, inode, dirty_bytes, Some(ticket));
+        } else if throttled {
             let dirty_bytes = disk.take_dirty_bytes(file);
             let job = DeviceJob {
                 host,
                 file,
                 dirty_bytes,
-                kind: DeviceJobKind::ThrottledWrite { ticket, outcome: done },
+                kind: DeviceJobKind::Wait { ticket, outcome: done },
             };
             self.submit_job(env, class.0, self.params.device_write_demand(dirty_bytes), job);
         } else {
@@ -241,13 +249,17 @@ impl Storage {
         ticket
     }
 
-    /// Writes back old dirty pages. Writeback uses device time, but only an fsync makes the pages
-    /// durable.
+    /// Writes back old dirty pages. On a flat disk this uses device time, but only an fsync makes
+    /// the pages durable.
     pub(super) fn start_due_writeback(&mut self, env: &mut Env, host: usize) {
-        if let Some((file, dirty_bytes)) = self.disks[host].take_due_writeback(env) {
-            let job = DeviceJob { host, file, dirty_bytes, kind: DeviceJobKind::Writeback };
-            self.submit_job(env, "writeback", self.params.device_write_demand(dirty_bytes), job);
+        let Some((file, dirty_bytes)) = self.disks[host].take_due_writeback(env) else { return };
+        if let Some(inode) = linux::inode_of(file) {
+            self.submit_inode_writeback(env, host, inode, dirty_bytes, None);
+            // Otherwise each of many small files would wait for the one before.
+            return self.disks[host].arm_writeback(env);
         }
+        let job = DeviceJob { host, file, dirty_bytes, kind: DeviceJobKind::Writeback };
+        self.submit_job(env, "writeback", self.params.device_write_demand(dirty_bytes), job);
     }
 
     fn submit_job(&mut self, env: &mut Env, class: &'static str, demand_ns: Time, job: DeviceJob) {
@@ -301,18 +313,49 @@ impl Storage {
                 let data = disk.finish_device_read(file, offset, len, direct);
                 env.scheduler.complete_request(ticket, Ok(OpOutput::Data(data)));
             }
-            DeviceJobKind::ThrottledWrite { ticket, outcome: done } => {
+            DeviceJobKind::Wait { ticket, outcome: done } => {
                 env.scheduler.complete_request(ticket, Ok(done))
             }
             DeviceJobKind::Writeback => disk.arm_writeback(env),
+            DeviceJobKind::LinuxSync { ticket, request } => {
+                self.finish_linux_sync(env, host, ticket, request)
+            }
+            DeviceJobKind::LinuxWriteback { waiter, request } => {
+                let (linux, io_faults) = disk.linux_and_faults();
+                linux.finish_sync(env, io_faults, request, false);
+                if let Some(ticket) = waiter {
+                    env.scheduler.complete_request(ticket, Ok(OpOutput::Unit));
+                }
+            }
         }
     }
 
-    /// Closes a process's files and drops its device jobs. The data that those jobs were writing
-    /// never becomes durable.
+    /// Closes a process's files. On a flat disk it also drops its device jobs, and the data that
+    /// those were writing never becomes durable.
     pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
         self.disks[host].close_all_files();
         self.locks.unlock_all(host);
+        if self.disks[host].linux.is_none() {
+            self.drop_jobs(env, host);
+        }
+    }
+
+    /// Cuts the power of a host that has no process. See [`HostFileSystem::lose_power`].
+    pub(super) fn lose_power(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        rng: &mut Rng,
+        exact: Option<&[Survivor]>,
+        params: Option<TornWriteParams>,
+    ) -> PowerLossOutcome {
+        if self.disks[host].linux.is_some() {
+            self.drop_jobs(env, host);
+        }
+        self.disks[host].lose_power(env, rng, exact, params)
+    }
+
+    fn drop_jobs(&mut self, env: &mut Env, host: usize) {
         for device in self.device_table.devices_of_host(host) {
             // A job that has finished by now takes effect, even if the process dies at this
             // instant.

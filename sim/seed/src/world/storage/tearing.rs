@@ -43,15 +43,24 @@ impl TornWriteParams {
                     &mut current.insert((path.to_string(), rng)).1
                 }
             };
-            let sample = rng.below(1_000_000) as u32;
-            let seed = rng.bits();
-            let outcome = match sample.checked_sub(self.missing_ratio.0) {
-                None => SectorOutcome::Missing,
-                Some(rest) if rest < self.garbage_ratio.0 => SectorOutcome::Garbage(seed),
-                Some(_) => SectorOutcome::There,
-            };
+            let outcome = self.sample_from(rng);
             *torn += u64::from(outcome != SectorOutcome::There);
             outcome
+        }
+    }
+
+    /// Samples the outcome of the sector that `key` identifies.
+    pub(super) fn sample_sector(self, streams: RandomStreams, key: u64) -> SectorOutcome {
+        self.sample_from(&mut streams.stream("torn", self.rng_key, key))
+    }
+
+    fn sample_from(self, rng: &mut Rng) -> SectorOutcome {
+        let sample = rng.below(1_000_000) as u32;
+        let seed = rng.bits();
+        match sample.checked_sub(self.missing_ratio.0) {
+            None => SectorOutcome::Missing,
+            Some(rest) if rest < self.garbage_ratio.0 => SectorOutcome::Garbage(seed),
+            Some(_) => SectorOutcome::There,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A file's contents as extents: shared slices keyed by offset, with holes between them.
 //!
 //! Written slices are stored as they are, without copying. An overwrite trims its neighbours by
-//! slicing and returns the replaced parts, which `inode` keeps in its undo log. An append is one
+//! slicing and returns the replaced parts, which a caller can keep in an undo log. An append is one
 //! insert at the end. Holes read as zeroes from one static block.
 
 use std::collections::BTreeMap;
@@ -12,11 +12,11 @@ use host::Chunks;
 static ZEROES: [u8; 64 * 1024] = [0; 64 * 1024];
 
 /// A list of extents outside a file, as (offset, bytes).
-pub(crate) type ExtentList = Vec<(u64, Bytes)>;
+pub type ExtentList = Vec<(u64, Bytes)>;
 
 /// Non-overlapping, non-empty slices by their offset.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Extents {
+pub struct Extents {
     by_offset: BTreeMap<u64, Bytes>,
     stored_bytes: u64,
 }
@@ -27,11 +27,13 @@ fn extent_end(at: u64, part: &Bytes) -> u64 {
 
 impl Extents {
     /// The number of stored bytes, excluding holes.
+    #[inline]
     pub fn stored_bytes(&self) -> u64 {
         self.stored_bytes
     }
 
     /// Inserts a slice at `at`. The range must be empty.
+    #[inline]
     pub fn insert(&mut self, at: u64, part: Bytes) {
         if !part.is_empty() {
             self.stored_bytes += part.len() as u64;
@@ -118,6 +120,6 @@ fn push_zeroes(out: &mut Chunks, mut count: u64) {
 }
 
 /// The total number of bytes in a list of extents.
-pub(crate) fn total_extent_bytes(extents: &ExtentList) -> u64 {
+pub fn total_extent_bytes(extents: &ExtentList) -> u64 {
     extents.iter().map(|(_, part)| part.len() as u64).sum()
 }

@@ -1,0 +1,218 @@
+//! What disk faults do to files: failed fsyncs, and data that is corrupt or unreadable.
+//!
+//! Source: Rebello et al., USENIX ATC 2020; Documentation/core-api/errseq.rst in Linux.
+
+use std::ops::Range;
+
+use host::Chunks;
+
+use super::FileSystem;
+use crate::contents::PAGE_BYTES;
+use crate::extents::ExtentList;
+use crate::inode::{InodeNumber, Timestamp};
+use crate::latent::{
+    DamageCause, DamageOnset, DeviceContents, LatentDamage, LatentDamageRange, clip_extents,
+};
+use crate::operation::WriteKind;
+use crate::persistence::{SyncRequest, SyncScope};
+use crate::ranges::{RangeSet, round_out};
+use crate::recording::Step;
+
+/// The number of a file's write errors that an open file description has reported.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ErrorCursor(u64);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct FileDamage {
+    latent: LatentDamage,
+    /// The ranges that cannot be read, each with the plan entry that caused it.
+    unreadable: Vec<(RangeSet, usize)>,
+    /// The ranges in which reads return something other than what was written.
+    corrupt: RangeSet,
+    /// The pages that count as clean although a failed fsync did not write them.
+    unwritten: RangeSet,
+    /// The ranges that faults have changed in the cache, until [`FileSystem::take_replaced`].
+    replaced: RangeSet,
+    error_count: u64,
+    /// Whether no description has reported the last error yet.
+    has_unreported_error: bool,
+}
+
+impl FileDamage {
+    pub(super) fn after_power_loss(&self) -> FileDamage {
+        let FileDamage { latent, unreadable, corrupt, .. } = self.clone();
+        FileDamage { latent, unreadable, corrupt, ..FileDamage::default() }
+    }
+}
+
+/// Failed fsyncs.
+impl FileSystem {
+    /// Completes a sync of a file with an error. Its pages count as clean, but are not on the
+    /// disk. With `reverts`, the cache also loses them.
+    pub fn fail_sync(&mut self, request: &SyncRequest, reverts: bool) {
+        let SyncScope::Data { inode, range, .. } = &request.scope else { return };
+        let pages = round_out(range, PAGE_BYTES);
+        self.record(|_| Step::SyncFailed { inode: *inode, pages: pages.clone(), end: request.end });
+        self.add_write_error(*inode);
+        let Some(persistence) = &mut self.persistence else { return };
+        let failed = persistence.take_writes(*inode, pages, request.end);
+        let failed = failed.iter().filter_map(|operation| operation.as_write());
+        let mut failed: RangeSet = failed.map(|write| write.span()).collect();
+        if !reverts {
+            let unwritten = &mut self.damage.entry(*inode).or_default().unwritten;
+            return unwritten.extend(failed.iter().map(|range| round_out(&range, PAGE_BYTES)));
+        }
+        persistence.dirty_ranges(*inode).iter().for_each(|rewritten| failed.remove(rewritten));
+        self.damage.entry(*inode).or_default().replaced.extend(failed.iter());
+        for range in failed.iter() {
+            let old = self.durable_extents(*inode, range.clone());
+            self.cached.modify(*inode, |file| {
+                file.contents_mut()
+                    .into_iter()
+                    .for_each(|it| it.replace(range.clone(), old.clone()));
+            });
+        }
+    }
+
+    /// Records an error that every open description of the file reports once.
+    pub fn add_write_error(&mut self, inode: InodeNumber) {
+        let damage = self.damage.entry(inode).or_default();
+        damage.error_count += 1;
+        damage.has_unreported_error = true;
+    }
+
+    /// The cursor of a new description. It gets only an error that no other one has reported.
+    pub fn error_cursor(&self, inode: InodeNumber) -> ErrorCursor {
+        let seen =
+            |damage: &FileDamage| damage.error_count - u64::from(damage.has_unreported_error);
+        ErrorCursor(self.damage.get(&inode).map_or(0, seen))
+    }
+
+    /// Returns whether the file has had a write error since `cursor`, and advances that.
+    pub fn take_write_error(&mut self, inode: InodeNumber, cursor: &mut ErrorCursor) -> bool {
+        let Some(damage) = self.damage.get_mut(&inode) else { return false };
+        damage.has_unreported_error = false;
+        std::mem::replace(&mut cursor.0, damage.error_count) != damage.error_count
+    }
+
+    /// Reads past the cache, as `O_DIRECT` does. This shows what failed fsyncs did not write.
+    pub fn read_direct(&self, inode: InodeNumber, range: Range<u64>) -> Chunks {
+        let Some(damage) = self.damage.get(&inode) else { return self.contents(inode).read(range) };
+        let mut contents = self.contents(inode).clone();
+        for pages in damage.unwritten.within(range.clone()) {
+            contents.replace(pages.clone(), self.durable_extents(inode, pages));
+        }
+        contents.read(range)
+    }
+}
+
+/// Corruption.
+impl FileSystem {
+    /// The data that the disk has inside `range`.
+    pub fn durable_extents(&self, inode: InodeNumber, range: Range<u64>) -> ExtentList {
+        let contents = self.durable().get(inode).and_then(|file| file.contents());
+        contents.map_or_else(Vec::new, |contents| contents.extents(range).collect())
+    }
+
+    /// Records that the disk has `contents` in `range`. Reads see that after
+    /// [`FileSystem::reveal_damage`].
+    pub fn add_damage(
+        &mut self,
+        inode: InodeNumber,
+        range: Range<u64>,
+        contents: DeviceContents,
+        cause: DamageCause,
+    ) {
+        let len = range.end - range.start;
+        let latent = LatentDamageRange { offset: range.start, len, contents, cause };
+        self.damage.entry(inode).or_default().latent.insert(latent);
+    }
+
+    /// Drops the cached pages whose damage becomes visible by `onset`. Returns a cause for each
+    /// range.
+    pub fn reveal_damage(&mut self, onset: DamageOnset) -> Vec<DamageCause> {
+        let mut revealed = Vec::new();
+        for (inode, damage) in &mut self.damage {
+            revealed.extend(damage.latent.take_visible(onset).into_iter().map(|it| (*inode, it)));
+        }
+        let mut causes = Vec::new();
+        for (inode, LatentDamageRange { offset, len, contents, cause }) in revealed {
+            let size = self.cached.get(inode).map_or(0, |file| file.size());
+            let range = offset..size.min(offset + len);
+            if range.is_empty() {
+                continue;
+            }
+            let damage = self.damage.entry(inode).or_default();
+            damage.corrupt.insert(range.clone());
+            match contents {
+                DeviceContents::Unreadable => {
+                    damage.unreadable.push((RangeSet::from_iter([range]), cause.line));
+                }
+                DeviceContents::Bytes(data) => self.replace_everywhere(inode, range, &data),
+            }
+            causes.push(cause);
+        }
+        causes
+    }
+
+    /// Replaces the data in `range` by `data` and zeroes: in the cache, on the disk and in between.
+    pub fn replace_everywhere(&mut self, inode: InodeNumber, range: Range<u64>, data: &ExtentList) {
+        self.damage.entry(inode).or_default().replaced.insert(range.clone());
+        let data = clip_extents(data, range.start, range.end);
+        let durable = self.persistence.as_mut().map(|persistence| &mut persistence.durable);
+        for tree in durable.into_iter().chain([&mut self.cached]) {
+            tree.modify(inode, |file| {
+                file.contents_mut()
+                    .into_iter()
+                    .for_each(|it| it.replace(range.clone(), data.clone()));
+            });
+        }
+        let contents = self.cached.get(inode).and_then(|file| file.contents());
+        let Some((persistence, contents)) = self.persistence.as_mut().zip(contents) else { return };
+        persistence.rewrite_pending(inode, |pending| {
+            let inside = clip_extents(pending, range.start, range.end).into_iter();
+            let inside =
+                inside.map(|(at, old)| (at, contents.read(at..at + old.len() as u64).to_bytes()));
+            let before = clip_extents(pending, 0, range.start).into_iter();
+            before.chain(inside).chain(clip_extents(pending, range.end, u64::MAX)).collect()
+        });
+    }
+
+    /// The ranges of a file that faults have changed in the cache since the last call.
+    pub fn take_replaced(&mut self, inode: InodeNumber) -> RangeSet {
+        self.damage.get_mut(&inode).map(|it| std::mem::take(&mut it.replaced)).unwrap_or_default()
+    }
+
+    /// The plan entry that made a part of `range` unreadable.
+    pub fn unreadable_cause(&self, inode: InodeNumber, range: Range<u64>) -> Option<usize> {
+        let mut unreadable = self.damage.get(&inode)?.unreadable.iter();
+        unreadable.find(|(bad, _)| bad.overlaps(range.clone())).map(|(_, plan_entry)| *plan_entry)
+    }
+
+    /// Whether a fault has corrupted a part of `range`. An overwrite does not change the answer,
+    /// because a power loss may undo it.
+    pub fn was_corrupted(&self, inode: InodeNumber, range: Range<u64>) -> bool {
+        self.damage.get(&inode).is_some_and(|damage| damage.corrupt.overlaps(range))
+    }
+
+    /// Forgets the damage in a range that is being replaced.
+    pub(super) fn forget_damage(&mut self, inode: InodeNumber, range: Range<u64>) {
+        let Some(damage) = self.damage.get_mut(&inode) else { return };
+        damage.latent.clear_range(range.start, range.end);
+        damage.unreadable.iter_mut().for_each(|(bad, _)| bad.remove(range.clone()));
+    }
+
+    /// Prepares for a write to `range`. It dirties whole pages, so it also brings back the data of
+    /// a failed fsync that shares a page with it.
+    pub(super) fn repair(&mut self, inode: InodeNumber, range: &Range<u64>, now: Timestamp) {
+        self.forget_damage(inode, range.clone());
+        let Some(damage) = self.damage.get_mut(&inode) else { return };
+        let pages = round_out(range, PAGE_BYTES);
+        let dirtied: Vec<Range<u64>> = damage.unwritten.within(pages.clone()).collect();
+        damage.unwritten.remove(pages);
+        for pages in dirtied {
+            let data = self.contents(inode).read(pages.clone()).to_bytes();
+            self.perform_write(inode, WriteKind::Fill, pages.start, data, now);
+        }
+    }
+}

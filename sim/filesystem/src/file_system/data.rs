@@ -1,0 +1,136 @@
+//! Operations on the contents of regular files.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use rustix::io::Errno;
+
+use super::{FileSystem, Result};
+use crate::contents::{Contents, PAGE_BYTES};
+use crate::inode::{InodeNumber, Timestamp};
+use crate::operation::{Change, Write, WriteKind};
+use crate::ranges::round_out;
+
+/// The largest file, as on ext4 with blocks of 4 KiB.
+pub const FILE_BYTES_MAX: u64 = (1 << 44) - PAGE_BYTES;
+
+impl FileSystem {
+    /// The cached contents of a regular file.
+    ///
+    /// # Panics
+    /// If `inode` is anything else.
+    pub fn contents(&self, inode: InodeNumber) -> &Contents {
+        self.cached[inode].contents().expect("the inode is a regular file")
+    }
+
+    /// The end of the longest start of `range` for which there is space.
+    fn end_with_space(&self, inode: InodeNumber, range: &Range<u64>) -> u64 {
+        let mut free = self.free_bytes() / PAGE_BYTES * PAGE_BYTES;
+        for gap in self.contents(inode).allocated().gaps(round_out(range, PAGE_BYTES)).iter() {
+            if gap.end - gap.start > free {
+                return (gap.start + free).clamp(range.start, range.end);
+            }
+            free -= gap.end - gap.start;
+        }
+        range.end
+    }
+
+    /// Writes as much of `data` as there is space for, and returns the number of bytes.
+    pub fn write(
+        &mut self,
+        inode: InodeNumber,
+        offset: u64,
+        mut data: Bytes,
+        now: Timestamp,
+    ) -> Result<u64> {
+        if data.is_empty() {
+            return Ok(0);
+        }
+        if offset >= FILE_BYTES_MAX {
+            return Err(Errno::FBIG);
+        }
+        let range = offset..FILE_BYTES_MAX.min(offset + data.len() as u64);
+        let len = self.end_with_space(inode, &range) - offset;
+        if len == 0 {
+            return Err(Errno::NOSPC);
+        }
+        data.truncate(len as usize);
+        self.store(inode, offset, data, now);
+        Ok(len)
+    }
+
+    /// Writes `data` whether or not there is space, as a store to a mapping does.
+    pub fn store(&mut self, inode: InodeNumber, offset: u64, mut data: Bytes, now: Timestamp) {
+        let range = offset..offset + data.len() as u64;
+        self.repair(inode, &range, now);
+        let contents = self.contents(inode);
+        let end_inside = contents.size().clamp(range.start, range.end);
+        let is_overwrite = contents.written().covers(offset..end_inside);
+        let appended = data.split_off((end_inside - offset) as usize);
+        let kind = if is_overwrite { WriteKind::Overwrite } else { WriteKind::Fill };
+        self.perform_write(inode, kind, offset, data, now);
+        self.perform_write(inode, WriteKind::Append, end_inside, appended, now);
+    }
+
+    pub(super) fn perform_write(
+        &mut self,
+        inode: InodeNumber,
+        kind: WriteKind,
+        offset: u64,
+        data: Bytes,
+        now: Timestamp,
+    ) {
+        if !data.is_empty() {
+            self.perform(inode, Change::Write(Write { kind, data: vec![(offset, data)] }), now);
+        }
+    }
+
+    /// Sets the size of a file.
+    pub fn truncate(&mut self, inode: InodeNumber, size: u64, now: Timestamp) -> Result {
+        if size > FILE_BYTES_MAX {
+            return Err(Errno::FBIG);
+        }
+        if size == 0 {
+            self.truncated.insert(inode);
+        }
+        self.forget_damage(inode, size..u64::MAX);
+        self.perform(inode, Change::Resize { from: self.contents(inode).size(), to: size }, now);
+        Ok(())
+    }
+
+    /// Records the close of a description of a file.
+    pub fn close(&mut self, inode: InodeNumber) {
+        if self.truncated.remove(&inode) {
+            self.perform(inode, Change::CloseTruncated, self.cached[inode].changed);
+        }
+    }
+
+    /// Reserves space for `range`, and extends the file over it unless `keeps_size`.
+    pub fn allocate(
+        &mut self,
+        inode: InodeNumber,
+        range: Range<u64>,
+        keeps_size: bool,
+        now: Timestamp,
+    ) -> Result {
+        if range.end > FILE_BYTES_MAX {
+            return Err(Errno::FBIG);
+        }
+        if self.end_with_space(inode, &range) < range.end {
+            return Err(Errno::NOSPC);
+        }
+        if !self.contents(inode).allocated().covers(range.clone()) {
+            self.perform(inode, Change::Allocate(range.clone()), now);
+        }
+        if !keeps_size && range.end > self.contents(inode).size() {
+            self.truncate(inode, range.end, now)?;
+        }
+        Ok(())
+    }
+
+    /// Zeroes `range`, and releases its whole pages.
+    pub fn punch_hole(&mut self, inode: InodeNumber, range: Range<u64>, now: Timestamp) {
+        self.forget_damage(inode, range.clone());
+        self.perform(inode, Change::PunchHole(range), now);
+    }
+}

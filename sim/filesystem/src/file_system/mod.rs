@@ -1,0 +1,238 @@
+//! A mounted file system. Paths, permissions and descriptors are the caller's business; the
+//! operations here take inode numbers and directory entries.
+
+mod damage;
+mod data;
+mod names;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustix::io::Errno;
+
+pub use damage::ErrorCursor;
+pub use data::FILE_BYTES_MAX;
+pub use names::RenameMode;
+
+use crate::inode::{Attributes, Dentry, Inode, InodeNumber, ROOT, Timestamp};
+use crate::loss::Loss;
+use crate::operation::{Change, Operation, OperationId};
+use crate::ordering::CrashModel;
+use crate::persistence::{Persistence, SyncRequest, SyncScope};
+use crate::recording::{Label, Recording, Step};
+use crate::tree::Tree;
+use damage::FileDamage;
+
+type Result<T = ()> = std::result::Result<T, Errno>;
+
+/// The first number that a program's file gets. Source: `EXT4_GOOD_OLD_FIRST_INO`, and `lost+found`.
+const FIRST_INODE_NUMBER: InodeNumber = 12;
+
+/// A file system on a disk, or in memory.
+#[derive(Clone, Debug)]
+pub struct FileSystem {
+    cached: Tree,
+    /// `None` in memory.
+    persistence: Option<Persistence>,
+    capacity_bytes: u64,
+    next_inode: InodeNumber,
+    next_operation: OperationId,
+    /// The number of descriptions, mappings and working directories that refer to each inode.
+    reference_counts: BTreeMap<InodeNumber, u32>,
+    /// The files that were truncated to 0 and have not been closed since.
+    truncated: BTreeSet<InodeNumber>,
+    /// The files that have never had a name, and may get one.
+    linkable: BTreeSet<InodeNumber>,
+    damage: BTreeMap<InodeNumber, FileDamage>,
+    recording: Option<Recording>,
+}
+
+impl FileSystem {
+    /// Mounts a disk on which all of `tree` is durable.
+    pub fn on_disk(tree: Tree, model: CrashModel, capacity_bytes: u64) -> FileSystem {
+        let persistence = Some(Persistence::new(tree.clone(), model));
+        FileSystem { persistence, ..FileSystem::in_memory(tree, capacity_bytes) }
+    }
+
+    /// Mounts a tmpfs.
+    pub fn in_memory(tree: Tree, capacity_bytes: u64) -> FileSystem {
+        FileSystem {
+            next_inode: FIRST_INODE_NUMBER.max(tree.last_created_number() + 1),
+            cached: tree,
+            persistence: None,
+            capacity_bytes,
+            next_operation: 1,
+            reference_counts: BTreeMap::new(),
+            truncated: BTreeSet::new(),
+            linkable: BTreeSet::new(),
+            damage: BTreeMap::new(),
+            recording: None,
+        }
+    }
+
+    /// The state that programs see.
+    pub fn tree(&self) -> &Tree {
+        &self.cached
+    }
+
+    /// The state that every power loss leaves. A tmpfs has none, and returns the cached state.
+    pub fn durable(&self) -> &Tree {
+        self.persistence.as_ref().map_or(&self.cached, |persistence| &persistence.durable)
+    }
+
+    /// The pending operations. `None` for a tmpfs.
+    pub fn persistence(&self) -> Option<&Persistence> {
+        self.persistence.as_ref()
+    }
+
+    /// The id that the next operation will get.
+    pub fn next_operation(&self) -> OperationId {
+        self.next_operation
+    }
+
+    /// The size of the disk.
+    pub fn capacity_bytes(&self) -> u64 {
+        self.capacity_bytes
+    }
+
+    /// Changes the size of the disk. Existing data stays.
+    pub fn set_capacity(&mut self, bytes: u64) {
+        self.capacity_bytes = bytes;
+    }
+
+    /// The space that is left for data.
+    pub fn free_bytes(&self) -> u64 {
+        self.capacity_bytes.saturating_sub(self.cached.allocated_bytes())
+    }
+
+    /// An estimate of the memory that the data takes. Most pending data is also in the cache.
+    pub fn memory_bytes(&self) -> u64 {
+        let pending = self.persistence.as_ref().map_or(0, Persistence::pending_bytes);
+        self.cached.stored_bytes().max(self.durable().stored_bytes() + pending)
+    }
+
+    /// Keeps an inode alive after it has lost its last name.
+    pub fn acquire(&mut self, inode: InodeNumber) {
+        *self.reference_counts.entry(inode).or_default() += 1;
+    }
+
+    /// Undoes [`FileSystem::acquire`].
+    pub fn release(&mut self, inode: InodeNumber) {
+        let count = self.reference_counts.get_mut(&inode).expect("the inode was acquired");
+        *count -= 1;
+        if *count == 0 {
+            self.reference_counts.remove(&inode);
+            self.delete_if_unused(inode);
+        }
+    }
+
+    fn delete_if_unused(&mut self, inode: InodeNumber) {
+        let has_name = inode == ROOT || !self.cached[inode].links().is_empty();
+        if has_name || self.reference_counts.contains_key(&inode) {
+            return;
+        }
+        self.cached.delete(inode);
+        self.truncated.remove(&inode);
+        self.linkable.remove(&inode);
+        if let Some(persistence) = &mut self.persistence {
+            persistence.on_deleted(inode);
+        }
+    }
+
+    /// Adds an inode without a name, as `O_TMPFILE` does. The caller must acquire it.
+    pub fn create_unnamed(&mut self, inode: Inode, is_linkable: bool) -> InodeNumber {
+        let number = self.next_inode;
+        self.next_inode += 1;
+        self.linkable.extend(is_linkable.then_some(number));
+        self.record(|_| Step::NewInode { number, inode: inode.clone(), name: None });
+        if let Some(persistence) = &mut self.persistence {
+            persistence.durable.insert(number, inode.clone());
+        }
+        self.cached.insert(number, inode);
+        number
+    }
+
+    /// Adds a file that is taken to have been on the disk all along. `dentry` must be free.
+    pub fn install(&mut self, dentry: &Dentry, inode: Inode) -> InodeNumber {
+        // The durable tree has every inode of the cached one.
+        let number = self.durable().number_to_install(dentry);
+        self.record(|_| Step::NewInode {
+            number,
+            inode: inode.clone(),
+            name: Some(dentry.clone()),
+        });
+        if let Some(persistence) = &mut self.persistence {
+            persistence.durable.install_entry(dentry, number, inode.clone());
+        }
+        self.cached.install_entry(dentry, number, inode);
+        number
+    }
+
+    /// Sets the owner, the permissions and the times.
+    pub fn set_attributes(
+        &mut self,
+        inode: InodeNumber,
+        mut attributes: Attributes,
+        now: Timestamp,
+    ) {
+        attributes.is_mtime_explicit |=
+            attributes.modified != self.cached[inode].attributes.modified;
+        self.perform(inode, Change::SetAttributes(attributes), now);
+    }
+
+    /// Applies a change to the cached tree, and makes it pending.
+    fn perform(&mut self, inode: InodeNumber, change: Change, time: Timestamp) {
+        let operation = Operation { id: self.next_operation, inode, time, change };
+        self.next_operation += 1;
+        self.record(|tree| Step::Operation(operation.clone(), Label::of(&operation, tree)));
+        self.cached.apply(&operation);
+        if let Some(persistence) = &mut self.persistence {
+            persistence.push(operation);
+        }
+    }
+
+    /// Begins a sync.
+    pub fn begin_sync(&self, scope: SyncScope) -> SyncRequest {
+        let ancestry = scope.inode().into_iter().flat_map(|inode| self.cached.ancestry(inode));
+        let ancestors = ancestry.map(|dentry| dentry.directory).collect();
+        SyncRequest { scope, end: self.next_operation, ancestors, omits_names: false }
+    }
+
+    /// Completes a sync successfully.
+    pub fn complete_sync(&mut self, request: &SyncRequest) {
+        self.record(|_| Step::Synced(request.clone()));
+        if let Some(persistence) = &mut self.persistence {
+            persistence.sync(request);
+        }
+    }
+
+    /// The file system as the next boot finds it, if the power fails now with `loss`. Latent damage
+    /// is not yet revealed.
+    pub fn after_power_loss(&self, loss: &Loss) -> FileSystem {
+        let persistence = self.persistence.as_ref().expect("a tmpfs does not survive");
+        let tree = persistence.state_after(loss);
+        let surviving = self.damage.iter().filter(|(inode, _)| tree.get(**inode).is_some());
+        let damage = surviving.map(|(inode, damage)| (*inode, damage.after_power_loss())).collect();
+        FileSystem {
+            next_inode: self.next_inode,
+            next_operation: self.next_operation,
+            damage,
+            ..FileSystem::on_disk(tree, persistence.model, self.capacity_bytes)
+        }
+    }
+
+    /// Records everything from now on. Nothing may be pending.
+    pub fn start_recording(&mut self) {
+        self.recording = Some(Recording::new(self.cached.clone()));
+    }
+
+    /// The recording, if one was started.
+    pub fn recording_mut(&mut self) -> Option<&mut Recording> {
+        self.recording.as_mut()
+    }
+
+    fn record(&mut self, step: impl FnOnce(&Tree) -> Step) {
+        if let Some(recording) = &mut self.recording {
+            recording.steps.push(step(&self.cached));
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The changes that programs make to a file system. A syscall makes one or a few. A power loss
+//! keeps or drops each as a whole, except that it can tear a write.
+
+use std::ops::Range;
+
+use crate::extents::ExtentList;
+use crate::inode::{Attributes, Dentry, InodeNumber, Timestamp};
+use crate::ranges::RangeSet;
+
+/// Numbers the operations of a file system in the order in which they were made, across reboots.
+pub type OperationId = u64;
+
+/// What a write needs, besides its data, to be readable after a power loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    /// Nothing: it replaces data.
+    Overwrite,
+    /// The mapping of new blocks: it fills a hole or reserved space.
+    Fill,
+    /// A new size.
+    Append,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Write {
+    pub kind: WriteKind,
+    /// In ascending order, and not empty. A sync of a part of the write leaves gaps.
+    pub data: ExtentList,
+}
+
+impl Write {
+    pub fn ranges(&self) -> RangeSet {
+        self.data.iter().map(|(offset, data)| *offset..offset + data.len() as u64).collect()
+    }
+
+    /// From the first byte to the last.
+    pub fn span(&self) -> Range<u64> {
+        let start = self.data.first().map_or(0, |(offset, _)| *offset);
+        start..self.data.last().map_or(0, |(offset, data)| offset + data.len() as u64)
+    }
+}
+
+/// A change to one inode and its names.
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    Write(Write),
+    Resize {
+        from: u64,
+        to: u64,
+    },
+    Allocate(Range<u64>),
+    PunchHole(Range<u64>),
+    SetAttributes(Attributes),
+    /// The close of a file that was truncated to 0. It changes nothing, but ext4 writes the data
+    /// before the journal commit that follows.
+    CloseTruncated,
+    /// The first name of a new inode.
+    Create(Dentry),
+    Link(Dentry),
+    Unlink(Dentry),
+    Rename {
+        from: Dentry,
+        to: Dentry,
+        replaced: Option<InodeNumber>,
+    },
+    /// The inode moves to `to`, and `other` moves to `from`.
+    Exchange {
+        from: Dentry,
+        to: Dentry,
+        other: InodeNumber,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Operation {
+    pub id: OperationId,
+    pub inode: InodeNumber,
+    pub time: Timestamp,
+    pub change: Change,
+}
+
+impl Operation {
+    pub fn as_write(&self) -> Option<&Write> {
+        if let Change::Write(write) = &self.change { Some(write) } else { None }
+    }
+
+    /// The directory entries that the operation sets or removes, with their new inodes.
+    pub fn entry_updates(&self) -> Vec<(&Dentry, Option<InodeNumber>)> {
+        let inode = Some(self.inode);
+        match &self.change {
+            Change::Create(dentry) | Change::Link(dentry) => vec![(dentry, inode)],
+            Change::Unlink(dentry) => vec![(dentry, None)],
+            Change::Rename { from, to, .. } => vec![(from, None), (to, inode)],
+            Change::Exchange { from, to, other } => vec![(from, Some(*other)), (to, inode)],
+            _ => Vec::new(),
+        }
+    }
+
+    /// The inode whose name a rename takes.
+    pub fn displaced_inode(&self) -> Option<InodeNumber> {
+        match self.change {
+            Change::Rename { replaced, .. } => replaced,
+            Change::Exchange { other, .. } => Some(other),
+            _ => None,
+        }
+    }
+
+    /// All inodes that the operation changes.
+    pub fn inodes(&self) -> impl Iterator<Item = InodeNumber> {
+        let directories = self.entry_updates().into_iter().map(|(dentry, _)| dentry.directory);
+        directories.chain(self.displaced_inode()).chain([self.inode])
+    }
+
+    /// The range whose data the operation removes from a file.
+    pub fn discarded_range(&self) -> Option<Range<u64>> {
+        match &self.change {
+            Change::Resize { from, to } if to < from => Some(*to..u64::MAX),
+            Change::PunchHole(range) => Some(range.clone()),
+            _ => None,
+        }
+    }
+}

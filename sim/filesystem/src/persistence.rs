@@ -1,0 +1,346 @@
+//! What is on the disk, what is on its way there, and what each kind of sync moves from the one to
+//! the other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use crate::contents::PAGE_BYTES;
+use crate::extents::ExtentList;
+use crate::inode::InodeNumber;
+use crate::latent::clip_extents;
+use crate::operation::{Change, Operation, OperationId, Write, WriteKind};
+use crate::ordering::{CrashModel, Group};
+use crate::pending_metadata::PendingMetadata;
+use crate::ranges::{RangeSet, round_out};
+use crate::tree::Tree;
+
+/// What a sync is asked to make durable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SyncScope {
+    /// The pages of a file that overlap `range`, and the metadata that is needed to read them.
+    Data {
+        /// The file.
+        inode: InodeNumber,
+        /// A range of bytes.
+        range: Range<u64>,
+        /// Whether the rest of the inode is included, as with `fsync` and `O_SYNC`.
+        with_attributes: bool,
+    },
+    /// The entries of a directory.
+    Directory(InodeNumber),
+    /// All metadata, as in a periodic journal commit.
+    Metadata,
+    /// Everything, as with `sync`.
+    Everything,
+}
+
+impl SyncScope {
+    /// The scope of `fsync` on a regular file.
+    pub fn fsync(inode: InodeNumber) -> SyncScope {
+        SyncScope::Data { inode, range: 0..u64::MAX, with_attributes: true }
+    }
+
+    /// The scope of `fdatasync` on a regular file, and of its write-back.
+    pub fn fdatasync(inode: InodeNumber) -> SyncScope {
+        SyncScope::Data { inode, range: 0..u64::MAX, with_attributes: false }
+    }
+
+    /// The file or directory, if there is one.
+    pub fn inode(&self) -> Option<InodeNumber> {
+        match self {
+            SyncScope::Data { inode, .. } | SyncScope::Directory(inode) => Some(*inode),
+            SyncScope::Metadata | SyncScope::Everything => None,
+        }
+    }
+}
+
+/// A sync that has begun. It covers only operations that were made before.
+#[derive(Clone, Debug)]
+pub struct SyncRequest {
+    /// What the sync covers.
+    pub scope: SyncScope,
+    /// The first operation that is not covered.
+    pub(crate) end: OperationId,
+    /// The directories above the inode.
+    pub(crate) ancestors: Vec<InodeNumber>,
+    /// Whether directory operations are left pending.
+    pub(crate) omits_names: bool,
+}
+
+impl SyncRequest {
+    /// The same sync on a faulty disk that leaves directory operations pending.
+    pub fn without_names(&self) -> SyncRequest {
+        SyncRequest { omits_names: true, ..self.clone() }
+    }
+}
+
+/// The durable state of a file system, and the operations that are pending.
+#[derive(Clone, Debug)]
+pub struct Persistence {
+    pub(crate) model: CrashModel,
+    /// It also has the inodes that only pending operations name.
+    pub(crate) durable: Tree,
+    writes: BTreeMap<(InodeNumber, OperationId), Operation>,
+    metadata: PendingMetadata,
+    /// The inodes that programs can no longer reach, but that a power loss might bring back.
+    deleted: BTreeSet<InodeNumber>,
+}
+
+impl Persistence {
+    pub(crate) fn new(durable: Tree, model: CrashModel) -> Persistence {
+        let deleted = BTreeSet::new();
+        Persistence {
+            model,
+            durable,
+            writes: BTreeMap::new(),
+            metadata: PendingMetadata::default(),
+            deleted,
+        }
+    }
+
+    /// The crash model.
+    pub fn model(&self) -> CrashModel {
+        self.model
+    }
+
+    /// Whether a journal commit would make anything durable.
+    pub fn has_pending_metadata(&self) -> bool {
+        !self.metadata.is_empty()
+    }
+
+    /// The files that have pending writes.
+    pub fn dirty_files(&self) -> BTreeSet<InodeNumber> {
+        self.writes.keys().map(|(inode, _)| *inode).collect()
+    }
+
+    /// The bytes of a file that have pending writes.
+    pub fn dirty_ranges(&self, inode: InodeNumber) -> RangeSet {
+        let writes = self.writes_to(inode, OperationId::MAX).filter_map(Operation::as_write);
+        writes.flat_map(|write| &write.data).map(|(at, data)| *at..at + data.len() as u64).collect()
+    }
+
+    pub(crate) fn pending_count(&self) -> usize {
+        self.writes.len() + self.metadata.len()
+    }
+
+    /// The pending operations, oldest first.
+    pub(crate) fn pending(&self) -> Vec<&Operation> {
+        let mut all: Vec<&Operation> = self.writes.values().chain(self.metadata.iter()).collect();
+        all.sort_by_key(|operation| operation.id);
+        all
+    }
+
+    fn writes_to(&self, inode: InodeNumber, end: OperationId) -> impl Iterator<Item = &Operation> {
+        self.writes.range((inode, 0)..(inode, end)).map(|(_, operation)| operation)
+    }
+
+    pub(crate) fn push(&mut self, operation: Operation) {
+        if operation.as_write().is_some() {
+            self.writes.insert((operation.inode, operation.id), operation);
+        } else {
+            self.metadata.insert(operation, &self.durable);
+        }
+    }
+
+    /// Makes durable what `request` covers, and what that requires.
+    pub(crate) fn sync(&mut self, request: &SyncRequest) {
+        let (mut batch, mut files) = self.take_covered(request);
+        let affected: BTreeSet<InodeNumber> = batch.iter().flat_map(Operation::inodes).collect();
+        if let SyncScope::Data { inode, range, .. } = &request.scope {
+            // Btrfs ignores the range. Source: `btrfs_sync_file` in fs/btrfs/file.c.
+            let is_btrfs = self.model == CrashModel::Btrfs;
+            let pages = if is_btrfs { 0..u64::MAX } else { round_out(range, PAGE_BYTES) };
+            batch.extend(self.take_writes(*inode, pages, request.end));
+        }
+        if request.scope == SyncScope::Everything {
+            files = self.dirty_files().into_iter().map(|inode| (inode, request.end)).collect();
+        }
+        for (inode, end) in files {
+            batch.extend(self.take_writes(inode, 0..u64::MAX, end));
+        }
+        batch.sort_by_key(|operation| operation.id);
+        batch.into_iter().for_each(|operation| self.make_durable(operation));
+        affected.into_iter().for_each(|inode| self.purge_if_unreachable(inode));
+    }
+
+    /// Removes the metadata operations that `request` covers, and returns them. Also returns the
+    /// files whose writes those require, each with the first operation that is not required.
+    fn take_covered(
+        &mut self,
+        request: &SyncRequest,
+    ) -> (Vec<Operation>, BTreeMap<InodeNumber, OperationId>) {
+        let mut needed: Vec<(Group, OperationId)> =
+            self.groups_to_sync(request).into_iter().map(|group| (group, request.end)).collect();
+        let mut covered_until = BTreeMap::new();
+        let mut taken = Vec::new();
+        while let Some((group, end)) = needed.pop() {
+            let until = covered_until.entry(group.clone()).or_insert(0);
+            let start = std::mem::replace(until, end.max(*until));
+            let members = self.metadata.members(&group, start..end.max(start));
+            let members =
+                members.filter(|it| !request.omits_names || it.entry_updates().is_empty());
+            for id in members.map(|operation| operation.id).collect::<Vec<_>>() {
+                let operation = self.metadata.remove(id);
+                let required = self.model.requirements(&operation, &self.durable);
+                needed.extend(required.into_iter().map(|group| (group, id)));
+                taken.push(operation);
+            }
+        }
+        let file =
+            |(group, end)| if let Group::Data(inode) = group { Some((inode, end)) } else { None };
+        (taken, covered_until.into_iter().filter_map(file).collect())
+    }
+
+    /// The metadata that `request` asks for.
+    fn groups_to_sync(&self, request: &SyncRequest) -> BTreeSet<Group> {
+        let (inode, mut groups) = match request.scope {
+            SyncScope::Metadata | SyncScope::Everything => return [Group::Metadata].into(),
+            SyncScope::Directory(inode) => {
+                // POSIX promises nothing about the new name, and a rename persists as a whole.
+                let is_posix = self.model == CrashModel::Posix;
+                let entries =
+                    if is_posix { Group::EntriesKeptIn(inode) } else { Group::EntriesIn(inode) };
+                (inode, BTreeSet::from([entries, Group::Attributes(inode)]))
+            }
+            SyncScope::Data { inode, with_attributes, .. } => {
+                let attributes = with_attributes.then_some(Group::Attributes(inode));
+                (inode, attributes.into_iter().chain([Group::Layout(inode)]).collect())
+            }
+        };
+        match self.model {
+            CrashModel::Ext4 if self.commits_journal(request, inode) => {
+                groups.insert(Group::Metadata);
+            }
+            CrashModel::Btrfs => {
+                groups
+                    .extend(request.ancestors.iter().chain([&inode]).copied().map(Group::NamesOf));
+            }
+            CrashModel::Ext4 | CrashModel::Posix => {}
+        }
+        groups
+    }
+
+    /// Whether ext4 commits its whole journal for a sync of `inode`. It does for a directory, and
+    /// if the journal has a change to the file; for `fdatasync`, one that is needed to read the data.
+    /// Source: `ext4_fsync_journal` in fs/ext4/fsync.c.
+    fn commits_journal(&self, request: &SyncRequest, inode: InodeNumber) -> bool {
+        let SyncScope::Data { range, with_attributes, .. } = &request.scope else { return true };
+        let pages = round_out(range, PAGE_BYTES);
+        let needs_commit = |operation: &Operation| match &operation.change {
+            _ if *with_attributes => true,
+            Change::Write(write) => {
+                write.kind != WriteKind::Overwrite && write.ranges().overlaps(pages.clone())
+            }
+            change => matches!(
+                change,
+                Change::Create(_)
+                    | Change::Resize { .. }
+                    | Change::Allocate(_)
+                    | Change::PunchHole(_)
+            ),
+        };
+        let metadata = self.metadata.changes_to(inode, request.end);
+        self.has_pending_metadata()
+            && self.writes_to(inode, request.end).chain(metadata).any(needs_commit)
+    }
+
+    /// Removes the parts inside `range` from the writes to a file before `end`, and returns them.
+    pub(crate) fn take_writes(
+        &mut self,
+        inode: InodeNumber,
+        range: Range<u64>,
+        end: OperationId,
+    ) -> Vec<Operation> {
+        let mut taken = Vec::new();
+        let emptied = self.writes.extract_if((inode, 0)..(inode, end), |_, operation| {
+            let Change::Write(write) = &mut operation.change else { return false };
+            let inside = clip_extents(&write.data, range.start, range.end);
+            if inside.is_empty() {
+                return false;
+            }
+            let outside = [0..range.start, range.end..u64::MAX];
+            write.data = outside
+                .iter()
+                .flat_map(|rest| clip_extents(&write.data, rest.start, rest.end))
+                .collect();
+            let is_emptied = write.data.is_empty();
+            let change = Change::Write(Write { kind: write.kind, data: inside });
+            taken.push(Operation { change, ..*operation });
+            is_emptied
+        });
+        emptied.for_each(drop);
+        taken
+    }
+
+    /// Replaces the data of each pending write to a file.
+    pub(crate) fn rewrite_pending(
+        &mut self,
+        inode: InodeNumber,
+        mut rewrite: impl FnMut(&ExtentList) -> ExtentList,
+    ) {
+        for (_, operation) in self.writes.range_mut((inode, 0)..(inode, OperationId::MAX)) {
+            if let Change::Write(write) = &mut operation.change {
+                write.data = rewrite(&write.data);
+            }
+        }
+    }
+
+    /// Applies an operation to the durable tree, and adapts the earlier writes that it overtakes.
+    fn make_durable(&mut self, mut operation: Operation) {
+        let Operation { inode, id, .. } = operation;
+        // A synced page must be readable, even if the append that made room for it is not synced.
+        if let Change::Write(write) = &mut operation.change {
+            write.kind = WriteKind::Fill;
+        }
+        // An append inside a later hole still extends the file.
+        if let Change::PunchHole(range) = &operation.change {
+            let overtaken = self.take_writes(inode, range.clone(), id);
+            overtaken.into_iter().for_each(|write| self.make_durable(write));
+        }
+        let size_of = |tree: &Tree| tree.get(inode).map_or(0, |file| file.size());
+        let old_size = size_of(&self.durable);
+        self.durable.apply(&operation);
+        if let Some(range) = operation.discarded_range() {
+            self.take_writes(inode, range, id);
+        }
+        let size = size_of(&self.durable);
+        if size <= old_size {
+            return;
+        }
+        for (_, earlier) in self.writes.range_mut((inode, 0)..=(inode, id)) {
+            if let Change::Write(write @ Write { kind: WriteKind::Append, .. }) =
+                &mut earlier.change
+                && write.span().start < size
+            {
+                write.kind = WriteKind::Fill;
+            }
+        }
+    }
+
+    /// Records that programs can no longer reach an inode.
+    pub(crate) fn on_deleted(&mut self, inode: InodeNumber) {
+        self.deleted.insert(inode);
+        self.purge_if_unreachable(inode);
+    }
+
+    /// Frees a deleted inode if no power loss can bring it back.
+    fn purge_if_unreachable(&mut self, inode: InodeNumber) {
+        let is_needed = self.durable.get(inode).is_some_and(|inode| !inode.links.is_empty())
+            || self.metadata.changes_to(inode, OperationId::MAX).next().is_some()
+            || self
+                .metadata
+                .members(&Group::EntriesIn(inode), 0..OperationId::MAX)
+                .next()
+                .is_some();
+        if !is_needed && self.deleted.remove(&inode) {
+            self.durable.delete(inode);
+            self.take_writes(inode, 0..u64::MAX, OperationId::MAX);
+        }
+    }
+
+    /// The bytes of the pending writes.
+    pub(crate) fn pending_bytes(&self) -> u64 {
+        let writes = self.writes.values().filter_map(Operation::as_write);
+        writes.flat_map(|write| &write.data).map(|(_, data)| data.len() as u64).sum()
+    }
+}

@@ -1,0 +1,181 @@
+//! Chooses what a power loss drops, and summarises that for a saved plan.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use host::Rng;
+
+use crate::inode::InodeNumber;
+use crate::loss::{Loss, Remains};
+use crate::operation::{Change, Operation, Write, WriteKind};
+use crate::persistence::Persistence;
+use crate::ranges::round_out;
+
+/// How much of something pending survived.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct Share {
+    pub pending: u64,
+    pub kept: u64,
+}
+
+/// A loss in numbers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LossSummary {
+    /// The directory operations.
+    pub names: Share,
+    /// The bytes of each file. A change of size counts as one byte.
+    pub files: BTreeMap<InodeNumber, Share>,
+}
+
+/// What a faulty device leaves in a sector that it was writing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum SectorFate {
+    Written,
+    Missing,
+}
+
+/// The file that an operation is counted for, and the number of bytes.
+fn counted_bytes(operation: &Operation) -> Option<(InodeNumber, u64)> {
+    match &operation.change {
+        Change::Write(write) => Some((operation.inode, write.ranges().len())),
+        Change::Resize { .. } | Change::Allocate(_) | Change::PunchHole(_) => {
+            Some((operation.inode, 1))
+        }
+        _ => None,
+    }
+}
+
+/// The parts of `write` that are in the same `unit`, in order.
+pub(crate) fn units_of(write: &Write, unit: u64) -> impl Iterator<Item = Range<u64>> + use<> {
+    let span = write.span();
+    let starts = round_out(&span, unit).step_by(unit as usize);
+    starts.map(move |start| span.start.max(start)..span.end.min(start + unit))
+}
+
+impl Persistence {
+    /// Samples a loss that the crash model allows. Each file, and the directory operations, get a
+    /// pattern of their own. Losing all and losing nothing find more bugs than a uniform choice.
+    pub fn sample_loss(&self, rng: &mut Rng) -> Loss {
+        let mut streams = BTreeMap::<Option<InodeNumber>, Vec<&Operation>>::new();
+        for operation in self.pending() {
+            let file = operation.as_write().map(|_| operation.inode);
+            streams.entry(file).or_default().push(operation);
+        }
+        let mut loss = Loss::default();
+        for (file, operations) in streams {
+            let chosen = rng.below(operations.len() as u64) as usize;
+            let whole = |operation: &&Operation| (operation.id, Remains::default());
+            // Under ext4, data persists only with the metadata before it, so that is kept more often.
+            let percent_lost = if file.is_some() { 45 } else { 35 };
+            match rng.below(100) {
+                sample if sample < percent_lost => loss.0.extend(operations.iter().map(whole)),
+                ..65 => {}
+                // Everything from one operation on.
+                65..80 => {
+                    loss.0.extend(operations[chosen + 1..].iter().map(whole));
+                    loss.0.insert(
+                        operations[chosen].id,
+                        self.sample_remains(operations[chosen], rng),
+                    );
+                }
+                // One operation.
+                80..90 => {
+                    loss.0.insert(
+                        operations[chosen].id,
+                        self.sample_remains(operations[chosen], rng),
+                    );
+                }
+                // About half of them.
+                _ => {
+                    for operation in operations {
+                        if rng.below(2) == 0 {
+                            loss.0.insert(operation.id, self.sample_remains(operation, rng));
+                        }
+                    }
+                }
+            }
+        }
+        self.complete(&loss)
+    }
+
+    /// Drops an operation, or keeps a prefix or scattered units of a write.
+    fn sample_remains(&self, operation: &Operation, rng: &mut Rng) -> Remains {
+        let Some(write) = operation.as_write() else { return Remains::default() };
+        let span = write.span();
+        let mut remains = match rng.below(3) {
+            0 => Remains::default(),
+            1 => Remains::of(std::iter::once(span.start..rng.between(span.start, span.end - 1))),
+            _ => {
+                let units = units_of(write, self.model.tear_bytes(write.kind));
+                Remains::of(units.filter(|_| rng.below(2) == 0))
+            }
+        };
+        remains.size = (rng.below(2) == 0).then_some(span.end);
+        remains
+    }
+
+    /// The loss that keeps the first `kept` directory operations, and otherwise is `loss`.
+    pub fn with_names_kept(&self, loss: &Loss, kept: u64) -> Loss {
+        let mut loss = loss.clone();
+        let names = self.pending().into_iter().filter(|it| !it.entry_updates().is_empty());
+        loss.0.extend(names.skip(kept as usize).map(|it| (it.id, Remains::default())));
+        self.complete(&loss)
+    }
+
+    /// Tears the writes that `loss` keeps, as a faulty device would and regardless of the crash
+    /// model. `fate` is called for each of their sectors, with the file and the written bytes.
+    pub fn with_torn_sectors(
+        &self,
+        loss: &Loss,
+        sector_bytes: u64,
+        mut fate: impl FnMut(InodeNumber, Range<u64>) -> SectorFate,
+    ) -> Loss {
+        let mut torn = loss.clone();
+        for operation in self.pending().into_iter().filter(|it| !loss.0.contains_key(&it.id)) {
+            let Some(write) = operation.as_write() else { continue };
+            let written =
+                |sector: &Range<u64>| fate(operation.inode, sector.clone()) == SectorFate::Written;
+            let mut remains = Remains::of(units_of(write, sector_bytes).filter(written));
+            if !remains.kept.covers(write.span()) {
+                remains.size = (write.kind == WriteKind::Append).then_some(write.span().end);
+                torn.0.insert(operation.id, remains);
+            }
+        }
+        torn
+    }
+
+    /// Counts what `loss` keeps.
+    pub fn summarise(&self, loss: &Loss) -> LossSummary {
+        let mut summary = LossSummary::default();
+        for operation in self.pending() {
+            let (share, amount) = match counted_bytes(operation) {
+                Some((inode, bytes)) => (summary.files.entry(inode).or_default(), bytes),
+                None if operation.entry_updates().is_empty() => continue,
+                None => (&mut summary.names, 1),
+            };
+            share.pending += amount;
+            share.kept += loss.0.get(&operation.id).map_or(amount, |remains| remains.kept.len());
+        }
+        summary
+    }
+
+    /// The loss that keeps the oldest operations, up to the numbers in `summary`.
+    pub fn loss_keeping(&self, mut summary: LossSummary) -> Loss {
+        let mut loss = Loss::default();
+        for operation in self.pending() {
+            let (budget, amount) = match counted_bytes(operation) {
+                Some((inode, bytes)) => (&mut summary.files.entry(inode).or_default().kept, bytes),
+                None if operation.entry_updates().is_empty() => continue,
+                None => (&mut summary.names.kept, 1),
+            };
+            if *budget < amount {
+                let start = operation.as_write().map_or(0, |write| write.span().start);
+                loss.0.insert(operation.id, Remains::of(std::iter::once(start..start + *budget)));
+            }
+            *budget = budget.saturating_sub(amount);
+        }
+        self.complete(&loss)
+    }
+}

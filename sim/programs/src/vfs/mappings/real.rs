@@ -1,0 +1,75 @@
+//! Makes a traced process map a file that exists for the real kernel: it opens, maps and closes it.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use filesystem::Contents;
+use rustix::fs::{MemfdFlags, memfd_create};
+use syscalls::Sysno;
+
+use crate::abi::{MapFlags, Protection, SysResult};
+use crate::context::Context;
+
+/// The arguments of `mmap`, apart from the file.
+#[derive(Clone, Copy)]
+pub struct MapRequest {
+    pub addr: u64,
+    pub length: u64,
+    pub prot: Protection,
+    pub flags: MapFlags,
+    pub offset: u64,
+}
+
+impl MapRequest {
+    /// Makes the thread call the real `mmap` with one of its real descriptors.
+    pub fn inject(self, ctx: &Context, real_fd: i64) -> SysResult<u64> {
+        let args = [
+            self.addr,
+            self.length,
+            self.prot.bits().into(),
+            self.flags.bits().into(),
+            real_fd as u64,
+            self.offset,
+        ];
+        Ok(ctx.thread.tracee.inject(Sysno::mmap, &args)? as u64)
+    }
+}
+
+/// Makes the thread map a file of the real machine, and returns the address.
+pub fn map_real_file(
+    ctx: &Context,
+    path: &Path,
+    is_writable: bool,
+    request: MapRequest,
+) -> SysResult<u64> {
+    let scratch = ctx.process().address_space().pages.scratch();
+    ctx.memory().write_bytes(scratch, &[path.as_os_str().as_bytes(), &[0]].concat())?;
+    let access = if is_writable { libc::O_RDWR } else { libc::O_RDONLY };
+    let real_fd =
+        ctx.thread.tracee.inject(Sysno::open, &[scratch, (access | libc::O_CLOEXEC) as u64])?;
+    let address = request.inject(ctx, real_fd);
+    ctx.thread.tracee.inject(Sysno::close, &[real_fd as u64])?;
+    address
+}
+
+/// Creates a file in the simulator's memory.
+pub fn memory_file(name: &str) -> io::Result<File> {
+    Ok(memfd_create(name, MemfdFlags::CLOEXEC)?.into())
+}
+
+/// The path by which a traced process can open a file of the simulator.
+pub fn path_for_tracees(file: &File) -> PathBuf {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into()
+}
+
+/// Creates a file in the simulator's memory with the same contents and holes.
+pub fn copy_to_memory_file(name: &str, contents: &Contents) -> io::Result<File> {
+    let file = memory_file(name)?;
+    file.set_len(contents.size())?;
+    contents.extents(0..contents.size()).try_for_each(|(at, data)| file.write_all_at(&data, at))?;
+    Ok(file)
+}

@@ -1,0 +1,185 @@
+//! The copy of a mapped file that processes really map, and how stores to it are found.
+//!
+//! A page has changed if it differs from the file's cached contents. To avoid comparing all pages,
+//! the real kernel reports those that each mapping has written (see `tracer::write_tracker`). That
+//! record disappears with the mapping. For a mapping that has come or gone, and on a kernel that cannot
+//! track writes, every page of it that is not a hole is therefore compared. The result is the same.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+
+use filesystem::{ErrorCursor, PAGE_BYTES, RangeSet};
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
+
+use super::real::copy_to_memory_file;
+use crate::machine::Machine;
+use crate::process::Process;
+use crate::tracer::maps::{self, Mapping};
+use crate::vfs::{Handle, Node};
+
+/// The name of a shadow in `/proc/PID/maps`.
+const SHADOW_NAME: &str = "wavetank-shadow";
+/// How much is compared at once. It fits in a CPU cache.
+const COMPARED_BYTES: u64 = 128 << 10;
+
+/// The mappings of shadows in a process.
+pub fn mapped_shadows(process: &Process) -> impl Iterator<Item = Mapping> + use<> {
+    let has_any = process.address_space().has_mapped_shadow.get();
+    let all = if has_any { maps::read(process.host_pid) } else { Vec::new() };
+    all.into_iter().filter(|mapping| mapping.name.contains(SHADOW_NAME))
+}
+
+/// A shared mapping.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct View {
+    address_space: u64,
+    address: u64,
+    offset: u64,
+    len: u64,
+}
+
+impl View {
+    fn file_range(&self) -> Range<u64> {
+        self.offset..self.offset + self.len
+    }
+}
+
+pub struct Shadow {
+    pub handle: Handle,
+    pub memory: File,
+    /// The inode number of `memory`.
+    pub real_inode: u64,
+    /// Whether a mapping can change the file, now or after `mprotect`.
+    pub is_writable: Cell<bool>,
+    /// The shared mappings at the last collection.
+    views: RefCell<BTreeSet<View>>,
+    /// The parts of the file that a mapping has covered since then, perhaps without being tracked.
+    untracked: RefCell<RangeSet>,
+    /// The errors that `msync` has reported.
+    pub reported_errors: Cell<ErrorCursor>,
+}
+
+impl Shadow {
+    pub fn new(handle: Handle) -> io::Result<Shadow> {
+        let files = handle.node.mount.files();
+        let memory = copy_to_memory_file(SHADOW_NAME, files.contents(handle.node.number))?;
+        let reported_errors = files.error_cursor(handle.node.number).into();
+        drop(files);
+        Ok(Shadow {
+            handle,
+            real_inode: memory.metadata()?.ino(),
+            memory,
+            is_writable: Cell::new(false),
+            views: RefCell::default(),
+            untracked: RefCell::default(),
+            reported_errors,
+        })
+    }
+
+    pub fn is_mapped_by(&self, mapping: &Mapping) -> bool {
+        mapping.inode == self.real_inode && mapping.name.contains(SHADOW_NAME)
+    }
+
+    pub fn punch_hole(&self, range: Range<u64>) {
+        let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let _ = fallocate(&self.memory, mode, range.start, range.end - range.start);
+    }
+
+    /// Makes the next collection compare all pages in `range`.
+    pub fn mark_untracked(&self, range: Range<u64>) {
+        self.untracked.borrow_mut().insert(range);
+    }
+
+    /// Copies what disk faults have changed in the file. A comparison would take it for a store.
+    fn copy_damage(&self) {
+        let Node { mount, number } = &self.handle.node;
+        let mut files = mount.files();
+        for range in files.take_replaced(*number).iter() {
+            let data = files.contents(*number).read(range.clone()).to_bytes();
+            let _ = self.memory.write_all_at(&data, range.start);
+        }
+    }
+
+    /// The pages that are not holes. Any page that a process has touched is among them.
+    fn resident_pages(&self) -> RangeSet {
+        let mut pages = RangeSet::default();
+        let mut offset = 0;
+        while let Ok(start) = seek(&self.memory, SeekFrom::Data(offset))
+            && let Ok(end) = seek(&self.memory, SeekFrom::Hole(start))
+        {
+            offset = end.next_multiple_of(PAGE_BYTES);
+            pages.insert(start..offset);
+        }
+        pages
+    }
+
+    /// Writes the pages that processes have changed to the file.
+    pub fn collect(&self, machine: &Machine) {
+        self.copy_damage();
+        if !self.is_writable.get() {
+            return;
+        }
+        let resident = self.resident_pages();
+        let mut suspect = self.untracked.take();
+        let mut views = BTreeSet::new();
+        for process in machine.live_processes() {
+            let space = process.address_space();
+            let tracker = space.write_tracker.borrow();
+            for mapping in
+                mapped_shadows(&process).filter(|it| it.inode == self.real_inode && it.is_shared())
+            {
+                let Range { start, end } = mapping.range;
+                let view = View {
+                    address_space: space.id,
+                    address: start,
+                    offset: mapping.offset,
+                    len: end - start,
+                };
+                match tracker.as_ref().and_then(|it| it.take_written(&mapping, &resident)) {
+                    Some(written) => suspect.extend(written.iter()),
+                    None => suspect.insert(view.file_range()),
+                }
+                views.insert(view);
+            }
+        }
+        suspect.extend(self.views.borrow().symmetric_difference(&views).map(View::file_range));
+        self.views.replace(views);
+        suspect
+            .iter()
+            .flat_map(|range| resident.within(range))
+            .for_each(|range| self.collect_range(range));
+    }
+
+    /// Like [`Shadow::collect`], for the pages that overlap `range`.
+    pub fn collect_range(&self, range: Range<u64>) {
+        self.copy_damage();
+        let Node { mount, number } = &self.handle.node;
+        let size = self.handle.node.with(|inode| inode.size());
+        let end = range.end.next_multiple_of(PAGE_BYTES).min(size);
+        for start in (range.start / PAGE_BYTES * PAGE_BYTES..end).step_by(COMPARED_BYTES as usize) {
+            let cached = mount
+                .files()
+                .contents(*number)
+                .read(start..end.min(start + COMPARED_BYTES))
+                .to_bytes();
+            let mut mapped = vec![0; cached.len()];
+            if self.memory.read_exact_at(&mut mapped, start).is_err() || mapped == cached {
+                continue;
+            }
+            let pages = mapped.chunks(PAGE_BYTES as usize).zip(cached.chunks(PAGE_BYTES as usize));
+            let pages =
+                (0..).step_by(PAGE_BYTES as usize).zip(pages).filter(|(_, (new, old))| new != old);
+            let changed: RangeSet = pages.map(|(at, (new, _))| at..at + new.len() as u64).collect();
+            let now = mount.now();
+            for run in changed.iter() {
+                let data = mapped[run.start as usize..run.end as usize].to_vec();
+                mount.files().store(*number, start + run.start, data.into(), now);
+            }
+            mount.on_mapped_write(*number, changed.len());
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! A mounted file system, and references to its inodes.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+
+use filesystem::crash::Probe;
+use filesystem::device::{Device, SharedFileSystem};
+use filesystem::{Dentry, FileSystem, FileType, Inode, InodeNumber, ROOT, SyncScope, Timestamp};
+use host::{Clock, Host};
+
+use super::inotify::Watches;
+use crate::abi::{AccessMode, Errno, InotifyMask, SysResult};
+use crate::context::Context;
+use crate::debug::backtrace;
+
+pub(super) fn now(clock: &Clock) -> Timestamp {
+    Duration::from_nanos(clock.wall().0).into()
+}
+
+/// A file system, for one boot.
+pub struct Mount {
+    pub point: PathBuf,
+    /// `st_dev`.
+    pub id: u64,
+    files: SharedFileSystem,
+    /// `None` for a tmpfs.
+    pub device: Option<Box<dyn Device>>,
+    pub watches: Watches,
+    /// The names by which files are open.
+    open_names: RefCell<BTreeMap<Dentry, Weak<OpenName>>>,
+    clock: Clock,
+    probe: Option<Arc<Probe>>,
+}
+
+impl Mount {
+    pub(super) fn new(
+        host: &Host,
+        point: &str,
+        id: u64,
+        files: SharedFileSystem,
+        device: Option<Box<dyn Device>>,
+    ) -> Rc<Mount> {
+        Rc::new(Mount {
+            point: point.into(),
+            id,
+            files,
+            probe: host.attachment().filter(|_| device.is_some()),
+            device,
+            watches: Watches::default(),
+            open_names: RefCell::default(),
+            clock: host.clock(),
+        })
+    }
+
+    /// Borrows the file system. Changes that a power loss can undo go through [`Mount::change`].
+    pub fn files(&self) -> MutexGuard<'_, FileSystem> {
+        self.files.borrow()
+    }
+
+    pub fn now(&self) -> Timestamp {
+        now(&self.clock)
+    }
+
+    pub fn node(self: &Rc<Self>, number: InodeNumber) -> Node {
+        Node { mount: self.clone(), number }
+    }
+
+    pub fn root(self: &Rc<Self>) -> Node {
+        self.node(ROOT)
+    }
+
+    /// Changes the file system on behalf of a thread. `change` also gets the time.
+    pub fn change<T>(
+        &self,
+        ctx: &Context,
+        change: impl FnOnce(&mut FileSystem, Timestamp) -> T,
+    ) -> T {
+        let now = self.now();
+        let first = self.files().next_operation();
+        let result = self.change_without_caller(|files| change(files, now));
+        let Some(probe) = &self.probe else { return result };
+        let host = ctx.machine.host.name();
+        let made = first..self.files().next_operation();
+        for id in probe.wanted_callers.get(host).into_iter().flat_map(|ids| ids.range(made.clone()))
+        {
+            let caller =
+                backtrace::caller_of_syscall(&ctx.thread, &ctx.machine.vfs.real.project.directory);
+            probe.observed().callers.insert((host.to_string(), *id), caller);
+        }
+        result
+    }
+
+    /// Changes the file system, and lets the disk schedule a journal commit.
+    pub fn change_without_caller<T>(&self, change: impl FnOnce(&mut FileSystem) -> T) -> T {
+        let mut files = self.files();
+        let first = files.next_operation();
+        let result = change(&mut files);
+        let needs_commit = files.next_operation() > first
+            && files.persistence().is_some_and(|pending| pending.has_pending_metadata());
+        drop(files);
+        if let Some(device) = self.device.as_ref().filter(|_| needs_commit) {
+            device.on_metadata_change(&self.files);
+        }
+        result
+    }
+
+    /// Accounts for pages that were written through a mapping.
+    pub(super) fn on_mapped_write(&self, inode: InodeNumber, bytes: u64) {
+        self.device.iter().for_each(|device| device.on_mapped_write(&self.files, inode, bytes));
+    }
+
+    /// Waits until `scope` is durable. A tmpfs has nothing to do.
+    pub async fn sync(&self, scope: SyncScope) -> SysResult {
+        if let Some(device) = &self.device {
+            device.submit_sync(scope).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes open files follow renames, given as old and new names. `None` is for an unlink.
+    pub(super) fn move_open_names(self: &Rc<Self>, moves: &[(&Dentry, Option<&Dentry>)]) {
+        let take = |from| self.open_names.borrow_mut().remove(from)?.upgrade();
+        let moved = moves.iter().filter_map(|(from, to)| Some((take(*from)?, *to)));
+        for (name, to) in moved.collect::<Vec<_>>() {
+            let Some(to) = to else {
+                name.mark_removed(self);
+                continue;
+            };
+            name.dentry.replace(to.clone());
+            self.open_names.borrow_mut().insert(to.clone(), Rc::downgrade(&name));
+        }
+    }
+
+    fn open_name(&self, dentry: Dentry) -> Rc<OpenName> {
+        let mut names = self.open_names.borrow_mut();
+        names.get(&dentry).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let name = OpenName::new(dentry.clone());
+            names.insert(dentry, Rc::downgrade(&name));
+            name
+        })
+    }
+}
+
+/// Identifies an inode among all mounts: `st_dev` and `st_ino`.
+pub type NodeId = (u64, InodeNumber);
+
+/// An inode of a mount. It is valid until the thread blocks; a [`Handle`] keeps it alive.
+#[derive(Clone)]
+pub struct Node {
+    pub mount: Rc<Mount>,
+    pub number: InodeNumber,
+}
+
+impl Node {
+    pub fn id(&self) -> NodeId {
+        (self.mount.id, self.number)
+    }
+
+    /// Reads from the inode.
+    pub fn with<T>(&self, read: impl FnOnce(&Inode) -> T) -> T {
+        read(&self.mount.files().tree()[self.number])
+    }
+
+    pub fn file_type(&self) -> FileType {
+        self.with(Inode::file_type)
+    }
+
+    pub fn link_count(&self) -> u32 {
+        self.mount.files().tree().link_count(self.number)
+    }
+
+    /// An absolute path of the inode, if it has a name.
+    pub fn path(&self) -> Option<PathBuf> {
+        let inside = self.mount.files().tree().path_of(self.number)?;
+        Some(self.mount.point.iter().chain(inside.iter().skip(1)).collect())
+    }
+
+    /// Fails with `EACCES` unless the permissions allow `access`. Every process is the owner.
+    pub fn check_access(&self, access: AccessMode) -> SysResult {
+        let allowed = self.with(|inode| inode.attributes.permissions >> 6);
+        if access.bits() & !allowed == 0 { Ok(()) } else { Err(Errno::EACCES) }
+    }
+
+    /// Reports an event to the watches of the inode, and of the directory that has `dentry`.
+    pub fn notify(&self, dentry: Option<&Dentry>, event: InotifyMask) {
+        if self.mount.watches.is_empty() {
+            return;
+        }
+        let event = event.for_type(self.file_type());
+        if let Some(dentry) = dentry {
+            self.mount.watches.notify_directory(dentry, event, 0);
+        }
+        self.mount.watches.notify_inode(self.number, event);
+    }
+}
+
+/// The name by which a file was opened. It follows renames.
+struct OpenName {
+    dentry: RefCell<Dentry>,
+    /// Set once the name has been removed. As on Linux, it keeps its directory alive.
+    removed_from: OnceCell<Handle>,
+}
+
+impl OpenName {
+    fn new(dentry: Dentry) -> Rc<OpenName> {
+        Rc::new(OpenName { dentry: dentry.into(), removed_from: OnceCell::new() })
+    }
+
+    fn is_removed(&self) -> bool {
+        self.removed_from.get().is_some()
+    }
+
+    fn mark_removed(&self, mount: &Rc<Mount>) {
+        let directory = mount.node(self.dentry.borrow().directory);
+        let name = directory.with(|inode| inode.links().first().cloned());
+        self.removed_from.get_or_init(|| Handle::new(directory, name));
+    }
+}
+
+/// Keeps an inode alive, and remembers the name by which it was found.
+pub struct Handle {
+    pub node: Node,
+    name: Option<Rc<OpenName>>,
+}
+
+impl Handle {
+    /// `dentry` must name `node`.
+    pub fn new(node: Node, dentry: Option<Dentry>) -> Handle {
+        node.mount.files().acquire(node.number);
+        Handle { name: dentry.map(|dentry| node.mount.open_name(dentry)), node }
+    }
+
+    /// For a file without a name. Its events are reported as those of `dentry`.
+    pub fn with_removed_name(node: Node, dentry: Dentry) -> Handle {
+        let name = OpenName::new(dentry);
+        name.mark_removed(&node.mount);
+        let mut handle = Handle::new(node, None);
+        handle.name = Some(name);
+        handle
+    }
+
+    /// The name, unless it has been removed.
+    pub fn dentry(&self) -> Option<Dentry> {
+        let name = self.name.as_ref().filter(|name| !name.is_removed())?;
+        Some(name.dentry.borrow().clone())
+    }
+
+    /// The current path, unless it has been removed.
+    pub fn path(&self) -> Option<PathBuf> {
+        if self.node.number == ROOT {
+            return Some(self.node.mount.point.clone());
+        }
+        let Dentry { directory, name } = self.dentry()?;
+        Some(self.node.mount.node(directory).path()?.join(Path::new(&name)))
+    }
+
+    /// Reports an event on the open file.
+    pub fn notify(&self, event: InotifyMask) {
+        let dentry = self.name.as_ref().map(|name| name.dentry.borrow());
+        self.node.notify(dentry.as_deref(), event);
+    }
+}
+
+impl Clone for Handle {
+    fn clone(&self) -> Handle {
+        self.node.mount.files().acquire(self.node.number);
+        Handle { node: self.node.clone(), name: self.name.clone() }
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        let Node { mount, number } = &self.node;
+        let last_name = self.name.take().and_then(Rc::into_inner);
+        if let Some(name) = last_name.as_ref().filter(|name| !name.is_removed()) {
+            mount.open_names.borrow_mut().remove(&name.dentry.borrow());
+        }
+        mount.files().release(*number);
+        if mount.files().tree().get(*number).is_none() {
+            mount.watches.on_deleted(*number);
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Creates, links, removes and renames files. The order of the checks is that of Linux's fs/namei.c.
+//!
+//! The real machine is never changed. A program that writes to one of its files or directories gets
+//! a copy on the simulated disk, as with overlayfs. Real files cannot be removed or renamed.
+
+use std::path::Path;
+
+use filesystem::{Dentry, FileType, Inode, RenameMode};
+
+use super::path::{self, Entry, Last, Parent, Place};
+use super::{Handle, Node, RealKind};
+use crate::abi::{AccessMode, Errno, Fd, InotifyMask, SysResult};
+use crate::context::Context;
+
+/// Returns the file on a mount. A file or directory of the real machine is copied there first.
+pub fn copy_up(ctx: &Context, place: &Place) -> SysResult<Handle> {
+    let real = match &place.entry {
+        Entry::Real(real) if !matches!(real.kind, RealKind::Link(_)) => real,
+        _ => return place.changeable(ctx).cloned(),
+    };
+    let (above, name) = place.path.parent().zip(place.path.file_name()).ok_or(Errno::EROFS)?;
+    let directory = copy_up(ctx, &Place::at(ctx, above))?;
+    let Node { mount, number } = &directory.node;
+    let inode = match real.kind {
+        RealKind::File => {
+            Inode::file(std::fs::read(&real.real_path)?, real.permissions | 0o600, real.mtime)
+        }
+        _ => Inode::new(FileType::Directory, real.permissions | 0o700, real.mtime),
+    };
+    let dentry = Dentry::new(*number, name);
+    let existing = mount.files().tree().lookup(&dentry);
+    let copy = existing.unwrap_or_else(|| mount.files().install(&dentry, inode));
+    Ok(Handle::new(mount.node(copy), Some(dentry)))
+}
+
+/// The directory of `parent` on its mount, and the entry for the last component.
+fn slot(ctx: &Context, parent: &Parent) -> SysResult<(Handle, Dentry)> {
+    let Last::Name(name) = &parent.last else { return Err(Errno::EBUSY) };
+    let path = parent.directory.path.join(name);
+    if path.to_str().is_some_and(|path| ctx.machine.vfs.real.is_project_bytecode(path)) {
+        return Err(Errno::EROFS);
+    }
+    let directory = copy_up(ctx, &parent.directory)?;
+    let dentry = Dentry::new(directory.node.number, name);
+    Ok((directory, dentry))
+}
+
+fn check_writable(directory: &Node) -> SysResult {
+    directory.check_access(AccessMode::W_OK | AccessMode::X_OK)
+}
+
+/// Resolves a name that is to be created.
+pub fn resolve_new(
+    ctx: &Context,
+    dirfd: Fd,
+    path: &Path,
+    file_type: FileType,
+) -> SysResult<Parent> {
+    let parent = path::resolve_parent(ctx, dirfd, path)?;
+    if parent.lookup(ctx)?.entry.exists() {
+        return Err(Errno::EEXIST);
+    }
+    if parent.has_trailing_slash && file_type != FileType::Directory {
+        return Err(Errno::ENOENT);
+    }
+    Ok(parent)
+}
+
+/// A new inode with the permissions `mode`, less the process's umask.
+pub fn new_inode(ctx: &Context, file_type: FileType, mode: u32) -> Inode {
+    Inode::new(file_type, mode & !ctx.process().umask.get(), ctx.machine.vfs.disk.now())
+}
+
+/// Gives `inode` the last component of `parent` as its name, which must be free.
+pub fn create(ctx: &Context, parent: &Parent, mut inode: Inode) -> SysResult<Handle> {
+    let (directory, dentry) = slot(ctx, parent)?;
+    check_writable(&directory.node)?;
+    if inode.is_directory() {
+        inode.attributes.permissions |=
+            directory.node.with(|it| it.attributes.permissions) & libc::S_ISGID;
+    }
+    let mount = &directory.node.mount;
+    let event = InotifyMask::IN_CREATE.for_type(inode.file_type());
+    let number = mount.change(ctx, |files, now| files.create(&dentry, inode, now))?;
+    mount.watches.notify_directory(&dentry, event, 0);
+    Ok(Handle::new(mount.node(number), Some(dentry)))
+}
+
+/// Gives the file `source` another name.
+pub fn link(ctx: &Context, source: &Place, parent: &Parent) -> SysResult {
+    let (directory, dentry) = slot(ctx, parent)?;
+    let mount = &directory.node.mount;
+    let node = source.entry.node().filter(|node| node.mount.id == mount.id).ok_or(Errno::EXDEV)?;
+    check_writable(&directory.node)?;
+    mount.change(ctx, |files, now| files.link(node.number, &dentry, now))?;
+    mount.watches.notify_inode(node.number, InotifyMask::IN_ATTRIB);
+    mount.watches.notify_directory(&dentry, InotifyMask::IN_CREATE, 0);
+    Ok(())
+}
+
+/// The file that is about to lose its name.
+fn removable<'a>(ctx: &Context, place: &'a Place, directory: &Place) -> SysResult<&'a Node> {
+    let node = &place.changeable(ctx)?.node;
+    let is_mount_point = directory.entry.node().is_none_or(|above| above.mount.id != node.mount.id);
+    if is_mount_point { Err(Errno::EBUSY) } else { Ok(node) }
+}
+
+/// Removes a file, or with `is_rmdir` an empty directory.
+pub fn remove(ctx: &Context, parent: &Parent, is_rmdir: bool) -> SysResult {
+    match parent.last {
+        Last::Name(_) => {}
+        _ if !is_rmdir => return Err(Errno::EISDIR),
+        Last::Dot => return Err(Errno::EINVAL),
+        Last::DotDot => return Err(Errno::ENOTEMPTY),
+        Last::Root => return Err(Errno::EBUSY),
+    }
+    let place = parent.lookup(ctx)?;
+    let node = removable(ctx, &place, &parent.directory)?.clone();
+    let file_type = node.file_type();
+    let is_directory = file_type == FileType::Directory;
+    let (directory, dentry) = slot(ctx, parent)?;
+    if is_rmdir || !parent.has_trailing_slash {
+        check_writable(&directory.node)?;
+    }
+    match (is_rmdir, is_directory) {
+        (false, true) => return Err(Errno::EISDIR),
+        (true, false) => return Err(Errno::ENOTDIR),
+        (false, false) if parent.has_trailing_slash => return Err(Errno::ENOTDIR),
+        _ => {}
+    }
+    let mount = &node.mount;
+    ctx.machine.vfs.mappings.on_unlink(&ctx.machine, &node);
+    mount.change(ctx, |files, now| files.remove(&dentry, now))?;
+    mount.move_open_names(&[(&dentry, None)]);
+    if !is_directory {
+        mount.watches.notify_inode(node.number, InotifyMask::IN_ATTRIB);
+    }
+    // This deletes the file unless it is open, which is reported before the entry's removal.
+    drop(place);
+    mount.watches.notify_directory(&dentry, InotifyMask::IN_DELETE.for_type(file_type), 0);
+    Ok(())
+}
+
+/// Renames a file or a directory.
+pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> SysResult {
+    let mount_of = |parent: &Parent| {
+        parent.directory.entry.node().map_or(super::DISK_DEVICE, |it| it.mount.id)
+    };
+    if mount_of(old) != mount_of(new) {
+        return Err(Errno::EXDEV);
+    }
+    match (&old.last, &new.last) {
+        (Last::Name(_), Last::Name(_)) => {}
+        (Last::Name(_), _) if mode == RenameMode::NoReplace => return Err(Errno::EEXIST),
+        _ => return Err(Errno::EBUSY),
+    }
+    let source = old.lookup(ctx)?;
+    let node = removable(ctx, &source, &old.directory)?;
+    let mut target = new.lookup(ctx)?;
+    if let Entry::Real(_) = target.entry {
+        target.entry = Entry::Mounted(copy_up(ctx, &target)?);
+    } else if target.entry.exists() {
+        removable(ctx, &target, &new.directory)?;
+    }
+    match (mode, target.entry.exists()) {
+        (RenameMode::NoReplace, true) => return Err(Errno::EEXIST),
+        (RenameMode::Exchange, false) => return Err(Errno::ENOENT),
+        _ => {}
+    }
+    let moving_to_new = if mode == RenameMode::Exchange { &target } else { &source };
+    if old.has_trailing_slash && !source.entry.is_directory()
+        || new.has_trailing_slash && !moving_to_new.entry.is_directory()
+    {
+        return Err(Errno::ENOTDIR);
+    }
+    let (old_directory, from) = slot(ctx, old)?;
+    let (new_directory, to) = slot(ctx, new)?;
+    let mount = &node.mount;
+    let (_, displaced) = mount.files().look_up_rename(&from, &to, mode)?;
+    if displaced == Some(node.number) {
+        return Ok(());
+    }
+    check_writable(&old_directory.node)?;
+    check_writable(&new_directory.node)?;
+    let displaced = displaced.map(|number| mount.node(number));
+    let swapped = displaced.as_ref().filter(|_| mode == RenameMode::Exchange);
+    let has_same_type =
+        !target.entry.exists() || source.entry.is_directory() == target.entry.is_directory();
+    if from.directory != to.directory && (has_same_type || swapped.is_some()) {
+        // A directory's `..` changes.
+        let mut directories =
+            swapped.into_iter().chain([node]).filter(|it| it.file_type() == FileType::Directory);
+        directories.try_for_each(|directory| directory.check_access(AccessMode::W_OK))?;
+    }
+    // The crash model may order the file's data before the rename.
+    ctx.machine.vfs.mappings.collect(&ctx.machine, node);
+    displaced.iter().for_each(|it| ctx.machine.vfs.mappings.on_unlink(&ctx.machine, it));
+    mount.change(ctx, |files, now| files.rename(&from, &to, mode, now))?;
+    mount.device.iter().for_each(|device| device.on_rename());
+    mount.move_open_names(&[(&from, Some(&to)), (&to, swapped.map(|_| &from))]);
+    notify_move(node, &from, &to, displaced.as_ref().filter(|_| swapped.is_none()));
+    swapped.inspect(|other| notify_move(other, &to, &from, None));
+    Ok(())
+}
+
+fn notify_move(node: &Node, from: &Dentry, to: &Dentry, replaced: Option<&Node>) {
+    let watches = &node.mount.watches;
+    let cookie = watches.next_cookie();
+    watches.notify_directory(from, InotifyMask::IN_MOVED_FROM.for_type(node.file_type()), cookie);
+    watches.notify_directory(to, InotifyMask::IN_MOVED_TO.for_type(node.file_type()), cookie);
+    replaced.inspect(|replaced| replaced.notify(None, InotifyMask::IN_ATTRIB));
+    watches.notify_inode(node.number, InotifyMask::IN_MOVE_SELF);
+}

@@ -1,0 +1,81 @@
+//! The disk that a simulated host offers to the kernel of its Linux programs.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use filesystem::device::{Device, SharedFileSystem};
+use filesystem::{CrashModel, InodeNumber, SyncScope, Tree};
+use host::arm::{OpFuture, Ticket};
+
+use super::{NEVER_COMPLETING_TICKET, SimBackend};
+use crate::world::{DiskEvent, World};
+
+impl SimBackend {
+    fn submit_with(&self, submit: impl FnOnce(&mut World) -> Ticket) -> OpFuture {
+        let ticket = self.with_world(submit).unwrap_or(NEVER_COMPLETING_TICKET);
+        OpFuture::from_ticket(Arc::new(self.clone()), ticket)
+    }
+
+    /// Calls `act` if the host has not lost power or its disk. The process may have ended.
+    fn with_disk(&self, files: &SharedFileSystem, act: impl FnOnce(&mut World)) {
+        self.with_world_in_any_boot(|world| {
+            let current = world.storage.linux_file_system(self.host_index);
+            current.filter(|current| current.is(files)).map(|_| act(world))
+        });
+    }
+}
+
+impl Device for SimBackend {
+    fn mount(&self) -> Option<SharedFileSystem> {
+        self.with_world(|world| world.storage.linux_file_system(self.host_index))?
+    }
+
+    fn format(&self, tree: Tree, model: CrashModel) -> SharedFileSystem {
+        self.with_world(|w| w.storage.format(&w.env, self.host_index, tree, model))
+            .expect("only a running host formats its disk")
+    }
+
+    fn admit_write(&self, inode: InodeNumber) -> io::Result<()> {
+        self.with_world(|w| w.storage.admit_inode_write(&mut w.env, self.host_index, inode))
+            .unwrap_or(Ok(()))
+    }
+
+    fn submit_write(&self, inode: InodeNumber, range: Range<u64>) -> OpFuture {
+        self.submit_with(|w| {
+            w.storage.submit_inode_write(&mut w.env, self.host_index, inode, range)
+        })
+    }
+
+    fn on_mapped_write(&self, files: &SharedFileSystem, inode: InodeNumber, bytes: u64) {
+        self.with_disk(files, |w| {
+            w.storage.on_mapped_write(&mut w.env, self.host_index, inode, bytes)
+        });
+    }
+
+    fn on_out_of_space(&self) {
+        self.with_world(|w| {
+            w.storage
+                .disk(self.host_index)
+                .count_failed_write(&mut w.env, io::ErrorKind::StorageFull)
+        });
+    }
+
+    fn on_metadata_change(&self, files: &SharedFileSystem) {
+        self.with_disk(files, |w| w.storage.on_metadata_change(&mut w.env, self.host_index));
+    }
+
+    fn on_rename(&self) {
+        self.with_world(|w| w.env.notify_disk_triggers(DiskEvent::Renamed, self.host_index));
+    }
+
+    fn submit_read(&self, inode: InodeNumber, range: Range<u64>, is_direct: bool) -> OpFuture {
+        self.submit_with(|w| {
+            w.storage.submit_inode_read(&mut w.env, self.host_index, inode, range, is_direct)
+        })
+    }
+
+    fn submit_sync(&self, scope: SyncScope) -> OpFuture {
+        self.submit_with(|w| w.storage.submit_linux_sync(&mut w.env, self.host_index, scope))
+    }
+}
