@@ -13,7 +13,9 @@ pub use changes::{CheckFlags, RunOverrideArgs};
 pub use debug::{GdbProcessArg, ProgramDebugArgs, StopArg};
 pub use findings::CiReportArgs;
 pub use runner::{InconclusiveLimitArgs, SweepRunnerArgs};
-pub use values::{parse_memory_limit, parse_seed, parse_seed_range, setting};
+pub use values::{
+    crash_model_parser, parse_env_var, parse_memory_limit, parse_seed, parse_seed_range, setting,
+};
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -4,6 +4,7 @@ pub mod calibrate;
 pub mod cause;
 pub mod check_program;
 pub mod compare;
+pub mod crash;
 pub mod diff;
 pub mod explain;
 pub mod incidents;

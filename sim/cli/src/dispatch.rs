@@ -11,8 +11,8 @@ use kernel::session::Session;
 use report::terminal;
 
 use crate::commands::{
-    calibrate, cause, check_program, compare, diff, explain, incidents, judge, list, man, merge,
-    plants, probe, reproduce, run, show, shrink, state, storm, study, sweep, tour, tune,
+    calibrate, cause, check_program, compare, crash, diff, explain, incidents, judge, list, man,
+    merge, plants, probe, reproduce, run, show, shrink, state, storm, study, sweep, tour, tune,
     update_results, verify, witness,
 };
 use crate::help;
@@ -35,6 +35,8 @@ enum CliCommand {
     Incidents(incidents::IncidentsArgs),
     /// Test an unmodified program under crashes, power loss, and disk and network faults.
     Storm(storm::StormArgs),
+    /// Check every state that a power loss could leave, and name the missing fsync.
+    Crash(crash::CrashArgs),
     /// List the unsupported syscalls that a program may make, without running it.
     CheckProgram(check_program::CheckProgramArgs),
     /// List scenarios, studies, nodes, workloads, faults, checks, injected bugs and metrics.
@@ -112,6 +114,7 @@ fn dispatch(session: &Session, command: CliCommand) -> Result<i32, Error> {
         CliCommand::Tour(args) => tour::cmd_tour(session, &args),
         CliCommand::CheckProgram(args) => check_program::cmd_check_program(&args),
         CliCommand::Storm(args) => storm::cmd_storm(session, &args),
+        CliCommand::Crash(args) => crash::cmd_crash(session, &args),
         CliCommand::List(args) => list::cmd_list(session, &args),
         CliCommand::Explain(args) => explain::cmd_explain(session, &args),
         CliCommand::Show(args) => show::cmd_show(session, &args),

@@ -11,7 +11,7 @@ type CommandGroup = (&'static str, &'static [&'static str]);
 /// The commands on the first screen.
 pub const MAIN_COMMAND_GROUPS: [CommandGroup; 5] = [
     ("Get started", &["tour", "list", "explain", "incidents"]),
-    ("Test your own program", &["storm", "judge"]),
+    ("Test your own program", &["storm", "crash", "judge"]),
     ("Reproduce a bug by its seed", &["run", "shrink", "state", "verify"]),
     ("Sweep in CI", &["sweep", "merge"]),
     ("Choose timeouts", &["probe", "tune", "study"]),

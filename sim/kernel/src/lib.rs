@@ -67,6 +67,8 @@ mod worker;
 #[doc(hidden)]
 pub mod breakpoint;
 #[doc(hidden)]
+pub mod crash;
+#[doc(hidden)]
 pub mod date;
 #[doc(hidden)]
 pub mod diagnosis;

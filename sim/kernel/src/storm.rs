@@ -7,6 +7,7 @@ mod paths;
 use std::path::Path;
 use std::time::Duration;
 
+use filesystem::CrashModel;
 use host::settings::suggest_spelling;
 use host::text::shell_quote;
 
@@ -53,8 +54,8 @@ pub struct StormConfig {
     pub files_to_copy: Vec<String>,
     /// Whether the program and the client command start in a copy of the current directory.
     pub copy_project: bool,
-    /// Whether fsync guarantees only what POSIX requires, and not what ext4 does.
-    pub posix_only_fsync: bool,
+    /// What a power loss can do.
+    pub crash_model: CrashModel,
     /// The protocol of the built-in clients. By default it is inferred from the program's name.
     pub protocol: Option<ClientProtocol>,
     /// The program's port. By default it is inferred from the program's name or arguments.
@@ -114,7 +115,7 @@ impl StormConfig {
             env: Vec::new(),
             files_to_copy: Vec::new(),
             copy_project: false,
-            posix_only_fsync: false,
+            crash_model: CrashModel::Ext4,
             protocol: None,
             port: None,
             client_command: None,
@@ -222,7 +223,7 @@ impl StormConfig {
             ("others", paths.command_line(self.other_hosts_command.as_deref().unwrap_or_default())),
             ("env", join_words(self.env.iter().map(|variable| shell_quote(variable)))),
             ("files", join_words(files)),
-            ("journal", if self.posix_only_fsync { "posix".into() } else { String::new() }),
+            ("crash_model", self.crash_model.word().into()),
         ];
         let head = format!(
             "[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n",

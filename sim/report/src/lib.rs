@@ -23,6 +23,7 @@
 pub mod cause;
 pub mod chart;
 pub mod check_program;
+pub mod crash;
 pub mod diff;
 pub mod explain;
 pub mod glossary;

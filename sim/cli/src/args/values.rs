@@ -1,8 +1,11 @@
 //! Parsers for flag values. A seed is a decimal or `0x` number, and a seed range is half-open:
 //! `A..B`.
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use host::settings::Setting;
 use host::unit::{Ratio, Size};
 pub use kernel::changes::parse_setting as setting;
+use kernel::crash::CrashModel;
 pub use kernel::seeds::{parse_seed, parse_seed_range};
 
 /// Parses a memory limit of at least 64 MiB. A worker cannot start with less.
@@ -18,6 +21,18 @@ pub fn parse_memory_limit(text: &str) -> Result<Size, String> {
 /// Parses a fraction of the seeds, such as `10%` or `0.1`.
 pub fn parse_fraction_of_seeds(text: &str) -> Result<Ratio, String> {
     host::unit::parse_ratio(text)
+}
+
+/// Parses `NAME=VALUE`.
+pub fn parse_env_var(text: &str) -> Result<String, String> {
+    let is_valid = text.split_once('=').is_some_and(|(name, _)| !name.is_empty());
+    is_valid.then(|| text.to_string()).ok_or_else(|| format!("expected NAME=VALUE, got `{text}`"))
+}
+
+/// Parses the name of a crash model, and lists the names in the help.
+pub fn crash_model_parser() -> impl TypedValueParser<Value = CrashModel> {
+    PossibleValuesParser::new(CrashModel::ALL.map(CrashModel::word))
+        .try_map(|word| CrashModel::parse(&word, ""))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use clap::{Args, ValueEnum};
 use kernel::breakpoint::EventBreakpoint;
 use kernel::cause::CauseSearchConfig;
 use kernel::changes::RunOverrides;
+use kernel::crash::explain::{REDUCTION_TIME_MAX, add_power_loss_note};
 use kernel::diagnosis::FinalFaultDiagnosis;
 use kernel::error::Error;
 use kernel::files::write_atomically;
@@ -26,7 +27,7 @@ use kernel::run::{Options, run_with_attachment};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
-use report::progress::run_with_progress_updates;
+use report::progress::{ProgressLine, run_with_progress_updates};
 use report::run::breakpoint::run_with_breakpoint;
 use report::run::files::RunOutputFiles;
 use report::run::text::{MetricFilter, RunReport};
@@ -131,6 +132,9 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     })?;
     debugging.finish()?;
     files.finish(&mut run)?;
+    if args.debug.gdb.is_none() && args.log.is_none() {
+        explain_with_progress(session, &scenario, &options, &mut run)?;
+    }
     let outcome = &run.outcome;
     session.check_metric_columns(&scenario, outcome)?;
     let plan = options.plan.clone();
@@ -231,8 +235,24 @@ fn load_and_run(
     let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
     let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
     let debugging = ProgramDebugging::with_core_files(session, &scenario, seed);
-    let run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
+    let mut run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
+    explain_with_progress(session, &scenario, &options, &mut run)?;
     Ok((scenario, run))
+}
+
+/// Adds a note on what a power loss dropped, if that made the run fail.
+fn explain_with_progress(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    run: &mut OutcomeWithEvidence,
+) -> Result<(), Error> {
+    let mut progress =
+        ProgressLine::new("replaying the power losses", REDUCTION_TIME_MAX.as_secs());
+    let explain = || add_power_loss_note(session, scenario, options, run);
+    let result = run_with_progress_updates(|| progress.tick_elapsed(), explain);
+    progress.clear();
+    result
 }
 
 fn diagnose_with_progress(

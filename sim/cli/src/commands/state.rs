@@ -1,13 +1,16 @@
 //! `state SCENARIO --seed N --at T`: prints the state of the cluster at a point in virtual time.
 //! The run stops there and gets no verdict.
 
+use std::path::PathBuf;
+
 use host::unit::parse_instant;
+use kernel::crash::export::{self, ClusterFiles};
 use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::outcome::exit;
 use kernel::run::Options;
 use kernel::session::{Session, require_known_name};
-use report::terminal::print_stdout;
+use report::terminal::{print_stderr, print_stdout};
 use report::text::format_virtual_time;
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
@@ -27,6 +30,12 @@ pub struct StateArgs {
     /// Show only this host, such as n1 or c2 (repeatable).
     #[arg(long = "host", value_name = "HOST")]
     pub hosts: Vec<String>,
+    /// Write each host's files, as programs see them, to DIR/n1, DIR/n2 and so on.
+    #[arg(long, value_name = "DIR")]
+    pub export: Option<PathBuf>,
+    /// Export only what would survive any power loss.
+    #[arg(long, requires = "export")]
+    pub durable: bool,
     #[command(flatten)]
     pub changes: RunOverrideArgs,
     /// The output format.
@@ -45,8 +54,17 @@ pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Off)?;
     let seed = options.seed;
     let options = Options { look_at: Some(args.at), ..options };
-    let outcome =
-        kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
+    let (outcome, files) = match &args.export {
+        Some(directory) => {
+            export::check_unused(directory)?;
+            let (outcome, files) = ClusterFiles::run(session, &scenario, &options)?;
+            (outcome, Some((files, directory)))
+        }
+        None => (
+            kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?,
+            None,
+        ),
+    };
     let Some(mut snapshot) = outcome.sight else {
         let text = format!(
             "the run ends at {} s, before the time given with --at",
@@ -65,6 +83,21 @@ pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
         OutputFormat::Json => report::state::render_json(&scenario.name, seed, &snapshot),
         OutputFormat::Human => report::state::render_text(&scenario.name, seed, &snapshot),
     });
+    if let Some((files, directory)) = files {
+        let mut exported = Vec::new();
+        for host in snapshot.hosts.iter().map(|host| host.name.as_str()) {
+            exported.extend(files.export(host, args.durable, directory)?.then_some(host));
+        }
+        if exported.is_empty() {
+            print_stderr("nothing was exported: no host has files\n");
+        } else {
+            print_stderr(&format!(
+                "files of {} saved to {}\n",
+                exported.join(", "),
+                directory.display()
+            ));
+        }
+    }
     Ok(exit::OK)
 }
 

@@ -15,6 +15,7 @@ use clap::ValueEnum;
 use host::text::shell_quote;
 use host::unit::parse_duration;
 use kernel::changes::RunOverrides;
+use kernel::crash::CrashModel;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
@@ -26,7 +27,8 @@ use report::terminal::print_stdout;
 
 use super::sweep::SweepOutputs;
 use crate::args::{
-    CheckFlags, CiReportArgs, OutputFormat, SweepRunnerArgs, parse_seed, parse_seed_range, setting,
+    CheckFlags, CiReportArgs, OutputFormat, SweepRunnerArgs, crash_model_parser, parse_env_var,
+    parse_seed, parse_seed_range, setting,
 };
 
 /// The protocol that the built-in clients use.
@@ -109,8 +111,11 @@ pub struct StormArgs {
     /// How long clients send requests, in virtual time. Each seed lengthens the run by up to 25%.
     #[arg(long, default_value = "5s", value_parser = parse_duration)]
     pub duration: Duration,
-    /// The file system's durability guarantees for directory entries.
-    #[arg(long, value_enum, default_value = "ext4")]
+    /// What a power loss can do to unsynced operations.
+    #[arg(long, value_name = "MODEL", value_parser = crash_model_parser(), default_value = "ext4")]
+    pub crash_model: CrashModel,
+    /// The released name of --crash-model.
+    #[arg(long, value_enum, default_value = "ext4", hide = true, conflicts_with = "crash_model")]
     pub journal: JournalModeArg,
     /// Inject only the final fault (see --final-fault).
     #[arg(long)]
@@ -135,12 +140,6 @@ pub struct StormArgs {
     pub findings: CiReportArgs,
 }
 
-/// Parses `NAME=VALUE`.
-fn parse_env_var(text: &str) -> Result<String, String> {
-    let is_valid = text.split_once('=').is_some_and(|(name, _)| !name.is_empty());
-    is_valid.then(|| text.to_string()).ok_or_else(|| format!("expected NAME=VALUE, got `{text}`"))
-}
-
 /// Parses `SOURCE:DESTINATION` or `SOURCE`, and makes both paths absolute.
 fn parse_file_mapping(text: &str) -> Result<String, String> {
     let split = text.rsplit_once(':').filter(|_| !std::path::Path::new(text).exists());
@@ -161,7 +160,11 @@ impl StormArgs {
         storm.env = self.env.clone();
         storm.files_to_copy = self.files.clone();
         storm.copy_project = self.copy_project;
-        storm.posix_only_fsync = self.journal == JournalModeArg::Posix;
+        storm.crash_model = if self.journal == JournalModeArg::Posix {
+            CrashModel::Posix
+        } else {
+            self.crash_model
+        };
         storm.protocol = self.speaks.map(|speaks| match speaks {
             ProtocolArg::Redis => ClientProtocol::Redis,
             ProtocolArg::Memcached => ClientProtocol::Memcached,

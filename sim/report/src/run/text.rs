@@ -141,6 +141,7 @@ impl<'a> RunReport<'a> {
             parts.push(self.render_violation(violation));
         }
         let notes = reported_notes(self.outcome, self.evidence);
+        parts.extend(notes::render_power_losses(&notes));
         parts.extend(notes::render_crashes(&notes));
         parts.extend(notes::render_remarks(&notes));
         parts.extend(self.render_symptoms());

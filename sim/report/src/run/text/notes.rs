@@ -40,6 +40,15 @@ fn render_crash(note: &RunNote) -> String {
     }
 }
 
+/// Renders what the power losses dropped that made the run fail.
+pub fn render_power_losses(notes: &[&RunNote]) -> Vec<String> {
+    let render = |note: &&RunNote| {
+        let label = format!("power loss on {} at {}", note.host, format_seconds(note.at_ns));
+        format_labelled(&label, &note.text)
+    };
+    notes.iter().filter(|note| note.kind == NoteKind::PowerLoss).map(render).collect()
+}
+
 /// Renders the refused syscalls and flags, grouped by program.
 pub fn render_refusals(notes: &[&RunNote]) -> Option<String> {
     let mut lines_by_program = BTreeMap::<&str, Vec<String>>::new();

@@ -1,0 +1,113 @@
+//! Explains a failed run of programs by what one of its power losses dropped.
+//!
+//! The seed is replayed with power losses that drop nothing, from the last one backwards, until the
+//! failure disappears. The loss at that point is then reduced by further replays.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use filesystem::Loss;
+use filesystem::crash::{Explanation, Probe, Reducer};
+use seed::evidence::{NoteKind, RunNote};
+use seed::history::Trace;
+use seed::observe::RunObservers;
+use seed::outcome::{Outcome, OutcomeWithEvidence};
+use seed::run::{Options, run_with_attachment};
+use seed::scenario::Scenario;
+
+use crate::error::Error;
+use crate::session::Session;
+
+/// No replay starts after this much wall-clock time. The explanation may then name more operations
+/// than it needs.
+pub const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Looks up the callers of the operations in `explanations`. `replay` runs with a probe.
+pub(super) fn add_callers(
+    host: &str,
+    explanations: &mut [&mut Explanation],
+    replay: impl FnOnce(Arc<Probe>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut calls: Vec<_> = explanations.iter_mut().flat_map(|it| it.cause.calls_mut()).collect();
+    if calls.is_empty() {
+        return Ok(());
+    }
+    let wanted_callers = [(host.to_string(), calls.iter().map(|call| call.id).collect())].into();
+    let probe = Arc::new(Probe { wanted_callers, ..Probe::default() });
+    replay(probe.clone())?;
+    for call in &mut calls {
+        call.caller = probe.observed().callers.get(&(host.to_string(), call.id)).cloned();
+    }
+    Ok(())
+}
+
+/// Adds a note to `run` if it has a violation that a power loss explains.
+pub fn add_power_loss_note(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    run: &mut OutcomeWithEvidence,
+) -> Result<(), Error> {
+    let Some(violation) = run.outcome.violations.first() else { return Ok(()) };
+    if crate::program_hosts(scenario).first().is_none_or(|host| host != "n1") {
+        return Ok(());
+    }
+    let deadline = Instant::now() + REDUCTION_TIME_MAX;
+    let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
+    let replay = |probe: Arc<Probe>| -> Result<Outcome, Error> {
+        let run = run_with_attachment(
+            scenario,
+            session.registry,
+            &options,
+            RunObservers::default(),
+            Some(probe),
+        );
+        Ok(run.map_err(Error::invalid_data)?.outcome)
+    };
+    let replay_with = |number: usize, loss: &Loss| {
+        replay(Arc::new(Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() }))
+    };
+    let fails =
+        |outcome: Outcome| outcome.violations.first().is_some_and(|it| it.check == violation.check);
+
+    let probe = Arc::new(Probe { records: true, ..Probe::default() });
+    if replay(probe.clone())?.digest != run.outcome.digest {
+        return Ok(());
+    }
+    let power_losses = std::mem::take(&mut probe.observed().power_losses);
+    for (number, power_loss) in
+        power_losses.iter().enumerate().rev().filter(|(_, it)| !it.loss.is_empty())
+    {
+        if Instant::now() > deadline {
+            break;
+        }
+        if fails(replay_with(number, &Loss::default())?) {
+            continue;
+        }
+        let directory = scenario.config.get("folder").map_or("/data", String::as_str);
+        let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
+        let mut is_complete = true;
+        let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {
+            is_complete &= Instant::now() < deadline;
+            is_complete.then(|| replay_with(number, loss).is_ok_and(fails))
+        });
+        let Some(mut explanation) = explanation else { break };
+        add_callers(&power_loss.host, &mut [&mut explanation], |probe| replay(probe).map(drop))?;
+        let mut text =
+            format!("this part of it suffices to fail the check: {}", explanation.sentence());
+        if !is_complete {
+            text += " (the replays took too long to reduce this further)";
+        }
+        let callers = explanation.cause.calls().into_iter().filter_map(|call| call.attribution());
+        text.extend(callers.map(|line| format!("\n{line}")));
+        run.evidence.notes.push(RunNote::new(
+            NoteKind::PowerLoss,
+            power_loss.at_ns,
+            &power_loss.host,
+            text,
+        ));
+        break;
+    }
+    Ok(())
+}

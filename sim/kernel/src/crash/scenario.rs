@@ -1,0 +1,197 @@
+//! Runs a seed of a scenario without its faults, and then once for each fsync and rename that it
+//! made, with a power loss on that host. An fsync gets two runs: the power fails just before it
+//! completes, and just after.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use seed::Time;
+use seed::draw::RandomStreams;
+use seed::history::Trace;
+use seed::outcome::{Outcome, Verdict};
+use seed::plan::{Plan, PlannedFault, Selector, When};
+use seed::registry::Params;
+use seed::run::{Options, run};
+use seed::scenario::Scenario;
+
+use super::Progress;
+use crate::error::Error;
+use crate::parallel::{ShouldStopFn, parallel_for_each};
+use crate::session::Session;
+
+/// How long a host stays without power.
+const DOWNTIME_NS: Time = 100_000_000;
+
+/// One power loss.
+#[derive(Clone, Debug)]
+pub struct CrashPoint {
+    /// The host that loses power.
+    pub host: String,
+    /// The virtual time.
+    pub at_ns: Time,
+    /// Such as "during fsync #3".
+    pub moment: String,
+}
+
+/// The runs that violated the same check.
+pub struct FailureGroup {
+    /// The earliest power loss among them.
+    pub first: CrashPoint,
+    /// The options and the outcome of that run.
+    pub run: (Options, Outcome),
+    /// The number of runs.
+    pub count: u64,
+}
+
+/// The result of [`run_at_every_crash_point`].
+pub struct ScenarioResult {
+    /// The options and the outcome of the run without faults.
+    pub baseline: (Options, Outcome),
+    /// The number of possible power losses.
+    pub power_loss_count: u64,
+    /// The fsyncs and renames before the load phase, at which no fault can fire.
+    pub early_count: u64,
+    /// How many power losses were tried.
+    pub tried_count: u64,
+    /// The number of those runs that tested nothing.
+    pub inconclusive_count: u64,
+    /// The failures, by check.
+    pub failures: BTreeMap<String, FailureGroup>,
+    /// The wall-clock time of the runs.
+    pub elapsed: Duration,
+    /// Whether the search was stopped early.
+    pub is_interrupted: bool,
+}
+
+impl ScenarioResult {
+    /// The number of failed runs.
+    pub fn failed_count(&self) -> u64 {
+        self.failures.values().map(|group| group.count).sum()
+    }
+
+    /// The first failed run of each check, or the baseline if that has failed.
+    pub fn failed_runs(&self) -> Vec<&(Options, Outcome)> {
+        let baseline = self.baseline.1.class.map(|_| &self.baseline);
+        baseline.into_iter().chain(self.failures.values().map(|group| &group.run)).collect()
+    }
+
+    /// The verdict.
+    pub fn verdict(&self) -> Verdict {
+        if !self.failed_runs().is_empty() {
+            Verdict::Fail
+        } else if self.is_interrupted || self.baseline.1.verdict == Verdict::Unknown {
+            Verdict::Unknown
+        } else if self.tried_count == self.inconclusive_count {
+            Verdict::Vacuous
+        } else {
+            Verdict::Pass
+        }
+    }
+
+    /// The exit code for the verdict.
+    pub fn exit_code(&self) -> i32 {
+        let verdict = self.verdict();
+        let exit_codes =
+            self.failed_runs().into_iter().map(|(_, run)| verdict.exit_code(run.class));
+        exit_codes.min().unwrap_or_else(|| verdict.exit_code(None))
+    }
+}
+
+/// The power losses for the fsyncs and renames of the nodes, including those outside the load phase.
+fn crash_points(outcome: &Outcome) -> Vec<CrashPoint> {
+    let mut counts = BTreeMap::<(&str, &str), u64>::new();
+    let mut points = Vec::new();
+    for (at_ns, host, event) in outcome.moments.iter().filter(|(_, host, _)| host.starts_with('n'))
+    {
+        let number = counts.entry((host, event)).and_modify(|count| *count += 1).or_insert(1);
+        let (name, moments): (&str, &[(&str, Time)]) = match *event {
+            "renamed" => ("rename", &[("after", 0)]),
+            "dir_synced" => ("directory fsync", &[("during", 1), ("after", 0)]),
+            _ => ("fsync", &[("during", 1), ("after", 0)]),
+        };
+        points.extend(moments.iter().map(|(relation, earlier_ns)| CrashPoint {
+            host: host.clone(),
+            at_ns: at_ns - earlier_ns,
+            moment: format!("{relation} {name} #{number}"),
+        }));
+    }
+    points
+}
+
+/// Tries every power loss, or a sample of `limit`, on `jobs` threads. No run starts once `stop`
+/// returns true.
+pub fn run_at_every_crash_point(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    (limit, jobs): (u64, usize),
+    stop: ShouldStopFn<'_>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<ScenarioResult, Error> {
+    let started = Instant::now();
+    let run_plan = |plan: Plan, trace: Trace| {
+        let options = Options { plan: Some(plan), trace, ..options.clone() };
+        let outcome = run(scenario, session.registry, &options).map_err(Error::invalid_data)?;
+        Ok::<_, Error>((options, outcome))
+    };
+    let baseline = run_plan(Plan::default(), Trace::Full)?;
+    let load_start =
+        baseline.1.trace.iter().find(|line| line.word == "load").map_or(0, |line| line.at);
+    let mut points = crash_points(&baseline.1);
+    let early_count =
+        points.iter().filter(|it| it.at_ns < load_start && it.moment.starts_with("after")).count()
+            as u64;
+    let can_be_tried = baseline.1.class.is_none() && baseline.1.verdict != Verdict::Vacuous;
+    points.retain(|point| {
+        can_be_tried && (load_start..load_start + baseline.1.load_ns).contains(&point.at_ns)
+    });
+    let power_loss_count = points.len() as u64;
+    let mut rng = RandomStreams::new(options.seed).stream("crash_points", 0, 0);
+    let sample = rng.sample_distinct(power_loss_count, limit);
+    let points: Vec<&CrashPoint> = sample.iter().map(|index| &points[*index as usize]).collect();
+
+    let try_point = |index: usize| {
+        let power_loss = PlannedFault {
+            kind: "power_loss".into(),
+            params: Params::new(),
+            on: Selector::Named(vec![points[index].host.clone()]),
+            when: When::At(points[index].at_ns - load_start),
+            lasts: DOWNTIME_NS,
+            origin: (0, 0),
+            each: None,
+        };
+        run_plan(Plan { drawn: vec![power_loss], ..Plan::default() }, Trace::Off)
+    };
+    let mut runs = BTreeMap::new();
+    let mut failed = 0;
+    parallel_for_each(points.len(), jobs, stop, try_point, |index, run| {
+        failed += u64::from(run.as_ref().is_ok_and(|(_, outcome)| !outcome.violations.is_empty()));
+        runs.insert(index, run);
+        progress(Progress { done: runs.len() as u64, total: points.len() as u64, failed });
+    });
+
+    let tried_count = runs.len() as u64;
+    let mut inconclusive_count = 0;
+    let mut failures = BTreeMap::new();
+    for (index, run) in runs {
+        let run = run?;
+        let Some(violation) = run.1.violations.first() else {
+            inconclusive_count +=
+                u64::from(matches!(run.1.verdict, Verdict::Vacuous | Verdict::Unknown));
+            continue;
+        };
+        let group = failures.entry(violation.check.clone());
+        group.or_insert(FailureGroup { first: points[index].clone(), run, count: 0 }).count += 1;
+    }
+    Ok(ScenarioResult {
+        baseline,
+        power_loss_count,
+        early_count,
+        tried_count,
+        inconclusive_count,
+        failures,
+        elapsed: started.elapsed(),
+        is_interrupted: stop(),
+    })
+}
