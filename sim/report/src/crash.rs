@@ -42,7 +42,8 @@ fn describe_sample(tried: u64, possible: u64, seed: u64, is_interrupted: bool) -
 
 fn describe_rate(count: u64, elapsed: Duration) -> String {
     let rate = count as f64 / elapsed.as_secs_f64().max(1e-3);
-    format!("in {:.1} s ({rate:.0} per second)", elapsed.as_secs_f64())
+    let digits = usize::from(rate < 10.0);
+    format!("in {:.1} s ({rate:.digits$} per second)", elapsed.as_secs_f64())
 }
 
 fn render_finding(number: usize, Finding { explanation, check, .. }: &Finding) -> String {

@@ -53,12 +53,14 @@ impl Event {
     }
 }
 
+type WatchedInode = (Weak<Mount>, InodeNumber);
+
 /// An inotify instance.
 #[derive(Default)]
 pub struct Inotify {
     events: RefCell<VecDeque<Event>>,
     /// The inode of each watch descriptor. A file that never changes has none.
-    targets: RefCell<BTreeMap<i32, Option<(Weak<Mount>, InodeNumber)>>>,
+    targets: RefCell<BTreeMap<i32, Option<WatchedInode>>>,
     last_wd: Cell<i32>,
     pub waiters: Rc<WaitQueue>,
 }

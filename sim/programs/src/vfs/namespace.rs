@@ -167,16 +167,16 @@ pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> Sy
         (RenameMode::Exchange, false) => return Err(Errno::ENOENT),
         _ => {}
     }
+    let (old_directory, from) = slot(ctx, old)?;
+    let (new_directory, to) = slot(ctx, new)?;
+    let mount = &node.mount;
+    let (_, displaced) = mount.files().look_up_rename(&from, &to, mode)?;
     let moving_to_new = if mode == RenameMode::Exchange { &target } else { &source };
     if old.has_trailing_slash && !source.entry.is_directory()
         || new.has_trailing_slash && !moving_to_new.entry.is_directory()
     {
         return Err(Errno::ENOTDIR);
     }
-    let (old_directory, from) = slot(ctx, old)?;
-    let (new_directory, to) = slot(ctx, new)?;
-    let mount = &node.mount;
-    let (_, displaced) = mount.files().look_up_rename(&from, &to, mode)?;
     if displaced == Some(node.number) {
         return Ok(());
     }
