@@ -44,6 +44,18 @@ fn assert_prints(report: &str, line: &str) {
 }
 
 #[test]
+fn a_path_may_pass_through_a_hidden_directory() {
+    let project = create_project("project_detour", &[]);
+    let outside = std::env::temp_dir().join(format!("wavetank-detour-{}", std::process::id()));
+    fs::create_dir_all(outside.join("a")).unwrap();
+    fs::create_dir_all(outside.join("b")).unwrap();
+    fs::copy("/bin/echo", outside.join("b/echo")).unwrap();
+    let report = run_in(&project, &format!("{}/a/../b/echo found", outside.display()), &[], "");
+    fs::remove_dir_all(outside).unwrap();
+    assert_prints(&report, "found");
+}
+
+#[test]
 fn commands_are_found_in_path_and_in_node_modules() {
     let files = [
         ("tools/outer", "#!/bin/sh\necho outer $(inner) $(linter)\n"),

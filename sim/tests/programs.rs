@@ -254,3 +254,12 @@ fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
     });
     assert_eq!(escaped.collect::<Vec<_>>(), [] as [&(String, String); 0]);
 }
+
+#[test]
+fn random_file_syscalls_match_the_real_kernel() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/examples/conform/random_files.py");
+    assert_matches_native("random_files", &["python3", script, "0", "12", "300"], 12 * 300);
+}
