@@ -1,0 +1,3 @@
+const writeFileAtomic = require("write-file-atomic");
+
+writeFileAtomic.sync("settings.json", JSON.stringify({ theme: "dark" }));
