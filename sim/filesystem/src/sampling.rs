@@ -56,7 +56,7 @@ pub(crate) fn units_of(write: &Write, unit: u64) -> impl Iterator<Item = Range<u
 
 impl Persistence {
     /// Samples a loss that the crash model allows. Each file, and the directory operations, get a
-    /// pattern of their own. Losing all and losing nothing find more bugs than a uniform choice.
+    /// separate pattern. Losing all and losing nothing find more bugs than a uniform choice.
     pub fn sample_loss(&self, rng: &mut Rng) -> Loss {
         let mut streams = BTreeMap::<Option<InodeNumber>, Vec<&Operation>>::new();
         for operation in self.pending() {

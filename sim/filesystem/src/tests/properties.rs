@@ -34,7 +34,7 @@ fn models() -> impl Strategy<Value = CrashModel> {
     prop::sample::select(CrashModel::ALL.to_vec())
 }
 
-/// Runs `commands`, of which those that fail do nothing. Each write stores a byte of its own.
+/// Runs `commands`, of which those that fail do nothing. Each write stores a distinct byte.
 fn run(
     model: CrashModel,
     commands: &[String],

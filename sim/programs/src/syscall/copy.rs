@@ -11,7 +11,7 @@ const SENDFILE_BYTES_MAX: usize = 256 << 10;
 /// The most that one syscall copies between regular files.
 const COPY_BYTES_MAX: usize = 64 << 20;
 
-/// One side of a copy: a file, and the offset to use instead of its own unless that is null.
+/// One side of a copy: a file, and a pointer to an offset. If that is null, the file offset is used.
 struct Side {
     file: Rc<OpenFile>,
     offset_address: Ptr<i64>,

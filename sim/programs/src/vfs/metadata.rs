@@ -27,7 +27,7 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    /// The metadata of a file that has no inode of its own.
+    /// The metadata of a file that is not on a mount.
     fn synthetic(mode: u32, size: u64, time: Timestamp) -> Metadata {
         Metadata {
             device: GENERATED_DEVICE,

@@ -43,7 +43,7 @@ pub(in crate::world) fn probe(env: &Env) -> Option<Arc<Probe>> {
 struct FakedSync {
     request: SyncRequest,
     durable_at: Time,
-    /// Whether a program was told that it succeeded.
+    /// Whether it returned success to a program.
     was_reported: bool,
 }
 
