@@ -82,7 +82,7 @@ impl ScenarioResult {
             Verdict::Fail
         } else if self.is_interrupted || self.baseline.1.verdict == Verdict::Unknown {
             Verdict::Unknown
-        } else if self.tried_count == self.inconclusive_count {
+        } else if self.inconclusive_count >= self.tried_count.div_ceil(2) {
             Verdict::Vacuous
         } else {
             Verdict::Pass
