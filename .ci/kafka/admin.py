@@ -138,6 +138,35 @@ def grow(cluster):
     return refused(cluster.admin.create_partitions([NewPartitions("grows", 3)]), "has 6 partitions")
 
 
+def assigned(cluster):
+    """A topic and its added partitions get the replicas that the client assigns."""
+    replicas = [[3, 1], [2, 3], [1, 2]]
+    done(cluster.admin.create_topics([NewTopic("assigned", 2, replica_assignment=replicas[:2])]))
+    done(cluster.admin.create_partitions([NewPartitions("assigned", 3, replica_assignment=replicas[2:])]))
+    partitions = lambda: cluster.admin.list_topics("assigned", LIMIT).topics["assigned"].partitions
+    until("it has three partitions", lambda: len(partitions()) == 3)
+    found = [(partition.leader, partition.replicas) for _, partition in sorted(partitions().items())]
+    assert found == [(ids[0], ids) for ids in replicas], f"{found}"
+    assert cluster.produce("assigned", b"one") is None
+    return refused(cluster.admin.create_topics([NewTopic("nowhere", 1, replica_assignment=[[4]])]), "broker 4")
+
+
+def closed(cluster):
+    """A group can be deleted as soon as its last consumer has closed."""
+    cluster.create("closed")
+    names = [f"closed-{number}" for number in range(10)]
+    consumers = [Consumer({"bootstrap.servers": cluster.servers, "group.id": name}) for name in names]
+    for consumer in consumers:
+        consumer.subscribe(["closed"])
+    has_partitions = lambda consumer: consumer.poll(0.01) is None and consumer.assignment()
+    until("all have partitions", lambda: all([has_partitions(consumer) for consumer in consumers]))
+    for name, consumer in zip(names, consumers):
+        done(cluster.admin.describe_consumer_groups([name]))
+        consumer.close()
+        done(cluster.admin.delete_consumer_groups([name]))
+    return f"{len(names)} groups"
+
+
 def settings(cluster):
     """A topic's settings are given, described, changed and reset, and hold at once."""
     cluster.create("set", 1, retention_ms="604800000", compression_type="producer", cleanup_policy="delete")
@@ -214,7 +243,7 @@ def main():
     print("\nAdminClient, 3 brokers")
     with Brokers(3) as brokers:
         cluster = Cluster(brokers)
-        for check in [topics, grow, settings, replaced, described, many, needed, absent]:
+        for check in [topics, grow, assigned, closed, settings, replaced, described, many, needed, absent]:
             why, said = "", ""
             try:
                 said = check(cluster)

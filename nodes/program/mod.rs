@@ -127,7 +127,7 @@ const NODE_TYPES: &[NodeType] = &[
     },
     NodeType {
         name: "broker",
-        data_dir_formats: 1..=2,
+        data_dir_formats: 1..=3,
         help_summary: "Run one broker that serves Kafka clients",
         setting_fields: broker::Config::fields,
         default_config: || Box::<broker::Config>::default(),

@@ -30,12 +30,33 @@ use crate::wire::{
     ProduceTopicBatches, ZeroCopyFetchRequest, ZeroCopyProduceRequest, str_bytes, topic_name,
 };
 
+#[path = "server_admin_tests.rs"]
+mod admin;
+
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a broker, runs `work` with a connection to it, and returns the result.
 fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     name: &str,
     work: impl FnOnce(BrokerChannel) -> F + Send + 'static,
+) -> T {
+    with_broker_at(name, |host, addr| async move { work(connect(&host, &addr).await).await })
+}
+
+/// Connects to the broker as soon as it listens.
+async fn connect(host: &Host, addr: &Addr) -> BrokerChannel {
+    loop {
+        match BrokerChannel::connect(host, &host.thread("test"), addr, "test", TEST_TIMEOUT).await {
+            Ok(channel) => return channel,
+            Err(_) => host.clock().sleep(Duration::from_millis(10)).await,
+        }
+    }
+}
+
+/// Like `with_broker`, for tests that open their own connections.
+fn with_broker_at<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    name: &str,
+    work: impl FnOnce(Host, Addr) -> F + Send + 'static,
 ) -> T {
     let dir = std::env::temp_dir().join(format!("wavetank-{name}-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
@@ -55,14 +76,7 @@ fn with_broker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     let (tx, rx) = std::sync::mpsc::channel();
     let host = machine.host();
     machine.host().thread("test").spawn("test", async move {
-        let thread = host.thread("test");
-        let channel = loop {
-            match BrokerChannel::connect(&host, &thread, &client_addr, "test", TEST_TIMEOUT).await {
-                Ok(channel) => break channel,
-                Err(_) => host.clock().sleep(Duration::from_millis(10)).await,
-            }
-        };
-        let _ = tx.send(work(channel).await);
+        let _ = tx.send(work(host, client_addr).await);
     });
     let out = rx.recv_timeout(TEST_TIMEOUT).expect("the test should finish before the timeout");
     machine.shutdown();

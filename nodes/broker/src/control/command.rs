@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use super::settings::{self, TopicOverrides};
-use crate::coding::{BinaryCodec, coded};
+use crate::coding::{BinaryCodec, CountedList, coded};
 use crate::groups::entry::GroupLogEntry;
 
 /// The maximum number of hosts in a cluster, and therefore of replicas of a partition.
@@ -22,6 +22,9 @@ pub(crate) const MAX_TOPIC_NAME_LEN: usize = 249;
 pub(crate) const MAX_V1_PARTITIONS: u32 = 64;
 /// The maximum number of high watermarks in one command.
 pub(crate) const MAX_WATERMARKS_PER_COMMAND: usize = 1024;
+
+/// The replicas of consecutive partitions, each in order of leader preference.
+pub(crate) type ReplicaAssignment = CountedList<CountedList<i32>>;
 
 /// Which replicas the controller may elect as partition leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +90,10 @@ coded! {
         /// Stops trusting a broker's log after an unclean shutdown. From this entry on, the high
         /// watermark does not advance while the ISR has fewer than `min_isr` replicas.
         13 SetStrictMinIsr { min_isr: u8 }
+        /// Creates a topic whose replicas the client chose.
+        14 CreateAssignedTopic { assignment: ReplicaAssignment, settings: TopicOverrides, name: Arc<str> }
+        /// Grows a topic to `total_partitions` partitions. The client chose the new replicas.
+        15 CreateAssignedPartitions { topic_id: u64, total_partitions: u32, assignment: ReplicaAssignment }
     }
 }
 
@@ -127,6 +134,7 @@ impl MetadataCommand {
             | MetadataCommand::UnfenceBroker { broker, .. }
             | MetadataCommand::AllocateProducerIds { broker, .. } => is_valid_broker_id(*broker),
             MetadataCommand::CreateTopic { name, .. }
+            | MetadataCommand::CreateAssignedTopic { name, .. }
             | MetadataCommand::CreateTopicV2 { name, .. } => name.len() <= MAX_TOPIC_NAME_LEN,
             MetadataCommand::AlterIsr { broker, isr, .. } => {
                 is_valid_broker_id(*broker)
@@ -142,6 +150,7 @@ impl MetadataCommand {
             }
             MetadataCommand::DeleteTopic { .. }
             | MetadataCommand::CreatePartitions { .. }
+            | MetadataCommand::CreateAssignedPartitions { .. }
             | MetadataCommand::SetStrictMinIsr { .. } => true,
         }
     }
@@ -176,6 +185,7 @@ mod tests {
         let incarnation = 7 << 120 | 8;
         let watermarks = vec![(9, 5, 513), (u64::MAX, 0, 0)];
         let broker = 3;
+        let assignment = CountedList(vec![CountedList(vec![2, 1])]);
         vec![
             (
                 MetadataCommand::RegisterBroker { broker, incarnation, election_policy, keep_leader_epochs, disk_empty },
@@ -227,6 +237,14 @@ mod tests {
             (
                 MetadataCommand::CreatePartitions { topic_id, placement_host_count: 4, total_partitions: 258 },
                 b"\x0b\x09\0\0\0\0\0\0\0\x04\x02\x01\0\0".to_vec(),
+            ),
+            (
+                MetadataCommand::CreateAssignedTopic { assignment: assignment.clone(), settings: TopicOverrides::default(), name: "a".into() },
+                b"\x0e\x01\0\0\0\x02\0\0\0\x02\0\0\0\x01\0\0\0\0a".to_vec(),
+            ),
+            (
+                MetadataCommand::CreateAssignedPartitions { topic_id, total_partitions: 258, assignment },
+                b"\x0f\x09\0\0\0\0\0\0\0\x02\x01\0\0\x01\0\0\0\x02\0\0\0\x02\0\0\0\x01\0\0\0".to_vec(),
             ),
             (
                 MetadataCommand::ConfigureTopic { topic_id, changes: vec![(4, true, 258), (1, false, 0)] },

@@ -1,8 +1,6 @@
 //! CreatePartitions. A topic can only gain partitions, and they are placed like those of a new
-//! topic. Existing records are not moved, so a key may map to a different partition afterwards. Any
-//! broker accepts the request and forwards it to the controller.
-//!
-//! Not supported: client-specified replica assignments.
+//! topic, or as the client assigns them. Existing records are not moved, so a key may map to a
+//! different partition afterwards. Any broker accepts the request and forwards it to the controller.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -11,11 +9,13 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use kafka_protocol::protocol::StrBytes;
 
 use super::ControlPlane;
+use super::assignment::to_replica_list;
 use super::command::{CommandResult, MetadataCommand};
 use super::image::MetadataImage;
 use super::peers::{ControllerRequest, ControllerResponse};
 use super::serve::rejection_code;
 use super::topics::{MAX_CLUSTER_PARTITIONS, MAX_TOPIC_PARTITIONS};
+use crate::coding::CountedList;
 
 impl ControlPlane {
     /// Handles CreatePartitions. A request without a positive timeout is not forwarded to the
@@ -96,11 +96,6 @@ impl ControlPlane {
         if !self.is_controller() {
             return Err(reject(ResponseError::NotController));
         }
-        if requested.assignments.as_ref().is_some_and(|all| !all.is_empty()) {
-            let why =
-                "manual replica assignment is not supported; specify only the partition count";
-            return Err((ResponseError::InvalidReplicaAssignment.code(), why.into()));
-        }
         let name = &**requested.name;
         let existing = self.metadata.with_applied_image(|image| image.topics.get(name).cloned());
         let existing = existing.ok_or_else(|| {
@@ -122,17 +117,23 @@ impl ControlPlane {
             image.check_grow_topic(&existing, placement_host_count, total_partitions)
         });
         checked.map_err(|error| (error.code(), explain(error.code())))?;
+        let topic_id = existing.id;
+        let assigned = requested.assignments.iter().flatten();
+        let assignment =
+            CountedList(assigned.map(|one| to_replica_list(&one.broker_ids)).collect());
+        let command = if assignment.0.is_empty() {
+            MetadataCommand::CreatePartitions { topic_id, placement_host_count, total_partitions }
+        } else {
+            let checked = self.metadata.with_applied_image(|image| {
+                image.added_assigned_partitions(&existing, total_partitions, &assignment)
+            });
+            checked.map_err(|(error, why)| (error.code(), why))?;
+            MetadataCommand::CreateAssignedPartitions { topic_id, total_partitions, assignment }
+        };
         if validate_only {
             return Ok(());
         }
-        match self
-            .propose(&MetadataCommand::CreatePartitions {
-                topic_id: existing.id,
-                placement_host_count,
-                total_partitions,
-            })
-            .await
-        {
+        match self.propose(&command).await {
             CommandResult::Done { .. } => Ok(()),
             other => Err((rejection_code(&other), explain(rejection_code(&other)))),
         }

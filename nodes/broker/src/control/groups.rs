@@ -1,6 +1,8 @@
 //! The group coordinator's access to the metadata log. Group entries are proposed here and applied
 //! to the group store on every broker. The controller also tracks how long groups have been empty.
 //! It measures this on its own clock, so a deposed controller loses the time since its last entry.
+//! Groups with neither members nor offsets are deleted after ten minutes, or as soon as the limit on
+//! groups rejects a new one.
 //!
 //! Membership is managed by the coordinator, in `crate::groups`.
 
@@ -19,6 +21,9 @@ use crate::rules::InjectedBugs;
 
 /// The maximum interval between updates of the idle time of empty groups.
 const GROUP_AGING_INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// How long a group with neither members nor offsets is kept. Kafka deletes it at its next check
+/// for expired offsets, which runs at this interval by default.
+const UNUSED_GROUP_RETENTION_MS: u64 = 600_000;
 
 /// A handle to the group store. Clones share the same store.
 #[derive(Clone, Default)]
@@ -87,6 +92,26 @@ impl ControlPlane {
         &self,
         entry: &GroupLogEntry,
     ) -> Result<(), ResponseError> {
+        match self.propose_group_entry(entry).await {
+            Err(ResponseError::GroupMaxSizeReached) => {
+                self.delete_unused_groups(0).await?;
+                self.propose_group_entry(entry).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Deletes the groups that have had neither members nor offsets for `min_idle_ms`.
+    async fn delete_unused_groups(&self, min_idle_ms: u64) -> Result<(), ResponseError> {
+        let has_unused =
+            |store: &GroupStore| store.iter().any(|(_, stored)| stored.is_unused_for(min_idle_ms));
+        if !self.group_store.with(has_unused) {
+            return Ok(());
+        }
+        self.propose_group_entry(&GroupLogEntry::DeleteUnusedGroups { min_idle_ms }).await
+    }
+
+    async fn propose_group_entry(&self, entry: &GroupLogEntry) -> Result<(), ResponseError> {
         let bytes: Bytes = entry.encode().into();
         let command = MetadataCommand::ApplyGroupEntry { kind: bytes[0] };
         match self.propose_with_payload(&command, bytes).await {
@@ -101,7 +126,7 @@ impl ControlPlane {
         }
     }
 
-    /// Adds the elapsed time to the idle time of empty groups.
+    /// Adds the elapsed time to the idle time of empty groups, and deletes those that expired.
     pub(super) async fn age_empty_groups(&self, idle_timer: &mut GroupIdleTimer) {
         let retention = self.config.offsets_retention;
         let has_empty_groups = self.group_store.with(GroupStore::has_empty_groups);
@@ -115,6 +140,7 @@ impl ControlPlane {
                     max_idle_ms: ms(retention),
                 })
                 .await;
+            let _ = self.delete_unused_groups(UNUSED_GROUP_RETENTION_MS).await;
         }
     }
 }

@@ -375,6 +375,14 @@ impl MetadataImage {
                 (*partitions, *replication),
                 settings.clone(),
             ),
+            MetadataCommand::CreateAssignedTopic { assignment, settings, name } => {
+                self.create_assigned_topic(index, name, assignment, settings.clone())
+            }
+            MetadataCommand::CreateAssignedPartitions {
+                topic_id,
+                total_partitions,
+                assignment,
+            } => self.grow_assigned_topic(*topic_id, *total_partitions, assignment),
             MetadataCommand::DeleteTopic { topic_id: topic } => self.delete_topic(*topic),
             MetadataCommand::CreatePartitions {
                 topic_id: topic,

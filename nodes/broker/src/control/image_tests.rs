@@ -635,3 +635,25 @@ fn producer_ids_are_reused_only_with_injected_bug() {
     assert_eq!(ids(6, false), CommandResult::ProducerIdsAllocated { first_id: 1000 });
     assert_eq!(ids(7, true), CommandResult::ProducerIdsAllocated { first_id: 0 });
 }
+
+#[test]
+fn assigned_replicas_keep_their_order_and_fenced_ones_start_out_of_sync() {
+    use crate::coding::CountedList;
+    let mut image = three_broker_image();
+    let election_policy = ElectionPolicy::Clean;
+    image.apply(9, &MetadataCommand::FenceBroker { broker: 2, broker_epoch: 2, election_policy });
+    let create = |partitions: &[&[i32]]| MetadataCommand::CreateAssignedTopic {
+        assignment: CountedList(partitions.iter().map(|ids| CountedList(ids.to_vec())).collect()),
+        settings: Default::default(),
+        name: "assigned".into(),
+    };
+    for invalid in [create(&[&[2]]), create(&[&[1, 3], &[1]])] {
+        assert_eq!(image.apply(10, &invalid).0, CommandResult::Rejected { error_code: 39 });
+    }
+    image.apply(11, &create(&[&[2, 3, 1]]));
+    let state = image.partition("assigned", 0).unwrap();
+    assert_eq!(
+        (&state.replicas[..], &state.isr[..], state.leader),
+        (&[2, 3, 1][..], &[3, 1][..], 3)
+    );
+}

@@ -19,6 +19,7 @@
 //! metadata.
 
 mod alter_partition;
+mod assignment;
 mod broker_settings;
 #[cfg(test)]
 mod cluster_tests;

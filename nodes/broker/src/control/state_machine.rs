@@ -55,7 +55,9 @@ impl MetadataStateMachine {
         let Some(mut entry) = GroupLogEntry::decode(payload) else {
             return rejected_result(ResponseError::InvalidRequest);
         };
-        if let GroupLogEntry::CommitOffsets { offsets, .. } = &mut entry {
+        if let GroupLogEntry::CommitOffsets { offsets, .. }
+        | GroupLogEntry::CommitSignedOffsets { offsets, .. } = &mut entry
+        {
             // A topic may have been deleted since the commit was proposed.
             let exists = |image: &MetadataImage, topic: &str| image.topics.contains_key(topic);
             self.metadata.with_applied_image(|image| {

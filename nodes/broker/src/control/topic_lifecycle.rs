@@ -157,7 +157,7 @@ impl MetadataImage {
         Ok(CommandResult::Done { changed })
     }
 
-    fn update_topic<T>(
+    pub(super) fn update_topic<T>(
         &mut self,
         topic: u64,
         change: impl FnOnce(&mut TopicImage) -> T,

@@ -6,7 +6,7 @@
 //! A Metadata request for a topic that is being created waits briefly for its leaders. If there are
 //! none yet, the client gets `LEADER_NOT_AVAILABLE` and retries.
 //!
-//! Not supported: client-specified replica assignments, authorisation.
+//! Not supported: authorisation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,6 +28,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::ControlPlane;
+use super::assignment::{AssignmentError, parse_topic_assignment};
 use super::command::{CommandResult, MAX_TOPIC_NAME_LEN, MAX_V1_PARTITIONS, MetadataCommand};
 use super::image::{MetadataImage, PartitionState, TopicImage};
 use super::peers::{ControllerRequest, ControllerResponse};
@@ -310,11 +311,19 @@ impl ControlPlane {
             let why = StrBytes::from_string(create_error_message(code, &requested, hosts));
             out.clone().with_error_code(code).with_error_message(Some(why))
         };
+        let reject_assignment = |(error, why): AssignmentError| {
+            let why = Some(StrBytes::from_string(why));
+            out.clone().with_error_code(error.code()).with_error_message(why)
+        };
+        let is_assigned = !requested.assignments.is_empty();
         let partition_count = match requested.num_partitions {
+            _ if is_assigned => requested.assignments.len() as u32,
             -1 => self.config.num_partitions as u32,
             n => n.max(0) as u32,
         };
-        let replication_factor = match requested.replication_factor {
+        let mut replication_factor = match requested.replication_factor {
+            // The assignment's replicas are checked below.
+            _ if is_assigned => 1,
             -1 => self.config.replication_factor.min(hosts) as u8,
             n => u8::try_from(n).unwrap_or(0),
         };
@@ -330,8 +339,18 @@ impl ControlPlane {
         if let Err(error) = self.metadata.with_applied_image(check) {
             return reject(error.code());
         }
-        if !requested.assignments.is_empty() {
-            return reject(ResponseError::InvalidReplicaAssignment.code());
+        let mut assignment = None;
+        if is_assigned {
+            let checked = parse_topic_assignment(&requested).and_then(|parsed| {
+                self.metadata
+                    .with_applied_image(|image| image.partitions_of_assigned_topic(&parsed))?;
+                Ok(parsed)
+            });
+            match checked {
+                Ok(parsed) => assignment = Some(parsed),
+                Err(error) => return reject_assignment(error),
+            }
+            replication_factor = requested.assignments[0].broker_ids.len() as u8;
         }
         let settings = match self.parse_topic_overrides(&requested) {
             Ok(settings) => settings,
@@ -346,14 +365,17 @@ impl ControlPlane {
         if validate_only {
             return out;
         }
-        let command = match settings.is_empty() && partition_count <= MAX_V1_PARTITIONS {
-            true => MetadataCommand::CreateTopic {
-                placement_host_count,
-                partition_count,
-                replication_factor,
-                name,
-            },
-            false => MetadataCommand::CreateTopicV2 {
+        let command = match assignment {
+            Some(assignment) => MetadataCommand::CreateAssignedTopic { assignment, settings, name },
+            None if settings.is_empty() && partition_count <= MAX_V1_PARTITIONS => {
+                MetadataCommand::CreateTopic {
+                    placement_host_count,
+                    partition_count,
+                    replication_factor,
+                    name,
+                }
+            }
+            None => MetadataCommand::CreateTopicV2 {
                 placement_host_count,
                 partition_count,
                 replication_factor,
@@ -406,9 +428,7 @@ fn create_error_message(code: i16, requested: &CreatableTopic, brokers: u64) -> 
             "the replication factor must be at least 1".into()
         }
         Some(ResponseError::InvalidReplicaAssignment) => {
-            "manual replica assignment is not supported; specify only the partition count and \
-             replication factor"
-                .into()
+            "all replicas of a partition in the assignment are fenced".into()
         }
         Some(ResponseError::LeaderNotAvailable) => "no broker is there that could lead it".into(),
         Some(ResponseError::RequestTimedOut) => {

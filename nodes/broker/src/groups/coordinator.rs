@@ -129,6 +129,11 @@ impl GroupCoordinatorState {
         (log, result)
     }
 
+    /// The groups in memory. A new group is only here until its first generation is in the log.
+    pub(super) fn live_groups(&self) -> &BTreeMap<PrefixedString, ConsumerGroup> {
+        &self.groups
+    }
+
     /// Cancels the pending request `ticket`, whose client is no longer waiting.
     pub(super) fn cancel_waiter(&mut self, now: Mono, group: &PrefixedString, ticket: u64) {
         self.waiters.senders.remove(&ticket);

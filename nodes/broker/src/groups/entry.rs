@@ -68,7 +68,7 @@ coded_fields! { GenerationMetadata { generation, protocol_type, protocol, leader
 pub(crate) struct OffsetCommitRecord {
     pub(crate) topic: PrefixedString,
     pub(crate) partition: u32,
-    /// The offset of the next record to consume.
+    /// The offset of the next record to consume. Clients commit a negative one for "none".
     pub(crate) offset: i64,
     /// The leader epoch of the last consumed record plus one, or 0 if unknown.
     pub(crate) leader_epoch_plus_one: u32,
@@ -76,7 +76,21 @@ pub(crate) struct OffsetCommitRecord {
     pub(crate) metadata: PrefixedString,
 }
 
-coded_fields! { OffsetCommitRecord { topic, partition, offset, leader_epoch_plus_one, metadata } }
+// Not `coded_fields!`, because the codec of `i64` rejects negative numbers.
+impl BinaryCodec for OffsetCommitRecord {
+    fn encode_into(&self, out: &mut Vec<u8>) {
+        self.topic.encode_into(out);
+        (self.partition, self.offset.cast_unsigned(), self.leader_epoch_plus_one).encode_into(out);
+        self.metadata.encode_into(out);
+    }
+
+    fn decode_from(from: &mut &[u8]) -> Option<OffsetCommitRecord> {
+        let (topic, partition, offset, leader_epoch_plus_one, metadata) =
+            BinaryCodec::decode_from(from)?;
+        let offset = u64::cast_signed(offset);
+        Some(OffsetCommitRecord { topic, partition, offset, leader_epoch_plus_one, metadata })
+    }
+}
 
 coded! {
     /// A consumer group entry in the metadata log.
@@ -98,6 +112,12 @@ coded! {
         /// Adds `elapsed_ms` to the idle time of every empty group, and deletes those that are idle
         /// for longer than `max_idle_ms`.
         7 AgeEmptyGroups { elapsed_ms: u64, max_idle_ms: u64 }
+        /// `CommitOffsets` with a negative offset. It has its own kind so that a broker of format
+        /// 2, which cannot decode it, exits instead of rejecting an entry that the others apply.
+        8 CommitSignedOffsets { group: PrefixedString, committer: Option<(PrefixedString, i32)>, offsets: CountedList<OffsetCommitRecord> }
+        /// Deletes every group that has neither members nor offsets, and is idle for at least
+        /// `min_idle_ms`.
+        9 DeleteUnusedGroups { min_idle_ms: u64 }
     }
 }
 
@@ -107,10 +127,12 @@ impl GroupLogEntry {
         let count = match self {
             GroupLogEntry::StartGeneration { metadata, .. } => metadata.members.0.len(),
             GroupLogEntry::StoreAssignments { assignments: parts, .. } => parts.0.len(),
-            GroupLogEntry::CommitOffsets { offsets, .. } => offsets.0.len(),
+            GroupLogEntry::CommitOffsets { offsets, .. }
+            | GroupLogEntry::CommitSignedOffsets { offsets, .. } => offsets.0.len(),
             GroupLogEntry::DeleteOffsets { partitions: places, .. } => places.0.len(),
             GroupLogEntry::ReplaceMember { .. }
             | GroupLogEntry::DeleteGroup { .. }
+            | GroupLogEntry::DeleteUnusedGroups { .. }
             | GroupLogEntry::AgeEmptyGroups { .. } => 0,
         };
         count <= MAX_GROUP_ENTRY_ITEMS
@@ -118,7 +140,7 @@ impl GroupLogEntry {
 
     /// Whether this version recognises entries whose first byte is `kind`.
     pub(crate) fn is_known_kind(kind: u8) -> bool {
-        (1..=7).contains(&kind)
+        (1..=9).contains(&kind)
     }
 }
 
@@ -156,6 +178,7 @@ mod tests {
             leader_epoch_plus_one: 0,
             metadata,
         };
+        let negative = CountedList(vec![OffsetCommitRecord { offset: -2, ..offset.clone() }]);
         let offsets = CountedList(vec![offset]);
         let committer = Some((to_prefixed_string("m"), 3));
         vec![
@@ -188,10 +211,15 @@ mod tests {
             ),
             (GroupLogEntry::DeleteGroup { group: group.clone() }, b"\x05\x01\0g"),
             (
-                GroupLogEntry::DeleteOffsets { group, partitions: CountedList(vec![(to_prefixed_string("t"), 1)]) },
+                GroupLogEntry::DeleteOffsets { group: group.clone(), partitions: CountedList(vec![(to_prefixed_string("t"), 1)]) },
                 b"\x06\x01\0g\x01\0\0\0\x01\0t\x01\0\0\0",
             ),
             (GroupLogEntry::AgeEmptyGroups { elapsed_ms: 1, max_idle_ms: 2 }, b"\x07\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"),
+            (
+                GroupLogEntry::CommitSignedOffsets { group, committer: None, offsets: negative },
+                b"\x08\x01\0g\0\x01\0\0\0\x01\0t\x02\0\0\0\xfe\xff\xff\xff\xff\xff\xff\xff\0\0\0\0\0\0",
+            ),
+            (GroupLogEntry::DeleteUnusedGroups { min_idle_ms: 258 }, b"\x09\x02\x01\0\0\0\0\0\0"),
         ]
     }
 
@@ -209,6 +237,6 @@ mod tests {
                 assert_eq!(GroupLogEntry::decode(&bytes[..len]), None, "{entry:?} {len}");
             }
         }
-        assert!(!GroupLogEntry::is_known_kind(0) && !GroupLogEntry::is_known_kind(8));
+        assert!(!GroupLogEntry::is_known_kind(0) && !GroupLogEntry::is_known_kind(10));
     }
 }

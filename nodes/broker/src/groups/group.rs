@@ -122,6 +122,16 @@ impl ConsumerGroup {
         self.phase == RebalancePhase::Empty && self.pending_member_ids.is_empty()
     }
 
+    /// Whether the group is in Kafka's state `Empty`. It may have pending member ids.
+    pub(crate) fn is_in_empty_state(&self) -> bool {
+        self.phase == RebalancePhase::Empty
+    }
+
+    /// Whether the last member is gone, but the log does not record that yet.
+    pub(crate) fn is_becoming_empty(&self) -> bool {
+        self.phase == RebalancePhase::LoggingGeneration && self.members.is_empty()
+    }
+
     /// Kafka's name for the group's current state.
     pub(crate) fn state_name(&self) -> &'static str {
         match self.phase {
@@ -381,11 +391,13 @@ impl ConsumerGroup {
         }
         let deadline = now + self.rebalance_timeout();
         // A member that disconnected in the meantime stays until its session expires.
-        self.phase = match self.members.is_empty() {
+        // If the last member left in the meantime, the logged generation still lists it, so an
+        // empty generation must follow.
+        self.phase = match self.members.is_empty() && !self.needs_rebalance {
             true => RebalancePhase::Empty,
             false => RebalancePhase::AwaitingAssignments { deadline },
         };
-        if std::mem::take(&mut self.needs_rebalance) && !self.members.is_empty() {
+        if std::mem::take(&mut self.needs_rebalance) {
             self.prepare_rebalance(now, effects);
             self.try_complete_join(now, effects);
         }

@@ -458,3 +458,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn member_that_leaves_while_its_generation_is_logged_is_not_stored() {
+    let mut fixture = GroupFixture::new(0);
+    fixture.defers_commits = true;
+    fixture.join("a", &[("range", "")]);
+    let identity = GroupMemberIdentity { member_id: "a".into(), instance_id: None };
+    let effects = fixture.group.handle_leave(time_at_ms(0), &identity).unwrap();
+    fixture.apply_effects(effects);
+    assert!(fixture.group.is_becoming_empty());
+    fixture.commit_pending();
+    assert!(fixture.group.is_empty() && fixture.store.get("g").unwrap().is_empty());
+}

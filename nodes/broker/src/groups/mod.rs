@@ -15,7 +15,7 @@ pub(crate) mod group;
 pub(crate) mod store;
 mod subscription;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ struct GroupCoordinatorShared {
     state: Mutex<GroupCoordinatorState>,
     /// Wakes the timer task when a deadline may have moved earlier.
     timer_wakeup: Notify,
+    /// Notified when a group's entry has been committed to the log, or has failed.
+    entry_settled: Notify,
 }
 
 /// A group's state and members, as reported by DescribeGroups.
@@ -92,6 +94,7 @@ impl GroupCoordinator {
             control_plane,
             state,
             timer_wakeup,
+            entry_settled: Notify::new(),
         }))
     }
 
@@ -186,7 +189,8 @@ impl GroupCoordinator {
     /// matches the log and is discarded.
     async fn persist_entry(self, group: PrefixedString, entry: GroupLogEntry) {
         if let Err(why) = self.0.control_plane.append_group_entry(&entry).await {
-            return self.0.state.lock().evict_group(&group, why);
+            self.0.state.lock().evict_group(&group, why);
+            return self.0.entry_settled.notify_waiters();
         }
         if let GroupLogEntry::StartGeneration { group, metadata } = &entry {
             self.0.host.emit(GroupEvent::Generation {
@@ -198,6 +202,31 @@ impl GroupCoordinator {
         self.with_group_and_wake_timer(&group, |_, live_group, now| {
             (live_group.on_entry_committed(now, &entry), ())
         });
+        self.0.entry_settled.notify_waiters();
+    }
+
+    /// If the last member of `group` is gone, waits until the log records that.
+    async fn wait_while_becoming_empty(&self, group: &PrefixedString) {
+        loop {
+            let settled = self.0.entry_settled.notified();
+            if !self
+                .0
+                .state
+                .lock()
+                .live_groups()
+                .get(group)
+                .is_some_and(ConsumerGroup::is_becoming_empty)
+            {
+                return;
+            }
+            settled.await;
+        }
+    }
+
+    /// Whether `group` is stored, or is new and waits for its first generation.
+    fn group_exists(&self, group: &PrefixedString) -> bool {
+        let is_live = self.0.state.lock().live_groups().contains_key(group);
+        is_live || self.0.control_plane.group_store().with(|store| store.get(group).is_some())
     }
 
     /// The timer task. Handles expired deadlines for as long as this broker is the coordinator and
@@ -274,7 +303,8 @@ impl GroupCoordinator {
         })
     }
 
-    /// Handles LeaveGroup.
+    /// Handles LeaveGroup. The last member gets its response once the group is stored as empty, so
+    /// that a request that needs an empty group can follow immediately.
     pub(crate) async fn leave_group(
         &self,
         group: &PrefixedString,
@@ -286,7 +316,9 @@ impl GroupCoordinator {
                 Ok(effects) => (effects, Ok(())),
                 Err(why) => (GroupEffects::default(), Err(why)),
             }
-        })
+        })?;
+        self.wait_while_becoming_empty(group).await;
+        Ok(())
     }
 
     /// Handles OffsetCommit.
@@ -306,10 +338,12 @@ impl GroupCoordinator {
         }
         let committer = (generation >= 0 || !identity.member_id.is_empty())
             .then(|| (identity.member_id.clone(), generation));
-        let entry = GroupLogEntry::CommitOffsets {
-            group: group.clone(),
-            committer,
-            offsets: CountedList(offsets),
+        let group = group.clone();
+        let offsets = CountedList(offsets);
+        let entry = if offsets.0.iter().any(|record| record.offset < 0) {
+            GroupLogEntry::CommitSignedOffsets { group, committer, offsets }
+        } else {
+            GroupLogEntry::CommitOffsets { group, committer, offsets }
         };
         if bugs.commit_before_log {
             let control = self.0.control_plane.clone();
@@ -341,7 +375,7 @@ impl GroupCoordinator {
         group: &PrefixedString,
     ) -> Result<Option<GroupDescription>, ResponseError> {
         self.ensure_active().await?;
-        if self.0.control_plane.group_store().with(|store| store.get(group).is_none()) {
+        if !self.group_exists(group) {
             return Ok(None);
         }
         Ok(self.with_group_no_effects(group, |live_group, _| {
@@ -366,14 +400,15 @@ impl GroupCoordinator {
         &self,
     ) -> Result<Vec<(PrefixedString, PrefixedString, &'static str)>, ResponseError> {
         self.ensure_active().await?;
-        let protocol_type_of = |stored: &StoredGroup| stored.metadata.protocol_type.clone();
-        let all: Vec<(PrefixedString, PrefixedString)> =
-            self.0.control_plane.group_store().with(|store| {
-                store
-                    .iter()
-                    .map(|(group, stored)| (group.clone(), protocol_type_of(stored)))
-                    .collect()
-            });
+        let mut all: BTreeMap<_, _> = self.0.control_plane.group_store().with(|store| {
+            let groups = store.iter();
+            groups
+                .map(|(group, stored)| (group.clone(), stored.metadata.protocol_type.clone()))
+                .collect()
+        });
+        for (group, live_group) in self.0.state.lock().live_groups() {
+            all.insert(group.clone(), live_group.protocol_and_members().0.clone());
+        }
         let state = |group: &PrefixedString| {
             self.with_group_no_effects(group, |live_group, _| live_group.state_name())
         };
@@ -383,31 +418,32 @@ impl GroupCoordinator {
             .collect())
     }
 
-    /// Returns the topics that a group's members subscribe to. Only subscriptions in Kafka's
-    /// consumer protocol are understood.
+    /// Returns the topics that a group's members subscribe to, for OffsetDelete. `None` means that
+    /// they are unknown, because no protocol is selected yet or a subscription is malformed. Fails
+    /// if the members are not consumers.
     pub(crate) async fn subscribed_topics(
         &self,
         group: &PrefixedString,
-    ) -> Result<BTreeSet<String>, ResponseError> {
+    ) -> Result<Option<BTreeSet<String>>, ResponseError> {
         let description =
             self.describe_group(group).await?.ok_or(ResponseError::GroupIdNotFound)?;
-        let metadata =
-            description.members.iter().filter(|_| &*description.protocol_type == "consumer");
-        Ok(metadata
-            .flat_map(|(_, metadata)| subscription::parse_subscribed_topics(metadata))
-            .collect())
+        if !description.members.is_empty() && &*description.protocol_type != "consumer" {
+            return Err(ResponseError::NonEmptyGroup);
+        }
+        let members = description.members.iter();
+        let topics: Option<Vec<_>> =
+            members.map(|(_, metadata)| subscription::parse_subscribed_topics(metadata)).collect();
+        Ok(topics.map(|topics| topics.into_iter().flatten().collect()))
     }
 
     /// Deletes one group, for DeleteGroups.
     pub(crate) async fn delete_group(&self, group: &PrefixedString) -> Result<(), ResponseError> {
         self.ensure_active().await?;
-        if !self.with_group_no_effects(group, |live_group, _| live_group.is_empty()) {
+        self.wait_while_becoming_empty(group).await;
+        if !self.with_group_no_effects(group, |live_group, _| live_group.is_in_empty_state()) {
             return Err(ResponseError::NonEmptyGroup);
         }
-        self.0
-            .control_plane
-            .append_group_entry(&GroupLogEntry::DeleteGroup { group: group.clone() })
-            .await?;
+        self.append_deletion(group, &GroupLogEntry::DeleteGroup { group: group.clone() }).await?;
         self.0.state.lock().evict_group(group, ResponseError::GroupIdNotFound);
         Ok(())
     }
@@ -423,6 +459,19 @@ impl GroupCoordinator {
             group: group.clone(),
             partitions: CountedList(partitions),
         };
-        self.0.control_plane.append_group_entry(&entry).await
+        self.append_deletion(group, &entry).await
+    }
+
+    /// Appends an entry that deletes `group` or its offsets. Succeeds for a group that exists but
+    /// is not stored yet.
+    async fn append_deletion(
+        &self,
+        group: &PrefixedString,
+        entry: &GroupLogEntry,
+    ) -> Result<(), ResponseError> {
+        match self.0.control_plane.append_group_entry(entry).await {
+            Err(ResponseError::GroupIdNotFound) if self.group_exists(group) => Ok(()),
+            outcome => outcome,
+        }
     }
 }

@@ -4,7 +4,8 @@
 //! must follow the previous one, and a commit must come from a member of the current generation.
 //!
 //! Empty groups expire. Their idle time is measured by running coordinators, not by comparing
-//! timestamps, so neither a clock change nor a month of cluster downtime deletes a group.
+//! timestamps, so neither a clock change nor a month of cluster downtime deletes a group. An
+//! empty group without offsets is unused, and is deleted much sooner (see `control::groups`).
 //!
 //! Not supported: expiring the offsets of individual partitions that a non-empty group no longer
 //! consumes (KIP-496).
@@ -49,6 +50,11 @@ impl StoredGroup {
     /// Whether the group has no members.
     pub(crate) fn is_empty(&self) -> bool {
         self.metadata.members.0.is_empty()
+    }
+
+    /// Whether the group has neither members nor offsets, and is idle for at least `min_idle_ms`.
+    pub(crate) fn is_unused_for(&self, min_idle_ms: u64) -> bool {
+        self.is_empty() && self.offsets.is_empty() && self.idle_ms >= min_idle_ms
     }
 
     /// Returns the fingerprint of the group's state, excluding its offsets.
@@ -219,7 +225,8 @@ impl GroupStore {
             GroupLogEntry::StoreAssignments { group, generation, assignments } => {
                 self.store_assignments(group, *generation, &assignments.0)
             }
-            GroupLogEntry::CommitOffsets { group, committer, offsets } => {
+            GroupLogEntry::CommitOffsets { group, committer, offsets }
+            | GroupLogEntry::CommitSignedOffsets { group, committer, offsets } => {
                 let committer = committer.as_ref().filter(|_| !bugs.old_generation_commits);
                 if !bugs.old_generation_commits || self.get(group).is_none() {
                     self.check_offset_commit(group, committer)?;
@@ -262,6 +269,12 @@ impl GroupStore {
                 partitions.0.iter().for_each(|topic_partition| {
                     self.set_offset(group, topic_partition.clone(), None)
                 });
+                Ok(())
+            }
+            GroupLogEntry::DeleteUnusedGroups { min_idle_ms } => {
+                let unused = self.iter().filter(|(_, stored)| stored.is_unused_for(*min_idle_ms));
+                let unused: Vec<PrefixedString> = unused.map(|(group, _)| group.clone()).collect();
+                unused.iter().for_each(|group| self.remove(group));
                 Ok(())
             }
             GroupLogEntry::AgeEmptyGroups { elapsed_ms, max_idle_ms } => {

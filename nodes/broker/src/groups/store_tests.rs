@@ -173,3 +173,20 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_idle_groups_without_members_and_offsets_are_unused() {
+    let mut store = GroupStore::default();
+    let entries = [
+        generation_entry("member", 1, &["a"]),
+        generation_entry("old", 1, &[]),
+        offset_commit_entry("offset", None, 0, -1),
+        GroupLogEntry::AgeEmptyGroups { elapsed_ms: 10, max_idle_ms: 100 },
+        generation_entry("recent", 1, &[]),
+        GroupLogEntry::DeleteUnusedGroups { min_idle_ms: 10 },
+    ];
+    entries.iter().for_each(|entry| apply_entry(&mut store, entry).unwrap());
+    let names: Vec<&str> = store.iter().map(|(name, _)| &**name).collect();
+    assert_eq!(names, ["member", "offset", "recent"]);
+    assert_eq!(GroupStore::decode_from(&mut &store.encode()[..]), Some(store));
+}

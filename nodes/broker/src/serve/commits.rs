@@ -1,5 +1,6 @@
 //! Handlers for committed offsets: OffsetCommit, OffsetFetch and OffsetDelete. A commit must name
-//! existing partitions, and each partition gets its own error code.
+//! existing partitions, and each partition gets its own error code. As in Kafka, any offset can be
+//! committed, and the empty group id is valid except in OffsetDelete.
 //!
 //! Not supported: the per-commit retention time that clients could set before Kafka 2.1 (all groups
 //! have the same retention), and `require_stable` (there are no transactions).
@@ -17,7 +18,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    OffsetFetchRequest, OffsetFetchResponse, TopicName,
+    OffsetFetchRequest, OffsetFetchResponse,
 };
 
 use super::groups::to_prefixed_string;
@@ -47,8 +48,6 @@ pub(super) async fn commit_offsets(
                 Some(ResponseError::UnknownTopicOrPartition)
             } else if metadata.len() > MAX_OFFSET_METADATA_BYTES {
                 Some(ResponseError::OffsetMetadataTooLarge)
-            } else if part.committed_offset < 0 {
-                Some(ResponseError::OffsetOutOfRange)
             } else {
                 offsets.push(OffsetCommitRecord {
                     topic: to_prefixed_string(&topic.name),
@@ -163,34 +162,37 @@ pub(super) async fn delete_committed_offsets(
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let out = OffsetDeleteResponse::default();
+    if request.group_id.is_empty() {
+        return out.with_error_code(ResponseError::InvalidGroupId.code());
+    }
     let group = to_prefixed_string(&request.group_id);
     let subscribed = match broker.group_coordinator.subscribed_topics(&group).await {
         Ok(subscribed) => subscribed,
         Err(why) => return out.with_error_code(why.code()),
     };
-    let is_subscribed = |topic: &TopicName| subscribed.iter().any(|name| **name == ***topic);
-    let topics = request.topics.iter();
-    let unsubscribed = topics.clone().filter(|topic| !is_subscribed(&topic.name));
-    let partition_ids = unsubscribed.flat_map(|topic| {
-        let number = |index: i32| u32::try_from(index).unwrap_or(u32::MAX);
-        topic
-            .partitions
-            .iter()
-            .map(move |part| (to_prefixed_string(&topic.name), number(part.partition_index)))
-    });
-    let deleted = broker.group_coordinator.delete_offsets(&group, partition_ids.collect()).await;
-    let topics = topics.map(|topic| {
-        let subscribed_error =
-            is_subscribed(&topic.name).then_some(ResponseError::GroupSubscribedToTopic);
-        let code = subscribed_error.or(deleted.err()).map_or(0, |error| error.code());
+    let image = broker.control_plane.metadata().image_for_clients();
+    let mut to_delete = Vec::new();
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
         let parts = topic.partitions.iter().map(|part| {
+            let number = u32::try_from(part.partition_index).unwrap_or(u32::MAX);
+            let code = if image.partition(&topic.name, number).is_none() {
+                ResponseError::UnknownTopicOrPartition.code()
+            } else if subscribed.as_ref().is_none_or(|names| names.contains(&**topic.name)) {
+                ResponseError::GroupSubscribedToTopic.code()
+            } else {
+                to_delete.push((to_prefixed_string(&topic.name), number));
+                0
+            };
             OffsetDeleteResponsePartition::default()
                 .with_partition_index(part.partition_index)
                 .with_error_code(code)
         });
-        OffsetDeleteResponseTopic::default()
-            .with_name(topic.name.clone())
-            .with_partitions(parts.collect())
-    });
-    out.with_topics(topics.collect())
+        let response = OffsetDeleteResponseTopic::default().with_name(topic.name.clone());
+        topics.push(response.with_partitions(parts.collect()));
+    }
+    match broker.group_coordinator.delete_offsets(&group, to_delete).await {
+        Ok(()) => out.with_topics(topics),
+        Err(why) => out.with_error_code(why.code()),
+    }
 }

@@ -155,6 +155,9 @@ pub(super) async fn join_group(
 
 /// Handles SyncGroup.
 pub(super) async fn sync_group(broker: &Broker, request: SyncGroupRequest) -> SyncGroupResponse {
+    if request.group_id.is_empty() {
+        return SyncGroupResponse::default().with_error_code(ResponseError::InvalidGroupId.code());
+    }
     let member = member_identity(&request.member_id, &request.group_instance_id);
     let assignments = request
         .assignments
@@ -178,6 +181,9 @@ pub(super) async fn group_heartbeat(
     broker: &Broker,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
+    if request.group_id.is_empty() {
+        return HeartbeatResponse::default().with_error_code(ResponseError::InvalidGroupId.code());
+    }
     let member = member_identity(&request.member_id, &request.group_instance_id);
     let result = broker
         .group_coordinator
@@ -192,6 +198,9 @@ pub(super) async fn leave_group(
     request: LeaveGroupRequest,
     version: i16,
 ) -> LeaveGroupResponse {
+    if request.group_id.is_empty() {
+        return LeaveGroupResponse::default().with_error_code(ResponseError::InvalidGroupId.code());
+    }
     let group = to_prefixed_string(&request.group_id);
     let out = LeaveGroupResponse::default();
     if version < 3 {
@@ -240,7 +249,15 @@ async fn describe_one_group(broker: &Broker, id: GroupId, version: i16) -> Descr
         Err(why) => out.with_error_code(why.code()),
         // Kafka reports an unknown group as `Dead`.
         Ok(None) => out.with_group_state(StrBytes::from_static_str("Dead")),
-        Ok(Some(found)) => {
+        Ok(Some(mut found)) => {
+            // Kafka reports the protocol and the assignments only for a stable group.
+            if found.state != "Stable" {
+                found.protocol = PrefixedString::default();
+                for (member, metadata) in &mut found.members {
+                    member.assignment.clear();
+                    metadata.clear();
+                }
+            }
             let members = found.members.iter().map(|(member, metadata)| {
                 let instance =
                     member.instance_id.as_ref().filter(|_| version >= 4).map(to_str_bytes);
