@@ -9,6 +9,7 @@
 use host::unit::Size;
 
 use super::system::{CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice};
+use crate::machine::load::VALUE_BYTES_MAX;
 
 const RAFT_MULTIPLIER_RANGE: std::ops::RangeInclusive<u64> = 1..=10;
 
@@ -16,6 +17,7 @@ const RAFT_MULTIPLIER_RANGE: std::ops::RangeInclusive<u64> = 1..=10;
 pub const CONSUL: TunableSystem = TunableSystem {
     name: "consul",
     default_timing: timing_for_raft_multiplier(5),
+    // The default of `kv_max_value_size`.
     value_size_max: Size(512 << 10),
     timings_to_try: || RAFT_MULTIPLIER_RANGE.map(timing_for_raft_multiplier).collect(),
     parse_timing,
@@ -56,6 +58,9 @@ pub const CONSUL: TunableSystem = TunableSystem {
 pub const NOMAD: TunableSystem = TunableSystem {
     name: "nomad",
     default_timing: timing_for_raft_multiplier(1),
+    // Nomad does not limit a Raft entry: `nomad/rpc.go` only logs a warning above 1 MiB. Its limit
+    // of 64 KiB applies to variables, not to jobs or plans.
+    value_size_max: Size(VALUE_BYTES_MAX),
     format_settings: |t| format!("server {{ raft_multiplier = {} }}", raft_multiplier_of(t)),
     vendor_advice: |_| {
         raft_multiplier_one_advice(
@@ -86,4 +91,15 @@ fn parse_timing(
 /// Returns advice that recommends a multiplier of 1.
 fn raft_multiplier_one_advice(text: &str) -> VendorAdvice {
     VendorAdvice { text: text.to_string(), shortest_timing: Some(timing_for_raft_multiplier(1)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_consul_limits_the_value_size() {
+        assert_eq!(CONSUL.value_size_max, Size(524_288));
+        assert_eq!(NOMAD.value_size_max, Size(VALUE_BYTES_MAX));
+    }
 }
