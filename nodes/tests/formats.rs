@@ -230,6 +230,22 @@ fn log_start_offset_and_committed_offsets_are_restored() {
     }
 }
 
+/// Covers the entries that format 2 did not have: see the end of `formats/write`.
+#[test]
+fn assigned_partitions_and_negative_offset_are_restored() {
+    let _exclusive = lock_out_other_tests();
+    let (data_dir, _) = list_format_fixtures("broker").swap_remove(2);
+    let mut node = FixtureNode::from_fixture("broker", &data_dir, "format-3-more");
+    node.start();
+    let (partitions, committed) = with_client(&node, async |cluster, _| {
+        let partitions = cluster.wait_for_partition_count("assigned").await;
+        let partition_id = PartitionId::new("assigned", 1);
+        (partitions, cluster.committed("readers", &[partition_id], WAIT_TIMEOUT).await)
+    });
+    assert_eq!((partitions, committed.map(|all| all[0].1)), (2, Some(-1)));
+    node.stop();
+}
+
 #[test]
 fn future_format_is_rejected_and_left_untouched() {
     let _exclusive = lock_out_other_tests();
@@ -240,7 +256,7 @@ fn future_format_is_rejected_and_left_untouched() {
         let before = read_all_files(&node.data_dir());
         let Output { status, stderr, .. } = node.server_command().output().unwrap();
         let message = String::from_utf8_lossy(&stderr);
-        let supported = if kind == "store" { "format 1" } else { "formats 1 to 2" };
+        let supported = if kind == "store" { "format 1" } else { "formats 1 to 3" };
         let expected = format!(
             "wavetank-node: n1 in {}: this directory was written by a {kind} in format 1000, but \
              this version only reads {supported}; run the version that wrote it\n",
