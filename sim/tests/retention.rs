@@ -3,7 +3,7 @@
 //! days delete nothing.
 
 use crate::planted::failed_checks_by_seed;
-use crate::program::run_wavetank;
+use crate::program::{run_scenario, run_wavetank};
 
 const SCENARIO_PATH: &str = "sim/tests/brief_logs.toml";
 
@@ -34,4 +34,29 @@ fn clock_steps_delete_nothing() {
         log_start_trace_lines("--seed 1").len() > 20,
         "records should be deleted once they expire"
     );
+}
+
+#[test]
+fn retention_frees_full_disks_after_a_restart() {
+    for (hosts, seed) in [(1, 0), (1, 1), (3, 0), (3, 1)] {
+        let settings = format!("--set cluster.hosts={hosts} --set workload.0.replicas={hosts}");
+        let outcome =
+            run_scenario(&format!("sim/tests/broker_full_disk.toml --seed {seed} {settings}"));
+        assert_eq!(outcome["verdict"], "pass", "{outcome}");
+        let metric = |name: &str| outcome["measures"][name].as_f64().unwrap();
+        // 150 records fill the disk.
+        assert!(metric("records_failed") > 0.0 && metric("records_acked") > 250.0, "{outcome}");
+    }
+}
+
+#[test]
+fn follower_with_a_full_disk_deletes_what_its_leader_deleted() {
+    let line = "run sim/tests/broker_full_disk.toml --seed 1 --trace full --set cluster.hosts=3 \
+        workload.0.replicas=3 fault.0.on=n3 fault.1.chance=0% cluster.config.retention=4s \
+        cluster.config.segment=200KB cluster.config.retention_check=500ms";
+    let output = run_wavetank(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).expect("UTF-8");
+    let (while_limited, _) = text.split_once("disk_full ended").expect("the fault ends");
+    assert!(while_limited.contains("n3 disk space available again"), "{while_limited}");
 }

@@ -69,8 +69,9 @@ host::settings! {
         request_max: Size = "100MiB", "1MiB..1GiB";
         /// The size of a log segment.
         segment: Size = "64MiB", "4KiB..1GiB";
-        /// A log segment is deleted this long after the broker saw it closed, counting only the
-        /// broker's uptime; 0 means never. Kafka's `log.retention.ms`.
+        /// A log segment is deleted this long after the broker saw it closed (the active
+        /// segment: after its last append), counting only the broker's uptime; 0 means never.
+        /// Kafka's `log.retention.ms`.
         retention: Duration = "0ns", "0ns..36500d";
         /// A log's oldest segments are deleted as long as this many bytes remain without them; 0
         /// means never. Kafka's `log.retention.bytes`.

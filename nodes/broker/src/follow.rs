@@ -15,9 +15,12 @@
 //! fsynced before the next request. A partition that the leader cannot serve yet backs off briefly
 //! while the others continue.
 //!
+//! A log whose disk is full takes no more records. It is still fetched, slowly, to learn the
+//! leader's log start offset, because deleting records is what frees the disk.
+//!
 //! Not supported: fetch sessions, several fetchers per leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -175,8 +178,8 @@ impl ReplicaFetcher {
         }
         if !self.context.rules.injected_bugs.follower_acks_before_sync {
             for (replica, _) in &list {
-                // Errors can be ignored: a log truncated meanwhile has a new end, and a failed log
-                // stops the broker.
+                // Errors can be ignored: a log truncated meanwhile has a new end, a failed log
+                // stops the broker, and a full one is handled below.
                 let _ = replica.log.wait_durable(replica.log.end_offset()).await;
             }
         }
@@ -205,6 +208,11 @@ impl ReplicaFetcher {
             requested.rotate_left(first);
         }
         let wait = next_backoff_end.unwrap_or(self.max_wait).min(self.max_wait);
+        let full_logs: BTreeSet<PartitionId> = requested
+            .iter()
+            .filter(|(replica, _)| self.fetch_offset(replica) < replica.log.end_offset())
+            .map(|(replica, _)| replica.partition_id.clone())
+            .collect();
         let request = ZeroCopyFetchRequest(self.build_request(&requested, wait));
         let response = {
             let mut call = pin!(self.fetch_with_keepalive(channel, &request, wait));
@@ -221,7 +229,8 @@ impl ReplicaFetcher {
             Some(Ok(response)) if response.error_code != 0 => ReplicaFetchOutcome::Failed,
             Some(Ok(response)) => {
                 let backoff = (self.max_wait / 10).max(Duration::from_millis(1));
-                for name in self.apply_response(response, &requested).await {
+                for name in self.apply_response(response, &requested, &full_logs).await {
+                    let backoff = if full_logs.contains(&name) { self.max_wait } else { backoff };
                     backoff_until.insert(name, clock.now() + backoff);
                 }
                 ReplicaFetchOutcome::Done
@@ -259,6 +268,14 @@ impl ReplicaFetcher {
         }
     }
 
+    /// The offset to fetch from, which acknowledges all earlier records.
+    fn fetch_offset(&self, replica: &Replica) -> i64 {
+        match self.context.rules.injected_bugs.follower_acks_before_sync {
+            true => replica.log.end_offset(),
+            false => replica.log.durable_end_offset(),
+        }
+    }
+
     fn build_request(&self, requested: &[FollowedReplica], wait: Duration) -> FetchRequest {
         let (max, partition_max) = match self.applies_serially {
             true => (1, 1),
@@ -267,10 +284,7 @@ impl ReplicaFetcher {
         let broker_epoch = self.context.control_plane.broker_epoch();
         let mut topics: Vec<FetchTopic> = Vec::new();
         for (replica, epoch) in requested {
-            let offset = match self.context.rules.injected_bugs.follower_acks_before_sync {
-                true => replica.log.end_offset(),
-                false => replica.log.durable_end_offset(),
-            };
+            let offset = self.fetch_offset(replica);
             // Send -1 if no records have been deleted.
             let start = Some(replica.log.start_offset()).filter(|start| *start > 0).unwrap_or(-1);
             let partition = FetchPartition::default()
@@ -302,11 +316,13 @@ impl ReplicaFetcher {
             )
     }
 
-    /// Applies a fetch response. Returns the partitions that must back off.
+    /// Applies a fetch response. `full_logs` had unwritten records at the time of the request.
+    /// Returns the partitions that must back off.
     async fn apply_response(
         &self,
         response: ZeroCopyFetchResponse,
         requested: &[FollowedReplica],
+        full_logs: &BTreeSet<PartitionId>,
     ) -> Vec<PartitionId> {
         let mut backoffs = Vec::new();
         let response_bytes = response.record_bytes();
@@ -318,6 +334,15 @@ impl ReplicaFetcher {
                 });
                 let Some((replica, epoch)) = found else { continue };
                 let start = part.log_start_offset;
+                // The leader has not verified the unwritten records, so neither its records nor
+                // its high watermark apply.
+                if full_logs.contains(&replica.partition_id) && part.diverging_epoch.is_none() {
+                    if replica.with_partition(|p| p.accepts_fetch_response(self.leader, *epoch)) {
+                        let _ = replica.log.advance_start_offset(start).await;
+                    }
+                    backoffs.push(replica.partition_id.clone());
+                    continue;
+                }
                 match self.apply_partition(replica, *epoch, (part, response_bytes)).await {
                     // Advance the log start offset. Any remainder is deleted once this log has the
                     // records after it.

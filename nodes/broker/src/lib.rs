@@ -32,6 +32,7 @@ mod coding;
 pub mod config;
 mod connection;
 mod control;
+mod disk_reserve;
 pub mod event;
 mod follow;
 mod groups;

@@ -110,6 +110,7 @@ impl Replica {
             on_progress,
         )
         .await?;
+        log.set_disk_reserve(common.control_plane.disk_reserve().clone());
         let partition = Partition::new(partition_id.clone(), common.rules, log.start_offset());
         let state =
             Mutex::new(ReplicaState { partition, waiting_requests: WaitingRequests::default() });
@@ -185,6 +186,10 @@ impl Replica {
         match progress {
             LogNotification::DurableBefore(end) => {
                 self.with_partition_mut(|partition| partition.on_fsync(end))
+            }
+            LogNotification::DiskFull => {
+                let durable = self.log.durable_end_offset();
+                self.state.lock().waiting_requests.fail_unwritten_waiters(durable);
             }
             LogNotification::RetentionEnabled => {
                 RetentionWatchList::watch(&self.context, &self.weak_self)
@@ -373,6 +378,10 @@ impl Replica {
                 || state.partition.leader_epoch() != batch_info.leader_epoch
             {
                 pending.settle_partition(part, ProduceWaitOutcome::LeadershipLost);
+                return None;
+            }
+            if self.log.is_disk_full() && end > self.log.durable_end_offset() {
+                pending.settle_partition(part, ProduceWaitOutcome::DiskFull);
                 return None;
             }
             let others = state.partition.required_follower_acks();

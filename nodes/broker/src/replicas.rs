@@ -259,6 +259,11 @@ impl ReplicaManager {
         fills.max().unwrap_or((0, 1))
     }
 
+    /// Returns the total size of all logs in bytes.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.all_replicas().iter().map(|replica| replica.log.size_bytes()).sum()
+    }
+
     /// Stops leading and following all partitions.
     pub(crate) async fn resign_for_shutdown(&self) {
         for replica in self.all_replicas() {

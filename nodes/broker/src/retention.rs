@@ -3,8 +3,11 @@
 //! data. Leaders delete only up to their high watermark. Followers get the log start offset from
 //! their leader.
 //!
-//! A segment's age is this broker's accumulated uptime since it first saw the segment closed. The
-//! wall clock and record timestamps are not used, so a clock step or a client with a wrong clock
+//! A segment's age is this broker's accumulated uptime since it first saw the segment closed or,
+//! for the active segment, at its current length. While a log waits for disk space, the check runs
+//! every second.
+//!
+//! The wall clock and record timestamps are not used, so a clock step or a client with a wrong clock
 //! deletes nothing. Ages are saved to disk at each check, for the next restart. A corrupt or
 //! missing age restarts at zero, so records are kept longer. Kafka instead compares the largest
 //! record timestamp with the wall clock, and therefore rejects future timestamps (KIP-937).
@@ -24,6 +27,9 @@ use crate::replica::{Replica, ReplicaContext};
 /// The file that stores the segment ages.
 const SEGMENT_AGES_FILE: &str = "log/ages";
 const SEGMENT_AGES_TEMP_FILE: &str = "log/ages.begun";
+
+/// The interval between checks while a log waits for disk space.
+const DISK_FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The set of logs whose retention policy may delete segments.
 pub(crate) struct RetentionWatchList {
@@ -65,7 +71,13 @@ async fn enforce_retention(context: Arc<ReplicaContext>) {
     let mut ages = SegmentAges::read(&disk).await;
     let mut last_check = clock.now();
     loop {
-        clock.sleep(context.retention_watch_list.check_interval).await;
+        let due = clock.now() + context.retention_watch_list.check_interval;
+        loop {
+            clock.sleep_until(due.min(clock.now() + DISK_FULL_CHECK_INTERVAL)).await;
+            if clock.now() >= due || context.control_plane.disk_reserve().has_full_log() {
+                break;
+            }
+        }
         let now = clock.now();
         let elapsed = now.since(std::mem::replace(&mut last_check, now));
         let mut next = SegmentAges::default();
@@ -74,7 +86,11 @@ async fn enforce_retention(context: Arc<ReplicaContext>) {
             if !policy.has_retention_limit() {
                 continue;
             }
-            let (closed, bytes) = replica.log.closed_segments();
+            // Read the active segment first: if it is closed meanwhile, it is no longer the last.
+            let active = replica.log.active_segment_as_closed();
+            let (mut closed, bytes) = replica.log.closed_segments();
+            let closed_end = closed.last().map_or(i64::MIN, |last| last.end_offset);
+            closed.extend(active.filter(|active| active.base_offset >= closed_end));
             let closed = next.age_closed_segments(&ages, elapsed, &replica.partition_id, closed);
             let delete_limit = match context.rules.injected_bugs.deleted_too_early {
                 true => i64::MAX,

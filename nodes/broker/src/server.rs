@@ -105,6 +105,9 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         .take(settings.workers as usize)
         .map(|name| host.thread(name));
     let replicas = Arc::new(ReplicaManager::new(context, &settings));
+    let monitored = replicas.clone();
+    let monitor = control_plane.disk_reserve().clone().run_monitor(move || monitored.log_bytes());
+    let monitoring = host.thread("control").spawn("disk_reserve", monitor);
     let weak_replicas = Arc::downgrade(&replicas);
     let pressure = move || {
         weak_replicas.upgrade().map_or((0, 1), |replicas| replicas.max_queue_len_and_capacity())
@@ -131,6 +134,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         broker.worker_threads[0].spawn("accept", accept_connections(broker.clone(), listener));
     let outcome = broker.run_until_exit().await;
     accepting.cancel();
+    monitoring.cancel();
     broker.shut_down(outcome).await
 }
 

@@ -1,5 +1,6 @@
 //! Requests that are waiting on a partition. A produce request waits until its `acks` level is met,
-//! this broker loses leadership, or it times out. A fetch waits until there are records to read.
+//! this broker loses leadership, the disk is full, or it times out. A fetch waits until there are
+//! records to read.
 //!
 //! With `register = after`, a waiter is registered only after followers can fetch its records, so
 //! an acknowledgement can arrive first. That acknowledgement is lost. A follower acknowledges each
@@ -21,6 +22,8 @@ pub(crate) enum ProduceWaitOutcome {
     AcksMet,
     /// This broker lost leadership.
     LeadershipLost,
+    /// The batch is queued, but the disk has no room for it.
+    DiskFull,
 }
 
 /// A produce request that is waiting on one or more partitions.
@@ -231,6 +234,15 @@ impl WaitingRequests {
             waiter
                 .pending_produce
                 .settle_partition(waiter.outcome_index, ProduceWaitOutcome::LeadershipLost);
+        }
+    }
+
+    /// Fails the waiters for records beyond the offset `durable`, because the disk is full.
+    pub(crate) fn fail_unwritten_waiters(&mut self, durable: i64) {
+        for waiter in self.produce_waiters.split_off(&(durable + 1, 0)).into_values() {
+            waiter
+                .pending_produce
+                .settle_partition(waiter.outcome_index, ProduceWaitOutcome::DiskFull);
         }
     }
 

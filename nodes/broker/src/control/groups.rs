@@ -4,6 +4,9 @@
 //! Groups with neither members nor offsets are deleted after ten minutes, or as soon as the limit on
 //! groups rejects a new one.
 //!
+//! Groups are the only unbounded source of entries. So that a topic can still be deleted, their
+//! entries are rejected while a majority would have to include a broker with critical disk space.
+//!
 //! Membership is managed by the coordinator, in `crate::groups`.
 
 use std::sync::Arc;
@@ -24,6 +27,9 @@ const GROUP_AGING_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// How long a group with neither members nor offsets is kept. Kafka deletes it at its next check
 /// for expired offsets, which runs at this interval by default.
 const UNUSED_GROUP_RETENTION_MS: u64 = 600_000;
+
+/// An upper estimate of the bytes that the WAL adds to an entry.
+const WAL_ENTRY_OVERHEAD_BYTES: u64 = 128;
 
 /// A handle to the group store. Clones share the same store.
 #[derive(Clone, Default)]
@@ -111,8 +117,27 @@ impl ControlPlane {
         self.propose_group_entry(&GroupLogEntry::DeleteUnusedGroups { min_idle_ms }).await
     }
 
+    /// Whether an entry of `bytes` bytes can be committed without using critical disk space.
+    fn has_space_for_group_entry(&self, bytes: u64) -> bool {
+        let mut is_critical = self.sessions.lock().has_critical_space.clone();
+        is_critical.insert(self.broker_id, self.disk_reserve.is_critical_after(bytes));
+        if !is_critical.values().any(|critical| *critical) {
+            return true;
+        }
+        let with_space = self.metadata.with_applied_image(|image| {
+            let alive = image.brokers.keys().filter(|id| image.is_alive(**id));
+            alive.filter(|id| is_critical.get(id) != Some(&true)).count()
+        });
+        with_space > self.cluster_members.all.len() / 2
+    }
+
     async fn propose_group_entry(&self, entry: &GroupLogEntry) -> Result<(), ResponseError> {
         let bytes: Bytes = entry.encode().into();
+        let wal_bytes = bytes.len() as u64 + WAL_ENTRY_OVERHEAD_BYTES;
+        if !self.has_space_for_group_entry(wal_bytes) {
+            return Err(ResponseError::CoordinatorNotAvailable);
+        }
+        self.disk_reserve.record_metadata_write(wal_bytes);
         let command = MetadataCommand::ApplyGroupEntry { kind: bytes[0] };
         match self.propose_with_payload(&command, bytes).await {
             CommandResult::Rejected { error_code } => {

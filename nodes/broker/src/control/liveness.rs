@@ -28,6 +28,8 @@ pub(super) struct BrokerSessions {
     is_controller: bool,
     /// Whether this broker has allocated producer ids since it became the controller.
     pub(super) has_allocated_producer_ids: bool,
+    /// Whether each broker's last heartbeat reported critical disk space.
+    pub(super) has_critical_space: BTreeMap<i32, bool>,
     last_heartbeat: BTreeMap<i32, Mono>,
     last_check: Mono,
 }
@@ -39,6 +41,7 @@ impl BrokerSessions {
         if is_controller && !self.is_controller {
             self.last_heartbeat.clear();
             self.has_allocated_producer_ids = false;
+            self.has_critical_space.clear();
         }
         self.is_controller = is_controller;
     }

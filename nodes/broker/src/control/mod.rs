@@ -56,6 +56,7 @@ use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest
 use raft_driver::{ProposeError, Raft};
 
 use crate::config::{BrokerSettings, Config};
+use crate::disk_reserve::DiskReserve;
 use crate::event::BrokerEvent;
 use crate::rules::InjectedBugs;
 
@@ -80,6 +81,9 @@ pub(crate) const METADATA_RAFT_GROUP: u32 = 1;
 /// The id of the only log directory, as sent in a registration. A broker that found no logs on disk
 /// sends no directory.
 const LOG_DIR_ID: u128 = 1;
+/// The tagged field of a heartbeat that is present, and empty, if the broker's disk space is
+/// critical (see `disk_reserve`).
+const CRITICAL_SPACE_TAG: i32 = 1000;
 /// The initial and maximum backoff between attempts to reach the controller.
 const CONTROLLER_BACKOFF_RANGE: [Duration; 2] =
     [Duration::from_millis(20), Duration::from_millis(320)];
@@ -105,6 +109,7 @@ pub(crate) struct ControlPlaneShared {
     cluster_members: Members,
     broker_id: i32,
     raft: Raft,
+    disk_reserve: DiskReserve,
     metadata: MetadataCache,
     /// The consumer group state replicated through the log.
     group_store: SharedGroupStore,
@@ -141,6 +146,7 @@ pub(crate) async fn start_control_plane(
             bugs,
         ))
     };
+    let disk_reserve = DiskReserve::open(host, config.raft.wal_segment.0).await;
     let raft =
         raft_driver::start(host, &config.raft, members, &[METADATA_RAFT_GROUP], machine).await?;
     let mut rng = host.rng("incarnation", 0);
@@ -151,6 +157,7 @@ pub(crate) async fn start_control_plane(
         cluster_members: members.clone(),
         broker_id,
         raft,
+        disk_reserve,
         metadata,
         group_store,
         controller_transport,
@@ -169,6 +176,11 @@ impl ControlPlaneShared {
     /// Returns the Raft handle, so that the caller can stop Raft or wait for it to exit.
     pub(crate) fn raft(&self) -> &Raft {
         &self.raft
+    }
+
+    /// The disk space that is reserved for the metadata log.
+    pub(crate) fn disk_reserve(&self) -> &DiskReserve {
+        &self.disk_reserve
     }
 
     /// This broker's view of the cluster metadata.
@@ -353,10 +365,14 @@ impl ControlPlane {
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
         let applied = self.metadata.with_applied_image(|image| image.applied_index);
-        BrokerHeartbeatRequest::default()
+        let request = BrokerHeartbeatRequest::default()
             .with_broker_id(self.broker_id.into())
             .with_broker_epoch(self.broker_epoch())
-            .with_current_metadata_offset(applied as i64)
+            .with_current_metadata_offset(applied as i64);
+        if self.disk_reserve.is_critical_after(0) {
+            return request.with_unknown_tagged_field(CRITICAL_SPACE_TAG, Bytes::new());
+        }
+        request
     }
 }
 

@@ -21,9 +21,10 @@
 //! marker is not fsynced, so a power loss soon afterwards may lose it. It is skipped if the disk is
 //! full.
 //!
-//! On a full disk, the commit task retries until there is space. Followers may already have
-//! replicated a queued batch, and no other batch may get its offsets in the same leader epoch. New
-//! appends are rejected meanwhile. Any other error fails the log.
+//! On a full disk, or one with only the reserve left (see `disk_reserve`), the commit task writes
+//! the batches that fit and retries the rest until there is space. Followers may already have
+//! replicated a queued batch, and no other batch may get its offsets in the same leader epoch.
+//! Meanwhile, appends and waits for durability fail. Any other error fails the log.
 //!
 //! Source: Chronik's group commit and its profiles (queue length, batches and bytes per commit,
 //! maximum wait). Its two committers are merged into one here.
@@ -43,6 +44,9 @@ use crate::event::BrokerEvent;
 
 /// The delay between attempts to write to a full disk.
 const DISK_FULL_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The disk space that a new segment file takes: one file system block.
+const NEW_SEGMENT_BYTES: u64 = 4096;
 
 /// How long a log must be idle before it writes a durability marker.
 const IDLE_MARKER_DELAY: Duration = Duration::from_millis(100);
@@ -114,6 +118,7 @@ impl GroupCommitLimits {
 enum CommitTaskAction {
     CommitQueued,
     Truncate,
+    RollSegment,
     /// Waits for a wake-up, or until the given timeout.
     Wait(Option<Duration>),
     Exit,
@@ -136,6 +141,9 @@ impl LogShared {
         let state = self.lock_state();
         if state.pending_truncation.is_some() {
             return CommitTaskAction::Truncate;
+        }
+        if !state.roll_requests.is_empty() {
+            return CommitTaskAction::RollSegment;
         }
         // A closed log does not wait for an operator to free disk space.
         if state.queued_batch_count == 0 || (state.closed && state.disk_full) {
@@ -173,6 +181,7 @@ impl LogShared {
             CommitTaskAction::Exit => None,
             CommitTaskAction::CommitQueued => Some(self.persist_queued_batches(writer).await),
             CommitTaskAction::Truncate => Some(self.run_truncation(writer).await),
+            CommitTaskAction::RollSegment => Some(self.run_requested_roll(writer).await),
             CommitTaskAction::Wait(None) if self.time_until_fsync().is_some() => {
                 let left = self.time_until_fsync().unwrap_or_default();
                 match self.host.clock().timeout(left, self.commit_wakeup.notified()).await {
@@ -225,6 +234,7 @@ impl LogShared {
         state.failure = Some((error.kind(), error.to_string()));
         let waiters = std::mem::take(&mut state.durability_waiters);
         let cut = state.pending_truncation.take();
+        state.roll_requests.clear();
         drop(state);
         (self.on_notification)(LogNotification::Failed(error.kind()));
         drop((waiters, cut));
@@ -256,20 +266,38 @@ impl LogShared {
             self.commit_limits.max_commit_bytes,
         );
         drop(guard);
-        self.persist_batches(writer, &batches).await.map(drop)
+        if !self.persist_batches(writer, &batches).await? {
+            self.wait_before_disk_full_retry().await;
+        }
+        Ok(())
     }
 
-    /// Writes `batches` and fsyncs if due. Returns false if the disk is full and the log is closed
-    /// or has a truncation pending.
+    /// Writes `batches` and fsyncs if due. If the disk is full, persists those that fit, requeues
+    /// the others and returns false.
     pub(crate) async fn persist_batches(
         &self,
         writer: &mut LogWriter,
         batches: &[RecordBatch],
     ) -> io::Result<bool> {
-        let (Some(last), count) = (batches.last(), batches.len() as u64) else { return Ok(true) };
-        if !self.write_batches(writer, batches).await? {
-            return Ok(false);
+        let (written, rest) = batches.split_at(self.write_batches(writer, batches).await?);
+        self.lock_state().requeue(rest);
+        if rest.is_empty() && std::mem::take(&mut self.lock_state().disk_full) {
+            self.host.emit(BrokerEvent::LogRoom { place: self.partition_id.clone() });
         }
+        self.finish_write(writer, written).await?;
+        if !rest.is_empty() {
+            self.mark_disk_full();
+        }
+        Ok(rest.is_empty())
+    }
+
+    /// Fsyncs the newly written `batches` if due, and reports them as durable.
+    async fn finish_write(
+        &self,
+        writer: &mut LogWriter,
+        batches: &[RecordBatch],
+    ) -> io::Result<()> {
+        let (Some(last), count) = (batches.last(), batches.len() as u64) else { return Ok(()) };
         let end = last.last_offset() + 1;
         if self.injected_bugs.acked_at_write {
             self.advance_durable(end);
@@ -281,7 +309,7 @@ impl LogShared {
             self.host.emit(BrokerEvent::Unsynced { place: self.partition_id.clone(), end });
         }
         self.advance_durable(end);
-        Ok(true)
+        Ok(())
     }
 
     async fn fsync(&self, writer: &mut LogWriter, batches: u64) -> io::Result<()> {
@@ -330,53 +358,81 @@ impl LogShared {
         }
     }
 
-    /// Writes `batches`, rolling segments as needed. Returns false if a close or truncation is
-    /// requested while the disk is full. The unwritten batches are then requeued.
+    /// Writes `batches`, rolling segments as needed. Returns how many fit on the disk.
     async fn write_batches(
         &self,
         writer: &mut LogWriter,
         batches: &[RecordBatch],
-    ) -> io::Result<bool> {
-        let mut rest = batches;
-        while let Some(first) = rest.first() {
-            let roll = self.lock_state().pending_rolls.front().map(|(base, _)| *base);
-            let attempt = if roll == Some(first.first_offset()) {
-                self.roll_segment(writer, first.first_offset()).await.map(|()| 0)
-            } else {
-                let upto = roll
-                    .map_or(rest.len(), |base| rest.partition_point(|b| b.first_offset() < base));
-                let markers = writer.append(&rest[..upto]).await;
-                markers.map(|markers| self.index_written_batches(&rest[..upto], &markers))
-            };
-            match attempt {
+    ) -> io::Result<usize> {
+        let mut written = 0;
+        // The number of batches per write. After a failure it restarts at one and doubles.
+        let mut limit = if self.lock_state().disk_full { 1 } else { batches.len() };
+        while written < batches.len() {
+            let next = &batches[written..batches.len().min(written + limit)];
+            match self.roll_or_append(writer, next).await {
+                Ok(0) => {}
                 Ok(count) => {
-                    if std::mem::take(&mut self.lock_state().disk_full) {
-                        self.host.emit(BrokerEvent::LogRoom { place: self.partition_id.clone() });
-                    }
-                    rest = &rest[count..];
+                    written += count;
+                    limit = batches.len().min(limit * 2);
                 }
-                Err(error) if is_disk_full(&error) => {
-                    if !self.wait_for_disk_space(rest).await {
-                        return Ok(false);
-                    }
-                }
+                Err(error) if is_disk_full(&error) && next.len() > 1 => limit = 1,
+                Err(error) if is_disk_full(&error) => break,
                 Err(error) => return Err(error),
             }
         }
-        Ok(true)
+        Ok(written)
     }
 
-    /// Sleeps before retrying a write to a full disk. If the log is closed or has a truncation
-    /// pending, requeues `rest` and returns false instead.
-    async fn wait_for_disk_space(&self, rest: &[RecordBatch]) -> bool {
-        {
-            let mut state = self.lock_state();
-            if !std::mem::replace(&mut state.disk_full, true) {
-                self.host.emit(BrokerEvent::LogFull { place: self.partition_id.clone() });
+    /// Rolls the segment if the first of `batches` starts a new one. Otherwise appends those that
+    /// belong to the active segment. Returns the number of batches written.
+    async fn roll_or_append(
+        &self,
+        writer: &mut LogWriter,
+        batches: &[RecordBatch],
+    ) -> io::Result<usize> {
+        let roll = self.lock_state().pending_rolls.front().map(|(base, _)| *base);
+        let count =
+            roll.map_or(batches.len(), |base| batches.partition_point(|b| b.first_offset() < base));
+        let bytes = match count {
+            0 => NEW_SEGMENT_BYTES,
+            _ => batches[..count].iter().map(RecordBatch::len).sum(),
+        };
+        let _permit = match self.disk_reserve.get() {
+            Some(reserve) => {
+                Some(reserve.admit_log_write(bytes).await.ok_or(io::ErrorKind::StorageFull)?)
             }
-            self.queue_drain_notify.notify_waiters();
+            None => None,
+        };
+        if count == 0 {
+            return self.roll_segment(writer, batches[0].first_offset()).await.map(|()| 0);
+        }
+        let markers = writer.append(&batches[..count]).await?;
+        Ok(self.index_written_batches(&batches[..count], &markers))
+    }
+
+    /// Records that the queued batches do not fit, and fails the tasks that wait for them.
+    fn mark_disk_full(&self) {
+        if let Some(reserve) = self.disk_reserve.get() {
+            reserve.record_full_log();
+        }
+        let mut state = self.lock_state();
+        if std::mem::replace(&mut state.disk_full, true) {
+            return;
+        }
+        let waiters = std::mem::take(&mut state.durability_waiters);
+        drop(state);
+        self.host.emit(BrokerEvent::LogFull { place: self.partition_id.clone() });
+        (self.on_notification)(LogNotification::DiskFull);
+        self.queue_drain_notify.notify_waiters();
+        drop(waiters);
+    }
+
+    /// Sleeps before the next write to a full disk. Returns false immediately if the log is closed
+    /// or has a truncation pending.
+    pub(super) async fn wait_before_disk_full_retry(&self) -> bool {
+        {
+            let state = self.lock_state();
             if state.closed || state.pending_truncation.is_some() {
-                state.requeue(rest);
                 return false;
             }
         }

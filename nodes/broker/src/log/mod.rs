@@ -30,7 +30,7 @@ mod truncate;
 mod writer;
 
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
 use host::{Host, Mutex, Task, Thread, Work};
 use kafka_protocol::ResponseError;
@@ -38,6 +38,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::batch::{RecordBatch, SizeLimits};
 use crate::config::{BrokerSettings, QueueLockPolicy};
+use crate::disk_reserve::DiskReserve;
 use crate::event::BrokerEvent;
 use crate::hot_log::HotPathLogger;
 use crate::place::PartitionId;
@@ -58,6 +59,8 @@ pub(crate) enum LogNotification {
     DurableBefore(i64),
     /// A write or fsync failed. No further records will become durable.
     Failed(ErrorKind),
+    /// The records that are not durable yet do not fit on the disk. They stay queued.
+    DiskFull,
     /// The log has a new retention policy that may delete segments.
     RetentionEnabled,
 }
@@ -148,6 +151,8 @@ struct LogShared {
     queue_drain_notify: Notify,
     /// Held while deleting or truncating segments.
     segment_removal_lock: tokio::sync::Mutex<()>,
+    /// The space that appends must leave free. Without it, they may fill the disk.
+    disk_reserve: OnceLock<DiskReserve>,
     state: Mutex<LogState>,
     group_commit_task: Mutex<Option<Task>>,
 }
@@ -218,6 +223,7 @@ impl LogShared {
             commit_wakeup: Notify::new(),
             queue_drain_notify: Notify::new(),
             segment_removal_lock: tokio::sync::Mutex::new(()),
+            disk_reserve: OnceLock::new(),
             state: Mutex::new(state),
             group_commit_task: Mutex::new(None),
         };
@@ -361,6 +367,21 @@ impl PartitionLog {
         Ok(PartitionLog { inner })
     }
 
+    /// Makes the log treat the disk as full when only `reserve` is left.
+    pub(crate) fn set_disk_reserve(&self, reserve: DiskReserve) {
+        let _ = self.inner.disk_reserve.set(reserve);
+    }
+
+    /// Whether queued batches are waiting for disk space.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.inner.lock_state().disk_full
+    }
+
+    /// The total size of the segments in bytes.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.inner.lock_state().segments.iter().map(|segment| segment.file_len).sum()
+    }
+
     /// Sets the log's retention and segment policy.
     pub(crate) fn set_policy(&self, policy: LogRetentionPolicy) {
         self.inner.lock_state().policy = policy;
@@ -473,8 +494,8 @@ impl PartitionLog {
     /// Waits until all records before `end` are durable.
     ///
     /// # Errors
-    /// `NotFound` if the log is truncated below `end`. Also fails if the log has failed or is
-    /// closed.
+    /// `NotFound` if the log is truncated below `end`, and `StorageFull` if the disk is full. Also
+    /// fails if the log has failed or is closed.
     pub(crate) async fn wait_durable(&self, end: i64) -> io::Result<()> {
         let waiter = {
             let mut state = self.inner.lock_state();
@@ -483,6 +504,9 @@ impl PartitionLog {
             }
             if state.append_error_kind().is_some() {
                 return Err(self.inner.stopped_error(&state));
+            }
+            if state.disk_full {
+                return Err(ErrorKind::StorageFull.into());
             }
             let (tx, rx) = oneshot::channel();
             state.durability_waiters.push((end, tx));
@@ -494,6 +518,7 @@ impl PartitionLog {
         let state = self.inner.lock_state();
         match state.append_error_kind() {
             Some(_) => Err(self.inner.stopped_error(&state)),
+            None if state.end_offset >= end => Err(ErrorKind::StorageFull.into()),
             None => Err(io::Error::new(ErrorKind::NotFound, format!("the log ends before {end}"))),
         }
     }

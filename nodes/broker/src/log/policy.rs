@@ -2,9 +2,9 @@
 //! size. This module decides which segments to delete.
 //!
 //! Segments are deleted oldest first, and only if they are entirely below `delete_limit`, the
-//! offset that the whole ISR has reached. The active segment is never deleted. The `retention`
-//! module defines a segment's age. Source: Kafka's `retention.ms`, `retention.bytes` and
-//! `segment.bytes`.
+//! offset that the whole ISR has reached. The same rules apply to the active segment, which is
+//! closed in order to be deleted. The `retention` module defines a segment's age. Source: Kafka's
+//! `retention.ms`, `retention.bytes` and `segment.bytes`.
 //!
 //! Not supported: time-based segment rolling.
 

@@ -4,6 +4,8 @@
 //! any segment is deleted, and recovery deletes leftover older segments. Deleted records therefore
 //! never reappear after a power loss. A log without this file starts at 0.
 //!
+//! If all records of the active segment are to be deleted, an empty segment is started first.
+//!
 //! A follower that is too far behind resets its log to the base offset of the leader's first
 //! segment. It then has no state for earlier producers, and responds to them with "unknown
 //! producer".
@@ -252,6 +254,41 @@ impl LogShared {
         delete_segments(&disk, partition_id, obsolete.iter()).await
     }
 
+    /// Has the commit task close the active segment if all its records are before `first`.
+    pub(super) async fn request_roll_before(&self, first: i64) {
+        let (tx, done) = tokio::sync::oneshot::channel();
+        {
+            let mut state = self.lock_state();
+            if !state.active_segment_ends_before(first) || state.append_error_kind().is_some() {
+                return;
+            }
+            state.roll_requests.push((first, tx));
+        }
+        self.commit_wakeup.notify_one();
+        let _ = done.await;
+    }
+
+    /// Serves the roll requests. Runs on the commit task. The closed segment gets no index, because
+    /// the producer state at its end is unknown while batches are queued. Readers rebuild it.
+    pub(super) async fn run_requested_roll(&self, writer: &mut LogWriter) -> io::Result<()> {
+        let requests = std::mem::take(&mut self.lock_state().roll_requests);
+        let base = {
+            let state = self.lock_state();
+            if !requests.iter().any(|(first, _)| state.active_segment_ends_before(*first)) {
+                return Ok(());
+            }
+            state.written_offset
+        };
+        writer.sync().await?;
+        match writer.create_segment(base).await {
+            Ok(segment) => self.lock_state().push_empty_segment(segment),
+            // The old segment stays active.
+            Err(error) if is_disk_full(&error) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
     /// Deletes all records and restarts the log at `base`. Runs on the commit task.
     pub(super) async fn reset_to(&self, writer: &mut LogWriter, base: i64) -> io::Result<()> {
         let _guard = self.segment_removal_lock.lock().await;
@@ -284,6 +321,8 @@ impl LogShared {
         state.producers = state.producers.empty_copy();
         state.producers.may_be_incomplete = base > 0;
         state.reset(base);
+        // The queued batches are gone, so nothing waits for space.
+        state.disk_full = false;
         drop(state);
         self.host.emit(BrokerEvent::LogStarts { place: self.partition_id.clone(), start: base });
         Ok(())
@@ -327,19 +366,28 @@ impl PartitionLog {
         self.inner.lock_state().closed_segments()
     }
 
+    /// Returns the active segment as it would be if closed now, or `None` if it has no records.
+    pub(crate) fn active_segment_as_closed(&self) -> Option<ClosedSegment> {
+        self.inner.lock_state().active_segment_as_closed()
+    }
+
     /// Deletes the records before `first`, but not beyond the durable offset. The new log start
     /// offset is durable on return.
     ///
     /// # Errors
     /// Any disk error. The log then keeps its previous start offset.
     pub(crate) async fn advance_start_offset(&self, first: i64) -> io::Result<()> {
-        if !self.inner.lock_state().has_data_to_delete(first) {
-            return Ok(());
+        {
+            let state = self.inner.lock_state();
+            if !state.has_data_to_delete(first) && !state.active_segment_ends_before(first) {
+                return Ok(());
+            }
         }
         let (tx, rx) = tokio::sync::oneshot::channel();
         let inner = self.inner.clone();
         // Run in a separate task, because the caller may be cancelled partway.
         drop(self.inner.thread.spawn("log_start", async move {
+            inner.request_roll_before(first).await;
             let _ = tx.send(inner.advance_start_offset(first).await);
         }));
         rx.await.unwrap_or_else(|_| Err(io::Error::other("the log has ended")))

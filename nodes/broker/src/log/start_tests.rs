@@ -438,3 +438,34 @@ fn open_segment_stays_readable_after_deletion() {
     assert!(!machine.files().contains_key(&segment_path(&test_partition_id(), 0)));
     assert_eq!(poll_once(file.read_at(0, 1000)).unwrap().unwrap().to_bytes(), before);
 }
+
+#[test]
+fn active_segment_is_deleted_while_a_batch_waits_for_space() {
+    let (machine, mut fixture) = log_with_batches(1);
+    fixture.append(0, &make_batch(2, 600, Some((7, 0, 2)))).unwrap();
+    machine.with_free_space(300, 0);
+    let inner = fixture.log.inner.clone();
+    poll_once(inner.step_commit_task(&mut fixture.writer));
+    assert!(fixture.log.is_disk_full());
+    assert_eq!(fixture.notifications.lock().last(), Some(&crate::log::LogNotification::DiskFull));
+    let waited = poll_once(fixture.log.wait_durable(4)).unwrap();
+    assert_eq!(waited.unwrap_err().kind(), std::io::ErrorKind::StorageFull);
+
+    let mut rolled = Box::pin(inner.request_roll_before(2));
+    assert!(poll_once(rolled.as_mut()).is_none());
+    poll_once(inner.step_commit_task(&mut fixture.writer));
+    poll_once(rolled).unwrap();
+    machine.with_free_space(u64::MAX, 0);
+    delete_records_before(&fixture, 2);
+    assert!(fixture.log.size_bytes() < 100, "only an empty segment is left");
+    let empty = LogFixture::open(&machine.after_crash(true), &small_segment_settings()).unwrap();
+    assert_eq!((empty.log.start_offset(), empty.log.end_offset()), (2, 2));
+    // The producer state is that of the deleted records, without the queued batch.
+    let retried = empty.append(0, &make_batch(2, 600, Some((7, 0, 2)))).unwrap();
+    assert_eq!((retried.first, retried.is_duplicate), (2, false));
+
+    fixture.commit_until_idle();
+    assert!(!fixture.log.is_disk_full());
+    let again = LogFixture::open(&machine.after_crash(true), &small_segment_settings()).unwrap();
+    assert_eq!((again.log.start_offset(), again.log.end_offset()), (2, 4));
+}

@@ -66,6 +66,9 @@ pub(crate) struct LogState {
     /// Incremented when a truncation starts and again when it ends, so it is odd during one.
     pub(crate) truncation_seq: u64,
     pub(crate) pending_truncation: Option<TruncationRequest>,
+    /// Requests to close the active segment if all its records are before the given offset.
+    /// Dropping the sender completes a request.
+    pub(crate) roll_requests: Vec<(i64, oneshot::Sender<()>)>,
     /// Whether the disk is full.
     pub(crate) disk_full: bool,
     /// The error of the write or fsync that failed the log.
@@ -153,6 +156,8 @@ impl LogState {
         let bytes = batch.len() + HEADER_OR_MARKER_LEN as u64;
         if self.projected_segment_len.saturating_add(bytes) > self.policy.segment_bytes
             && self.projected_segment_len > HEADER_OR_MARKER_LEN as u64
+            // An empty segment may hold markers.
+            && self.segments.last().is_none_or(|last| last.base_offset != batch.first_offset())
         {
             self.pending_rolls.push_back((batch.first_offset(), self.producers.encode()));
             self.projected_segment_len = HEADER_OR_MARKER_LEN as u64;
@@ -318,6 +323,34 @@ impl LogState {
             salt: s.salt,
         };
         (closed.iter().map(one).collect(), self.segments.iter().map(|s| s.file_len).sum())
+    }
+
+    /// Returns the active segment as it would be if closed now, or `None` if it has no records.
+    pub(crate) fn active_segment_as_closed(&self) -> Option<ClosedSegment> {
+        let active = self.segments.last().filter(|s| s.end_offset > s.base_offset)?;
+        Some(ClosedSegment {
+            base_offset: active.base_offset,
+            end_offset: active.end_offset,
+            file_len: active.file_len,
+            // Each append makes it a different segment, whose age starts at zero.
+            salt: active.salt ^ active.end_offset as u32,
+        })
+    }
+
+    /// Whether the active segment has records, and all of them are durable and before `offset`.
+    pub(crate) fn active_segment_ends_before(&self, offset: i64) -> bool {
+        let limit = offset.min(self.durable_offset);
+        self.active_segment_as_closed().is_some_and(|active| active.end_offset <= limit)
+    }
+
+    /// Adds an empty segment at the written offset, ahead of any queued batches.
+    pub(crate) fn push_empty_segment(&mut self, segment: Segment) {
+        self.pending_rolls.retain(|(base, _)| *base != segment.base_offset);
+        if self.pending_rolls.is_empty() {
+            let markers = (self.queued_batch_count * HEADER_OR_MARKER_LEN) as u64;
+            self.projected_segment_len = segment.file_len + markers + self.queued_bytes;
+        }
+        self.segments.push(segment);
     }
 
     /// Advances the durable offset to `end` and wakes the waiters that it satisfies.

@@ -159,7 +159,9 @@ impl LogFixture {
         let reports = self.notifications.lock();
         let durable = reports.iter().rev().find_map(|progress| match progress {
             LogNotification::DurableBefore(end) => Some(*end),
-            LogNotification::Failed(_) | LogNotification::RetentionEnabled => None,
+            LogNotification::Failed(_)
+            | LogNotification::DiskFull
+            | LogNotification::RetentionEnabled => None,
         });
         durable.unwrap_or(0)
     }

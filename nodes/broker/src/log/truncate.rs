@@ -60,7 +60,7 @@ impl LogShared {
     async fn truncate_to(&self, writer: &mut LogWriter, end: i64) -> io::Result<()> {
         let _guard = self.segment_removal_lock.lock().await;
         let end = end.max(self.lock_state().first_segment_base);
-        let (waiting, shortened) = {
+        let (mut waiting, shortened) = {
             let mut state = self.lock_state();
             let shortened = end < state.end_offset;
             if shortened {
@@ -70,11 +70,14 @@ impl LogShared {
             }
             (state.dequeue_write_group(u64::MAX, u64::MAX), shortened)
         };
-        if !self.persist_batches(writer, &waiting).await? {
-            return Err(io::Error::new(
-                io::ErrorKind::StorageFull,
-                "closed without room for a log",
-            ));
+        while !self.persist_batches(writer, &waiting).await? {
+            if !self.wait_before_disk_full_retry().await {
+                return Err(io::Error::new(
+                    io::ErrorKind::StorageFull,
+                    "closed without room for a log",
+                ));
+            }
+            waiting = self.lock_state().dequeue_write_group(u64::MAX, u64::MAX);
         }
         if !shortened {
             return Ok(());

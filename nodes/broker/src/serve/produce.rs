@@ -19,6 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::{HandlerResult, PARTITION_OPEN_TIMEOUT, QueuedRequest, RequestAction};
 use crate::batch::{self, BatchOrigin, Codec};
 use crate::event::BrokerEvent as Event;
+use crate::log::AppendError;
 use crate::place::PartitionId;
 use crate::replica::{AppendedBatch, Replica};
 use crate::server::Broker;
@@ -306,6 +307,7 @@ impl AppendedProduce {
                     deleted.filter(|code| *code == ResponseError::UnknownTopicOrPartition);
                 Err((deleted.unwrap_or(ResponseError::NotLeaderOrFollower), "leads_no_more"))
             }
+            Some(ProduceWaitOutcome::DiskFull) => Err(AppendError::DiskFull.code_and_reason()),
             None => {
                 if let Some(waiter_key) = waiter_key {
                     replica.expire_waiter(waiter_key);
