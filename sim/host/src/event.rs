@@ -145,6 +145,8 @@ macro_rules! events {
     (
         $(#[doc = $about:literal])*
         $(#[derive($also:ident)])?
+        // `$empty` matches nothing. An optional part needs a variable to be repeated below.
+        $(#[non_exhaustive $($empty:tt)*])?
         pub enum $event:ident : $source:literal {
             $(
                 $(#[doc = $doc:literal])*
@@ -158,6 +160,7 @@ macro_rules! events {
     ) => {
         $(#[doc = $about])*
         #[derive(Clone, $($also,)? Debug, PartialEq, Eq)]
+        $(#[non_exhaustive $($empty)*])?
         pub enum $event {
             $( $(#[doc = $doc])* $name $({ $( $(#[doc = $field_doc])* $field: $kind, )* })?, )*
         }
