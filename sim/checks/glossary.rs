@@ -345,6 +345,12 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = &[
          that \"DataStreamer Performance Analysis\" counts. One occurs for every 500 ms in which \
          the metastorage does not respond to the previous update.",
     ),
+    (
+        "lease_failures_at_commit",
+        "An estimate of `lease_failures` for a leader that applies an update as soon as a majority \
+         has stored it, without waiting for its own fsync.",
+    ),
+    ("lease_commit_max", "The longest time until a majority had stored a successful lease update."),
     ("lease_slow", "Lease updates that took longer than the lease duration."),
     ("lease_update_max", "The duration of the slowest lease update."),
     ("leases_expired", "Leases that expired before they were renewed."),

@@ -2,8 +2,10 @@
 //! well as in its log file. A dedicated thread sorts, compresses, writes and fsyncs a full buffer.
 //! This does not affect durability, but it competes for the device.
 //!
-//! Not modelled: write stalls when several buffers are full, and compaction of flushed files.
-//! Source: RocksDB's memtables as configured by Apache Ignite 3 (64 MiB, LZ4).
+//! Not modelled: write stalls when several buffers are full, the fsync of the log file before a
+//! flush, and compaction of flushed files. The defaults (64 MiB, LZ4) are those that Apache Ignite
+//! 3's `DefaultLogStorageFactory` sets first. Except on Windows it then overrides them with
+//! RocksDB's `optimizeLevelStyleCompaction`, which flushes 256 MiB at a time, uncompressed.
 
 use std::io;
 use std::sync::Arc;

@@ -4,6 +4,7 @@
 //! not applied again.
 //!
 //! Not modelled: other keys, revisions, and the queue between the state machine and watchers.
+//! Unlike in Apache Ignite 3, the leader applies a committed command only after its own fsync.
 
 use std::collections::VecDeque;
 use std::io;

@@ -12,14 +12,17 @@
 //! leader during it, or if it is a new leader's first stall, because the previous leader's updates
 //! may or may not take effect meanwhile. Source: Apache Ignite 3, `LeaseUpdater`.
 
+mod commits;
+
 use grid::META_GROUP_ID;
 use grid::event::GridEvent;
 use host::unit::{nanos, parse_duration, show_millis};
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, Conclusion, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
+use self::commits::CommitLatencies;
 use crate::common::entry::define_invariant;
 
 /// The default interval between runs of the lease updater.
@@ -27,7 +30,7 @@ pub(crate) const DEFAULT_UPDATER_PERIOD_NS: u64 = 500_000_000;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "one lease update fails for every 500 ms (or the interval in parentheses) that a successful \
-     update spent waiting for its response",
+     update spent waiting for its response; measures lease_failures_at_commit, lease_commit_max",
     make_check,
 );
 
@@ -59,6 +62,7 @@ struct LeaseFailuresExplained {
     updates: Vec<LeaseUpdate>,
     /// The times at which the metastorage elected a leader.
     meta_leader_elected_at: Vec<Time>,
+    commits: CommitLatencies,
 }
 
 /// Returns the interval from start to visibility of each successful update. Requests can be
@@ -160,6 +164,9 @@ impl Check for LeaseFailuresExplained {
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(GridEvent::LeaseAsked { took_ns, known_ns }) = observed.get() {
             self.record_update(observed.host, observed.at - took_ns, *took_ns, *known_ns);
+            if known_ns.is_some() {
+                self.commits.record_update(observed.host, observed.at - took_ns);
+            }
         } else if let Some(GridEvent::LeaseFailed) = observed.get() {
             // This event directly follows the `LeaseAsked` event of the same update.
             self.updates
@@ -169,8 +176,19 @@ impl Check for LeaseFailuresExplained {
                 .is_outcome_unknown = true;
         } else if let Some(RaftEvent::Leader { group: META_GROUP_ID, .. }) = observed.get() {
             self.meta_leader_elected_at.push(observed.at);
+        } else if let Some(RaftEvent::Appended { group: META_GROUP_ID, last, .. }) = observed.get()
+        {
+            self.commits.record_append(observed.host, observed.at, *last);
+        } else if let Some(RaftEvent::Committed { group: META_GROUP_ID, index, .. }) =
+            observed.get()
+        {
+            self.commits.record_commit(observed.host, observed.at, *index);
         }
         Ok(())
+    }
+
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        self.commits.metrics(self.updater_period_ns)
     }
 
     fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
