@@ -1,5 +1,6 @@
 //! The rules for the set of in-sync replicas (ISR):
-//! - A leader is in its own ISR, and was in an ISR that its predecessor had or proposed.
+//! - A leader is in its own ISR, and was in an ISR that its predecessor had or proposed. A
+//!   member of an earlier ISR may lead only if it has every record below the high watermark (KIP-966).
 //!   `isr_rules(unclean)` also allows unclean elections.
 //! - An acks=all request is acknowledged only while the ISR has at least min.insync.replicas
 //!   members, and only after each member has reported the records as durable.
@@ -56,6 +57,8 @@ struct PossibleIsr {
     isr: Vec<i32>,
     /// The brokers in ISRs that the leader has proposed since `isr` last changed.
     proposed_brokers: BTreeSet<i32>,
+    /// The members of all earlier ISRs.
+    former_members: BTreeSet<i32>,
     /// The highest high watermark that any leader has exposed.
     max_watermark: i64,
 }
@@ -67,6 +70,7 @@ impl PossibleIsr {
         epoch: i32,
         isr: &[i32],
         unclean: bool,
+        durable_end: i64,
     ) -> Result<(), String> {
         let leader = broker_id_of_host(host);
         if !isr.contains(&leader) {
@@ -80,30 +84,39 @@ impl PossibleIsr {
         }
         let had_leader = !self.isr.is_empty();
         let was_in_isr = self.isr.contains(&leader) || self.proposed_brokers.contains(&leader);
-        let before = std::mem::replace(&mut self.isr, isr.to_vec());
+        // An eligible leader replica (KIP-966) has left the ISR, but has every visible record.
+        let is_eligible =
+            self.former_members.contains(&leader) && durable_end >= self.max_watermark;
+        let before = self.replace_isr(isr);
         self.latest_epoch = epoch;
-        self.proposed_brokers.clear();
-        match had_leader && !was_in_isr && !unclean {
-            true => Err(format!(
-                "became leader but was not in the previous ISR; that ISR was {}",
-                format_broker_names(&before)
-            )),
-            false => Ok(()),
+        if !had_leader || was_in_isr || is_eligible || unclean {
+            return Ok(());
         }
+        Err(format!(
+            "became leader but was not in the previous ISR; that ISR was {}",
+            format_broker_names(&before)
+        ))
+    }
+
+    /// Sets the ISR, and returns the previous one.
+    fn replace_isr(&mut self, isr: &[i32]) -> Vec<i32> {
+        self.former_members.extend(&self.isr);
+        self.proposed_brokers.clear();
+        std::mem::replace(&mut self.isr, isr.to_vec())
     }
 
     /// Forgets an ISR from before `epoch`, because it belonged to a deleted topic.
     fn on_topic_deleted(&mut self, epoch: i32) {
         if self.latest_epoch < epoch {
             self.isr.clear();
+            self.former_members.clear();
             self.proposed_brokers.clear();
         }
     }
 
     fn on_isr_changed(&mut self, epoch: i32, isr: &[i32]) {
         if epoch == self.latest_epoch {
-            self.isr = isr.to_vec();
-            self.proposed_brokers.clear();
+            self.replace_isr(isr);
         }
     }
 }
@@ -196,8 +209,10 @@ impl IsrRules {
         let (place, violation) = match event {
             BrokerEvent::LeaderBegins { place, epoch, isr, unclean, .. } => {
                 let excused = *unclean && self.allows_unclean_election;
+                let durable_end = self.isr_tracker.durable_end(place, broker_id_of_host(host));
                 let partition = get_or_default(&mut self.partitions, place);
-                let error = partition.on_leader_begins(host, *epoch, isr, excused).err();
+                let error =
+                    partition.on_leader_begins(host, *epoch, isr, excused, durable_end).err();
                 let unclean_text = "was elected though it was not in sync".to_string();
                 (place, error.or((*unclean && !excused).then_some(unclean_text)))
             }
@@ -307,6 +322,19 @@ mod tests {
     }
 
     #[test]
+    fn former_isr_member_may_lead_only_with_every_visible_record() {
+        let elect_n2_at_watermark = |end| {
+            run_check_after_setup(&[
+                (0, isr_changed_event(3, &[(1, 20)], 10)),
+                (0, watermark_event(3, end)),
+                (1, leader_begins_event(4, 10, &[2])),
+            ])
+        };
+        elect_n2_at_watermark(10).unwrap();
+        assert!(elect_n2_at_watermark(11).unwrap_err().contains("not in the previous ISR"));
+    }
+
+    #[test]
     fn acks_all_requires_min_insync_replicas() {
         let acked = |isr| {
             let partition_id = test_partition();
@@ -339,9 +367,9 @@ mod tests {
             .expect("the controller agreed");
         run_check_after_setup(&[(0, produce_acked_event(3, 19, -1))])
             .expect_err("the ISR never shrank");
-        let elected =
-            run_check_after_setup(&[(0, shrunk), (1, leader_begins_event(4, 10, &[1, 2]))])
-                .unwrap_err();
+        let exposed = (0, watermark_event(3, 20));
+        let elected = (1, leader_begins_event(4, 10, &[1, 2]));
+        let elected = run_check_after_setup(&[(0, shrunk), exposed, elected]).unwrap_err();
         assert_eq!(
             elected,
             "t-0: n2 became leader but was not in the previous ISR; that ISR was n1"
