@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use broker::PartitionId;
 use broker::client::{Cluster, Consumer, FetchOptions, StartPosition};
+use broker::event::ConsumerEvent;
 use host::settings::Text;
 use host::unit::Size;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
@@ -101,7 +102,17 @@ impl WorkloadRun for KafkaConsumerLoad {
             let task_client = client.clone();
             let read = records.clone();
             let load = self.clone();
-            let follow = consumer.consume_continuously(self.start_positions(), move |fetched| {
+            let positions = self.start_positions();
+            client.host.emit(ConsumerEvent::Starts {
+                group: "".into(),
+                partitions: positions
+                    .iter()
+                    .map(|(partition_id, _)| partition_id.clone())
+                    .collect(),
+                skips_backlog: self.params.from == StartFrom::End,
+                is_static: false,
+            });
+            let follow = consumer.consume_continuously(positions, move |fetched| {
                 load.success_tracker.record_outcome(!fetched.records.is_empty());
                 read.fetch_add(fetched.records.len() as u64, Ordering::Relaxed);
                 kafka_records::emit_reads(&task_client, &fetched, false);
@@ -115,6 +126,7 @@ impl WorkloadRun for KafkaConsumerLoad {
                 before = Some(records.load(Ordering::Relaxed));
                 clock.timeout(self.params.quiet, follow.as_mut()).await;
             }
+            client.host.emit(ConsumerEvent::Stops { unnoticed_ns: 0 });
         })
     }
 

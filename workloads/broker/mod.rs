@@ -6,15 +6,17 @@ mod kafka_content;
 mod kafka_records;
 mod v8;
 
-use broker::event::{GroupEvent, RecordEvent};
+use broker::event::{ConsumerEvent, GroupEvent, RecordEvent};
 
 cfg_if! {
     if #[cfg(all())] {
+        #[events(ConsumerEvent)]
+        mod kafka_admin;
         #[events(RecordEvent)]
         mod kafka_async;
-        #[events(RecordEvent)]
+        #[events(RecordEvent, ConsumerEvent)]
         mod kafka_consumer;
-        #[events(RecordEvent, GroupEvent)]
+        #[events(RecordEvent, GroupEvent, ConsumerEvent)]
         mod kafka_group;
         #[events(RecordEvent)]
         mod kafka_sync;

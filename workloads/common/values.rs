@@ -89,6 +89,11 @@ pub(crate) fn value_size_range(value: Size, value_max: Size) -> Result<(u64, u64
     }
 }
 
+/// Returns the id of the value that `client` writes in operation `op`.
+pub(crate) fn make_value_id(client: u64, op: u64) -> u64 {
+    client << 32 | op
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

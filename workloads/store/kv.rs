@@ -17,7 +17,7 @@ use seed::workload::Client;
 use store::client::{Backoff, Client as Store, DuplicateSendPlan, GetResult, Outcome, RetryPolicy};
 
 use crate::common::mutex::lock;
-use crate::common::values::POOL_START_OFFSET_COUNT;
+use crate::common::values::{POOL_START_OFFSET_COUNT, make_value_id};
 
 /// The value id reported for a corrupt value.
 const CORRUPT_VALUE_ID: u64 = u64::MAX;
@@ -73,11 +73,6 @@ pub(crate) fn outcome_and_version(outcome: &Outcome) -> (OpOutcome, u64) {
         Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpOutcome::Fail, 0),
         Outcome::Unknown => (OpOutcome::Unknown, 0),
     }
-}
-
-/// Returns the id of the value that `client` writes in operation `op`.
-pub(crate) fn make_value_id(client: u64, op: u64) -> u64 {
-    client << 32 | op
 }
 
 /// The keys and values that the clients of one run have used. Clones share the same state.

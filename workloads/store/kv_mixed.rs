@@ -25,8 +25,8 @@ use store::client::{Client as Store, GetResult, Item, Outcome, RangeResult, Retr
 use crate::common::per_run::PerRunWorkload;
 use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
-use crate::common::values;
-use crate::store::kv::{self, KeyTracker, make_value_id};
+use crate::common::values::{self, make_value_id};
+use crate::store::kv::{self, KeyTracker};
 
 host::settings! {
     /// The parameters of `kv_mixed`.

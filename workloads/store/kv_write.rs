@@ -23,8 +23,8 @@ use store::client::{Client as Store, RetryPolicy};
 use crate::common::per_run::PerRunWorkload;
 use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
-use crate::common::values::{self, ValueContent};
-use crate::store::kv::{self, KeyTracker, make_value_id};
+use crate::common::values::{self, ValueContent, make_value_id};
+use crate::store::kv::{self, KeyTracker};
 
 host::settings! {
     /// Whether each operation has its own key or uses a shared one.

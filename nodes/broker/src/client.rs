@@ -3,7 +3,8 @@
 //! requests in flight per connection and retries failures.
 //!
 //! [`Cluster`] caches metadata, [`Producer`] sends, [`Consumer`] reads, and [`Member`] reads as
-//! part of a consumer group. A [`ProducerHooks`] observes the outcome of each batch.
+//! part of a consumer group. A [`ProducerHooks`] observes the outcome of each batch. [`AdminClient`]
+//! administers groups and topics.
 //!
 //! Not supported: transactions, quotas, old request versions.
 
@@ -14,6 +15,7 @@ use host::Mono;
 use crate::PartitionId;
 pub use crate::batch::Codec;
 
+mod admin;
 mod assign;
 mod cluster;
 mod codes;
@@ -26,6 +28,7 @@ mod producer;
 mod queue;
 mod requests;
 
+pub use admin::{AdminClient, AdminError, GroupDescription, OffsetAndMetadata};
 pub use cluster::Cluster;
 pub use consumer::{Consumer, FetchOptions, Fetched, PartitionReadError, StartPosition};
 pub use member::{Member, ProcessingTime};

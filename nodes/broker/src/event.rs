@@ -6,6 +6,7 @@
 //! There are no events for metadata that every broker derives from the same log. For example, only
 //! the new leader reports a leader change, with `LeaderBegins`.
 
+mod consumer;
 mod group;
 mod producer;
 
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use host::human::count_with_noun;
 
 use crate::place::PartitionId;
+pub use consumer::ConsumerEvent;
 pub use group::GroupEvent;
 pub use producer::ProducerBacklogEvent;
 

@@ -192,15 +192,20 @@ pub(super) async fn sync_group(
     if response.error_code != 0 {
         return Ok(Err(response.error_code));
     }
-    if response.assignment.is_empty() {
-        return Ok(Ok(Vec::new()));
+    decode_assignment(response.assignment).map(Ok)
+}
+
+/// Decodes a member's assignment in Kafka's consumer protocol.
+pub(super) fn decode_assignment(bytes: Bytes) -> io::Result<Vec<PartitionId>> {
+    if bytes.is_empty() {
+        return Ok(Vec::new());
     }
     let assignment: ConsumerProtocolAssignment =
-        decode_with_version_prefix(ASSIGNMENT_VERSION, response.assignment)?;
+        decode_with_version_prefix(ASSIGNMENT_VERSION, bytes)?;
     let partition_ids = assignment.assigned_partitions.iter().flat_map(|topic| {
         topic.partitions.iter().map(|at| PartitionId::new(&topic.topic, *at as u32))
     });
-    Ok(Ok(partition_ids.collect()))
+    Ok(partition_ids.collect())
 }
 
 /// Sends a heartbeat and returns Kafka's error code.
@@ -217,17 +222,19 @@ pub(super) async fn send_heartbeat(
     Ok(channel.call(3, &request).await?.error_code)
 }
 
-/// Leaves the group.
+/// Leaves the group and returns Kafka's error code.
 pub(super) async fn leave_group(
     channel: BrokerChannel,
     config: &GroupMemberConfig,
     identity: &MemberIdAndGeneration,
-) -> io::Result<()> {
+) -> io::Result<i16> {
     let member = MemberIdentity::default().with_member_id(str_bytes(&identity.member_id));
     let request = LeaveGroupRequest::default()
         .with_group_id(group_id(config))
         .with_members(vec![member.with_group_instance_id(instance_id(config))]);
-    channel.call(3, &request).await.map(drop)
+    let response = channel.call(3, &request).await?;
+    let member_code = response.members.first().map_or(0, |member| member.error_code);
+    Ok(if response.error_code == 0 { member_code } else { response.error_code })
 }
 
 /// Commits offsets. Returns the partition, error code and offset for each.
@@ -319,17 +326,19 @@ impl Cluster {
         None
     }
 
+    /// Looks up a group's coordinator and opens a new connection to it.
+    pub(super) async fn connect_to_coordinator(&self, group: &str) -> Option<BrokerChannel> {
+        let addr = self.find_coordinator(group).await?;
+        let host = self.client_host();
+        BrokerChannel::connect(host, self.thread(), &addr, host.name(), CONNECT_TIMEOUT).await.ok()
+    }
+
     async fn try_fetch_committed(
         &self,
         group: &str,
         partitions: &[PartitionId],
     ) -> Option<Vec<(PartitionId, i64)>> {
-        let addr = self.find_coordinator(group).await?;
-        let host = self.client_host();
-        let channel =
-            BrokerChannel::connect(host, self.thread(), &addr, host.name(), CONNECT_TIMEOUT)
-                .await
-                .ok()?;
+        let channel = self.connect_to_coordinator(group).await?;
         let results = fetch_committed_offsets(channel, group, partitions).await.ok()?;
         let each = results
             .into_iter()

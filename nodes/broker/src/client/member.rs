@@ -14,13 +14,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::unit::nanos;
 use host::{Addr, Host, Mono, Thread};
 
 use super::groups::{self, MemberIdAndGeneration};
 use super::{Cluster, Consumer, Fetched, GroupMemberConfig, StartPosition, codes, requests};
 use crate::PartitionId;
 use crate::channel::BrokerChannel;
-use crate::event::GroupEvent as Event;
+use crate::event::{ConsumerEvent, GroupEvent as Event};
 
 /// The backoff after a failure.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -103,6 +104,12 @@ impl Member {
         until: Mono,
         process: impl Fn(&Fetched<'_>) -> ProcessingTime,
     ) {
+        self.host.emit(ConsumerEvent::Starts {
+            group: self.config.group.clone(),
+            partitions: self.partitions_of(&self.config.topics).into_iter().collect(),
+            skips_backlog: self.config.begin != StartPosition::Start,
+            is_static: self.config.instance.is_some(),
+        });
         while self.now() < until {
             if self.needs_join {
                 if self.join().await.is_none() {
@@ -115,18 +122,31 @@ impl Member {
                 self.sleep_with_heartbeats(until.min(self.now() + RETRY_BACKOFF)).await;
             }
         }
+        let sends_leave = self.config.leaves && self.config.instance.is_none();
+        let unnoticed_ns = if sends_leave { 0 } else { nanos(self.config.session) };
+        self.host.emit(ConsumerEvent::Stops { unnoticed_ns });
         if self.config.leaves {
             self.commit().await;
         }
-        if self.config.leaves
-            && self.config.instance.is_none()
-            && let Some(channel) = self.coordinator_channel.clone()
-        {
-            let leave = groups::leave_group(channel, &self.config, &self.identity);
-            let _ = self.host.clock().timeout(self.config.patience.request_timeout, leave).await;
+        if sends_leave && self.coordinator_channel.is_some() {
+            self.leave().await;
         }
         self.reset_membership();
         self.identity = MemberIdAndGeneration::default();
+        self.coordinator_channel = None;
+        self.leader_channels.clear();
+    }
+
+    async fn leave(&mut self) {
+        let config = self.config.clone();
+        let identity = self.identity.clone();
+        let timeout = config.patience.request_timeout;
+        let leave = |channel| groups::leave_group(channel, &config, &identity);
+        match self.call_coordinator(timeout, leave).await {
+            // With UNKNOWN_MEMBER_ID, the member had already been removed.
+            None | Some(0 | 25) => {}
+            Some(code) => self.host.emit(ConsumerEvent::RequestFailed { code }),
+        }
     }
 
     /// The released name of [`Self::consume_until`].
@@ -152,7 +172,10 @@ impl Member {
         match code {
             0 => {}
             // The coordinator is loading, is unavailable or has moved.
-            14..=16 => self.coordinator_channel = None,
+            14..=16 => {
+                self.coordinator_channel = None;
+                self.host.emit(ConsumerEvent::RequestFailed { code });
+            }
             // The group is rebalancing. Keep the current assignment until the member has rejoined.
             27 => self.needs_join = true,
             // The generation is outdated, or the member is unknown or fenced.
@@ -162,7 +185,7 @@ impl Member {
                 }
                 self.reset_membership();
             }
-            _ => {}
+            _ => self.host.emit(ConsumerEvent::RequestFailed { code }),
         }
     }
 
@@ -181,6 +204,7 @@ impl Member {
         let response = self.host.clock().timeout(timeout, send(channel)).await;
         let response = response.and_then(Result::ok);
         if response.is_none() {
+            self.host.emit(ConsumerEvent::RequestFailed { code: 0 });
             self.coordinator_channel = None;
         }
         response
@@ -225,7 +249,7 @@ impl Member {
         let assignments = match join_result.subscriptions {
             Some(subscriptions) => super::assign::assign_partitions(
                 &subscriptions,
-                &self.subscribed_partitions(&subscriptions),
+                &self.partitions_of(subscriptions.iter().flat_map(|member| &member.topics)),
                 config.cooperative,
             ),
             None => BTreeMap::new(),
@@ -245,13 +269,12 @@ impl Member {
         }
     }
 
-    /// Returns all partitions of the subscribed topics.
-    fn subscribed_partitions(
+    /// Returns the known partitions of `topics`, which may contain duplicates.
+    fn partitions_of<'a>(
         &self,
-        subscriptions: &[super::assign::Subscription],
+        topics: impl IntoIterator<Item = &'a Arc<str>>,
     ) -> BTreeSet<PartitionId> {
-        let topics: BTreeSet<&Arc<str>> =
-            subscriptions.iter().flat_map(|subscription| &subscription.topics).collect();
+        let topics: BTreeSet<&Arc<str>> = topics.into_iter().collect();
         let all = topics.into_iter().flat_map(|topic| {
             let count = self.cluster.partition_count(topic).unwrap_or(0);
             (0..count).map(|partition| PartitionId { topic: topic.clone(), partition })
@@ -335,6 +358,15 @@ impl Member {
             StartPosition::Start => requests::EARLIEST_TIMESTAMP,
             StartPosition::End => requests::LATEST_TIMESTAMP,
         };
+        let offset = self.list_offset(partition_id, time).await;
+        if offset.is_none() {
+            self.cluster.request_refresh();
+        }
+        offset
+    }
+
+    /// Asks the partition's leader for the offset at `time`.
+    async fn list_offset(&mut self, partition_id: &PartitionId, time: i64) -> Option<i64> {
         let channel = self.leader_channel(self.cluster.leader(partition_id)?).await?;
         let request = requests::list_offsets(channel, vec![(partition_id.clone(), time)]);
         let response =
@@ -432,6 +464,11 @@ impl Member {
         (first, end): (i64, i64),
         processing_time: ProcessingTime,
     ) -> bool {
+        if !processing_time.stands.is_zero() {
+            let stall_ns = nanos(processing_time.stands);
+            let session_ns = nanos(self.config.session);
+            self.host.emit(ConsumerEvent::Stalls { stall_ns, session_ns });
+        }
         self.host.clock().sleep(processing_time.stands).await;
         self.sleep_with_heartbeats(self.now() + processing_time.works).await;
         if !self.positions.contains_key(partition_id) {

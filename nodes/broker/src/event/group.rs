@@ -121,7 +121,7 @@ host::events! {
     }
 }
 
-fn format_partitions(partitions: &[PartitionId]) -> String {
+pub(super) fn format_partitions(partitions: &[PartitionId]) -> String {
     match partitions {
         [] => "nothing".into(),
         _ => partitions.iter().map(PartitionId::to_string).collect::<Vec<_>>().join(" "),
