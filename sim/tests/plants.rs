@@ -74,8 +74,10 @@ const LEASE_BUGS: &[BugCase] = &[
     bug_case("lease_on_wall_clock", "lease_exclusive", MIXED_SCENARIO, 100),
     bug_case("lease_on_monotonic_clock", "lease_exclusive", "sim/tests/sleeping_leader.toml", 40),
     bug_case("log_never_compacted", "wal_bounded", MIXED_SCENARIO, 10),
+    bug_case("snapshots_never_removed", "snapshots_bounded", "swarm_settings", 10),
     bug_case("vote_right_after_boot", "lease_exclusive", "sim/tests/restarting_voter.toml", 100),
     bug_case("read_without_quorum", "read_fresh", "sim/tests/stale_leader.toml", 60),
+    bug_case("read_confirmed_by_old_reply", "read_fresh", "swarm_settings", 100),
 ];
 
 #[test]

@@ -13,6 +13,7 @@ const TAIL_BIT_ROT_SCENARIO: &str = "sim/tests/rested_log.toml";
 const WIPED_JOINER_SCENARIO: &str = "sim/tests/emptied_joiner.toml";
 const STALE_FETCH_SCENARIO: &str = "sim/tests/emptied_speaker.toml";
 const CONSUMER_GROUP_SCENARIO: &str = "sim/tests/readers.toml";
+const GROUP_SWARM_SCENARIO: &str = "swarm_groups";
 const SHORT_RETENTION_SCENARIO: &str = "sim/tests/brief_logs.toml";
 
 /// The checks that immediately detect an in-sync replica with missing records.
@@ -125,6 +126,22 @@ const GROUP_BUGS: &[BugCase] = &[
     bug_case("silence_ignored", "group_settles", CONSUMER_GROUP_SCENARIO, 10),
 ];
 
+/// The checks of the steady state. A cluster that is stuck often fails several of them.
+const STEADY_STATE_CHECKS: &[&str] =
+    &["consumers_keep_up", "fully_replicated", "groups_stable", "requests_succeed"];
+
+/// Bugs that stall clients or reduce redundancy, but lose no data.
+const LIVENESS_BUGS: &[BugCase] = &[
+    bug_case("leave_starts_no_rebalance", "groups_stable", GROUP_SWARM_SCENARIO, 4)
+        .allow_failed_checks(STEADY_STATE_CHECKS),
+    bug_case("heartbeat_hides_rebalance", "consumers_keep_up", GROUP_SWARM_SCENARIO, 4)
+        .allow_failed_checks(STEADY_STATE_CHECKS),
+    bug_case("isr_never_expands", "fully_replicated", GROUP_SWARM_SCENARIO, 4)
+        .allow_failed_checks(STEADY_STATE_CHECKS),
+    bug_case("isr_never_expands", "requests_succeed", GROUP_SWARM_SCENARIO, 10)
+        .allow_failed_checks(STEADY_STATE_CHECKS),
+];
+
 /// Bugs in retention.
 const RETENTION_BUGS: &[BugCase] = &[
     bug_case("deleted_too_early", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 20)
@@ -133,13 +150,14 @@ const RETENTION_BUGS: &[BugCase] = &[
 ];
 
 /// All tables of broker bugs.
-pub const ALL_BROKER_BUG_CASES: [&[BugCase]; 7] = [
+pub const ALL_BROKER_BUG_CASES: [&[BugCase]; 8] = [
     REPLICATION_BUGS,
     DATA_LOSS_BUGS,
     DAMAGED_DISK_BUGS,
     EPOCH_BUGS,
     PRODUCER_BUGS,
     GROUP_BUGS,
+    LIVENESS_BUGS,
     RETENTION_BUGS,
 ];
 
@@ -167,6 +185,11 @@ fn leader_epoch_bugs_are_caught() {
 #[test]
 fn consumer_group_bugs_are_caught() {
     assert_all_caught(GROUP_BUGS);
+}
+
+#[test]
+fn liveness_bugs_are_caught() {
+    assert_all_caught(LIVENESS_BUGS);
 }
 
 #[test]

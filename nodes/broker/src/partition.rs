@@ -419,7 +419,8 @@ impl Partition {
         let early = self.rules.injected_bugs.joins_isr_early;
         let ReplicaRole::Leader(leader_state) = &mut self.role else { return };
         let can_join = !leader_state.isr.contains(&follower)
-            && !leader_state.fenced_replicas.contains(&follower);
+            && !leader_state.fenced_replicas.contains(&follower)
+            && !self.rules.injected_bugs.isr_never_expands;
         if !can_join || leader_state.pending_isr.is_some() {
             return;
         }

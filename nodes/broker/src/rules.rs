@@ -24,6 +24,7 @@ host::plants! {
         unclean_elected = "the controller elects any live replica, even one outside the ISR",
         min_isr_ignored = "acks=all is accepted when the ISR is smaller than min.insync.replicas",
         restart_keeps_epoch = "a restarted leader keeps its previous leader epoch",
+        isr_never_expands = "a follower that has left the ISR never rejoins it",
         joins_isr_early = "a follower joins the ISR before it reaches the high watermark",
         follower_acks_before_sync = "a follower fetches the next records before it has fsynced the previous ones",
         wait_outlives_epoch = "a former leader acknowledges produce requests that were waiting for replicas",
@@ -40,6 +41,8 @@ host::plants! {
         offset_one_ahead = "OffsetFetch returns the committed offset plus one",
         offsets_read_anywhere = "every broker serves committed offsets from its own, possibly stale, state",
         part_of_leader = "every group member receives the group leader's assignment",
+        leave_starts_no_rebalance = "LeaveGroup removes the member without reassigning its partitions",
+        heartbeat_hides_rebalance = "a heartbeat response does not report that the group is rebalancing",
         silence_ignored = "a group waits indefinitely for dead members",
     }
 }

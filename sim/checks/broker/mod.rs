@@ -3,6 +3,7 @@
 
 // Shared by the checks below.
 mod candidates;
+mod consumers;
 mod flow;
 mod in_sync;
 mod partition;
@@ -14,9 +15,12 @@ cfg_if! {
         mod brokers;
         mod commits_never_lost;
         mod consumer_below_high_watermark;
+        mod consumers_keep_up;
         mod deleted_stays_deleted;
         mod epoch_monotonic;
+        mod fully_replicated;
         mod group_settles;
+        mod groups_stable;
         mod high_watermark_monotonic;
         mod idempotent_once;
         mod isr_expanded;

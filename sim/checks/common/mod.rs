@@ -6,3 +6,4 @@ pub(crate) mod entry;
 pub(crate) mod node;
 pub(crate) mod phase;
 pub(crate) mod statistics;
+pub(crate) mod steady_state;

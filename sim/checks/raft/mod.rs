@@ -4,6 +4,7 @@
 // Shared by the checks below.
 mod configs;
 mod counter;
+mod files_bounded;
 mod group;
 
 cfg_if! {
@@ -36,6 +37,7 @@ cfg_if! {
         mod snapshot_installed;
         mod snapshot_starved;
         mod snapshots;
+        mod snapshots_bounded;
         mod state_machine_safety;
         mod threads;
         mod waiters_bounded;

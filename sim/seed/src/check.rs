@@ -6,6 +6,7 @@
 //! the durability of data from the simulator, not from what a node reports.
 
 use std::any::{Any, TypeId};
+use std::time::Duration;
 
 use host::{Event, Mono, Role};
 
@@ -475,6 +476,20 @@ pub struct CheckSettings {
     pub final_fault: FinalFault,
     /// Whether the scenario lists no checks and therefore uses its node's default checks.
     pub uses_default_checks: bool,
+    /// When the steady state is, if the scenario has `recovery` or `check.steady_from`.
+    pub steady_state: Option<SteadyPeriod>,
+}
+
+/// The part of a run in which the cluster must serve its clients without errors or delays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SteadyPeriod {
+    /// Whether it is the end of the load phase. Otherwise it is the end of the recovery phase.
+    pub is_under_faults: bool,
+    /// The time from the start of that phase.
+    pub delay: Duration,
+    /// Its length, unless the clients finish early.
+    pub length: Duration,
 }
 
 /// A check's state and logic for one run.

@@ -482,6 +482,7 @@ impl ConsumerGroup {
         }
         member.renew_session(now);
         match phase {
+            RebalancePhase::Joining { .. } if self.bugs.heartbeat_hides_rebalance => Ok(()),
             RebalancePhase::Joining { .. } | RebalancePhase::LoggingGeneration => {
                 Err(ResponseError::RebalanceInProgress)
             }
@@ -533,7 +534,9 @@ impl ConsumerGroup {
                 instance_id: identity.instance_id.clone(),
             })?;
             self.drop_member(&id, &mut effects);
-            self.prepare_rebalance(now, &mut effects);
+            if !self.bugs.leave_starts_no_rebalance || self.members.is_empty() {
+                self.prepare_rebalance(now, &mut effects);
+            }
         }
         self.try_complete_join(now, &mut effects);
         Ok(effects)

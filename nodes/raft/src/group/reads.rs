@@ -117,6 +117,7 @@ impl RaftGroup {
     pub(crate) fn on_read_index(&mut self, context: &[u8], index: u64) {
         let Ok(number) = context.try_into().map(u64::from_le_bytes) else { return };
         self.resolved_read_request_id = self.resolved_read_request_id.max(number);
+        let number = if self.injected_bugs.read_confirmed_by_old_reply { u64::MAX } else { number };
         while self.unconfirmed_reads.front().is_some_and(|(n, ..)| *n <= number) {
             let (_, _, replies) =
                 self.unconfirmed_reads.pop_front().expect("checked by the loop condition");

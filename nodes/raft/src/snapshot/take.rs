@@ -216,6 +216,9 @@ impl Snapshotter {
 
     /// Removes superseded files. If a removal fails, the next boot removes the file.
     async fn remove_superseded(&self, group: u32, before: u64) {
+        if self.injected_bugs.snapshots_never_removed {
+            return;
+        }
         let disk = self.host.disk();
         let mut oldest = snapshot_path(group, before);
         let prefix = format!("snap/{group}-");

@@ -11,5 +11,6 @@ cfg_if! {
         mod latency;
         mod linearizable;
         mod read_fresh;
+        mod requests_succeed;
     }
 }

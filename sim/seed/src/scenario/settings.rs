@@ -1,11 +1,13 @@
 //! Scenario keys that are stored only in `Scenario::effective`: `duration_jitter`, and `model`,
-//! `consistency` and `final_fault` of `[check]`. An omitted key is not listed among the effective
-//! values, so it does not change the hash of a scenario.
+//! `consistency`, `final_fault` and `steady_from` of `[check]`. An omitted key is not listed among
+//! the effective values, so it does not change the hash of a scenario.
+
+use std::time::Duration;
 
 use host::settings::{Setting, SettingField, Settings, Text};
 use host::unit::Ratio;
 
-use crate::check::{CheckSettings, FinalFault};
+use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
 use crate::doc::{EffectiveSetting, SettingsReader};
 
 host::settings! {
@@ -24,6 +26,10 @@ host::settings! {
         /// The fault injected into all nodes simultaneously before clients read their data back:
         /// `power_loss`, `crash` or `none`.
         final_fault: FinalFaultSetting = "power_loss";
+        /// Moves the steady state, which `requests_succeed` and similar checks examine, from the
+        /// second half of `recovery` into the load phase: it begins this long after the start of
+        /// that phase. The cluster must then serve its clients despite the faults that are active.
+        steady_from: Duration = "0ns", "0ns..1d";
     }
 
     /// The keys at the top level.
@@ -36,8 +42,13 @@ host::settings! {
 }
 
 /// The full names of the keys, which `--set` accepts even if a scenario omits them.
-pub const OPTIONAL_KEYS: &[&str] =
-    &[DURATION_JITTER_KEY, "check.model", "check.consistency", "check.final_fault"];
+pub const OPTIONAL_KEYS: &[&str] = &[
+    DURATION_JITTER_KEY,
+    "check.model",
+    "check.consistency",
+    "check.final_fault",
+    "check.steady_from",
+];
 
 const DURATION_JITTER_KEY: &str = "duration_jitter";
 
@@ -54,7 +65,19 @@ pub(super) fn parse_check_settings(values: &[EffectiveSetting]) -> CheckSettings
         value.key == "check.always" && value.origin.starts_with("default")
     };
     let uses_default_checks = consistency.is_none() && values.iter().any(is_node_default);
-    CheckSettings { model_name, consistency, final_fault, uses_default_checks }
+    let steady_state = steady_state(values);
+    CheckSettings { model_name, consistency, final_fault, uses_default_checks, steady_state }
+}
+
+fn steady_state(values: &[EffectiveSetting]) -> Option<SteadyPeriod> {
+    let duration = |key| parse_setting(values, key).unwrap_or(Duration::ZERO);
+    let from = duration("check.steady_from");
+    if !from.is_zero() {
+        let length = duration("duration").saturating_sub(from);
+        return Some(SteadyPeriod { is_under_faults: true, delay: from, length });
+    }
+    let half = duration("recovery") / 2;
+    (!half.is_zero()).then_some(SteadyPeriod { is_under_faults: false, delay: half, length: half })
 }
 
 /// The maximum fraction by which a seed may lengthen the load phase.

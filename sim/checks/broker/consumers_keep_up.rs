@@ -1,0 +1,175 @@
+//! In the steady state, every consumer and every consumer group processes each record within the
+//! time in parentheses after its leader appended it. This detects a partition without an owner, a
+//! rebalance that waits for a timeout, a stuck high watermark, and a consumer that never catches up.
+//!
+//! A record is exempt if its consumers are disturbed (see `consumers`) before they process it. The
+//! time must cover a rebalance, which takes a few heartbeats and fetches, and the consumers' `work`.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use broker::PartitionId;
+use broker::event::{BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent};
+use seed::Time;
+use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::event::KernelEvent;
+use seed::evidence::CheckEvidence;
+use seed::registry::CheckDefinition;
+
+use crate::broker::consumers::{ConsumerTracker, Subscriber};
+use crate::common::entry::define_liveness_check;
+use crate::common::steady_state::{DelayLimit, SteadyState};
+
+const NAME: &str = "consumers_keep_up";
+
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
+    "in the steady state, every consumer and consumer group processes each record \
+     within the time in parentheses, unless a member starts, stops or stalls meanwhile",
+    |argument| {
+        Ok(Box::new(ConsumersKeepUp {
+            limit: DelayLimit::parse(NAME, argument)?,
+            steady_state: SteadyState::default(),
+            consumers: ConsumerTracker::default(),
+            backlogs: BTreeMap::new(),
+            checked_count: 0,
+        }))
+    },
+);
+
+/// What one subscriber still has to process of one partition.
+#[derive(Default)]
+struct Backlog {
+    /// The offset after the last processed record, or `None` before the first.
+    position: Option<i64>,
+    /// The append time and last offset of each unprocessed batch, oldest first.
+    batches: VecDeque<(Time, i64)>,
+}
+
+impl Backlog {
+    /// Removes the batches that end before `offset`, and returns their number.
+    fn remove_before(&mut self, offset: i64) -> usize {
+        let count = self.batches.partition_point(|(_, last)| *last < offset);
+        self.batches.drain(..count).count()
+    }
+}
+
+struct ConsumersKeepUp {
+    limit: DelayLimit,
+    steady_state: SteadyState,
+    consumers: ConsumerTracker,
+    backlogs: BTreeMap<(Subscriber, PartitionId), Backlog>,
+    checked_count: u64,
+}
+
+impl ConsumersKeepUp {
+    fn on_append(&mut self, now: Time, partition_id: &PartitionId, last: i64) {
+        for subscriber in self.consumers.subscribers() {
+            let mut active = self.consumers.active(&subscriber, now);
+            let reader = active.find(|(_, consumer)| consumer.partitions.contains(partition_id));
+            let Some((_, consumer)) = reader else { continue };
+            let key = (subscriber.clone(), partition_id.clone());
+            let backlog = self.backlogs.entry(key).or_default();
+            if backlog.position.is_some() || !consumer.skips_backlog {
+                backlog.batches.push_back((now, last));
+            }
+        }
+    }
+
+    fn on_processed(&mut self, subscriber: Subscriber, partition_id: &PartitionId, end: i64) {
+        let backlog = self.backlogs.entry((subscriber, partition_id.clone())).or_default();
+        backlog.position = Some(end);
+        self.checked_count += backlog.remove_before(end) as u64;
+    }
+
+    fn on_deleted(&mut self, partition_id: &PartitionId, start: i64) {
+        for ((_, known), backlog) in &mut self.backlogs {
+            if known == partition_id {
+                backlog.remove_before(start);
+            }
+        }
+    }
+
+    fn report_overdue_batches(&mut self, view: &CheckView<'_>) {
+        let now = view.now();
+        for ((subscriber, partition_id), backlog) in &mut self.backlogs {
+            if backlog.batches.front().is_none_or(|(at, _)| !self.limit.is_exceeded(*at, now)) {
+                continue;
+            }
+            let since = self.consumers.undisturbed_since(subscriber, now).unwrap_or(Time::MAX);
+            backlog.batches.retain(|(at, _)| *at >= since);
+            let Some((at, last)) = backlog.batches.front() else { continue };
+            if self.limit.is_exceeded(*at, now) {
+                let progress =
+                    backlog.position.map_or("it has processed no record".into(), |end| {
+                        format!("its position is {end}")
+                    });
+                let name = subscriber.name(view);
+                let limit = self.limit;
+                let text = format!(
+                    "{name} did not process offset {last} of {partition_id} within {limit}; \
+                     {progress}"
+                );
+                self.steady_state.report(view, text);
+            }
+        }
+    }
+}
+
+impl Check for ConsumersKeepUp {
+    hears!(KernelEvent, BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent);
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        self.steady_state.configure(settings);
+        self.limit.check_fits(NAME, settings)
+    }
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let is_steady = self.steady_state.started_at(view).is_some();
+        if is_steady {
+            self.report_overdue_batches(view);
+        }
+        if let Some(event) = observed.get() {
+            self.consumers.record(observed.at, observed.host, event);
+        }
+        match observed.get() {
+            Some(BrokerEvent::Appended { place, last, leads: true, .. }) if is_steady => {
+                self.on_append(observed.at, place, *last)
+            }
+            Some(BrokerEvent::LogStarts { place, start }) => self.on_deleted(place, *start),
+            Some(BrokerEvent::Deleted { place, .. }) => self.on_deleted(place, i64::MAX),
+            _ => {}
+        }
+        if let Some(GroupEvent::Consumed { place, group, end, .. }) = observed.get() {
+            self.on_processed(Subscriber::Group(group.clone()), place, *end);
+        }
+        if let Some(RecordEvent::Read { place, offset, count, .. }) = observed.get()
+            && let Some(subscriber @ Subscriber::Standalone { .. }) =
+                self.consumers.subscriber_of(observed.host)
+        {
+            self.on_processed(subscriber.clone(), place, offset + *count as i64);
+        }
+        Ok(())
+    }
+
+    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
+        self.steady_state.status()
+    }
+
+    /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
+    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
+        Some(true)
+    }
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let evidence =
+            self.steady_state.evidence(view, NAME, self.checked_count, "batches consumed in time");
+        if self.consumers.subscribers().is_empty() && !view.faults_had_effect() {
+            return evidence
+                .with_vacuity_reason(format!("`{NAME}` checked nothing: no consumer ran"));
+        }
+        evidence
+    }
+}

@@ -1,0 +1,158 @@
+//! After all faults are healed, every partition has a leader whose ISR contains all its replicas. In
+//! the steady state, if the scenario has one, no ISR or leader changes and no broker is fenced. This
+//! detects lost redundancy, which clients notice only at the next failure.
+//!
+//! A partition's replicas are the brokers that have opened its log. Nothing is required while a
+//! broker stays down because its disk is damaged.
+
+use std::collections::BTreeSet;
+
+use broker::PartitionId;
+use broker::event::BrokerEvent;
+use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::event::KernelEvent;
+use seed::evidence::CheckEvidence;
+use seed::registry::CheckDefinition;
+
+use crate::broker::partition::{
+    PerPartition, broker_id_of_host, format_broker_names, get_or_default,
+};
+use crate::common::entry::{define_liveness_check, make_without_argument};
+use crate::common::node::termination_cause;
+use crate::common::steady_state::{SteadyState, is_any_node_damaged_and_down};
+
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
+    "after all faults are healed, every partition has a leader and all its replicas are in sync; \
+     in the steady state, no leader or ISR changes",
+    make_without_argument::<FullyReplicated>,
+);
+
+struct Leader {
+    broker: i32,
+    epoch: i32,
+    isr: Vec<i32>,
+}
+
+#[derive(Default)]
+struct Replication {
+    replicas: BTreeSet<i32>,
+    leader: Option<Leader>,
+    /// The newest epoch that had a leader, or `None` for a new or deleted partition.
+    newest_epoch: Option<i32>,
+}
+
+impl Replication {
+    fn describe_shortfall(&self, partition_id: &PartitionId) -> Option<String> {
+        let Some(leader) = &self.leader else {
+            let replicas: Vec<i32> = self.replicas.iter().copied().collect();
+            let replicas = format_broker_names(&replicas);
+            return Some(format!("{partition_id} has no leader; its log is on {replicas}"));
+        };
+        let lagging = self.replicas.iter().copied().filter(|broker| !leader.isr.contains(broker));
+        let lagging: Vec<i32> = lagging.collect();
+        (!lagging.is_empty()).then(|| {
+            let lagging = format_broker_names(&lagging);
+            format!("the ISR of {partition_id}, which n{} leads, lacks {lagging}", leader.broker)
+        })
+    }
+}
+
+#[derive(Default)]
+struct FullyReplicated {
+    steady_state: SteadyState,
+    partitions: PerPartition<Replication>,
+}
+
+impl FullyReplicated {
+    fn record(&mut self, broker: i32, event: &BrokerEvent) {
+        match event {
+            BrokerEvent::LogOpened { place, .. } => {
+                get_or_default(&mut self.partitions, place).replicas.insert(broker);
+            }
+            BrokerEvent::LeaderBegins { place, epoch, isr, .. }
+            | BrokerEvent::IsrChanged { place, epoch, isr, .. } => {
+                let partition = get_or_default(&mut self.partitions, place);
+                if partition.newest_epoch <= Some(*epoch) {
+                    partition.newest_epoch = Some(*epoch);
+                    partition.leader = Some(Leader { broker, epoch: *epoch, isr: isr.clone() });
+                }
+            }
+            BrokerEvent::LeaderEnds { place, epoch } => {
+                let partition = get_or_default(&mut self.partitions, place);
+                partition.leader.take_if(|leader| leader.epoch == *epoch);
+            }
+            BrokerEvent::Deleted { place, epoch } => {
+                let partition = get_or_default(&mut self.partitions, place);
+                partition.replicas.remove(&broker);
+                partition.leader.take_if(|leader| leader.epoch < *epoch);
+                partition.newest_epoch.take_if(|newest| *newest < *epoch);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether `event` changes a leader or an ISR. The first leader of a partition is no change.
+    fn is_change(&self, event: &BrokerEvent) -> bool {
+        match event {
+            BrokerEvent::Fenced { .. } | BrokerEvent::IsrAsked { .. } => true,
+            BrokerEvent::LeaderBegins { place, .. } => {
+                self.partitions.get(place).is_some_and(|known| known.newest_epoch.is_some())
+            }
+            _ => false,
+        }
+    }
+
+    fn existing_partitions(&self) -> impl Iterator<Item = (&PartitionId, &Replication)> {
+        self.partitions.iter().filter(|(_, partition)| !partition.replicas.is_empty())
+    }
+}
+
+impl Check for FullyReplicated {
+    hears!(KernelEvent, BrokerEvent);
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        self.steady_state.configure(settings);
+        Ok(())
+    }
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let broker = broker_id_of_host(observed.host);
+        if termination_cause(observed).is_some() {
+            for partition in self.partitions.values_mut() {
+                partition.leader.take_if(|leader| leader.broker == broker);
+            }
+        }
+        let Some(event) = observed.get() else { return Ok(()) };
+        if self.is_change(event) && self.steady_state.started_at(view).is_some() {
+            let change = host::Event::text(event);
+            self.steady_state
+                .report(view, format!("replication is not stable: n{broker} {change}"));
+        }
+        self.record(broker, event);
+        Ok(())
+    }
+
+    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
+        let mut partitions = self.existing_partitions();
+        let shortfall = partitions.find_map(|(id, partition)| partition.describe_shortfall(id));
+        match shortfall.filter(|_| !is_any_node_damaged_and_down(view)) {
+            Some(text) => LivenessStatus::Awaits(text),
+            None => self.steady_state.status(),
+        }
+    }
+
+    /// Clients can read back without full replication, so its absence excuses no failed read.
+    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
+        Some(true)
+    }
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let is_checked = !is_any_node_damaged_and_down(view);
+        let count = if is_checked { self.existing_partitions().count() as u64 } else { 0 };
+        CheckEvidence::default().with_count(count, "partitions fully replicated")
+    }
+}

@@ -1,0 +1,121 @@
+//! The steady state: the part of a run in which the cluster has had time to adapt to its faults, and
+//! must serve clients without errors or delays. It is the second half of the recovery phase, or with
+//! `check.steady_from` the end of the load phase.
+//!
+//! A run has no steady state if a node stays down because its disk is damaged.
+
+use host::unit::{nanos, parse_duration, show_duration, show_millis};
+use seed::Time;
+use seed::check::{CheckSettings, CheckView, LivenessStatus, SteadyPeriod};
+use seed::evidence::CheckEvidence;
+
+/// Tells when the steady state is, and keeps the first violation in it.
+#[derive(Default)]
+pub(crate) struct SteadyState {
+    period: Option<SteadyPeriod>,
+    violation: Option<String>,
+}
+
+impl SteadyState {
+    pub(crate) fn configure(&mut self, settings: &CheckSettings) {
+        self.period = settings.steady_state;
+    }
+
+    /// Returns the start and, once it is known, the end.
+    fn start_and_end(&self, view: &CheckView<'_>) -> Option<(Time, Option<Time>)> {
+        let period = self.period?;
+        let times = view.phase_times();
+        if period.is_under_faults {
+            Some((times.load_began? + nanos(period.delay), times.healed))
+        } else {
+            Some((times.healed? + nanos(period.delay), times.load_ended))
+        }
+    }
+
+    /// Returns the start of the steady state, if the run is in it now. Its last instant is included.
+    pub(crate) fn started_at(&self, view: &CheckView<'_>) -> Option<Time> {
+        let (start, end) = self.start_and_end(view)?;
+        let is_within = view.now() > start && end.is_none_or(|end| view.now() <= end);
+        (is_within && !is_any_node_damaged_and_down(view)).then_some(start)
+    }
+
+    /// Whether the steady state ends at this instant.
+    pub(crate) fn ends_now(&self, view: &CheckView<'_>) -> bool {
+        self.start_and_end(view).is_some_and(|(_, end)| end == Some(view.now()))
+    }
+
+    /// Records a violation that was detected now, unless there was an earlier one.
+    pub(crate) fn report(&mut self, view: &CheckView<'_>, text: impl AsRef<str>) {
+        let start = self.started_at(view).unwrap_or(view.now());
+        self.violation.get_or_insert_with(|| {
+            let now = show_millis(view.now());
+            let start = show_millis(start);
+            format!("{} (at {now} ms; the steady state began at {start} ms)", text.as_ref())
+        });
+    }
+
+    pub(crate) fn status(&self) -> LivenessStatus {
+        self.violation.clone().map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
+    }
+
+    /// Returns the evidence of `check`, which examined `count` items. The run is vacuous if its
+    /// clients stopped before the steady state.
+    pub(crate) fn evidence(
+        &self,
+        view: &CheckView<'_>,
+        check: &str,
+        count: u64,
+        items: &'static str,
+    ) -> CheckEvidence {
+        let evidence = CheckEvidence::default().with_count(count, items);
+        let why = match self.start_and_end(view) {
+            _ if self.period.is_none() => "the run has no steady state; set `recovery`",
+            Some((start, Some(end))) if end <= start => {
+                "the clients finished before the steady state; raise their `count`"
+            }
+            _ => return evidence,
+        };
+        evidence.with_vacuity_reason(format!("`{check}` checked nothing: {why}"))
+    }
+}
+
+pub(crate) fn is_any_node_damaged_and_down(view: &CheckView<'_>) -> bool {
+    (0..view.node_count()).any(|host| view.has_refused_to_serve(host))
+}
+
+/// The longest delay that a check accepts in the steady state.
+#[derive(Clone, Copy)]
+pub(crate) struct DelayLimit(std::time::Duration);
+
+impl DelayLimit {
+    /// Parses the argument of `check`.
+    pub(crate) fn parse(check: &str, argument: Option<&str>) -> Result<DelayLimit, String> {
+        let example = format!("for example `{check}(500ms)`");
+        let text = argument.ok_or_else(|| format!("a duration is required, {example}"))?;
+        let limit = parse_duration(text)?;
+        if limit.is_zero() {
+            return Err(format!("the duration must be greater than 0, {example}"));
+        }
+        Ok(DelayLimit(limit))
+    }
+
+    pub(crate) fn is_exceeded(self, since: Time, now: Time) -> bool {
+        now.saturating_sub(since) > nanos(self.0)
+    }
+
+    /// Fails if the steady state is too short for any delay to exceed the limit.
+    pub(crate) fn check_fits(self, check: &str, settings: &CheckSettings) -> Result<(), String> {
+        let Some(period) = settings.steady_state.filter(|period| period.length <= self.0) else {
+            return Ok(());
+        };
+        let key = if period.is_under_faults { "duration" } else { "recovery" };
+        let length = show_duration(period.length);
+        Err(format!("`{check}({self})` cannot fail in a steady state of {length}; raise `{key}`"))
+    }
+}
+
+impl std::fmt::Display for DelayLimit {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&show_duration(self.0))
+    }
+}

@@ -1,0 +1,133 @@
+//! In the steady state, every client operation succeeds within the time in parentheses. This
+//! detects a cluster that has a leader and consistent data, but rejects, drops or delays requests.
+//!
+//! A compare-and-set may fail. An operation that began before the steady state may have any
+//! outcome, but must end within the same time from its start.
+
+use std::collections::BTreeMap;
+
+use seed::Time;
+use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::evidence::CheckEvidence;
+use seed::registry::CheckDefinition;
+
+use crate::common::entry::define_liveness_check;
+use crate::common::steady_state::{DelayLimit, SteadyState, is_any_node_damaged_and_down};
+
+const NAME: &str = "requests_succeed";
+
+pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
+    "in the steady state, every client operation succeeds within the time in parentheses; the \
+     steady state is the second half of `recovery`, unless `check.steady_from` is set",
+    |argument| {
+        Ok(Box::new(RequestsSucceed {
+            limit: DelayLimit::parse(NAME, argument)?,
+            steady_state: SteadyState::default(),
+            pending_ops: BTreeMap::new(),
+            checked_count: 0,
+        }))
+    },
+);
+
+struct PendingOp {
+    invoked_at: Time,
+    kind: &'static str,
+    key: String,
+    is_conditional: bool,
+}
+
+struct RequestsSucceed {
+    limit: DelayLimit,
+    steady_state: SteadyState,
+    /// By the client's host and the operation's number.
+    pending_ops: BTreeMap<(usize, u64), PendingOp>,
+    checked_count: u64,
+}
+
+impl RequestsSucceed {
+    /// Checks an operation that ends now. `outcome` is `None` if it outlasts the steady state.
+    fn check_op(
+        &mut self,
+        view: &CheckView<'_>,
+        host: usize,
+        op: &PendingOp,
+        outcome: Option<OpOutcome>,
+    ) {
+        let Some(start) = self.steady_state.started_at(view) else { return };
+        self.checked_count += 1;
+        let problem = match outcome {
+            _ if self.limit.is_exceeded(op.invoked_at.max(start), view.now()) => {
+                format!("took longer than {}", self.limit)
+            }
+            _ if op.invoked_at < start => return,
+            Some(OpOutcome::Fail) if !op.is_conditional => "failed".to_string(),
+            Some(OpOutcome::Unknown) => "ended with an unknown outcome".to_string(),
+            _ => return,
+        };
+        let client = view.host_name(host);
+        self.steady_state.report(view, format!("`{} {}` of {client} {problem}", op.kind, op.key));
+    }
+}
+
+impl Check for RequestsSucceed {
+    hears!(KernelEvent, ClientEvent);
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        self.steady_state.configure(settings);
+        self.limit.check_fits(NAME, settings)
+    }
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let host = observed.host;
+        match observed.get() {
+            Some(ClientEvent::Invoked { op, kind, key, .. }) => {
+                self.pending_ops.entry((host, *op)).or_insert_with(|| PendingOp {
+                    invoked_at: observed.at,
+                    kind,
+                    key: key.clone(),
+                    is_conditional: false,
+                });
+            }
+            Some(ClientEvent::Expects { op, .. }) => {
+                self.pending_ops.entry((host, *op)).and_modify(|op| op.is_conditional = true);
+            }
+            Some(ClientEvent::Returned { op, end, .. }) => {
+                if let Some(op) = self.pending_ops.remove(&(host, *op)) {
+                    self.check_op(view, host, &op, Some(*end));
+                }
+            }
+            None if self.steady_state.ends_now(view) => {
+                for ((host, _), op) in std::mem::take(&mut self.pending_ops) {
+                    self.check_op(view, host, &op, None);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
+        self.steady_state.status()
+    }
+
+    /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
+    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
+        Some(true)
+    }
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let count = self.checked_count;
+        let evidence = self.steady_state.evidence(view, NAME, count, "requests served in time");
+        if count > 0 || !evidence.vacuity_reasons.is_empty() || is_any_node_damaged_and_down(view) {
+            return evidence;
+        }
+        evidence.with_vacuity_reason(format!(
+            "`{NAME}` checked nothing: no client sent a request in the steady state"
+        ))
+    }
+}

@@ -1,0 +1,94 @@
+//! The check behind `wal_bounded` and `snapshots_bounded`: the files in one directory of a node never
+//! exceed a size. It is sampled when a log segment is created and when a snapshot becomes durable.
+
+use host::unit::{Size, parse_size, show_size};
+use raft_driver::event::RaftEvent;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+
+use crate::common::node::node_name;
+
+/// The files that a check limits.
+#[derive(Clone, Copy)]
+pub(super) struct BoundedFiles {
+    pub(super) check: &'static str,
+    pub(super) directory: &'static str,
+    pub(super) description: &'static str,
+}
+
+pub(super) fn make_check(
+    files: BoundedFiles,
+    argument: Option<&str>,
+) -> Result<Box<dyn Check>, String> {
+    let example = format!("for example `{}(2MB)`", files.check);
+    let text = argument.ok_or(format!("a size is required, {example}"))?;
+    let max_size = parse_size(text)?;
+    if max_size.0 == 0 {
+        return Err(format!("the size must be greater than 0, {example}"));
+    }
+    Ok(Box::new(FilesBounded { files, max_size }))
+}
+
+struct FilesBounded {
+    files: BoundedFiles,
+    max_size: Size,
+}
+
+impl FilesBounded {
+    fn check_size(&self, host: usize, bytes: u64) -> Result<(), Finding> {
+        let over = bytes.saturating_sub(self.max_size.0);
+        if over == 0 {
+            return Ok(());
+        }
+        let name = node_name(host);
+        let limit = show_size(self.max_size);
+        let files = self.files.description;
+        let text = format!(
+            "the {files} of {name} take {bytes} bytes, {over} more than the limit of {limit}"
+        );
+        Err(Finding::on_host(host, text))
+    }
+}
+
+impl Check for FilesBounded {
+    hears!(RaftEvent; no entries);
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        match observed.get() {
+            Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => self
+                .check_size(
+                    observed.host,
+                    view.file_bytes_with_prefix(observed.host, self.files.directory),
+                ),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::wal_bounded::LOG_FILES;
+
+    #[test]
+    fn argument_must_be_a_positive_size_with_unit() {
+        assert!(make_check(LOG_FILES, Some("2MB")).is_ok());
+        assert!(make_check(LOG_FILES, None).err().expect("refused").contains("wal_bounded(2MB)"));
+        assert!(make_check(LOG_FILES, Some("2000")).err().expect("refused").contains("no unit"));
+        assert!(make_check(LOG_FILES, Some("0B")).is_err());
+    }
+
+    #[test]
+    fn log_may_reach_but_not_exceed_limit() {
+        let check = FilesBounded { files: LOG_FILES, max_size: Size(2_000_000) };
+        check.check_size(1, 2_000_000).unwrap();
+        let finding = check.check_size(1, 2_000_096).unwrap_err();
+        assert_eq!(
+            finding.text,
+            "the {files} of n2 take 2000096 bytes, 96 more than the limit of 2MB"
+        );
+    }
+}
