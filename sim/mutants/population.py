@@ -1,0 +1,92 @@
+"""The mutants that `cargo mutants` proposes for the replication code, in a seeded random order."""
+
+import hashlib
+import json
+import re
+import shutil
+import subprocess
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+# Globs of the mutated files, and the nodes that contain them.
+NODES_BY_GLOB = {
+    # The Raft driver.
+    "nodes/raft/src/**": ("store", "broker"),
+    # The store's sessions.
+    "nodes/store/src/session.rs": ("store",),
+    # The broker's replication.
+    "nodes/broker/src/{follow,partition,replica,replicas,waits,watermark}.rs": ("broker",),
+    "nodes/broker/src/partition/**": ("broker",),
+    "nodes/broker/src/log/{epochs,truncate}.rs": ("broker",),
+    "nodes/broker/src/control/{alter_partition,eligible_replicas,liveness}.rs": ("broker",),
+    # The broker's groups.
+    "nodes/broker/src/groups/**": ("broker",),
+    "nodes/broker/src/{control/groups,serve/groups,serve/commits}.rs": ("broker",),
+}
+# This file runs only if a bug is injected.
+EXCLUDED_FILE = "nodes/raft/src/group/injected_bugs.rs"
+
+
+@dataclass(frozen=True)
+class Span:
+    """A range of characters in a source file."""
+
+    start: int
+    end: int
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """One change to a function."""
+
+    name: str
+    diff: str
+    file: str
+    nodes: tuple[str, ...]
+    # None for a change to a constant.
+    function: Span | None
+    replaced: Span
+    replacement: str
+
+
+def list_in_random_order(project: Path, draw: int) -> list[Mutant]:
+    """Orders mutants by a hash without line numbers, so most edits leave a sample unchanged."""
+    if not shutil.which("cargo-mutants"):
+        sys.exit("error: cargo-mutants is not on PATH; run `cargo install --locked cargo-mutants`")
+    occurrences: Counter[str] = Counter()
+    mutants_by_hash = {}
+    for glob, nodes in NODES_BY_GLOB.items():
+        command = ["cargo", "mutants", "--list", "--json", "--workspace"]
+        command += ["--file", glob, "--exclude", EXCLUDED_FILE]
+        listed = json.loads(subprocess.check_output(command, cwd=project))
+        if not listed:
+            sys.exit(f"error: no mutant matches {glob}; update NODES_BY_GLOB")
+        for entry in listed:
+            description = re.sub(r":\d+:\d+", "", entry["name"], count=1)
+            occurrences[description] += 1
+            key = f"{draw} {description} {occurrences[description]}"
+            mutants_by_hash[hashlib.sha256(key.encode()).digest()] = parse(project, entry, nodes)
+    return [mutant for _, mutant in sorted(mutants_by_hash.items())]
+
+
+def parse(project: Path, entry: dict[str, Any], nodes: tuple[str, ...]) -> Mutant:
+    lines = (project / entry["file"]).read_text().split("\n")
+
+    def offset(position: dict[str, int]) -> int:
+        return sum(len(line) + 1 for line in lines[: position["line"] - 1]) + position["column"] - 1
+
+    def span(item: dict[str, Any]) -> Span:
+        return Span(offset(item["span"]["start"]), offset(item["span"]["end"]))
+
+    return Mutant(
+        name=entry["name"].removeprefix("nodes/").replace("/src/", "/", 1),
+        diff=entry["diff"],
+        file=entry["file"],
+        nodes=nodes,
+        function=span(entry["function"]) if entry["function"] else None,
+        replaced=span(entry),
+        replacement=entry["replacement"],
+    )

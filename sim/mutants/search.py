@@ -1,0 +1,80 @@
+"""Sweeps the default swarms with one mutant enabled, until a sweep fails."""
+
+import json
+import os
+import subprocess
+import tempfile
+import tomllib
+from dataclasses import dataclass
+
+from scratch import SWITCH_VARIABLE, Scratch
+
+# A mutant may loop forever or allocate without bound.
+SEED_LIMITS = ["--seed-timeout=20s", "--memory=2GiB"]
+# The exit codes of a sweep that could not start, or was interrupted.
+FIRST_USAGE_EXIT_CODE = 64
+
+
+@dataclass
+class SearchResult:
+    seeds: int = 0
+    cpu_seconds: float = 0
+    # What caught the mutant, or None.
+    swarm: str | None = None
+    check: str | None = None
+    seed: int | None = None
+
+
+@dataclass
+class SwarmProgress:
+    name: str
+    next_seed: int = 0
+    cpu_seconds: float = 0
+
+
+def search(
+    scratch: Scratch, number: int, nodes: tuple[str, ...] | None, budget: float
+) -> SearchResult:
+    """Gives each swarm of `nodes` an equal share of `budget` CPU seconds, in growing sweeps."""
+    swarms = [
+        SwarmProgress(path.stem)
+        for path in sorted(scratch.directory.glob("sim/scenarios/swarm*.toml"))
+        if nodes is None or tomllib.loads(path.read_text())["cluster"]["node"] in nodes
+    ]
+    result = SearchResult()
+    while result.cpu_seconds < budget and not result.check:
+        swarm = min(swarms, key=lambda swarm: swarm.cpu_seconds)
+        seeds = range(swarm.next_seed, swarm.next_seed + 2 + swarm.next_seed // 4)
+        lines, cpu_seconds = sweep(scratch, number, swarm.name, seeds)
+        swarm.next_seed = seeds.stop
+        swarm.cpu_seconds += cpu_seconds
+        result.seeds += len(seeds)
+        result.cpu_seconds += cpu_seconds
+        summary = json.loads(lines[-1])["summary"]
+        if summary["kinds"]:
+            kind = min(summary["kinds"], key=lambda kind: kind["first_seed"])
+            result.swarm = swarm.name
+            result.check = kind["check"] or kind["class"]
+            result.seed = kind["first_seed"]
+        elif summary["exit"] and not summary["passed"]:
+            result.swarm = swarm.name
+            result.check = "vacuous"
+    return result
+
+
+def sweep(scratch: Scratch, number: int, swarm: str, seeds: range) -> tuple[list[str], float]:
+    """Returns the JSON lines of a sweep, and the CPU seconds of all its processes."""
+    with tempfile.TemporaryDirectory() as out:
+        command = [str(scratch.binary), "sweep", swarm, f"--seeds={seeds.start}..{seeds.stop}"]
+        command += ["--jobs=1", "--format=json", f"--out={out}", *SEED_LIMITS]
+        environment = {**os.environ, SWITCH_VARIABLE: str(number)}
+        process = subprocess.Popen(
+            command, cwd=scratch.directory, env=environment, stdout=subprocess.PIPE, text=True
+        )
+        assert process.stdout
+        lines = process.stdout.readlines()
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+    if not 0 <= process.returncode < FIRST_USAGE_EXIT_CODE:
+        raise subprocess.CalledProcessError(process.returncode, command)
+    return lines, usage.ru_utime + usage.ru_stime
