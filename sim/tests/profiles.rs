@@ -71,3 +71,29 @@ fn constants_based_on_a_setting_have_its_default() {
         }
     }
 }
+
+/// Returns the sorted values of `metric` in nine seeds of one client's 300 writes.
+fn metric_of_short_runs(sets: &str, metric: &str) -> Vec<f64> {
+    let dir = crate::program::scratch_dir(&format!("short-runs-{}", sets.len()));
+    let scenario = dir.join("steady.toml");
+    std::fs::write(&scenario, "title = \"Steady\"\nlike = \"leader_crash\"\nfault = []\n").unwrap();
+    let value = |seed| {
+        let line = format!(
+            "{} --seed {seed} --set hosts=3 clients=1 count=300 value=1KB think=0ns {sets}",
+            scenario.display()
+        );
+        crate::program::run_scenario(&line)["measures"][metric].as_f64().unwrap()
+    };
+    let mut values: Vec<f64> = (0..9).map(value).collect();
+    values.sort_by(f64::total_cmp);
+    values
+}
+
+#[test]
+fn bursts_keep_the_slowest_fsyncs_out_of_most_runs() {
+    // With independent samples, 15 of a leader's 300 fsyncs take more than 15 ms.
+    let disk = "disk_sync=1ms..16ms";
+    let independent = metric_of_short_runs(disk, "write_p99");
+    let bursts = metric_of_short_runs(&format!("{disk} disk_burst_length=10000"), "write_p99");
+    assert!(independent[0] > 15.5 && bursts[4] < 15.5, "{independent:?} {bursts:?}");
+}

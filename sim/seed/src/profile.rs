@@ -14,6 +14,7 @@ use host::settings::{Setting, Settings};
 use host::unit::{DurationRange, Quantiles, Rate, Ratio, Size, nanos};
 
 use crate::doc::{LocatedValue, RawValue, SettingsReader};
+pub use crate::model::bursts::FsyncBursts;
 use crate::model::memory::{Collector, MemoryParams};
 
 /// Constants that a profile may omit. By default the kernel's retransmission timeouts are Linux's,
@@ -195,6 +196,7 @@ pub struct Profile {
     /// Every constant that was set explicitly, with its provenance.
     pub constants: Vec<Constant>,
     cpu_costs: BTreeMap<String, CpuCost>,
+    pub(crate) fsync_bursts: FsyncBursts,
 }
 
 impl Profile {
@@ -229,6 +231,7 @@ impl Profile {
     /// Reads the `profile` section of a scenario's document.
     pub fn read(reader: &mut SettingsReader<'_>) -> Profile {
         let hardware = reader.read_settings("profile", ".value");
+        let fsync_bursts = reader.read_settings("profile", ".value");
         let has_profile = reader.doc.has_table("profile");
         reader.read_scalar("profile", "measured");
         reader.record_effective("profile.measured");
@@ -258,7 +261,7 @@ impl Profile {
         reader.accept_below("profile.claims");
         let is_set = profile_constant_paths(reader);
         let constants = is_set.iter().map(|path| read_profile_constant(reader, path)).collect();
-        Profile { hardware, constants, cpu_costs }
+        Profile { hardware, constants, cpu_costs, fsync_bursts }
     }
 }
 

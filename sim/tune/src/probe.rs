@@ -6,6 +6,7 @@
 //!
 //! Not measured: memory, clock drift, and the CPU cost of node code, which `calibrate` measures.
 
+mod bursts;
 pub(crate) mod disk;
 mod fio;
 mod import;

@@ -4,8 +4,8 @@
 //! triggered by an fsync, by the age of the oldest dirty byte or by the amount of dirty data.
 //! Writers are throttled while the cache is over its dirty limit, and write-back starts at half of
 //! that limit. An fsync costs one device operation, the transfer of the file's dirty bytes and one
-//! flush with a sampled tail latency. These demands queue at the device, which is modelled in
-//! `share`. File contents and their durability are modelled in `files`.
+//! flush with a sampled tail latency (see `bursts`). These demands queue at the device, which is
+//! modelled in `share`. File contents and their durability are modelled in `files`.
 //!
 //! Not modelled: seeks and locality, file system journal commits, eviction (data that was read or
 //! written once counts as cached if the caller passes it as such), the 5 s period of Linux's

@@ -9,6 +9,7 @@
 //! differs between machines. Timing and contents are modelled separately: `disk` computes how long
 //! an fsync takes, and `files` tracks what it made durable.
 
+pub(crate) mod bursts;
 pub mod clock;
 pub mod disk;
 pub mod files;

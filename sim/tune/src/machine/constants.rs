@@ -5,11 +5,12 @@
 //! Not preserved: the comments of the copied file, and the `fitted_on` list of a replaced constant.
 
 use std::path::Path;
+use std::time::Duration;
 
 use host::settings::Settings;
-use host::unit::show_quantiles;
+use host::unit::{show_duration, show_quantiles};
 use kernel::doc::{RawValue, SettingsReader, TomlDoc};
-use kernel::profile::{Hardware, Profile};
+use kernel::profile::{FsyncBursts, Hardware, Profile};
 
 use kernel::error::{Error, join_problems};
 use kernel::session::Session;
@@ -104,6 +105,23 @@ impl ProfileConstants {
         self.hardware.set(name, value).unwrap_or_else(|why| panic!("{name}: {why}"));
         let fields = Hardware::fields();
         let about = fields.iter().find(|f| f.name == name).map_or("", |f| f.about).trim();
+        self.insert(name, value, about, origin);
+    }
+
+    /// Sets the constants that group slow fsyncs into bursts.
+    pub fn set_fsync_bursts(&mut self, bursts: &FsyncBursts, origin: &str) {
+        for field in FsyncBursts::fields() {
+            let value = bursts.get(field.name).expect("every field has a value");
+            self.insert(field.name, &value, field.about.trim(), origin);
+        }
+    }
+
+    /// Sets the fixed CPU cost of a kind of work.
+    pub fn set_base_cost(&mut self, kind: &str, cost: Duration, about: &str, origin: &str) {
+        self.insert(&format!("cost.{kind}.base"), &show_duration(cost), about, origin);
+    }
+
+    fn insert(&mut self, name: &str, value: &str, about: &str, origin: &str) {
         let new = ProfileConstant {
             name: name.to_string(),
             value: value.to_string(),

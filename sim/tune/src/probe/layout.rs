@@ -12,6 +12,7 @@ use report::layout::{ReportDocument, SectionPart};
 use report::table::table_row;
 use report::text::format_thousands;
 
+use super::bursts::estimate_bursts;
 use super::run::ProbeResult;
 use super::samples::LatencySamples;
 use super::survey::SampleKind;
@@ -150,6 +151,15 @@ impl ProbeResult {
                  queued behind it, by as much. etcd recommends less than {}.",
                 time(fsync_latency_at_quantile(machine, P99_PPM)),
                 time(ADVISED_FSYNC_P99_MAX)
+            ));
+        }
+        let fsyncs = self.measurements.samples_ns.get(&SampleKind::Fsync);
+        if let Some(bursts) = fsyncs.and_then(|ns| estimate_bursts(ns)) {
+            lines.push(format!(
+                "Slow fsyncs come in bursts, of about {} fsyncs. After one of the slowest 1%, the \
+                 next is also among them in {}% of the cases.",
+                bursts.disk_burst_length,
+                bursts.disk_burst_density.0 / 10_000
             ));
         }
         let max_timer_delay =

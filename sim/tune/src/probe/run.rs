@@ -7,7 +7,7 @@ use host::settings::Settings;
 use host::unit::Size;
 use kernel::error::Error;
 use kernel::parallel::ShouldStopFn;
-use kernel::profile::Hardware;
+use kernel::profile::{FsyncBursts, Hardware};
 use kernel::session::Session;
 
 use super::disk::ScratchDir;
@@ -112,7 +112,8 @@ impl ProbeResult {
 
     /// The constants that differ from the base profile's.
     pub(super) fn changed_constants(&self) -> Vec<&ProfileConstant> {
-        let all = Hardware::fields().into_iter().filter_map(|field| self.constants.get(field.name));
+        let fields = Hardware::fields().into_iter().chain(FsyncBursts::fields());
+        let all = fields.filter_map(|field| self.constants.get(field.name));
         all.filter(|constant| self.base_profile.get(&constant.name) != Some(constant)).collect()
     }
 }

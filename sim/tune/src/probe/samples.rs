@@ -8,10 +8,10 @@
 use crate::machine::shape::{KnownQuantiles, P100_PPM};
 
 /// The quantiles that are written to a profile, in parts per million. They are close enough for
-/// linear interpolation.
-const PROFILE_QUANTILES: [u32; 15] = [
+/// linear interpolation, which overstates a steep tail between distant quantiles.
+const PROFILE_QUANTILES: [u32; 19] = [
     0, 10_000, 100_000, 250_000, 500_000, 750_000, 900_000, 950_000, 980_000, 990_000, 995_000,
-    999_000, 999_900, 999_990, P100_PPM,
+    997_000, 998_000, 998_500, 999_000, 999_500, 999_900, 999_990, P100_PPM,
 ];
 
 /// A sorted, non-empty list of times in nanoseconds.

@@ -18,6 +18,7 @@ use host::Host;
 use host::real::Machine;
 use host::unit::{Rate, Size, nanos, show_duration, show_quantiles, show_rate, show_size};
 
+use super::bursts::estimate_bursts;
 use super::disk::{self, FsyncProbeLog, ScratchDir};
 use super::link::EchoConnection;
 use super::samples::{LatencySamples, round_to_three_digits};
@@ -335,6 +336,14 @@ impl HostMeasurements {
         Ok(())
     }
 
+    /// Appends the latency samples of `later`.
+    pub fn add_samples_of(&mut self, later: &HostMeasurements) {
+        for (kind, ns) in &later.samples_ns {
+            self.samples_ns.entry(kind.clone()).or_default().extend(ns);
+        }
+        self.sampling_duration += later.sampling_duration;
+    }
+
     /// Measures the bandwidths one at a time, in about `time` in total. A measurement that a signal
     /// interrupts is discarded.
     pub fn measure_bandwidths(
@@ -435,6 +444,8 @@ impl HostMeasurements {
             let flush = show_quantiles(&flush.to_quantiles());
             let what = format!("fsyncs after {what}, excluding the transfer time");
             constants.set("disk_sync", &flush, &origin(syncs, &what));
+            let bursts = estimate_bursts(&self.samples_ns[&SampleKind::Fsync]).unwrap_or_default();
+            constants.set_fsync_bursts(&bursts, &origin(syncs, "consecutive fsyncs"));
         }
         let links = config
             .peers

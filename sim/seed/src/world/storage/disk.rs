@@ -52,6 +52,8 @@ pub(crate) struct HostFileSystem {
     cached_files: BTreeSet<FileNo>,
     writeback_armed: bool,
     fsync_jitter_stream: JitterStream,
+    /// The number of fsyncs that were started, over all boots.
+    started_fsync_count: u64,
     /// The bytes written by class, over all boots.
     bytes_written_by_class: BTreeMap<&'static str, u64>,
     io_faults: IoFaults,
@@ -279,12 +281,14 @@ impl HostFileSystem {
 
     /// Samples the random number that determines the duration of an fsync.
     pub(super) fn sample_fsync_jitter(&mut self, env: &Env) -> u64 {
-        self.fsync_jitter_stream.sample(
-            &env.rng_streams,
-            "disk",
-            env.hosts.rng_key(self.host),
-            env.now(),
-        )
+        let key = env.hosts.rng_key(self.host);
+        let sample = self.fsync_jitter_stream.sample(&env.rng_streams, "disk", key, env.now());
+        let bursts = &env.profile.fsync_bursts;
+        let period = bursts.period_of(self.started_fsync_count);
+        self.started_fsync_count += 1;
+        period.map_or(sample, |period| {
+            bursts.correlate(env.rng_streams.stream("disk_burst", key, period).bits(), sample)
+        })
     }
 
     pub(super) fn begin_fsync(&mut self, file: FileNo) -> SyncMark {
