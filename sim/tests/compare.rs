@@ -16,6 +16,7 @@ fn both_sides_get_the_same_kills_and_changes() {
     let report = run_json(&format!("{line} {links}")).remove(0);
     assert!(is_empty_dir(&dir));
     assert!(report["profile"].as_str().unwrap().contains("Measured on "));
+    assert!(report["profile"].as_str().unwrap().contains("[disk_burst_length]"));
     for side in ["real", "simulated"] {
         let run = |at: usize, name: &str, run: usize| {
             report["compared"][at]["figures"][name][side][run].as_f64().unwrap()

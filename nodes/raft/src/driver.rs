@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use bytes::Bytes;
-use host::{Host, Mono, Task, Thread};
+use host::{Host, Mono, Task, Thread, Work};
 use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
 
@@ -42,6 +42,9 @@ pub(crate) use ticks::TickClock;
 
 /// `QueueGrew` is emitted again after a peer's send queue has grown by this many bytes.
 const QUEUE_REPORT_STEP_BYTES: u64 = 256_000;
+
+/// The CPU work of one iteration of the consensus loop.
+const STEP_WORK: Work = Work { kind: "raft_step", bytes: 0 };
 
 /// An input to the consensus loop.
 pub(crate) enum DriverInput {
@@ -178,6 +181,7 @@ impl Driver {
         let mut inputs = Vec::new();
         let mut alarm = self.host.clock().alarm();
         let inbox = self.inbox.clone();
+        let thread = self.host.thread(self.config.raft_thread.0);
         let outcome = loop {
             alarm.set(self.tick_clock.wake_at.min(self.shutdown_deadline.unwrap_or(Mono::NEVER)));
             std::future::poll_fn(|cx| {
@@ -186,7 +190,7 @@ impl Driver {
                 if arrived || expired { Poll::Ready(()) } else { Poll::Pending }
             })
             .await;
-            if let Some(error) = self.step(&mut inputs) {
+            if let Some(error) = thread.run_job(STEP_WORK, || self.step(&mut inputs)).await {
                 break Err(error);
             }
             if self.is_shutdown_drain_over() {

@@ -40,7 +40,7 @@ pub struct CompareArgs {
     #[arg(long, value_name = "KEY=VALUE,...", value_parser = setting, value_delimiter = ',')]
     #[arg(allow_hyphen_values = true)]
     pub now: Vec<(String, String)>,
-    /// The number of real runs, and of simulated runs, 2 to 100.
+    /// The number of real runs, 2 to 100; five times as many are simulated.
     #[arg(long, value_name = "N", default_value_t = 5)]
     #[arg(value_parser = clap::value_parser!(u64).range(2..=100))]
     pub runs: u64,

@@ -21,7 +21,7 @@ pub struct CompareConfig {
     pub imitated_system: &'static TunableSystem,
     /// The members' settings (`--now`), where they differ from the system's defaults.
     pub current_member_settings: Vec<(String, String)>,
-    /// The number of real runs per configuration, and also of simulated ones. At least 2.
+    /// The number of real runs per configuration, at least 2. Five times as many are simulated.
     pub runs_per_configuration: u64,
     /// How long each run writes before the first kill.
     pub steady_duration: Duration,

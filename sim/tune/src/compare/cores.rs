@@ -1,7 +1,7 @@
 //! Measures how long the threads of real processes ran, and how long they were runnable but waiting
-//! for a core. The simulated store spends no time on either, so these times show how much of a
-//! prediction error they explain. They come from `/proc/PID/task/TID/schedstat`; see Linux's
-//! `Documentation/scheduler/sched-stats.rst`.
+//! for a core. The consensus threads' times give the simulator the cost of a Raft step, and the
+//! totals show whether the host was busy. They come from `/proc/PID/task/TID/schedstat`; see
+//! Linux's `Documentation/scheduler/sched-stats.rst`.
 //!
 //! Not counted: threads that exit during the measurement, and kernel threads.
 
@@ -9,8 +9,21 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-/// A snapshot of each thread's cumulative nanoseconds: `[running, waiting for a core]`.
-pub struct ThreadCpuTimes(BTreeMap<PathBuf, [u64; 2]>);
+/// The end of the name of a member's consensus thread.
+const RAFT_THREAD_SUFFIX: &str = "/raft";
+
+/// One thread's cumulative scheduler statistics.
+#[derive(Clone, Copy, Default)]
+struct ThreadStats {
+    is_raft_thread: bool,
+    running_ns: u64,
+    waiting_ns: u64,
+    /// How often the thread was given a core.
+    timeslices: u64,
+}
+
+/// A snapshot of each thread's scheduler statistics.
+pub struct ThreadCpuTimes(BTreeMap<PathBuf, ThreadStats>);
 
 impl ThreadCpuTimes {
     /// Reads the times of all threads of these pids. The result is empty if the kernel has no
@@ -19,8 +32,15 @@ impl ThreadCpuTimes {
         let listed = pids.iter().flat_map(|id| fs::read_dir(format!("/proc/{id}/task")));
         let read = |thread: fs::DirEntry| {
             let line = fs::read_to_string(thread.path().join("schedstat")).ok()?;
-            let mut numbers = line.split(' ').map_while(|number| number.parse().ok());
-            Some((thread.path(), [numbers.next()?, numbers.next()?]))
+            let mut numbers = line.split_whitespace().map_while(|number| number.parse().ok());
+            let name = fs::read_to_string(thread.path().join("comm")).ok()?;
+            let stats = ThreadStats {
+                is_raft_thread: name.trim_end().ends_with(RAFT_THREAD_SUFFIX),
+                running_ns: numbers.next()?,
+                waiting_ns: numbers.next()?,
+                timeslices: numbers.next()?,
+            };
+            Some((thread.path(), stats))
         };
         ThreadCpuTimes(listed.flatten().flatten().filter_map(read).collect())
     }
@@ -28,11 +48,28 @@ impl ThreadCpuTimes {
     /// Returns the `[running, waiting]` time of all threads since `before`, or `None` if no running
     /// time was recorded.
     pub fn run_and_wait_ns_since(&self, before: &ThreadCpuTimes) -> Option<[u64; 2]> {
-        let sum = |column: usize| {
-            let earlier = |thread| before.0.get(thread).map_or(0, |times| times[column]);
-            self.0.iter().map(|(thread, times)| times[column].saturating_sub(earlier(thread))).sum()
+        let running_ns = self.increase_since(before, |stats| stats.running_ns);
+        let waiting_ns = self.increase_since(before, |stats| stats.waiting_ns);
+        (running_ns > 0).then_some([running_ns, waiting_ns])
+    }
+
+    /// Returns how long a consensus thread ran each time it was given a core, on average since
+    /// `before`. At low load, it sleeps after every step, so this is the CPU time of one step.
+    pub fn raft_step_ns_since(&self, before: &ThreadCpuTimes) -> Option<u64> {
+        let raft_total = |counter: fn(&ThreadStats) -> u64| {
+            self.increase_since(before, |stats| u64::from(stats.is_raft_thread) * counter(stats))
         };
-        Some([sum(0), sum(1)]).filter(|[ran, _]| *ran > 0)
+        raft_total(|stats| stats.running_ns).checked_div(raft_total(|stats| stats.timeslices))
+    }
+
+    /// Returns by how much `counter` has grown since `before`, summed over all threads.
+    fn increase_since(
+        &self,
+        before: &ThreadCpuTimes,
+        counter: impl Fn(&ThreadStats) -> u64,
+    ) -> u64 {
+        let earlier = |thread| before.0.get(thread).map_or(0, &counter);
+        self.0.iter().map(|(thread, stats)| counter(stats).saturating_sub(earlier(thread))).sum()
     }
 }
 
@@ -42,11 +79,16 @@ mod tests {
 
     #[test]
     fn new_threads_count_in_full_and_exited_threads_are_ignored() {
-        let threads = |all: &[(&str, [u64; 2])]| {
-            ThreadCpuTimes(all.iter().map(|(name, both)| (PathBuf::from(name), *both)).collect())
+        let thread = |&(name, [running_ns, waiting_ns, timeslices]): &(&str, [u64; 3])| {
+            let is_raft_thread = name == "stays";
+            let stats = ThreadStats { is_raft_thread, running_ns, waiting_ns, timeslices };
+            (PathBuf::from(name), stats)
         };
-        let before = threads(&[("stays", [100, 10]), ("ends", [900, 900])]);
-        let after = threads(&[("stays", [130, 15]), ("begins", [7, 2])]);
+        let threads = |all: &[(&str, [u64; 3])]| ThreadCpuTimes(all.iter().map(thread).collect());
+        let before = threads(&[("stays", [100, 10, 4]), ("ends", [900, 900, 9])]);
+        let after = threads(&[("stays", [130, 15, 7]), ("begins", [7, 2, 1])]);
+        assert_eq!(after.raft_step_ns_since(&before), Some(10));
+        assert_eq!(ThreadCpuTimes::read(&[]).raft_step_ns_since(&before), None);
         assert_eq!(after.run_and_wait_ns_since(&before), Some([37, 7]));
         assert_eq!(ThreadCpuTimes::read(&[]).run_and_wait_ns_since(&before), None);
     }

@@ -13,6 +13,7 @@ use super::outcome::{
     BASELINE_TOLERANCE_SPREADS, CompareResult, RealAndSimulatedRuns, VARIANT_TOLERANCE_FRACTION,
     median,
 };
+use super::run::SEEDS_PER_REAL_RUN;
 use super::script::{AddedDelays, METRIC_NAMES_AND_UNITS};
 use crate::machine::describe_latencies;
 use crate::systems::WAVETANK_STORE;
@@ -42,10 +43,10 @@ impl RealAndSimulatedRuns {
         {
             let [off, ran, waited] = [-p50.median_difference, ran, waited].map(format_significant);
             parts.push(SectionPart::Text(format!(
-                "Simulated writes are {off} ms too fast. In simulation, the store uses no CPU \
-                 time beyond what is included in fsyncs, round trips and thread wake-ups. Per \
-                 real write, the threads of all members and clients ran for {ran} ms and waited \
-                 {waited} ms for a core."
+                "Simulated writes are {off} ms too fast. Per real write, the threads of all \
+                 members and clients ran for {ran} ms and waited {waited} ms for a core. If they \
+                 waited much longer than they ran, other processes were using the cores, which \
+                 is not simulated; repeat the comparison on an idle machine."
             )));
         }
         parts
@@ -140,11 +141,12 @@ impl CompareResult {
             layout.add_section(heading, table.table_and_notes());
         }
         let method = format!(
-            "Each value is the median of {runs} runs, followed by the minimum and maximum. A run \
-             first writes for {} to measure latency. It then kills the leader {}; no_leader is \
+            "Each value is the median of {runs} real or {} simulated runs, followed by the \
+             minimum and maximum. A run first writes for {} to measure latency. It then kills the leader {}; no_leader is \
              the time without a leader per kill. The spread is the mean difference between two \
              real runs. The tolerance is {BASELINE_TOLERANCE_SPREADS} times the spread for the baseline, and {}% \
              after a change.",
+            runs * SEEDS_PER_REAL_RUN,
             show_duration(*steady_duration),
             host::human::count_with_noun(leader_kills_per_run, "times"),
             100.0 * VARIANT_TOLERANCE_FRACTION

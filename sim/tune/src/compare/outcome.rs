@@ -25,7 +25,7 @@ pub struct CompareResult {
     /// The members' heartbeat interval and election timeout.
     pub(super) raft_timing_settings: RaftTiming,
     pub(super) network_mode: NetworkMode,
-    /// The profile that the predictions are based on.
+    /// The given profile, or all measurements of the host pooled into one.
     pub(super) profile: ProfileConstants,
     /// The baseline, followed by each change.
     pub(super) runs_by_configuration: Vec<RealAndSimulatedRuns>,

@@ -168,7 +168,8 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
     }
     sleep_until(schedule.steady);
     let steady = std::mem::take(&mut OBSERVATIONS.lock().write_latencies_ns);
-    let cores_ns = ThreadCpuTimes::read(&processes).run_and_wait_ns_since(&idle);
+    let busy = ThreadCpuTimes::read(&processes);
+    let cores_ns = busy.run_and_wait_ns_since(&idle);
     let writes = LatencySamples::new(&steady).ok_or_else(|| {
         let steady = show_duration(schedule.steady);
         let hint = "try a longer election timeout with --now, or a lower --rate";
@@ -208,6 +209,7 @@ fn run_real_cluster(dir: &Path, spec: &RealRunArgs, scenario: &Scenario) -> io::
         figures: [p50, p99, no_leader, elections as f64, log_bytes as f64 / 1e3],
         rate: count / schedule.steady.as_secs_f64(),
         cores_ms: cores_ns.map(|both| both.map(|ns| ns as f64 / 1e6 / count)),
+        raft_step_ns: busy.raft_step_ns_since(&idle),
     })
 }
 

@@ -18,14 +18,19 @@ use super::real::RealRunArgs;
 use super::script::{AddedDelays, LeaderKillSchedule, RunMetrics, SCENARIO_FILE};
 use crate::machine::constants::ProfileConstants;
 use crate::machine::load::require_store_node;
+use crate::machine::shape::P50_PPM;
 use crate::machine::{ClusterAndWriteLoad, MachineProfileSpec};
 use crate::probe::disk::ScratchDir;
 use crate::probe::link::{EchoServer, free_loopback_addresses};
+use crate::probe::samples::{LatencySamples, round_to_three_digits};
 use crate::probe::survey::{HostMeasurements, MeasurementConfig};
 use crate::systems::RaftTiming;
 
 /// The maximum number of bytes that each measurement may write.
 const MAX_PROBE_WRITE_BYTES: Size = Size(320_000_000);
+/// Seeds are cheap. With several per real run, their median adds little sampling error to that of
+/// the real runs.
+pub(super) const SEEDS_PER_REAL_RUN: u64 = 5;
 
 /// A comparison whose options have been validated.
 ///
@@ -165,17 +170,17 @@ impl ComparisonRunner<'_> {
             (runs * secs_per_run).div_ceil(60)
         ));
         self.write_profile(machine)?;
-        let real = match config.profile {
-            Some(_) => self.run_all_real(baseline)?,
+        let (real, run_profiles) = match config.profile {
+            Some(_) => (self.run_all_real(baseline)?, vec![machine.clone()]),
             None => self.probe_and_run_baseline(machine)?,
         };
         tables.push(RealAndSimulatedRuns {
             added_delays: baseline,
             real,
-            simulated: self.run_all_simulated(machine)?,
+            simulated: self.run_all_simulated(&run_profiles, baseline)?,
         });
         for added_delays in changes {
-            let simulated = self.run_all_simulated(&added_delays.apply_to(machine))?;
+            let simulated = self.run_all_simulated(&run_profiles, added_delays)?;
             self.session.emit_diagnostic(&format!(
                 "{}: predicted {}\n",
                 added_delays.describe(),
@@ -191,11 +196,15 @@ impl ComparisonRunner<'_> {
     }
 
     /// Performs the baseline's real runs. The host is measured before each one, because its
-    /// performance varies from minute to minute.
+    /// performance varies from minute to minute. Writes the pooled measurements to `machine`, and
+    /// returns the runs and a profile of the measurement before each.
+    ///
+    /// The real median discards a run in a bad minute. A pooled profile would spread that minute
+    /// over every seed, so the seeds are divided among the separate profiles instead.
     fn probe_and_run_baseline(
         &self,
         machine: &mut ProfileConstants,
-    ) -> Result<Vec<RunMetrics>, Error> {
+    ) -> Result<(Vec<RunMetrics>, Vec<ProfileConstants>), Error> {
         let peers =
             free_loopback_addresses(1).map_err(|why| Error::io(Path::new("loopback"), &why))?;
         let _echo = EchoServer::listen(&peers[0])?;
@@ -210,18 +219,32 @@ impl ComparisonRunner<'_> {
             writer_fsyncs_per_sec: rate,
         };
         let mut measurements = HostMeasurements::default();
+        let mut before_each_run = Vec::new();
         let mut real = Vec::new();
         for run in 0..self.config.runs_per_configuration {
-            measurements.measure_latencies(
-                &plan,
-                self.config.steady_duration / 2,
-                self.should_stop,
-            )?;
+            let mut latest = HostMeasurements::default();
+            latest.measure_latencies(&plan, self.config.steady_duration / 2, self.should_stop)?;
+            measurements.add_samples_of(&latest);
+            before_each_run.push(latest);
             real.push(self.run_one_real(AddedDelays::default(), run)?);
         }
         measurements.measure_bandwidths(&plan, Duration::from_secs(1), self.should_stop)?;
         measurements.update_profile(&plan, machine)?;
-        Ok(real)
+        machine.set("processors", "shared", "The members and their clients run on one host.");
+        let step_times: Vec<u64> = real.iter().filter_map(|run| run.raft_step_ns).collect();
+        if let Some(step_times) = LatencySamples::new(&step_times) {
+            machine.set_base_cost(
+                "raft_step",
+                Duration::from_nanos(round_to_three_digits(step_times.quantile(P50_PPM))),
+                "CPU time of one iteration of the consensus loop, including its messages.",
+                "The scheduler's statistics of the consensus threads in the baseline's real runs.",
+            );
+        }
+        let profile_of = |measurements: &HostMeasurements| {
+            let mut profile = machine.clone();
+            measurements.update_profile(&plan, &mut profile).map(|()| profile)
+        };
+        Ok((real, before_each_run.iter().map(profile_of).collect::<Result<_, _>>()?))
     }
 
     fn run_all_real(&self, change: AddedDelays) -> Result<Vec<RunMetrics>, Error> {
@@ -242,13 +265,19 @@ impl ComparisonRunner<'_> {
         Ok(metrics)
     }
 
-    fn run_all_simulated(&self, machine: &ProfileConstants) -> Result<Vec<RunMetrics>, Error> {
-        self.write_profile(machine)?;
-        let run_seed = |seed| {
-            self.check_interrupt()
-                .and_then(|()| self.schedule.simulate_seed(self.session, &self.scratch.path, seed))
+    /// Simulates a configuration. The seeds take turns among `profiles`.
+    fn run_all_simulated(
+        &self,
+        profiles: &[ProfileConstants],
+        change: AddedDelays,
+    ) -> Result<Vec<RunMetrics>, Error> {
+        let run_seed = |(seed, profile)| {
+            self.check_interrupt()?;
+            self.write_profile(&change.apply_to(profile))?;
+            self.schedule.simulate_seed(self.session, &self.scratch.path, seed)
         };
-        (0..self.config.runs_per_configuration).map(run_seed).collect()
+        let seeds = 0..self.config.runs_per_configuration * SEEDS_PER_REAL_RUN;
+        seeds.zip(profiles.iter().cycle()).map(run_seed).collect()
     }
 
     /// Writes the profile that the scenario uses.

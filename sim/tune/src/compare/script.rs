@@ -39,6 +39,8 @@ pub struct RunMetrics {
     /// The milliseconds per write that threads ran, and that they waited for a core. Only real runs
     /// have it.
     pub cores_ms: Option<[f64; 2]>,
+    /// The CPU time of one step of a member's consensus loop. Only real runs have it.
+    pub raft_step_ns: Option<u64>,
 }
 
 /// The schedule of a run.
@@ -184,6 +186,7 @@ snapshot_every = 1000000000
             figures,
             rate: metric(&steady, "acks")? / self.steady.as_secs_f64(),
             cores_ms: None,
+            raft_step_ns: None,
         })
     }
 }
