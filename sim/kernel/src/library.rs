@@ -337,7 +337,8 @@ impl Library {
         }
         let known: Vec<&str> = base.effective.iter().map(|e| e.key.as_str()).collect();
         for (key, value) in sets {
-            let key = resolve_set_key(key, &known)?;
+            let key = resolve_set_key(key, &known)
+                .or_else(|unknown| self.resolve_cost_key(key).ok_or(unknown))?;
             doc.set(&key, value);
             // The shorthand has already been expanded.
             if key == "cluster.program" {

@@ -18,7 +18,8 @@
 //! so rerunning an interrupted study resumes it, with the same result as an uninterrupted one. Runs
 //! that end early through a safety violation, a panic, a limit or a worker crash are excluded from
 //! the statistics, and determine the exit code. A run that lacks its symptoms, does not recover in
-//! time or is vacuous still counts as a measurement.
+//! time or is vacuous still counts as a measurement, but may keep its cell from being recommended
+//! (`exclusion`). Nothing is recommended against a failure that no cell shows (`prevention`).
 //!
 //! Not supported: adaptive designs.
 
@@ -29,7 +30,9 @@ mod config;
 mod definition;
 pub mod design;
 mod directory;
+mod exclusion;
 mod outcome;
+mod prevention;
 mod read;
 mod row;
 mod run;

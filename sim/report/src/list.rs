@@ -29,7 +29,7 @@ fn list_sections(session: &Session) -> [ListSection; 9] {
     let mut bugs = bugs.filter(|(word, _)| seen.insert(*word));
     [
         ("scenarios", titled(library.scenario_names(), &|name| library.scenario_title(name))),
-        ("studies", titled(library.study_names(), &|name| library.study_title(name))),
+        ("studies", titled(library.study_names_for_listing(), &|name| library.study_title(name))),
         ("reports", titled(library.published_report_names(), &|name| library.report_title(name))),
         ("nodes", to_owned(&mut registry.nodes.iter().map(|w| (w.word, w.about)))),
         ("workloads", to_owned(&mut registry.workloads.iter().map(|w| (w.word, w.about)))),

@@ -22,8 +22,9 @@ use crate::args::machine::HardwareArgs;
 use crate::args::{parse_memory_limit, parse_seed_range, setting};
 
 /// The flags that change a study or its output, and therefore conflict with `--update-results`.
-const STUDY_OVERRIDE_FLAGS: [&str; 10] = [
+const STUDY_OVERRIDE_FLAGS: [&str; 11] = [
     "sets", "seeds", "format", "scenario", "vary", "measures", "profile", "rtt", "fsync", "report",
+    "limits",
 ];
 
 /// The arguments of `study`.
@@ -41,6 +42,9 @@ pub struct StudyArgs {
     /// Add columns for one or more metrics: `METRIC`, `METRIC/hour` or `METRIC/second`.
     #[arg(long = "measure", value_name = "METRIC", num_args = 1.., value_delimiter = ',')]
     pub measures: Vec<String>,
+    /// Replace the bound of the study's constraint on a column, as in `wal=1GB`.
+    #[arg(long = "limit", value_name = "COLUMN=VALUE", value_parser = setting, num_args = 1..)]
+    pub limits: Vec<(String, String)>,
     /// Run this scenario instead of the study's own.
     #[arg(long, value_name = "NAME|PATH")]
     pub scenario: Option<String>,
@@ -149,10 +153,11 @@ fn build_study_config(session: &Session, args: &StudyArgs) -> Result<StudyConfig
     spec.varied_values = args.vary.clone();
     spec.extra_metrics = args.measures.clone();
     spec.scenario_override = args.scenario.clone();
+    spec.limits = args.limits.clone();
     let machine = args.machine.spec();
     if machine.has_any_option() {
-        let scenario = spec.load(session)?.scenario;
-        spec.overrides.splice(..0, machine.scenario_overrides(session, &scenario)?);
+        let study = spec.load(session)?;
+        spec.overrides.splice(..0, machine.study_overrides(session, &study)?);
     }
     config.seeds = args.seeds.clone();
     config.jobs = jobs_or_cpu_count(args.jobs);

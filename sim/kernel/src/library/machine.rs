@@ -66,6 +66,14 @@ impl Library {
         Ok(())
     }
 
+    /// Resolves a `--set` key `profile.cost.KIND.base` or `profile.cost.KIND.per_mb` that the
+    /// scenario's profile lacks. To catch typos, some other profile must have it.
+    pub(super) fn resolve_cost_key(&self, key: &str) -> Option<String> {
+        let full = format!("profile.cost.{}.value", key.strip_prefix("profile.cost.")?);
+        let has_key = |name: &String| self.profile(name).is_ok_and(|doc| doc.get(&full).is_some());
+        self.profile_names().iter().any(has_key).then_some(full)
+    }
+
     /// Adds the measured costs that the profile imports, as defaults for its own constants.
     fn with_measured_costs(&self, mut profile: TomlDoc) -> Result<TomlDoc, LoadError> {
         if let Some(name) = scalar_value(&profile, "profile.measured") {

@@ -15,6 +15,8 @@
 //!
 //! Not supported: correction for multiple comparisons. Each margin is that of a single comparison.
 
+use std::collections::BTreeSet;
+
 use super::column::{choose_display_unit, format_significant};
 use super::definition::{Constraint, RecommendationRule, Study};
 use super::design::humanise_param_value;
@@ -115,6 +117,23 @@ pub(super) fn constraint_unit_error(
     })
 }
 
+/// What a recommendation depends on besides the study's definition and its table.
+#[derive(Default)]
+pub(super) struct AdviceContext<'a> {
+    /// For each cell, why it must not be recommended. Empty if all cells may be.
+    pub exclusions: &'a [Option<String>],
+    /// The failure that `recommend.prevents` names.
+    pub failure: Option<&'a str>,
+    /// The parameters that the text does not repeat.
+    pub fixed_inputs: Vec<usize>,
+}
+
+impl AdviceContext<'_> {
+    fn exclusion(&self, cell: usize) -> Option<&str> {
+        self.exclusions.get(cell)?.as_deref()
+    }
+}
+
 impl StudyTable {
     /// The unit of a column, as it appears in JSON.
     pub fn unit(&self, study: &Study, column: usize) -> String {
@@ -154,9 +173,13 @@ impl StudyTable {
 
     /// Returns, for each cell, whether it is on the Pareto front of its group.
     pub fn pareto_front(&self, study: &Study) -> Vec<bool> {
+        self.pareto_front_in(study, &AdviceContext::default())
+    }
+
+    pub(super) fn pareto_front_in(&self, study: &Study, context: &AdviceContext<'_>) -> Vec<bool> {
         let by = study.recommend.as_ref().map_or(&[][..], |r| &r.by);
-        let feasible: Vec<bool> =
-            (0..self.cells.len()).map(|i| self.meets_constraints(study, i)).collect();
+        let is_feasible = |i| context.exclusion(i).is_none() && self.meets_constraints(study, i);
+        let feasible: Vec<bool> = (0..self.cells.len()).map(is_feasible).collect();
         let means: Vec<Option<Vec<f64>>> = self
             .cells
             .iter()
@@ -186,6 +209,10 @@ impl StudyTable {
 
     /// Returns the recommendation for each group of cells.
     pub fn advice(&self, study: &Study) -> Vec<Advice> {
+        self.advice_in(study, &AdviceContext::default())
+    }
+
+    pub(super) fn advice_in(&self, study: &Study, context: &AdviceContext<'_>) -> Vec<Advice> {
         let Some(recommend) = &study.recommend else { return Vec::new() };
         let mut out = Vec::new();
         for first in 0..self.cells.len() {
@@ -197,7 +224,7 @@ impl StudyTable {
             let name =
                 |p: &usize| (study.params[*p].name.clone(), self.cells[first].params[*p].clone());
             let names = recommend.by.iter().map(name).collect();
-            out.push(self.advise_on_cell_group(study, recommend, names, &group));
+            out.push(self.advise_on_cell_group(study, recommend, context, names, &group));
         }
         out
     }
@@ -206,25 +233,44 @@ impl StudyTable {
         &self,
         study: &Study,
         recommend: &RecommendationRule,
+        context: &AdviceContext<'_>,
         names: Vec<(String, String)>,
         group: &[usize],
     ) -> Advice {
         let column = recommend.minimise;
-        let is_feasible = |i: &&usize| self.meets_constraints(study, **i);
+        let is_feasible =
+            |i: &&usize| context.exclusion(**i).is_none() && self.meets_constraints(study, **i);
         let mut ranked: Vec<(f64, usize)> = group
             .iter()
             .filter(is_feasible)
             .filter_map(|i| Some((self.cells[*i].mean(column)?, *i)))
             .collect();
         ranked.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
+        let shown = recommend.by.iter().zip(&names).filter(|p| !context.fixed_inputs.contains(p.0));
         let prefix: String =
-            names.iter().map(|(n, v)| format!("{n} {}: ", humanise_param_value(v))).collect();
-        let Some((_, best)) = ranked.first().copied() else {
-            let text = format!("{prefix}{}.", self.explain_no_recommendation(study, column, group));
-            return Advice { group: names, cell: None, as_good: Vec::new(), text };
+            shown.map(|(_, (n, v))| format!("{n} {}: ", humanise_param_value(v))).collect();
+        let no_recommendation = |reason: String| Advice {
+            group: names.clone(),
+            cell: None,
+            as_good: Vec::new(),
+            text: format!("{prefix}{reason}."),
         };
+        let Some((_, best)) = ranked.first().copied() else {
+            return no_recommendation(
+                self.explain_no_recommendation(study, context, column, group),
+            );
+        };
+        if let Some(reason) = self.explain_absent_failure(study, recommend, context.failure, group)
+        {
+            return no_recommendation(reason);
+        }
         let label = self.distinguishing_label(study, best, group, &recommend.by);
         let mut text = format!("{prefix}{label}.");
+        if let Some(failure) = context.failure {
+            for sentence in self.describe_cost_and_residual_risk(study, recommend, failure, best) {
+                text.push_str(&format!(" {sentence}"));
+            }
+        }
         for caveat in self.marginal_constraint_notes(study, best) {
             text.push_str(&format!(" {caveat}"));
         }
@@ -245,7 +291,7 @@ impl StudyTable {
             ));
         }
         for row in &recommend.against {
-            if let Some(step) = self.describe_tradeoff(study, recommend, row, best) {
+            if let Some(step) = self.describe_tradeoff(study, recommend, context, row, best) {
                 text.push_str(&format!(" {step}"));
             }
         }
@@ -288,7 +334,22 @@ impl StudyTable {
     }
 
     /// Explains why no cell of a group is recommended.
-    fn explain_no_recommendation(&self, study: &Study, column: usize, group: &[usize]) -> String {
+    fn explain_no_recommendation(
+        &self,
+        study: &Study,
+        context: &AdviceContext<'_>,
+        column: usize,
+        group: &[usize],
+    ) -> String {
+        let candidates = group.iter().filter(|i| self.violated_constraints(study, **i).is_empty());
+        let exclusions: Option<BTreeSet<&str>> =
+            candidates.map(|i| context.exclusion(*i)).collect();
+        if let Some(reasons) = exclusions.filter(|reasons| !reasons.is_empty()) {
+            return format!(
+                "no recommendation, because every cell violates a constraint or is excluded: {}",
+                Vec::from_iter(reasons).join("; ")
+            );
+        }
         let needed = [column].into_iter().chain(study.constraints.iter().map(|c| c.column));
         let mut absent = needed.filter(|c| group.iter().all(|i| self.cells[*i].mean(*c).is_none()));
         if let Some(absent) = absent.next() {
@@ -347,6 +408,7 @@ impl StudyTable {
         &self,
         study: &Study,
         recommend: &RecommendationRule,
+        context: &AdviceContext<'_>,
         row: &[Option<String>],
         best: usize,
     ) -> Option<String> {
@@ -359,6 +421,10 @@ impl StudyTable {
         let wanted: Vec<&String> =
             row.iter().zip(&to.params).map(|(want, own)| want.as_ref().unwrap_or(own)).collect();
         let from = self.cells.iter().position(|c| c.params.iter().eq(wanted.iter().copied()))?;
+        // An excluded cell that shows no violation measured nothing to compare with.
+        if context.exclusion(from).is_some() && self.violated_constraints(study, from).is_empty() {
+            return None;
+        }
         if from == best {
             return Some("This cell is also the baseline.".to_string());
         }
@@ -443,13 +509,19 @@ impl StudyTable {
         })
     }
 
-    fn format_estimate(&self, study: &Study, column: usize, e: Estimate, sign: PlusSign) -> String {
+    pub(super) fn format_estimate(
+        &self,
+        study: &Study,
+        column: usize,
+        e: Estimate,
+        sign: PlusSign,
+    ) -> String {
         let greatest = [e.value, e.low, e.high].into_iter().map(f64::abs).fold(0.0, f64::max);
         let (unit, scale) = choose_display_unit(&self.unit(study, column), greatest);
         let [value, low, high] = [e.value, e.low, e.high].map(|v| format_significant(v / scale));
         let plus = if sign == PlusSign::Shown && e.value > 0.0 { "+" } else { "" };
         let value = format!("{plus}{value} {unit}");
-        if !e.has_interval() {
+        if !e.has_interval() || (sign == PlusSign::Omitted && low == high) {
             return value.trim_end().to_string();
         }
         format!("{} [{low}, {high}]", value.trim_end())
@@ -491,7 +563,7 @@ fn format_rounded_percent(percent: f64) -> String {
 
 /// Whether a positive amount is printed with a plus sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PlusSign {
+pub(super) enum PlusSign {
     Shown,
     Omitted,
 }

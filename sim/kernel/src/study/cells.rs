@@ -35,6 +35,8 @@ pub struct LoadedStudy {
     pub cli_overrides: Vec<(String, String)>,
     /// The `--set` arguments that are scenario keys rather than parameters.
     scenario_overrides: Vec<(String, String)>,
+    /// The failure that `recommend.prevents` names.
+    pub(super) prevented_failure: Option<String>,
 }
 
 impl LoadedStudy {
@@ -68,7 +70,19 @@ impl LoadedStudy {
             cell_params,
             cli_overrides: sets.to_vec(),
             scenario_overrides: others,
+            prevented_failure: session.library.failure_prevented_by(&spec.name_or_path),
         })
+    }
+
+    /// Returns the indices of the inputs that are the same in every cell. The inputs of a study
+    /// with `recommend.prevents` are its `by` parameters, which describe the user's system rather
+    /// than a setting to choose.
+    pub fn fixed_inputs(&self) -> Vec<usize> {
+        let rule = self.study.recommend.iter().filter(|_| self.prevented_failure.is_some());
+        let is_fixed = |param: &usize| {
+            self.cell_params.iter().all(|cell| cell[*param] == self.cell_params[0][*param])
+        };
+        rule.flat_map(|rule| rule.by.iter().copied()).filter(is_fixed).collect()
     }
 
     /// Returns the scenario keys that a cell sets. The command line takes precedence over the study

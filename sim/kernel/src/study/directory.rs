@@ -144,6 +144,7 @@ mod tests {
     fn failed_run_row(seed: u64, values: &[Option<(u64, usize)>]) -> StudyRunRow {
         let data = values.iter().map(|v| v.map(|(n, unit)| (n, MetricUnit::ALL[unit])));
         StudyRunRow {
+            unfired_faults: Vec::new(),
             cell: "c0ffee".to_string(),
             seed,
             verdict: Verdict::Fail,

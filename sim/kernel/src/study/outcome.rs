@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::advice::{StudyCell, StudyTable};
+use super::advice::{Advice, AdviceContext, StudyCell, StudyTable};
 use super::cells::LoadedStudy;
 use super::directory::StudyStore;
+use super::exclusion::find_exclusions;
 use super::row::StudyRunRow;
 use crate::error::worst_exit_code;
 
@@ -23,6 +24,8 @@ pub struct StudyResult {
     pub failed_runs_per_cell: Vec<u64>,
     /// The runs that did not pass, grouped by kind, in order of first occurrence.
     pub failures_by_kind: Vec<FailedRunGroup>,
+    /// For each cell, why its runs cannot support a recommendation, or `None` if they can.
+    pub exclusions: Vec<Option<String>>,
     /// The worst exit code of the runs that ended early, or 0.
     pub exit_code: i32,
     /// The name of this program, for commands that rerun a seed.
@@ -85,14 +88,38 @@ impl StudyResult {
             }
             table.cells.push(StudyCell::of(params.clone(), values));
         }
+        let runs_of = |key: &String| {
+            seed_range.clone().filter_map(|seed| store.stored_result(key, seed)).collect()
+        };
+        let exclusions = find_exclusions(&keys.iter().map(runs_of).collect::<Vec<_>>());
         StudyResult {
             loaded_study,
+            exclusions,
             seed_range,
             table,
             failed_runs_per_cell,
             failures_by_kind,
             exit_code: worst_exit_code(codes),
             cli_name,
+        }
+    }
+
+    /// Returns the recommendation for each group of cells. Unlike [`StudyTable::advice`], it never
+    /// recommends a cell that has an exclusion.
+    pub fn advice(&self) -> Vec<Advice> {
+        self.table.advice_in(&self.loaded_study.study, &self.advice_context())
+    }
+
+    /// Returns, for each cell, whether it is on the Pareto front of the cells without an exclusion.
+    pub fn pareto_front(&self) -> Vec<bool> {
+        self.table.pareto_front_in(&self.loaded_study.study, &self.advice_context())
+    }
+
+    fn advice_context(&self) -> AdviceContext<'_> {
+        AdviceContext {
+            exclusions: &self.exclusions,
+            failure: self.loaded_study.prevented_failure.as_deref(),
+            fixed_inputs: self.loaded_study.fixed_inputs(),
         }
     }
 }

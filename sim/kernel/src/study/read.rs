@@ -15,7 +15,7 @@ use super::definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
 use super::design::{CELLS_MAX, Param, StudyDesign};
 use crate::library::{Library, LoadError, prefer_sibling_file};
 use seed::check::MetricUnit;
-use seed::doc::{Problem, SettingsReader, TomlDoc};
+use seed::doc::{Problem, RawValue, SettingsReader, TomlDoc};
 use seed::registry::Registry;
 use seed::scenario::Compare;
 
@@ -44,6 +44,9 @@ host::settings! {
         price: Text = "";
         /// The column that moving from the baseline to the recommended cell should reduce.
         gain: Text = "";
+        /// The failure that the recommendation prevents, which occurs in a cell that violates a
+        /// constraint on `gain`. If no cell shows it, none is recommended.
+        prevents: Text = "";
     }
 
     /// The colour scale of a heat map.
@@ -68,6 +71,22 @@ impl Library {
         let mut study = Study::read(&name, &doc, self.registry).map_err(LoadError::Data)?;
         prefer_sibling_file(name_or_path, &mut study.scenario);
         Ok(study)
+    }
+
+    /// Returns the names of all studies, starting with those that prevent a named failure.
+    pub fn study_names_for_listing(&self) -> Vec<String> {
+        let mut names = self.study_names();
+        names.sort_by_cached_key(|name| self.failure_prevented_by(name).is_none());
+        names
+    }
+
+    /// Returns the study's `recommend.prevents`, if its file can be read and has that key.
+    pub(super) fn failure_prevented_by(&self, name_or_path: &str) -> Option<String> {
+        let (_, file, text) = self.read_study_file(name_or_path).ok()?;
+        match &TomlDoc::parse(&file, &text, "").ok()?.get("recommend.prevents")?.value {
+            RawValue::One(failure) if !failure.is_empty() => Some(failure.clone()),
+            _ => None,
+        }
     }
 }
 
@@ -95,7 +114,7 @@ impl Study {
         let minimise =
             minimise.iter().filter_map(|n| find_column(r, "pareto.minimise", n, &columns));
         let minimise = minimise.collect();
-        let recommend = read_recommendation_rule(r, &params, &columns, &design);
+        let recommend = read_recommendation_rule(r, &params, &columns, &constraints, &design);
         let turns = read_turns_constraint(r, &columns);
         let map = read_heat_map_spec(r, &params, &columns);
         r.finish();
@@ -340,7 +359,7 @@ fn read_constraint(
 
 /// Parses a bound. Returns its value (milliseconds for a duration, bytes for a size) and its unit,
 /// if any.
-fn parse_bound(text: &str) -> Option<(f64, Option<MetricUnit>)> {
+pub(super) fn parse_bound(text: &str) -> Option<(f64, Option<MetricUnit>)> {
     if let Ok(time) = parse_duration(text) {
         return Some((host::unit::nanos(time) as f64 / 1e6, Some(MetricUnit::Time)));
     }
@@ -355,6 +374,7 @@ fn read_recommendation_rule(
     r: &mut SettingsReader<'_>,
     params: &[Param],
     columns: &[Column],
+    constraints: &[Constraint],
     design: &StudyDesign,
 ) -> Option<RecommendationRule> {
     let head: RecommendKeys = r.read_settings("recommend", "");
@@ -387,6 +407,9 @@ fn read_recommendation_rule(
     };
     let cost_column = optional_column(r, "price", &head.price);
     let gain = optional_column(r, "gain", &head.gain);
+    if !head.prevents.0.is_empty() && !constraints.iter().any(|c| Some(c.column) == gain) {
+        r.add_problem("recommend.prevents", "`prevents` needs a `gain` column with a constraint");
+    }
     if head.minimise.0.is_empty() {
         r.add_problem("recommend", "[recommend] needs `minimise = NAME`, the column to minimise");
     }

@@ -21,6 +21,8 @@ pub struct StudyRunRow {
     pub load_ns: u64,
     /// The measurements, by column.
     pub data: Vec<Option<RawMetric>>,
+    /// The kinds of fault that were planned but never fired.
+    pub unfired_faults: Vec<String>,
 }
 
 /// A [`StudyRunRow`] in the format of the file.
@@ -34,6 +36,8 @@ struct StoredStudyRunRow {
     load_ns: u64,
     values: Vec<Option<u64>>,
     units: Vec<Option<String>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unfired_faults: Vec<String>,
 }
 
 impl From<StudyRunRow> for StoredStudyRunRow {
@@ -47,6 +51,7 @@ impl From<StudyRunRow> for StoredStudyRunRow {
             values: data().map(|datum| Some(datum?.0)).collect(),
             units: data().map(|datum| Some(datum?.1.as_str().to_string())).collect(),
             cell: row.cell,
+            unfired_faults: row.unfired_faults,
         }
     }
 }
@@ -55,6 +60,7 @@ impl StudyRunRow {
     /// Extracts the metrics that `columns` need from the outcome of a run.
     pub fn of(cell: &str, outcome: &Outcome, columns: &[Column]) -> StudyRunRow {
         let datum = |column: &Column| outcome.measure(&column.word).map(|m| (m.value, m.unit));
+        let unfired = outcome.faults.iter().filter(|tally| tally.drawn > 0 && tally.fired == 0);
         StudyRunRow {
             cell: cell.to_string(),
             seed: outcome.seed,
@@ -62,6 +68,7 @@ impl StudyRunRow {
             class: outcome.class,
             load_ns: outcome.load_ns,
             data: columns.iter().map(datum).collect(),
+            unfired_faults: unfired.map(|tally| tally.kind.clone()).collect(),
         }
     }
 
@@ -74,6 +81,7 @@ impl StudyRunRow {
             class: Some(class),
             load_ns: 0,
             data: Vec::new(),
+            unfired_faults: Vec::new(),
         }
     }
 
@@ -86,15 +94,23 @@ impl StudyRunRow {
 
     /// Parses a stored line or a worker's response.
     pub fn parse(text: &str) -> Option<StudyRunRow> {
-        let StoredStudyRunRow { cell, seed, verdict, class, load_ns, values, units } =
-            serde_json::from_str(text).ok()?;
+        let StoredStudyRunRow {
+            cell,
+            seed,
+            verdict,
+            class,
+            load_ns,
+            values,
+            units,
+            unfired_faults,
+        } = serde_json::from_str(text).ok()?;
         let class = FailureClass::ALL.iter().copied().find(|known| known.word() == class);
         let datum = |(value, unit): (Option<u64>, Option<String>)| {
             let unit = unit?;
             Some((value?, MetricUnit::ALL.into_iter().find(|known| known.as_str() == unit)?))
         };
         let data = values.into_iter().zip(units).map(datum).collect();
-        Some(StudyRunRow { cell, seed, verdict, class, load_ns, data })
+        Some(StudyRunRow { cell, seed, verdict, class, load_ns, data, unfired_faults })
     }
 
     /// The exit code of this run alone.

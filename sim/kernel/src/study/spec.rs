@@ -1,6 +1,6 @@
 //! A study and the overrides of its file: a different scenario, different parameter values, extra
-//! parameters and extra columns. Varying keys of a scenario gives a study without a file. Workers
-//! receive the same spec, so they compute the same cells.
+//! parameters, extra columns and other bounds. Varying keys of a scenario gives a study without a
+//! file. Workers receive the same spec, so they compute the same cells.
 //!
 //! Not supported: constraints and recommendations without a study file.
 
@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 use super::column::Column;
 use super::definition::Study;
 use super::design::{CELLS_MAX, Param, StudyDesign};
+use super::read::parse_bound;
 use seed::doc::TomlDoc;
+use seed::scenario::Compare;
 
 use crate::changes::split_setting;
 use crate::error::Error;
@@ -29,6 +31,8 @@ pub struct StudySpec {
     pub extra_metrics: Vec<String>,
     /// A scenario that replaces the study's own.
     pub scenario_override: Option<String>,
+    /// New bounds for the study's constraints, each with the name of its column.
+    pub limits: Vec<(String, String)>,
 }
 
 impl StudySpec {
@@ -37,7 +41,7 @@ impl StudySpec {
         StudySpec { name_or_path: study.to_string(), ..StudySpec::default() }
     }
 
-    /// Encodes the overrides as arguments for a worker.
+    /// Encodes the overrides as arguments for a worker. It needs no `limits`.
     pub(super) fn to_worker_args(&self) -> Vec<String> {
         let mut all = Vec::new();
         all.extend(self.overrides.iter().map(|(name, value)| format!("--set={name}={value}")));
@@ -102,6 +106,10 @@ impl StudySpec {
             }
             study.columns.push(Column { name: column.word.clone(), ..column });
         }
+        for (column, bound) in &self.limits {
+            set_limit(&mut study, column, bound)
+                .map_err(|why| Error::usage(format!("--limit: {why}")))?;
+        }
         Ok(study)
     }
 
@@ -157,6 +165,26 @@ impl StudySpec {
             map: None,
         })
     }
+}
+
+/// Replaces the bound of the constraint on the column `name`.
+fn set_limit(study: &mut Study, name: &str, text: &str) -> Result<(), String> {
+    let Study { constraints, columns, .. } = study;
+    let all: Vec<String> = constraints.iter().map(|c| format!("`{}`", c.text)).collect();
+    let mut matching = constraints.iter_mut().filter(|c| columns[c.column].name == name);
+    let (Some(constraint), None) = (matching.next(), matching.next()) else {
+        let all = if all.is_empty() { "none".to_string() } else { all.join(", ") };
+        return Err(format!("`{name}` must have exactly one constraint; the study has {all}"));
+    };
+    (constraint.bound, constraint.unit) = parse_bound(text)
+        .ok_or_else(|| format!("`{text}` is not a number, a duration or a size"))?;
+    // An upper limit on a count that had to be 0 is meant as "at most".
+    if constraint.compare == Compare::Equal {
+        constraint.compare = Compare::AtMost;
+    }
+    let operator = if constraint.compare == Compare::AtLeast { ">=" } else { "<=" };
+    constraint.text = format!("{name} {operator} {text}");
+    Ok(())
 }
 
 /// Combines every cell with each of `values` for the parameter `name`. Adds the parameter if none
@@ -219,6 +247,7 @@ mod tests {
             varied_values: vec![("heartbeat".into(), "a=1|b,c".into())],
             extra_metrics: vec!["elections/hour".into(), "write_p99".into()],
             scenario_override: Some("x=y.toml".into()),
+            limits: Vec::new(),
         };
         assert_eq!(StudySpec::from_worker_args("a/b.toml", &spec.to_worker_args()), Some(spec));
         assert_eq!(StudySpec::from_worker_args("s", &["--unknown=1".to_string()]), None);

@@ -373,3 +373,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn nothing_is_recommended_if_the_constrained_gain_is_zero_in_every_cell() {
+    let study = parse_study(&VALID_STUDY_TOML.replace("outage <= 2s", "needless == 0")).unwrap();
+    let none = [0.0; 6];
+    let table = table_from_samples(&study, [[100.0; 6]; 4], [none, none, [3.0; 6], none]);
+    let advice = table.advice(&study);
+    assert_eq!(
+        advice[0].text,
+        "payload 1 KB: no recommendation, because the mean of needless is 0 in every cell."
+    );
+    assert_eq!([advice[0].cell, advice[1].cell], [None, Some(3)]);
+}
+
+#[test]
+fn prevents_needs_a_constraint_on_the_gain() {
+    let text = VALID_STUDY_TOML.replace("[recommend]", "[recommend]\nprevents = \"elections\"");
+    assert!(parse_study(&text).unwrap_err()[0].text.contains("needs a `gain` column"));
+    assert!(parse_study(&text.replace("outage <= 2s", "needless == 0")).is_ok());
+}

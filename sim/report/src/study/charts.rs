@@ -29,7 +29,9 @@ impl StudyReport<'_> {
                 let s = cell.summaries[columns[axis]].as_ref()?;
                 Some([s.mean, s.ci[0], s.ci[1]].map(|n| n / scales[axis].1))
             });
-            let label = self.result.loaded_study.param_labels(&cell.params).join(" ");
+            let labels = self.result.loaded_study.param_labels(&cell.params);
+            let shown: Vec<&str> = self.table_params().iter().map(|p| &*labels[*p]).collect();
+            let label = shown.join(" ");
             Some(PlotPoint { x_with_ci: x?, y_with_ci: y?, table_marks: self.cell_marks(i), label })
         };
         let points: Vec<PlotPoint> =
@@ -56,7 +58,7 @@ impl StudyReport<'_> {
         let (unit, scale) = self.display_unit(column);
         let mut panels: Vec<HeatMapPanel> = Vec::new();
         for (i, cell) in self.table.cells.iter().enumerate() {
-            let rest = (0..self.study.params.len()).filter(|p| ![map.x, map.y].contains(p));
+            let rest = self.table_params().into_iter().filter(|p| ![map.x, map.y].contains(p));
             let title = rest.map(|p| {
                 let name = self.study.params[p].name.replace('_', " ");
                 format!("{name} {}", humanise_param_value(&cell.params[p]))
@@ -66,6 +68,8 @@ impl StudyReport<'_> {
             let y = humanise_param_value(&cell.params[map.y]);
             let summary = cell.summaries[column].as_ref();
             let best = self.recommendations.iter().any(|a| a.recommends(i));
+            let is_acceptable =
+                self.violated_constraints[i].is_empty() && self.result.exclusions[i].is_none();
             let tile = HeatMapTile {
                 value_thousandths: summary.map(|s| (s.mean / scale * 1_000.0).round() as i64),
                 value_label: summary
@@ -80,7 +84,7 @@ impl StudyReport<'_> {
                         )
                     },
                 ),
-                highlight: match (best, self.violated_constraints[i].is_empty()) {
+                highlight: match (best, is_acceptable) {
                     (true, _) => TileHighlight::Best,
                     (_, false) => TileHighlight::ViolatesConstraint,
                     _ => TileHighlight::None,

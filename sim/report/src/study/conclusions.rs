@@ -29,9 +29,9 @@ impl<'a> StudyReport<'a> {
             result,
             study,
             table,
-            on_pareto_front: table.pareto_front(study),
+            on_pareto_front: result.pareto_front(),
             violated_constraints: broken,
-            recommendations: table.advice(study),
+            recommendations: result.advice(),
         }
     }
 
@@ -51,12 +51,27 @@ impl<'a> StudyReport<'a> {
         if sets.is_empty() { sets } else { format!("{before}{sets}") }
     }
 
+    /// Returns the indices of the parameters that get a column in the table.
+    pub(super) fn table_params(&self) -> Vec<usize> {
+        let fixed = self.result.loaded_study.fixed_inputs();
+        (0..self.study.params.len()).filter(|param| !fixed.contains(param)).collect()
+    }
+
+    /// Lists the inputs that are the same in every cell, or returns `None` if there are none.
+    pub(super) fn describe_fixed_inputs(&self) -> Option<String> {
+        let loaded = &self.result.loaded_study;
+        let labels = loaded.param_labels(&loaded.cell_params[0]);
+        let fixed: Vec<&str> = loaded.fixed_inputs().iter().map(|p| labels[*p].as_str()).collect();
+        (!fixed.is_empty()).then(|| format!("Inputs (change with --set): {}", fixed.join(" ")))
+    }
+
     pub(super) fn cell_marks(&self, cell: usize) -> String {
         let best = self.recommendations.iter().any(|a| a.recommends(cell));
         let marks = [
             (best, '>'),
             (self.on_pareto_front[cell], '*'),
             (!self.violated_constraints[cell].is_empty(), 'x'),
+            (self.result.exclusions[cell].is_some(), '?'),
         ];
         marks.iter().filter(|m| m.0).map(|m| m.1).collect()
     }

@@ -20,6 +20,9 @@ impl StudyReport<'_> {
             self.study.scenario,
             self.format_user_overrides(", ")
         ));
+        if let Some(inputs) = self.describe_fixed_inputs() {
+            page.add_intro(&inputs);
+        }
         let advice =
             self.recommendations.iter().map(|advice| SectionPart::Text(advice.text.clone()));
         page.add_section(const { checked_glossary_term("recommended") }, advice);
@@ -50,7 +53,7 @@ impl StudyReport<'_> {
                 maps.map(SectionPart::HtmlOnly),
             );
         }
-        let means = SectionPart::Table(self.means_table_rows(), 1 + self.study.params.len());
+        let means = SectionPart::Table(self.means_table_rows(), 1 + self.table_params().len());
         let legend = SectionPart::HtmlOnly(html::preformatted(
             self.render_legend().trim_start_matches('\n'),
         ));

@@ -24,6 +24,8 @@ struct StudyJson<'a> {
     failed: &'a [u64],
     /// The violated constraints, by cell.
     broken: &'a [Vec<&'a str>],
+    /// Why each cell is excluded from the recommendation, or null.
+    excluded: &'a [Option<String>],
     /// Whether each cell is on the Pareto front.
     front: &'a [bool],
     recommended: Vec<AdviceJson<'a>>,
@@ -72,6 +74,7 @@ impl<'a> StudyReport<'a> {
             cells: table.cells.iter().map(|cell| self.cell_json(cell)).collect(),
             failed: &result.failed_runs_per_cell,
             broken: &self.violated_constraints,
+            excluded: &result.exclusions,
             front: &self.on_pareto_front,
             recommended: self.recommendations.iter().map(advice_json).collect(),
             turns: study.turns.as_ref().map(|bound| table.describe_where_bound_holds(study, bound)),

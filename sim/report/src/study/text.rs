@@ -1,6 +1,8 @@
 //! A study's report for the terminal: means with their confidence intervals, to three significant
 //! digits, and quantiles if that table is short enough.
 
+use std::collections::BTreeSet;
+
 use kernel::study::FailedRunGroup;
 use kernel::study::column::format_significant;
 use kernel::study::statistics::{INTERVAL_SEEDS_MIN, RESAMPLES, SummaryStatistics};
@@ -30,7 +32,11 @@ impl StudyReport<'_> {
         let other = Some(&self.study.scenario).filter(|_| self.study.place == "--scenario");
         let other = other.map_or(String::new(), |name| format!(" (scenario {name})"));
         text.push_str(&format!("  {}{other}\n\n", self.study.title));
-        text.push_str(&render_table(self.means_table_rows(), 2, Some(1 + self.study.params.len())));
+        if let Some(inputs) = self.describe_fixed_inputs() {
+            text.push_str(&format!("{}\n", wrap_text(&inputs, 2, 100)));
+        }
+        let label_columns = 1 + self.table_params().len();
+        text.push_str(&render_table(self.means_table_rows(), 2, Some(label_columns)));
         text.push_str(&self.render_failures());
         text.push_str(&self.render_legend());
         text.push_str(&self.render_pareto_plot());
@@ -100,7 +106,8 @@ impl StudyReport<'_> {
         let columns = 0..self.study.columns.len();
         let scales: Vec<(String, f64)> = columns.clone().map(|c| self.display_unit(c)).collect();
         let mut head = vec![String::new()];
-        head.extend(self.study.params.iter().map(|p| p.name.clone()));
+        let params = self.table_params();
+        head.extend(params.iter().map(|p| self.study.params[*p].name.clone()));
         head.extend(
             columns.clone().map(|c| format!("{} {}", self.study.columns[c].name, scales[c].0)),
         );
@@ -108,7 +115,7 @@ impl StudyReport<'_> {
         let mut rows = vec![head.iter().map(|h| h.trim_end().to_string()).collect::<Vec<_>>()];
         for (i, cell) in self.table.cells.iter().enumerate() {
             let mut row = vec![self.cell_marks(i)];
-            row.extend(cell.params.iter().cloned());
+            row.extend(params.iter().map(|p| cell.params[*p].clone()));
             row.extend(
                 columns
                     .clone()
@@ -142,9 +149,14 @@ impl StudyReport<'_> {
         let bounds: Vec<&str> = self.study.constraints.iter().map(|c| c.text.as_str()).collect();
         let several = self.recommendations.iter().any(|a| !a.as_good.is_empty());
         let equals = if several { ", or statistically indistinguishable from it" } else { "" };
-        add_line(!self.recommendations.is_empty(), format!("> recommended{equals}"));
+        let has_best = self.recommendations.iter().any(|a| a.cell.is_some());
+        add_line(has_best, format!("> recommended{equals}"));
         add_line(!columns.is_empty(), format!("* on the Pareto front of {}", columns.join(", ")));
         add_line(!bounds.is_empty(), format!("x violates a constraint: {}", bounds.join(", ")));
+        let reasons: BTreeSet<&str> =
+            self.result.exclusions.iter().flatten().map(String::as_str).collect();
+        let reasons = Vec::from_iter(reasons).join("; ");
+        add_line(!reasons.is_empty(), format!("? excluded from the recommendation: {reasons}"));
         text
     }
 
@@ -152,14 +164,15 @@ impl StudyReport<'_> {
         let words = const {
             require_defined_headings(["column", "seeds", "p10", "p50", "p90", "p99", "p999", "max"])
         };
-        let params = self.study.params.iter().map(|p| p.name.as_str());
-        let head = params.chain(words).map(str::to_string);
+        let params = self.table_params();
+        let names = params.iter().map(|p| self.study.params[*p].name.as_str());
+        let head = names.chain(words).map(str::to_string);
         let mut rows = vec![head.collect::<Vec<_>>()];
         for c in 0..self.study.columns.len() {
             let (unit, scale) = self.display_unit(c);
             for cell in &self.table.cells {
                 let Some(s) = &cell.summaries[c] else { continue };
-                let mut row = cell.params.clone();
+                let mut row: Vec<String> = params.iter().map(|p| cell.params[*p].clone()).collect();
                 row.push(format!("{} {unit}", self.study.columns[c].name).trim_end().to_string());
                 row.push(s.seeds.to_string());
                 let numbers = [s.p10, s.p50, s.p90, s.p99, s.p999, s.max];
@@ -167,7 +180,7 @@ impl StudyReport<'_> {
                 rows.push(row);
             }
         }
-        render_table(rows, 4, Some(self.study.params.len() + 1))
+        render_table(rows, 4, Some(params.len() + 1))
     }
 }
 

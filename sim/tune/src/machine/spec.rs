@@ -8,6 +8,7 @@ use kernel::error::Error;
 use kernel::profile::Hardware;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
+use kernel::study::Study;
 
 use super::constants::ProfileConstants;
 use super::latency::{describe_latencies, fsync_latency_at_quantile, round_trip_at_quantile};
@@ -81,10 +82,29 @@ impl MachineProfileSpec {
         session: &Session,
         scenario: &str,
     ) -> Result<Vec<(String, String)>, Error> {
+        self.overrides_after(session, scenario, &[])
+    }
+
+    /// Like [`Self::scenario_overrides`], for the scenario of `study` with the keys that the study
+    /// sets in every cell.
+    pub fn study_overrides(
+        &self,
+        session: &Session,
+        study: &Study,
+    ) -> Result<Vec<(String, String)>, Error> {
+        self.overrides_after(session, &study.scenario, &study.sets)
+    }
+
+    fn overrides_after(
+        &self,
+        session: &Session,
+        scenario: &str,
+        earlier_sets: &[(String, String)],
+    ) -> Result<Vec<(String, String)>, Error> {
         let mut sets: Vec<_> =
             self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
-        let original = session.load_scenario(scenario, &[])?;
-        let moved = session.load_scenario(scenario, &sets)?;
+        let original = session.load_scenario(scenario, earlier_sets)?;
+        let moved = session.load_scenario(scenario, &[earlier_sets, &sets].concat())?;
         let missing_costs: Vec<&str> = work_kinds_with_cpu_cost(&original)
             .difference(&work_kinds_with_cpu_cost(&moved))
             .copied()
