@@ -334,3 +334,69 @@ fn any_key_of_any_scenario_can_be_varied_on_any_profile() {
         crate::program::assert_exits_with(&line, 64, "is set by every cell");
     }
 }
+
+/// Runs one seed of a study, and returns its JSON output.
+fn study_json(name: &str, options: &str) -> Value {
+    let out = scratch_dir(&format!("study-{}", options.replace(['.', ' ', '='], "")));
+    run_json(&format!("study {name} {options} --seeds 0..1 --out {}", out.display())).remove(0)
+}
+
+/// Each case has two cells, of which the first shows the failure unless the other input is set.
+#[test]
+fn tour_studies_recommend_a_fix_only_if_their_failure_occurs() {
+    let cases = [
+        ("lost_leases", "--set election_timeout=150ms..300ms payload=2KB", "--set stall=10ms"),
+        (
+            "snapshot_elections",
+            "--profile election_lan --vary election_timeout=150ms..300ms,1s..2s --set \
+             payload=10KB clients=3 snapshot_every=50",
+            "--set snapshot_base=1ms",
+        ),
+        (
+            "wal_bloat",
+            "--fsync 2ms --vary snapshot_every=250,50 --set payload=100KB writes=300 \
+             wal_segment=1MB --limit wal=20MB",
+            "--limit wal=1GB",
+        ),
+    ];
+    for (name, options, harmless) in cases {
+        let advice = study_json(name, options)["recommended"][0].clone();
+        assert_eq!(advice["cell"], 1, "{name}: {advice}");
+        let advice = study_json(name, &format!("{options} {harmless}"))["recommended"][0].clone();
+        assert!(advice["cell"].is_null(), "{name}: {advice}");
+        assert!(advice["text"].as_str().unwrap().contains("no cell shows"), "{name}: {advice}");
+    }
+    let listing = run_json("list").remove(0);
+    for (index, (name, ..)) in cases.iter().enumerate() {
+        assert_eq!(listing["studies"][index]["name"], *name);
+    }
+}
+
+/// Without a leader there is no outage and no needless election, so the cell looks perfect.
+#[test]
+fn cell_that_never_elects_a_leader_is_not_recommended() {
+    let result =
+        study_json(STUDY_NAME, "--rtt 400ms --set heartbeat=25ms election_timeout=100ms..200ms");
+    assert_eq!(result["cells"][0]["measures"]["outage"]["mean"], 0.0, "{result}");
+    assert!(result["recommended"][0]["cell"].is_null(), "{result}");
+    assert_eq!(result["front"][0], false, "{result}");
+}
+
+#[test]
+fn cell_whose_fault_never_fires_is_not_recommended() {
+    let result = study_json(
+        "lost_leases",
+        "--set wal_thread=wal --vary election_timeout=1s..2s --set duration=3s",
+    );
+    assert_eq!(result["excluded"][0], "the fault `crash` never fired", "{result}");
+    assert!(result["recommended"][0]["cell"].is_null(), "{result}");
+}
+
+#[test]
+fn limit_needs_a_constrained_column_and_a_valid_bound() {
+    for (limit, hint) in
+        [("outage=1s", "needless_elections <= 100"), ("needless_elections=x", "`x`")]
+    {
+        crate::program::assert_exits_with(&["study", STUDY_NAME, "--limit", limit], 64, hint);
+    }
+}

@@ -245,6 +245,11 @@ fn extract_commands(text: &str) -> Vec<Vec<String>> {
 const ARGS_TESTED_ELSEWHERE: [&str; 5] =
     ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
 
+/// Studies for which even two seeds of every cell are too slow. `study.rs` runs a few cells of the
+/// last three.
+const LONG_STUDIES: [&str; 5] =
+    ["timeout_table", "metastorage_apart", "lost_leases", "snapshot_elections", "wal_bloat"];
+
 #[test]
 fn every_printed_command_runs() {
     let run_report = stdout_text(&run_wavetank(&["run", "leader_crash", "--seed", "1"]));
@@ -271,7 +276,7 @@ fn every_printed_command_runs() {
             _ => &[],
         };
         words.extend(limits.iter().map(|word| (*word).to_string()));
-        if words[0] == "study" && ["timeout_table", "metastorage_apart"].contains(&&*words[1]) {
+        if words[0] == "study" && LONG_STUDIES.contains(&&*words[1]) {
             // `show` reads a study and its scenario as `study` does.
             words[0] = "show".to_string();
             words.truncate(2);
