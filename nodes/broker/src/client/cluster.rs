@@ -156,8 +156,10 @@ impl Cluster {
             if left.is_zero() {
                 return Err(last_code);
             }
-            let request = self.0.call_next_broker(left, |c| {
-                requests::create_topic(c, topic, partitions, replicas, left)
+            // A broker that loses power after it has received the request never responds.
+            let timeout = left.min(RESPONSE_TIMEOUT);
+            let request = self.0.call_next_broker(timeout, |c| {
+                requests::create_topic(c, topic, partitions, replicas, timeout)
             });
             match request.await {
                 Ok(0 | codes::TOPIC_ALREADY_EXISTS) => return Ok(()),
