@@ -39,6 +39,8 @@ struct Replication {
     leader: Option<Leader>,
     /// The newest epoch that had a leader, or `None` for a new or deleted partition.
     newest_epoch: Option<i32>,
+    /// The epochs before this one belong to deleted topics of the same name.
+    first_epoch: i32,
 }
 
 impl Replication {
@@ -83,6 +85,10 @@ impl FullyReplicated {
             }
             BrokerEvent::Deleted { place, epoch } => {
                 let partition = get_or_default(&mut self.partitions, place);
+                if *epoch > partition.first_epoch {
+                    partition.first_epoch = *epoch;
+                    partition.replicas.clear();
+                }
                 partition.replicas.remove(&broker);
                 partition.leader.take_if(|leader| leader.epoch < *epoch);
                 partition.newest_epoch.take_if(|newest| *newest < *epoch);
