@@ -59,6 +59,8 @@ def search(
         elif summary["exit"] and not summary["passed"]:
             result.swarm = swarm.name
             result.check = "vacuous"
+        if result.check and json.loads(sweep(scratch, 0, swarm.name, seeds)[0][-1])["summary"]["exit"]:
+            raise RuntimeError(f"{swarm.name} fails in seeds {seeds.start}..{seeds.stop} without a mutant")
     return result
 
 
