@@ -60,3 +60,15 @@ fn follower_with_a_full_disk_deletes_what_its_leader_deleted() {
     let (while_limited, _) = text.split_once("disk_full ended").expect("the fault ends");
     assert!(while_limited.contains("n3 disk space available again"), "{while_limited}");
 }
+
+#[test]
+fn retention_frees_full_followers_of_a_leader_with_space() {
+    for mode in ["trusted", "distrusted"] {
+        let outcome = run_scenario(&format!(
+            "sim/tests/full_followers.toml --seed 1 --set cluster.config.unclean_stop={mode}"
+        ));
+        assert_eq!(outcome["verdict"], "pass", "{outcome}");
+        // 150 records fill the disks.
+        assert!(outcome["measures"]["records_acked"].as_f64().unwrap() > 400.0, "{outcome}");
+    }
+}

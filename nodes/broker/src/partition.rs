@@ -408,14 +408,16 @@ impl Partition {
             known.end_offset = offset;
             self.advance_watermark(&mut effects);
         }
-        self.maybe_expand_isr(follower, &mut effects);
+        self.maybe_expand_isr(follower, now, &mut effects);
         Ok(effects)
     }
 
     /// Proposes adding `follower` to the ISR if it has reached both the high watermark and the
-    /// epoch start offset.
-    fn maybe_expand_isr(&mut self, follower: i32, effects: &mut PartitionEffects) {
+    /// epoch start offset. While the high watermark is held back, a follower that is stuck has
+    /// reached it too, so the follower must also have caught up recently.
+    fn maybe_expand_isr(&mut self, follower: i32, now: Mono, effects: &mut PartitionEffects) {
         let watermark = self.high_watermark;
+        let is_watermark_held = self.rules.strict_min_isr && !self.has_min_isr();
         let early = self.rules.injected_bugs.joins_isr_early;
         let ReplicaRole::Leader(leader_state) = &mut self.role else { return };
         let can_join = !leader_state.isr.contains(&follower)
@@ -424,7 +426,11 @@ impl Partition {
         if !can_join || leader_state.pending_isr.is_some() {
             return;
         }
-        let end = leader_state.followers[&follower].end_offset;
+        let known = &leader_state.followers[&follower];
+        if is_watermark_held && now.since(known.last_caught_up) > self.rules.follower_lag_max {
+            return;
+        }
+        let end = known.end_offset;
         if early || (end >= watermark && end >= leader_state.epoch_start_offset) {
             let mut isr = leader_state.isr.clone();
             isr.push(follower);

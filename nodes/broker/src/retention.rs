@@ -28,7 +28,7 @@ use crate::replica::{Replica, ReplicaContext};
 const SEGMENT_AGES_FILE: &str = "log/ages";
 const SEGMENT_AGES_TEMP_FILE: &str = "log/ages.begun";
 
-/// The interval between checks while a log waits for disk space.
+/// The interval between checks while a log, here or on a follower, may be waiting for disk space.
 const DISK_FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The set of logs whose retention policy may delete segments.
@@ -65,6 +65,12 @@ impl RetentionWatchList {
     }
 }
 
+/// Whether this broker leads the partition and too few followers keep up. Their disks may be full,
+/// and they delete only what their leader has deleted.
+fn leads_without_min_isr(replica: &Replica) -> bool {
+    replica.with_partition(|partition| partition.is_leader() && !partition.has_min_isr())
+}
+
 async fn enforce_retention(context: Arc<ReplicaContext>) {
     let clock = context.host.clock();
     let disk = context.host.disk();
@@ -74,7 +80,10 @@ async fn enforce_retention(context: Arc<ReplicaContext>) {
         let due = clock.now() + context.retention_watch_list.check_interval;
         loop {
             clock.sleep_until(due.min(clock.now() + DISK_FULL_CHECK_INTERVAL)).await;
-            if clock.now() >= due || context.control_plane.disk_reserve().has_full_log() {
+            let replicas = context.retention_watch_list.undropped_replicas();
+            let may_need_space = context.control_plane.disk_reserve().has_full_log()
+                || replicas.iter().any(|replica| leads_without_min_isr(replica));
+            if clock.now() >= due || may_need_space {
                 break;
             }
         }
@@ -100,7 +109,14 @@ async fn enforce_retention(context: Arc<ReplicaContext>) {
                     p.consumer_fetch_limit().map_or(-1, |end| end.min(p.high_watermark()))
                 }),
             };
-            if let Some(start) = policy.new_start_offset(&closed, bytes, delete_limit) {
+            let start = if leads_without_min_isr(&replica) {
+                // The high watermark may be stuck inside a segment until the followers have space.
+                let unlimited = policy.new_start_offset(&closed, bytes, i64::MAX);
+                unlimited.map(|start| start.min(delete_limit))
+            } else {
+                policy.new_start_offset(&closed, bytes, delete_limit)
+            };
+            if let Some(start) = start {
                 // If deletion fails, the next check retries it.
                 let _ = replica.log.advance_start_offset(start).await;
             }
