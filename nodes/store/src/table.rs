@@ -354,7 +354,8 @@ impl KvTable {
             ..KvTable::default()
         };
         for _ in 0..count {
-            let (key, item) = decode_item(&mut reader, 1..=applied_index)?;
+            // Preloaded items have version 1 even before the first command is applied.
+            let (key, item) = decode_item(&mut reader, 1..=applied_index.max(1))?;
             if table.items.last_key_value().is_some_and(|(last, _)| *last >= key) {
                 return None;
             }

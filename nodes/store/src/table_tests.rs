@@ -186,6 +186,14 @@ fn evicted_session_is_unknown() {
 }
 
 #[test]
+fn preloaded_table_is_restored_before_any_command() {
+    let mut table = KvTable::new(InjectedBugs::default());
+    table.preload(3, &Bytes::from_static(b"x"));
+    let restored = KvTable::from_snapshot(table.to_snapshot().data(), InjectedBugs::default());
+    assert_eq!(restored.unwrap().key_count(), 3);
+}
+
+#[test]
 fn restored_table_detects_duplicates() {
     let mut table = table_with_session(InjectedBugs::default());
     apply_write(&mut table, 1, WriteAction::Put, "a", b"x");
