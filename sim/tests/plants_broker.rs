@@ -19,17 +19,22 @@ const SHORT_RETENTION_SCENARIO: &str = "sim/tests/brief_logs.toml";
 /// The checks that immediately detect an in-sync replica with missing records.
 const INCOMPLETE_REPLICA_CHECKS: &[&str] = &["consumer_below_high_watermark", "isr_rules"];
 /// The checks that may eventually fail once an incomplete replica becomes leader. A group whose
-/// offset is past the end of the log resets it, and commits a lower offset.
+/// offset is past the end of the log resets it, and commits a lower offset. Diverged replicas may
+/// also stall the partition.
 const DATA_LOSS_CHECKS: &[&str] = &[
     "acked_never_lost",
     "commits_never_lost",
     "consumer_below_high_watermark",
+    "consumers_keep_up",
+    "fully_replicated",
+    "groups_stable",
     "high_watermark_monotonic",
     "idempotent_once",
     "isr_rules",
     "no_ack_after_epoch_end",
     "offsets_unique_and_gapless",
     "replicas_equal_below_high_watermark",
+    "requests_succeed",
 ];
 /// The checks that detect lost records before clients read them back.
 const PRE_READ_BACK_LOSS_CHECKS: &[&str] = &[
@@ -136,10 +141,11 @@ const LIVENESS_BUGS: &[BugCase] = &[
         .allow_failed_checks(STEADY_STATE_CHECKS),
     bug_case("heartbeat_hides_rebalance", "consumers_keep_up", GROUP_SWARM_SCENARIO, 4)
         .allow_failed_checks(STEADY_STATE_CHECKS),
+    // With too few in-sync replicas, the read-back may be impossible too.
     bug_case("isr_never_expands", "fully_replicated", GROUP_SWARM_SCENARIO, 4)
-        .allow_failed_checks(STEADY_STATE_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("isr_never_expands", "requests_succeed", GROUP_SWARM_SCENARIO, 10)
-        .allow_failed_checks(STEADY_STATE_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
 ];
 
 /// Bugs in retention.

@@ -126,7 +126,7 @@ impl WorkloadRun for KafkaConsumerLoad {
                 before = Some(records.load(Ordering::Relaxed));
                 clock.timeout(self.params.quiet, follow.as_mut()).await;
             }
-            client.host.emit(ConsumerEvent::Stops { unnoticed_ns: 0 });
+            client.host.emit(ConsumerEvent::Stops { session_ns: 0, is_silent: false });
         })
     }
 

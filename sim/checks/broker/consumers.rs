@@ -1,6 +1,9 @@
 //! Tracks the running consumers, and since when they have been undisturbed: no member of their group
 //! has started, stopped or stalled, and no session of a silent member remains to expire. Any delay
 //! after that time is the brokers' fault.
+//!
+//! A member that stops around the time of a fault may stay in its group for longer: its LeaveGroup
+//! may be lost, and a new coordinator gives it a new session.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,7 +11,8 @@ use std::sync::Arc;
 use broker::PartitionId;
 use broker::event::ConsumerEvent;
 use seed::Time;
-use seed::check::CheckView;
+use seed::check::{CheckView, ObservedEvent};
+use seed::event::KernelEvent;
 
 /// A consumer group, or a consumer without a group. Each reads every record once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,10 +60,23 @@ impl ConsumerState {
 #[derive(Default)]
 pub(crate) struct ConsumerTracker {
     by_host: BTreeMap<usize, ConsumerState>,
+    /// When the first member on each host stopped, and its session timeout.
+    first_stops: BTreeMap<usize, (Time, Time)>,
+    /// When a fault last began or ended.
+    last_fault_at: Option<Time>,
 }
 
 impl ConsumerTracker {
-    pub(crate) fn record(&mut self, now: Time, host: usize, event: &ConsumerEvent) {
+    pub(crate) fn observe(&mut self, observed: &ObservedEvent<'_>) {
+        if let Some(KernelEvent::Fault { .. } | KernelEvent::FaultOver { .. }) = observed.get() {
+            self.last_fault_at = Some(observed.at);
+        }
+        if let Some(event) = observed.get() {
+            self.record(observed.at, observed.host, event);
+        }
+    }
+
+    fn record(&mut self, now: Time, host: usize, event: &ConsumerEvent) {
         match (event, self.by_host.get_mut(&host)) {
             (ConsumerEvent::Starts { group, partitions, skips_backlog, is_static }, previous) => {
                 // A static member replaces its old session. A dynamic one leaves it to expire.
@@ -79,7 +96,9 @@ impl ConsumerTracker {
                 };
                 self.by_host.insert(host, consumer);
             }
-            (ConsumerEvent::Stops { unnoticed_ns }, Some(consumer)) => {
+            (ConsumerEvent::Stops { session_ns, is_silent }, Some(consumer)) => {
+                self.first_stops.entry(host).or_insert((now, *session_ns));
+                let unnoticed_ns = if *is_silent { *session_ns } else { 0 };
                 consumer.is_running = false;
                 consumer.noticed_by = consumer.noticed_by.max(now + unnoticed_ns);
             }
@@ -116,8 +135,19 @@ impl ConsumerTracker {
     /// `None` if it has no active consumer.
     pub(crate) fn undisturbed_since(&self, subscriber: &Subscriber, now: Time) -> Option<Time> {
         self.active(subscriber, now).next()?;
-        let consumers = self.by_host.values().filter(|consumer| consumer.subscriber == *subscriber);
-        consumers.map(|consumer| consumer.disturbs_until(now)).max()
+        let consumers = self.by_host.iter().filter(|(_, c)| c.subscriber == *subscriber);
+        consumers.map(|(host, c)| c.disturbs_until(now).max(self.lingers_until(*host))).max()
+    }
+
+    /// Returns until when faults may keep a stopped member of `host` in its group. That allows one
+    /// session timeout for the coordinator to move, and one for the new session to expire.
+    fn lingers_until(&self, host: usize) -> Time {
+        match (self.first_stops.get(&host), self.last_fault_at) {
+            (Some((stopped_at, session)), Some(fault_at)) if *stopped_at <= fault_at + session => {
+                fault_at + 2 * session
+            }
+            _ => 0,
+        }
     }
 }
 
@@ -151,16 +181,28 @@ mod tests {
     fn only_a_static_member_ends_its_old_session_by_returning() {
         for (is_static, expected) in [(false, 60), (true, 20)] {
             let (mut tracker, group) = two_members();
-            tracker.record(10, 1, &ConsumerEvent::Stops { unnoticed_ns: 50 });
+            tracker.record(10, 1, &ConsumerEvent::Stops { session_ns: 50, is_silent: true });
             tracker.record(20, 1, &starts(is_static));
             assert_eq!(tracker.undisturbed_since(&group, 30), Some(expected));
         }
     }
 
     #[test]
+    fn leave_around_a_fault_may_be_lost() {
+        for (fault_at, expected) in
+            [(None, 100), (Some(20), 100), (Some(90), 190), (Some(300), 400)]
+        {
+            let (mut tracker, group) = two_members();
+            tracker.record(100, 1, &ConsumerEvent::Stops { session_ns: 50, is_silent: false });
+            tracker.last_fault_at = fault_at;
+            assert_eq!(tracker.undisturbed_since(&group, 500), Some(expected));
+        }
+    }
+
+    #[test]
     fn group_without_active_members_is_never_undisturbed() {
         let (mut tracker, group) = two_members();
-        tracker.record(10, 1, &ConsumerEvent::Stops { unnoticed_ns: 0 });
+        tracker.record(10, 1, &ConsumerEvent::Stops { session_ns: 50, is_silent: false });
         tracker.record(10, 2, &ConsumerEvent::Stalls { stall_ns: 90, session_ns: 30 });
         assert_eq!(tracker.undisturbed_since(&group, 70), None);
     }

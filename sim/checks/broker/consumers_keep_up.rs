@@ -17,9 +17,15 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::consumers::{ConsumerTracker, Subscriber};
 use crate::common::entry::define_liveness_check;
-use crate::common::steady_state::{DelayLimit, SteadyState};
+use crate::common::steady_state::{DelayLimit, EvidenceTexts, SteadyState};
 
 const NAME: &str = "consumers_keep_up";
+const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
+    check: NAME,
+    items: "batches consumed in time",
+    why_none: "no record was both written and read in the steady state; producers and consumers \
+               must run until then, and the sessions of members that stopped must have expired",
+};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the steady state, every consumer and consumer group processes each record \
@@ -118,7 +124,7 @@ impl Check for ConsumersKeepUp {
     hears!(KernelEvent, BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.steady_state.configure(settings);
+        self.steady_state.configure(settings)?;
         self.limit.check_fits(NAME, settings)
     }
 
@@ -131,9 +137,7 @@ impl Check for ConsumersKeepUp {
         if is_steady {
             self.report_overdue_batches(view);
         }
-        if let Some(event) = observed.get() {
-            self.consumers.record(observed.at, observed.host, event);
-        }
+        self.consumers.observe(observed);
         match observed.get() {
             Some(BrokerEvent::Appended { place, last, leads: true, .. }) if is_steady => {
                 self.on_append(observed.at, place, *last)
@@ -164,12 +168,6 @@ impl Check for ConsumersKeepUp {
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
-        let evidence =
-            self.steady_state.evidence(view, NAME, self.checked_count, "batches consumed in time");
-        if self.consumers.subscribers().is_empty() && !view.faults_had_effect() {
-            return evidence
-                .with_vacuity_reason(format!("`{NAME}` checked nothing: no consumer ran"));
-        }
-        evidence
+        self.steady_state.evidence(view, EVIDENCE_TEXTS, self.checked_count)
     }
 }

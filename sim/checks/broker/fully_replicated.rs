@@ -117,8 +117,7 @@ impl Check for FullyReplicated {
     hears!(KernelEvent, BrokerEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.steady_state.configure(settings);
-        Ok(())
+        self.steady_state.configure(settings)
     }
 
     fn observe(

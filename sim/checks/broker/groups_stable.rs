@@ -17,9 +17,15 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::consumers::{ConsumerTracker, Subscriber};
 use crate::common::entry::define_liveness_check;
-use crate::common::steady_state::{DelayLimit, SteadyState};
+use crate::common::steady_state::{DelayLimit, EvidenceTexts, SteadyState};
 
 const NAME: &str = "groups_stable";
+const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
+    check: NAME,
+    items: "stable periods of groups",
+    why_none: "no consumer group was undisturbed for that long in the steady state; raise the \
+               members' `stays`, or lower their `session`",
+};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the steady state, once no member of a consumer group has started, stopped \
@@ -123,7 +129,7 @@ impl GroupsStable {
                 let text = format!("{client} was removed from group {group}, but had not stalled");
                 self.steady_state.report(view, text);
             }
-            Some(GroupEvent::CommitRefused { group, code, .. }) => {
+            Some(GroupEvent::CommitRefused { group, code, .. }) if *code != 0 => {
                 let group = Subscriber::Group(group.clone());
                 if self.must_be_stable(view, &group) {
                     let why = format!("an offset commit of {client} failed with error {code}");
@@ -152,11 +158,9 @@ impl GroupsStable {
 
     fn record(&mut self, observed: &ObservedEvent<'_>) {
         let host = observed.host;
-        if let Some(event) = observed.get() {
-            self.consumers.record(observed.at, host, event);
-            if matches!(event, ConsumerEvent::Stalls { .. }) {
-                self.stalled_hosts.insert(host);
-            }
+        self.consumers.observe(observed);
+        if let Some(ConsumerEvent::Stalls { .. }) = observed.get() {
+            self.stalled_hosts.insert(host);
         }
         match observed.get() {
             Some(GroupEvent::Assigned { generation, places, .. }) => {
@@ -176,7 +180,7 @@ impl Check for GroupsStable {
     hears!(KernelEvent, ConsumerEvent, GroupEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.steady_state.configure(settings);
+        self.steady_state.configure(settings)?;
         self.limit.check_fits(NAME, settings)
     }
 
@@ -203,14 +207,6 @@ impl Check for GroupsStable {
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
-        let count = self.checked_periods.len() as u64;
-        let evidence = self.steady_state.evidence(view, NAME, count, "stable periods of groups");
-        let subscribers = self.consumers.subscribers();
-        let has_group = subscribers.iter().any(|known| matches!(known, Subscriber::Group(_)));
-        if !has_group && !view.faults_had_effect() {
-            let why = format!("`{NAME}` checked nothing: no consumer joined a group");
-            return evidence.with_vacuity_reason(why);
-        }
-        evidence
+        self.steady_state.evidence(view, EVIDENCE_TEXTS, self.checked_periods.len() as u64)
     }
 }

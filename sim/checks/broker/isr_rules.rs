@@ -1,6 +1,7 @@
 //! The rules for the set of in-sync replicas (ISR):
-//! - A leader is in its own ISR, and was in an ISR that its predecessor had or proposed. A
-//!   member of an earlier ISR may lead only if it has every record below the high watermark (KIP-966).
+//! - A leader is in its own ISR, and was in an ISR that its predecessor had or proposed. A replica
+//!   whose departure left the ISR below its minimum may also lead, if it has every record below the
+//!   high watermark (KIP-966).
 //!   `isr_rules(unclean)` also allows unclean elections.
 //! - An acks=all request is acknowledged only while the ISR has at least min.insync.replicas
 //!   members, and only after each member has reported the records as durable.
@@ -57,8 +58,10 @@ struct PossibleIsr {
     isr: Vec<i32>,
     /// The brokers in ISRs that the leader has proposed since `isr` last changed.
     proposed_brokers: BTreeSet<i32>,
-    /// The members of all earlier ISRs.
+    /// The brokers that were in the ISR since it last had `min_isr` members.
     former_members: BTreeSet<i32>,
+    /// min.insync.replicas, once an acknowledgement has reported it.
+    min_isr: Option<usize>,
     /// The highest high watermark that any leader has exposed.
     max_watermark: i64,
 }
@@ -100,7 +103,11 @@ impl PossibleIsr {
 
     /// Sets the ISR, and returns the previous one.
     fn replace_isr(&mut self, isr: &[i32]) -> Vec<i32> {
-        self.former_members.extend(&self.isr);
+        if self.min_isr.is_none_or(|min_isr| isr.len() < min_isr) {
+            self.former_members.extend(&self.isr);
+        } else {
+            self.former_members.clear();
+        }
         self.proposed_brokers.clear();
         std::mem::replace(&mut self.isr, isr.to_vec())
     }
@@ -239,7 +246,10 @@ impl IsrRules {
                 }
                 (place, None)
             }
-            BrokerEvent::Acked { place, .. } => (place, self.check_ack(host, event, is_corrupted)),
+            BrokerEvent::Acked { place, acks: -1, min_isr, .. } => {
+                get_or_default(&mut self.partitions, place).min_isr = Some(*min_isr as usize);
+                (place, self.check_ack(host, event, is_corrupted))
+            }
             _ => {
                 self.isr_tracker.observe(host, event);
                 return Ok(());

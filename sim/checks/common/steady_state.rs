@@ -17,8 +17,12 @@ pub(crate) struct SteadyState {
 }
 
 impl SteadyState {
-    pub(crate) fn configure(&mut self, settings: &CheckSettings) {
+    pub(crate) fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.period = settings.steady_state;
+        if self.period.is_some_and(|period| period.length.is_zero()) {
+            return Err("`check.steady_from` must be less than `duration`".into());
+        }
+        Ok(())
     }
 
     /// Returns the start and, once it is known, the end.
@@ -58,25 +62,35 @@ impl SteadyState {
         self.violation.clone().map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
     }
 
-    /// Returns the evidence of `check`, which examined `count` items. The run is vacuous if its
-    /// clients stopped before the steady state.
+    /// Returns the evidence of a check that examined `count` items. If there were none, the run is
+    /// vacuous.
     pub(crate) fn evidence(
         &self,
         view: &CheckView<'_>,
-        check: &str,
+        texts: EvidenceTexts,
         count: u64,
-        items: &'static str,
     ) -> CheckEvidence {
-        let evidence = CheckEvidence::default().with_count(count, items);
+        let evidence = CheckEvidence::default().with_count(count, texts.items);
         let why = match self.start_and_end(view) {
             _ if self.period.is_none() => "the run has no steady state; set `recovery`",
             Some((start, Some(end))) if end <= start => {
                 "the clients finished before the steady state; raise their `count`"
             }
+            _ if count == 0 && !is_any_node_damaged_and_down(view) => texts.why_none,
             _ => return evidence,
         };
-        evidence.with_vacuity_reason(format!("`{check}` checked nothing: {why}"))
+        evidence.with_vacuity_reason(format!("`{}` checked nothing: {why}", texts.check))
     }
+}
+
+/// How a check describes its evidence.
+#[derive(Clone, Copy)]
+pub(crate) struct EvidenceTexts {
+    pub(crate) check: &'static str,
+    /// A plural noun phrase for what the check counts.
+    pub(crate) items: &'static str,
+    /// Why a steady state may have no such item, and what to change.
+    pub(crate) why_none: &'static str,
 }
 
 pub(crate) fn is_any_node_damaged_and_down(view: &CheckView<'_>) -> bool {

@@ -88,7 +88,7 @@ mod tests {
         let finding = check.check_size(1, 2_000_096).unwrap_err();
         assert_eq!(
             finding.text,
-            "the {files} of n2 take 2000096 bytes, 96 more than the limit of 2MB"
+            "the log files of n2 take 2000096 bytes, 96 more than the limit of 2MB"
         );
     }
 }

@@ -123,8 +123,8 @@ impl Member {
             }
         }
         let sends_leave = self.config.leaves && self.config.instance.is_none();
-        let unnoticed_ns = if sends_leave { 0 } else { nanos(self.config.session) };
-        self.host.emit(ConsumerEvent::Stops { unnoticed_ns });
+        let session_ns = nanos(self.config.session);
+        self.host.emit(ConsumerEvent::Stops { session_ns, is_silent: !sends_leave });
         if self.config.leaves {
             self.commit().await;
         }

@@ -27,10 +27,11 @@ host::events! {
         } => Detail, "starts to consume {}", format_partitions(partitions);
         /// A consumer stops reading.
         Stops = "consumer_stops" {
-            /// How long its coordinator may take to notice: 0 if the consumer sends LeaveGroup, and
-            /// otherwise its session timeout.
-            unnoticed_ns: u64,
-        } => Detail, "stops consuming{}", if *unnoticed_ns > 0 { " without LeaveGroup" } else { "" };
+            /// Its session timeout; 0 if it has no group.
+            session_ns: u64,
+            /// Whether it is a member that does not send LeaveGroup.
+            is_silent: bool,
+        } => Detail, "stops consuming{}", if *is_silent { " without LeaveGroup" } else { "" };
         /// A group member stalls, and sends no heartbeats meanwhile.
         Stalls = "consumer_stalls" {
             /// The length of the stall.
@@ -43,7 +44,8 @@ host::events! {
         RequestFailed = "group_request_failed" {
             /// Kafka's error code; 0 if there was no response.
             code: i16,
-        } => Detail, "a request to the group coordinator failed (error {code})";
+        } => Detail, "a request to the group coordinator {}",
+            if *code == 0 { "got no response".into() } else { format!("failed with error {code}") };
         /// An admin client received the results of ListGroups and DescribeGroups for a group.
         GroupDescribed = "group_described" {
             /// The group.

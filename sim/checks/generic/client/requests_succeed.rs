@@ -13,9 +13,14 @@ use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_liveness_check;
-use crate::common::steady_state::{DelayLimit, SteadyState, is_any_node_damaged_and_down};
+use crate::common::steady_state::{DelayLimit, EvidenceTexts, SteadyState};
 
 const NAME: &str = "requests_succeed";
+const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
+    check: NAME,
+    items: "requests served in time",
+    why_none: "no client sent a request in the steady state",
+};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the steady state, every client operation succeeds within the time in parentheses; the \
@@ -74,7 +79,7 @@ impl Check for RequestsSucceed {
     hears!(KernelEvent, ClientEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
-        self.steady_state.configure(settings);
+        self.steady_state.configure(settings)?;
         self.limit.check_fits(NAME, settings)
     }
 
@@ -121,13 +126,6 @@ impl Check for RequestsSucceed {
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
-        let count = self.checked_count;
-        let evidence = self.steady_state.evidence(view, NAME, count, "requests served in time");
-        if count > 0 || !evidence.vacuity_reasons.is_empty() || is_any_node_damaged_and_down(view) {
-            return evidence;
-        }
-        evidence.with_vacuity_reason(format!(
-            "`{NAME}` checked nothing: no client sent a request in the steady state"
-        ))
+        self.steady_state.evidence(view, EVIDENCE_TEXTS, self.checked_count)
     }
 }
