@@ -400,3 +400,14 @@ fn limit_needs_a_constrained_column_and_a_valid_bound() {
         crate::program::assert_exits_with(&["study", STUDY_NAME, "--limit", limit], 64, hint);
     }
 }
+
+#[test]
+fn value_above_the_maximum_of_a_parameter_is_rejected() {
+    for (option, value) in [("--set", "stall=30s"), ("--vary", "stall=1s,5001ms")] {
+        crate::program::assert_exits_with(
+            &["study", "lost_leases", option, value],
+            64,
+            "at most 5s",
+        );
+    }
+}

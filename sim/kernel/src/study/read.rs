@@ -82,9 +82,19 @@ impl Library {
 
     /// Returns the study's `recommend.prevents`, if its file can be read and has that key.
     pub(super) fn failure_prevented_by(&self, name_or_path: &str) -> Option<String> {
+        self.study_key(name_or_path, "recommend.prevents")
+    }
+
+    /// Returns the `max` of the study's parameter at `index`, if it has one.
+    pub(super) fn param_max(&self, name_or_path: &str, index: usize) -> Option<String> {
+        self.study_key(name_or_path, &format!("param.{index}.max"))
+    }
+
+    /// Returns the value of a key for which `Study` has no field.
+    fn study_key(&self, name_or_path: &str, key: &str) -> Option<String> {
         let (_, file, text) = self.read_study_file(name_or_path).ok()?;
-        match &TomlDoc::parse(&file, &text, "").ok()?.get("recommend.prevents")?.value {
-            RawValue::One(failure) if !failure.is_empty() => Some(failure.clone()),
+        match &TomlDoc::parse(&file, &text, "").ok()?.get(key)?.value {
+            RawValue::One(value) if !value.is_empty() => Some(value.clone()),
             _ => None,
         }
     }
@@ -223,6 +233,12 @@ fn read_params(r: &mut SettingsReader<'_>) -> Vec<Param> {
         let name = r.read_scalar(&section, "name").unwrap_or_default();
         let keys = r.read_list(&section, "keys");
         let values = r.read_list(&section, "values");
+        if r.read_scalar(&section, "max").is_some_and(|max| parse_bound(&max).is_none()) {
+            r.add_problem(
+                &format!("{section}.max"),
+                "`max` must be a number, a duration or a size",
+            );
+        }
         if name.is_empty() || name.contains(['=', '.', ' ']) {
             r.add_problem(&section, "a parameter needs a `name` without spaces, dots or `=`");
         }

@@ -110,7 +110,26 @@ impl StudySpec {
             set_limit(&mut study, column, bound)
                 .map_err(|why| Error::usage(format!("--limit: {why}")))?;
         }
+        self.check_param_maxima(session, &study)?;
         Ok(study)
+    }
+
+    /// Fails if `--set` or `--vary` gives a parameter a value above its `max`.
+    fn check_param_maxima(&self, session: &Session, study: &Study) -> Result<(), Error> {
+        for (index, param) in study.params.iter().enumerate() {
+            let Some(max) = session.library.param_max(&self.name_or_path, index) else { continue };
+            let number = |text: &str| parse_bound(text.trim()).map(|(number, _)| number);
+            let given = self.overrides.iter().chain(&self.varied_values);
+            let given = given.filter(|(name, _)| *name == param.name);
+            let mut values = given.flat_map(|(_, values)| values.split(','));
+            if let Some(value) = values.find(|value| number(value) > number(&max)) {
+                let name = &param.name;
+                return Err(Error::usage(format!(
+                    "`{name}={value}`: this study allows at most {max}"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn target_is_scenario(&self, session: &Session) -> bool {
