@@ -28,6 +28,9 @@ NODES_BY_GLOB = {
 }
 # This file runs only if a bug is injected.
 EXCLUDED_FILE = "nodes/raft/src/group/injected_bugs.rs"
+ORDER_SEED = 1
+# More than a sample needs, because some do not compile.
+CANDIDATES_PER_DRAW = 200
 
 
 @dataclass(frozen=True)
@@ -53,7 +56,10 @@ class Mutant:
 
 
 def list_in_random_order(project: Path, draw: int) -> list[Mutant]:
-    """Orders mutants by a hash without line numbers, so most edits leave a sample unchanged."""
+    """Returns the candidates of a draw, which no other draw shares.
+
+    The order is that of a hash without line numbers, so most edits leave a sample unchanged.
+    """
     if not shutil.which("cargo-mutants"):
         sys.exit("error: cargo-mutants is not on PATH; run `cargo install --locked cargo-mutants`")
     occurrences: Counter[str] = Counter()
@@ -67,9 +73,14 @@ def list_in_random_order(project: Path, draw: int) -> list[Mutant]:
         for entry in listed:
             description = re.sub(r":\d+:\d+", "", entry["name"], count=1)
             occurrences[description] += 1
-            key = f"{draw} {description} {occurrences[description]}"
+            key = f"{ORDER_SEED} {description} {occurrences[description]}"
             mutants_by_hash[hashlib.sha256(key.encode()).digest()] = parse(project, entry, nodes)
-    return [mutant for _, mutant in sorted(mutants_by_hash.items())]
+    ordered = [mutant for _, mutant in sorted(mutants_by_hash.items())]
+    candidates = ordered[(draw - 1) * CANDIDATES_PER_DRAW :][:CANDIDATES_PER_DRAW]
+    if draw < 1 or len(candidates) < CANDIDATES_PER_DRAW:
+        sys.exit(f"error: the draw must be between 1 and {len(ordered) // CANDIDATES_PER_DRAW}")
+    print(f"cargo mutants proposes {len(ordered)} mutants", file=sys.stderr)
+    return candidates
 
 
 def parse(project: Path, entry: dict[str, Any], nodes: tuple[str, ...]) -> Mutant:

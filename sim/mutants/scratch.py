@@ -47,11 +47,7 @@ class Scratch:
             rejects |= {sample[number - 1].diff for number in broken}
             rejects_file.write_text(json.dumps(sorted(rejects)))
         skipped = candidates.index(sample[-1]) + 1 - len(sample)
-        print(
-            f"sampled {len(sample)} of {len(candidates)} mutants; skipped {skipped} that do not "
-            "compile or change a constant",
-            file=sys.stderr,
-        )
+        print(f"sampled {len(sample)}; skipped {skipped} constants or compile errors", file=sys.stderr)
         build = ["cargo", "build", "--release", "--quiet", "--message-format=json"]
         subprocess.run(build, cwd=self.directory, check=True, stdout=subprocess.DEVNULL)
         return sample

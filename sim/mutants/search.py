@@ -38,7 +38,7 @@ def search(
     """Gives each swarm of `nodes` an equal share of `budget` CPU seconds, in growing sweeps."""
     swarms = [
         SwarmProgress(path.stem)
-        for path in sorted(scratch.directory.glob("sim/scenarios/swarm*.toml"))
+        for path in sorted(scratch.project.glob("sim/scenarios/swarm*.toml"))
         if nodes is None or tomllib.loads(path.read_text())["cluster"]["node"] in nodes
     ]
     result = SearchResult()
