@@ -11,21 +11,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-# Globs of the mutated files, and the nodes that contain them.
-NODES_BY_GLOB = {
+MUTATED_GLOBS = [
     # The Raft driver.
-    "nodes/raft/src/**": ("store", "broker"),
+    "nodes/raft/src/**",
     # The store's sessions.
-    "nodes/store/src/session.rs": ("store",),
+    "nodes/store/src/session.rs",
     # The broker's replication.
-    "nodes/broker/src/{follow,partition,replica,replicas,waits,watermark}.rs": ("broker",),
-    "nodes/broker/src/partition/**": ("broker",),
-    "nodes/broker/src/log/{epochs,truncate}.rs": ("broker",),
-    "nodes/broker/src/control/{alter_partition,eligible_replicas,liveness}.rs": ("broker",),
+    "nodes/broker/src/{follow,partition,replica,replicas,waits,watermark}.rs",
+    "nodes/broker/src/partition/**",
+    "nodes/broker/src/log/{epochs,truncate}.rs",
+    "nodes/broker/src/control/{alter_partition,eligible_replicas,liveness}.rs",
     # The broker's groups.
-    "nodes/broker/src/groups/**": ("broker",),
-    "nodes/broker/src/{control/groups,serve/groups,serve/commits}.rs": ("broker",),
-}
+    "nodes/broker/src/groups/**",
+    "nodes/broker/src/{control/groups,serve/groups,serve/commits}.rs",
+]
+# The nodes that contain each mutated package.
+NODES_BY_PACKAGE = {"raft-driver": ("store", "broker"), "store": ("store",), "broker": ("broker",)}
 # This file runs only if a bug is injected.
 EXCLUDED_FILE = "nodes/raft/src/group/injected_bugs.rs"
 ORDER_SEED = 1
@@ -62,19 +63,16 @@ def list_in_random_order(project: Path, draw: int) -> list[Mutant]:
     """
     if not shutil.which("cargo-mutants"):
         sys.exit("error: cargo-mutants is not on PATH; run `cargo install --locked cargo-mutants`")
+    command = ["cargo", "mutants", "--list", "--json", f"--exclude={EXCLUDED_FILE}"]
+    command += [f"--package={package}" for package in NODES_BY_PACKAGE]
+    command += [f"--file={glob}" for glob in MUTATED_GLOBS]
     occurrences: Counter[str] = Counter()
     mutants_by_hash = {}
-    for glob, nodes in NODES_BY_GLOB.items():
-        command = ["cargo", "mutants", "--list", "--json", "--workspace"]
-        command += ["--file", glob, "--exclude", EXCLUDED_FILE]
-        listed = json.loads(subprocess.check_output(command, cwd=project))
-        if not listed:
-            sys.exit(f"error: no mutant matches {glob}; update NODES_BY_GLOB")
-        for entry in listed:
-            description = re.sub(r":\d+:\d+", "", entry["name"], count=1)
-            occurrences[description] += 1
-            key = f"{ORDER_SEED} {description} {occurrences[description]}"
-            mutants_by_hash[hashlib.sha256(key.encode()).digest()] = parse(project, entry, nodes)
+    for entry in json.loads(subprocess.check_output(command, cwd=project)):
+        description = re.sub(r":\d+:\d+", "", entry["name"], count=1)
+        occurrences[description] += 1
+        key = f"{ORDER_SEED} {description} {occurrences[description]}"
+        mutants_by_hash[hashlib.sha256(key.encode()).digest()] = parse(project, entry)
     ordered = [mutant for _, mutant in sorted(mutants_by_hash.items())]
     candidates = ordered[(draw - 1) * CANDIDATES_PER_DRAW :][:CANDIDATES_PER_DRAW]
     if draw < 1 or len(candidates) < CANDIDATES_PER_DRAW:
@@ -83,7 +81,7 @@ def list_in_random_order(project: Path, draw: int) -> list[Mutant]:
     return candidates
 
 
-def parse(project: Path, entry: dict[str, Any], nodes: tuple[str, ...]) -> Mutant:
+def parse(project: Path, entry: dict[str, Any]) -> Mutant:
     lines = (project / entry["file"]).read_text().split("\n")
 
     def offset(position: dict[str, int]) -> int:
@@ -96,7 +94,7 @@ def parse(project: Path, entry: dict[str, Any], nodes: tuple[str, ...]) -> Mutan
         name=entry["name"].removeprefix("nodes/").replace("/src/", "/", 1),
         diff=entry["diff"],
         file=entry["file"],
-        nodes=nodes,
+        nodes=NODES_BY_PACKAGE[entry["package"]],
         function=span(entry["function"]) if entry["function"] else None,
         replaced=span(entry),
         replacement=entry["replacement"],
