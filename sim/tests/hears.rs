@@ -18,6 +18,10 @@ use crate::tank;
 struct UnfilteredCheck(Box<dyn Check>);
 
 impl Check for UnfilteredCheck {
+    fn configure(&mut self, settings: &kernel::check::CheckSettings) -> Result<(), String> {
+        self.0.configure(settings)
+    }
+
     fn observe(&mut self, event: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         self.0.observe(event, view)
     }
@@ -74,7 +78,7 @@ macro_rules! unfiltered_constructors {
     };
 }
 
-const UNFILTERED_CHECK_MAKERS: [MakeCheck; 90] = unfiltered_constructors![0 1 2 3 4 5 6 7 8];
+const UNFILTERED_CHECK_MAKERS: [MakeCheck; 100] = unfiltered_constructors![0 1 2 3 4 5 6 7 8 9];
 
 fn unfiltered_checks_registry() -> Registry {
     let entries = checks::definitions();
