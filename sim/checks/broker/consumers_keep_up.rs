@@ -2,8 +2,9 @@
 //! time in parentheses after its leader appended it. This detects a partition without an owner, a
 //! rebalance that waits for a timeout, a stuck high watermark, and a consumer that never catches up.
 //!
-//! A record is exempt if its consumers are disturbed (see `consumers`) before they process it. The
-//! time must cover a rebalance, which takes a few heartbeats and fetches, and the consumers' `work`.
+//! A record is exempt if its consumers are disturbed (see `consumers`) before they process it, and
+//! its time starts only when they have caught up with the exempt records. The time must cover a
+//! rebalance, which takes a few heartbeats and fetches, and the consumers' `work`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -48,6 +49,8 @@ struct Backlog {
     position: Option<i64>,
     /// The append time and last offset of each unprocessed batch, oldest first.
     batches: VecDeque<(Time, i64)>,
+    /// When the position last advanced through records that are older than `batches`.
+    catching_up_at: Time,
 }
 
 impl Backlog {
@@ -80,10 +83,20 @@ impl ConsumersKeepUp {
         }
     }
 
-    fn on_processed(&mut self, subscriber: Subscriber, partition_id: &PartitionId, end: i64) {
+    fn on_processed(
+        &mut self,
+        now: Time,
+        subscriber: Subscriber,
+        partition_id: &PartitionId,
+        end: i64,
+    ) {
         let backlog = self.backlogs.entry((subscriber, partition_id.clone())).or_default();
-        backlog.position = Some(end);
-        self.checked_count += backlog.remove_before(end) as u64;
+        let has_advanced = backlog.position.replace(end) < Some(end);
+        let batch_count = backlog.remove_before(end);
+        if has_advanced && batch_count == 0 {
+            backlog.catching_up_at = now;
+        }
+        self.checked_count += batch_count as u64;
     }
 
     fn on_deleted(&mut self, partition_id: &PartitionId, start: i64) {
@@ -103,7 +116,7 @@ impl ConsumersKeepUp {
             let since = self.consumers.undisturbed_since(subscriber, now).unwrap_or(Time::MAX);
             backlog.batches.retain(|(at, _)| *at >= since);
             let Some((at, last)) = backlog.batches.front() else { continue };
-            if self.limit.is_exceeded(*at, now) {
+            if self.limit.is_exceeded(backlog.catching_up_at.max(*at), now) {
                 let progress =
                     backlog.position.map_or("it has processed no record".into(), |end| {
                         format!("its position is {end}")
@@ -147,13 +160,13 @@ impl Check for ConsumersKeepUp {
             _ => {}
         }
         if let Some(GroupEvent::Consumed { place, group, end, .. }) = observed.get() {
-            self.on_processed(Subscriber::Group(group.clone()), place, *end);
+            self.on_processed(observed.at, Subscriber::Group(group.clone()), place, *end);
         }
         if let Some(RecordEvent::Read { place, offset, count, .. }) = observed.get()
             && let Some(subscriber @ Subscriber::Standalone { .. }) =
                 self.consumers.subscriber_of(observed.host)
         {
-            self.on_processed(subscriber.clone(), place, offset + *count as i64);
+            self.on_processed(observed.at, subscriber.clone(), place, offset + *count as i64);
         }
         Ok(())
     }

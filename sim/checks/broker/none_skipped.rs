@@ -27,6 +27,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 #[derive(Default)]
 struct NoneSkipped {
     processed_offsets: BTreeMap<(Arc<str>, PartitionId), ProcessedOffsets>,
+    /// The highest log start offset of each partition.
+    log_starts: BTreeMap<PartitionId, i64>,
     /// Records that members processed, repeats included.
     records_consumed: u64,
 }
@@ -34,6 +36,8 @@ struct NoneSkipped {
 impl NoneSkipped {
     /// Marks the records before `start` as processed, because they were deleted and cannot be read.
     fn mark_deleted_as_processed(&mut self, partition_id: &PartitionId, start: i64) {
+        let highest = self.log_starts.entry(partition_id.clone()).or_default();
+        *highest = start.max(*highest);
         for (_, processed) in self
             .processed_offsets
             .iter_mut()
@@ -53,6 +57,10 @@ impl NoneSkipped {
                     .entry((group.clone(), place.clone()))
                     .or_default()
                     .add(*first, *end);
+                // A stalled member may process records that were deleted meanwhile.
+                if let Some(&start) = self.log_starts.get(place).filter(|start| **start > *end) {
+                    self.mark_deleted_as_processed(place, start);
+                }
             }
             GroupEvent::Commits { place, group, offset, .. } => {
                 let processed = self.processed_offsets.get(&(group.clone(), place.clone()));
@@ -75,7 +83,8 @@ impl Check for NoneSkipped {
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {
             Some(BrokerEvent::Deleted { place, .. }) => {
-                self.processed_offsets.retain(|(_, at), _| at != place)
+                self.processed_offsets.retain(|(_, at), _| at != place);
+                self.log_starts.remove(place);
             }
             Some(
                 BrokerEvent::LogStarts { place, start }
@@ -99,6 +108,31 @@ impl Check for NoneSkipped {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn late_processing_of_deleted_records_leaves_no_gap() {
+        let place = PartitionId::new("t", 0);
+        let group: Arc<str> = "g".into();
+        let consumed = |first, end| GroupEvent::Consumed {
+            place: place.clone(),
+            group: group.clone(),
+            generation: 1,
+            first,
+            end,
+        };
+        let commits = |offset| GroupEvent::Commits {
+            place: place.clone(),
+            group: group.clone(),
+            generation: 1,
+            offset,
+        };
+        let mut check = NoneSkipped::default();
+        check.mark_deleted_as_processed(&place, 20);
+        for event in [consumed(20, 42), consumed(0, 12), commits(42)] {
+            check.check_event(&event).unwrap();
+        }
+        check.check_event(&commits(43)).unwrap_err();
+    }
 
     #[test]
     fn unprocessed_record_must_not_be_committed() {
