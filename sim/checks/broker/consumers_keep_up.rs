@@ -3,8 +3,8 @@
 //! rebalance that waits for a timeout, a stuck high watermark, and a consumer that never catches up.
 //!
 //! A record is exempt if its consumers are disturbed (see `consumers`) before they process it, and
-//! its time starts only when they have caught up with the exempt records. The time must cover a
-//! rebalance, which takes a few heartbeats and fetches, and the consumers' `work`.
+//! its time restarts whenever they gain on the producers while they process exempt records. The time
+//! must cover a rebalance, which takes a few heartbeats and fetches, and the consumers' `work`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -49,11 +49,27 @@ struct Backlog {
     position: Option<i64>,
     /// The append time and last offset of each unprocessed batch, oldest first.
     batches: VecDeque<(Time, i64)>,
-    /// When the position last advanced through records that are older than `batches`.
+    /// The smallest lag, in records, since a batch was last removed.
+    min_lag: Option<i64>,
+    /// When the lag last reached a new minimum while records older than `batches` were processed.
     catching_up_at: Time,
 }
 
 impl Backlog {
+    /// Moves the position to `end`, and returns the number of batches that this completes.
+    fn advance(&mut self, now: Time, end: i64) -> usize {
+        self.position = Some(end);
+        let count = self.remove_before(end);
+        let lag = self.batches.back().map(|(_, last)| last + 1 - end).filter(|_| count == 0);
+        if lag.is_none_or(|lag| self.min_lag.is_none_or(|min_lag| lag < min_lag)) {
+            self.min_lag = lag;
+            if lag.is_some() {
+                self.catching_up_at = now;
+            }
+        }
+        count
+    }
+
     /// Removes the batches that end before `offset`, and returns their number.
     fn remove_before(&mut self, offset: i64) -> usize {
         let count = self.batches.partition_point(|(_, last)| *last < offset);
@@ -91,12 +107,7 @@ impl ConsumersKeepUp {
         end: i64,
     ) {
         let backlog = self.backlogs.entry((subscriber, partition_id.clone())).or_default();
-        let has_advanced = backlog.position.replace(end) < Some(end);
-        let batch_count = backlog.remove_before(end);
-        if has_advanced && batch_count == 0 {
-            backlog.catching_up_at = now;
-        }
-        self.checked_count += batch_count as u64;
+        self.checked_count += backlog.advance(now, end) as u64;
     }
 
     fn on_deleted(&mut self, partition_id: &PartitionId, start: i64) {
@@ -114,7 +125,10 @@ impl ConsumersKeepUp {
                 continue;
             }
             let since = self.consumers.undisturbed_since(subscriber, now).unwrap_or(Time::MAX);
-            backlog.batches.retain(|(at, _)| *at >= since);
+            if backlog.batches.front().is_some_and(|(at, _)| *at < since) {
+                backlog.batches.retain(|(at, _)| *at >= since);
+                backlog.min_lag = None;
+            }
             let Some((at, last)) = backlog.batches.front() else { continue };
             if self.limit.is_exceeded(backlog.catching_up_at.max(*at), now) {
                 let progress =
@@ -182,5 +196,27 @@ impl Check for ConsumersKeepUp {
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
         self.steady_state.evidence(view, EVIDENCE_TEXTS, self.checked_count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts 1,000 records behind a producer that appends 10 in each of 20 steps, and returns the
+    /// last step in which the consumer was catching up.
+    fn last_step_catching_up(records_per_step: i64) -> Time {
+        let mut backlog = Backlog::default();
+        for step in 1..=20 {
+            backlog.batches.push_back((step as Time, 1_000 + 10 * step));
+            backlog.advance(step as Time, records_per_step * step);
+        }
+        backlog.catching_up_at
+    }
+
+    #[test]
+    fn only_a_consumer_that_gains_on_the_producer_is_catching_up() {
+        assert_eq!(last_step_catching_up(20), 20);
+        assert_eq!(last_step_catching_up(5), 1);
     }
 }
