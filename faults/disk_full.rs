@@ -3,7 +3,8 @@
 //! the node can free space by removing or truncating files. The space is restored after `lasts`.
 //!
 //! If faults overlap, the lowest limit applies, and each fault removes only its own. Each rejected
-//! write counts as an effect.
+//! write counts as an effect. So does each query of the free space that finds the disk more than half
+//! full or less than 1 MiB free, because a node may then stop writing.
 //!
 //! Not modelled: space used by directory entries and empty files, write-back that fails long after
 //! the write was accepted (delayed allocation), and quotas.

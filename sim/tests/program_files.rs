@@ -67,6 +67,19 @@ show(*[lambda fd=fd: write(fd, bytes(20000)) for fd in [log, log, reserved, new(
 }
 
 #[test]
+fn a_full_disk_has_an_effect_on_a_program_that_only_asks_for_the_free_space() {
+    let has_effect = |leaves: &str| {
+        let fault = format!("{{ kind = 'disk_full', leaves = '{leaves}', when = '1s' }}");
+        let directory = write_scenario("files_statfs", "time.sleep(2.5); statvfs('.')", &fault);
+        !report_of(wavetank_command(&directory, &RUN)).contains("no effect")
+    };
+    if has_python() {
+        assert!(has_effect("8KiB"));
+        assert!(!has_effect("5GB"));
+    }
+}
+
+#[test]
 fn a_failed_fsync_is_reported_once_to_each_description_and_its_data_is_lost() {
     let script = "first, second = new('log'), new('log'); sync()
 show(lambda: stat('log').st_size)

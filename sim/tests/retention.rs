@@ -49,6 +49,18 @@ fn retention_frees_full_disks_after_a_restart() {
     }
 }
 
+/// The broker stops writing at its reserve, so no write fails.
+#[test]
+fn space_limit_has_an_effect_if_the_broker_runs_low() {
+    let effects = |leaves: &str| {
+        let settings = format!("--set fault.1.chance=0% --set fault.0.leaves={leaves}");
+        let outcome = run_scenario(&format!("sim/tests/broker_full_disk.toml --seed 1 {settings}"));
+        outcome["faults"][0]["effects"].as_u64().unwrap()
+    };
+    assert!(effects("2MB") > 0);
+    assert_eq!(effects("5GB"), 0);
+}
+
 #[test]
 fn follower_with_a_full_disk_deletes_what_its_leader_deleted() {
     let line = "run sim/tests/broker_full_disk.toml --seed 1 --trace full --set cluster.hosts=3 \

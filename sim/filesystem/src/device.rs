@@ -63,6 +63,9 @@ pub trait Device: Send + Sync {
     /// Records that an operation failed or was cut short for lack of space.
     fn on_out_of_space(&self);
 
+    /// Records that a program asks for the free space.
+    fn on_space_query(&self);
+
     /// Records that metadata has changed. This also works while the boot ends.
     fn on_metadata_change(&self, files: &SharedFileSystem);
 

@@ -79,7 +79,10 @@ fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
             storage.disk_mut(host).truncate(file, len).map(|()| OpOutput::Unit)
         }
         Op::Len { file } => storage.disk(host).file_len(file).map(OpOutput::Number),
-        Op::Space => Ok(OpOutput::Number(storage.disk(host).files().space_left())),
+        Op::Space => {
+            storage.disk(host).count_space_query(env);
+            Ok(OpOutput::Number(storage.disk(host).files().space_left()))
+        }
         Op::Listen { addr } => network.listen(env, host, &addr),
         // The remaining operations may complete asynchronously.
         Op::Sleep { until } => return clocks[host].submit_sleep(env, until),

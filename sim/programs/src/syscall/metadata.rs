@@ -86,6 +86,9 @@ pub fn fstatfs(ctx: &Context, fd: Fd, buf: Out<structs::statfs>) -> SysResult {
 fn write_statfs(ctx: &Context, place: &Place, buf: Out<structs::statfs>) -> SysResult {
     let disk = &ctx.machine.vfs.disk;
     let mount = place.entry.node().map_or(disk, |node| &node.mount);
+    if let Some(device) = &mount.device {
+        device.on_space_query();
+    }
     let files = mount.files();
     let free_blocks = (files.free_bytes() / PAGE_BYTES) as i64;
     let statistics = structs::statfs {

@@ -61,6 +61,10 @@ impl Device for SimBackend {
         });
     }
 
+    fn on_space_query(&self) {
+        self.with_world(|w| w.storage.disk(self.host_index).count_space_query(&mut w.env));
+    }
+
     fn on_metadata_change(&self, files: &SharedFileSystem) {
         self.with_disk(files, |w| w.storage.on_metadata_change(&mut w.env, self.host_index));
     }

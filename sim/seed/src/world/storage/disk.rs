@@ -67,6 +67,9 @@ pub(crate) struct HostFileSystem {
     pub(super) losses: DiskLosses,
 }
 
+/// Free space below this is low, however small the disk is.
+const LOW_SPACE_BYTES: u64 = 1 << 20;
+
 fn name_of(files: &Files, file: FileNo) -> String {
     files.name(file).unwrap_or_default().to_string()
 }
@@ -234,6 +237,16 @@ impl HostFileSystem {
         env.faults.count_effect(
             self.capacity_limits.latest_plan_entry().filter(|_| kind == ErrorKind::StorageFull),
         );
+    }
+
+    /// Counts a query of the free space as an effect of `disk_full`, if space is low. A node may
+    /// then stop writing before any write fails.
+    pub fn count_space_query(&self, env: &mut Env) {
+        let capacity = self.capacity_bytes();
+        let free = capacity.saturating_sub(self.used_bytes());
+        if free < (capacity / 2).max(LOW_SPACE_BYTES) {
+            env.faults.count_effect(self.capacity_limits.latest_plan_entry());
+        }
     }
 
     /// Returns the file if a read of this range succeeds.
