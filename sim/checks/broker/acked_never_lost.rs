@@ -317,7 +317,11 @@ impl Check for AckedNeverLost {
                 self.fenced_brokers.remove(broker);
             }
             Some(BrokerEvent::Registered { .. }) => {
-                self.fenced_brokers.remove(&(observed.host as i32 + 1));
+                let broker = observed.host as i32 + 1;
+                self.fenced_brokers.remove(&broker);
+                for partition in self.partitions.values_mut() {
+                    partition.electable_replicas.on_registered(broker);
+                }
             }
             _ => {}
         }

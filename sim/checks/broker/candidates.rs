@@ -66,6 +66,17 @@ impl CleanElectionCandidates {
         }
     }
 
+    /// Allows for a controller that removes a restarted broker from the ISR, as it does if the
+    /// broker's disk is empty or its log is distrusted. The last member stays.
+    pub(crate) fn on_registered(&mut self, broker: i32) {
+        for mut isr in self.possible_isrs.clone() {
+            isr.retain(|id| *id != broker);
+            if !isr.is_empty() && !self.possible_isrs.contains(&isr) {
+                self.possible_isrs.push(isr);
+            }
+        }
+    }
+
     /// Whether some possible ISR consists only of brokers that refuse to serve.
     pub(crate) fn may_whole_isr_refuse(&self, refuses: impl Fn(usize) -> bool) -> bool {
         self.possible_isrs
@@ -78,6 +89,18 @@ impl CleanElectionCandidates {
 mod tests {
     use super::*;
     use crate::broker::in_sync::tests::{leader_begins_event, test_partition};
+
+    #[test]
+    fn restarted_brokers_may_have_left_the_isr() {
+        let mut candidates = CleanElectionCandidates::default();
+        candidates.observe(&leader_begins_event(3, 0, &[1, 2, 3]), &BTreeSet::new());
+        candidates.on_registered(1);
+        assert!(!candidates.may_whole_isr_refuse(|host| host == 1), "n3 is still in the ISR");
+        candidates.on_registered(3);
+        assert!(candidates.may_whole_isr_refuse(|host| host == 1));
+        candidates.on_registered(2);
+        assert!(!candidates.may_whole_isr_refuse(|_| false), "an ISR is never empty");
+    }
 
     #[test]
     fn no_candidate_if_whole_isr_refuses_to_serve() {
