@@ -1,6 +1,6 @@
-//! Admin clients. Each has a consumer group without members and a topic without records. It
-//! commits, fetches and deletes the group's offsets, deletes the group, and deletes and recreates
-//! the topic. Each committed offset is recorded as a key, so `linearizable` checks the responses.
+//! Admin clients. Each has a consumer group without members, and a topic. It commits, fetches and
+//! deletes the group's offsets, deletes the group, and writes to, deletes and recreates the topic.
+//! Each committed offset is recorded as a key, so `linearizable` checks the responses.
 //!
 //! A client also describes the groups in `describes`, and `groups_stable` checks those responses.
 //! It deletes old records of the topic in `trims`. Random choices are keyed by client and step.
@@ -113,18 +113,23 @@ impl<'a> AdminWorker<'a> {
     async fn run_step(&mut self, op: u64, rng: &mut Rng) {
         let all = self.partition_ids();
         let one = [all[rng.below(all.len() as u64) as usize].clone()];
-        let result = match rng.below(20) {
+        let result = match rng.below(25) {
             0..5 => return self.fetch_offsets(op).await,
             5..9 => return self.describe_group(op, rng).await,
             9..11 if self.has_group => {
                 self.record_delete(op, &one, self.admin.delete_offset(&one[0])).await
             }
             11 if self.has_group => self.record_delete(op, &all, self.admin.delete_group()).await,
-            12 => {
+            12..14 => {
                 self.has_topic = false;
                 self.record_delete(op, &all, self.admin.delete_topic(&self.name)).await
             }
-            13 => return self.delete_records(op).await,
+            14 => return self.delete_records(op).await,
+            15..19 => {
+                // This is not an operation of the history, because acks=0 promises nothing.
+                let _ = self.admin.send_record(&one[0], &op.to_le_bytes()).await;
+                return;
+            }
             _ => return self.commit_offset(op, &one[0]).await,
         };
         self.has_group = false;

@@ -155,7 +155,7 @@ impl ReplicaManager {
         self.by_topic.lock().retain(|_, partitions| !partitions.is_empty());
         self.assign_fetchers();
         self.empty_trash().await?;
-        if removed.is_empty() {
+        if removed.is_empty() || self.context.rules.injected_bugs.deleted_topic_stays {
             return Ok(());
         }
         let disk = self.context.host.disk();

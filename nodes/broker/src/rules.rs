@@ -35,6 +35,7 @@ host::plants! {
         registration_unchecked = "offsets that a broker reported before it restarted are still trusted",
         deleted_too_early = "retention deletes records that some in-sync replicas do not have yet",
         deleted_comes_back = "deleted records reappear after a restart",
+        deleted_topic_stays = "the files of a deleted topic are never removed",
         emptied_in_sync = "a broker that restarts with an empty disk stays in the ISR",
         old_generation_commits = "a member of an old group generation can commit offsets",
         commit_before_log = "an offset commit is acknowledged before it is in the log",

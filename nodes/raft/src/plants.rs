@@ -44,6 +44,7 @@ host::plants! {
         config_applied_when_appended = "a membership change takes effect before it is committed",
         second_change_while_pending = "a membership change starts while another is in progress",
         joint_skipped = "a group switches from the old voters to the new ones without a joint configuration",
+        change_acked_while_joint = "a membership change is acknowledged before its joint configuration is left",
         removed_still_votes = "a voter that is being removed keeps using the old set of voters",
         learner_counts = "a learner's vote counts as a voter's",
         refusal_counts_as_vote = "a candidate counts rejections as granted votes",

@@ -1,7 +1,7 @@
 //! A broker deletes only committed records from the start of a log, and the deletion is permanent.
 //! Deleted records are below a high watermark that some leader has exposed, so every in-sync
 //! replica had them. The log start offset does not move back across a restart, so clients cannot
-//! read deleted records.
+//! read deleted records. A topic that is created again starts with an empty log.
 //!
 //! A log that lost its tail or was truncated may start at its new end, and the log of a new topic
 //! may start anywhere. The log start offset is not checked on hosts whose disk may have lost
@@ -30,6 +30,8 @@ struct PartitionLogBounds {
     max_watermark: i64,
     /// The log start offset of each replica, by host.
     log_start_by_host: BTreeMap<usize, i64>,
+    /// The boot in which each host reported the topic's deletion, until it opens the log again.
+    deletion_boot_by_host: BTreeMap<usize, u32>,
 }
 
 #[derive(Default)]
@@ -40,7 +42,7 @@ struct DeletedStaysDeleted {
 impl DeletedStaysDeleted {
     fn check_event(
         &mut self,
-        host: usize,
+        (host, boot): (usize, u32),
         event: &BrokerEvent,
         is_corrupted: bool,
     ) -> Result<(), Finding> {
@@ -71,13 +73,19 @@ impl DeletedStaysDeleted {
                 starts.entry(host).and_modify(|start| *start = (*start).min(*end));
             }
             BrokerEvent::Deleted { place, .. } => {
-                get_or_default(&mut self.partitions, place).log_start_by_host.remove(&host);
+                let logs = get_or_default(&mut self.partitions, place);
+                logs.log_start_by_host.remove(&host);
+                logs.deletion_boot_by_host.insert(host, boot);
             }
             BrokerEvent::LogOpened { place, start, end, .. } => {
-                let previous = get_or_default(&mut self.partitions, place)
-                    .log_start_by_host
-                    .insert(host, *start)
-                    .unwrap_or(0);
+                let logs = get_or_default(&mut self.partitions, place);
+                // After a restart, a broker opens the old log if it had not finished removing it.
+                if logs.deletion_boot_by_host.remove(&host) == Some(boot) && *end > 0 {
+                    let why =
+                        format!("has {end} records of a deleted topic in the new topic's log");
+                    return violation(place, why);
+                }
+                let previous = logs.log_start_by_host.insert(host, *start).unwrap_or(0);
                 if *start < previous.min(*end) && !is_corrupted {
                     return violation(
                         place,
@@ -104,7 +112,8 @@ impl Check for DeletedStaysDeleted {
     ) -> Result<(), Finding> {
         let event = observed.get();
         event.map_or(Ok(()), |event| {
-            self.check_event(observed.host, event, has_corrupted_disk(view, observed.host))
+            let is_corrupted = has_corrupted_disk(view, observed.host);
+            self.check_event((observed.host, observed.boot), event, is_corrupted)
         })
     }
 }
@@ -122,7 +131,7 @@ mod tests {
 
     fn run_check_on_events(events: &[BrokerEvent]) -> Result<(), String> {
         let mut check = DeletedStaysDeleted::default();
-        let result = events.iter().try_for_each(|event| check.check_event(0, event, false));
+        let result = events.iter().try_for_each(|event| check.check_event((0, 1), event, false));
         result.map_err(|finding| finding.text)
     }
 
@@ -144,6 +153,19 @@ mod tests {
     }
 
     #[test]
+    fn new_topic_must_start_empty() {
+        let deleted = || BrokerEvent::Deleted { place: test_partition(), epoch: 4 };
+        run_check_on_events(&[deleted(), log_opened_event(0, 0), log_opened_event(0, 3)]).unwrap();
+        assert_eq!(
+            run_check_on_events(&[deleted(), log_opened_event(0, 3)]).unwrap_err(),
+            "t-0: n1 has 3 records of a deleted topic in the new topic's log"
+        );
+        let mut check = DeletedStaysDeleted::default();
+        check.check_event((0, 1), &deleted(), false).unwrap();
+        check.check_event((0, 2), &log_opened_event(0, 3), false).expect("it restarted meanwhile");
+    }
+
+    #[test]
     fn restart_must_not_restore_deleted_records() {
         let after_deletion =
             |last| run_check_on_events(&[watermark_event(1, 10), log_start_moved_event(8), last]);
@@ -162,7 +184,7 @@ mod tests {
         .expect("the log was truncated");
         let mut check = DeletedStaysDeleted::default();
         for event in [watermark_event(1, 10), log_start_moved_event(8), log_opened_event(0, 9)] {
-            check.check_event(0, &event, true).expect("the disk was corrupted");
+            check.check_event((0, 1), &event, true).expect("the disk was corrupted");
         }
     }
 }

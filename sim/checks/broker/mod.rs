@@ -17,6 +17,7 @@ cfg_if! {
         mod consumer_below_high_watermark;
         mod consumers_keep_up;
         mod deleted_stays_deleted;
+        mod deleted_topics_removed;
         mod epoch_monotonic;
         mod fully_replicated;
         mod group_settles;

@@ -9,6 +9,7 @@ mod group;
 
 cfg_if! {
     if #[cfg(all())] {
+        mod changes_take_effect;
         mod commit_monotonic;
         mod config_agreed;
         mod converged;
@@ -31,6 +32,7 @@ cfg_if! {
         mod no_needless_election;
         mod one_change_at_a_time;
         mod one_vote_per_term;
+        mod promises_survive_restart;
         mod recoverable_or_refuse;
         mod refusals;
         mod replaced_stays_gone;

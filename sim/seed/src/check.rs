@@ -250,6 +250,11 @@ impl CheckView<'_> {
         self.file_bytes_with_prefix(host, prefix)
     }
 
+    /// The number of the host's files whose names start with `prefix`, durable or not.
+    pub fn file_count_with_prefix(&self, host: usize, prefix: &str) -> usize {
+        self.world.storage.disk(host).file_count_with_prefix(prefix)
+    }
+
     /// The current memory use of the host's process, in bytes.
     pub fn memory_bytes(&self, host: usize) -> u64 {
         if self.is_live(host) { self.world.memory.heap(host).held() } else { 0 }

@@ -21,6 +21,7 @@ use kafka_protocol::messages::{
 use super::requests::{self, LATEST_TIMESTAMP, to_millis_i32, with_partition_ids};
 use super::{Cluster, groups};
 use crate::PartitionId;
+use crate::batch::{BatchBuilder, Codec};
 use crate::channel::BrokerChannel;
 use crate::wire::{str_bytes, topic_name};
 
@@ -184,6 +185,19 @@ impl AdminClient {
         let response = self.within_timeout(leader.call(2, &request)).await?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         check_code(partitions.next().ok_or(AdminError::NoResponse)?.error_code)
+    }
+
+    /// Sends one record with acks=0, so that a topic has data when it is deleted.
+    pub async fn send_record(
+        &self,
+        partition_id: &PartitionId,
+        value: &[u8],
+    ) -> Result<(), AdminError> {
+        let mut batch = BatchBuilder::new(Codec::None, value.len());
+        batch.push(0, None, Some(&[value]));
+        let batches = vec![(partition_id.clone(), batch.finish(None))];
+        let leader = self.connect_to_leader(partition_id).await?;
+        self.within_timeout(requests::produce_without_acks(&leader, batches)).await
     }
 
     /// Sends ListGroups and then DescribeGroups.

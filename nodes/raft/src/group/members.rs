@@ -304,9 +304,12 @@ impl RaftGroup {
         self.removal_handover = None;
         // Respond before the leader steps down because of this change, since the request has
         // succeeded.
-        if let Some(change) =
-            self.pending_membership_change.take_if(|c| membership.matches_target(&c.target))
-        {
+        let is_done = |change: &mut PendingMembershipChange| {
+            membership.matches_target(&change.target)
+                || (self.injected_bugs.change_acked_while_joint
+                    && membership.voters == change.target.voters)
+        };
+        if let Some(change) = self.pending_membership_change.take_if(is_done) {
             change.finish(MembershipOutcome::Done { index: membership.index });
         }
         let me = self.raw_node.raft.id;

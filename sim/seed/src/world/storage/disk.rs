@@ -128,6 +128,12 @@ impl HostFileSystem {
         flat.map(|file| self.files.len(file)).chain(linux).sum()
     }
 
+    /// The number of files whose names start with `prefix`.
+    pub fn file_count_with_prefix(&self, prefix: &str) -> usize {
+        let linux = self.linux.as_ref().map_or(0, |linux| linux.files_below(prefix).count());
+        self.files.list(prefix).len() + linux
+    }
+
     pub fn losses(&self) -> &DiskLosses {
         &self.losses
     }
