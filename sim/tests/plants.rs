@@ -34,6 +34,8 @@ const FSYNC_BUGS: &[BugCase] = &[
     bug_case("vote_not_persisted", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
     bug_case("hardstate_without_sync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100)
         .allow_failed_checks(&["leader_completeness", "election_safety"]),
+    bug_case("vote_not_persisted", "promises_survive_restart", "swarm_elections", 10)
+        .allow_failed_checks(&["one_vote_per_term"]),
     bug_case("request_before_fsync", "one_vote_per_term", FORGOTTEN_VOTES_SCENARIO, 100),
     bug_case("compact_before_snapshot_durable", "kernel", SWARM_SCENARIO, 10),
 ];

@@ -32,6 +32,7 @@ pub const MEMBERSHIP_BUGS: &[BugCase] = &[
         .allow_failed_checks(INVALID_QUORUM_CHECKS),
     bug_case("removed_still_votes", "config_agreed", SCENARIO_PATH, 10)
         .allow_failed_checks(INVALID_QUORUM_CHECKS),
+    bug_case("change_acked_while_joint", "changes_take_effect", "swarm_small", 4),
     bug_case("learner_counts", "leader_completeness", SCENARIO_PATH, 200)
         .allow_failed_checks(INVALID_QUORUM_CHECKS),
 ];
