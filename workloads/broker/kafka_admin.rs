@@ -2,14 +2,15 @@
 //! deletes the group's offsets, deletes the group, and writes to, deletes and recreates the topic.
 //! Each committed offset is recorded as a key, so `linearizable` checks the responses.
 //!
-//! A client also describes the groups in `describes`, and `groups_stable` checks those responses.
-//! It deletes old records of the topic in `trims`. Random choices are keyed by client and step.
+//! A client also describes the groups in `describes`, and with `min_session` takes new groups through
+//! their whole life. `groups_stable` checks those responses. It deletes old records of the topic in
+//! `trims`. Random choices are keyed by client and step.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::PartitionId;
-use broker::client::{AdminClient, AdminError, Cluster, OffsetAndMetadata};
+use broker::client::{AdminClient, AdminError, Cluster, GroupProbe, OffsetAndMetadata};
 use broker::event::ConsumerEvent;
 use host::Rng;
 use host::settings::Text;
@@ -45,6 +46,9 @@ host::settings! {
         describes: Text = "", "";
         /// A topic in whose first partition the clients delete old records, if any.
         trims: Text = "", "";
+        /// The brokers' `group_session_min`, which must be at most half of `request_timeout`. If set,
+        /// the clients also join, leave and delete new groups, and send them invalid requests.
+        min_session: Duration = "0ns", "0ns..1h";
         /// The pause after each request.
         think: DurationRange = "50ms..200ms", "1ms..1h";
         /// How long a client waits for a response.
@@ -57,6 +61,9 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     groups.";
 
 pub fn make_workload(params: KafkaAdminParams) -> Result<impl Workload, String> {
+    if params.min_session * 2 > params.request_timeout {
+        return Err("`min_session` must be at most half of `request_timeout`".into());
+    }
     let client_count = params.clients;
     let new_load = move || KafkaAdminLoad {
         params: params.clone(),
@@ -113,7 +120,7 @@ impl<'a> AdminWorker<'a> {
     async fn run_step(&mut self, op: u64, rng: &mut Rng) {
         let all = self.partition_ids();
         let one = [all[rng.below(all.len() as u64) as usize].clone()];
-        let result = match rng.below(25) {
+        let result = match rng.below(28) {
             0..5 => return self.fetch_offsets(op).await,
             5..9 => return self.describe_group(op, rng).await,
             9..11 if self.has_group => {
@@ -130,6 +137,7 @@ impl<'a> AdminWorker<'a> {
                 let _ = self.admin.send_record(&one[0], &op.to_le_bytes()).await;
                 return;
             }
+            19..22 => return self.probe_new_group(op, rng).await,
             _ => return self.commit_offset(op, &one[0]).await,
         };
         self.has_group = false;
@@ -200,6 +208,20 @@ impl<'a> AdminWorker<'a> {
             });
         }
         self.record_read_return(op, result.is_ok());
+    }
+
+    async fn probe_new_group(&self, op: u64, rng: &mut Rng) {
+        let KafkaAdminParams { min_session, request_timeout, .. } = self.load.params;
+        if min_session.is_zero() {
+            return;
+        }
+        let join_version = rng.below(GroupProbe::MAX_JOIN_VERSION as u64 + 1) as i16;
+        let probe = GroupProbe::new(PartitionId::new(&self.name, 0), min_session, join_version);
+        let admin =
+            AdminClient::new(&self.cluster, &format!("{}-{op}", self.name), request_timeout);
+        if let Err(event) = probe.run(&admin).await {
+            self.client.host.emit(event);
+        }
     }
 
     async fn delete_records(&self, op: u64) {

@@ -1,7 +1,8 @@
 //! In the steady state, a consumer group that has been undisturbed (see `consumers`) for the time in
 //! parentheses is stable: every member has an assignment of the newest generation, every partition
 //! has an owner, offset commits succeed, and DescribeGroups and ListGroups agree. Even during a
-//! rebalance, a member loses its membership only after a stall, and gets no other errors.
+//! rebalance, a member loses its membership only after a stall, and gets no other errors. An admin
+//! client's probe of a new group gets only the expected responses.
 //!
 //! This detects rebalances that are needless, late or missing, also where no records flow. The time
 //! must cover a rebalance, which takes a few heartbeats and fetches.
@@ -138,7 +139,11 @@ impl GroupsStable {
             }
             _ => {}
         }
-        if let Some(event @ ConsumerEvent::RequestFailed { .. }) = observed.get() {
+        if let Some(
+            event
+            @ (ConsumerEvent::RequestFailed { .. } | ConsumerEvent::UnexpectedResponse { .. }),
+        ) = observed.get()
+        {
             self.steady_state.report(view, format!("{client}: {}", host::Event::text(event)));
         }
         if let Some(event @ ConsumerEvent::GroupDescribed { group, is_stable, members, assigned }) =

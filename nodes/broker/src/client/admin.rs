@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeGroupsRequest, GroupId,
     ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
+use kafka_protocol::protocol::Request;
 
 use super::requests::{self, LATEST_TIMESTAMP, to_millis_i32, with_partition_ids};
 use super::{Cluster, groups};
@@ -99,8 +100,7 @@ impl AdminClient {
             .with_group_id(self.group_id())
             .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic]);
-        let channel = self.connect_to_coordinator().await?;
-        let response = self.within_timeout(channel.call(7, &request)).await?;
+        let response = self.call_coordinator(7, &request).await?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         check_code(partitions.next().ok_or(AdminError::NoResponse)?.error_code)
     }
@@ -109,8 +109,7 @@ impl AdminClient {
     pub async fn offsets(&self) -> Result<Vec<(PartitionId, OffsetAndMetadata)>, AdminError> {
         let request =
             OffsetFetchRequest::default().with_group_id(self.group_id()).with_topics(None);
-        let channel = self.connect_to_coordinator().await?;
-        let response = self.within_timeout(channel.call(5, &request)).await?;
+        let response = self.call_coordinator(5, &request).await?;
         check_code(response.error_code)?;
         let topics = response.topics.into_iter();
         let partitions =
@@ -136,8 +135,7 @@ impl AdminClient {
             .with_partitions(vec![partition]);
         let request =
             OffsetDeleteRequest::default().with_group_id(self.group_id()).with_topics(vec![topic]);
-        let channel = self.connect_to_coordinator().await?;
-        let response = self.within_timeout(channel.call(0, &request)).await?;
+        let response = self.call_coordinator(0, &request).await?;
         check_code(response.error_code)?;
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         check_code(partitions.next().ok_or(AdminError::NoResponse)?.error_code)
@@ -146,8 +144,7 @@ impl AdminClient {
     /// Deletes the group and its offsets.
     pub async fn delete_group(&self) -> Result<(), AdminError> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![self.group_id()]);
-        let channel = self.connect_to_coordinator().await?;
-        let response = self.within_timeout(channel.call(2, &request)).await?;
+        let response = self.call_coordinator(2, &request).await?;
         check_code(response.results.first().ok_or(AdminError::NoResponse)?.error_code)
     }
 
@@ -156,8 +153,7 @@ impl AdminClient {
         let request = DeleteTopicsRequest::default()
             .with_topic_names(vec![topic_name(topic)])
             .with_timeout_ms(to_millis_i32(self.timeout));
-        let channel = self.connect_to_coordinator().await?;
-        let response = self.within_timeout(channel.call(5, &request)).await?;
+        let response = self.call_coordinator(5, &request).await?;
         check_code(response.responses.first().ok_or(AdminError::NoResponse)?.error_code)
     }
 
@@ -219,7 +215,16 @@ impl AdminClient {
         })
     }
 
-    fn group_id(&self) -> GroupId {
+    pub(super) async fn call_coordinator<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, AdminError> {
+        let channel = self.connect_to_coordinator().await?;
+        self.within_timeout(channel.call(version, request)).await
+    }
+
+    pub(super) fn group_id(&self) -> GroupId {
         GroupId(str_bytes(&self.group))
     }
 
@@ -255,6 +260,6 @@ impl AdminClient {
     }
 }
 
-fn check_code(code: i16) -> Result<(), AdminError> {
+pub(super) fn check_code(code: i16) -> Result<(), AdminError> {
     if code == 0 { Ok(()) } else { Err(AdminError::Code(code)) }
 }

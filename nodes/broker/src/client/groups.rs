@@ -73,7 +73,7 @@ fn invalid_data(why: &str) -> io::Error {
 }
 
 /// Encodes `message` after a two-byte version.
-fn encode_with_version_prefix<T: Encodable>(version: i16, message: &T) -> Bytes {
+pub(super) fn encode_with_version_prefix<T: Encodable>(version: i16, message: &T) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(version);
     message

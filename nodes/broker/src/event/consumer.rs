@@ -46,6 +46,16 @@ host::events! {
             code: i16,
         } => Detail, "a request to the group coordinator {}",
             if *code == 0 { "got no response".into() } else { format!("failed with error {code}") };
+        /// The coordinator's response to a [`GroupProbe`](crate::client::GroupProbe) had another error
+        /// code than expected.
+        UnexpectedResponse = "group_response_unexpected" {
+            /// A description of the request.
+            request: &'static str,
+            /// The expected error code; 0 for success.
+            expected: i16,
+            /// The actual error code; `REQUEST_TIMED_OUT` if there was no response.
+            code: i16,
+        } => Detail, "{request} returned error code {code}, expected {expected}";
         /// An admin client received the results of ListGroups and DescribeGroups for a group.
         GroupDescribed = "group_described" {
             /// The group.
