@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import tomllib
 from dataclasses import dataclass
+from typing import Any
 
 from scratch import SWITCH_VARIABLE, Scratch
 
@@ -45,27 +46,31 @@ def search(
     while result.cpu_seconds < budget and not result.check:
         swarm = min(swarms, key=lambda swarm: swarm.cpu_seconds)
         seeds = range(swarm.next_seed, swarm.next_seed + 2 + swarm.next_seed // 4)
-        lines, cpu_seconds = sweep(scratch, number, swarm.name, seeds)
+        summary, cpu_seconds = sweep(scratch, number, swarm.name, seeds)
         swarm.next_seed = seeds.stop
         swarm.cpu_seconds += cpu_seconds
         result.seeds += len(seeds)
         result.cpu_seconds += cpu_seconds
-        summary = json.loads(lines[-1])["summary"]
+        if not summary["exit"]:
+            continue
+        if sweep(scratch, 0, swarm.name, seeds)[0]["exit"]:
+            if summary["kinds"]:
+                where = f"{swarm.name} fails in seeds {seeds.start}..{seeds.stop}"
+                raise RuntimeError(f"{where} without a mutant")
+            # These seeds miss a `sometimes` check by chance.
+            continue
+        result.swarm = swarm.name
         if summary["kinds"]:
             kind = min(summary["kinds"], key=lambda kind: kind["first_seed"])
-            result.swarm = swarm.name
             result.check = kind["check"] or kind["class"]
             result.seed = kind["first_seed"]
-        elif summary["exit"] and not summary["passed"]:
-            result.swarm = swarm.name
-            result.check = "vacuous"
-        if result.check and json.loads(sweep(scratch, 0, swarm.name, seeds)[0][-1])["summary"]["exit"]:
-            raise RuntimeError(f"{swarm.name} fails in seeds {seeds.start}..{seeds.stop} without a mutant")
+        else:
+            result.check = "sometimes" if summary["passed"] else "vacuous"
     return result
 
 
-def sweep(scratch: Scratch, number: int, swarm: str, seeds: range) -> tuple[list[str], float]:
-    """Returns the JSON lines of a sweep, and the CPU seconds of all its processes."""
+def sweep(scratch: Scratch, number: int, swarm: str, seeds: range) -> tuple[dict[str, Any], float]:
+    """Returns the JSON summary of a sweep, and the CPU seconds of all its processes."""
     with tempfile.TemporaryDirectory() as out:
         command = [str(scratch.binary), "sweep", swarm, f"--seeds={seeds.start}..{seeds.stop}"]
         command += ["--jobs=1", "--format=json", f"--out={out}", *SEED_LIMITS]
@@ -79,4 +84,4 @@ def sweep(scratch: Scratch, number: int, swarm: str, seeds: range) -> tuple[list
         process.returncode = os.waitstatus_to_exitcode(status)
     if not 0 <= process.returncode < FIRST_USAGE_EXIT_CODE:
         raise subprocess.CalledProcessError(process.returncode, command)
-    return lines, usage.ru_utime + usage.ru_stime
+    return json.loads(lines[-1])["summary"], usage.ru_utime + usage.ru_stime
