@@ -53,13 +53,15 @@ impl ThreadCpuTimes {
         (running_ns > 0).then_some([running_ns, waiting_ns])
     }
 
-    /// Returns how long a consensus thread ran each time it was given a core, on average since
-    /// `before`. At low load, it sleeps after every step, so this is the CPU time of one step.
+    /// Returns how long a consensus thread waited for a core and then ran, on average since `before`.
+    /// At low load, it sleeps after every step, so this is the time from its wake-up to the end of
+    /// one step.
     pub fn raft_step_ns_since(&self, before: &ThreadCpuTimes) -> Option<u64> {
         let raft_total = |counter: fn(&ThreadStats) -> u64| {
             self.increase_since(before, |stats| u64::from(stats.is_raft_thread) * counter(stats))
         };
-        raft_total(|stats| stats.running_ns).checked_div(raft_total(|stats| stats.timeslices))
+        raft_total(|stats| stats.running_ns + stats.waiting_ns)
+            .checked_div(raft_total(|stats| stats.timeslices))
     }
 
     /// Returns by how much `counter` has grown since `before`, summed over all threads.
@@ -87,7 +89,7 @@ mod tests {
         let threads = |all: &[(&str, [u64; 3])]| ThreadCpuTimes(all.iter().map(thread).collect());
         let before = threads(&[("stays", [100, 10, 4]), ("ends", [900, 900, 9])]);
         let after = threads(&[("stays", [130, 15, 7]), ("begins", [7, 2, 1])]);
-        assert_eq!(after.raft_step_ns_since(&before), Some(10));
+        assert_eq!(after.raft_step_ns_since(&before), Some(11));
         assert_eq!(ThreadCpuTimes::read(&[]).raft_step_ns_since(&before), None);
         assert_eq!(after.run_and_wait_ns_since(&before), Some([37, 7]));
         assert_eq!(ThreadCpuTimes::read(&[]).run_and_wait_ns_since(&before), None);

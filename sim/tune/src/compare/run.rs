@@ -236,7 +236,7 @@ impl ComparisonRunner<'_> {
             machine.set_base_cost(
                 "raft_step",
                 Duration::from_nanos(round_to_three_digits(step_times.quantile(P50_PPM))),
-                "CPU time of one iteration of the consensus loop, including its messages.",
+                "One iteration of the consensus loop, including its messages and its wait for a core.",
                 "The scheduler's statistics of the consensus threads in the baseline's real runs.",
             );
         }
