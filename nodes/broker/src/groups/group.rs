@@ -263,8 +263,7 @@ impl ConsumerGroup {
                 return;
             }
             RebalancePhase::Empty => {
-                let initial_delay_end = (!self.initial_rebalance_delay.is_zero())
-                    .then(|| (now + self.initial_rebalance_delay).min(deadline));
+                let initial_delay_end = Some((now + self.initial_rebalance_delay).min(deadline));
                 RebalancePhase::Joining { deadline, initial_delay_end }
             }
             _ => RebalancePhase::Joining { deadline, initial_delay_end: None },
@@ -285,13 +284,14 @@ impl ConsumerGroup {
     /// Starts the next generation if all members have joined or the deadline has passed.
     fn try_complete_join(&mut self, now: Mono, effects: &mut GroupEffects) {
         let RebalancePhase::Joining { deadline, initial_delay_end } = self.phase else { return };
-        let all_joined = self.pending_member_ids.is_empty()
-            && self.members.values().all(|m| m.join_waiter.is_some());
+        let all_joined = self.members.values().all(|m| m.join_waiter.is_some());
+        // As in Kafka, the first rebalance of an empty group does not wait for pending member ids.
+        let expects_more = match initial_delay_end {
+            Some(initial_delay_end) => now < initial_delay_end,
+            None => !self.pending_member_ids.is_empty(),
+        };
         let may_wait = now < deadline || self.bugs.silence_ignored;
-        if may_wait
-            && !(all_joined
-                && initial_delay_end.is_none_or(|initial_delay_end| now >= initial_delay_end))
-        {
+        if may_wait && (!all_joined || expects_more) {
             return;
         }
         // A static member that has not rejoined stays until its session expires.
@@ -619,9 +619,7 @@ impl ConsumerGroup {
             RebalancePhase::Joining { deadline, initial_delay_end } => {
                 let all_joined = self.members.values().all(|member| member.join_waiter.is_some());
                 let deadline = if self.bugs.silence_ignored { Mono::NEVER } else { deadline };
-                initial_delay_end
-                    .filter(|_| all_joined && self.pending_member_ids.is_empty())
-                    .unwrap_or(deadline)
+                initial_delay_end.filter(|_| all_joined).unwrap_or(deadline)
             }
             RebalancePhase::AwaitingAssignments { deadline }
             | RebalancePhase::LoggingAssignments { deadline } => deadline,

@@ -332,6 +332,18 @@ fn static_member_rejoins_without_rebalance() {
 }
 
 #[test]
+fn only_later_rebalances_wait_for_an_unused_member_id() {
+    let mut fixture = GroupFixture::new(0);
+    let request = (&"consumer".into(), member_metadata("", &[("range", "")]));
+    fixture.group.handle_join(time_at_ms(0), 99, request, ("unused".into(), true));
+    let first = fixture.join("a", &[("range", "")]);
+    assert_eq!(fixture.expect_joined(first).generation, 1);
+    fixture.join("b", &[("range", "")]);
+    let second = fixture.join("a", &[("range", "")]);
+    assert!(!fixture.responses.contains_key(&second));
+}
+
+#[test]
 fn new_member_is_issued_an_id_before_joining() {
     let mut fixture = GroupFixture::new(0);
     let protocol_type = "consumer".into();
