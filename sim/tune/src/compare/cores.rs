@@ -1,5 +1,5 @@
 //! Measures how long the threads of real processes ran, and how long they were runnable but waiting
-//! for a core. The consensus threads' times give the simulator the cost of a Raft step, and the
+//! for a core. The Raft driver's times give the simulator the cost of a Raft step, and the
 //! totals show whether the host was busy. They come from `/proc/PID/task/TID/schedstat`; see
 //! Linux's `Documentation/scheduler/sched-stats.rst`.
 //!
@@ -9,13 +9,29 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-/// The end of the name of a member's consensus thread.
-const RAFT_THREAD_SUFFIX: &str = "/raft";
+/// What a member's thread does for Raft.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum ThreadRole {
+    Consensus,
+    WalOrApply,
+    #[default]
+    Other,
+}
+
+impl ThreadRole {
+    fn from_thread_name(name: &str) -> ThreadRole {
+        match name.trim_end().rsplit_once('/') {
+            Some((_, "raft")) => ThreadRole::Consensus,
+            Some((_, "wal" | "apply")) => ThreadRole::WalOrApply,
+            _ => ThreadRole::Other,
+        }
+    }
+}
 
 /// One thread's cumulative scheduler statistics.
 #[derive(Clone, Copy, Default)]
 struct ThreadStats {
-    is_raft_thread: bool,
+    role: ThreadRole,
     running_ns: u64,
     waiting_ns: u64,
     /// How often the thread was given a core.
@@ -35,7 +51,7 @@ impl ThreadCpuTimes {
             let mut numbers = line.split_whitespace().map_while(|number| number.parse().ok());
             let name = fs::read_to_string(thread.path().join("comm")).ok()?;
             let stats = ThreadStats {
-                is_raft_thread: name.trim_end().ends_with(RAFT_THREAD_SUFFIX),
+                role: ThreadRole::from_thread_name(&name),
                 running_ns: numbers.next()?,
                 waiting_ns: numbers.next()?,
                 timeslices: numbers.next()?,
@@ -53,15 +69,17 @@ impl ThreadCpuTimes {
         (running_ns > 0).then_some([running_ns, waiting_ns])
     }
 
-    /// Returns how long a consensus thread waited for a core and then ran, on average since `before`.
-    /// At low load, it sleeps after every step, so this is the time from its wake-up to the end of
-    /// one step.
+    /// Returns the CPU time of the Raft driver's threads for each time that a consensus thread was
+    /// given a core, since `before`. At low load, that thread sleeps after every step, so this is the
+    /// CPU time of one step, including the WAL writes and the applying that it causes.
     pub fn raft_step_ns_since(&self, before: &ThreadCpuTimes) -> Option<u64> {
-        let raft_total = |counter: fn(&ThreadStats) -> u64| {
-            self.increase_since(before, |stats| u64::from(stats.is_raft_thread) * counter(stats))
-        };
-        raft_total(|stats| stats.running_ns + stats.waiting_ns)
-            .checked_div(raft_total(|stats| stats.timeslices))
+        let running_ns = self.increase_since(before, |stats| {
+            u64::from(stats.role != ThreadRole::Other) * stats.running_ns
+        });
+        let steps = self.increase_since(before, |stats| {
+            u64::from(stats.role == ThreadRole::Consensus) * stats.timeslices
+        });
+        running_ns.checked_div(steps)
     }
 
     /// Returns by how much `counter` has grown since `before`, summed over all threads.
@@ -82,14 +100,14 @@ mod tests {
     #[test]
     fn new_threads_count_in_full_and_exited_threads_are_ignored() {
         let thread = |&(name, [running_ns, waiting_ns, timeslices]): &(&str, [u64; 3])| {
-            let is_raft_thread = name == "stays";
-            let stats = ThreadStats { is_raft_thread, running_ns, waiting_ns, timeslices };
+            let role = ThreadRole::from_thread_name(name);
+            let stats = ThreadStats { role, running_ns, waiting_ns, timeslices };
             (PathBuf::from(name), stats)
         };
         let threads = |all: &[(&str, [u64; 3])]| ThreadCpuTimes(all.iter().map(thread).collect());
-        let before = threads(&[("stays", [100, 10, 4]), ("ends", [900, 900, 9])]);
-        let after = threads(&[("stays", [130, 15, 7]), ("begins", [7, 2, 1])]);
-        assert_eq!(after.raft_step_ns_since(&before), Some(11));
+        let before = threads(&[("n1/raft", [100, 10, 4]), ("n2/raft", [900, 900, 9])]);
+        let after = threads(&[("n1/raft", [130, 15, 7]), ("n1/wal", [7, 2, 1])]);
+        assert_eq!(after.raft_step_ns_since(&before), Some(12));
         assert_eq!(ThreadCpuTimes::read(&[]).raft_step_ns_since(&before), None);
         assert_eq!(after.run_and_wait_ns_since(&before), Some([37, 7]));
         assert_eq!(ThreadCpuTimes::read(&[]).run_and_wait_ns_since(&before), None);

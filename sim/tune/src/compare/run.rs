@@ -236,8 +236,8 @@ impl ComparisonRunner<'_> {
             machine.set_base_cost(
                 "raft_step",
                 Duration::from_nanos(round_to_three_digits(step_times.quantile(P50_PPM))),
-                "One iteration of the consensus loop, including its messages and its wait for a core.",
-                "The scheduler's statistics of the consensus threads in the baseline's real runs.",
+                "CPU time of one iteration of the consensus loop, with its WAL writes and applying.",
+                "The scheduler's statistics of the Raft threads in the baseline's real runs.",
             );
         }
         let profile_of = |measurements: &HostMeasurements| {
