@@ -9,6 +9,7 @@
 mod consumer;
 mod group;
 mod producer;
+mod recovery;
 
 use std::sync::Arc;
 
@@ -16,8 +17,10 @@ use host::human::count_with_noun;
 
 use crate::place::PartitionId;
 pub use consumer::ConsumerEvent;
+pub(crate) use consumer::format_error;
 pub use group::GroupEvent;
 pub use producer::ProducerBacklogEvent;
+pub use recovery::RecoveryEvent;
 
 /// Wraps `host::events!` and prepends common fields to each event: the partition, the leader epoch,
 /// and the client and its record range. Events in square brackets are passed through unchanged.

@@ -200,7 +200,11 @@ impl Broker {
             }
             Err(error) => return error,
         };
-        let empty = self.replicas.all_replicas().is_empty() || !clean_shutdown;
+        let has_logs = !self.replicas.all_replicas().is_empty();
+        if has_logs && !clean_shutdown {
+            self.host.emit(crate::event::RecoveryEvent::LogsDistrusted);
+        }
+        let empty = !has_logs || !clean_shutdown;
         self.control_plane.register_broker(empty).await;
         let metadata = self.control_plane.metadata();
         let mut before = Arc::new(MetadataImage::default());

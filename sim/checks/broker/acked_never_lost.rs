@@ -13,7 +13,7 @@
 //! Missing records are excused, reported and counted in `records_excused` if:
 //! - the partition had an unclean leader (except with `acked_never_lost(unclean)`);
 //! - it had a leader whose disk a fault had corrupted (except with `acked_never_lost(harmed)`);
-//! - all unfenced members of its ISR refuse to serve because their disks are corrupted;
+//! - all unfenced and trusted members of its ISR refuse to serve because their disks are corrupted;
 //! - it is unreadable because the cluster has not recovered. The records may still exist, and
 //!   another check reports that failure.
 //!
@@ -23,7 +23,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::PartitionId;
-use broker::event::{BrokerEvent, RecordEvent};
+use broker::event::{BrokerEvent, RecordEvent, RecoveryEvent};
 use seed::check::{Check, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, TestMistakeKind};
@@ -261,7 +261,7 @@ impl AckedNeverLost {
 }
 
 impl Check for AckedNeverLost {
-    hears!(KernelEvent, BrokerEvent, RecordEvent);
+    hears!(KernelEvent, BrokerEvent, RecordEvent, RecoveryEvent);
 
     fn observe(
         &mut self,
@@ -285,6 +285,11 @@ impl Check for AckedNeverLost {
                 }
             }
             return self.on_client_event(observed.host, event);
+        }
+        if let Some(RecoveryEvent::LogsDistrusted) = observed.get() {
+            for partition in self.partitions.values_mut() {
+                partition.electable_replicas.on_distrusted(observed.host as i32 + 1);
+            }
         }
         self.is_reading_back |= starts_phase(observed, "read_back_begins");
         if let Some((partition_id, _)) = detect_history_reset(observed, view) {
@@ -317,11 +322,7 @@ impl Check for AckedNeverLost {
                 self.fenced_brokers.remove(broker);
             }
             Some(BrokerEvent::Registered { .. }) => {
-                let broker = observed.host as i32 + 1;
-                self.fenced_brokers.remove(&broker);
-                for partition in self.partitions.values_mut() {
-                    partition.electable_replicas.on_registered(broker);
-                }
+                self.fenced_brokers.remove(&(observed.host as i32 + 1));
             }
             _ => {}
         }

@@ -66,9 +66,9 @@ impl CleanElectionCandidates {
         }
     }
 
-    /// Allows for a controller that removes a restarted broker from the ISR, as it does if the
-    /// broker's disk is empty or its log is distrusted. The last member stays.
-    pub(crate) fn on_registered(&mut self, broker: i32) {
+    /// Allows for the registration of a broker that distrusts its logs, which removes it from the
+    /// ISR. The last member stays.
+    pub(crate) fn on_distrusted(&mut self, broker: i32) {
         for mut isr in self.possible_isrs.clone() {
             isr.retain(|id| *id != broker);
             if !isr.is_empty() && !self.possible_isrs.contains(&isr) {
@@ -91,14 +91,14 @@ mod tests {
     use crate::broker::in_sync::tests::{leader_begins_event, test_partition};
 
     #[test]
-    fn restarted_brokers_may_have_left_the_isr() {
+    fn distrusted_brokers_may_have_left_the_isr() {
         let mut candidates = CleanElectionCandidates::default();
         candidates.observe(&leader_begins_event(3, 0, &[1, 2, 3]), &BTreeSet::new());
-        candidates.on_registered(1);
+        candidates.on_distrusted(1);
         assert!(!candidates.may_whole_isr_refuse(|host| host == 1), "n3 is still in the ISR");
-        candidates.on_registered(3);
+        candidates.on_distrusted(3);
         assert!(candidates.may_whole_isr_refuse(|host| host == 1));
-        candidates.on_registered(2);
+        candidates.on_distrusted(2);
         assert!(!candidates.may_whole_isr_refuse(|_| false), "an ISR is never empty");
     }
 

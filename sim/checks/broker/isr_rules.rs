@@ -60,6 +60,10 @@ struct PossibleIsr {
     proposed_brokers: BTreeSet<i32>,
     /// The brokers that were in the ISR since it last had `min_isr` members.
     former_members: BTreeSet<i32>,
+    /// The first epoch that a follower entered before any leader had started.
+    first_followed_epoch: Option<i32>,
+    /// Whether `former_members` is incomplete, because the partition's first leader never started.
+    has_unknown_former_members: bool,
     /// min.insync.replicas, once an acknowledgement has reported it.
     min_isr: Option<usize>,
     /// The highest high watermark that any leader has exposed.
@@ -88,8 +92,11 @@ impl PossibleIsr {
         let had_leader = !self.isr.is_empty();
         let was_in_isr = self.isr.contains(&leader) || self.proposed_brokers.contains(&leader);
         // An eligible leader replica (KIP-966) has left the ISR, but has every visible record.
-        let is_eligible =
-            self.former_members.contains(&leader) && durable_end >= self.max_watermark;
+        let was_member = self.has_unknown_former_members || self.former_members.contains(&leader);
+        let is_eligible = was_member && durable_end >= self.max_watermark;
+        if let Some(first_epoch) = self.first_followed_epoch.take() {
+            self.has_unknown_former_members = first_epoch < epoch;
+        }
         let before = self.replace_isr(isr);
         self.latest_epoch = epoch;
         if !had_leader || was_in_isr || is_eligible || unclean {
@@ -107,6 +114,7 @@ impl PossibleIsr {
             self.former_members.extend(&self.isr);
         } else {
             self.former_members.clear();
+            self.has_unknown_former_members = false;
         }
         self.proposed_brokers.clear();
         std::mem::replace(&mut self.isr, isr.to_vec())
@@ -225,6 +233,13 @@ impl IsrRules {
             }
             BrokerEvent::Deleted { place, epoch } => {
                 get_or_default(&mut self.partitions, place).on_topic_deleted(*epoch);
+                (place, None)
+            }
+            BrokerEvent::FollowerBegins { place, epoch, .. } => {
+                let partition = get_or_default(&mut self.partitions, place);
+                if partition.isr.is_empty() {
+                    partition.first_followed_epoch.get_or_insert(*epoch);
+                }
                 (place, None)
             }
             BrokerEvent::IsrAsked { place, epoch, isr } => {
@@ -384,6 +399,21 @@ mod tests {
             elected,
             "t-0: n2 became leader but was not in the previous ISR; that ISR was n1"
         );
+    }
+
+    #[test]
+    fn first_leader_that_never_started_was_in_the_isr() {
+        let elect_n1_after_following = |epoch| {
+            let follows = BrokerEvent::FollowerBegins { place: test_partition(), epoch, leader: 1 };
+            let n2_leads = leader_begins_event(2, 0, &[2]);
+            run_check_on_events(&[
+                (1, follows),
+                (1, n2_leads),
+                (0, leader_begins_event(4, 0, &[1])),
+            ])
+        };
+        elect_n1_after_following(1).unwrap();
+        elect_n1_after_following(2).unwrap_err();
     }
 
     #[test]

@@ -224,6 +224,10 @@ impl AdminClient {
         self.within_timeout(channel.call(version, request)).await
     }
 
+    pub(super) fn client_host(&self) -> &host::Host {
+        self.cluster.client_host()
+    }
+
     pub(super) fn group_id(&self) -> GroupId {
         GroupId(str_bytes(&self.group))
     }

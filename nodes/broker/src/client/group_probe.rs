@@ -18,11 +18,13 @@ use super::admin::{AdminClient, AdminError, OffsetAndMetadata, check_code};
 use super::groups::encode_with_version_prefix;
 use super::requests::to_millis_i32;
 use crate::PartitionId;
-use crate::event::ConsumerEvent;
+use crate::event::{ConsumerEvent, format_error};
 use crate::wire::str_bytes;
 
 /// From this version of JoinGroup on, a new member must join twice (KIP-394).
 const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
+const NEEDS_MEMBER_ID: (&str, Option<ResponseError>) =
+    ("JoinGroup without a member id", Some(ResponseError::MemberIdRequired));
 /// The member's timeouts are this multiple of `min_session`.
 const SESSION_FACTOR: u32 = 20;
 
@@ -37,6 +39,25 @@ pub struct GroupProbe {
 /// A response that differs from the expected one, as a [`ConsumerEvent::UnexpectedResponse`].
 type ProbeResult<T = ()> = Result<T, ConsumerEvent>;
 
+/// Describes the response to `request`, and names the setting if one is the likely cause.
+fn describe_mismatch(request: &str, expected: i16, code: Option<i16>) -> String {
+    let hint = match code {
+        None if request == "JoinGroup" => {
+            "; `request_timeout` must exceed the brokers' `group_initial_delay`"
+        }
+        Some(code) if code == ResponseError::InvalidSessionTimeout.code() => {
+            "; the brokers must accept sessions from `min_session` to 20 times that"
+        }
+        _ => "",
+    };
+    match code {
+        Some(code) => {
+            format!("returned {} instead of {}{hint}", format_error(code), format_error(expected))
+        }
+        None => format!("got no response{hint}"),
+    }
+}
+
 /// Compares the result of `request` with `expected`, where `None` stands for success.
 fn expect(
     request: &'static str,
@@ -45,14 +66,15 @@ fn expect(
 ) -> ProbeResult {
     let expected = expected.map_or(0, |error| error.code());
     let code = match result {
-        Ok(()) => 0,
-        Err(AdminError::Code(code)) => code,
-        Err(_) => ResponseError::RequestTimedOut.code(),
+        Ok(()) => Some(0),
+        Err(AdminError::Code(code)) => Some(code),
+        Err(_) => None,
     };
-    if code == expected {
+    if code == Some(expected) {
         return Ok(());
     }
-    Err(ConsumerEvent::UnexpectedResponse { request, expected, code })
+    let problem = describe_mismatch(request, expected, code).into();
+    Err(ConsumerEvent::UnexpectedResponse { request, problem })
 }
 
 /// Sends `request` to the coordinator, and compares the error code of its response with `expected`.
@@ -73,8 +95,7 @@ impl GroupProbe {
     pub const MAX_JOIN_VERSION: i16 = 5;
 
     /// Creates a probe whose member subscribes to the topic of `partition_id`, which must exist.
-    /// `min_session` is the brokers' `group_session_min`. It must be well below the admin client's
-    /// timeout, because the member waits for a session of that length to expire.
+    /// The brokers must accept sessions from `min_session` to 20 times that.
     pub fn new(partition_id: PartitionId, min_session: Duration, join_version: i16) -> GroupProbe {
         GroupProbe { partition_id, min_session, join_version }
     }
@@ -84,10 +105,19 @@ impl GroupProbe {
     pub async fn run(&self, admin: &AdminClient) -> Result<(), ConsumerEvent> {
         let joined = self.join_and_sync(admin).await?;
         self.send_invalid_requests(admin, &joined).await?;
+        let abandons_id = self.join_version >= MEMBER_ID_REQUIRED_VERSION;
+        if abandons_id {
+            let request = self.join_request(admin, "range", self.min_session);
+            self.send_join(admin, NEEDS_MEMBER_ID, &request).await?;
+        }
         let leave = LeaveGroupRequest::default()
             .with_group_id(admin.group_id())
             .with_member_id(joined.member_id);
         call(admin, ("LeaveGroup", None), (1, &leave), |response| response.error_code).await?;
+        if abandons_id {
+            // The group is empty once the unused member id has expired.
+            admin.client_host().clock().sleep(self.min_session * 2).await;
+        }
         expect("DeleteGroups after the last member left", None, admin.delete_group().await)?;
         let again = admin.delete_group().await;
         expect("DeleteGroups of a deleted group", Some(ResponseError::GroupIdNotFound), again)
@@ -124,11 +154,7 @@ impl GroupProbe {
     async fn join_and_sync(&self, admin: &AdminClient) -> ProbeResult<JoinGroupResponse> {
         let mut join = self.join_request(admin, "range", self.min_session * SESSION_FACTOR);
         if self.join_version >= MEMBER_ID_REQUIRED_VERSION {
-            let needs_id = ("JoinGroup without a member id", Some(ResponseError::MemberIdRequired));
-            // This id is never used. The first generation must begin when it expires.
-            let abandoned = self.join_request(admin, "range", self.min_session);
-            self.send_join(admin, needs_id, &abandoned).await?;
-            join.member_id = self.send_join(admin, needs_id, &join).await?.member_id;
+            join.member_id = self.send_join(admin, NEEDS_MEMBER_ID, &join).await?.member_id;
         }
         let joined = self.send_join(admin, ("JoinGroup", None), &join).await?;
         let assignment = SyncGroupRequestAssignment::default()
@@ -160,12 +186,7 @@ impl GroupProbe {
                 "other",
                 self.min_session,
             ),
-            (
-                "JoinGroup with a short session",
-                InvalidSessionTimeout,
-                "range",
-                self.min_session / 2,
-            ),
+            ("JoinGroup with a session of 0", InvalidSessionTimeout, "range", Duration::ZERO),
         ] {
             let request = self.join_request(admin, assignor, session);
             self.send_join(admin, (name, Some(error)), &request).await?;
@@ -194,5 +215,20 @@ impl GroupProbe {
             call(admin, expectation, (1, &heartbeat), |response| response.error_code).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mismatch_names_the_codes_and_the_likely_setting() {
+        assert_eq!(
+            describe_mismatch("DeleteGroups", 0, Some(68)),
+            "returned NonEmptyGroup (68) instead of success"
+        );
+        assert!(describe_mismatch("JoinGroup", 0, None).ends_with("`group_initial_delay`"));
+        assert!(describe_mismatch("JoinGroup", 79, Some(26)).contains("`min_session`"));
     }
 }

@@ -10,6 +10,14 @@ use host::unit::show_millis;
 use super::group::format_partitions;
 use crate::place::PartitionId;
 
+/// Formats a Kafka error code with its name.
+pub(crate) fn format_error(code: i16) -> String {
+    match kafka_protocol::ResponseError::try_from_code(code) {
+        Some(error) => format!("{error:?} ({code})"),
+        None => "success".to_string(),
+    }
+}
+
 host::events! {
     /// A change in a consumer's behaviour, or a description of its group.
     #[non_exhaustive]
@@ -45,17 +53,15 @@ host::events! {
             /// Kafka's error code; 0 if there was no response.
             code: i16,
         } => Detail, "a request to the group coordinator {}",
-            if *code == 0 { "got no response".into() } else { format!("failed with error {code}") };
+            if *code == 0 { "got no response".into() } else { format!("failed with {}", format_error(*code)) };
         /// The coordinator's response to a [`GroupProbe`](crate::client::GroupProbe) had another error
         /// code than expected.
         UnexpectedResponse = "group_response_unexpected" {
             /// A description of the request.
             request: &'static str,
-            /// The expected error code; 0 for success.
-            expected: i16,
-            /// The actual error code; `REQUEST_TIMED_OUT` if there was no response.
-            code: i16,
-        } => Detail, "{request} returned error code {code}, expected {expected}";
+            /// What happened to the request.
+            problem: Arc<str>,
+        } => Detail, "{request} {problem}";
         /// An admin client received the results of ListGroups and DescribeGroups for a group.
         GroupDescribed = "group_described" {
             /// The group.
