@@ -152,6 +152,19 @@ fn operator_replaces_a_member_and_transfers_leadership_to_it() {
 }
 
 #[test]
+fn changes_take_effect_checks_an_operator_and_is_vacuous_without_one() {
+    let verdict = |action: &str| {
+        let rest = format!(
+            "[[workload]]\nkind = 'operate'\nat = '1s'\n{action}\n\
+             [check]\nalways = ['changes_take_effect']"
+        );
+        run_scenario(&write_scenario("checked_change", "voters = 2", &rest))["verdict"].clone()
+    };
+    assert_eq!(verdict("act = 'replace'\nmember = 'n1'\nby = 'n3'"), "pass");
+    assert_eq!(verdict("member = 'n2'"), "vacuous");
+}
+
+#[test]
 fn run_can_start_with_preloaded_keys() {
     let run_with_keys = |name, keys: u64| {
         let config =

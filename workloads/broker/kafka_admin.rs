@@ -46,8 +46,9 @@ host::settings! {
         describes: Text = "", "";
         /// A topic in whose first partition the clients delete old records, if any.
         trims: Text = "", "";
-        /// The brokers' `group_session_min`, which must be at most half of `request_timeout`. If set,
-        /// the clients also join, leave and delete new groups, and send them invalid requests.
+        /// If set, the clients also join, leave and delete new groups, and send them invalid
+        /// requests. The brokers must accept sessions from this to 20 times this, and their
+        /// `group_initial_delay` must be below `request_timeout`.
         min_session: Duration = "0ns", "0ns..1h";
         /// The pause after each request.
         think: DurationRange = "50ms..200ms", "1ms..1h";
@@ -58,12 +59,9 @@ host::settings! {
 
 pub const WORKLOAD_DESCRIPTION: &str = "\
     Admin clients commit, fetch and delete offsets, delete groups, topics and records, and describe \
-    groups.";
+    groups. Offsets must not expire, so the brokers' `offsets_retention` must outlast the run.";
 
 pub fn make_workload(params: KafkaAdminParams) -> Result<impl Workload, String> {
-    if params.min_session * 2 > params.request_timeout {
-        return Err("`min_session` must be at most half of `request_timeout`".into());
-    }
     let client_count = params.clients;
     let new_load = move || KafkaAdminLoad {
         params: params.clone(),
@@ -307,8 +305,13 @@ impl WorkloadRun for KafkaAdminLoad {
     }
 
     fn untested(&self) -> Option<String> {
-        let is_stuck = self.success_tracker.is_stuck_without_faults();
-        is_stuck.then(|| "no write of `kafka_admin` succeeded".to_string())
+        if self.success_tracker.is_stuck_without_faults() {
+            return Some("no write of `kafka_admin` succeeded".into());
+        }
+        let topic = &self.params.trims.0;
+        let reason = self.success_tracker.unwritten_topic_reason(topic);
+        let reason = reason.filter(|_| !topic.is_empty())?;
+        Some(format!("`kafka_admin` has no records to delete in the topic `{topic}`: {reason}"))
     }
 }
 

@@ -34,6 +34,17 @@ impl AnySuccessTracker {
         !self.any_succeeded.load(Ordering::Relaxed) && !starved
     }
 
+    /// If no workload writes to `topic`, returns a message that names the topics with producers.
+    pub(crate) fn unwritten_topic_reason(&self, topic: &str) -> Option<String> {
+        let written = self.run_inspector.get().map_or(Vec::new(), |probe| probe.declared_topics());
+        if written.is_empty() {
+            return Some("no workload writes to it".to_string());
+        }
+        written.iter().all(|name| name != topic).then(|| {
+            format!("no workload writes to it; producers write to `{}`", written.join("`, `"))
+        })
+    }
+
     /// Returns the reason why a workload's consumers tested nothing, if they read no record. The
     /// caller prepends the subject of the sentence. A `topic` that no producer writes to is
     /// reported even if faults had an effect.
@@ -41,16 +52,10 @@ impl AnySuccessTracker {
         if self.any_succeeded.load(Ordering::Relaxed) {
             return None;
         }
-        let written = self.run_inspector.get().map_or(Vec::new(), |probe| probe.declared_topics());
-        let why = if written.is_empty() {
-            "no workload writes to it".to_string()
-        } else if written.iter().all(|name| name != topic) {
-            format!("no workload writes to it; producers write to `{}`", written.join("`, `"))
-        } else if self.is_stuck_without_faults() {
-            "check `from`, `partitions` and `stagger`, or raise `duration`".to_string()
-        } else {
-            return None;
-        };
+        let why = self.unwritten_topic_reason(topic).or_else(|| {
+            let hint = "check `from`, `partitions` and `stagger`, or raise `duration`";
+            self.is_stuck_without_faults().then(|| hint.to_string())
+        })?;
         Some(format!("read no record of the topic `{topic}`: {why}"))
     }
 }

@@ -10,6 +10,12 @@ use store::client::{Outcome, REASON_LEADER_NOT_LISTED, REASON_NO_LEADER, REASON_
 
 use crate::common::mutex::lock;
 
+/// Returns the value that a membership change records: the voters as a bitmask, with n1 in the
+/// lowest bit.
+pub(crate) fn voter_mask<'a>(voters: impl IntoIterator<Item = &'a u64>) -> u64 {
+    voters.into_iter().filter(|id| (1..=64).contains(*id)).fold(0, |mask, id| mask | 1 << (id - 1))
+}
+
 /// The outcomes of the admin requests of all clients of one workload.
 #[derive(Default)]
 pub(crate) struct AdminRequestTracker(Mutex<AdminRequestTally>);

@@ -18,7 +18,7 @@ use seed::workload::{Client, ClientFuture, NodeHostSetting, Workload, WorkloadRu
 use store::client::{Client as Store, Membership, Outcome, TargetMembership};
 
 use crate::common::per_run::PerRunWorkload;
-use crate::store::admin::AdminRequestTracker;
+use crate::store::admin::{AdminRequestTracker, voter_mask};
 use crate::store::kv;
 
 host::settings! {
@@ -147,22 +147,28 @@ impl OperateParams {
         }
     }
 
-    async fn perform_action(&self, client: &Client, store: &mut Store) -> Outcome {
+    /// Returns the outcome, and the requested voters as a bitmask if there was such a request.
+    async fn perform_action(&self, client: &Client, store: &mut Store) -> (Outcome, u64) {
         if self.act == OperatorAction::TransferLeadership {
             client.record_invocation(0, "transfer", &format!("n{}", self.member.0), 0);
-            return store.transfer_leadership(self.member.0, self.within).await;
+            return (store.transfer_leadership(self.member.0, self.within).await, 0);
         }
         client.record_invocation(0, "change", "members", 0);
-        match store.members(self.within).await {
+        let why = match store.members(self.within).await {
             Ok(now) if !self.is_applicable(&now) => {
-                Outcome::Fail("the change does not apply to the current membership")
+                "the change does not apply to the current membership"
             }
             Ok(now) if self.is_redundant(&now) => {
-                Outcome::Fail("the member already has that role; see `cluster.config.voters`")
+                "the member already has that role; see `cluster.config.voters`"
             }
-            Ok(now) => store.change_membership(self.target_membership(now), self.within).await,
-            Err(why) => Outcome::Fail(why),
-        }
+            Ok(now) => {
+                let target = self.target_membership(now);
+                let voters = voter_mask(&target.voters);
+                return (store.change_membership(target, self.within).await, voters);
+            }
+            Err(why) => why,
+        };
+        (Outcome::Fail(why), 0)
     }
 }
 
@@ -174,7 +180,7 @@ impl WorkloadRun for OperatorActionLoad {
             }
             client.host.clock().sleep(self.params.at).await;
             self.request_tracker.record_issued(&client);
-            let outcome = self
+            let (outcome, voters) = self
                 .params
                 .perform_action(&client, &mut kv::new_store_client(&client, Default::default()))
                 .await;
@@ -189,7 +195,7 @@ impl WorkloadRun for OperatorActionLoad {
                 "operator: {}, {summary}",
                 self.params.describe_action()
             )));
-            client.record_return(0, op_outcome, version, 0);
+            client.record_return(0, op_outcome, version, voters);
         })
     }
 

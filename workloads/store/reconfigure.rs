@@ -22,7 +22,7 @@ use store::client::{Client as Store, Outcome, TargetMembership};
 
 use crate::common::per_run::PerRunWorkload;
 use crate::common::timing;
-use crate::store::admin::AdminRequestTracker;
+use crate::store::admin::{AdminRequestTracker, voter_mask};
 use crate::store::kv;
 
 host::settings! {
@@ -170,7 +170,7 @@ impl PlannedMembership {
 
     /// Returns the voters' ids as a bitmask.
     fn voter_mask(&self) -> u64 {
-        self.voters.iter().filter(|id| **id <= 64).fold(0, |set, id| set | 1 << (id - 1))
+        voter_mask(&self.voters)
     }
 }
 

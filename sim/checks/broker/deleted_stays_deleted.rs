@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use broker::PartitionId;
 use broker::event::BrokerEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk};
@@ -37,6 +38,7 @@ struct PartitionLogBounds {
 #[derive(Default)]
 struct DeletedStaysDeleted {
     partitions: PerPartition<PartitionLogBounds>,
+    deletion_count: u64,
 }
 
 impl DeletedStaysDeleted {
@@ -49,6 +51,8 @@ impl DeletedStaysDeleted {
         let violation = |place: &PartitionId, why: String| {
             Err(Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
         };
+        self.deletion_count +=
+            u64::from(matches!(event, BrokerEvent::LogStarts { .. } | BrokerEvent::Deleted { .. }));
         match event {
             BrokerEvent::Watermark { place, end, .. } => {
                 let watermark = &mut get_or_default(&mut self.partitions, place).max_watermark;
@@ -115,6 +119,10 @@ impl Check for DeletedStaysDeleted {
             let is_corrupted = has_corrupted_disk(view, observed.host);
             self.check_event((observed.host, observed.boot), event, is_corrupted)
         })
+    }
+
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        CheckEvidence::default().with_count(self.deletion_count, "deletions of records")
     }
 }
 

@@ -1,7 +1,10 @@
 //! After all faults are healed, no broker has files of a deleted topic. This detects disk
 //! space that is never freed, for example by a broker that was down during the deletion.
 //!
-//! A topic counts as deleted once any broker has removed it. Nothing is required of a broker that
+//! The same holds when a broker creates a topic of the same name, which would hide the old files.
+//!
+//! A topic counts as deleted once any broker has removed it; a run without that is vacuous.
+//! Nothing is required of a broker that
 //! stays down because its disk is damaged.
 
 use std::collections::BTreeMap;
@@ -14,10 +17,12 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::entry::{define_liveness_check, make_without_argument};
+use crate::common::evidence::counted_evidence;
 use crate::common::node::node_name;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
-    "after all faults are healed, no broker has files of a deleted topic",
+    "no broker has files of a deleted topic when it creates the topic again, or after all faults \
+     are healed",
     make_without_argument::<DeletedTopicsRemoved>,
 );
 
@@ -29,6 +34,8 @@ struct ReplicaState {
     /// The broker has reported that it holds no data from before this epoch.
     first_epoch: i32,
     has_log: bool,
+    /// Whether the broker's last report was the removal of its log.
+    was_just_removed: bool,
 }
 
 #[derive(Default)]
@@ -36,6 +43,12 @@ struct DeletedTopicsRemoved {
     /// Each partition's replicas, by host.
     partitions: PerPartition<BTreeMap<usize, ReplicaState>>,
     removed_log_count: u64,
+    /// The first leftover that a new topic has hidden.
+    hidden_leftover: Option<String>,
+}
+
+fn format_leftover(host: usize, directory: &str) -> String {
+    format!("{} kept files of a deleted topic in {directory}", node_name(host))
 }
 
 impl DeletedTopicsRemoved {
@@ -43,20 +56,27 @@ impl DeletedTopicsRemoved {
         get_or_default(&mut self.partitions, partition_id).entry(host).or_default()
     }
 
-    fn record(&mut self, host: usize, event: &BrokerEvent) {
+    /// Records `event`. `has_files` tells whether a directory of `host` contains files.
+    fn record(&mut self, host: usize, event: &BrokerEvent, has_files: impl Fn(&str) -> bool) {
         match event {
             BrokerEvent::LogOpened { place, .. } => self.replica_mut(place, host).has_log = true,
             BrokerEvent::Deleted { place, epoch } => {
-                let removed = ReplicaState { first_epoch: *epoch, has_log: false };
-                let previous = std::mem::replace(self.replica_mut(place, host), removed);
-                self.removed_log_count += u64::from(previous.has_log);
+                // A broker reports this before it removes a log, and before it creates the next one.
+                let replica = self.replica_mut(place, host);
+                let removes = std::mem::take(&mut replica.has_log);
+                let creates = std::mem::replace(&mut replica.was_just_removed, removes) && !removes;
+                replica.first_epoch = *epoch;
+                self.removed_log_count += u64::from(removes);
+                let directory = format!("log/{place}/");
+                if creates && has_files(&directory) {
+                    self.hidden_leftover.get_or_insert_with(|| format_leftover(host, &directory));
+                }
             }
             _ => {}
         }
     }
 
-    /// Describes what `host` still has of a deleted topic. `has_files` tells whether a directory of
-    /// the host contains files.
+    /// Describes what `host` still has of a deleted topic.
     fn describe_leftover(&self, host: usize, has_files: impl Fn(&str) -> bool) -> Option<String> {
         let deleted_logs = self.partitions.iter().filter(|(_, replicas)| {
             replicas.get(&host).is_some_and(|own| {
@@ -67,16 +87,21 @@ impl DeletedTopicsRemoved {
             .map(|(partition_id, _)| format!("log/{partition_id}/"))
             .chain([TRASH_DIRECTORY.to_string()])
             .find(|directory| has_files(directory))?;
-        Some(format!("{} still has files of a deleted topic in {directory}", node_name(host)))
+        Some(format_leftover(host, &directory))
     }
 }
 
 impl Check for DeletedTopicsRemoved {
     hears!(BrokerEvent);
 
-    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let host = observed.host;
         if let Some(event) = observed.get() {
-            self.record(observed.host, event);
+            self.record(host, event, |prefix| view.file_count_with_prefix(host, prefix) > 0);
         }
         Ok(())
     }
@@ -86,7 +111,10 @@ impl Check for DeletedTopicsRemoved {
         let leftover = hosts.find_map(|host| {
             self.describe_leftover(host, |prefix| view.file_count_with_prefix(host, prefix) > 0)
         });
-        leftover.map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
+        self.hidden_leftover
+            .clone()
+            .or(leftover)
+            .map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
     }
 
     /// Leftover files do not keep clients from reading back.
@@ -95,7 +123,11 @@ impl Check for DeletedTopicsRemoved {
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        CheckEvidence::default().with_count(self.removed_log_count, "logs of deleted topics")
+        counted_evidence(
+            "deleted_topics_removed",
+            (self.removed_log_count, "logs of deleted topics"),
+            "no broker removed a topic's log; the workload `kafka_admin` deletes topics",
+        )
     }
 }
 
@@ -110,22 +142,25 @@ mod tests {
             BrokerEvent::LogOpened { place: test_partition(), start: 0, end: 0, torn: 0, read: 0 };
         let deleted = BrokerEvent::Deleted { place: test_partition(), epoch: 4 };
         let mut check = DeletedTopicsRemoved::default();
-        check.record(0, &opened);
-        check.record(1, &opened);
+        check.record(0, &opened, |_| true);
+        check.record(1, &opened, |_| true);
         let has_log_files = |directory: &str| directory == "log/t-0/";
         assert_eq!(check.describe_leftover(1, has_log_files), None);
 
-        check.record(0, &deleted);
+        check.record(0, &deleted, |_| true);
         assert_eq!(
             check.describe_leftover(1, has_log_files).unwrap(),
-            "n2 still has files of a deleted topic in log/t-0/"
+            "n2 kept files of a deleted topic in log/t-0/"
         );
         assert!(check.describe_leftover(0, has_log_files).unwrap().ends_with("log/t-0/"));
         assert!(check.describe_leftover(0, |directory| directory == "gone/").is_some());
         assert_eq!(check.describe_leftover(0, |_| false), None);
+        assert_eq!(check.hidden_leftover, None);
 
-        // The topic is created again.
-        check.record(0, &opened);
+        // The topic is created again, in a directory that is not empty.
+        check.record(0, &deleted, has_log_files);
+        assert!(check.hidden_leftover.is_some());
+        check.record(0, &opened, |_| true);
         assert_eq!(check.describe_leftover(0, has_log_files), None);
     }
 }

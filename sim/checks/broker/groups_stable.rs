@@ -24,8 +24,8 @@ const NAME: &str = "groups_stable";
 const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
     check: NAME,
     items: "stable periods of groups",
-    why_none: "no consumer group was undisturbed for that long in the steady state; raise the \
-               members' `stays`, or lower their `session`",
+    why_none: "no consumer group was undisturbed for that long in the steady state; add a \
+               `kafka_group` workload, raise its `stays`, or lower its `session`",
 };
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
@@ -37,6 +37,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
             steady_state: SteadyState::default(),
             consumers: ConsumerTracker::default(),
             assignments: BTreeMap::new(),
+            last_failures: BTreeMap::new(),
             stalled_hosts: BTreeSet::new(),
             checked_periods: BTreeSet::new(),
         }))
@@ -54,6 +55,8 @@ struct GroupsStable {
     consumers: ConsumerTracker,
     /// By host. A member that is joining has none.
     assignments: BTreeMap<usize, Assignment>,
+    /// The last failed request of each member since it received its assignment.
+    last_failures: BTreeMap<usize, String>,
     /// The members that have stalled since they received their assignment.
     stalled_hosts: BTreeSet<usize>,
     /// Each group with the starts of its undisturbed periods that exceeded the limit.
@@ -80,9 +83,11 @@ impl GroupsStable {
         let mut generations = BTreeSet::new();
         let mut owned = Vec::new();
         for (host, _) in self.consumers.active(group, view.now()) {
-            let assignment = self.assignments.get(&host);
-            let assignment =
-                assignment.ok_or_else(|| format!("{} is joining", view.host_name(host)))?;
+            let assignment = self.assignments.get(&host).ok_or_else(|| {
+                let failure = self.last_failures.get(&host);
+                let failure = failure.map_or(String::new(), |failure| format!(", and {failure}"));
+                format!("{} is joining{failure}", view.host_name(host))
+            })?;
             generations.insert(assignment.generation);
             owned.extend_from_slice(&assignment.partitions);
         }
@@ -167,11 +172,15 @@ impl GroupsStable {
         if let Some(ConsumerEvent::Stalls { .. }) = observed.get() {
             self.stalled_hosts.insert(host);
         }
+        if let Some(event @ ConsumerEvent::RequestFailed { .. }) = observed.get() {
+            self.last_failures.insert(host, host::Event::text(event));
+        }
         match observed.get() {
             Some(GroupEvent::Assigned { generation, places, .. }) => {
                 let assignment = Assignment { generation: *generation, partitions: places.clone() };
                 self.assignments.insert(host, assignment);
                 self.stalled_hosts.remove(&host);
+                self.last_failures.remove(&host);
             }
             Some(GroupEvent::Joins { .. } | GroupEvent::Left { .. }) => {
                 self.assignments.remove(&host);

@@ -2,7 +2,8 @@
 //! names a log index. The configuration at that index must have the requested voters, and must not
 //! be joint, because an operator may now shut down the removed hosts.
 //!
-//! The changes are the `change` operations of the workload `reconfigure`. Not checked: the learners.
+//! The changes are the `change` operations of the workloads `reconfigure` and `operate`, which return
+//! the requested voters as their value. Not checked: the learners.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::evidence::counted_evidence;
 use crate::common::node::node_name;
 use crate::raft::configs::RaftMembership;
 
@@ -78,7 +80,11 @@ impl Check for ChangesTakeEffect {
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        CheckEvidence::default().with_count(self.checked_count, "membership changes")
+        counted_evidence(
+            "changes_take_effect",
+            (self.checked_count, "membership changes"),
+            "no membership change succeeded; add the workload `reconfigure` or `operate`",
+        )
     }
 }
 

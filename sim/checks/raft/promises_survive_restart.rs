@@ -14,6 +14,7 @@ use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::evidence::counted_evidence;
 use crate::common::node::node_name;
 use crate::raft::group::format_group_suffix;
 
@@ -113,7 +114,11 @@ impl Check for PromisesSurviveRestart {
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        CheckEvidence::default().with_count(self.checked_restart_count, "recovered logs")
+        counted_evidence(
+            "promises_survive_restart",
+            (self.checked_restart_count, "recovered logs"),
+            "no node restarted with an intact disk; add a fault such as `power_loss`",
+        )
     }
 }
 
