@@ -31,6 +31,8 @@ class SwarmProgress:
     name: str
     next_seed: int = 0
     cpu_seconds: float = 0
+    # Whether the last sweep failed only because it never reached a `sometimes` check.
+    missed_coverage: bool = False
 
 
 def search(
@@ -51,14 +53,18 @@ def search(
         swarm.cpu_seconds += cpu_seconds
         result.seeds += len(seeds)
         result.cpu_seconds += cpu_seconds
+        missed_coverage_before = swarm.missed_coverage
+        swarm.missed_coverage = False
         if not summary["exit"]:
             continue
-        if sweep(scratch, 0, swarm.name, seeds)[0]["exit"]:
-            if summary["kinds"]:
-                where = f"{swarm.name} fails in seeds {seeds.start}..{seeds.stop}"
-                raise RuntimeError(f"{where} without a mutant")
-            # These seeds miss a `sometimes` check by chance.
-            continue
+        if sweep(scratch, 0, swarm.name, seeds)[0]["kinds"]:
+            where = f"{swarm.name} fails in seeds {seeds.start}..{seeds.stop}"
+            raise RuntimeError(f"{where} without a mutant")
+        if not summary["kinds"] and summary["passed"]:
+            # One sweep can miss a `sometimes` check by chance.
+            swarm.missed_coverage = True
+            if not missed_coverage_before:
+                continue
         result.swarm = swarm.name
         if summary["kinds"]:
             kind = min(summary["kinds"], key=lambda kind: kind["first_seed"])

@@ -152,7 +152,7 @@ const LIVENESS_BUGS: &[BugCase] = &[
 const RETENTION_BUGS: &[BugCase] = &[
     bug_case("deleted_too_early", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 20)
         .allow_failed_checks(DATA_LOSS_CHECKS),
-    bug_case("deleted_topic_stays", "deleted_topics_removed", GROUP_SWARM_SCENARIO, 20)
+    bug_case("deleted_topic_stays", "deleted_topics_removed", GROUP_SWARM_SCENARIO, 4)
         .detected_earlier_by(&["deleted_stays_deleted"])
         .allow_failed_checks(STEADY_STATE_CHECKS),
     bug_case("deleted_topic_stays", "deleted_stays_deleted", GROUP_SWARM_SCENARIO, 10)

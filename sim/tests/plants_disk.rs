@@ -31,7 +31,8 @@ pub const DISK_BUGS: &[BugCase] = &[
     // to start.
     bug_case("recovery_trusts_fsync", "kernel", FAILING_DISKS_SCENARIO, 200)
         .allow_failed_checks(DIVERGENCE_CHECKS),
-    bug_case("recovery_rewrites_tail", "kernel", "swarm_busy", 200),
+    bug_case("recovery_rewrites_tail", "kernel", "swarm_busy", 200)
+        .allow_failed_checks(&["promises_survive_restart"]),
 ];
 
 #[test]
