@@ -2,6 +2,7 @@
 
 pub(crate) mod counter;
 pub(crate) mod entry;
+#[cfg(feature = "raft")]
 pub(crate) mod evidence;
 #[cfg(feature = "raft")]
 pub(crate) mod node;
