@@ -88,8 +88,10 @@ impl TestCluster {
         let name = format!("{}-{}", member.name, self.boot_count);
         let machine = Machine::builder(&name, self.dir.join(&member.name)).start().unwrap();
         let mut config = Config::default();
+        // On a busy machine an fsync can take a second. It must not cause a timeout or an election.
         let settings = [
-            ("session_timeout", "600ms"),
+            ("election_timeout", "1s..2s"),
+            ("session_timeout", "6s"),
             ("heartbeat_interval", "60ms"),
             ("snapshot_every", "20"),
         ];
@@ -143,6 +145,15 @@ impl TestCluster {
             control.metadata().wait_for(|image| predicate(image).then_some(())).await;
             control.metadata().image()
         })
+    }
+
+    /// Creates the topic `t` with three replicas, and waits until all brokers have applied that.
+    fn create_topic_on_all(&self, partitions: i32) {
+        let create = |c: ControlPlane| async move { c.create_topic("t", partitions, 3).await };
+        self.with_control_plane(1, create).unwrap();
+        for id in 1..=3 {
+            self.wait_for_image(id, |image| image.topics.contains_key("t"));
+        }
     }
 
     fn register_broker(&self, id: u64) -> i64 {
@@ -262,7 +273,7 @@ fn any_broker_serves_controller_requests() {
 fn topic_changes_through_any_broker_reach_all_brokers() {
     let cluster = boot_three_brokers("admin");
     for id in 1..=3 {
-        cluster.with_control_plane(1, |c| async move { c.create_topic("t", 2, 3).await }).unwrap();
+        cluster.create_topic_on_all(2);
         let response = cluster.with_control_plane(id, |c| async move {
             let grown =
                 c.create_partitions(create_partitions_request("t", 5)).await.results.remove(0);
@@ -289,11 +300,32 @@ fn topic_changes_through_any_broker_reach_all_brokers() {
                 .collect::<Vec<_>>()
         });
         assert_eq!(response, [0, 37, 0, 3, 0, 40], "n{id}");
+        // Each deletion raises the initial leader epoch.
+        let deletions = id as i32;
+        for other in 1..=3 {
+            let image = cluster.wait_for_image(other, move |image| {
+                image.topics.is_empty() && image.initial_leader_epoch >= deletions
+            });
+            assert_eq!(image.total_partition_count(), 0);
+        }
     }
-    for id in 1..=3 {
-        let image = cluster
-            .wait_for_image(id, |image| image.topics.is_empty() && image.initial_leader_epoch >= 3);
-        assert_eq!(image.total_partition_count(), 0);
+}
+
+#[test]
+fn broker_with_stale_metadata_deletes_the_current_topic() {
+    let cluster = boot_three_brokers("stale");
+    // The broker does not know the topic yet, or knows an earlier one with that name.
+    for stale_id in [None, Some(1)] {
+        cluster.create_topic_on_all(1);
+        let response = cluster.with_control_plane(2, move |c| async move {
+            let deadline = c.host.now() + Duration::from_secs(9);
+            c.delete_topics_by_id(delete_topic_request("t"), vec![stale_id], deadline).await
+        });
+        assert_eq!(response.responses[0].error_code, 0, "{stale_id:?}");
+        assert!(response.responses[0].unknown_tagged_fields.is_empty());
+        for id in 1..=3 {
+            cluster.wait_for_image(id, |image| image.topics.is_empty());
+        }
     }
 }
 
@@ -320,13 +352,12 @@ fn set_config_request(topic: &str, name: &str, value: &str) -> IncrementalAlterC
 #[test]
 fn alter_partition_is_applied_once_and_reaches_all_brokers() {
     let cluster = boot_three_brokers("wishes");
-    cluster.with_control_plane(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
+    cluster.create_topic_on_all(3);
     for id in 1..=3 {
         let partition_id = PartitionId::new("t", id - 1);
-        let image = cluster.wait_for_image(1, |image| image.topics.contains_key("t"));
+        let image = cluster.control_plane(1).metadata().image();
         let state = image.partition("t", id - 1).unwrap().clone();
         let leader = state.leader as u64;
-        cluster.wait_for_image(leader, |image| image.topics.contains_key("t"));
         let shrunk = cluster.with_control_plane(leader, |c| async move {
             let old = (state.leader_epoch, state.partition_epoch);
             let done = c.request_isr_change(&partition_id, old.0, old.1, &[state.leader]).await;
@@ -356,7 +387,7 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
 #[test]
 fn crashed_controller_is_fenced_by_successor_and_rejoins_with_new_epoch() {
     let mut cluster = boot_three_brokers("controller");
-    cluster.with_control_plane(1, |c| async move { c.create_topic("t", 3, 3).await }).unwrap();
+    cluster.create_topic_on_all(3);
     let mut ids: BTreeSet<i64> =
         (1..=3).flat_map(|id| cluster.allocate_two_producer_ids(id)).collect();
     let dead = cluster.control_plane(1).controller_id();

@@ -3,8 +3,11 @@
 //! receiving broker has applied the deletion.
 //!
 //! Topics are deleted by id, so a delayed request never deletes a newer topic with the same name.
+//! If the receiving broker's metadata lags, the controller returns the current id for a second attempt.
 //! Not supported: deletion by client-supplied topic ids, and a grace period for undoing a deletion.
 
+use bytes::Bytes;
+use host::Mono;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -19,6 +22,9 @@ use super::serve::rejection_code;
 /// The tagged field of a forwarded request that holds the topic ids, big-endian. An id is 0 if the
 /// forwarding broker does not know the topic.
 const TOPIC_IDS_TAG: i32 = 1000;
+/// The tagged field of a topic's result that holds the controller's id of the topic, big-endian. It
+/// is present only if the forwarded request had another id.
+const CURRENT_ID_TAG: i32 = 1000;
 
 impl ControlPlane {
     /// Handles DeleteTopics. A request without a positive timeout is not forwarded to the
@@ -27,11 +33,42 @@ impl ControlPlane {
         let Some(deadline) = self.forward_deadline(request.timeout_ms) else {
             return self.serve_delete_topics(request).await;
         };
-        let names = request.topic_names.clone();
+        let names = &request.topic_names;
         let id = |image: &MetadataImage, name: &TopicName| image.topics.get(&***name).map(|t| t.id);
         let topic_ids: Vec<Option<u64>> = self
             .metadata
             .with_applied_image(|image| names.iter().map(|name| id(image, name)).collect());
+        self.delete_topics_by_id(request, topic_ids, deadline).await
+    }
+
+    /// Deletes the topics of `request`. `topic_ids` are this broker's ids for them, and may be stale.
+    pub(super) async fn delete_topics_by_id(
+        &self,
+        request: DeleteTopicsRequest,
+        topic_ids: Vec<Option<u64>>,
+        deadline: Mono,
+    ) -> DeleteTopicsResponse {
+        let mut response = self.forward_deletion(request.clone(), topic_ids, deadline).await;
+        for (result, name) in response.responses.iter_mut().zip(request.topic_names) {
+            let current_id = take_current_id(result);
+            if current_id.is_some() && result.error_code != 0 {
+                let single = DeleteTopicsRequest::default().with_topic_names(vec![name]);
+                let mut second = self.forward_deletion(single, vec![current_id], deadline).await;
+                *result = second.responses.remove(0);
+                result.unknown_tagged_fields.clear();
+            }
+        }
+        response
+    }
+
+    /// Asks the controller to delete the topics that still have the ids in `topic_ids`.
+    async fn forward_deletion(
+        &self,
+        request: DeleteTopicsRequest,
+        topic_ids: Vec<Option<u64>>,
+        deadline: Mono,
+    ) -> DeleteTopicsResponse {
+        let names = request.topic_names.clone();
         // Pin the ids, so that a retry cannot delete a newer topic with the same name.
         let ids = topic_ids.iter().flat_map(|id| id.unwrap_or(0).to_be_bytes()).collect();
         let request = request.with_unknown_tagged_field(TOPIC_IDS_TAG, ids);
@@ -69,10 +106,11 @@ impl ControlPlane {
         let mut ids =
             ids.map(|ids| ids.as_chunks::<8>().0.iter().map(|id| u64::from_be_bytes(*id)));
         for name in request.topic_names {
-            let topic =
+            let current_id =
                 self.metadata.with_applied_image(|image| image.topics.get(&**name).map(|t| t.id));
             let expected_id = ids.as_mut().map(|ids| ids.next().unwrap_or(0));
-            let topic = topic.filter(|id| expected_id.is_none_or(|expected_id| expected_id == *id));
+            let topic =
+                current_id.filter(|id| expected_id.is_none_or(|expected_id| expected_id == *id));
             let outcome = match topic {
                 _ if !self.is_controller() => rejected_result(ResponseError::NotController),
                 Some(topic_id) => self.propose(&MetadataCommand::DeleteTopic { topic_id }).await,
@@ -80,10 +118,21 @@ impl ControlPlane {
             };
             let code =
                 if let CommandResult::Done { .. } = outcome { 0 } else { rejection_code(&outcome) };
-            out.responses.push(delete_topic_result(name, code));
+            let mut result = delete_topic_result(name, code);
+            if let (None, Some(id)) = (topic, current_id) {
+                let id = Bytes::copy_from_slice(&id.to_be_bytes());
+                result.unknown_tagged_fields.insert(CURRENT_ID_TAG, id);
+            }
+            out.responses.push(result);
         }
         out
     }
+}
+
+/// Removes the controller's id of the topic from `result`, so that clients do not see it.
+fn take_current_id(result: &mut DeletableTopicResult) -> Option<u64> {
+    let field = result.unknown_tagged_fields.remove(&CURRENT_ID_TAG)?;
+    Some(u64::from_be_bytes(field.as_ref().try_into().ok()?))
 }
 
 fn delete_topic_result(name: TopicName, code: i16) -> DeletableTopicResult {
