@@ -9,12 +9,12 @@ results/measured/mutants.md.
 import argparse
 import json
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 from population import Mutant, list_in_random_order
 from scratch import Scratch
-from search import SearchResult, search
+from search import FailsWithoutMutant, SearchResult, search
 
 PROJECT = Path(__file__).resolve().parents[2]
 
@@ -51,6 +51,18 @@ def format_row(number: int, mutant: Mutant | None, result: SearchResult, style: 
     return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
 
 
+def print_rows(rows: dict[int, Future[str]]) -> bool:
+    """Prints the row of each mutant, or why it has none. Returns whether all have one."""
+    all_swept = True
+    for number, row in rows.items():
+        try:
+            print(row.result(), flush=True)
+        except FailsWithoutMutant as error:
+            print(f"no result for mutant {number}: {error}", file=sys.stderr)
+            all_swept = False
+    return all_swept
+
+
 def main() -> None:
     arguments = parse_arguments()
     scratch = Scratch(PROJECT, arguments.scratch.resolve())
@@ -69,8 +81,13 @@ def main() -> None:
     if arguments.format == "markdown":
         print("| | mutant | result | seeds | CPU s |\n| ---: | --- | --- | ---: | ---: |")
     with ThreadPoolExecutor(arguments.jobs) as pool:
-        for row in pool.map(sweep, arguments.only or sample):
-            print(row, flush=True)
+        rows = {number: pool.submit(sweep, number) for number in arguments.only or sample}
+        try:
+            all_swept = print_rows(rows)
+        finally:
+            pool.shutdown(cancel_futures=True)
+    if not all_swept:
+        sys.exit(1)
 
 
 if __name__ == "__main__":

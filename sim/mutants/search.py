@@ -16,6 +16,10 @@ SEED_LIMITS = ["--seed-timeout=20s", "--memory=2GiB"]
 FIRST_USAGE_EXIT_CODE = 64
 
 
+class FailsWithoutMutant(Exception):
+    """A failing sweep says nothing about the mutant, because the same seeds fail without it."""
+
+
 @dataclass
 class SearchResult:
     seeds: int = 0
@@ -59,7 +63,7 @@ def search(
             continue
         if sweep(scratch, 0, swarm.name, seeds)[0]["kinds"]:
             where = f"{swarm.name} fails in seeds {seeds.start}..{seeds.stop}"
-            raise RuntimeError(f"{where} without a mutant")
+            raise FailsWithoutMutant(f"{where} without a mutant")
         if not summary["kinds"] and summary["passed"]:
             # One sweep can miss a `sometimes` check by chance.
             swarm.missed_coverage = True
