@@ -10,8 +10,8 @@ use report::table::table_row;
 
 use super::config::CompareConfig;
 use super::outcome::{
-    BASELINE_TOLERANCE_SPREADS, CompareResult, RealAndSimulatedRuns, VARIANT_TOLERANCE_FRACTION,
-    median,
+    BASELINE_TOLERANCE_SPREADS, CompareResult, MAX_BASELINE_TOLERANCE_FRACTION,
+    RealAndSimulatedRuns, VARIANT_TOLERANCE_FRACTION, median,
 };
 use super::run::SEEDS_PER_REAL_RUN;
 use super::script::{AddedDelays, METRIC_NAMES_AND_UNITS};
@@ -144,11 +144,12 @@ impl CompareResult {
             "Each value is the median of {runs} real or {} simulated runs, followed by the \
              minimum and maximum. A run first writes for {} to measure latency. It then kills the leader {}; no_leader is \
              the time without a leader per kill. The spread is the mean difference between two \
-             real runs. The tolerance is {BASELINE_TOLERANCE_SPREADS} times the spread for the baseline, and {}% \
-             after a change.",
+             real runs. The tolerance is {BASELINE_TOLERANCE_SPREADS} times the spread for the \
+             baseline, up to {}%, and {}% after a change.",
             runs * SEEDS_PER_REAL_RUN,
             show_duration(*steady_duration),
             host::human::count_with_noun(leader_kills_per_run, "times"),
+            100.0 * MAX_BASELINE_TOLERANCE_FRACTION,
             100.0 * VARIANT_TOLERANCE_FRACTION
         );
         let profile_caveat = profile.as_ref().map(|_| {

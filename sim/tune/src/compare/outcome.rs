@@ -1,6 +1,6 @@
 //! The result of a comparison. A metric's value is its median across runs, and its spread is the
 //! mean difference over all pairs of real runs. The tolerance for a prediction is 1.5 times the
-//! spread in the baseline, and a quarter of the real value after a change.
+//! spread in the baseline, up to half the real value, and a quarter of the real value after a change.
 
 use kernel::outcome::exit;
 use kernel::study::column::format_significant;
@@ -14,6 +14,9 @@ use crate::systems::RaftTiming;
 
 /// The tolerance in the baseline, as a multiple of the spread.
 pub const BASELINE_TOLERANCE_SPREADS: f64 = 1.5;
+/// The largest tolerance in the baseline, as a fraction of the real value. Without it, one slow real
+/// run would let any prediction pass.
+pub(super) const MAX_BASELINE_TOLERANCE_FRACTION: f64 = 0.5;
 /// The tolerance after a change, as a fraction of the real value.
 pub const VARIANT_TOLERANCE_FRACTION: f64 = 0.25;
 
@@ -111,7 +114,8 @@ impl RealAndSimulatedRuns {
             let real_mean_abs_difference =
                 total_difference / (real.len() * (real.len() - 1)) as f64;
             let tolerance = if self.added_delays == AddedDelays::default() {
-                BASELINE_TOLERANCE_SPREADS * real_mean_abs_difference
+                let limit = MAX_BASELINE_TOLERANCE_FRACTION * median(&real);
+                limit.min(BASELINE_TOLERANCE_SPREADS * real_mean_abs_difference)
             } else {
                 VARIANT_TOLERANCE_FRACTION * median(&real)
             };
@@ -161,6 +165,18 @@ mod tests {
         assert_eq!(
             runs.compare_metrics().map(|row| row.is_within_tolerance()),
             [true, true, true, false, true]
+        );
+    }
+
+    #[test]
+    fn one_slow_real_run_does_not_excuse_a_wrong_prediction() {
+        let run = |figures| RunMetrics { figures, ..RunMetrics::default() };
+        let real = [[98.0; 5], [5000.0; 5], [100.0; 5]].map(run).to_vec();
+        let simulated = vec![run([49.0, 51.0, 149.0, 151.0, 600.0])];
+        let runs = RealAndSimulatedRuns { added_delays: AddedDelays::default(), real, simulated };
+        assert_eq!(
+            runs.compare_metrics().map(|row| row.is_within_tolerance()),
+            [false, true, true, false, false]
         );
     }
 }
