@@ -141,6 +141,7 @@ const LIVENESS_BUGS: &[BugCase] = &[
         .allow_failed_checks(STEADY_STATE_CHECKS),
     bug_case("heartbeat_hides_rebalance", "consumers_keep_up", GROUP_SWARM_SCENARIO, 4)
         .allow_failed_checks(STEADY_STATE_CHECKS),
+    bug_case("delete_overtakes_leave", "groups_stable", GROUP_SWARM_SCENARIO, 10),
     // With too few in-sync replicas, the read-back may be impossible too.
     bug_case("isr_never_expands", "fully_replicated", GROUP_SWARM_SCENARIO, 4)
         .allow_failed_checks(DATA_LOSS_CHECKS),

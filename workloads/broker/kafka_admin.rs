@@ -215,10 +215,11 @@ impl<'a> AdminWorker<'a> {
         }
         let join_version = rng.below(GroupProbe::MAX_JOIN_VERSION as u64 + 1) as i16;
         let probe = GroupProbe::new(PartitionId::new(&self.name, 0), min_session, join_version);
-        let admin =
-            AdminClient::new(&self.cluster, &format!("{}-{op}", self.name), request_timeout);
-        if let Err(event) = probe.run(&admin).await {
-            self.client.host.emit(event);
+        let group = format!("{}-{op}", self.name);
+        let admin = AdminClient::new(&self.cluster, &group, request_timeout);
+        match probe.run(&admin).await {
+            Ok(()) => self.client.host.emit(ConsumerEvent::ProbePassed { group: group.into() }),
+            Err(mismatch) => self.client.host.emit(mismatch),
         }
     }
 

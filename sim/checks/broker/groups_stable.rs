@@ -40,6 +40,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
             last_failures: BTreeMap::new(),
             stalled_hosts: BTreeSet::new(),
             checked_periods: BTreeSet::new(),
+            passed_probes: 0,
         }))
     },
 );
@@ -61,6 +62,8 @@ struct GroupsStable {
     stalled_hosts: BTreeSet<usize>,
     /// Each group with the starts of its undisturbed periods that exceeded the limit.
     checked_periods: BTreeSet<(Subscriber, seed::Time)>,
+    /// The probes of new groups that ended in the steady state.
+    passed_probes: u64,
 }
 
 impl GroupsStable {
@@ -151,6 +154,9 @@ impl GroupsStable {
         {
             self.steady_state.report(view, format!("{client}: {}", host::Event::text(event)));
         }
+        if let Some(ConsumerEvent::ProbePassed { .. }) = observed.get() {
+            self.passed_probes += 1;
+        }
         if let Some(event @ ConsumerEvent::GroupDescribed { group, is_stable, members, assigned }) =
             observed.get()
         {
@@ -221,6 +227,11 @@ impl Check for GroupsStable {
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
-        self.steady_state.evidence(view, EVIDENCE_TEXTS, self.checked_periods.len() as u64)
+        let period_count = self.checked_periods.len() as u64;
+        let evidence = self.steady_state.evidence(view, EVIDENCE_TEXTS, period_count);
+        if self.passed_probes == 0 {
+            return evidence;
+        }
+        evidence.with_count(self.passed_probes, "new groups probed")
     }
 }

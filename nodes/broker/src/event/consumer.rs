@@ -62,6 +62,11 @@ host::events! {
             /// What happened to the request.
             problem: Arc<str>,
         } => Detail, "{request} {problem}";
+        /// All responses to a [`GroupProbe`](crate::client::GroupProbe) were the expected ones.
+        ProbePassed = "group_probe_passed" {
+            /// The group that the probe created and deleted.
+            group: Arc<str>,
+        } => Fine, "joined, left and deleted {group}";
         /// An admin client received the results of ListGroups and DescribeGroups for a group.
         GroupDescribed = "group_described" {
             /// The group.

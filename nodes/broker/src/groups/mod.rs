@@ -207,6 +207,9 @@ impl GroupCoordinator {
 
     /// If the last member of `group` is gone, waits until the log records that.
     async fn wait_while_becoming_empty(&self, group: &PrefixedString) {
+        if self.0.control_plane.bugs().delete_overtakes_leave {
+            return;
+        }
         loop {
             let settled = self.0.entry_settled.notified();
             if !self
