@@ -90,7 +90,7 @@ impl TestCluster {
         let mut config = Config::default();
         // On a busy machine an fsync can take a second. It must not cause a timeout or an election.
         let settings = [
-            ("election_timeout", "1s..2s"),
+            ("election_timeout", "2s..3s"),
             ("session_timeout", "6s"),
             ("heartbeat_interval", "60ms"),
             ("snapshot_every", "20"),
@@ -312,21 +312,32 @@ fn topic_changes_through_any_broker_reach_all_brokers() {
 }
 
 #[test]
-fn broker_with_stale_metadata_deletes_the_current_topic() {
-    let cluster = boot_three_brokers("stale");
-    // The broker does not know the topic yet, or knows an earlier one with that name.
-    for stale_id in [None, Some(1)] {
-        cluster.create_topic_on_all(1);
-        let response = cluster.with_control_plane(2, move |c| async move {
-            let deadline = c.host.now() + Duration::from_secs(9);
-            c.delete_topics_by_id(delete_topic_request("t"), vec![stale_id], deadline).await
-        });
-        assert_eq!(response.responses[0].error_code, 0, "{stale_id:?}");
-        assert!(response.responses[0].unknown_tagged_fields.is_empty());
-        for id in 1..=3 {
-            cluster.wait_for_image(id, |image| image.topics.is_empty());
+fn lagging_broker_deletes_a_topic_that_it_has_not_seen() {
+    let cluster = boot_three_brokers("lagging");
+    let controller_id = cluster.control_plane(1).controller_id() as u64;
+    let lagging_id = controller_id % 3 + 1;
+    let has_deleted = |control: &ControlPlane| control.metadata().image().initial_leader_epoch > 0;
+
+    // Block the apply thread until the controller has deleted the topic.
+    let controller = cluster.control_plane(controller_id);
+    let (blocked, is_blocked) = std::sync::mpsc::channel();
+    let apply_thread = Config::default().raft.apply_thread.0;
+    cluster.machines[&lagging_id].host().thread(apply_thread).spawn("block", async move {
+        blocked.send(()).unwrap();
+        for _ in (0..1000).take_while(|_| !has_deleted(&controller)) {
+            std::thread::sleep(Duration::from_millis(10));
         }
-    }
+    });
+    is_blocked.recv().unwrap();
+
+    let create = |c: ControlPlane| async move { c.create_topic("t", 1, 1).await };
+    cluster.with_control_plane(controller_id, create).unwrap();
+    assert!(cluster.control_plane(lagging_id).metadata().image().topics.is_empty());
+    let (code, is_applied) = cluster.with_control_plane(lagging_id, move |c| async move {
+        let response = c.delete_topics(delete_topic_request("t")).await;
+        (response.responses[0].error_code, has_deleted(&c))
+    });
+    assert_eq!((code, is_applied), (0, true));
 }
 
 fn create_partitions_request(name: &str, count: i32) -> CreatePartitionsRequest {

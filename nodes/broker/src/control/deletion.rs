@@ -2,8 +2,8 @@
 //! broker then removes its replicas (see `replicas`). A successful response is sent once the
 //! receiving broker has applied the deletion.
 //!
-//! Topics are deleted by id, so a delayed request never deletes a newer topic with the same name.
-//! If the receiving broker's metadata lags, the controller returns the current id for a second attempt.
+//! The receiving broker first asks the controller for the topics' ids, because its own metadata may
+//! lag. It then deletes by id, so that a retry never deletes a newer topic with the same name.
 //! Not supported: deletion by client-supplied topic ids, and a grace period for undoing a deletion.
 
 use bytes::Bytes;
@@ -20,11 +20,10 @@ use super::peers::{ControllerRequest, ControllerResponse};
 use super::serve::rejection_code;
 
 /// The tagged field of a forwarded request that holds the topic ids, big-endian. An id is 0 if the
-/// forwarding broker does not know the topic.
+/// topic does not exist. If the field is empty, the request deletes nothing and only looks up the ids.
 const TOPIC_IDS_TAG: i32 = 1000;
-/// The tagged field of a topic's result that holds the controller's id of the topic, big-endian. It
-/// is present only if the forwarded request had another id.
-const CURRENT_ID_TAG: i32 = 1000;
+/// The tagged field of a lookup's result that holds the id of an existing topic, big-endian.
+const FOUND_ID_TAG: i32 = 1000;
 
 impl ControlPlane {
     /// Handles DeleteTopics. A request without a positive timeout is not forwarded to the
@@ -33,43 +32,8 @@ impl ControlPlane {
         let Some(deadline) = self.forward_deadline(request.timeout_ms) else {
             return self.serve_delete_topics(request).await;
         };
-        let names = &request.topic_names;
-        let id = |image: &MetadataImage, name: &TopicName| image.topics.get(&***name).map(|t| t.id);
-        let topic_ids: Vec<Option<u64>> = self
-            .metadata
-            .with_applied_image(|image| names.iter().map(|name| id(image, name)).collect());
-        self.delete_topics_by_id(request, topic_ids, deadline).await
-    }
-
-    /// Deletes the topics of `request`. `topic_ids` are this broker's ids for them, and may be stale.
-    pub(super) async fn delete_topics_by_id(
-        &self,
-        request: DeleteTopicsRequest,
-        topic_ids: Vec<Option<u64>>,
-        deadline: Mono,
-    ) -> DeleteTopicsResponse {
-        let mut response = self.forward_deletion(request.clone(), topic_ids, deadline).await;
-        for (result, name) in response.responses.iter_mut().zip(request.topic_names) {
-            let current_id = take_current_id(result);
-            if current_id.is_some() && result.error_code != 0 {
-                let single = DeleteTopicsRequest::default().with_topic_names(vec![name]);
-                let mut second = self.forward_deletion(single, vec![current_id], deadline).await;
-                *result = second.responses.remove(0);
-                result.unknown_tagged_fields.clear();
-            }
-        }
-        response
-    }
-
-    /// Asks the controller to delete the topics that still have the ids in `topic_ids`.
-    async fn forward_deletion(
-        &self,
-        request: DeleteTopicsRequest,
-        topic_ids: Vec<Option<u64>>,
-        deadline: Mono,
-    ) -> DeleteTopicsResponse {
         let names = request.topic_names.clone();
-        // Pin the ids, so that a retry cannot delete a newer topic with the same name.
+        let topic_ids = self.look_up_topic_ids(&names, deadline).await;
         let ids = topic_ids.iter().flat_map(|id| id.unwrap_or(0).to_be_bytes()).collect();
         let request = request.with_unknown_tagged_field(TOPIC_IDS_TAG, ids);
         let forwarded = ControllerRequest::DeleteTopics(request.with_timeout_ms(0));
@@ -90,10 +54,33 @@ impl ControlPlane {
             deleted.extend(id.filter(|_| result.error_code == 0));
         }
         // Wait for the deletion, so that the next request to this broker does not see the topics.
-        let is_applied =
-            |image: &MetadataImage| deleted.iter().all(|id| image.topic_name(*id).is_none());
+        // An id is the index of the log entry that created the topic.
+        let is_applied = |image: &MetadataImage| {
+            deleted.iter().all(|id| image.applied_index >= *id && image.topic_name(*id).is_none())
+        };
         self.wait_for_metadata(deadline, is_applied).await;
         response
+    }
+
+    /// Returns the controller's id of each topic. If it gives none, as a controller of an earlier
+    /// version does, this broker's id is used.
+    async fn look_up_topic_ids(&self, names: &[TopicName], deadline: Mono) -> Vec<Option<u64>> {
+        let lookup = DeleteTopicsRequest::default()
+            .with_topic_names(names.to_vec())
+            .with_unknown_tagged_field(TOPIC_IDS_TAG, Bytes::new());
+        let lookup = ControllerRequest::DeleteTopics(lookup);
+        let results = match self.forward_to_controller(lookup, deadline).await {
+            Some((ControllerResponse::DeleteTopics(response), _)) => response.responses,
+            _ => Vec::new(),
+        };
+        let id_of = |(index, name): (usize, &TopicName)| {
+            results.get(index).and_then(found_id).or_else(|| self.local_topic_id(name))
+        };
+        names.iter().enumerate().map(id_of).collect()
+    }
+
+    fn local_topic_id(&self, name: &str) -> Option<u64> {
+        self.metadata.with_applied_image(|image| image.topics.get(name).map(|topic| topic.id))
     }
 
     /// Deletes topics, if this broker is the controller.
@@ -103,11 +90,11 @@ impl ControlPlane {
     ) -> DeleteTopicsResponse {
         let mut out = DeleteTopicsResponse::default();
         let ids = request.unknown_tagged_fields.get(&TOPIC_IDS_TAG);
+        let is_lookup = ids.is_some_and(Bytes::is_empty);
         let mut ids =
             ids.map(|ids| ids.as_chunks::<8>().0.iter().map(|id| u64::from_be_bytes(*id)));
         for name in request.topic_names {
-            let current_id =
-                self.metadata.with_applied_image(|image| image.topics.get(&**name).map(|t| t.id));
+            let current_id = self.local_topic_id(&name);
             let expected_id = ids.as_mut().map(|ids| ids.next().unwrap_or(0));
             let topic =
                 current_id.filter(|id| expected_id.is_none_or(|expected_id| expected_id == *id));
@@ -119,9 +106,9 @@ impl ControlPlane {
             let code =
                 if let CommandResult::Done { .. } = outcome { 0 } else { rejection_code(&outcome) };
             let mut result = delete_topic_result(name, code);
-            if let (None, Some(id)) = (topic, current_id) {
+            if is_lookup && let Some(id) = current_id {
                 let id = Bytes::copy_from_slice(&id.to_be_bytes());
-                result.unknown_tagged_fields.insert(CURRENT_ID_TAG, id);
+                result.unknown_tagged_fields.insert(FOUND_ID_TAG, id);
             }
             out.responses.push(result);
         }
@@ -129,9 +116,8 @@ impl ControlPlane {
     }
 }
 
-/// Removes the controller's id of the topic from `result`, so that clients do not see it.
-fn take_current_id(result: &mut DeletableTopicResult) -> Option<u64> {
-    let field = result.unknown_tagged_fields.remove(&CURRENT_ID_TAG)?;
+fn found_id(result: &DeletableTopicResult) -> Option<u64> {
+    let field = result.unknown_tagged_fields.get(&FOUND_ID_TAG)?;
     Some(u64::from_be_bytes(field.as_ref().try_into().ok()?))
 }
 
