@@ -52,7 +52,7 @@ def format_row(number: int, mutant: Mutant | None, result: SearchResult, style: 
 
 
 def print_rows(rows: dict[int, Future[str]]) -> bool:
-    """Prints the row of each mutant, or why it has none. Returns whether all have one."""
+    """Prints the row of each mutant, or why it has none. Returns whether every mutant has a row."""
     all_swept = True
     for number, row in rows.items():
         try:

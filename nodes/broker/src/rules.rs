@@ -44,7 +44,7 @@ host::plants! {
         part_of_leader = "every group member receives the group leader's assignment",
         leave_starts_no_rebalance = "LeaveGroup removes the member without reassigning its partitions",
         heartbeat_hides_rebalance = "a heartbeat response does not report that the group is rebalancing",
-        delete_overtakes_leave = "DeleteGroups counts a member whose departure is not yet in the log",
+        delete_overtakes_leave = "LeaveGroup and DeleteGroups do not wait until the last member's departure is in the log",
         silence_ignored = "a group waits indefinitely for dead members",
     }
 }

@@ -145,7 +145,7 @@ impl CompareResult {
              minimum and maximum. A run first writes for {} to measure latency. It then kills the leader {}; no_leader is \
              the time without a leader per kill. The spread is the mean difference between two \
              real runs. The tolerance is {BASELINE_TOLERANCE_SPREADS} times the spread for the \
-             baseline, up to {}%, and {}% after a change.",
+             baseline, but at most {}% of the real median; after a change it is {}%.",
             runs * SEEDS_PER_REAL_RUN,
             show_duration(*steady_duration),
             host::human::count_with_noun(leader_kills_per_run, "times"),
