@@ -6,8 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use host::real::Machine;
@@ -49,6 +51,13 @@ impl ControllerTransport for InProcessTransport {
     }
 }
 
+/// Returns an address for one cluster, so that no other test takes a port while its broker is down.
+fn unused_loopback_ip() -> Ipv4Addr {
+    static NEXT: AtomicU8 = AtomicU8::new(2);
+    let [_, _, high, low] = std::process::id().to_be_bytes();
+    Ipv4Addr::new(127, high, low, NEXT.fetch_add(1, Ordering::Relaxed))
+}
+
 struct TestCluster {
     dir: PathBuf,
     members: Vec<Member>,
@@ -61,8 +70,8 @@ impl TestCluster {
     fn new(name: &str) -> TestCluster {
         let dir = std::env::temp_dir().join(format!("wavetank-{name}-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
-        let free: Vec<_> =
-            (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let ip = unused_loopback_ip();
+        let free: Vec<_> = (0..3).map(|_| std::net::TcpListener::bind((ip, 0)).unwrap()).collect();
         let member = |(i, at): (usize, &std::net::TcpListener)| Member {
             id: i as u64 + 1,
             name: format!("n{}", i + 1),
