@@ -28,9 +28,9 @@ class SmallDiskBrokers(Brokers):
         subprocess.run(["umount", "--lazy", *self.dir.glob("n?")], check=True)
         super().__exit__(*exception)
 
-    def free_bytes(self) -> int:
-        """The free space on the fullest disk."""
-        return min(shutil.disk_usage(data).free for data in self.dir.glob("n?"))
+    def free_bytes(self) -> list[int]:
+        """The free space on each disk."""
+        return [shutil.disk_usage(data).free for data in self.dir.glob("n?")]
 
 
 def fill_with_records(cluster: Cluster) -> None:
@@ -42,6 +42,8 @@ def fill_with_records(cluster: Cluster) -> None:
         producer.produce("t", os.urandom(RECORD_BYTES), partition=0, on_delivery=lambda error, _: errors.append(error))
         assert producer.flush(LIMIT) == 0, "the request was not answered"
     assert errors[-1].code() == KafkaError.KAFKA_STORAGE_ERROR and len(errors) > 20, f"{len(errors)}: {errors[-1]}"
+    # With acks=1, the leader's disk can be full before a follower has fetched anything.
+    until("records fill every disk", lambda: max(cluster.brokers.free_bytes()) < DISK_BYTES // 3)
 
 
 def fill_with_commits(cluster: Cluster) -> None:
@@ -57,7 +59,7 @@ def fill_with_commits(cluster: Cluster) -> None:
             break
         count += 1
     assert count > 100, f"only {count} commits were accepted"
-    assert cluster.brokers.free_bytes() > 0, "commits used the whole reserve"
+    assert min(cluster.brokers.free_bytes()) > 0, "commits used the whole reserve"
 
 
 def fill_with_another_file(cluster: Cluster) -> None:
@@ -97,7 +99,7 @@ def check(count: int, *steps: Callable[[Cluster], None]) -> None:
         cluster = Cluster(brokers)
         for step in [fill_with_records, *steps]:
             step(cluster)
-        until("half of each disk is free", lambda: brokers.free_bytes() > DISK_BYTES // 2)
+        until("half of each disk is free", lambda: min(brokers.free_bytes()) > DISK_BYTES // 2)
         assert cluster.produce("t", bytes(RECORD_BYTES)) is None
     print(f"ok  {count} brokers: {', '.join(step.__name__ for step in steps)}", flush=True)
 
