@@ -57,8 +57,21 @@ impl SpaceAccount {
         self.free().saturating_sub(self.reserve())
     }
 
+    fn critical_level(&self) -> u64 {
+        (self.reserve() / 4).max(BALLAST_BYTES / 2)
+    }
+
     fn is_critical_after(&self, bytes: u64) -> bool {
-        self.free().saturating_sub(bytes) < (self.reserve() / 4).max(BALLAST_BYTES / 2)
+        self.free().saturating_sub(bytes) < self.critical_level()
+    }
+
+    fn is_low(&self) -> bool {
+        self.free() < 2 * self.reserve_max
+    }
+
+    /// What consumer groups can write before space is critical, even if the logs take the surplus.
+    fn group_headroom(&self) -> u64 {
+        self.free().min(self.reserve()).saturating_sub(self.critical_level())
     }
 }
 
@@ -140,6 +153,16 @@ impl DiskReserve {
         self.account.lock().is_critical_after(bytes)
     }
 
+    /// Returns how many bytes consumer groups may still write, or `None` if space is plentiful.
+    pub(crate) async fn measure_group_headroom(&self) -> Option<u64> {
+        if !self.account.lock().is_low() {
+            return None;
+        }
+        // A follower's account does not include the metadata entries that it has replicated.
+        self.measure().await;
+        Some(self.account.lock().group_headroom())
+    }
+
     /// Records that a log is waiting for space.
     pub(crate) fn record_full_log(&self) {
         self.account.lock().last_full_at = Some(self.host.now());
@@ -184,17 +207,16 @@ impl DiskReserve {
         loop {
             self.measure().await;
             let log_bytes = log_bytes();
-            let (free, reserve_max) = {
+            let (free, is_low) = {
                 let mut account = self.account.lock();
                 account.log_bytes = log_bytes;
-                (account.free(), account.reserve_max)
+                (account.free(), account.is_low())
             };
             if self.release_ballast_if_full().await {
                 has_ballast = false;
             } else if !has_ballast && free >= 4 * BALLAST_BYTES {
                 has_ballast = self.write_ballast().await.is_ok();
             }
-            let is_low = free < 2 * reserve_max;
             let interval = if is_low { LOW_SPACE_MEASURE_INTERVAL } else { MEASURE_INTERVAL };
             self.host.clock().sleep(interval).await;
         }
@@ -219,5 +241,8 @@ mod tests {
         assert_eq!(account(128, 0).surplus(), 0, "a released ballast is not for the logs");
         assert!(!account(1024, 3072).is_critical_after(700 << 10));
         assert!(account(1024, 3072).is_critical_after(800 << 10));
+        assert_eq!(account(4096, 0).group_headroom(), 768 << 10, "logs may take the surplus");
+        assert_eq!(account(1024, 3072).group_headroom(), 768 << 10);
+        assert_eq!(account(64, 4032).group_headroom(), 0);
     }
 }

@@ -9,6 +9,7 @@
 //!
 //! Membership is managed by the coordinator, in `crate::groups`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -119,7 +120,9 @@ impl ControlPlane {
 
     /// Whether an entry of `bytes` bytes can be committed without using critical disk space.
     fn has_space_for_group_entry(&self, bytes: u64) -> bool {
-        let mut is_critical = self.sessions.lock().has_critical_space.clone();
+        let headroom = self.sessions.lock().group_headroom.clone();
+        let mut is_critical: BTreeMap<i32, bool> =
+            headroom.into_iter().map(|(id, headroom)| (id, headroom < bytes)).collect();
         is_critical.insert(self.broker_id, self.disk_reserve.is_critical_after(bytes));
         if !is_critical.values().any(|critical| *critical) {
             return true;
@@ -138,6 +141,9 @@ impl ControlPlane {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
         self.disk_reserve.record_metadata_write(wal_bytes);
+        for headroom in self.sessions.lock().group_headroom.values_mut() {
+            *headroom = headroom.saturating_sub(wal_bytes);
+        }
         let command = MetadataCommand::ApplyGroupEntry { kind: bytes[0] };
         match self.propose_with_payload(&command, bytes).await {
             CommandResult::Rejected { error_code } => {

@@ -28,8 +28,9 @@ pub(super) struct BrokerSessions {
     is_controller: bool,
     /// Whether this broker has allocated producer ids since it became the controller.
     pub(super) has_allocated_producer_ids: bool,
-    /// Whether each broker's last heartbeat reported critical disk space.
-    pub(super) has_critical_space: BTreeMap<i32, bool>,
+    /// How many bytes consumer groups may still write to each broker that is low on disk space: what
+    /// its last heartbeat reported, less the entries proposed since.
+    pub(super) group_headroom: BTreeMap<i32, u64>,
     last_heartbeat: BTreeMap<i32, Mono>,
     last_check: Mono,
 }
@@ -41,7 +42,7 @@ impl BrokerSessions {
         if is_controller && !self.is_controller {
             self.last_heartbeat.clear();
             self.has_allocated_producer_ids = false;
-            self.has_critical_space.clear();
+            self.group_headroom.clear();
         }
         self.is_controller = is_controller;
     }

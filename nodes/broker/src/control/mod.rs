@@ -81,9 +81,9 @@ pub(crate) const METADATA_RAFT_GROUP: u32 = 1;
 /// The id of the only log directory, as sent in a registration. A broker that found no logs on disk
 /// sends no directory.
 const LOG_DIR_ID: u128 = 1;
-/// The tagged field of a heartbeat that is present, and empty, if the broker's disk space is
-/// critical (see `disk_reserve`).
-const CRITICAL_SPACE_TAG: i32 = 1000;
+/// The tagged field of a heartbeat that holds how many bytes consumer groups may still write to the
+/// broker, big-endian. It is present only if disk space is low (see `disk_reserve`).
+const GROUP_HEADROOM_TAG: i32 = 1000;
 /// The initial and maximum backoff between attempts to reach the controller.
 const CONTROLLER_BACKOFF_RANGE: [Duration; 2] =
     [Duration::from_millis(20), Duration::from_millis(320)];
@@ -365,14 +365,20 @@ impl ControlPlane {
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
         let applied = self.metadata.with_applied_image(|image| image.applied_index);
-        let request = BrokerHeartbeatRequest::default()
+        BrokerHeartbeatRequest::default()
             .with_broker_id(self.broker_id.into())
             .with_broker_epoch(self.broker_epoch())
-            .with_current_metadata_offset(applied as i64);
-        if self.disk_reserve.is_critical_after(0) {
-            return request.with_unknown_tagged_field(CRITICAL_SPACE_TAG, Bytes::new());
+            .with_current_metadata_offset(applied as i64)
+    }
+
+    async fn send_heartbeat(&self) -> ControllerResponse {
+        // Built first, so that its metadata offset predates a shutdown during the measurement.
+        let mut request = self.heartbeat_request();
+        if let Some(headroom) = self.disk_reserve.measure_group_headroom().await {
+            let field = Bytes::copy_from_slice(&headroom.to_be_bytes());
+            request.unknown_tagged_fields.insert(GROUP_HEADROOM_TAG, field);
         }
-        request
+        self.send_to_controller(ControllerRequest::Heartbeat(request)).await
     }
 }
 
@@ -388,8 +394,7 @@ async fn send_heartbeats(control: ControlPlane, disk_empty: bool) {
             return;
         }
         next = control.host.now() + control.config.heartbeat_interval;
-        let request =
-            control.send_to_controller(ControllerRequest::Heartbeat(control.heartbeat_request()));
+        let request = control.send_heartbeat();
         match control.host.clock().timeout(control.request_timeout(), request).await {
             // The controller has another boot of this broker registered, or none. Register again.
             Some(ControllerResponse::Heartbeat(response)) if response.error_code == stale => {

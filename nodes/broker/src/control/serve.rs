@@ -122,8 +122,12 @@ impl ControlPlane {
             return out.with_error_code(ResponseError::StaleBrokerEpoch.code());
         };
         self.sessions.lock().record_heartbeat(id, self.host.now());
-        let is_critical = request.unknown_tagged_fields.contains_key(&super::CRITICAL_SPACE_TAG);
-        self.sessions.lock().has_critical_space.insert(id, is_critical);
+        if let Some(field) = request.unknown_tagged_fields.get(&super::GROUP_HEADROOM_TAG) {
+            let headroom = field.as_ref().try_into().map_or(0, u64::from_be_bytes);
+            self.sessions.lock().group_headroom.insert(id, headroom);
+        } else {
+            self.sessions.lock().group_headroom.remove(&id);
+        }
         if request.want_shut_down {
             return match self.fence_broker(id, epoch).await {
                 CommandResult::Done { .. } => out.with_should_shut_down(true),
