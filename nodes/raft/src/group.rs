@@ -314,9 +314,14 @@ impl RaftGroup {
         let rejection = self.rejection_if_entries_lost(&mut message);
         self.reset_progress_if_log_lost(&message);
         let summary = (message.get_msg_type(), message.commit, message.reject);
+        let is_empty_append = message.get_msg_type() == MsgAppend && message.entries.is_empty();
+        let committed_before = self.raw_node.raft.raft_log.committed;
         // The possible errors are a message from an unknown peer and a dropped proposal. Neither
         // needs a response here.
         let _ = self.raw_node.step(message);
+        if is_empty_append && self.raw_node.raft.raft_log.committed > committed_before {
+            self.drop_commit_notice_response();
+        }
         self.inject_commit_bugs(from, term, summary);
         self.raw_node.raft.msgs.extend(rejection.into_iter().chain(term_notice));
         if from_leader && self.raw_node.raft.term == term && self.raw_node.raft.leader_id == from {
@@ -327,6 +332,16 @@ impl RaftGroup {
         }
         self.handle_role_change(host, false);
         self.restore_election_timer(timer);
+    }
+
+    /// Drops the response to an append that only advanced the commit index. It repeats an earlier
+    /// acknowledgement, and would be a quarter of a write's messages. If the leader missed that
+    /// acknowledgement, it sends another append after the next heartbeat, which gets a response.
+    fn drop_commit_notice_response(&mut self) {
+        let is_ack = |response: &mut Message| {
+            response.get_msg_type() == MessageType::MsgAppendResponse && !response.reject
+        };
+        self.raw_node.raft.msgs.pop_if(is_ack);
     }
 
     /// Emits `AppendRepeated` if `append_timeout` is set and a leader resends entries that this

@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
 use std::sync::{Arc, MutexGuard};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::BufMut;
@@ -299,32 +299,35 @@ async fn run_request_mode(
     mut rx: Receiver,
 ) {
     link.set_phase(LinkPhase::Up, None);
-    let mut seq = 0u64;
-    loop {
-        let Some(frame) = link.next_frame() else {
-            let mut broken = pin!(rx.recv());
-            let work = std::future::poll_fn(|cx| {
-                if broken.as_mut().poll(cx).is_ready() {
-                    return Poll::Ready(false);
+    // Most timeouts are only postponed, which costs an alarm nothing.
+    let mut alarm = config.host.clock().alarm();
+    for seq in 1u64.. {
+        // Before the request is sent, anything from the peer ends the connection.
+        let mut response = pin!(rx.recv());
+        let next = std::future::poll_fn(|cx| {
+            loop {
+                if response.as_mut().poll(cx).is_ready() {
+                    return Poll::Ready(None);
                 }
-                link.poll_work(cx).map(|()| true)
-            });
-            if !work.await {
-                return;
+                if let Some(frame) = link.next_frame() {
+                    return Poll::Ready(Some(frame));
+                }
+                ready!(link.poll_work(cx));
             }
-            continue;
-        };
-        seq += 1;
-        let exchange = async {
-            tx.send(frame.traffic_class, encode_request(seq, &frame.data)).await?;
-            rx.recv().await
-        };
-        match config.host.clock().timeout(timeout, exchange).await {
-            Some(Ok(Some(response))) if response.to_bytes()[..] == seq.to_le_bytes() => {}
-            _ => {
-                tx.abort();
-                return;
-            }
+        });
+        let Some(frame) = next.await else { return };
+        alarm.set(config.host.now() + timeout);
+        let sending = tx.send(frame.traffic_class, encode_request(seq, &frame.data));
+        let mut exchange = pin!(async {
+            sending.await?;
+            response.await
+        });
+        let outcome = std::future::poll_fn(|cx| match exchange.as_mut().poll(cx) {
+            Poll::Ready(response) => Poll::Ready(response.ok().flatten()),
+            Poll::Pending => alarm.poll_wait(cx).map(|()| None),
+        });
+        if outcome.await.is_none_or(|response| response.to_bytes()[..] != seq.to_le_bytes()) {
+            return tx.abort();
         }
     }
 }
