@@ -16,7 +16,7 @@ mod tests;
 
 use std::io;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use host::Chunks;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AlterConfigsRequest, AlterPartitionRequest, ApiKey,
@@ -41,6 +41,9 @@ pub(crate) use zero_copy::{
 use crate::api::{self, KafkaApi};
 use crate::batch::SizeLimits;
 use reader::{ParseError, WireReader};
+
+/// The initial capacity for an encoded message. Computing the exact size costs as much as encoding.
+const USUAL_MESSAGE_BYTES: usize = 256;
 
 /// Converts a string to the protocol's string type.
 pub(crate) fn str_bytes(text: &str) -> StrBytes {
@@ -119,7 +122,7 @@ pub(crate) fn parse_request(
     if frame.len() > limits.request_max as u64 {
         return Err(RequestParseError::InvalidFrame("request exceeds the size limit"));
     }
-    let mut reader = WireReader::new(frame.parts());
+    let mut reader = WireReader::new(&frame);
     let (key, version, correlation_id) =
         read_request_header(&mut reader).map_err(RequestParseError::InvalidFrame)?;
     let Some(api) = api::find_api(key) else {
@@ -170,11 +173,10 @@ pub(crate) fn encode_response<R: Encodable + HeaderVersion>(
     correlation: i32,
     body: &R,
 ) -> io::Result<Chunks> {
-    let size = body.compute_size(version).map_err(to_encode_error)?;
-    let mut out = BytesMut::with_capacity(5 + size);
+    let mut out = Vec::with_capacity(USUAL_MESSAGE_BYTES);
     write_response_header(&mut out, R::header_version(version) > 0, correlation);
     body.encode(&mut out, version).map_err(to_encode_error)?;
-    Ok(out.freeze().into())
+    Ok(out.into())
 }
 
 fn write_response_header(out: &mut impl BufMut, flexible: bool, correlation: i32) {
@@ -208,19 +210,17 @@ pub(crate) trait EncodeRequest {
     /// The response type.
     type Response: DecodeResponse;
 
-    /// Appends the header `head` and the request, encoded in `version`, to `out`.
-    fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()>;
+    /// Returns the header `head`, followed by the request in `version`.
+    fn encode_after(&self, head: Vec<u8>, version: i16) -> io::Result<Chunks>;
 }
 
 impl<R: KafkaRequest> EncodeRequest for R {
     const API_KEY: i16 = R::KEY;
     type Response = R::Response;
 
-    fn write(&self, version: i16, out: &mut Chunks, mut head: BytesMut) -> io::Result<()> {
-        head.reserve(self.compute_size(version).map_err(to_encode_error)?);
+    fn encode_after(&self, mut head: Vec<u8>, version: i16) -> io::Result<Chunks> {
         self.encode(&mut head, version).map_err(to_encode_error)?;
-        out.push(head.freeze());
-        Ok(())
+        Ok(head.into())
     }
 }
 
@@ -233,7 +233,7 @@ pub(crate) fn encode_request<A: EncodeRequest>(
 ) -> io::Result<Chunks> {
     let api = api::find_api(A::API_KEY).ok_or_else(|| to_encode_error("unsupported API key"))?;
     let length = i16::try_from(client.len()).map_err(to_encode_error)?;
-    let mut head = BytesMut::with_capacity(64 + client.len());
+    let mut head = Vec::with_capacity(USUAL_MESSAGE_BYTES);
     head.put_i16(api.key as i16);
     head.put_i16(version);
     head.put_i32(correlation);
@@ -242,15 +242,12 @@ pub(crate) fn encode_request<A: EncodeRequest>(
     if version >= api.request_schema.first_flexible_version {
         head.put_u8(0);
     }
-    let mut out = Chunks::new();
-    body.write(version, &mut out, head)?;
-    Ok(out)
+    body.encode_after(head, version)
 }
 
 /// Returns the correlation id of a response frame.
 pub(crate) fn response_correlation_id(frame: &Chunks) -> Option<i32> {
-    let number = (frame.len() >= 4).then(|| frame.slice(0, 4).to_bytes())?;
-    number.first_chunk().copied().map(i32::from_be_bytes)
+    WireReader::new(frame).read_i32().ok()
 }
 
 /// Validates and decodes the response to a request of the given version.
@@ -261,7 +258,7 @@ pub(crate) fn decode_response<A: EncodeRequest>(
     let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
     let api: &KafkaApi = api::find_api(A::API_KEY).ok_or_else(|| invalid("unsupported API key"))?;
     let frame = frame.into();
-    let mut reader = WireReader::new(frame.parts());
+    let mut reader = WireReader::new(&frame);
     reader.read_i32().map_err(invalid)?;
     // An ApiVersions response always uses the non-flexible header.
     if version >= api.response_schema.first_flexible_version && api.key != ApiKey::ApiVersions {

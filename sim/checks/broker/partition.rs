@@ -24,10 +24,7 @@ pub(crate) fn get_or_default<'a, T: Default>(
     partitions: &'a mut PerPartition<T>,
     partition_id: &PartitionId,
 ) -> &'a mut T {
-    if !partitions.contains_key(partition_id) {
-        partitions.insert(partition_id.clone(), T::default());
-    }
-    partitions.get_mut(partition_id).expect("the entry was just inserted")
+    partitions.entry(partition_id.clone()).or_default()
 }
 
 /// Returns the host index of a broker. An invalid broker id maps to an index that no host has.

@@ -8,7 +8,7 @@
 
 use std::io::Write;
 
-use lz4_flex::block::decompress_into_with_dict;
+use lz4_flex::block::{DecompressError, decompress_into_with_dict};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
 use super::BatchError;
@@ -19,6 +19,8 @@ const MAGIC: u32 = 0x184d_2204;
 const MAX_MATCH_DISTANCE: usize = 64 << 10;
 /// The maximum number of output bytes per input byte of a block.
 const MAX_EXPANSION_RATIO: usize = 255;
+/// The expansion that is tried first.
+const USUAL_EXPANSION_RATIO: usize = 4;
 const MALFORMED_FRAME: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
 
 const FLAG_INDEPENDENT_BLOCKS: u8 = 0x20;
@@ -88,11 +90,23 @@ pub(super) fn decompress(bytes: &[u8], sink: ChunkSink<'_>) -> Result<(), BatchE
 /// Decompresses one block and appends it to `out`, which holds the window.
 fn decompress_block(block: &[u8], block_max: usize, out: &mut Vec<u8>) -> Result<(), BatchError> {
     let window = out.len();
-    out.resize(window + block_max.min(block.len().saturating_mul(MAX_EXPANSION_RATIO)), 0);
-    let (before, into) = out.split_at_mut(window);
-    let written = decompress_into_with_dict(block, into, before).map_err(|_| MALFORMED_FRAME)?;
-    out.truncate(window + written);
-    Ok(())
+    let len_max = block_max.min(block.len().saturating_mul(MAX_EXPANSION_RATIO));
+    // The buffer has to be zeroed, which for a small block would cost more than decompressing it.
+    let mut len = len_max.min(block.len().saturating_mul(USUAL_EXPANSION_RATIO));
+    loop {
+        out.resize(window + len, 0);
+        let (before, into) = out.split_at_mut(window);
+        match decompress_into_with_dict(block, into, before) {
+            Ok(written) => {
+                out.truncate(window + written);
+                return Ok(());
+            }
+            Err(DecompressError::OutputTooSmall { .. }) if len < len_max => {
+                len = len_max.min(len * USUAL_EXPANSION_RATIO);
+            }
+            Err(_) => return Err(MALFORMED_FRAME),
+        }
+    }
 }
 
 fn read_u32(rest: &mut &[u8]) -> Result<u32, BatchError> {

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use bytes::Bytes;
+use host::Chunks;
 
 use crate::api::schema::{MessageSchema, StructSchema, WireType};
 
@@ -29,8 +29,9 @@ const INVALID_UTF8_ERROR: ParseError = "string is not valid UTF-8";
 #[derive(Clone)]
 pub(crate) struct WireReader<'a> {
     current_slice: &'a [u8],
-    /// The remaining slices, in reverse order.
-    later_slices: Vec<&'a [u8]>,
+    message: &'a Chunks,
+    /// The index of the slice after the current one.
+    next_slice_index: usize,
     remaining_bytes: usize,
     version: i16,
     flexible: bool,
@@ -49,16 +50,13 @@ pub(super) fn validate_message(
 }
 
 impl<'a> WireReader<'a> {
-    /// Creates a reader over the concatenated slices, initially in non-flexible mode.
-    pub(super) fn new(parts: impl Iterator<Item = &'a Bytes>) -> WireReader<'a> {
-        let mut later_slices: Vec<&[u8]> = parts.map(|part| &part[..]).collect();
-        later_slices.reverse();
-        let remaining_bytes = later_slices.iter().map(|part| part.len()).sum();
-        let current_slice = later_slices.pop().unwrap_or_default();
+    /// Creates a reader at the start of `message`, initially in non-flexible mode.
+    pub(super) fn new(message: &'a Chunks) -> WireReader<'a> {
         WireReader {
-            current_slice,
-            later_slices,
-            remaining_bytes,
+            current_slice: message.part_at_index(0).map_or(&[], |slice| slice),
+            message,
+            next_slice_index: 1,
+            remaining_bytes: message.len() as usize,
             version: 0,
             flexible: false,
             element_budget: MAX_MESSAGE_ELEMENTS,
@@ -80,18 +78,27 @@ impl<'a> WireReader<'a> {
         self.remaining_bytes
     }
 
+    fn enter_next_slice(&mut self) -> Result<(), ParseError> {
+        self.current_slice =
+            self.message.part_at_index(self.next_slice_index).ok_or(TRUNCATED_ERROR)?;
+        self.next_slice_index += 1;
+        Ok(())
+    }
+
     /// Skips `n` bytes.
+    #[inline]
     pub(super) fn skip(&mut self, n: usize) -> Result<(), ParseError> {
         self.remaining_bytes = self.remaining_bytes.checked_sub(n).ok_or(TRUNCATED_ERROR)?;
         let mut missing = n;
         while missing > self.current_slice.len() {
             missing -= self.current_slice.len();
-            self.current_slice = self.later_slices.pop().ok_or(TRUNCATED_ERROR)?;
+            self.enter_next_slice()?;
         }
         self.current_slice = &self.current_slice[missing..];
         Ok(())
     }
 
+    #[inline]
     pub(super) fn read_byte_array<const N: usize>(&mut self) -> Result<[u8; N], ParseError> {
         if let Some((taken, rest)) = self.current_slice.split_first_chunk::<N>() {
             (self.current_slice, self.remaining_bytes) = (rest, self.remaining_bytes - N);
@@ -103,13 +110,14 @@ impl<'a> WireReader<'a> {
     }
 
     /// Fills `out` with the next bytes, which may span slices.
+    #[cold]
     fn read_exact(&mut self, out: &mut [u8]) -> Result<(), ParseError> {
         self.remaining_bytes =
             self.remaining_bytes.checked_sub(out.len()).ok_or(TRUNCATED_ERROR)?;
         let mut out = out;
         while !out.is_empty() {
             if self.current_slice.is_empty() {
-                self.current_slice = self.later_slices.pop().ok_or(TRUNCATED_ERROR)?;
+                self.enter_next_slice()?;
             }
             let n = out.len().min(self.current_slice.len());
             let (now, rest) = out.split_at_mut(n);
@@ -132,7 +140,20 @@ impl<'a> WireReader<'a> {
     }
 
     /// Reads an unsigned 32-bit varint of at most five bytes.
+    #[inline]
     fn read_varint(&mut self) -> Result<usize, ParseError> {
+        match self.current_slice.split_first() {
+            Some((&byte, rest)) if byte < 0x80 => {
+                self.current_slice = rest;
+                self.remaining_bytes -= 1;
+                Ok(usize::from(byte))
+            }
+            _ => self.read_long_varint(),
+        }
+    }
+
+    #[inline(never)]
+    fn read_long_varint(&mut self) -> Result<usize, ParseError> {
         let mut value = 0u64;
         for i in 0..5 {
             let [byte] = self.read_byte_array::<1>()?;
@@ -146,6 +167,7 @@ impl<'a> WireReader<'a> {
     }
 
     /// Reads a length prefix. `None` means null.
+    #[inline]
     pub(super) fn read_length_prefix(&mut self, wide: bool) -> Result<Option<usize>, ParseError> {
         if self.flexible {
             return Ok(self.read_varint()?.checked_sub(1));
@@ -199,7 +221,8 @@ impl<'a> WireReader<'a> {
     }
 
     fn validate_array(&mut self, of: &WireType, count: usize) -> Result<(), ParseError> {
-        if count > self.remaining_bytes / self.min_encoded_size(of).max(1) {
+        // One element cannot make the decoder allocate much, and is validated below.
+        if count > 1 && count > self.remaining_bytes / self.min_encoded_size(of).max(1) {
             return Err("array length exceeds the remaining bytes");
         }
         if let WireType::Fixed(n) = of {
@@ -214,7 +237,17 @@ impl<'a> WireReader<'a> {
     }
 
     fn validate_struct(&mut self, group: &StructSchema) -> Result<(), ParseError> {
-        group.field_types(self.version).try_for_each(|kind| self.validate_field(kind))?;
+        // Most fields have a fixed size, and consecutive ones are skipped together.
+        let mut fixed_bytes = 0;
+        for kind in group.field_types(self.version) {
+            if let WireType::Fixed(n) = kind {
+                fixed_bytes += n;
+            } else {
+                self.skip(std::mem::take(&mut fixed_bytes))?;
+                self.validate_field(kind)?;
+            }
+        }
+        self.skip(fixed_bytes)?;
         self.read_tagged_fields(|reader, tag| {
             match group.tagged_fields.iter().find(|t| t.0 as usize == tag) {
                 None => Ok(false),

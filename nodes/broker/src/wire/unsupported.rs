@@ -46,7 +46,7 @@ pub(crate) fn unsupported_version_response(request: &UnsupportedVersionRequest) 
         return None;
     }
     // None of these versions is flexible.
-    let mut body = WireReader::new(request.unparsed_chunks.parts());
+    let mut body = WireReader::new(&request.unparsed_chunks);
     body.read_nullable_string().ok()?;
     reader::validate_message(body.clone(), api.request_schema, request.version).ok()?;
     body.set_version(request.version, false);

@@ -4,7 +4,7 @@
 
 use std::io;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use host::Chunks;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
@@ -76,19 +76,21 @@ pub(crate) struct FetchedPartition {
 /// A Fetch request whose response is decoded without copying the records.
 pub(crate) struct ZeroCopyFetchRequest(pub(crate) FetchRequest);
 
-/// Builds a rope from finished chunks and a buffer for scalar fields.
+/// Builds a rope from a buffer for scalar fields, and the shared slices between them.
 struct WireWriter {
-    finished_chunks: Chunks,
-    buffer: BytesMut,
+    buffer: Vec<u8>,
+    /// Each shared slice, with the offset in `buffer` at which it belongs.
+    shared_slices: Vec<(usize, Bytes)>,
     flexible: bool,
 }
 
 impl WireWriter {
-    fn append_without_copy(&mut self, bytes: &Chunks) {
-        if !bytes.is_empty() {
-            self.finished_chunks.push(self.buffer.split().freeze());
-            self.finished_chunks.extend(bytes);
-        }
+    fn new(buffer: Vec<u8>, flexible: bool) -> WireWriter {
+        WireWriter { buffer, shared_slices: Vec::new(), flexible }
+    }
+
+    fn append_without_copy(&mut self, bytes: &Bytes) {
+        self.shared_slices.push((self.buffer.len(), bytes.clone()));
     }
 
     fn write_length_prefix(&mut self, n: usize) -> io::Result<()> {
@@ -123,9 +125,17 @@ impl WireWriter {
         }
     }
 
-    fn finish(mut self) -> Chunks {
-        self.finished_chunks.push(self.buffer.freeze());
-        self.finished_chunks
+    fn finish(self) -> Chunks {
+        let mut rest = Bytes::from(self.buffer);
+        let mut chunks = Chunks::new();
+        let mut taken = 0;
+        for (offset, slice) in self.shared_slices {
+            chunks.push(rest.split_to(offset - taken));
+            chunks.push(slice);
+            taken = offset;
+        }
+        chunks.push(rest);
+        chunks
     }
 }
 
@@ -133,9 +143,8 @@ impl EncodeRequest for ZeroCopyProduceRequest {
     const API_KEY: i16 = ApiKey::Produce as i16;
     type Response = ProduceResponse;
 
-    fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()> {
-        let mut writer =
-            WireWriter { finished_chunks: Chunks::new(), buffer: head, flexible: version >= 9 };
+    fn encode_after(&self, head: Vec<u8>, version: i16) -> io::Result<Chunks> {
+        let mut writer = WireWriter::new(head, version >= 9);
         // Null transactional id.
         if writer.flexible {
             writer.buffer.put_u8(0);
@@ -151,14 +160,13 @@ impl EncodeRequest for ZeroCopyProduceRequest {
             for (partition, batch) in &topic.partitions {
                 writer.buffer.put_i32(*partition);
                 writer.write_length_prefix(batch.len())?;
-                writer.append_without_copy(&batch.clone().into());
+                writer.append_without_copy(batch);
                 writer.write_empty_tags();
             }
             writer.write_empty_tags();
         }
         writer.write_empty_tags();
-        out.extend(&writer.finish());
-        Ok(())
+        Ok(writer.finish())
     }
 }
 
@@ -167,8 +175,7 @@ impl ZeroCopyFetchResponse {
     pub(crate) fn encode_frame(&self, version: i16, correlation: i32) -> io::Result<Chunks> {
         let flexible = version >= 12;
         let capacity = 64 + self.topics.iter().map(FetchedTopic::max_overhead_bytes).sum::<usize>();
-        let buffer = BytesMut::with_capacity(capacity);
-        let mut writer = WireWriter { finished_chunks: Chunks::new(), buffer, flexible };
+        let mut writer = WireWriter::new(Vec::with_capacity(capacity), flexible);
         write_response_header(&mut writer.buffer, flexible, correlation);
         writer.buffer.put_i32(0);
         if version >= 7 {
@@ -220,14 +227,14 @@ impl FetchedPartition {
         }
         let length = usize::try_from(self.records.len()).map_err(to_encode_error)?;
         writer.write_length_prefix(length)?;
-        writer.append_without_copy(&self.records);
+        self.records.parts().for_each(|part| writer.append_without_copy(part));
         if writer.flexible {
             self.write_tagged_fields(&mut writer.buffer);
         }
         Ok(())
     }
 
-    fn write_tagged_fields(&self, out: &mut BytesMut) {
+    fn write_tagged_fields(&self, out: &mut Vec<u8>) {
         out.put_u8(
             u8::from(self.diverging_epoch.is_some()) + u8::from(self.current_leader.is_some()),
         );
@@ -251,8 +258,8 @@ impl EncodeRequest for ZeroCopyFetchRequest {
     const API_KEY: i16 = ApiKey::Fetch as i16;
     type Response = ZeroCopyFetchResponse;
 
-    fn write(&self, version: i16, out: &mut Chunks, head: BytesMut) -> io::Result<()> {
-        self.0.write(version, out, head)
+    fn encode_after(&self, head: Vec<u8>, version: i16) -> io::Result<Chunks> {
+        self.0.encode_after(head, version)
     }
 }
 
