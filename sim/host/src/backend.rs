@@ -8,6 +8,7 @@
 use std::any::Any;
 use std::future::Future;
 use std::io;
+use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -209,6 +210,23 @@ pub trait Backend: Send + Sync + 'static {
     fn name(&self) -> &str;
     /// Starts an operation.
     fn submit(&self, op: Op) -> Ticket;
+    /// Starts an [`Op::Sleep`]. This and the next three methods are for the most frequent operations.
+    /// A backend can override them to avoid building and matching an [`Op`].
+    fn submit_sleep(&self, until: Mono) -> Ticket {
+        self.submit(Op::Sleep { until })
+    }
+    /// Starts an [`Op::Recv`].
+    fn submit_recv(&self, conn: ConnId) -> Ticket {
+        self.submit(Op::Recv { conn })
+    }
+    /// Starts an [`Op::Send`]. Returns `None` if it has already succeeded.
+    fn submit_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Option<Ticket> {
+        Some(self.submit(Op::Send { conn, class, frame }))
+    }
+    /// Starts an [`Op::Hold`]. Returns `None` if the work takes no time.
+    fn submit_hold(&self, thread: ThreadId, work: Work) -> Option<Ticket> {
+        Some(self.submit(Op::Hold { thread, work }))
+    }
     /// Like [`Op::ReadAt`], but reads what the device holds and not the page cache (`O_DIRECT`).
     /// The two differ after a failed fsync. The default suits a backend whose fsync never fails
     /// that way.
@@ -377,6 +395,43 @@ pub(crate) struct BackendRefOpFuture<'a>(&'a Arc<dyn Backend>, OpState);
 #[inline]
 pub(crate) fn submit_on_poll(backend: &Arc<dyn Backend>, op: Op) -> BackendRefOpFuture<'_> {
     BackendRefOpFuture(backend, OpState::NotSubmitted(op))
+}
+
+/// An operation that has been submitted. It is much smaller than a future that holds an [`Op`].
+/// Dropping it forgets the ticket.
+pub(crate) struct Submitted<B: Deref<Target = dyn Backend>> {
+    backend: B,
+    /// `None` once the operation has completed.
+    ticket: Option<Ticket>,
+}
+
+impl<B: Deref<Target = dyn Backend>> Submitted<B> {
+    #[inline]
+    pub(crate) fn new(backend: B, ticket: Ticket) -> Submitted<B> {
+        Submitted { backend, ticket: Some(ticket) }
+    }
+}
+
+impl<B: Deref<Target = dyn Backend> + Unpin> Future for Submitted<B> {
+    type Output = io::Result<OpOutput>;
+
+    #[inline]
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let outcome = self.backend.poll(self.ticket.expect("polled after completion"), cx);
+        if outcome.is_ready() {
+            self.ticket = None;
+        }
+        outcome
+    }
+}
+
+impl<B: Deref<Target = dyn Backend>> Drop for Submitted<B> {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(ticket) = self.ticket {
+            self.backend.forget(ticket);
+        }
+    }
 }
 
 /// Submits a read that bypasses the page cache.

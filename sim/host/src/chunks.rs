@@ -84,6 +84,9 @@ impl Chunks {
             "slice {from}+{len} is out of bounds for a rope of {} bytes",
             self.len()
         );
+        if from + len <= self.first_part.len() as u64 {
+            return self.first_part.slice(from as usize..(from + len) as usize).into();
+        }
         let mut out = Chunks::new();
         let mut skip = from;
         let mut remaining = len;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use crate::backend::{Backend, Op, OpFuture, submit_on_poll};
+use crate::backend::{Backend, Submitted};
 
 /// A point on a host's monotonic clock, in nanoseconds since an arbitrary origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -96,25 +96,32 @@ impl Clock {
     /// Sleeps until at least `until`.
     pub async fn sleep_until(&self, until: Mono) {
         if until > self.now() {
-            let _ = submit_on_poll(&self.backend, Op::Sleep { until }).await;
+            let _ = self.submit_sleep(until).await;
         }
+    }
+
+    #[inline]
+    fn submit_sleep(&self, until: Mono) -> Submitted<&dyn Backend> {
+        Submitted::new(&*self.backend, self.backend.submit_sleep(until))
     }
 
     /// Sleeps for at least `span`.
     pub async fn sleep(&self, span: Duration) {
-        self.sleep_until(self.now() + span).await;
+        if !span.is_zero() {
+            let _ = self.submit_sleep(self.now() + span).await;
+        }
     }
 
     /// Runs `work` with a timeout. If `span` elapses first, drops `work` and returns `None`.
     pub async fn timeout<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = std::pin::pin!(work);
-        let sleep = submit_on_poll(&self.backend, Op::Sleep { until: self.now() + span });
-        let mut sleep = std::pin::pin!(sleep);
+        let until = self.now() + span;
+        let mut sleep = None;
         std::future::poll_fn(|cx| {
             if let Poll::Ready(out) = work.as_mut().poll(cx) {
                 return Poll::Ready(Some(out));
             }
-            sleep.as_mut().poll(cx).map(|_| None)
+            Pin::new(sleep.get_or_insert_with(|| self.submit_sleep(until))).poll(cx).map(|_| None)
         })
         .await
     }
@@ -136,7 +143,7 @@ impl Clock {
 pub struct Alarm {
     backend: Arc<dyn Backend>,
     deadline: Mono,
-    pending_sleep: Option<(Mono, OpFuture)>,
+    pending_sleep: Option<(Mono, Submitted<Arc<dyn Backend>>)>,
 }
 
 impl Alarm {
@@ -167,7 +174,7 @@ impl Alarm {
             }
             let until = self.deadline;
             let (_, sleep) = self.pending_sleep.get_or_insert_with(|| {
-                (until, OpFuture::new(self.backend.clone(), Op::Sleep { until }))
+                (until, Submitted::new(self.backend.clone(), self.backend.submit_sleep(until)))
             });
             match Pin::new(sleep).poll(cx) {
                 Poll::Ready(_) => self.pending_sleep = None,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::Chunks;
 use crate::backend::{
-    Backend, CloseMode, ConnId, DeliveryMode, IoClass, ListenerId, Op, OpFuture, OpOutput,
+    Backend, CloseMode, ConnId, DeliveryMode, IoClass, ListenerId, Op, OpOutput, Submitted,
     TrySendError, expect_done, submit_on_poll,
 };
 use crate::tcp::TcpSocket;
@@ -133,8 +133,14 @@ impl Sender {
         class: IoClass,
         frame: Chunks,
     ) -> impl Future<Output = io::Result<()>> + Send + use<> {
-        let op = OpFuture::started(self.backend.clone(), Op::Send { conn: self.id, class, frame });
-        async move { op.await.map(drop) }
+        let ticket = self.backend.submit_send(self.id, class, frame);
+        let pending = ticket.map(|ticket| Submitted::new(self.backend.clone(), ticket));
+        async move {
+            match pending {
+                Some(send) => send.await.map(drop),
+                None => Ok(()),
+            }
+        }
     }
 
     /// Sends a message if it fits in the send window now.
@@ -183,8 +189,9 @@ pub struct Receiver {
 impl Receiver {
     /// Receives the next message. Returns `None` after a graceful close, and an error after a
     /// reset.
+    #[inline]
     pub async fn recv(&mut self) -> io::Result<Option<Chunks>> {
-        let done = submit_on_poll(&self.backend, Op::Recv { conn: self.id }).await?;
+        let done = Submitted::new(&*self.backend, self.backend.submit_recv(self.id)).await?;
         expect_done!(done, Frame(frame) => frame)
     }
 }

@@ -12,7 +12,9 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio_real::task::unconstrained;
 
-use crate::backend::{Backend, BackendRefOpFuture, Op, TaskId, ThreadId, submit_on_poll};
+use crate::backend::{
+    Backend, BackendRefOpFuture, Op, Submitted, TaskId, ThreadId, submit_on_poll,
+};
 
 /// An amount of CPU work of a named kind. In simulation, the profile's costs
 /// (`[cost.snapshot_serialize] base, per_mb`) convert it into time on a thread and a core. A kind
@@ -47,7 +49,9 @@ impl Thread {
     /// Runs `job`, occupying this thread. In simulation it takes the time that the profile gives
     /// for `work`. On a real machine it takes its actual time. Call it from a task on this thread.
     pub async fn run_job<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
-        let _ = submit_on_poll(&self.backend, Op::Hold { thread: self.id, work }).await;
+        if let Some(ticket) = self.backend.submit_hold(self.id, work) {
+            let _ = Submitted::new(&*self.backend, ticket).await;
+        }
         job()
     }
 

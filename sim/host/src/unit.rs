@@ -66,6 +66,7 @@ impl Quantiles {
     }
 
     /// Returns whether the distribution always yields zero.
+    #[inline]
     pub fn is_zero(&self) -> bool {
         self.0.last().is_none_or(|(_, ns)| *ns == 0)
     }
@@ -94,7 +95,12 @@ impl Quantiles {
             let (p1, v1) = pair[1];
             if p <= u64::from(p1) {
                 let across = u128::from(p - u64::from(p0)) * u128::from(v1 - v0);
-                return v0 + (across / u128::from(p1 - p0)) as u64;
+                // A 128-bit division is slow.
+                return v0
+                    + match u64::try_from(across) {
+                        Ok(across) => across / u64::from(p1 - p0),
+                        Err(_) => (across / u128::from(p1 - p0)) as u64,
+                    };
             }
         }
         self.0.last().map_or(0, |q| q.1)

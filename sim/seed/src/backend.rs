@@ -17,12 +17,12 @@ use host::arm::{
     RetainedState, TaskId, ThreadId, Ticket,
 };
 use host::tcp::TcpSetting;
-use host::{Addr, Chunks, DeliveryMode, Event, IoClass, Mono, NoteKind, TrySendError, Wall};
+use host::{Addr, Chunks, DeliveryMode, Event, IoClass, Mono, NoteKind, TrySendError, Wall, Work};
 
 use crate::draw::hash_pair;
 use crate::shared::{RunHandle, RunStateGuard};
 use crate::task::spawn_task;
-use crate::world::{RequestKind, World};
+use crate::world::{Env, RequestKind, World};
 
 /// The ticket returned for a request made after the boot has ended. It never completes.
 const NEVER_COMPLETING_TICKET: Ticket = Ticket::MAX;
@@ -51,6 +51,35 @@ impl SimBackend {
     fn world_in_this_boot(&self) -> Option<RunStateGuard<World>> {
         let world = self.run_handle.try_world()?;
         world.env.hosts[self.host_index].is_alive_in_boot(self.boot_number).then_some(world)
+    }
+
+    /// Reports a new request to the observer, if there is one.
+    #[inline]
+    fn report_request(&self, env: &mut Env, ticket: Ticket, kind: RequestKind) {
+        if env.observer.is_enabled() {
+            let is_pending = env.scheduler.is_pending(ticket);
+            let actor = env.current_actor(self.host_index);
+            env.observer.on_request(env.now(), actor, ticket, kind, is_pending);
+        }
+    }
+
+    /// Polls a request, and reports its result to the observer.
+    #[cold]
+    fn poll_observed(
+        &self,
+        world: &mut World,
+        ticket: Ticket,
+        cx: &Context<'_>,
+    ) -> Poll<io::Result<OpOutput>> {
+        let result = ready!(world.poll_request(ticket, cx.waker()));
+        let env = &mut world.env;
+        env.observer.on_request_result(
+            env.now(),
+            env.current_actor(self.host_index),
+            ticket,
+            &result,
+        );
+        Poll::Ready(result)
     }
 
     /// Calls the closure with the world, or returns `None` if this boot has ended.
@@ -102,10 +131,16 @@ fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
             return network.submit_connect(env, host, None, &addr, within, style);
         }
         Op::Send { conn, class, frame } => {
-            return network.submit_send(env, host, conn as usize, class, frame);
+            match network.submit_send(env, host, conn as usize, class, frame) {
+                Some(ticket) => return ticket,
+                None => Ok(OpOutput::Unit),
+            }
         }
         Op::Recv { conn } => return network.submit_recv(env, host, conn as usize),
-        Op::Hold { thread, work } => return cpus.submit_work(env, host, thread, work),
+        Op::Hold { thread, work } => match cpus.submit_work(env, host, thread, work) {
+            Some(ticket) => return ticket,
+            None => Ok(OpOutput::Unit),
+        },
         Op::Block { thread } => return cpus.block_thread(env, host, thread),
         Op::Stopping => return env.hosts.submit_stop_signal_wait(&mut env.scheduler, host),
         Op::Join { task } => return env.scheduler.submit_join(host, task),
@@ -121,21 +156,48 @@ impl Arm for SimBackend {
 
     fn submit(&self, op: Op) -> Ticket {
         let Some(mut world) = self.world_in_this_boot() else { return NEVER_COMPLETING_TICKET };
-        if !world.env.observer.is_enabled() {
-            return submit_to_subsystem(&mut world, self.host_index, op);
-        }
-        let kind = RequestKind::from_op(&op);
+        let kind = world.env.observer.is_enabled().then(|| RequestKind::from_op(&op));
         let ticket = submit_to_subsystem(&mut world, self.host_index, op);
-        let env = &mut world.env;
-        let is_pending = env.scheduler.is_pending(ticket);
-        env.observer.on_request(
-            env.now(),
-            env.current_actor(self.host_index),
-            ticket,
-            kind,
-            is_pending,
-        );
+        if let Some(kind) = kind {
+            self.report_request(&mut world.env, ticket, kind);
+        }
         ticket
+    }
+
+    fn submit_sleep(&self, until: Mono) -> Ticket {
+        let Some(mut world) = self.world_in_this_boot() else { return NEVER_COMPLETING_TICKET };
+        let World { env, clocks, .. } = &mut *world;
+        let ticket = clocks[self.host_index].submit_sleep(env, until);
+        self.report_request(env, ticket, RequestKind::Sleep);
+        ticket
+    }
+
+    fn submit_recv(&self, conn: ConnId) -> Ticket {
+        let Some(mut world) = self.world_in_this_boot() else { return NEVER_COMPLETING_TICKET };
+        let World { env, network, .. } = &mut *world;
+        let ticket = network.submit_recv(env, self.host_index, conn as usize);
+        self.report_request(env, ticket, RequestKind::Recv(conn as usize));
+        ticket
+    }
+
+    fn submit_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Option<Ticket> {
+        let Some(mut world) = self.world_in_this_boot() else {
+            return Some(NEVER_COMPLETING_TICKET);
+        };
+        let World { env, network, .. } = &mut *world;
+        let ticket = network.submit_send(env, self.host_index, conn as usize, class, frame)?;
+        self.report_request(env, ticket, RequestKind::Other);
+        Some(ticket)
+    }
+
+    fn submit_hold(&self, thread: ThreadId, work: Work) -> Option<Ticket> {
+        let Some(mut world) = self.world_in_this_boot() else {
+            return Some(NEVER_COMPLETING_TICKET);
+        };
+        let World { env, cpus, .. } = &mut *world;
+        let ticket = cpus.submit_work(env, self.host_index, thread, work)?;
+        self.report_request(env, ticket, RequestKind::from_op(&Op::Hold { thread, work }));
+        Some(ticket)
     }
 
     fn submit_direct_read(&self, file: FileId, offset: u64, len: u64) -> Ticket {
@@ -146,23 +208,12 @@ impl Arm for SimBackend {
     }
 
     fn poll(&self, ticket: Ticket, cx: &mut Context<'_>) -> Poll<io::Result<OpOutput>> {
-        match self.world_in_this_boot() {
-            Some(mut world) if ticket != NEVER_COMPLETING_TICKET => {
-                if !world.env.observer.is_enabled() {
-                    return world.poll_request(ticket, cx.waker());
-                }
-                let result = ready!(world.poll_request(ticket, cx.waker()));
-                let env = &mut world.env;
-                env.observer.on_request_result(
-                    env.now(),
-                    env.current_actor(self.host_index),
-                    ticket,
-                    &result,
-                );
-                Poll::Ready(result)
-            }
-            _ => Poll::Pending,
+        // The ticket that never completes matches no request.
+        let Some(mut world) = self.world_in_this_boot() else { return Poll::Pending };
+        if world.env.observer.is_enabled() {
+            return self.poll_observed(&mut world, ticket, cx);
         }
+        world.poll_request(ticket, cx.waker())
     }
 
     fn forget(&self, ticket: Ticket) {

@@ -1,7 +1,7 @@
 //! The run's digest: a chained 128-bit hash of everything that happened in a run.
 //!
-//! Each entry is hashed together with the digest so far, so order matters and two runs that diverge
-//! never match again. A checkpoint every 1,024 entries allows two runs to be bisected. Entries hold
+//! Entries are hashed in blocks, each together with the digest so far, so order matters and two runs
+//! that diverge never match again. A checkpoint every 1,024 entries allows two runs to be bisected. Entries hold
 //! simulator events and node events, but no addresses, task ids or wall time. The text of a window
 //! of entries can be recorded too, to show the first entry in which two runs differ.
 
@@ -14,13 +14,17 @@ use crate::Time;
 /// Entries between two checkpoints.
 pub const DIGEST_CHECKPOINT_INTERVAL: u64 = 1024;
 
+/// Entries per block. Hashing is several times faster for long inputs.
+const ENTRIES_PER_BLOCK: u64 = 32;
+const _: () = assert!(DIGEST_CHECKPOINT_INTERVAL.is_multiple_of(ENTRIES_PER_BLOCK));
+
 /// A digest under construction.
 #[derive(Debug, Default)]
 pub struct Digest {
-    running_hash: u128,
     entry_count: u64,
     checkpoint_hashes: Vec<u128>,
-    hash_input: Vec<u8>,
+    /// The hash of the previous block, if any, and the entries since. Each ends with its length.
+    block: Vec<u8>,
     recorded_range: Range<u64>,
     recorded_entries: Vec<DigestEntry>,
 }
@@ -54,29 +58,38 @@ impl Digest {
 
     /// Adds one entry, whose bytes `fill` appends to the buffer. Returns whether the entry's text
     /// should be recorded.
+    #[inline]
     pub fn add(&mut self, fill: impl FnOnce(&mut Vec<u8>)) -> bool {
-        self.hash_input.clear();
-        self.hash_input.extend_from_slice(&self.running_hash.to_le_bytes());
-        fill(&mut self.hash_input);
-        self.running_hash = xxh3_128(&self.hash_input);
+        let start = self.block.len();
+        fill(&mut self.block);
+        let len = self.block.len().wrapping_sub(start) as u32;
+        self.block.extend_from_slice(&len.to_le_bytes());
         self.entry_count += 1;
-        if self.entry_count.is_multiple_of(DIGEST_CHECKPOINT_INTERVAL) {
-            self.checkpoint_hashes.push(self.running_hash);
+        if self.entry_count.is_multiple_of(ENTRIES_PER_BLOCK) {
+            self.start_block();
         }
         self.recorded_range.contains(&(self.entry_count - 1))
+    }
+
+    fn start_block(&mut self) {
+        let hash = self.state();
+        self.block.clear();
+        self.block.extend_from_slice(&hash.to_le_bytes());
+        if self.entry_count.is_multiple_of(DIGEST_CHECKPOINT_INTERVAL) {
+            self.checkpoint_hashes.push(self.state());
+        }
+    }
+
+    /// The digest of all entries so far.
+    fn state(&self) -> u128 {
+        xxh3_128(&self.block)
     }
 
     /// Records the text of the most recently added entry.
     pub fn set_last_entry_text(&mut self, at: Time, host: &str, text: String) {
         let number = self.entry_count - 1;
         let host = host.to_string();
-        self.recorded_entries.push(DigestEntry {
-            number,
-            at,
-            host,
-            text,
-            state: self.running_hash,
-        });
+        self.recorded_entries.push(DigestEntry { number, at, host, text, state: self.state() });
     }
 
     /// The released name of [`Self::set_last_entry_text`].
@@ -103,7 +116,7 @@ impl Digest {
 
     /// The digest as 32 hexadecimal digits.
     pub fn hex(&self) -> String {
-        format!("{:032x}", self.running_hash)
+        format!("{:032x}", self.state())
     }
 
     /// The states after every 1,024th entry.

@@ -5,8 +5,10 @@
 //! stream. Studies can therefore compare cells with common random numbers, and a shrunk plan keeps
 //! its meaning.
 //!
-//! Link and disk jitter is keyed by (virtual millisecond, ordinal within it), workloads by (client,
-//! op), and a node's own streams by (stream, host, boot, key).
+//! Workloads are keyed by (client, op), and a node's own streams by (stream, host, boot, key).
+//!
+//! Link, disk and timer jitter is keyed by (virtual millisecond, ordinal within it). Most such keys
+//! are used for one sample, so jitter uses SplitMix64, which needs no setup.
 
 use host::Rng;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -60,26 +62,44 @@ pub fn hash_pair(a: u64, b: u64) -> u64 {
     xxh3_64_with_seed(&a.to_le_bytes(), b)
 }
 
+/// A fast generator for the simulator's own frequent samples. Source: Steele, Lea and Flood, "Fast
+/// Splittable Pseudorandom Number Generators", with Stafford's Mix13 as in `SplittableRandom`.
+#[derive(Debug, Default)]
+pub(crate) struct SplitMix64(u64);
+
+impl SplitMix64 {
+    pub const fn new(seed: u64) -> SplitMix64 {
+        SplitMix64(seed)
+    }
+
+    #[inline]
+    pub fn next_u64(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let bits = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        bits ^ bits >> 31
+    }
+}
+
 /// A random stream that is rekeyed every virtual millisecond. A sample depends only on its
 /// millisecond and its ordinal within it.
 #[derive(Debug, Default)]
 pub struct JitterStream {
-    current_ms_and_rng: Option<(u64, Rng)>,
+    current_ms: Option<u64>,
+    rng: SplitMix64,
 }
 
 impl JitterStream {
     /// Returns the next sample of the millisecond that contains `now_ns`.
+    #[inline]
     pub fn sample(&mut self, streams: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
         let ms = now_ns / 1_000_000;
-        match &mut self.current_ms_and_rng {
-            Some((at, rng)) if *at == ms => rng.bits(),
-            _ => {
-                let mut rng = streams.stream(stream, key, ms);
-                let bits = rng.bits();
-                self.current_ms_and_rng = Some((ms, rng));
-                bits
-            }
+        if self.current_ms.replace(ms) != Some(ms) {
+            let mix = |state: u64, part: u64| SplitMix64::new(state).next_u64() ^ part;
+            let parts = [xxh3_64(stream.as_bytes()), key, ms, 0];
+            self.rng = SplitMix64::new(parts.into_iter().fold(streams.seed, mix));
         }
+        self.rng.next_u64()
     }
 
     /// The released name of [`Self::sample`].
@@ -117,6 +137,36 @@ mod tests {
             streams.stream("link", 1, 2).bits()
         );
         assert_ne!(streams.branch(1).seed, streams.branch(2).seed);
+    }
+
+    #[test]
+    fn splitmix64_matches_the_reference() {
+        let mut rng = SplitMix64::new(0);
+        assert_eq!(
+            [rng.next_u64(), rng.next_u64()],
+            [0xe220_a839_7b1d_cdaf, 0x6e78_9e6a_a1b9_65f4]
+        );
+    }
+
+    #[test]
+    fn jitter_of_neighbouring_keys_is_distinct_and_uniform() {
+        let mut samples = std::collections::BTreeSet::new();
+        for index in 0..16 * 16 * 16 {
+            let streams = RandomStreams::new(index % 16);
+            for stream in ["link", "disk"] {
+                let mut jitter = JitterStream::default();
+                let now_ns = index / 256 * 1_000_000;
+                samples.extend(
+                    [(); 2].map(|()| jitter.sample(&streams, stream, index / 16 % 16, now_ns)),
+                );
+            }
+        }
+        assert_eq!(samples.len(), 16_384);
+        for bucket in 0..16 {
+            // The standard deviation is 31.
+            let count = samples.iter().filter(|sample| *sample >> 60 == bucket).count();
+            assert!(count.abs_diff(1024) < 125, "{bucket}: {count}");
+        }
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The engine, which the executor polls like a task. It handles due events, moves the run through
-//! its phases, fires the plan's faults, and sleeps until the next event.
+//! The engine, which the executor calls between the polls of tasks. It handles due events, moves
+//! the run through its phases, and fires the plan's faults.
 //!
 //! The phases are boot, prepare (only for workloads with `before`), load (with the plan's faults),
 //! heal, recovery (load without faults), settle, final fault (only if a check reads data back) and
@@ -32,7 +32,7 @@ use crate::shared::RunHandle;
 use crate::task::spawn_task;
 use crate::unsupported;
 use crate::workload::WorkloadRun;
-use crate::world::{EngineEvent, ScheduledEvent, WorldSnapshot};
+use crate::world::{EngineEvent, ScheduledEvent, World, WorldSnapshot};
 use stall::SuspectedDeadlock;
 
 /// How often `eventually` checks are polled.
@@ -44,11 +44,8 @@ const CONDITION_POLL_NS: Time = 50_000_000;
 const SETUP_WORKLOAD_TIMEOUT_NS: Time = 3_600_000_000_000;
 /// How long all nodes stay down after the final fault.
 const FINAL_FAULT_DOWNTIME_NS: Time = 500_000_000;
-/// How long the run must be idle to count as stalled. A woken task runs within this time, but the
-/// engine may be polled again first.
-const STALL_GRACE_NS: Time = 1_000_000;
 /// The number of engine events between two checks of the run's memory use.
-const EVENTS_PER_MEMORY_CHECK: u64 = 256;
+const EVENTS_PER_MEMORY_CHECK: u64 = 1024;
 
 /// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
 pub(crate) enum FaultPlanEntry {
@@ -154,8 +151,7 @@ pub(crate) struct Engine {
     active_faults: Vec<(usize, Vec<usize>)>,
     client_task_ids: Vec<u64>,
     report: EngineReport,
-    events_handled: u64,
-    idle_since_and_polls: Option<(Time, u64)>,
+    events_since_memory_check: u64,
     /// The earliest time of the next evaluation of metric conditions. No timer is set for it,
     /// because a replay has no conditions.
     next_condition_check_at: Time,
@@ -180,7 +176,6 @@ impl Engine {
             if let Some(at) = config.stop_at {
                 world.env.scheduler.schedule(at, EngineEvent::AdvancePhase);
             }
-            world.env.scheduler.enable_engine_alarms();
         }
         let armed_plan_entries = 0..config.first_branch_entry;
         let planned = config.fault_plan.len();
@@ -195,14 +190,12 @@ impl Engine {
             active_faults: Vec::new(),
             client_task_ids: Vec::new(),
             report: EngineReport::default(),
-            events_handled: 0,
-            idle_since_and_polls: None,
+            events_since_memory_check: 0,
             next_condition_check_at: Time::MAX,
         }
     }
 
-    fn handle_event(&mut self, at: Time, due: ScheduledEvent) {
-        let Some(event) = self.run_handle.world().dispatch(due) else { return };
+    fn handle_event(&mut self, at: Time, event: EngineEvent) {
         match event {
             EngineEvent::Boot { host } => self.boot_node(host),
             EngineEvent::Panicked { host, message: text, .. }
@@ -320,57 +313,44 @@ impl Engine {
         spawn_task(self.run_handle, &mut world, host, thread, "main", root)
     }
 
-    /// Detects livelocks, stray panics, exceeded limits and stalls, none of which would end the run
-    /// by themselves.
+    /// Whether the run has used up the scenario's `limits.polls`.
+    #[inline]
+    pub fn is_over_poll_limit(&self, world: &World) -> bool {
+        world.env.stats.totals().polls > self.config.polls_max
+    }
+
+    /// Whether [`Self::run_watchdog`] has anything to look at.
+    #[inline]
+    fn needs_watchdog(&self, world: &World) -> bool {
+        world.env.termination.has_failure()
+            || self.is_over_poll_limit(world)
+            || self.events_since_memory_check >= EVENTS_PER_MEMORY_CHECK
+    }
+
+    /// Detects livelocks, stray panics and exceeded limits, none of which would end the run by
+    /// themselves.
     fn run_watchdog(&mut self) {
-        let shared = self.run_handle;
-        let mut world = shared.world();
+        let mut world = self.run_handle.world();
         let now = world.now();
-        let polls = world.env.stats.totals().polls;
         let EngineConfig { polls_max, memory_bytes_max: bytes_max, .. } = self.config;
         let mut failure = None;
         if let Some(text) = world.env.termination.take_livelock() {
             failure = Some((FailureClass::Livelock, text));
         } else if let Some(text) = world.env.termination.take_panic() {
             failure = Some((FailureClass::Panic, text));
-        } else if polls > polls_max {
+        } else if self.is_over_poll_limit(&world) {
             failure = Some((
                 FailureClass::Time,
                 format!("more than {polls_max} polls; the limit is `limits.polls`"),
             ));
-        } else if self.events_handled.is_multiple_of(EVENTS_PER_MEMORY_CHECK)
-            && world.memory_usage_bytes() > bytes_max
-        {
-            let text = format!(
-                "the run holds {} bytes; `limits.memory` allows {bytes_max}",
-                world.memory_usage_bytes()
-            );
-            failure = Some((FailureClass::Memory, text));
-        } else if world.env.scheduler.has_only_bookkeeping()
-            && self.active_faults.is_empty()
-            && world.run_status.unfinished_clients() > 0
-        {
-            match self.idle_since_and_polls {
-                Some((since, polls_before))
-                    if polls_before == polls && now >= since + STALL_GRACE_NS =>
-                {
-                    let record = || {
-                        SuspectedDeadlock::capture(
-                            &world,
-                            &shared.history(),
-                            self.report.failure_class,
-                        )
-                    };
-                    self.report.suspected_deadlock.get_or_insert_with(record);
-                }
-                Some((_, polls_before)) if polls_before == polls => {}
-                _ => {
-                    self.idle_since_and_polls = Some((now, polls));
-                    world.env.scheduler.schedule(now + STALL_GRACE_NS, EngineEvent::AdvancePhase);
-                }
-            }
-        } else {
-            self.idle_since_and_polls = None;
+        } else if self.events_since_memory_check >= EVENTS_PER_MEMORY_CHECK {
+            self.events_since_memory_check = 0;
+            let bytes = world.memory_usage_bytes();
+            failure = (bytes > bytes_max).then(|| {
+                let text =
+                    format!("the run holds {bytes} bytes; `limits.memory` allows {bytes_max}");
+                (FailureClass::Memory, text)
+            });
         }
         drop(world);
         if let Some((class, text)) = failure {
@@ -383,20 +363,37 @@ impl Engine {
         }
     }
 
+    /// Called when no task is ready and no event is due. Returns the time of the next event.
+    #[inline]
+    pub fn on_idle(&mut self) -> Time {
+        let mut world = self.run_handle.world();
+        let next_event_at = world.env.scheduler.next_event_time();
+        if world.env.scheduler.has_only_bookkeeping()
+            && self.active_faults.is_empty()
+            && world.run_status.unfinished_clients() > 0
+        {
+            let history = self.run_handle.history();
+            let capture =
+                || SuspectedDeadlock::capture(&world, &history, self.report.failure_class);
+            self.report.suspected_deadlock.get_or_insert_with(capture);
+        }
+        next_event_at
+    }
+
+    /// Called when a madsim task has been spawned, which may be what the other tasks wait for.
+    pub fn forget_suspected_deadlock(&mut self) {
+        self.report.suspected_deadlock = None;
+    }
+
     /// Handles all due events. Returns the report if the run has ended.
+    #[inline]
     pub fn poll(&mut self) -> Option<Box<EngineReport>> {
-        loop {
-            let due = self.run_handle.world().env.scheduler.pop_due_event();
-            let idle = due.is_none();
-            if let Some((at, due)) = due {
-                self.events_handled += 1;
-                if let Some(reached_ns) = &self.config.observers.reached_ns {
-                    reached_ns.store(at, Ordering::Relaxed);
-                }
-                self.handle_event(at, due);
-                if at >= self.next_condition_check_at {
-                    self.poll_conditional_faults(at);
-                }
+        while let Some((at, event)) = self.dispatch_to_components() {
+            if let Some(event) = event {
+                self.handle_event(at, event);
+            }
+            if at >= self.next_condition_check_at {
+                self.poll_conditional_faults(at);
             }
             self.flush_events_and_drop_tasks();
             self.run_watchdog();
@@ -406,8 +403,27 @@ impl Engine {
                 }
                 return Some(Box::new(std::mem::take(&mut self.report)));
             }
-            if idle && self.run_handle.world().env.event_outbox.is_empty() {
-                return None;
+        }
+        None
+    }
+
+    /// Passes due events to the world's components until none is left, or until the engine has work
+    /// of its own. Then it returns the time of that work, and the event if one is the cause.
+    #[inline]
+    fn dispatch_to_components(&mut self) -> Option<(Time, Option<EngineEvent>)> {
+        let mut world = self.run_handle.world();
+        loop {
+            if world.has_deferred_work() || self.needs_watchdog(&world) {
+                return Some((world.now(), None));
+            }
+            let (at, due) = world.env.scheduler.pop_due_event()?;
+            self.events_since_memory_check += 1;
+            if let Some(reached_ns) = &self.config.observers.reached_ns {
+                reached_ns.store(at, Ordering::Relaxed);
+            }
+            let event = world.dispatch(due);
+            if event.is_some() || at >= self.next_condition_check_at {
+                return Some((at, event));
             }
         }
     }

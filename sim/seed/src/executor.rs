@@ -1,11 +1,12 @@
-//! The executor: polls the engine and the host tasks (together, the runners), and advances virtual
-//! time. It follows madsim's rules: the next runner is sampled among those that are ready, a poll
-//! takes 50 to 100 ns, and when none is ready the clock jumps to 50 ns after the next timer.
+//! The executor: lets the engine handle due events, polls the host tasks, and advances virtual time.
+//! It follows madsim's rules: the next task is sampled among those that are ready, a poll takes 50
+//! to 100 ns, and when none is ready the clock jumps to 50 ns after the next event. Events are
+//! handled between polls, and take no time.
 //!
 //! madsim attributes a spawned task to the madsim node that is running, and switching nodes costs a
 //! pass through its executor. So a run has two modes:
 //!
-//! - It starts in `direct` mode, where a single madsim task polls every runner.
+//! - It starts in `direct` mode, where a single madsim task polls every task.
 //! - The first `madsim::task::spawn` moves it to `per_host` mode, where each host is a madsim node,
 //!   which is paused and killed with the host.
 //!
@@ -15,7 +16,6 @@
 mod direct;
 mod nodes;
 mod per_host;
-mod poll;
 
 use madsim::runtime::Runtime;
 
@@ -36,7 +36,7 @@ pub(crate) fn run_to_completion(
     engine: Engine,
     seed: u64,
 ) -> (World, History, EngineReport) {
-    CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.reset_for_run(seed));
+    CURRENT_RUN_QUEUE.set(RunQueue::new(seed));
     let first = create_madsim_node(runtime);
     disable_net_and_fs(runtime, shared);
     let (mut report, nodes) = match direct::run_direct_mode(runtime, &first, shared, engine) {
@@ -45,10 +45,8 @@ pub(crate) fn run_to_completion(
             per_host::run_in_per_host_mode(runtime, first, shared, spawned)
         }
     };
-    let has_madsim_tasks = nodes.len() > 1;
     if let Some(stall) = report.suspected_deadlock.take()
-        && !has_madsim_tasks
-        && !any_task_used_madsim_timer(runtime)
+        && !any_task_waits_for_madsim_timer(runtime)
     {
         report.failure_class = Some(stall.confirm_as_deadlock(&mut shared.history()));
     }
@@ -63,11 +61,12 @@ pub(crate) fn run_to_completion(
     (world, history, *report)
 }
 
-/// Whether a host task ever waited for a madsim timer. madsim does not show its pending timers, so
-/// this fires them, which is only possible after the run.
-fn any_task_used_madsim_timer(runtime: &Runtime) -> bool {
+/// madsim does not show its pending timers, so this fires them, which is only possible after the
+/// run.
+fn any_task_waits_for_madsim_timer(runtime: &Runtime) -> bool {
+    let waker_calls = CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls);
     fire_all_timers(runtime);
-    CURRENT_RUN_QUEUE.with_borrow(RunQueue::was_ever_woken_by_madsim)
+    CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls) != waker_calls
 }
 
 fn fire_all_timers(runtime: &Runtime) {

@@ -25,6 +25,8 @@ use crate::world::{EngineEvent, LastEventByKind, World};
 /// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
 /// are not part of the timeline.
 const TRACE_LINES_MAX: usize = 200_000;
+/// The same limit in bytes, for programs that print long lines.
+const TRACE_BYTES_MAX: u64 = 256 << 20;
 /// A subscriber list found at this index or later is moved halfway to the front, so that frequent
 /// events are found quickly.
 const MOVE_FORWARD_MIN_INDEX: usize = 4;
@@ -157,6 +159,8 @@ pub struct History {
     /// The operations that clients invoked. Recorded only with `Trace::Ops`.
     pub(crate) invoked_op_ids: Vec<ClientOpId>,
     pub(crate) trace: Vec<RunTraceLine>,
+    /// The memory that `trace` holds.
+    trace_bytes: u64,
     trace_level: Trace,
     /// Whether the plan's triggers are active, which they are during the load phase.
     pub(crate) triggers_armed: bool,
@@ -330,8 +334,9 @@ impl History {
         if !wanted {
             return;
         }
-        if self.trace.len() >= TRACE_LINES_MAX {
+        if self.trace.len() >= TRACE_LINES_MAX || self.trace_bytes >= TRACE_BYTES_MAX {
             compact_trace(&mut self.trace);
+            self.trace_bytes = self.trace.iter().map(|line| line_bytes(&line.text)).sum();
         }
         let is_stalled = |h: usize| {
             self.paused_hosts.contains(&h)
@@ -343,18 +348,17 @@ impl History {
             Some(role) => role.mark,
             None => ' ',
         };
+        let text = event.text();
+        self.trace_bytes += line_bytes(&text);
         if is_tracing {
-            world
-                .env
-                .stats
-                .count_trace_bytes(event.text().len() as u64 + TRACE_LINE_OVERHEAD_BYTES);
+            world.env.stats.set_trace_bytes(self.trace_bytes);
         }
         self.trace.push(RunTraceLine {
             at,
             host: world.env.hosts[host].name().to_string(),
             source: event.source(),
             word: event.word(),
-            text: event.text(),
+            text,
             weight: event.weight(),
             marks: world.env.hosts.node_indices().map(mark).collect(),
         });
@@ -548,6 +552,10 @@ fn violation_from_finding(
 ) -> Violation {
     let hosts = finding.hosts.iter().map(|h| world.env.hosts[*h].name().to_string()).collect();
     Violation { check, at_ns, hosts, text: finding.text }
+}
+
+fn line_bytes(text: &str) -> u64 {
+    text.len() as u64 + TRACE_LINE_OVERHEAD_BYTES
 }
 
 /// Frees space in a full trace. The end of a run matters more than its start, so the first half

@@ -35,7 +35,7 @@ impl MadsimClock {
     }
 
     /// Moves the clock forward and fires the timers that expire.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn advance(&self, ns: Time) {
         self.time_handle.advance(Duration::from_nanos(ns));
     }

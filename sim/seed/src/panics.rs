@@ -70,12 +70,17 @@ fn format_panic(info: &PanicHookInfo<'_>) -> String {
 }
 
 /// Runs node code and catches a panic. The error is the panic's message and location.
-#[inline]
+#[inline(always)]
 pub(crate) fn catch_node_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let before = EXECUTION_CONTEXT.replace(ExecutionContext::HostTask);
     let result = catch_unwind(AssertUnwindSafe(work));
     EXECUTION_CONTEXT.set(before);
-    result.map_err(|_| LAST_PANIC.take().unwrap_or_default().message)
+    result.map_err(take_panic_message)
+}
+
+#[cold]
+fn take_panic_message(_payload: Box<dyn std::any::Any + Send>) -> String {
+    LAST_PANIC.take().unwrap_or_default().message
 }
 
 /// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside

@@ -1,48 +1,31 @@
-//! The executor's run queue, which holds the engine and the woken tasks. Like the world, it is
-//! thread-local to the run, so a wake-up only checks one byte and at most pushes to a vector.
+//! The executor's run queue, which holds the woken tasks. Like the world, it is thread-local to the
+//! run, so a wake-up only checks one byte and at most pushes to a vector.
 //!
-//! A runner woken during its own poll is queued again afterwards. Several wake-ups result in one
-//! poll.
+//! A task that is woken during its own poll is queued again afterwards. Several wake-ups result in
+//! one poll.
 
 use std::cell::RefCell;
 use std::task::Waker;
 
-use madsim::rand::{Rng, RngCore, SeedableRng};
-use rand_xoshiro::Xoshiro256PlusPlus;
-
 use crate::Time;
+use crate::draw::SplitMix64;
 
 /// The range of virtual time that one poll takes.
 const POLL_DURATION_RANGE_NS: std::ops::Range<Time> = 50..100;
 
-/// The id of something that the executor polls: the engine or a task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RunnableId(usize);
+/// Queues a task, unless it is queued already or has finished.
+#[inline]
+pub(crate) fn wake_task(task: u64) {
+    CURRENT_RUN_QUEUE.with_borrow_mut(|queue| queue.wake(task));
+}
 
-impl RunnableId {
-    pub const ENGINE: RunnableId = RunnableId(0);
-
-    pub fn for_task(task: u64) -> RunnableId {
-        RunnableId(task as usize + 1)
-    }
-
-    /// The task id, or `None` for the engine.
-    pub fn task_id(self) -> Option<u64> {
-        (self.0 as u64).checked_sub(1)
-    }
-
-    pub fn wake(self) {
-        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.wake(self));
-    }
-
-    /// Wakes this runner through its `Waker`. madsim's timers and tasks may call this between two
-    /// polls.
-    pub fn wake_from_waker(self) {
-        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| {
-            ready.was_ever_woken_by_madsim |= !ready.is_polling;
-            ready.wake(self);
-        });
-    }
+/// Like [`wake_task`], for a task's `Waker`. madsim's timers and tasks may call this between polls.
+#[inline]
+pub(crate) fn wake_task_from_waker(task: u64) {
+    CURRENT_RUN_QUEUE.with_borrow_mut(|queue| {
+        queue.waker_calls += 1;
+        queue.wake(task);
+    });
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,66 +37,48 @@ enum PollState {
     Finished,
 }
 
-/// The run queue and the state of every runner.
+/// A task that has been taken from the queue to be polled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Turn {
+    pub task: u64,
+    /// The virtual time that the poll takes.
+    pub duration_ns: Time,
+}
+
+/// The run queue and the state of every task.
 pub(crate) struct RunQueue {
-    ready_runnables: Vec<RunnableId>,
+    ready_tasks: Vec<u64>,
+    /// Indexed by task id.
     poll_states: Vec<PollState>,
     /// Decides the schedule. It is separate from madsim's generator, which node code also uses.
-    schedule_rng: Option<Xoshiro256PlusPlus>,
+    schedule_rng: SplitMix64,
     /// Set while the executor has yielded to madsim.
     executor_waker: Option<Waker>,
-    is_polling: bool,
-    /// Whether a task was ever woken between two polls, which only madsim's timers and tasks can
-    /// do.
-    was_ever_woken_by_madsim: bool,
+    waker_calls: u64,
 }
 
 thread_local! {
-    pub(crate) static CURRENT_RUN_QUEUE: RefCell<RunQueue> = const { RefCell::new(RunQueue::new()) };
+    pub(crate) static CURRENT_RUN_QUEUE: RefCell<RunQueue> = const { RefCell::new(RunQueue::new(0)) };
 }
 
 impl RunQueue {
-    const fn new() -> RunQueue {
+    /// Creates an empty queue whose schedule is determined by `seed`.
+    pub const fn new(seed: u64) -> RunQueue {
         RunQueue {
-            ready_runnables: Vec::new(),
+            ready_tasks: Vec::new(),
             poll_states: Vec::new(),
-            schedule_rng: None,
+            schedule_rng: SplitMix64::new(seed),
             executor_waker: None,
-            is_polling: false,
-            was_ever_woken_by_madsim: false,
+            waker_calls: 0,
         }
-    }
-
-    /// Resets the queue for a new run, in which the engine is polled first.
-    pub fn reset_for_run(&mut self, seed: u64) {
-        let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-        // To reproduce madsim's schedule for this seed, consume the two values that madsim samples
-        // first: a start date and the choice of its main task.
-        rng.gen_range(0..365 * 24 * 3600_u64);
-        rng.gen_range(0..1_usize);
-        *self = RunQueue {
-            poll_states: vec![PollState::Running],
-            schedule_rng: Some(rng),
-            ..RunQueue::new()
-        };
-    }
-
-    fn schedule_rng(&mut self) -> &mut Xoshiro256PlusPlus {
-        self.schedule_rng.as_mut().expect("the run has started")
-    }
-
-    /// Samples the virtual duration of one poll.
-    #[inline(always)]
-    pub fn sample_poll_ns(&mut self) -> Time {
-        self.schedule_rng().gen_range(POLL_DURATION_RANGE_NS)
     }
 
     /// Discards one random number, so that the rest of the run is scheduled differently.
     pub fn perturb_schedule(&mut self) {
-        self.schedule_rng().next_u64();
+        self.schedule_rng.next_u64();
     }
 
-    /// Wakes `executor` when the next runner becomes ready.
+    /// Wakes `executor` when the next task becomes ready.
     pub fn register_executor_waker(&mut self, executor: &Waker) {
         self.executor_waker = Some(executor.clone());
     }
@@ -131,23 +96,27 @@ impl RunQueue {
         }
     }
 
-    pub fn was_ever_woken_by_madsim(&self) -> bool {
-        self.was_ever_woken_by_madsim
+    /// How often a task's `Waker` has been called. A change while only madsim runs shows that a
+    /// task uses madsim's timers.
+    #[inline]
+    pub fn waker_calls(&self) -> u64 {
+        self.waker_calls
     }
 
     /// Registers a new task and queues it.
-    pub fn add_task(&mut self, runnable: RunnableId) {
-        assert_eq!(runnable.0, self.poll_states.len(), "task ids must be consecutive");
+    pub fn add_task(&mut self, task: u64) {
+        assert_eq!(task as usize, self.poll_states.len(), "task ids must be consecutive");
         self.poll_states.push(PollState::Waiting);
-        self.wake(runnable);
+        self.wake(task);
     }
 
-    fn wake(&mut self, runnable: RunnableId) {
-        let state = &mut self.poll_states[runnable.0];
+    #[inline]
+    fn wake(&mut self, task: u64) {
+        let state = &mut self.poll_states[task as usize];
         match *state {
             PollState::Waiting => {
                 *state = PollState::Ready;
-                self.ready_runnables.push(runnable);
+                self.ready_tasks.push(task);
                 self.wake_executor();
             }
             PollState::Running => *state = PollState::RunningAndWoken,
@@ -155,34 +124,30 @@ impl RunQueue {
         }
     }
 
-    /// Whether no runner is ready.
-    pub fn is_empty(&self) -> bool {
-        self.ready_runnables.is_empty()
-    }
-
-    /// Removes a random runner from the queue and marks it as running.
+    /// Removes a random task from the queue and marks it as running.
     #[inline(always)]
-    pub fn pop_random(&mut self) -> RunnableId {
-        let count = self.ready_runnables.len();
-        let index = self.schedule_rng().gen_range(0..count);
-        let runnable = self.ready_runnables.swap_remove(index);
-        self.poll_states[runnable.0] = PollState::Running;
-        runnable
+    pub fn pop_random(&mut self) -> Option<Turn> {
+        if self.ready_tasks.is_empty() {
+            return None;
+        }
+        // Each half of the bits is scaled to its range. The bias is below `count / 2^32`.
+        let scale = |half: u64, count: u64| half.wrapping_mul(count) >> 32;
+        let bits = self.schedule_rng.next_u64();
+        let index = scale(bits >> 32, self.ready_tasks.len() as u64);
+        let task = self.ready_tasks.swap_remove(index as usize);
+        self.poll_states[task as usize] = PollState::Running;
+        let std::ops::Range { start, end } = POLL_DURATION_RANGE_NS;
+        Some(Turn { task, duration_ns: start + scale(bits & 0xffff_ffff, end - start) })
     }
 
-    /// Records that the picked runner is about to be polled.
-    pub fn begin_poll(&mut self) {
-        self.is_polling = true;
-    }
-
-    /// Records the end of a poll. `finished` means that the runner will not be polled again.
-    pub fn end_poll(&mut self, runnable: RunnableId, finished: bool) {
-        self.is_polling = false;
+    /// Records the end of a poll. `finished` means that the task will not be polled again.
+    #[inline(always)]
+    pub fn end_poll(&mut self, task: u64, finished: bool) {
         let next_state = if finished { PollState::Finished } else { PollState::Waiting };
-        if std::mem::replace(&mut self.poll_states[runnable.0], next_state)
+        if std::mem::replace(&mut self.poll_states[task as usize], next_state)
             == PollState::RunningAndWoken
         {
-            self.wake(runnable);
+            self.wake(task);
         }
     }
 }
@@ -193,20 +158,32 @@ mod tests {
 
     #[test]
     fn wakeups_coalesce_and_finished_task_is_not_queued() {
-        let mut ready = RunQueue::new();
-        let task = RunnableId::for_task(0);
-        ready.reset_for_run(0);
-        ready.add_task(task);
-        ready.wake(task);
-        ready.end_poll(RunnableId::ENGINE, false);
-        assert_eq!((ready.ready_runnables.len(), ready.pop_random()), (1, task));
-        ready.wake(task);
-        assert!(ready.is_empty(), "a running task must not be queued");
-        ready.end_poll(task, false);
-        assert_eq!((ready.ready_runnables.len(), ready.pop_random()), (1, task));
-        ready.wake(task);
-        ready.end_poll(task, true);
-        ready.wake(task);
-        assert!(ready.is_empty());
+        let mut queue = RunQueue::new(0);
+        let pop = |queue: &mut RunQueue| queue.pop_random().map(|turn| turn.task);
+        queue.add_task(0);
+        queue.wake(0);
+        assert_eq!([pop(&mut queue), pop(&mut queue)], [Some(0), None]);
+        queue.wake(0);
+        assert_eq!(pop(&mut queue), None, "a running task must not be queued");
+        queue.end_poll(0, false);
+        assert_eq!([pop(&mut queue), pop(&mut queue)], [Some(0), None]);
+        queue.wake(0);
+        queue.end_poll(0, true);
+        queue.wake(0);
+        assert_eq!(pop(&mut queue), None);
+    }
+
+    #[test]
+    fn every_order_of_three_tasks_is_equally_likely() {
+        let mut counts = std::collections::BTreeMap::<Vec<u64>, u32>::new();
+        for seed in 0..6000 {
+            let mut queue = RunQueue::new(seed);
+            (0..3).for_each(|task| queue.add_task(task));
+            let turns: Vec<Turn> = std::iter::from_fn(|| queue.pop_random()).collect();
+            assert!(turns.iter().all(|turn| POLL_DURATION_RANGE_NS.contains(&turn.duration_ns)));
+            *counts.entry(turns.iter().map(|turn| turn.task).collect()).or_default() += 1;
+        }
+        // The standard deviation is 29.
+        assert!(counts.len() == 6 && counts.values().all(|n| n.abs_diff(1000) < 120), "{counts:?}");
     }
 }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use host::arm::BoxFuture;
 
 use crate::panics::catch_node_panic;
-use crate::ready::RunnableId;
+use crate::ready::{CURRENT_RUN_QUEUE, wake_task_from_waker};
 use crate::shared::RunHandle;
 use crate::world::{EngineEvent, Env, TaskFuture, TracingWaker, World};
 
@@ -20,7 +20,7 @@ const POLLS_PER_SECOND_MAX: u64 = 1_000_000;
 /// Wakes a task, unless its run has ended.
 struct TaskWaker {
     run_handle: RunHandle,
-    runner_id: RunnableId,
+    task: u64,
 }
 
 impl Wake for TaskWaker {
@@ -30,7 +30,7 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<TaskWaker>) {
         if self.run_handle.is_current() {
-            self.runner_id.wake_from_waker();
+            wake_task_from_waker(self.task);
         }
     }
 }
@@ -46,23 +46,17 @@ pub(crate) fn spawn_task(
 ) -> u64 {
     let tracing_waker = world.env.observer.is_enabled().then(|| TracingWaker::new(host));
     let thread = (thread, world.cpus.thread_name(host, thread));
-    world.env.scheduler.spawn(host, thread, name, |runner_id| TaskFuture {
+    world.env.scheduler.spawn(host, thread, name, |task| TaskFuture {
         future,
-        waker: Waker::from(Arc::new(TaskWaker { run_handle, runner_id })),
+        waker: Waker::from(Arc::new(TaskWaker { run_handle, task })),
         tracing_waker,
     })
 }
 
-/// Counts a poll. Returns false, and ends the run, if it shows that the task wakes itself forever.
-#[inline]
-fn count_poll(env: &mut Env, id: u64) -> bool {
-    let now = env.now();
-    env.stats.count_poll();
-    let task = env.scheduler.task_mut(id);
-    let polls = task.count_poll(now);
-    if polls <= POLLS_PER_SECOND_MAX || env.termination.has_livelock() {
-        return true;
-    }
+/// Ends the run because a task wakes itself forever.
+#[cold]
+fn report_livelock(env: &mut Env, id: u64, polls: u64) {
+    let task = env.scheduler.task(id);
     env.termination.set_livelock(format!(
         "task `{}` of {} wakes itself: {polls} polls within one virtual second",
         task.name(),
@@ -70,12 +64,18 @@ fn count_poll(env: &mut Env, id: u64) -> bool {
     ));
     env.termination.request_stop();
     env.scheduler.wake_engine();
-    false
 }
 
-/// Polls a task once, if it may run. Returns whether the task has finished.
+/// Polls a task that was taken from the run queue, if it may run.
 #[inline(always)]
-pub(crate) fn poll_task(shared: RunHandle, id: u64) -> bool {
+pub(crate) fn poll_task(shared: RunHandle, id: u64) {
+    let has_finished = poll_if_admitted(shared, id);
+    CURRENT_RUN_QUEUE.with_borrow_mut(|queue| queue.end_poll(id, has_finished));
+}
+
+/// Returns whether the task has finished.
+#[inline(always)]
+fn poll_if_admitted(shared: RunHandle, id: u64) -> bool {
     let mut world = shared.world();
     let World { env, cpus, .. } = &mut *world;
     if env.scheduler.task(id).is_done() {
@@ -84,12 +84,20 @@ pub(crate) fn poll_task(shared: RunHandle, id: u64) -> bool {
         let _ = catch_node_panic(|| drop(dead));
         return true;
     }
-    if !cpus.admit_or_enqueue_task(env, id) || !count_poll(env, id) {
+    if !cpus.admit_or_enqueue_task(env, id) {
         return false;
     }
-    let host = env.scheduler.task(id).host();
+    let now = env.now();
+    env.stats.count_poll();
+    let task = env.scheduler.task_mut(id);
+    let polls = task.count_poll(now);
+    if polls > POLLS_PER_SECOND_MAX && !env.termination.has_livelock() {
+        report_livelock(env, id, polls);
+        return false;
+    }
+    let host = task.host();
+    let injected_panic = task.take_injected_panic();
     let boot = env.hosts[host].boot_number();
-    let injected_panic = env.scheduler.task_mut(id).take_injected_panic();
     if let Some(fault) = injected_panic {
         env.hosts[host].note_injected_panic();
         env.faults.add_effects(fault, 1);

@@ -1,4 +1,4 @@
-//! Direct mode: a single madsim task polls every runner, and yields to madsim only to wait for a
+//! Direct mode: a single madsim task polls every task, and yields to madsim only to wait for a
 //! distant timer. `madsim::time` and `madsim::rand` already work here.
 //!
 //! The mode ends after the first poll that spawns a madsim task. All tasks on this madsim node then
@@ -9,14 +9,22 @@ use std::task::Poll;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 
-use super::poll::poll_runner;
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, RunnableId};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 use crate::shared::RunHandle;
+use crate::task::poll_task;
 
-const ALARM_OVERSHOOT_NS: Time = 50;
+/// An idle clock jumps this far past the next event, as madsim's does.
+const JUMP_OVERSHOOT_NS: Time = 50;
+/// The most that madsim's clock advances at a time, while no task is known to use its timers. The
+/// first timer of a run can be late by this much, which is less than madsim's resolution of 1 ms.
+const MADSIM_STEP_NS: Time = 400_000;
+/// Yielding to madsim costs about as much as this many steps.
+const MADSIM_STEPS_MAX: Time = 16;
+/// The longest jump that does not yield to madsim, once a task has used its timers.
+const EXACT_JUMP_MAX_NS: Time = 100;
 
 /// Why direct mode ended.
 pub(super) enum DirectModeExit {
@@ -28,11 +36,11 @@ pub(super) enum DirectModeExit {
 pub(super) struct PerHostModeHandover {
     pub engine: Box<Engine>,
     pub clock: MadsimClock,
-    /// The runner that spawned the madsim task.
-    pub spawning_runner: RunnableId,
+    /// The task that spawned the madsim task, or `None` if a `Drop` did while the engine ran.
+    pub spawning_task: Option<u64>,
 }
 
-/// Polls runners on `node` until direct mode ends, and leaves that node paused.
+/// Polls tasks on `node` until direct mode ends, and leaves that node paused.
 pub(super) fn run_direct_mode(
     runtime: &Runtime,
     node: &NodeHandle,
@@ -51,70 +59,103 @@ pub(super) fn run_direct_mode(
 
 async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
     let metrics = Handle::current().metrics();
-    let clock = MadsimClock::starting_now();
-    let mut madsim_now = 0;
-    let mut runnable = RunnableId::ENGINE;
-    loop {
-        if let Some(report) = poll_runner(shared, &mut engine, runnable) {
-            return DirectModeExit::RunFinished(report);
-        }
-        let poll_ns = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::sample_poll_ns);
-        let slack = CURRENT_RUN_QUEUE.with_borrow(max_clock_lead_ns);
-        let (mut now, lifecycle_changed) = {
-            let mut world = shared.world();
-            let now = world.now().saturating_add(poll_ns);
-            world.env.scheduler.advance_to(now);
-            (now, world.env.hosts.take_needs_madsim_sync())
-        };
-        // The engine runs node code only when it drops tasks.
-        if (runnable != RunnableId::ENGINE || lifecycle_changed) && metrics.num_tasks() > 1 {
-            return DirectModeExit::MadsimTaskSpawned(PerHostModeHandover {
-                engine: Box::new(engine),
-                clock,
-                spawning_runner: runnable,
-            });
-        }
-        while CURRENT_RUN_QUEUE.with_borrow(RunQueue::is_empty) {
-            let alarm = shared
-                .world()
-                .env
-                .scheduler
-                .next_engine_alarm()
-                .expect("every phase has a deadline");
-            if alarm - now <= slack {
-                now = alarm.saturating_add(ALARM_OVERSHOOT_NS);
-            } else {
-                wait_for_alarm(&clock, alarm).await;
-                madsim_now = clock.now();
-                now = now.max(madsim_now);
+    let mut madsim = MadsimTimers { clock: MadsimClock::starting_now(), now: 0, are_used: false };
+    let mut now = 0;
+    let mut needs_engine = true;
+    let spawning_task = loop {
+        if needs_engine {
+            if let Some(mut report) = engine.poll() {
+                report.suspected_deadlock.take_if(|_| madsim.are_used);
+                return DirectModeExit::RunFinished(report);
             }
-            shared.world().env.scheduler.advance_to(now);
+            // The engine runs node code only when it drops tasks.
+            if shared.world().env.hosts.take_needs_madsim_sync() && metrics.num_tasks() > 1 {
+                break None;
+            }
         }
-        runnable = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random);
-        if runnable != RunnableId::ENGINE || now - madsim_now > slack {
-            clock.advance(now - madsim_now);
-            madsim_now = now;
+        if let Some(turn) = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random) {
+            madsim.advance_to(now);
+            poll_task(shared, turn.task);
+            now = now.saturating_add(turn.duration_ns);
+            let mut world = shared.world();
+            world.env.scheduler.advance_to(now);
+            needs_engine = world.needs_engine() || engine.is_over_poll_limit(&world);
+            if metrics.num_tasks() > 1 {
+                break Some(turn.task);
+            }
+            continue;
         }
-    }
-}
-
-/// How far the world's time may run ahead without consulting madsim's timers, which is slow. Only
-/// the first timer of a run can be noticeably late, and by less than madsim's resolution of 1 ms.
-fn max_clock_lead_ns(ready: &RunQueue) -> Time {
-    if ready.was_ever_woken_by_madsim() { 100 } else { 400_000 }
-}
-
-/// Yields to madsim until `alarm`, or until a madsim timer wakes a host task.
-async fn wait_for_alarm(clock: &MadsimClock, alarm: Time) {
-    let mut armed = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut armed, true) {
-            CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
-            return Poll::Ready(());
+        let next_event_at = engine.on_idle();
+        if !madsim.step_towards(&mut now, next_event_at) {
+            madsim.wait_until(next_event_at).await;
+            now = now.max(madsim.now);
         }
-        clock.wake_at(alarm, cx.waker());
-        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.register_executor_waker(cx.waker()));
-        Poll::Pending
+        shared.world().env.scheduler.advance_to(now);
+        needs_engine = next_event_at <= now;
+    };
+    engine.forget_suspected_deadlock();
+    let engine = Box::new(engine);
+    DirectModeExit::MadsimTaskSpawned(PerHostModeHandover {
+        engine,
+        clock: madsim.clock,
+        spawning_task,
     })
-    .await;
+}
+
+/// Moves madsim's clock along with the world's, which fires madsim's timers. They cannot be
+/// inspected, and only madsim's executor can jump to exactly the next one.
+struct MadsimTimers {
+    clock: MadsimClock,
+    /// The reading of `clock`.
+    now: Time,
+    /// Whether a timer has woken a task.
+    are_used: bool,
+}
+
+impl MadsimTimers {
+    #[inline(always)]
+    fn advance_to(&mut self, now: Time) {
+        let waker_calls = CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls);
+        self.clock.advance(now - self.now);
+        self.now = now;
+        self.are_used |= CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls) != waker_calls;
+    }
+
+    /// Moves `now` to the event at `event_at`, or as far as a timer needs. Returns `false`, and does
+    /// nothing, if that is left to [`Self::wait_until`].
+    #[inline]
+    fn step_towards(&mut self, now: &mut Time, event_at: Time) -> bool {
+        let jump_max =
+            if self.are_used { EXACT_JUMP_MAX_NS } else { MADSIM_STEPS_MAX * MADSIM_STEP_NS };
+        if event_at.saturating_sub(*now) > jump_max {
+            return false;
+        }
+        while event_at.saturating_sub(self.now) > MADSIM_STEP_NS {
+            *now = (*now).max(self.now + MADSIM_STEP_NS);
+            self.advance_to(*now);
+            if self.are_used {
+                return true;
+            }
+        }
+        *now = (*now).max(event_at.saturating_add(JUMP_OVERSHOOT_NS));
+        true
+    }
+
+    /// Yields to madsim until `deadline`, or until one of its timers wakes a task.
+    async fn wait_until(&mut self, deadline: Time) {
+        let waker_calls = CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls);
+        let mut is_armed = false;
+        poll_fn(|cx| {
+            if std::mem::replace(&mut is_armed, true) {
+                CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
+                return Poll::Ready(());
+            }
+            self.clock.wake_at(deadline, cx.waker());
+            CURRENT_RUN_QUEUE.with_borrow_mut(|queue| queue.register_executor_waker(cx.waker()));
+            Poll::Pending
+        })
+        .await;
+        self.now = self.clock.now();
+        self.are_used |= CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls) != waker_calls;
+    }
 }

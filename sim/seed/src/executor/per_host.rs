@@ -1,8 +1,8 @@
 //! Per-host mode: each host is a madsim node, so that madsim tasks pause and die with their host.
 //!
 //! Each node has one worker, a madsim task that polls that host's tasks, so whatever they spawn
-//! belongs to the node. After a poll the worker picks the next runner and wakes that runner's
-//! worker. madsim interleaves the workers with the tasks that node code spawned, and advances the
+//! belongs to the node. After a poll the worker picks the next runner, the engine or a task, and
+//! wakes its worker. madsim interleaves the workers with the tasks that node code spawned, and advances the
 //! clock.
 //!
 //! Two more nodes belong to no host. The engine's node also handles wakeups of tasks that cannot be
@@ -20,13 +20,13 @@ use madsim::task::NodeId;
 
 use super::direct::PerHostModeHandover;
 use super::nodes::{create_madsim_node, disable_net_and_fs, kill_node_tasks};
-use super::poll::poll_runner;
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
 use crate::panics::{CaughtPanic, catch_madsim_task_panic, run_as_simulator_code};
-use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, RunnableId};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 use crate::shared::RunHandle;
+use crate::task::poll_task;
 use crate::world::{EngineEvent, World};
 
 mod spin;
@@ -43,10 +43,8 @@ pub(super) fn run_in_per_host_mode(
 ) -> (Box<EngineReport>, Vec<NodeId>) {
     let hosts = shared.world().env.hosts.len();
     let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_madsim_node(runtime).id()).collect();
-    let owner = spawned
-        .spawning_runner
-        .task_id()
-        .map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
+    let owner =
+        spawned.spawning_task.map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
     ids.insert(owner, first.id());
     disable_net_and_fs(runtime, shared);
     runtime.handle().resume(first.id());
@@ -90,6 +88,13 @@ fn handle_panic(
     }
 }
 
+/// What a worker polls.
+#[derive(Clone, Copy)]
+enum Runner {
+    Engine,
+    Task(u64),
+}
+
 /// A madsim node, with the host state that was last mirrored to it.
 struct MadsimNode {
     id: NodeId,
@@ -110,9 +115,9 @@ struct PerHostDispatcher {
     /// The hosts by number, then the engine's node, then the timekeeper's.
     nodes: Vec<MadsimNode>,
     /// The runner to poll next, set while its worker waits to be polled.
-    next_to_poll: Option<RunnableId>,
-    /// The engine's alarms that madsim has a timer for.
-    alarms_with_timers: BTreeSet<Time>,
+    next_to_poll: Option<Runner>,
+    /// The times of the events that madsim has a timer for.
+    event_times_with_timers: BTreeSet<Time>,
     spin_detector: LivelockDetector,
     report: Option<Box<EngineReport>>,
     /// Wakes the future that waits for the report.
@@ -148,7 +153,7 @@ impl PerHostDispatcher {
                 clock,
                 nodes,
                 next_to_poll: None,
-                alarms_with_timers: BTreeSet::new(),
+                event_times_with_timers: BTreeSet::new(),
                 report: None,
                 main_waker: Waker::noop().clone(),
             })
@@ -194,12 +199,17 @@ impl PerHostDispatcher {
         // is polled.
         let clock = shared.world().env.scheduler.replace_madsim_clock(None);
         self.sync_nodes_with_hosts();
-        if let Some(runnable) =
-            self.next_to_poll.filter(|runnable| self.node_index_for_runner(*runnable) == node)
+        if let Some(runner) =
+            self.next_to_poll.filter(|runner| self.node_index_for_runner(*runner) == node)
         {
             self.next_to_poll = None;
-            if let Some(report) = poll_runner(shared, &mut self.engine, runnable) {
-                return self.finish_run(report);
+            match runner {
+                Runner::Task(id) => poll_task(shared, id),
+                Runner::Engine => {
+                    if let Some(report) = self.engine.poll() {
+                        return self.finish_run(report);
+                    }
+                }
             }
             self.sync_nodes_with_hosts();
         }
@@ -214,33 +224,39 @@ impl PerHostDispatcher {
         }
     }
 
-    /// Wakes the worker of the next runner. If no runner is ready, sets a timer for the engine's
-    /// alarm.
-    fn wake_next_worker(&mut self) {
-        if self.next_to_poll.is_none() && !CURRENT_RUN_QUEUE.with_borrow(RunQueue::is_empty) {
-            self.next_to_poll = Some(CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random));
+    /// The engine if it has work, and otherwise a random ready task.
+    fn pick_runner(&self) -> Option<Runner> {
+        let world = self.run_handle.world();
+        if world.needs_engine() || self.engine.is_over_poll_limit(&world) {
+            return Some(Runner::Engine);
         }
+        CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random).map(|turn| Runner::Task(turn.task))
+    }
+
+    /// Wakes the worker of the next runner. If no runner is ready, sets a timer for the next event.
+    fn wake_next_worker(&mut self) {
+        self.next_to_poll = self.next_to_poll.or_else(|| self.pick_runner());
         let node = self
             .next_to_poll
-            .map_or(self.timekeeper_node_index(), |runnable| self.node_index_for_runner(runnable));
+            .map_or(self.timekeeper_node_index(), |runner| self.node_index_for_runner(runner));
         // A worker that has not been polled yet is about to be.
         let Some(worker) = &self.nodes[node].worker_waker else { return };
         if self.next_to_poll.is_some() {
             return worker.wake_by_ref();
         }
-        let world = self.run_handle.world();
-        while self.alarms_with_timers.first().is_some_and(|at| *at <= world.now()) {
-            self.alarms_with_timers.pop_first();
+        let mut world = self.run_handle.world();
+        while self.event_times_with_timers.first().is_some_and(|at| *at <= world.now()) {
+            self.event_times_with_timers.pop_first();
         }
-        let alarm = world.env.scheduler.next_engine_alarm().expect("every phase has a deadline");
-        if self.alarms_with_timers.insert(alarm) {
-            self.clock.wake_at(alarm, worker);
+        let next_event_at = world.env.scheduler.next_event_time();
+        if self.event_times_with_timers.insert(next_event_at) {
+            self.clock.wake_at(next_event_at, worker);
         }
     }
 
     /// The node on which the runner is polled.
-    fn node_index_for_runner(&self, runnable: RunnableId) -> usize {
-        let Some(id) = runnable.task_id() else { return self.engine_node_index() };
+    fn node_index_for_runner(&self, runner: Runner) -> usize {
+        let Runner::Task(id) = runner else { return self.engine_node_index() };
         let world = self.run_handle.world();
         let task = world.env.scheduler.task(id);
         if task.is_done() || self.nodes[task.host()].is_paused {

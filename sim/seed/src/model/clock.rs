@@ -81,10 +81,12 @@ impl HostClock {
             return if ahead == 0 { self.anchor_time } else { Time::MAX };
         }
         let millionths = u128::from(ahead) * u128::from(PPM_SCALE);
-        let ns = millionths
-            .saturating_sub(u128::from(self.anchor_mono_fraction))
-            .div_ceil(self.tick_rate_ppm());
-        self.anchor_time.saturating_add(u64::try_from(ns).unwrap_or(u64::MAX))
+        let millionths = millionths.saturating_sub(u128::from(self.anchor_mono_fraction));
+        let ns = match u64::try_from(millionths) {
+            Ok(millionths) => millionths.div_ceil(self.tick_rate_ppm() as u64),
+            Err(_) => u64::try_from(millionths.div_ceil(self.tick_rate_ppm())).unwrap_or(u64::MAX),
+        };
+        self.anchor_time.saturating_add(ns)
     }
 
     /// How much the clocks run fast, in parts per million.

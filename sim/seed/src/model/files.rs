@@ -164,6 +164,12 @@ impl Files {
         from.map(|(name, _)| name).take_while(|n| n.starts_with(prefix)).cloned().collect()
     }
 
+    /// The total length of the files whose names start with `prefix`.
+    pub(crate) fn total_len_with_prefix(&self, prefix: &str) -> u64 {
+        let from = self.dir_entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        from.take_while(|(name, _)| name.starts_with(prefix)).map(|(_, file)| self.len(*file)).sum()
+    }
+
     /// Starts an fsync of a file, which covers everything written so far.
     pub fn sync_begin(&self, file: FileNo) -> SyncMark {
         SyncMark {

@@ -198,6 +198,9 @@ impl Link {
     /// Returns the number of consecutive losses. The probability of at least `n` is the product of
     /// the loss rates at the first `n` attempts.
     fn consecutive_losses(&self, now: Time, sample: u64) -> u32 {
+        if self.lossy.is_empty() && self.law.loss.0 == 0 {
+            return 0;
+        }
         let mut threshold: u128 = 1 << 64;
         let mut at: Time = now;
         for n in 0..=MAX_RETRANSMISSIONS {

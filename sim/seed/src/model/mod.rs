@@ -56,6 +56,10 @@ pub(crate) fn transfer_ns(bytes: u64, rate: host::unit::Rate) -> u64 {
     if rate.0 == 0 {
         return 0;
     }
+    // A 128-bit division is slow, and only needed beyond 18 GB.
+    if let Some(byte_ns) = bytes.checked_mul(1_000_000_000) {
+        return byte_ns.div_ceil(rate.0);
+    }
     let ns = (u128::from(bytes) * 1_000_000_000).div_ceil(u128::from(rate.0));
     u64::try_from(ns).unwrap_or(u64::MAX)
 }

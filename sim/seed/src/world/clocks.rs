@@ -118,6 +118,7 @@ impl Clock {
     }
 
     /// The monotonic clock as the node reads it.
+    #[inline]
     pub fn read_mono(&self, env: &mut Env) -> Mono {
         self.count_rate_fault_effect(env);
         env.faults.count_effect(self.resolutions_ns.latest_plan_entry());

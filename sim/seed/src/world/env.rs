@@ -48,7 +48,21 @@ impl Env {
     ) -> Env {
         let hosts = Hosts::new(nodes, clients);
         let scheduler = Scheduler::new(hosts.len());
-        Env { profile, rng_streams, hosts, scheduler, faults, ..Env::default() }
+        // The default profile is parsed from text, which would be a tenth of a short run.
+        Env {
+            profile,
+            rng_streams,
+            hosts,
+            scheduler,
+            faults,
+            stats: RunStats::default(),
+            termination: RunStopState::default(),
+            digest: Digest::default(),
+            event_outbox: KernelEventOutbox::default(),
+            observer: OptionalObserver::default(),
+            attachment: None,
+            notes: Vec::new(),
+        }
     }
 
     #[inline]

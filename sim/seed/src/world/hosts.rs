@@ -85,8 +85,8 @@ impl Hosts {
         let member = |(id, name): (u64, &str)| Member {
             id,
             name: name.to_string(),
-            peer_addr: Addr(format!("{name}:7000")),
-            client_addr: Addr(format!("{name}:8000")),
+            peer_addr: Addr([name, ":7000"].concat()),
+            client_addr: Addr([name, ":8000"].concat()),
         };
         let me = if self.is_node(host) { host as u64 + 1 } else { 0 };
         Members { me, all: (1..).zip(self.names()).take(self.node_count).map(member).collect() }

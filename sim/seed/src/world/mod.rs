@@ -58,7 +58,7 @@ pub(crate) use observation::{OptionalObserver, RequestKind, TracingWaker};
 use progress::RunStatus;
 pub(crate) use scheduled_event::{EngineEvent, ScheduledEvent};
 pub(crate) use scheduler::TaskFuture;
-use scheduler::WaitReason;
+use scheduler::{CompletedRequest, FreedRequest, WaitReason};
 pub(crate) use snapshot_types::LastEventByKind;
 pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
@@ -106,6 +106,18 @@ impl World {
             + self.storage.simulator_memory_bytes()
     }
 
+    /// Whether an event is due, or the last poll has left something for the engine to process.
+    #[inline]
+    pub(crate) fn needs_engine(&self) -> bool {
+        self.env.scheduler.has_due_event() || self.has_deferred_work()
+    }
+
+    /// Whether there are events for the history, or futures to drop.
+    #[inline]
+    pub(crate) fn has_deferred_work(&self) -> bool {
+        !self.env.event_outbox.is_empty() || self.env.scheduler.has_discarded_futures()
+    }
+
     /// Passes a due event to the component that handles it. An engine event is returned to the
     /// caller.
     #[inline]
@@ -132,14 +144,17 @@ impl World {
     }
 
     /// Takes the outcome of a request and frees it, or registers `waker` for its completion.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn poll_request(
         &mut self,
         ticket: Ticket,
         waker: &Waker,
     ) -> Poll<io::Result<OpOutput>> {
-        let outcome = ready!(self.env.scheduler.poll_request(ticket, waker));
-        self.free_request(ticket);
+        let CompletedRequest { outcome, freed } =
+            ready!(self.env.scheduler.poll_request(ticket, waker));
+        if freed.held_thread_id.is_some() {
+            self.release_request_resources(ticket, freed);
+        }
         Poll::Ready(outcome)
     }
 
@@ -147,7 +162,12 @@ impl World {
     /// polled before the current poll ends, so the closure that runs after a hold still has
     /// exclusive use of the thread.
     pub(crate) fn free_request(&mut self, ticket: Ticket) {
-        let Some(freed) = self.env.scheduler.free_request(ticket) else { return };
+        if let Some(freed) = self.env.scheduler.free_request(ticket) {
+            self.release_request_resources(ticket, freed);
+        }
+    }
+
+    fn release_request_resources(&mut self, ticket: Ticket, freed: FreedRequest) {
         if let Some(thread) = freed.held_thread_id {
             if matches!(freed.wait_reason, Some(WaitReason::CpuWork(_))) {
                 self.cpus.cancel_work(&mut self.env, freed.host, thread, ticket);

@@ -51,8 +51,8 @@ impl RunStats {
         self.cpu_work_kinds.insert(kind);
     }
 
-    pub fn count_trace_bytes(&mut self, bytes: u64) {
-        self.trace_bytes += bytes;
+    pub fn set_trace_bytes(&mut self, bytes: u64) {
+        self.trace_bytes = bytes;
     }
 
     pub fn totals(&self) -> &RunTotals {

@@ -20,6 +20,12 @@ impl RunStopState {
         self.stop_requested
     }
 
+    /// Whether a livelock or a panic waits to be reported.
+    #[inline]
+    pub fn has_failure(&self) -> bool {
+        self.livelock_message.is_some() || self.panic_message.is_some()
+    }
+
     pub fn has_livelock(&self) -> bool {
         self.livelock_message.is_some()
     }

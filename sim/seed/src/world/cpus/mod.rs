@@ -15,7 +15,7 @@ mod cores;
 mod thread;
 
 use host::Work;
-use host::arm::{OpOutput, Ticket};
+use host::arm::Ticket;
 use host::unit::Ratio;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -77,8 +77,21 @@ impl Cpus {
 
     /// Whether the task may be polled now. If not, the task is queued and woken again when it may
     /// be able to run.
-    #[inline]
+    #[inline(always)]
     pub fn admit_or_enqueue_task(&mut self, env: &mut Env, task: u64) -> bool {
+        let host = env.scheduler.task(task).host();
+        let state = &self.threads_by_host[host];
+        let thread = &state.threads[env.scheduler.task(task).thread() as usize];
+        let may_be_delayed = env.hosts[host].is_paused_or_in_gc()
+            || thread.is_held_by_other(task)
+            || !state.stalled_name_hashes.is_empty()
+            || !state.cpu_steal_faults.is_empty()
+            || !env.profile.hardware.thread_wake.is_zero();
+        !may_be_delayed || self.admit_unless_delayed(env, task)
+    }
+
+    #[inline(never)]
+    fn admit_unless_delayed(&mut self, env: &mut Env, task: u64) -> bool {
         let host = env.scheduler.task(task).host();
         let id = env.scheduler.task(task).thread();
         let HostThreads { threads, cpu_steal_faults, stalled_name_hashes } =
@@ -121,18 +134,25 @@ impl Cpus {
         true
     }
 
-    /// Holds a thread, and a core, for the CPU time of `work`.
-    pub fn submit_work(&mut self, env: &mut Env, host: usize, thread: u32, work: Work) -> Ticket {
+    /// Holds a thread, and a core, for the CPU time of `work`. Returns `None` if that is zero.
+    #[inline]
+    pub fn submit_work(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        thread: u32,
+        work: Work,
+    ) -> Option<Ticket> {
         assert!(env.scheduler.current_task().is_some(), "{}", unsupported::THREAD_RUN_UNSUPPORTED);
         let demand_ns = env.profile.price(work);
         if demand_ns == 0 {
-            return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
+            return None;
         }
         env.stats.record_cpu_work_kind(work.kind);
         self.acquire_thread(env, host, thread);
         let ticket = env.scheduler.open_request(host, WaitReason::CpuWork(thread));
         self.cores.submit_work(&mut env.scheduler, host, thread, ticket, demand_ns);
-        ticket
+        Some(ticket)
     }
 
     /// Holds a thread, and no core, until the request is freed.

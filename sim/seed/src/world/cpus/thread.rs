@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
 use crate::draw::{JitterStream, hash_pair};
-use crate::ready::RunnableId;
+use crate::ready::wake_task;
 use crate::world::env::Env;
 use crate::world::scheduler::Scheduler;
 
@@ -74,7 +74,7 @@ impl Thread {
     pub fn wake_waiting_tasks(&mut self, scheduler: &mut Scheduler) {
         for task in std::mem::take(&mut self.waiting_tasks) {
             scheduler.task_mut(task).set_queued_on_thread(false);
-            RunnableId::for_task(task).wake();
+            wake_task(task);
         }
     }
 
@@ -83,7 +83,7 @@ impl Thread {
         let Some((holder, _)) = self.holder else { return self.wake_waiting_tasks(scheduler) };
         self.waiting_tasks.retain(|task| *task != holder);
         if scheduler.task_mut(holder).set_queued_on_thread(false) {
-            RunnableId::for_task(holder).wake();
+            wake_task(holder);
         }
     }
 

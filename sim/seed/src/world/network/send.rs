@@ -15,7 +15,9 @@ use crate::world::scheduled_event::NetworkEvent;
 use crate::world::scheduler::WaitReason;
 
 impl Network {
-    /// Submits a send request, which completes once the window has room for the message.
+    /// Submits a send request, which completes once the window has room for the message. Returns
+    /// `None` if it has room now.
+    #[inline]
     pub fn submit_send(
         &mut self,
         env: &mut Env,
@@ -23,13 +25,11 @@ impl Network {
         end: usize,
         class: IoClass,
         body: Chunks,
-    ) -> Ticket {
+    ) -> Option<Ticket> {
         if let Some(kind) = self.endpoints[end].send_error() {
-            return env.scheduler.open_completed_request(host, Err(kind.into()));
+            return Some(env.scheduler.open_completed_request(host, Err(kind.into())));
         }
-        let Some(body) = self.send_if_window_allows(env, end, class, body) else {
-            return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
-        };
+        let body = self.send_if_window_allows(env, end, class, body)?;
         let packet = self.endpoints[end].build_packet(env, class, body);
         let ticket = env.scheduler.open_request(host, WaitReason::Send(end));
         self.buffered_bytes += packet.payload_len();
@@ -39,7 +39,7 @@ impl Network {
         }
         e.send_queue.push_back((Some(ticket), packet));
         self.arm_zero_window_timeout(env, end);
-        ticket
+        Some(ticket)
     }
 
     pub fn try_send(

@@ -1,11 +1,18 @@
 //! The queue of scheduled events, ordered by time. Within an instant, planned faults fire last, and
-//! other ties are broken by insertion order. The heap holds only keys, because events are large.
+//! other ties are broken by insertion order.
+//!
+//! Most events are due within microseconds, while most of those that are queued at any time are
+//! distant timeouts. The two kinds have separate heaps, so the frequent ones are sorted among only
+//! a few others. The heaps hold only keys, because events are large.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 use crate::Time;
 use crate::world::scheduled_event::ScheduledEvent;
+
+/// An event that is due within this time goes into the heap of near events.
+const NEAR_HORIZON_NS: Time = 5_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct EventKey {
@@ -16,6 +23,7 @@ struct EventKey {
 }
 
 impl Ord for EventKey {
+    #[inline]
     fn cmp(&self, other: &EventKey) -> Ordering {
         let packed = |key: &EventKey| u128::from(key.due_at) << 64 | u128::from(key.tie_breaker);
         packed(self).cmp(&packed(other))
@@ -23,6 +31,7 @@ impl Ord for EventKey {
 }
 
 impl PartialOrd for EventKey {
+    #[inline]
     fn partial_cmp(&self, other: &EventKey) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -30,7 +39,10 @@ impl PartialOrd for EventKey {
 
 #[derive(Default)]
 pub(super) struct EventQueue {
-    keys: BinaryHeap<Reverse<EventKey>>,
+    /// The earliest event, which is in neither heap.
+    first: Option<EventKey>,
+    near: BinaryHeap<Reverse<EventKey>>,
+    distant: BinaryHeap<Reverse<EventKey>>,
     slots: Vec<Option<ScheduledEvent>>,
     free_slots: Vec<usize>,
     push_count: u64,
@@ -39,37 +51,75 @@ pub(super) struct EventQueue {
 }
 
 impl EventQueue {
-    pub fn push(&mut self, due_at: Time, event: ScheduledEvent) {
+    #[inline(always)]
+    pub fn push(&mut self, now: Time, due_at: Time, event: ScheduledEvent) {
         self.push_count += 1;
         self.foreground_count += usize::from(!event.is_bookkeeping());
         let tie_breaker = u64::from(event.is_fault_begin()) << 63 | self.push_count;
-        let slot = self.free_slots.pop().unwrap_or_else(|| {
-            self.slots.push(None);
-            self.slots.len() - 1
-        });
-        self.slots[slot] = Some(event);
-        self.keys.push(Reverse(EventKey { due_at, tie_breaker, slot }));
+        let slot = self.free_slots.pop().unwrap_or_else(|| self.add_slot());
+        self.slots[slot].get_or_insert(event);
+        self.push_key(now, due_at, tie_breaker, slot);
     }
 
+    #[cold]
+    fn add_slot(&mut self) -> usize {
+        self.slots.push(None);
+        self.slots.len() - 1
+    }
+
+    fn push_key(&mut self, now: Time, due_at: Time, tie_breaker: u64, slot: usize) {
+        let mut key = EventKey { due_at, tie_breaker, slot };
+        let Some(first) = &mut self.first else { return self.first = Some(key) };
+        if key < *first {
+            std::mem::swap(first, &mut key);
+        }
+        // The former first event would only return to the top of the distant heap.
+        let is_near = key.due_at.saturating_sub(now) <= NEAR_HORIZON_NS
+            || self.distant.peek().is_some_and(|Reverse(distant)| key < *distant);
+        if is_near { &mut self.near } else { &mut self.distant }.push(Reverse(key));
+    }
+
+    /// The time of the earliest event.
+    #[inline]
     pub fn peek_time(&self) -> Option<Time> {
-        self.keys.peek().map(|key| key.0.due_at)
+        self.first.map(|key| key.due_at)
     }
 
+    /// The earliest event.
+    #[inline]
+    pub fn peek(&self) -> Option<&ScheduledEvent> {
+        self.slots[self.first?.slot].as_ref()
+    }
+
+    #[inline(always)]
     pub fn pop(&mut self) -> Option<(Time, ScheduledEvent)> {
-        let Reverse(EventKey { due_at, slot, .. }) = self.keys.pop()?;
-        let event = self.slots[slot].take()?;
+        let EventKey { due_at, slot, .. } = self.first?;
+        self.advance_first();
         self.free_slots.push(slot);
+        let event = self.slots[slot].take()?;
         self.foreground_count -= usize::from(!event.is_bookkeeping());
         Some((due_at, event))
     }
 
+    /// Replaces the first key with the earliest one in the heaps.
+    fn advance_first(&mut self) {
+        // `Reverse` makes the earlier key the greater one, and `None` is less than both.
+        let is_near = self.near.peek() > self.distant.peek();
+        self.first =
+            if is_near { &mut self.near } else { &mut self.distant }.pop().map(|key| key.0);
+    }
+
     /// Drops the events that match, which must all be bookkeeping.
     pub fn drop_bookkeeping_events_if(&mut self, predicate: impl Fn(&ScheduledEvent) -> bool) {
-        self.keys.retain(|Reverse(key)| {
-            let removed = self.slots[key.slot].take_if(|event| predicate(event)).is_some();
-            self.free_slots.extend(removed.then_some(key.slot));
-            !removed
-        });
+        self.near.extend(self.first.map(Reverse));
+        for heap in [&mut self.near, &mut self.distant] {
+            heap.retain(|Reverse(key)| {
+                let removed = self.slots[key.slot].take_if(|event| predicate(event)).is_some();
+                self.free_slots.extend(removed.then_some(key.slot));
+                !removed
+            });
+        }
+        self.advance_first();
     }
 
     pub fn has_only_bookkeeping(&self) -> bool {
@@ -93,8 +143,11 @@ mod tests {
             let mut queue = EventQueue::default();
             let mut expected = Vec::new();
             for (index, (at, fires)) in events.into_iter().enumerate() {
+                // Equal times end up in both heaps, depending on when they are pushed.
+                let at = at * NEAR_HORIZON_NS / 2;
+                let now = index as u64 % 3 * NEAR_HORIZON_NS / 2;
                 let fire = EngineEvent::FaultBegin { plan_entry: index, trigger_host: None };
-                queue.push(at, if fires { fire.into() } else { ScheduledEvent::CoresDue(index) });
+                queue.push(now, at, if fires { fire.into() } else { ScheduledEvent::CoresDue(index) });
                 expected.extend((!(fires && dropped)).then_some((at, fires, index)));
             }
             queue.drop_bookkeeping_events_if(|event| dropped && event.is_fault_event());

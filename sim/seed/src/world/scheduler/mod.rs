@@ -1,8 +1,6 @@
 //! The scheduler: virtual time, scheduled events, tasks, and the requests that tasks wait for.
 //!
-//! The engine handles the events that are due and then sleeps until its next alarm. Alarms are
-//! never cancelled, so the alarm of a dropped event causes a spurious wake-up. `crate::ready`
-//! decides which ready task runs next.
+//! The engine handles the events that are due. `crate::ready` decides which ready task runs next.
 
 mod event_queue;
 mod requests;
@@ -18,10 +16,10 @@ use host::arm::{OpOutput, Ticket};
 use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, RunnableId};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, wake_task};
 use event_queue::EventQueue;
 use requests::RequestTable;
-pub(crate) use requests::{FreedRequest, PendingRequest, WaitReason};
+pub(crate) use requests::{CompletedRequest, FreedRequest, PendingRequest, WaitReason};
 pub(crate) use task::{Task, TaskFuture};
 
 /// The tasks of one host.
@@ -41,11 +39,6 @@ pub(crate) struct Scheduler {
     /// time.
     madsim_clock: Option<MadsimClock>,
     event_queue: EventQueue,
-    /// The engine's wake-up times, in descending order.
-    engine_alarm_times: Vec<Time>,
-    /// An event scheduled before this time needs a new alarm. No alarm is needed before the
-    /// engine's first step.
-    next_alarm_time: Time,
     requests: RequestTable,
     /// Indexed by task id.
     tasks: Vec<Task>,
@@ -70,12 +63,9 @@ impl Scheduler {
         self.now
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn schedule(&mut self, at: Time, event: impl Into<ScheduledEvent>) {
-        self.event_queue.push(at, event.into());
-        if at < self.next_alarm_time {
-            self.arm_engine_alarm(at);
-        }
+        self.event_queue.push(self.now, at, event.into());
     }
 
     #[inline]
@@ -88,33 +78,27 @@ impl Scheduler {
         self.schedule(self.now, EngineEvent::AdvancePhase);
     }
 
-    fn arm_engine_alarm(&mut self, at: Time) {
-        self.next_alarm_time = at;
-        if at <= self.now {
-            return RunnableId::ENGINE.wake();
-        }
-        let later = self.engine_alarm_times.iter().rposition(|alarm| *alarm >= at);
-        if later.is_none_or(|later| self.engine_alarm_times[later] != at) {
-            self.engine_alarm_times.insert(later.map_or(0, |later| later + 1), at);
-        }
+    #[inline]
+    pub fn has_due_event(&self) -> bool {
+        self.event_queue.peek_time().is_some_and(|at| at <= self.now)
     }
 
-    /// Lets events wake the engine from now on. Called at the start of the engine's first step.
-    pub fn enable_engine_alarms(&mut self) {
-        self.next_alarm_time = Time::MAX;
-    }
-
-    /// The engine's next wake-up time.
-    pub fn next_engine_alarm(&self) -> Option<Time> {
-        self.engine_alarm_times.last().copied()
+    /// The time of the next event. The timers of abandoned sleeps that precede it are dropped: most
+    /// timeouts never expire, and the clock need not stop for them.
+    #[inline]
+    pub fn next_event_time(&mut self) -> Time {
+        while let Some(ScheduledEvent::Timer(ticket)) = self.event_queue.peek()
+            && !self.is_pending(*ticket)
+        {
+            self.event_queue.pop();
+        }
+        self.event_queue.peek_time().expect("every phase has a deadline")
     }
 
     /// Advances the time. The time never changes during an executor step.
+    #[inline]
     pub fn advance_to(&mut self, now: Time) {
         self.now = now;
-        while self.engine_alarm_times.pop_if(|alarm| *alarm <= now).is_some() {
-            RunnableId::ENGINE.wake();
-        }
     }
 
     /// Makes the time follow madsim's clock, or stops following it if `clock` is `None`. Returns
@@ -139,15 +123,10 @@ impl Scheduler {
         CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::wake_executor);
     }
 
-    /// Removes and returns the next due event, with its scheduled time. If no event is due, arms
-    /// the engine's alarm.
+    /// Removes and returns the next due event, with its scheduled time.
+    #[inline]
     pub fn pop_due_event(&mut self) -> Option<(Time, ScheduledEvent)> {
-        match self.event_queue.peek_time() {
-            Some(at) if at <= self.now => return self.event_queue.pop(),
-            Some(at) => self.arm_engine_alarm(at),
-            None => self.next_alarm_time = Time::MAX,
-        }
-        None
+        if self.has_due_event() { self.event_queue.pop() } else { None }
     }
 
     /// Drops all scheduled events of planned faults.
@@ -169,6 +148,7 @@ impl Scheduler {
 /// Requests.
 impl Scheduler {
     /// Creates a pending request for the current task.
+    #[inline]
     pub fn open_request(&mut self, host: usize, reason: WaitReason) -> Ticket {
         self.requests.insert_pending(host, self.current_task.unwrap_or(u64::MAX), reason)
     }
@@ -178,11 +158,13 @@ impl Scheduler {
         self.requests.insert_completed(host, self.current_task.unwrap_or(u64::MAX), outcome)
     }
 
+    #[inline]
     pub fn is_pending(&self, ticket: Ticket) -> bool {
         self.requests.get_pending(ticket).is_some()
     }
 
     /// Completes a request and wakes its task. Does nothing if the request is no longer pending.
+    #[inline]
     pub fn complete_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
         if let Some(id) = self.requests.complete(ticket, outcome)
             && let Some(task) = self.tasks.get_mut(id as usize)
@@ -204,14 +186,9 @@ impl Scheduler {
         }
     }
 
-    /// Takes the outcome of a request, or registers `waker` if it is pending. The caller must free
-    /// a completed request.
-    #[inline]
-    pub(super) fn poll_request(
-        &mut self,
-        ticket: Ticket,
-        waker: &Waker,
-    ) -> Poll<io::Result<OpOutput>> {
+    /// Frees a completed request and returns its outcome, or registers `waker` if it is pending.
+    #[inline(always)]
+    pub(super) fn poll_request(&mut self, ticket: Ticket, waker: &Waker) -> Poll<CompletedRequest> {
         let task = self.current_task.filter(|_| waker.data().addr() == self.current_waker_addr);
         self.requests.poll(ticket, task, waker)
     }
@@ -290,11 +267,11 @@ impl Scheduler {
         host: usize,
         thread: (u32, &'static str),
         name: &'static str,
-        body: impl FnOnce(RunnableId) -> TaskFuture,
+        body: impl FnOnce(u64) -> TaskFuture,
     ) -> u64 {
         let id = self.tasks.len() as u64;
-        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.add_task(RunnableId::for_task(id)));
-        self.tasks.push(Task::new(host, thread, name, body(RunnableId::for_task(id))));
+        CURRENT_RUN_QUEUE.with_borrow_mut(|ready| ready.add_task(id));
+        self.tasks.push(Task::new(host, thread, name, body(id)));
         self.host_tasks[host].live_ids.insert(id);
         self.host_tasks[host].spawn_count += 1;
         id
@@ -338,9 +315,10 @@ impl Scheduler {
     /// time. If the task is being polled, its future is dropped at that last wake-up instead.
     pub(super) fn discard_task(&mut self, id: u64) {
         self.discarded_futures.extend(self.tasks[id as usize].take_future());
-        RunnableId::for_task(id).wake();
+        wake_task(id);
     }
 
+    #[inline]
     pub fn has_discarded_futures(&self) -> bool {
         !self.discarded_futures.is_empty()
     }

@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 use host::Mono;
 use host::arm::{OpOutput, Ticket};
 
-use crate::ready::RunnableId;
+use crate::ready::wake_task;
 
 /// The reason why a request is pending. Deadlock reports include it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,12 @@ pub(crate) struct FreedRequest {
     pub held_thread_id: Option<u32>,
 }
 
+/// The outcome of a request that has completed and been freed.
+pub(crate) struct CompletedRequest {
+    pub outcome: io::Result<OpOutput>,
+    pub freed: FreedRequest,
+}
+
 #[derive(Default)]
 enum RequestState {
     #[default]
@@ -75,20 +81,22 @@ struct RequestSlot {
 }
 
 impl RequestSlot {
-    #[inline]
-    fn free(&mut self) -> FreedRequest {
+    /// Frees the slot, and returns its last state.
+    #[inline(always)]
+    fn free(&mut self) -> (RequestState, FreedRequest) {
         self.generation = self.generation.wrapping_add(1);
+        let state = std::mem::take(&mut self.state);
+        let wait_reason =
+            if let RequestState::Pending(reason) = state { Some(reason) } else { None };
+        let held_thread_id = self.occupied_thread.take();
+        (state, FreedRequest { host: self.host, task: self.task, wait_reason, held_thread_id })
+    }
+
+    /// Frees the slot of a request whose outcome is not needed.
+    fn abandon(&mut self) -> FreedRequest {
         self.waiter = None;
         self.scheduled_outcome = None;
-        let wait_reason =
-            if let RequestState::Pending(reason) = self.state { Some(reason) } else { None };
-        self.state = RequestState::Free;
-        FreedRequest {
-            host: self.host,
-            task: self.task,
-            wait_reason,
-            held_thread_id: self.occupied_thread.take(),
-        }
+        self.free().1
     }
 }
 
@@ -104,6 +112,7 @@ pub(super) struct RequestTable {
 }
 
 impl RequestTable {
+    #[inline(always)]
     pub fn insert_pending(&mut self, host: usize, task: u64, reason: WaitReason) -> Ticket {
         let held_thread = match reason {
             WaitReason::CpuWork(thread) | WaitReason::BlockedThread(thread) => Some(thread),
@@ -121,7 +130,7 @@ impl RequestTable {
         self.insert(host, task, RequestState::Done(outcome), None)
     }
 
-    #[inline]
+    #[inline(always)]
     fn insert(
         &mut self,
         host: usize,
@@ -129,11 +138,12 @@ impl RequestTable {
         state: RequestState,
         held_thread: Option<u32>,
     ) -> Ticket {
-        let index = self.free_slots.pop().unwrap_or_else(|| {
-            self.slots.push(RequestSlot::default());
-            self.slots.len() - 1
-        });
+        let index = self.free_slots.pop().unwrap_or_else(|| self.add_slot());
         let slot = &mut self.slots[index];
+        assert!(
+            matches!(slot.state, RequestState::Free),
+            "the free list has a slot that is in use"
+        );
         slot.host = host;
         slot.task = task;
         slot.state = state;
@@ -141,20 +151,29 @@ impl RequestTable {
         self.ticket_at(index)
     }
 
+    #[cold]
+    fn add_slot(&mut self) -> usize {
+        self.slots.push(RequestSlot::default());
+        self.slots.len() - 1
+    }
+
     /// The number of slots, free or not.
     pub fn slot_count(&self) -> usize {
         self.slots.len()
     }
 
+    #[inline]
     pub fn ticket_at(&self, index: usize) -> Ticket {
         u64::from(self.slots[index].generation) << 32 | index as u64
     }
 
+    #[inline]
     fn slot_mut(&mut self, ticket: Ticket) -> Option<&mut RequestSlot> {
         let slot = self.slots.get_mut(slot_index(ticket))?;
         (u64::from(slot.generation) == ticket >> 32).then_some(slot)
     }
 
+    #[inline]
     pub fn get_pending(&self, ticket: Ticket) -> Option<PendingRequest> {
         let slot = self.slots.get(slot_index(ticket))?;
         match slot.state {
@@ -166,12 +185,13 @@ impl RequestTable {
     }
 
     /// Completes a pending request. If that wakes a waiter, returns the task that made the request.
+    #[inline]
     pub fn complete(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) -> Option<u64> {
         let slot =
             self.slot_mut(ticket).filter(|slot| matches!(slot.state, RequestState::Pending(_)))?;
         slot.state = RequestState::Done(outcome);
         match slot.waiter.take()? {
-            RequestWaiter::Task(id) => RunnableId::for_task(id).wake(),
+            RequestWaiter::Task(id) => wake_task(id),
             RequestWaiter::Waker(waker) => waker.wake(),
         }
         Some(slot.task)
@@ -185,17 +205,21 @@ impl RequestTable {
         self.slot_mut(ticket)?.scheduled_outcome.take()
     }
 
-    /// Takes the outcome, or registers `waker`. `task` is set if `waker` is that task's own waker.
-    #[inline]
+    /// Frees a completed request, or registers `waker`. `task` is set if `waker` is that task's own
+    /// waker.
+    #[inline(always)]
     pub fn poll(
         &mut self,
         ticket: Ticket,
         task: Option<u64>,
         waker: &Waker,
-    ) -> Poll<io::Result<OpOutput>> {
+    ) -> Poll<CompletedRequest> {
         let Some(slot) = self.slot_mut(ticket) else { return Poll::Pending };
-        if let RequestState::Done(outcome) = &mut slot.state {
-            return Poll::Ready(std::mem::replace(outcome, Ok(OpOutput::Unit)));
+        if matches!(slot.state, RequestState::Done(_))
+            && let (RequestState::Done(outcome), freed) = slot.free()
+        {
+            self.free_slots.push(slot_index(ticket));
+            return Poll::Ready(CompletedRequest { outcome, freed });
         }
         match (task, &mut slot.waiter) {
             (Some(task), waiter) => *waiter = Some(RequestWaiter::Task(task)),
@@ -207,7 +231,7 @@ impl RequestTable {
 
     #[inline]
     pub fn free(&mut self, ticket: Ticket) -> Option<FreedRequest> {
-        let freed = self.slot_mut(ticket)?.free();
+        let freed = self.slot_mut(ticket)?.abandon();
         self.free_slots.push(slot_index(ticket));
         Some(freed)
     }
@@ -215,7 +239,7 @@ impl RequestTable {
     pub fn free_all_of_host(&mut self, host: usize) {
         for (index, slot) in self.slots.iter_mut().enumerate() {
             if slot.host == host && !matches!(slot.state, RequestState::Free) {
-                slot.free();
+                slot.abandon();
                 self.free_slots.push(index);
             }
         }

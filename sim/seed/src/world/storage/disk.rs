@@ -121,11 +121,10 @@ impl HostFileSystem {
 
     /// The total length of the files whose names start with `prefix`.
     pub fn file_bytes_with_prefix(&self, prefix: &str) -> u64 {
-        let flat = self.files.list(prefix).into_iter().filter_map(|path| self.files.find(&path));
         let linux = self.linux.iter().flat_map(|linux| {
             linux.files_below(prefix).map(|inode| linux.files().tree()[inode].size())
         });
-        flat.map(|file| self.files.len(file)).chain(linux).sum()
+        self.files.total_len_with_prefix(prefix) + linux.sum::<u64>()
     }
 
     /// The number of files whose names start with `prefix`.
