@@ -47,6 +47,7 @@ mod plants_raft;
 mod probe;
 mod profiles;
 mod program;
+mod program_cost;
 mod program_files;
 mod program_project;
 mod program_replay;

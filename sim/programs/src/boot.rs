@@ -23,6 +23,7 @@ use crate::machine::Machine;
 use crate::net::{Network, PortHistory};
 use crate::process::{Process, exit, signal, spawn};
 use crate::sched::{BootTime, Clocks, Tasks, turn};
+use crate::tracer::affinity;
 use crate::vfs::{TmpfsContents, Vfs};
 
 /// The number of turns that are charged together.
@@ -85,6 +86,7 @@ impl Drop for Boot {
             exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
         }
         machine.tasks.cancel_all();
+        affinity::release_tracer();
         machine.vfs.mappings.drop_unmapped(machine);
         machine.host.retain_for_next_boot(KernelMemory {
             boot_time: machine.clocks.boot_time,
@@ -113,7 +115,7 @@ impl Boot {
         let vfs = Vfs::mount(&host, &launch, &tmpfs)?;
         let program = launch.into_simulated_program();
         let network = Network::new(host.clone(), tasks.clone(), ports, program.framed);
-        let machine = Machine::new(host, program, clocks, tasks, vfs, network, boot_id);
+        let machine = Machine::new(host, program, clocks, tasks, vfs, network, boot_id)?;
         Ok(Boot { machine: Rc::new(machine), tmpfs })
     }
 
@@ -123,7 +125,7 @@ impl Boot {
         let shutdown =
             shut_down_on_request(machine.clone(), first.clone(), was_asked_to_stop.clone());
         let _shutdown = machine.tasks.spawn(shutdown);
-        let mut uncharged_turns = 0;
+        let mut charged_turns = 0;
         loop {
             let next = std::future::poll_fn(|cx| {
                 machine.scheduler.poll_woken();
@@ -147,9 +149,10 @@ impl Boot {
             };
             machine.turns.update(|turns| turns + 1);
             turn::run(&Context { machine: machine.clone(), thread }, resume)?;
-            uncharged_turns += 1;
-            if uncharged_turns == TURNS_PER_CHARGE {
-                self.charge(std::mem::take(&mut uncharged_turns)).await;
+            let uncharged_turns = machine.turns.get() - charged_turns;
+            if uncharged_turns >= TURNS_PER_CHARGE {
+                charged_turns += uncharged_turns;
+                self.charge(uncharged_turns).await;
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::sched::{WaitQueue, any_notified};
 use crate::tracer::Memory;
 
 /// The longest that one unsuccessful poll takes.
-const BACK_OFF_MAX: Duration = Duration::from_millis(1);
+pub const BACK_OFF_MAX: Duration = Duration::from_millis(1);
 
 /// A thread and its host.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::io;
 use std::rc::{Rc, Weak};
 
 use host::{Host, Rng};
@@ -13,6 +14,7 @@ use crate::net::Network;
 use crate::process::Process;
 use crate::sched::futex::Futexes;
 use crate::sched::{Clocks, Scheduler, Tasks, Watchdog};
+use crate::tracer::SharedPages;
 use crate::vfs::Vfs;
 
 /// The memory that programs see.
@@ -26,6 +28,7 @@ pub struct Machine {
     pub host: Host,
     pub program: Program,
     pub clocks: Clocks,
+    pub shared_pages: SharedPages,
     pub tasks: Rc<Tasks>,
     pub scheduler: Scheduler,
     pub watchdog: Watchdog,
@@ -35,7 +38,7 @@ pub struct Machine {
     pub debugger: Debugger,
     /// Random bytes that change when the host is powered on.
     pub boot_id: [u8; 16],
-    /// The number of turns so far. No thread has run while it stays the same.
+    /// The number of turns so far, and of syscalls on the fast path. No thread has run while it stays the same.
     pub turns: Cell<u64>,
     /// The unsupported syscalls that have been reported.
     pub unsupported_syscalls: RefCell<Vec<u64>>,
@@ -54,8 +57,9 @@ impl Machine {
         vfs: Vfs,
         network: Rc<Network>,
         boot_id: [u8; 16],
-    ) -> Machine {
-        Machine {
+    ) -> io::Result<Machine> {
+        Ok(Machine {
+            shared_pages: SharedPages::new()?,
             scheduler: Scheduler::new(tasks.clone(), host.rng("turns", program.run)),
             watchdog: Watchdog::new(host.rng("spin", program.run)),
             debugger: Debugger::new(&host),
@@ -72,7 +76,7 @@ impl Machine {
             vfs,
             network,
             boot_id,
-        }
+        })
     }
 
     /// Allocates a pid or tid.

@@ -29,7 +29,7 @@ pub use address::Address;
 pub use ancillary::ControlMessage;
 pub use listen::BACKLOG_MAX;
 pub use ports::PortHistory;
-pub use socket::{Incoming, Outgoing, Socket};
+pub use socket::{Incoming, Outgoing, Preview, Socket};
 
 use crate::sched::Tasks;
 use listen::PortListeners;

@@ -58,6 +58,14 @@ pub struct Incoming {
     pub control: Vec<ControlMessage>,
 }
 
+/// What reads and writes would do now. See [`Socket::preview`].
+pub struct Preview {
+    /// The length of the unread data, or `None` if it did not fit in the buffer.
+    pub unread_len: Option<usize>,
+    /// The number of bytes that writes would accept.
+    pub send_room: usize,
+}
+
 pub struct Socket {
     pub(super) id: u64,
     pub(super) network: Rc<Network>,
@@ -241,6 +249,13 @@ impl Socket {
             }
         }
         Ok(incoming)
+    }
+
+    /// Copies the unread data to `buffer`, and leaves it unread. Returns `None` unless this is an
+    /// intact connection to another host, on which reads and writes wake no thread of this one.
+    pub fn preview(&self, buffer: &mut [u8]) -> Option<Preview> {
+        let State::Connected(stream) = &*self.state.borrow() else { return None };
+        stream.preview(buffer)
     }
 
     pub fn shutdown(&self, how: ShutdownHow) -> SysResult {

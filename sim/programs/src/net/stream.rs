@@ -6,11 +6,11 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 
 use super::options::TcpState;
 use super::tcp::TcpConnection;
-use super::{Incoming, Socket};
+use super::{Incoming, Preview, Socket};
 use crate::abi::{Errno, Events, SocketType, SysResult};
 use crate::fd::OpenFile;
 use crate::sched::WaitQueue;
@@ -170,6 +170,20 @@ impl Stream {
             self.on_read(incoming.data.len() + incoming.truncated_bytes);
         }
         Ok(incoming)
+    }
+
+    /// See [`Socket::preview`].
+    pub fn preview(&self, buffer: &mut [u8]) -> Option<Preview> {
+        let is_open = !self.is_at_end() && !self.write_shut_down.get() && !self.has_error();
+        if !is_open || self.remote()?.is_framed() || self.has_blocked_writer.get() {
+            return None;
+        }
+        let unread_len = Some(self.unread_bytes.get()).filter(|len| *len <= buffer.len());
+        if unread_len.is_some_and(|len| len > 0) {
+            let mut rest = buffer;
+            self.received.borrow().iter().for_each(|segment| rest.put_slice(&segment.data));
+        }
+        Some(Preview { unread_len, send_room: self.send_room() })
     }
 
     fn on_read(&self, len: usize) {

@@ -67,6 +67,10 @@ impl TcpConnection {
         self.send_buffer.bytes.get()
     }
 
+    pub fn is_framed(&self) -> bool {
+        self.partial_message.is_some()
+    }
+
     pub fn send(&self, mut data: Bytes) {
         if let Some(partial) = &self.partial_message {
             let mut partial = partial.borrow_mut();

@@ -6,8 +6,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use filesystem::RangeSet;
-use host::{Host, Mono, NoteKind};
+use host::{Host, NoteKind};
 
+use crate::tracer::call_sites::CallSites;
 use crate::tracer::instructions::{INT3, Patches};
 use crate::tracer::spin::LoopBreakpoints;
 use crate::tracer::vdso::SimulatorPages;
@@ -20,10 +21,9 @@ pub struct AddressSpace {
     /// Unique among the live address spaces of a host.
     pub id: u64,
     pub pages: SimulatorPages,
-    /// The time that was last written to `pages`.
-    pub published_at: Cell<Option<Mono>>,
     pub patches: RefCell<Patches>,
     pub loop_breakpoints: RefCell<LoopBreakpoints>,
+    pub call_sites: RefCell<CallSites>,
     /// Whether a file of a mount has been mapped.
     pub has_mapped_shadow: Cell<bool>,
     /// The addresses of the shared mappings of such files. Some may have been unmapped since.
@@ -40,9 +40,9 @@ impl AddressSpace {
         AddressSpace {
             id,
             pages,
-            published_at: Cell::new(None),
             patches: RefCell::default(),
             loop_breakpoints: RefCell::default(),
+            call_sites: RefCell::default(),
             has_mapped_shadow: Cell::new(false),
             shared_ranges: RefCell::default(),
             write_tracker: RefCell::default(),

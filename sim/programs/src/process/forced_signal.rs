@@ -4,7 +4,8 @@
 //! or ignored, it unblocks it and resets its action. Source: `force_sig_info_to_task` in
 //! kernel/signal.c.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 
 use syscalls::Sysno;
 
@@ -50,11 +51,15 @@ pub fn undo(
     Ok(())
 }
 
-/// The signals for which the real kernel has a handler. Source: proc_pid_status(5).
+/// The signals below 32 for which the real kernel has a handler. Some programs execute `rdtsc` very
+/// often, and this file is several times cheaper to read than `status`. Source: proc_pid_stat(5).
 fn caught_signals(ctx: &Context) -> io::Result<SigSet> {
-    let status = std::fs::read(format!("/proc/{}/status", ctx.thread.tracee.host_tid))?;
-    let status = String::from_utf8_lossy(&status);
-    let field = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
-    let bits = field.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
-    bits.map(SigSet).ok_or_else(|| io::Error::other("a thread's status has no `SigCgt`"))
+    const FIELDS_FROM_NAME_TO_SIGCATCH: usize = 31;
+    let tid = ctx.thread.tracee.host_tid;
+    let mut stat = [0; 1024];
+    let len = File::open(format!("/proc/{tid}/task/{tid}/stat"))?.read(&mut stat)?;
+    let after_name = stat[..len].rsplit(|byte| *byte == b')').next().unwrap_or_default();
+    let mut fields = str::from_utf8(after_name).unwrap_or_default().split_ascii_whitespace();
+    let bits = fields.nth(FIELDS_FROM_NAME_TO_SIGCATCH).and_then(|field| field.parse().ok());
+    bits.map(SigSet).ok_or_else(|| io::Error::other("a thread's `stat` has no field `sigcatch`"))
 }

@@ -24,12 +24,14 @@ pub fn start_first_process(
 ) -> io::Result<Rc<Process>> {
     let program = &machine.program;
     let real_directory = CString::new(machine.vfs.real.exec_directory().as_os_str().as_bytes())?;
-    let tracee = Tracee::of_spawned(sys::spawn(&real_directory, &seccomp::FILTER)?)?;
+    let host_pid = sys::spawn(&real_directory, machine.shared_pages.file(), &seccomp::FILTER)?;
+    let tracee = Tracee::of_spawned(host_pid)?;
+    let mut scratch = Vec::new();
     let pid = machine.allocate_id();
     let process = Rc::new(Process::new(
         pid,
         tracee.host_tid,
-        Rc::new(AddressSpace::new(pid.into(), SimulatorPages::map(&tracee)?)),
+        Rc::new(AddressSpace::new(pid.into(), SimulatorPages::before_first_exec(&mut scratch))),
         Rc::new(FdTable::with_standard_streams(machine, listener)),
         Rc::new(Location::of_handle(Handle::new(machine.vfs.disk.root(), None), "/".into())),
         machine.process_rng(pid),

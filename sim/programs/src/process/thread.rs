@@ -1,6 +1,6 @@
 //! The state of a thread.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::abi::structs::robust_list_head;
 use crate::abi::{Pid, Ptr, SigSet};
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
+use crate::syscall::fast_path::RecentFiles;
 use crate::tracer::Tracee;
 
 pub struct Thread {
@@ -29,8 +30,11 @@ pub struct Thread {
     /// The signals that the thread is waiting for in `rt_sigtimedwait`.
     pub awaited_signals: Cell<SigSet>,
 
+    pub recent_files: RefCell<RecentFiles>,
     /// The number of consecutive polls that found nothing.
     pub idle_polls: Cell<u32>,
+    /// The turn of the last sleep that was shorter than the timer slack, and how long it took.
+    pub last_short_sleep: Cell<(u64, Duration)>,
     /// The length of the loop in which the thread was descheduled, in instructions.
     pub spin_period: Cell<Option<usize>>,
     /// The last pause for spinning since the last syscall.
@@ -61,7 +65,9 @@ impl Thread {
             wakeups: Rc::default(),
             temporary_mask: Cell::new(None),
             awaited_signals: Cell::default(),
+            recent_files: RefCell::default(),
             idle_polls: Cell::new(0),
+            last_short_sleep: Cell::default(),
             spin_period: Cell::new(None),
             spin_pause: Cell::default(),
             was_pause_cut_short: Cell::new(false),

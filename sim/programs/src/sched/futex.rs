@@ -75,6 +75,21 @@ impl Futexes {
         moved.inspect(|waiter| waiter.key.set(to)).count()
     }
 
+    /// Writes the address of each waiter that a private wake in `address_space` can match to
+    /// `addresses`. Returns their number, or `None` if they do not fit.
+    pub fn list_private_waiters(&self, address_space: u64, addresses: &mut [u64]) -> Option<usize> {
+        let mut count = 0;
+        for waiter in self.0.borrow().iter().filter(|waiter| waiter.bitset != 0) {
+            if let FutexKey::Private { address_space: space, address } = waiter.key.get()
+                && space == address_space
+            {
+                *addresses.get_mut(count)? = address;
+                count += 1;
+            }
+        }
+        Some(count)
+    }
+
     pub fn has_waiters(&self, key: FutexKey) -> bool {
         self.0.borrow().iter().any(|waiter| waiter.key.get() == key)
     }

@@ -13,8 +13,8 @@ use crate::abi::Pid;
 use crate::process::Thread;
 use crate::tracer::Resume;
 
-/// A thread that could continue after a syscall gives up the CPU one time in this many.
-const SWITCH_ONE_IN: u64 = 8;
+/// A thread that could continue after a syscall gives up the CPU with a probability of 2^-this.
+const SWITCH_PROBABILITY_BITS: u32 = 3;
 
 struct Entry {
     thread: Rc<Thread>,
@@ -25,10 +25,13 @@ struct Entry {
 /// The threads of a host.
 pub struct Scheduler {
     threads: RefCell<BTreeMap<Pid, Entry>>,
-    runnable: RefCell<BTreeMap<Pid, Resume>>,
+    /// In the order in which they became runnable.
+    runnable: RefCell<Vec<(Rc<Thread>, Resume)>>,
     tasks: Rc<Tasks>,
     rng: RefCell<Rng>,
     last_scheduled: Cell<Pid>,
+    /// After how many more syscalls that thread continues without a random choice.
+    syscalls_before_switch: Cell<u64>,
 }
 
 impl Scheduler {
@@ -39,6 +42,7 @@ impl Scheduler {
             tasks,
             rng: RefCell::new(rng),
             last_scheduled: Cell::new(0),
+            syscalls_before_switch: Cell::new(0),
         }
     }
 
@@ -50,7 +54,7 @@ impl Scheduler {
 
     /// Removes a thread, and cancels the syscall in which it is blocked.
     pub fn remove(&self, tid: Pid) {
-        self.runnable.borrow_mut().remove(&tid);
+        self.runnable.borrow_mut().retain(|(thread, _)| thread.tid != tid);
         let entry = self.threads.borrow_mut().remove(&tid);
         drop(entry);
     }
@@ -73,7 +77,7 @@ impl Scheduler {
 
     pub fn make_runnable(&self, thread: &Rc<Thread>, resume: Resume) {
         if self.contains(thread) {
-            self.runnable.borrow_mut().insert(thread.tid, resume);
+            self.runnable.borrow_mut().push((thread.clone(), resume));
         }
     }
 
@@ -120,21 +124,45 @@ impl Scheduler {
         self.tasks.wakeups.wake_when_needed(task);
     }
 
+    /// How many syscalls the scheduled thread may make before another could be chosen.
+    pub fn syscalls_before_switch(&self) -> u64 {
+        self.syscalls_before_switch.get()
+    }
+
+    /// Records that the scheduled thread has continued after `count` syscalls.
+    pub fn count_syscalls(&self, count: u64) {
+        self.syscalls_before_switch.update(|left| left.saturating_sub(count));
+    }
+
     /// Takes the next thread from the run queue.
     pub fn next(&self) -> Option<(Rc<Thread>, Resume)> {
-        let threads = self.threads.borrow();
         let mut runnable = self.runnable.borrow_mut();
-        let is_eligible = |tid: &Pid| !threads[tid].thread.process.is_stopped.get();
-        let candidates: Vec<Pid> = runnable.keys().copied().filter(is_eligible).collect();
-        let last = self.last_scheduled.get();
-        let mut rng = self.rng.borrow_mut();
-        let tid = match candidates[..] {
-            [] => return None,
-            [only] => only,
-            _ if candidates.contains(&last) && rng.below(SWITCH_ONE_IN) > 0 => last,
-            _ => candidates[rng.below(candidates.len() as u64) as usize],
+        let mut candidates =
+            runnable.iter().enumerate().filter(|(_, (thread, _))| !thread.process.is_stopped.get());
+        let last =
+            candidates.clone().find(|(_, (thread, _))| thread.tid == self.last_scheduled.get());
+        let index = match last {
+            Some((index, _)) if self.syscalls_before_switch.get() > 0 => {
+                self.count_syscalls(1);
+                index
+            }
+            _ => {
+                let count = Some(candidates.clone().count()).filter(|count| *count > 0)?;
+                let mut rng = self.rng.borrow_mut();
+                self.syscalls_before_switch.set(sample_syscalls_before_switch(&mut rng));
+                candidates.nth(rng.below(count as u64) as usize)?.0
+            }
         };
-        self.last_scheduled.set(tid);
-        Some((threads[&tid].thread.clone(), runnable.remove(&tid)?))
+        let (thread, resume) = runnable.remove(index);
+        self.last_scheduled.set(thread.tid);
+        Some((thread, resume))
     }
+}
+
+/// Samples the geometric distribution, up to the 21 trials that 64 bits allow.
+fn sample_syscalls_before_switch(rng: &mut Rng) -> u64 {
+    let bits = rng.bits();
+    let mask = (1 << SWITCH_PROBABILITY_BITS) - 1;
+    let trials = 0..u64::BITS / SWITCH_PROBABILITY_BITS;
+    trials.take_while(|trial| bits >> (trial * SWITCH_PROBABILITY_BITS) & mask != 0).count() as u64
 }

@@ -1,4 +1,4 @@
-//! One turn of a thread: it runs until it makes a syscall, receives a signal, or is found to be
+//! One turn of a thread: it runs until it stops at a syscall, receives a signal, or is found to be
 //! waiting without a syscall.
 
 use std::io;
@@ -9,11 +9,10 @@ use crate::abi::{Signal, WaitStatus};
 use crate::context::{Context, Wakeup};
 use crate::machine::Machine;
 use crate::process::{exit, forced_signal, signal};
-use crate::syscall;
+use crate::syscall::{self, fast_path};
 use crate::tracer::instructions::Trap;
 use crate::tracer::spin::{Hit, SpinLoop};
-use crate::tracer::vdso::READS_PER_UPDATE;
-use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL};
+use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL, affinity};
 
 /// After this many `rdtsc` in a turn, the thread is assumed to wait for time to pass.
 const CLOCK_TRAPS_PER_TURN: u32 = 16;
@@ -30,11 +29,55 @@ const LONG_PAUSE_MIN: Duration = Duration::from_millis(1);
 const LONG_PAUSE_MAX: Duration = Duration::from_secs(1);
 const LONG_LOOP_INSTRUCTIONS: usize = 400;
 
+/// Why a turn ends.
+enum TurnEnd {
+    Syscall,
+    /// The real kernel is about to deliver a signal that is meant for the program.
+    Signal(Signal),
+    /// The thread keeps executing emulated instructions.
+    Polling,
+    /// `is_same_loop` says that the thread has not left the loop since its last pause.
+    Spinning {
+        spin: SpinLoop,
+        is_same_loop: bool,
+    },
+    Preempted,
+    Killed(Signal),
+    Exited(u8),
+}
+
 /// Runs the thread's turn. Afterwards it is runnable, blocked or gone. An error ends the run.
 pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     let Context { machine, thread } = ctx;
     machine.debugger.before_turn(machine);
-    publish_time(ctx);
+    machine.shared_pages.publish_time(machine.clocks.now().0, || machine.clocks.by_id());
+    fast_path::prepare(ctx);
+    let end = run_until_end(ctx, resume)?;
+    if fast_path::replay(ctx)? > 0 || matches!(end, TurnEnd::Syscall) {
+        thread.spin_pause.take();
+        thread.was_preempted.set(false);
+        machine.watchdog.on_syscall();
+    }
+    match end {
+        TurnEnd::Syscall => enter_syscall(ctx)?,
+        TurnEnd::Signal(signal) => {
+            let signal = signal::deliver(ctx, signal)?;
+            machine.scheduler.make_runnable(thread, Resume::Continue(signal));
+        }
+        TurnEnd::Polling => deschedule_polling(ctx),
+        TurnEnd::Spinning { spin, is_same_loop } => deschedule_spinning(ctx, spin, is_same_loop),
+        TurnEnd::Preempted => long_pause(ctx),
+        TurnEnd::Killed(signal) => exit::on_killed_by_real_kernel(ctx, signal),
+        TurnEnd::Exited(code) => {
+            exit::exit_process(machine, ctx.process(), WaitStatus::Exited(code))
+        }
+    }
+    Ok(())
+}
+
+/// Resumes the thread, and handles the stops that do not end its turn.
+fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
+    let Context { machine, thread } = ctx;
     let mut signal = thread.tracee.prepare(resume)?;
     let mut decision = match thread.spin_period.take().filter(|_| signal == Signal::NONE) {
         Some(period) => machine.watchdog.prove_again(ctx, period)?,
@@ -50,13 +93,14 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
                 machine.debugger.run_thread(ctx, std::mem::replace(&mut signal, Signal::NONE))?
             }
             Decision::Handle(stop) => stop,
-            Decision::Spinning(spin) => break deschedule_spinning(ctx, spin, is_same_loop),
-            Decision::Preempt => break long_pause(ctx),
+            Decision::Spinning(spin) => return Ok(TurnEnd::Spinning { spin, is_same_loop }),
+            Decision::Preempt => return Ok(TurnEnd::Preempted),
         };
         match stop {
-            Stop::Syscall => break enter_syscall(ctx)?,
+            Stop::Syscall => return Ok(TurnEnd::Syscall),
             // A tick depends on the real machine, so it must not end the turn or draw a number.
             Stop::Signal(WATCHDOG_SIGNAL) => {
+                affinity::count_tick();
                 decision = machine.watchdog.on_tick(ctx, &mut watch)?
             }
             Stop::Signal(signal) => {
@@ -65,45 +109,30 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
                     continue;
                 }
                 let Some(traps_per_turn) = emulate_instruction(ctx, signal)? else {
-                    let signal = signal::deliver(ctx, signal)?;
-                    break machine.scheduler.make_runnable(thread, Resume::Continue(signal));
+                    if fast_path::recover_from_fault(ctx, signal)? {
+                        continue;
+                    }
+                    return Ok(TurnEnd::Signal(signal));
                 };
                 traps += 1;
                 if traps >= traps_per_turn {
-                    break deschedule_polling(ctx);
+                    return Ok(TurnEnd::Polling);
                 }
             }
-            Stop::Killed(signal) => break exit::on_killed_by_real_kernel(ctx, signal),
-            Stop::Exited(code) => {
-                break exit::exit_process(machine, ctx.process(), WaitStatus::Exited(code));
-            }
+            Stop::Killed(signal) => return Ok(TurnEnd::Killed(signal)),
+            Stop::Exited(code) => return Ok(TurnEnd::Exited(code)),
             Stop::SyscallBoundary | Stop::Event(_) => {
                 return Err(io::Error::other(format!("a program stopped with {stop:?}")));
             }
         }
     }
-    Ok(())
-}
-
-/// Updates the time that the process reads through its vDSO.
-fn publish_time(ctx: &Context) {
-    let space = ctx.process().address_space();
-    let now = ctx.machine.clocks.now();
-    // Reads advance the published time by a nanosecond each, and it must not go back.
-    if space.published_at.get().is_none_or(|last| now.0 > last.0 + READS_PER_UPDATE) {
-        space.published_at.set(Some(now));
-        space.pages.publish_time(ctx.memory(), ctx.machine.clocks.by_id());
-    }
 }
 
 fn enter_syscall(ctx: &Context) -> io::Result<()> {
-    let thread = &ctx.thread;
-    thread.spin_pause.take();
-    thread.was_preempted.set(false);
-    ctx.machine.watchdog.on_syscall();
     if ctx.process().signals.has_sent_sigcont.take() {
-        Watchdog::arm_timer(thread)?;
+        Watchdog::arm_timer(&ctx.thread)?;
     }
+    fast_path::on_stop(ctx)?;
     syscall::dispatch(ctx);
     Ok(())
 }
@@ -145,7 +174,6 @@ fn deschedule_polling(ctx: &Context) {
     ctx.machine.scheduler.block(&ctx.thread, Box::pin(wait));
 }
 
-/// `is_same_loop` says that the thread has not left the loop since its last pause.
 fn deschedule_spinning(ctx: &Context, spin: SpinLoop, is_same_loop: bool) {
     let previous_pause = ctx.thread.spin_pause.get();
     if previous_pause.is_zero() {

@@ -2,7 +2,6 @@
 //! space was freed, or a child exited. It carries no data, so waiters check their condition again.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
@@ -16,8 +15,8 @@ pub trait Subscriber {
 #[derive(Default)]
 pub struct WaitQueue {
     notifications: Cell<u64>,
-    /// The waiters in order of arrival.
-    waiters: RefCell<BTreeMap<u64, Waker>>,
+    /// The waiters with their ids, in order of arrival.
+    waiters: RefCell<Vec<(u64, Waker)>>,
     next_waiter_id: Cell<u64>,
     subscribers: RefCell<Vec<(Weak<dyn Subscriber>, u64)>>,
 }
@@ -26,7 +25,10 @@ impl WaitQueue {
     /// Wakes all waiters.
     pub fn notify(&self) {
         self.notifications.update(|count| count + 1);
-        self.waiters.take().into_values().for_each(Waker::wake);
+        self.waiters.borrow_mut().drain(..).for_each(|(_, waker)| waker.wake());
+        if self.subscribers.borrow().is_empty() {
+            return;
+        }
         self.subscribers.borrow_mut().retain(|(subscriber, _)| subscriber.strong_count() > 0);
         let subscribers = self.subscribers.borrow().clone();
         for (subscriber, key) in subscribers {
@@ -67,7 +69,7 @@ struct Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        self.queue.waiters.borrow_mut().remove(&self.id);
+        self.queue.waiters.borrow_mut().retain(|(id, _)| *id != self.id);
     }
 }
 
@@ -82,7 +84,11 @@ impl Future for Notified {
             return Poll::Ready(());
         }
         for waiter in &self.0 {
-            waiter.queue.waiters.borrow_mut().insert(waiter.id, cx.waker().clone());
+            let mut waiters = waiter.queue.waiters.borrow_mut();
+            match waiters.binary_search_by_key(&waiter.id, |(id, _)| *id) {
+                Ok(index) => waiters[index].1.clone_from(cx.waker()),
+                Err(index) => waiters.insert(index, (waiter.id, cx.waker().clone())),
+            }
         }
         Poll::Pending
     }

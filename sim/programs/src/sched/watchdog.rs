@@ -22,6 +22,7 @@ use crate::abi::time::TimeValue;
 use crate::abi::{Pid, Ptr, SysResult};
 use crate::context::Context;
 use crate::process::Thread;
+use crate::syscall::fast_path;
 use crate::tracer::instructions::register_values;
 use crate::tracer::spin::{self, CounterJump, Hit, Probe, SpinLoop, Start};
 use crate::tracer::{Registers, Stop, WATCHDOG_SIGNAL, sys};
@@ -29,8 +30,8 @@ use crate::tracer::{Registers, Stop, WATCHDOG_SIGNAL, sys};
 /// The period of the timer. The kernel rounds it up to its own tick.
 const TICK: Duration = Duration::from_millis(2);
 /// The instructions that a proof may step for each millisecond that the thread has run. A step
-/// takes about 20 us, so proofs that fail add about a fifth to a long computation.
-const STEPS_PER_CPU_MS: usize = 5;
+/// takes about 20 us, so proofs that fail add less than a tenth to a long computation.
+const STEPS_PER_CPU_MS: usize = 2;
 /// The same if two ticks found the same registers, as they soon do in a fixed point.
 const STEPS_PER_CPU_MS_IF_REPEATING: usize = 50;
 /// The budget of the first proof, if the thread has stayed in the same stack frame for a tick.
@@ -62,9 +63,11 @@ impl Decision {
     }
 }
 
-/// The watchdog's observations during one turn of a thread.
+/// The watchdog's observations during one turn of a thread, since its last syscall.
 #[derive(Default)]
 pub struct TurnWatch {
+    /// The syscalls that the thread had made on the fast path at the last tick.
+    fast_path_calls: u64,
     /// The process's real CPU time and the thread's stack pointer at the first tick.
     first_tick: Option<(Duration, u64)>,
     last_tick_cpu_time: Duration,
@@ -149,6 +152,11 @@ impl Watchdog {
 
     /// Handles a tick of the timer. An error ends the run.
     pub fn on_tick(&self, ctx: &Context, watch: &mut TurnWatch) -> io::Result<Decision> {
+        let fast_path_calls = fast_path::calls_in_this_turn(ctx);
+        if fast_path_calls != watch.fast_path_calls {
+            *watch = TurnWatch { fast_path_calls, ..TurnWatch::default() };
+            self.on_syscall();
+        }
         let registers = ctx.thread.tracee.registers()?;
         let cpu_time = sys::cpu_time(ctx.process().host_pid);
         let is_first_tick = watch.first_tick.is_none();
@@ -244,6 +252,9 @@ impl Watchdog {
             if !matches!(decision, Decision::Continue) {
                 return Ok(decision);
             }
+        }
+        if fast_path::is_running_in(ctx)? {
+            return Ok(Decision::Continue);
         }
         let text = format!(
             "{program} was preempted after {} s of computation without a syscall, at a point that \

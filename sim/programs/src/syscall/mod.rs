@@ -7,6 +7,7 @@ mod attributes;
 mod copy;
 mod descriptor;
 mod directory;
+pub mod fast_path;
 mod file;
 mod futex;
 mod handler;
@@ -51,15 +52,7 @@ pub fn dispatch(ctx: &Context) {
     }
     let caller = ctx.clone();
     let syscall = async move {
-        let idle_polls = caller.thread.idle_polls.get();
-        let execution = execute(&caller, number, args);
-        let result = match Tracer::if_enabled(&caller, number, args) {
-            Some(tracer) => tracer.trace(execution).await,
-            None => execution.await,
-        };
-        if caller.thread.idle_polls.get() == idle_polls {
-            caller.thread.idle_polls.set(0);
-        }
+        let result = observe(&caller, number, args, execute(&caller, number, args)).await;
         caller.add_cpu_time(SYSCALL_CPU_TIME);
         match result {
             Ok(value) => Resume::Return(value),
@@ -68,6 +61,25 @@ pub fn dispatch(ctx: &Context) {
         }
     };
     ctx.machine.scheduler.block(&ctx.thread, Box::pin(syscall));
+}
+
+/// Runs a syscall, prints it if that is enabled, and notes whether it was a poll that found nothing.
+async fn observe(
+    ctx: &Context,
+    number: u64,
+    args: SyscallArgs,
+    execution: impl Future<Output = SysResult<i64>>,
+) -> SysResult<i64> {
+    let idle_polls = ctx.thread.idle_polls.get();
+    let result = match Tracer::if_enabled(ctx, number, args) {
+        // Boxed, so that the future of every syscall does not have to be as large.
+        Some(tracer) => Box::pin(tracer.trace(execution)).await,
+        None => execution.await,
+    };
+    if ctx.thread.idle_polls.get() == idle_polls {
+        ctx.thread.idle_polls.set(0);
+    }
+    result
 }
 
 async fn execute(ctx: &Context, number: u64, args: SyscallArgs) -> SysResult<i64> {

@@ -37,7 +37,11 @@ async fn wait_until_ready(
     };
     let ready_count = signal::with_mask(ctx, mask, wait).await?;
     if ready_count == 0 && timeout == Some(Duration::ZERO) {
-        ctx.back_off().await;
+        // Event loops often look once before they block. Only a repeated poll is a busy wait.
+        match ctx.thread.idle_polls.get() {
+            0 => ctx.thread.idle_polls.set(1),
+            _ => ctx.back_off().await,
+        }
     }
     Ok(ready_count)
 }

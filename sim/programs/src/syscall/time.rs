@@ -12,7 +12,7 @@ use crate::abi::{
     ClockId, Errno, Fd, FdFlags, IntervalTimerKind, OpenFlags, Pid, Ptr, SigInfo, Signal,
     SysResult, TimerFlags,
 };
-use crate::context::{Context, Wakeup};
+use crate::context::{BACK_OFF_MAX, Context, Wakeup};
 use crate::fd::{FileKind, OpenFile, TimerFd};
 use crate::process::timers::{Notification, TimerId, TimerSetting};
 use crate::sched::Schedule;
@@ -81,7 +81,7 @@ pub async fn clock_nanosleep(
     let mut deadline =
         if is_absolute { clocks.deadline_at(clockid, time)? } else { clocks.after(time) };
     if !is_absolute || deadline > clocks.now() {
-        deadline = deadline.max(clocks.after(TIMER_SLACK));
+        deadline = deadline.max(clocks.after(shortest_sleep(ctx, deadline.since(clocks.now()))));
     }
     loop {
         match ctx.wait([], Some(deadline)).await {
@@ -98,6 +98,22 @@ pub async fn clock_nanosleep(
             }
         }
     }
+}
+
+/// The least time that a sleep takes. A thread that keeps sleeping for less than the timer slack,
+/// while nothing else on its host runs, is polling for a change. As with other polls, the pauses
+/// grow. Go's monitor thread does this for a millisecond before most timers.
+fn shortest_sleep(ctx: &Context, requested: Duration) -> Duration {
+    let turn = ctx.machine.turns.get();
+    let (last_turn, last_sleep) = ctx.thread.last_short_sleep.get();
+    if requested >= TIMER_SLACK {
+        return TIMER_SLACK;
+    }
+    let is_repeated = turn == last_turn + 1 && ctx.process().threads.borrow().len() > 1;
+    let sleep =
+        if is_repeated { (2 * last_sleep).clamp(TIMER_SLACK, BACK_OFF_MAX) } else { TIMER_SLACK };
+    ctx.thread.last_short_sleep.set((turn, sleep));
+    sleep
 }
 
 impl TimerSetting {

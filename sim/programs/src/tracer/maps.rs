@@ -36,6 +36,11 @@ impl Mapping {
         self.permissions.contains('x')
     }
 
+    /// Whether this is a private copy of a file's code, which the program does not change.
+    pub fn is_code_of_file(&self) -> bool {
+        self.inode != 0 && self.permissions == "r-xp"
+    }
+
     pub fn is_shared(&self) -> bool {
         self.permissions.ends_with('s')
     }

@@ -12,6 +12,8 @@ use crate::abi::{Errno, PAGE_BYTES, Ptr, SysResult};
 const TRANSFER_BYTES_MAX: usize = 1 << 30;
 /// `IOV_MAX`.
 const IOVEC_COUNT_MAX: usize = 1024;
+/// A value up to this size is read without an allocation.
+const SMALL_VALUE_BYTES: usize = 64;
 /// Strings are read in pieces of this size, which never cross a page.
 const STRING_PIECE_BYTES: u64 = 256;
 const _: () = assert!(PAGE_BYTES.is_multiple_of(STRING_PIECE_BYTES));
@@ -22,7 +24,15 @@ pub struct Memory(pub HostPid);
 
 impl Memory {
     pub fn read<T: FromUser>(self, from: Ptr<T>) -> SysResult<T> {
-        T::from_prefix(&self.read_bytes(from.address, size_of::<T>())?).ok_or(Errno::EFAULT)
+        let mut small = [0; SMALL_VALUE_BYTES];
+        let value = match small.get_mut(..size_of::<T>()) {
+            Some(buffer) => {
+                let len = self.read_into(from.address, buffer);
+                T::from_prefix(&buffer[..len])
+            }
+            None => T::from_prefix(&self.read_bytes(from.address, size_of::<T>())?),
+        };
+        value.ok_or(Errno::EFAULT)
     }
 
     pub fn read_if_not_null<T: FromUser>(self, from: Ptr<T>) -> SysResult<Option<T>> {
@@ -137,7 +147,12 @@ impl Buffers {
     pub fn gather_up_to(&self, limit: usize) -> SysResult<Vec<u8>> {
         let mut data = Vec::new();
         for (address, len) in &self.parts {
-            data.append(&mut self.memory.read_bytes(*address, (*len).min(limit - data.len()))?);
+            let mut part = self.memory.read_bytes(*address, (*len).min(limit - data.len()))?;
+            if data.is_empty() {
+                data = part;
+            } else {
+                data.append(&mut part);
+            }
         }
         Ok(data)
     }

@@ -1,13 +1,17 @@
 //! Control of the real processes: ptrace, the seccomp filter, their memory, and the instructions
 //! that would reveal the real machine. This module knows nothing about the simulated kernel.
 
+pub mod affinity;
+pub mod call_sites;
 pub mod elf;
+pub mod fast_path_code;
 pub mod instructions;
 pub mod maps;
 mod memory;
 mod page_ioctls;
 mod scan;
 pub mod seccomp;
+mod shared_pages;
 pub mod spin;
 pub mod sys;
 mod tracee;
@@ -17,5 +21,6 @@ pub mod write_tracker;
 
 pub use memory::{Buffers, Memory};
 pub use scan::{CodeScan, scan_file};
+pub use shared_pages::SharedPages;
 pub use sys::{HostPid, Registers, Stop};
 pub use tracee::{Resume, SyscallArgs, Tracee, WATCHDOG_SIGNAL, reap};

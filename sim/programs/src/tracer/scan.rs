@@ -18,7 +18,7 @@ use super::elf::Elf;
 /// The opcode of `cpuid`, and that of the group with the other three.
 const OPCODES: [[u8; 2]; 2] = [[0x0f, 0xa2], [0x0f, 0xc7]];
 /// How far before an opcode disassembly starts if its function is unknown.
-const LOOKBACK_BYTES: usize = 256;
+pub(super) const LOOKBACK_BYTES: usize = 256;
 /// The number of consecutive starting points. One of them is an instruction boundary.
 const STARTING_POINTS: usize = 15;
 /// The distance after which a disassembly that started inside an instruction is assumed to have
@@ -143,7 +143,8 @@ fn instruction_covering(
     }
 }
 
-fn instruction_by_consensus(code: &[u8], index: usize) -> Option<Instruction> {
+/// Returns the instruction that contains the byte at `index`, if all starting points agree on it.
+pub(super) fn instruction_by_consensus(code: &[u8], index: usize) -> Option<Instruction> {
     let Some(first) = index.checked_sub(LOOKBACK_BYTES) else {
         return instruction_covering(code, 0, 0, index);
     };

@@ -8,11 +8,13 @@
 
 use std::ffi::{CStr, c_int, c_uint, c_void};
 use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::time::Duration;
 
 use bytemuck::Zeroable;
 pub use libc::user_regs_struct as Registers;
 
+use super::SyscallArgs;
 use super::seccomp::Filter;
 use crate::abi::{SigInfo, SigSet, Signal};
 
@@ -59,15 +61,41 @@ const NT_X86_XSTATE: usize = 0x202;
 /// An upper bound on the size of that set, including AMX tiles.
 const XSTATE_BYTES_MAX: usize = 16 << 10;
 
-/// Forks a process that this thread traces, in a new session and with `directory` as its real
-/// working directory. It is stopped at an intercepted syscall, ready for an injected `execve`.
-pub fn spawn(directory: &CStr, filter: &Filter) -> io::Result<HostPid> {
-    // SAFETY: the child calls only async-signal-safe functions, on memory that was prepared here.
-    let child = match unsafe { libc::fork() } {
-        -1 => return Err(io::Error::last_os_error()),
-        0 => prepare_child(directory, filter),
-        child => child,
+/// The only real descriptor of a traced process.
+pub const INHERITED_FD: RawFd = 0;
+/// The stack of a new process until its `execve`.
+const SPAWN_STACK_BYTES: usize = 64 << 10;
+
+/// What a new process needs for [`prepare_child`].
+struct ChildSetup<'a> {
+    directory: &'a CStr,
+    inherited: RawFd,
+    filter: &'a Filter,
+}
+
+/// Starts a process that this thread traces, in a new session, with `directory` as its real working
+/// directory and `inherited` as [`INHERITED_FD`]. It is stopped at an intercepted syscall, ready for
+/// an injected `execve`, and must not run in any other way.
+///
+/// Until then it shares the simulator's memory, as a child of `posix_spawn` does. The cost of a
+/// `fork` would grow with the simulated disks.
+pub fn spawn(directory: &CStr, inherited: BorrowedFd<'_>, filter: &Filter) -> io::Result<HostPid> {
+    let setup = ChildSetup { directory, inherited: inherited.as_raw_fd(), filter };
+    let mut stack = Vec::<u128>::with_capacity(SPAWN_STACK_BYTES / size_of::<u128>());
+    let stack_top = stack.spare_capacity_mut().as_mut_ptr_range().end;
+    let flags = libc::CLONE_VM | libc::SIGCHLD;
+    // SAFETY: the child calls only async-signal-safe functions. `setup` and `stack` live until it is
+    // stopped or gone, and this thread only waits in the meantime.
+    let child = unsafe {
+        libc::clone(prepare_child, stack_top.cast(), flags, (&raw const setup).cast_mut().cast())
     };
+    if child == -1 {
+        return Err(io::Error::last_os_error());
+    }
+    run_to_first_syscall(child).map(|()| child)
+}
+
+fn run_to_first_syscall(child: HostPid) -> io::Result<()> {
     let unexpected = |stop| io::Error::other(format!("a new process stopped with {stop:?}"));
     match wait(child)? {
         Stop::Signal(Signal::SIGSTOP) => {}
@@ -82,23 +110,27 @@ pub fn spawn(directory: &CStr, filter: &Filter) -> io::Result<HostPid> {
     ptrace(libc::PTRACE_SETOPTIONS, child, 0, PTRACE_OPTIONS as usize)?;
     resume(child, RunUntil::NextStop, Signal::NONE)?;
     match wait(child)? {
-        Stop::Syscall => Ok(child),
+        Stop::Syscall => Ok(()),
         other => Err(unexpected(other)),
     }
 }
 
-/// Runs in the forked child, and resets everything that a program would inherit from the simulator:
+/// Runs in the new process, and resets everything that a program would inherit from the simulator:
 /// open files, signal state, limits and access to the time stamp counter.
-fn prepare_child(directory: &CStr, filter: &Filter) -> ! {
+extern "C" fn prepare_child(setup: *mut c_void) -> c_int {
     let limit = |soft, hard| libc::rlimit { rlim_cur: soft, rlim_max: hard };
     // SAFETY: these are syscalls with integers, or with pointers to locals and to data that `spawn`
     // keeps alive. Nothing allocates or locks.
     unsafe {
+        let ChildSetup { directory, inherited, filter } = *setup.cast::<ChildSetup<'_>>();
         libc::setsid();
         libc::chdir(directory.as_ptr());
-        libc::syscall(libc::SYS_close_range, 0, c_uint::MAX, 0);
+        libc::dup2(inherited, INHERITED_FD);
+        libc::fcntl(INHERITED_FD, libc::F_SETFD, 0);
+        libc::syscall(libc::SYS_close_range, INHERITED_FD + 1, c_uint::MAX, 0);
         let default_action = [0_u64; 4];
-        for signal in 1..=64 {
+        // A failure would set `errno`, which the simulator's thread shares.
+        for signal in (1..=64).filter(|signal| ![libc::SIGKILL, libc::SIGSTOP].contains(signal)) {
             libc::syscall(libc::SYS_rt_sigaction, signal, &default_action, 0, 8);
         }
         libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &0_u64, 0, 8);
@@ -185,6 +217,34 @@ pub fn set_registers(thread: HostPid, registers: &Registers) -> io::Result<()> {
     ptrace(libc::PTRACE_SETREGS, thread, 0, &raw const *registers as usize)
 }
 
+/// A syscall at which the seccomp filter has stopped a thread.
+#[derive(Clone, Copy)]
+pub struct InterceptedSyscall {
+    pub number: u64,
+    pub args: SyscallArgs,
+    /// The address after the `syscall` instruction.
+    pub return_address: u64,
+}
+
+/// This is cheaper than reading all registers.
+pub fn intercepted_syscall(thread: HostPid) -> io::Result<InterceptedSyscall> {
+    // SAFETY: the type consists of integers.
+    let mut info = unsafe { std::mem::zeroed::<libc::ptrace_syscall_info>() };
+    ptrace(libc::PTRACE_GET_SYSCALL_INFO, thread, size_of_val(&info), &raw mut info as usize)?;
+    // SAFETY: every member of the union consists of integers.
+    let syscall = unsafe { info.u.seccomp };
+    Ok(InterceptedSyscall {
+        number: syscall.nr,
+        args: syscall.args,
+        return_address: info.instruction_pointer,
+    })
+}
+
+/// Writes the register at `offset` in [`Registers`].
+pub fn set_register(thread: HostPid, offset: usize, value: u64) -> io::Result<()> {
+    ptrace(libc::PTRACE_POKEUSER, thread, offset, value as usize)
+}
+
 /// The floating-point and vector registers in the format of `XSAVE`. The first 512 bytes have the
 /// format of `FXSAVE`.
 pub fn vector_registers(thread: HostPid) -> io::Result<Vec<u8>> {
@@ -261,4 +321,37 @@ pub fn cpu_time(process: HostPid) -> Duration {
     // SAFETY: `time` outlives the call. It is a raw syscall because madsim replaces the C function.
     unsafe { libc::syscall(libc::SYS_clock_gettime, clock, &mut time) };
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// A set of real CPUs, as `sched_setaffinity` takes it.
+pub struct CpuSet([u64; CpuSet::WORDS]);
+
+impl CpuSet {
+    /// Enough for 1,024 CPUs, like `cpu_set_t`.
+    const WORDS: usize = 16;
+
+    pub fn only(cpu: usize) -> CpuSet {
+        CpuSet(std::array::from_fn(|word| u64::from(word == cpu / 64) << (cpu % 64)))
+    }
+}
+
+/// The CPU on which the calling thread runs, and those on which it may. Returns `None` on a machine
+/// with more CPUs than a [`CpuSet`] holds.
+pub fn current_cpu_and_affinity() -> Option<(usize, CpuSet)> {
+    let mut cpu: c_uint = 0;
+    let mut allowed = CpuSet([0; CpuSet::WORDS]);
+    // SAFETY: both variables outlive the calls. They are raw syscalls because madsim replaces
+    // `sched_getaffinity`.
+    let has_succeeded = unsafe {
+        libc::syscall(libc::SYS_getcpu, &mut cpu, 0, 0) == 0
+            && libc::syscall(libc::SYS_sched_getaffinity, 0, size_of::<CpuSet>(), &mut allowed.0)
+                > 0
+    };
+    has_succeeded.then_some((cpu as usize, allowed))
+}
+
+/// Restricts a thread to `cpus`. A failure only costs speed, and is ignored.
+pub fn set_affinity(thread: HostPid, cpus: &CpuSet) {
+    // SAFETY: `cpus` outlives the call.
+    unsafe { libc::syscall(libc::SYS_sched_setaffinity, thread, size_of::<CpuSet>(), &cpus.0) };
 }

@@ -4,10 +4,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::mem::offset_of;
 
 use syscalls::Sysno;
 
-use super::sys::{self, HostPid, Registers, RunUntil, Stop};
+use super::affinity::Affinity;
+use super::sys::{self, HostPid, InterceptedSyscall, Registers, RunUntil, Stop};
 use crate::abi::{Errno, Signal, SysResult};
 
 /// The length of the `syscall` instruction.
@@ -47,7 +49,11 @@ pub struct Tracee {
     pub host_tid: HostPid,
     /// The real process group, if the thread leads a process. See [`Tracee::wait`].
     leads_in_group: Option<HostPid>,
+    /// The thread's syscall, until its registers are needed. Most syscalls return without that.
+    intercepted: Cell<Option<InterceptedSyscall>>,
+    /// The thread's syscall, once its registers have been read.
     syscall: Cell<Option<SuspendedSyscall>>,
+    affinity: Affinity,
     /// Signals that arrived during an injected syscall. They are sent again on resume.
     deferred_signals: RefCell<Vec<Signal>>,
 }
@@ -57,7 +63,9 @@ impl Tracee {
         Tracee {
             host_tid,
             leads_in_group,
+            intercepted: Cell::new(None),
             syscall: Cell::new(None),
+            affinity: Affinity::default(),
             deferred_signals: RefCell::default(),
         }
     }
@@ -74,14 +82,32 @@ impl Tracee {
         self.syscall.set(Some(SuspendedSyscall { registers, instruction, is_at_entry }));
     }
 
+    /// Reads the registers of a syscall that is only known as `intercepted`.
+    fn load_registers(&self) -> io::Result<()> {
+        if self.intercepted.get().is_some() {
+            self.suspend_syscall(sys::registers(self.host_tid)?, true);
+            self.intercepted.set(None);
+        }
+        Ok(())
+    }
+
     fn suspended(&self) -> SuspendedSyscall {
-        self.syscall.get().expect("the thread is in a syscall")
+        self.syscall.get().expect("the thread is in a syscall, and its registers are loaded")
     }
 
     /// The number and the arguments of the thread's syscall.
     pub fn syscall(&self) -> (u64, SyscallArgs) {
+        if let Some(InterceptedSyscall { number, args, .. }) = self.intercepted.get() {
+            return (number, args);
+        }
         let r = self.suspended().registers;
         (r.orig_rax, [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9])
+    }
+
+    /// The address of the `syscall` instruction at which the thread is.
+    pub fn syscall_address(&self) -> u64 {
+        let intercepted = self.intercepted.get().map(|syscall| syscall.return_address);
+        intercepted.unwrap_or_else(|| self.suspended().registers.rip) - SYSCALL_INSTRUCTION_BYTES
     }
 
     /// The registers as the program sees them.
@@ -92,10 +118,16 @@ impl Tracee {
     /// Sets the registers for resuming, and returns the signal to pass to [`Tracee::run`].
     pub fn prepare(&self, resume: Resume) -> io::Result<Signal> {
         self.resend_deferred_signals();
-        let mut registers = match resume {
+        match resume {
             Resume::Continue(signal) => return Ok(signal),
-            Resume::Return(_) | Resume::Restart => self.suspended().registers,
-        };
+            Resume::Return(value) if self.intercepted.take().is_some() => {
+                sys::set_register(self.host_tid, offset_of!(Registers, orig_rax), NO_SYSCALL)?;
+                sys::set_register(self.host_tid, offset_of!(Registers, rax), value as u64)?;
+                return Ok(Signal::NONE);
+            }
+            Resume::Return(_) | Resume::Restart => self.load_registers()?,
+        }
+        let mut registers = self.suspended().registers;
         if let Resume::Return(value) = resume {
             registers.rax = value as u64;
         } else {
@@ -116,15 +148,22 @@ impl Tracee {
 
     /// Runs the thread until it stops.
     pub fn run(&self, until: RunUntil, signal: Signal) -> io::Result<Stop> {
-        sys::resume(self.host_tid, until, signal)?;
+        self.resume(until, signal)?;
         let stop = self.wait()?;
-        if stop == Stop::Syscall {
+        if stop == Stop::Syscall && until == RunUntil::NextInstruction {
             let mut registers = sys::registers(self.host_tid)?;
             // `syscall` copies the flags to r11, including the trap flag of a single step.
             registers.r11 &= !0x100;
             self.suspend_syscall(registers, true);
+        } else if stop == Stop::Syscall {
+            self.intercepted.set(Some(sys::intercepted_syscall(self.host_tid)?));
         }
         Ok(stop)
+    }
+
+    fn resume(&self, until: RunUntil, signal: Signal) -> io::Result<()> {
+        self.affinity.follow_tracer(self.host_tid);
+        sys::resume(self.host_tid, until, signal)
     }
 
     /// Executes one instruction. Returns `None` if it did, and otherwise the stop that came first.
@@ -225,15 +264,13 @@ impl Tracee {
         group: HostPid,
     ) -> SysResult<Tracee> {
         self.start_injection(Sysno::execve, args)?;
-        sys::resume(self.host_tid, RunUntil::SyscallBoundary, Signal::NONE)?;
+        self.resume(RunUntil::SyscallBoundary, Signal::NONE)?;
         // The kernel waits until the other threads are reaped, then renames this one to the leader.
         loop {
             match sys::wait_in_group(group)? {
                 (_, Stop::Event(libc::PTRACE_EVENT_EXEC)) => break,
                 (thread, _) if thread != self.host_tid => {}
-                (_, Stop::Syscall) => {
-                    sys::resume(self.host_tid, RunUntil::SyscallBoundary, Signal::NONE)?
-                }
+                (_, Stop::Syscall) => self.resume(RunUntil::SyscallBoundary, Signal::NONE)?,
                 (_, Stop::SyscallBoundary) => {
                     return Err(self.injection_result().err().unwrap_or(Errno::EINVAL));
                 }
@@ -254,13 +291,14 @@ impl Tracee {
     /// Lets a thread that is not its process's leader really exit.
     pub fn exit_thread(&self) -> io::Result<()> {
         self.start_injection(Sysno::exit, &[])?;
-        let _ = sys::resume(self.host_tid, RunUntil::NextStop, Signal::NONE);
+        let _ = self.resume(RunUntil::NextStop, Signal::NONE);
         reap(self.host_tid);
         Ok(())
     }
 
     /// Brings the thread to the entry of an injected syscall.
     fn start_injection(&self, number: Sysno, args: &[u64]) -> io::Result<()> {
+        self.load_registers()?;
         let suspended = self.suspended();
         self.syscall.set(Some(SuspendedSyscall { is_at_entry: false, ..suspended }));
         let mut r = suspended.registers;
@@ -280,7 +318,7 @@ impl Tracee {
     /// Runs to the next entry or exit of a syscall, or to a ptrace event.
     fn run_to_boundary(&self) -> io::Result<Stop> {
         loop {
-            sys::resume(self.host_tid, RunUntil::SyscallBoundary, Signal::NONE)?;
+            self.resume(RunUntil::SyscallBoundary, Signal::NONE)?;
             match sys::wait(self.host_tid)? {
                 Stop::Syscall | Stop::Signal(WATCHDOG_SIGNAL) => {}
                 Stop::Signal(signal) => self.deferred_signals.borrow_mut().push(signal),

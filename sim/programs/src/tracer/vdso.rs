@@ -1,24 +1,25 @@
 //! Clock reads without a syscall. Programs read the clock many times per request, and each syscall
 //! costs a ptrace stop. The real vDSO returns real time, so its functions are patched to jump to
-//! replacements that read a time written by the simulator. Virtual time does not advance while a
+//! replacements that read the time from the `shared_pages`. Virtual time does not advance while a
 //! thread runs, so one write per turn is enough.
 //!
 //! After a fixed number of reads the replacements make a syscall, so that time advances for a
 //! thread that spins on the clock. The other vDSO functions become plain syscalls.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::OnceLock;
 
 use object::{Object, ObjectSymbol};
 use syscalls::Sysno;
 
-pub use super::vdso_code::READS_PER_UPDATE;
-use super::vdso_code::{self, ClockData};
-use super::{Memory, Tracee};
+use super::shared_pages::{FAST_PATH_OFFSET, SHARED_BYTES};
+use super::{Memory, Tracee, fast_path_code, sys, vdso_code};
 use crate::abi::{Errno, PAGE_BYTES, SysResult};
 
 /// Enough for the arguments and environment of `execve`, which Linux limits to 2 MiB here.
 pub const SCRATCH_BYTES: usize = 4 << 20;
+const SCRATCH_OFFSET: u64 = PAGE_BYTES + SHARED_BYTES;
 /// An upper bound on the size of the real vDSO.
 const VDSO_BYTES_MAX: usize = 4 * PAGE_BYTES as usize;
 const SYSCALL_OPCODE: [u8; 2] = [0x0f, 0x05];
@@ -40,20 +41,32 @@ const REPLACEMENTS: [(&str, Replacement); 6] = [
     ("__vdso_getrandom", Replacement::Unavailable),
 ];
 
-/// The simulator's memory in a process: a page of code, a page with the time, and scratch space for
+/// The simulator's memory in a process: a page of code, the shared pages, and scratch space for
 /// the arguments of injected syscalls. The kernel chooses the address, so that it does not collide
 /// with a sanitizer's shadow memory.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatorPages(u64);
 
 impl SimulatorPages {
-    /// Maps the pages into a thread that is stopped in a syscall.
-    pub fn map(tracee: &Tracee) -> SysResult<SimulatorPages> {
-        let len = 2 * PAGE_BYTES + SCRATCH_BYTES as u64;
+    /// The pages of a process from [`sys::spawn`], which shares the simulator's memory until its
+    /// `execve`. They consist only of `scratch`, an empty vector that must outlive their use.
+    pub fn before_first_exec(scratch: &mut Vec<u8>) -> SimulatorPages {
+        scratch.reserve(SCRATCH_BYTES);
+        SimulatorPages(scratch.as_mut_ptr() as u64 - SCRATCH_OFFSET)
+    }
+
+    fn map(tracee: &Tracee) -> SysResult<SimulatorPages> {
+        let len = SCRATCH_OFFSET + SCRATCH_BYTES as u64;
         let read_write = (libc::PROT_READ | libc::PROT_WRITE) as u64;
         let flags = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE) as u64;
-        let start = tracee.inject(Sysno::mmap, &[0, len, read_write, flags, u64::MAX])?;
-        Ok(SimulatorPages(start as u64))
+        let start = tracee.inject(Sysno::mmap, &[0, len, read_write, flags, u64::MAX])? as u64;
+        let flags = (libc::MAP_SHARED | libc::MAP_FIXED) as u64;
+        let shared_fd = sys::INHERITED_FD as u64;
+        tracee.inject(
+            Sysno::mmap,
+            &[start + PAGE_BYTES, SHARED_BYTES, read_write, flags, shared_fd],
+        )?;
+        Ok(SimulatorPages(start))
     }
 
     /// Maps the pages into a process that has just called `execve`, and patches its vDSO.
@@ -65,8 +78,8 @@ impl SimulatorPages {
         memory.patch([(borrowed, SYSCALL_OPCODE)])?;
         tracee.set_syscall_instruction(borrowed);
         let pages = SimulatorPages::map(tracee)?;
-        let code = vdso_code::code();
-        memory.write_bytes(pages.0, code)?;
+        memory.write_bytes(pages.0, vdso_code::code())?;
+        memory.write_bytes(pages.fast_path().start, fast_path_code::code())?;
         let read_execute = (libc::PROT_READ | libc::PROT_EXEC) as u64;
         tracee.inject(Sysno::mprotect, &[pages.0, PAGE_BYTES, read_execute])?;
         tracee.set_syscall_instruction(pages.syscall_instruction());
@@ -102,16 +115,21 @@ impl SimulatorPages {
         }
     }
 
-    /// Sets the time that the process reads, by clock id, and resets its budget of reads.
-    pub fn publish_time(self, memory: Memory, now_ns: [u64; 8]) {
-        let data = ClockData { now_ns, reads_left: READS_PER_UPDATE };
-        // If the program has unmapped the page, it crashes at its next clock read.
-        let _ = memory.write_bytes(self.0 + PAGE_BYTES, bytemuck::bytes_of(&data));
+    /// The addresses of the fast path's code.
+    pub fn fast_path(self) -> Range<u64> {
+        let start = self.0 + fast_path_code::OFFSET_IN_PAGE;
+        start..start + fast_path_code::code().len() as u64
+    }
+
+    /// The address of the fast path's buffer.
+    pub fn fast_path_buffer(self) -> u64 {
+        let offset = std::mem::offset_of!(fast_path_code::FastPathData, buffer) as u64;
+        self.0 + PAGE_BYTES + FAST_PATH_OFFSET + offset
     }
 
     /// The address of [`SCRATCH_BYTES`] that the program does not use.
     pub fn scratch(self) -> u64 {
-        self.0 + 2 * PAGE_BYTES
+        self.0 + SCRATCH_OFFSET
     }
 }
 

@@ -10,14 +10,16 @@ use crate::tracer::instructions::INT3;
 use crate::tracer::{Memory, Tracee, maps, sys};
 
 /// A breakpoint is removed after this many consecutive hits at which the thread was not spinning.
-const MISSES_MAX: u32 = 64;
+const MISSES_MAX: usize = 64;
+/// Each such hit steps through an iteration, so a long loop gets only as many as take this many steps.
+const MISSED_STEPS_MAX: usize = 8192;
 
 #[derive(Clone)]
 struct Breakpoint {
     original_byte: u8,
     /// The length of the loop, in instructions.
     period: usize,
-    misses: u32,
+    misses: usize,
 }
 
 /// The breakpoints of an address space, by address.
@@ -33,9 +35,8 @@ pub struct Hit {
 impl LoopBreakpoints {
     /// Adds a breakpoint, unless the code was generated at run time and may be moved or rewritten.
     pub fn add(&mut self, memory: Memory, address: u64, period: usize) -> io::Result<()> {
-        let is_mapped_file = |mapping: &maps::Mapping| {
-            mapping.range.contains(&address) && mapping.inode != 0 && mapping.permissions == "r-xp"
-        };
+        let is_mapped_file =
+            |mapping: &maps::Mapping| mapping.range.contains(&address) && mapping.is_code_of_file();
         if maps::read(memory.0).iter().any(is_mapped_file) {
             let original_byte = memory.read(Ptr::new(address))?;
             self.0.insert(address, Breakpoint { original_byte, period, misses: 0 });
@@ -67,7 +68,7 @@ impl LoopBreakpoints {
     pub fn record(&mut self, memory: Memory, hit: &Hit, was_spinning: bool) -> io::Result<()> {
         let Some(breakpoint) = self.0.get_mut(&hit.address) else { return Ok(()) };
         breakpoint.misses = if was_spinning { 0 } else { breakpoint.misses + 1 };
-        if breakpoint.misses == MISSES_MAX {
+        if breakpoint.misses >= MISSES_MAX.min(MISSED_STEPS_MAX / breakpoint.period) {
             memory.patch([(hit.address, [breakpoint.original_byte])])?;
             self.0.remove(&hit.address);
         }

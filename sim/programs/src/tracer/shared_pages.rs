@@ -1,0 +1,75 @@
+//! The memory that the simulator shares with all processes of a boot: the time that `vdso_code`
+//! reads, and the state from which `fast_path_code` handles syscalls. One thread runs at a time, so
+//! they need no locks, and updating them takes no syscall.
+#![allow(unsafe_code)]
+
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::io;
+use std::mem::offset_of;
+use std::os::fd::{AsFd, BorrowedFd};
+
+use bytemuck::{Pod, Zeroable};
+use memmap2::MmapRaw;
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use super::fast_path_code::FastPathData;
+use super::vdso_code::{ClockData, READS_PER_UPDATE};
+use crate::abi::PAGE_BYTES;
+
+/// The size of the mapping.
+pub const SHARED_BYTES: u64 = (size_of::<SharedData>() as u64).next_multiple_of(PAGE_BYTES);
+/// The offset of the [`FastPathData`] in the mapping. The [`ClockData`] is at its start.
+pub const FAST_PATH_OFFSET: u64 = offset_of!(SharedData, fast_path) as u64;
+
+#[derive(Clone, Copy, Pod, Zeroable)]
+#[repr(C)]
+struct SharedData {
+    clock: ClockData,
+    fast_path: FastPathData,
+}
+
+pub struct SharedPages {
+    file: File,
+    mapping: RefCell<MmapRaw>,
+    /// The host's time at the last update of the clocks, in nanoseconds.
+    time_published_at: Cell<Option<u64>>,
+}
+
+impl SharedPages {
+    pub fn new() -> io::Result<SharedPages> {
+        let file = File::from(memfd_create("wavetank", MemfdFlags::CLOEXEC)?);
+        file.set_len(SHARED_BYTES)?;
+        let mapping = RefCell::new(MmapRaw::map_raw(&file)?);
+        Ok(SharedPages { file, mapping, time_published_at: Cell::new(None) })
+    }
+
+    /// The file that processes map.
+    pub fn file(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
+    }
+
+    /// `access` must not resume a thread.
+    fn with_data<T>(&self, access: impl FnOnce(&mut SharedData) -> T) -> T {
+        let mapping = self.mapping.borrow_mut();
+        // SAFETY: the mapping is large enough and aligned, and any bytes are a valid value. The
+        // borrow excludes other references, and every thread that shares the memory is stopped.
+        access(unsafe { &mut *mapping.as_mut_ptr().cast() })
+    }
+
+    /// Sets the times that processes read, by clock id, and resets their budget of reads. `now_ns`
+    /// is the host's monotonic time.
+    pub fn publish_time(&self, now_ns: u64, clocks_by_id: impl FnOnce() -> [u64; 8]) {
+        // Reads advance the published time by a nanosecond each, and it must not go back.
+        if self.time_published_at.get().is_none_or(|last| now_ns > last + READS_PER_UPDATE) {
+            self.time_published_at.set(Some(now_ns));
+            let clock = ClockData { now_ns: clocks_by_id(), reads_left: READS_PER_UPDATE };
+            self.with_data(|data| data.clock = clock);
+        }
+    }
+
+    /// `access` must not resume a thread. A program's stray writes may have put anything there.
+    pub fn with_fast_path<T>(&self, access: impl FnOnce(&mut FastPathData) -> T) -> T {
+        self.with_data(|data| access(&mut data.fast_path))
+    }
+}
