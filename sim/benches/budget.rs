@@ -6,6 +6,7 @@ mod instructions;
 #[allow(dead_code)]
 #[path = "../main.rs"]
 mod program;
+mod programs;
 mod redis;
 mod rows;
 mod table;
@@ -16,18 +17,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kernel::library::{Library, LoadError};
+use kernel::outcome::Verdict;
 use kernel::registry::{Claim, Registry};
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 use rustix::time::{ClockId, clock_gettime};
 
+use programs::ProgramRow;
 use rows::{BENCH_ROWS, BenchRow};
 use table::SeedCost;
 
 const USAGE: &str = "\
-cargo bench                  print the whole table (ten minutes); instruction counts need valgrind
+cargo bench                  print both tables (fifteen minutes); instruction counts need valgrind
+cargo bench -- --programs    only the table of programs, for those that are installed (five minutes)
 cargo bench -- SCENARIO...   only these, by name or file, with the seeds of their row, or else ten
-cargo bench -- --update      save the whole table, for `sim/regenerate results/measured/bench.md`
+cargo bench -- --update      save both tables, for `sim/regenerate results/measured/bench.md`
 cargo bench -- --check       report each short row that differs from the saved table by over 3%";
 const BASELINE_TABLE_PATH: &str = "results/measured/bench.md";
 const BASELINE_TABLE_PREFACE: &str = "\
@@ -36,8 +40,6 @@ const BASELINE_TABLE_PREFACE: &str = "\
 Generated; do not edit. See [the method and the hardware](speed.md).
 The last three columns divide the seed's instructions by its number of messages, fsyncs and polls.
 ";
-/// A scenario that sends `redis::REQUESTS_PER_RUN` requests to an unmodified redis-server.
-const REDIS_SCENARIO: &str = "sim/benches/redis.toml";
 const TIMING_ROUNDS: usize = 5;
 /// How many copies of each check or metric are run to measure their cost.
 const COST_MEASUREMENT_COPIES: usize = 3;
@@ -117,21 +119,28 @@ impl BenchRunner {
         Ok((peak.unwrap_or(0), count_error))
     }
 
-    /// Compares the CPU time of a request to redis-server in simulation and natively.
-    fn compare_redis_cpu_time(&self, required: bool) -> Result<String, String> {
-        let Some(real) = redis::measure_native_cpu_time() else {
-            let error =
-                format!("{BASELINE_TABLE_PATH} was not updated: redis-server is not installed");
-            return if required { Err(error) } else { Ok("redis-server is not installed".into()) };
-        };
-        let scenario = self.load_scenario(&BenchRow::new(REDIS_SCENARIO, 1))?;
-        let before = redis::cpu_time_with_children();
-        self.run_seeds(&scenario, 1)?;
-        let simulated = redis::cpu_time_with_children() - before;
-        let ratio = simulated.as_secs_f64() / real.as_secs_f64();
-        let simulated = simulated / redis::REQUESTS_PER_RUN;
-        let real = real / redis::REQUESTS_PER_RUN;
-        Ok(format!("{simulated:.1?}, {ratio:.1} times the {real:.1?} that it takes natively"))
+    /// Prints the table of unmodified programs.
+    fn print_program_table(&self, print: &mut dyn FnMut(&str)) -> Result<(), String> {
+        print(programs::TABLE_HEADER);
+        for row in programs::PROGRAM_ROWS {
+            let name = row.row.name;
+            match row.check_installed() {
+                Ok(()) => {
+                    let scenario = self.load_scenario(&row.row)?;
+                    print(&row.measure(&|| self.run_passing_seed(name, &scenario))?);
+                }
+                Err(why) => print(&format!("| {name} | not measured: {why} | | |")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs seed 1. A run that does not pass may have ended early, and would seem cheap.
+    fn run_passing_seed(&self, name: &str, scenario: &Arc<Scenario>) -> Result<(), String> {
+        match run(scenario, self.registry, &Options::seed(1))?.verdict {
+            Verdict::Pass => Ok(()),
+            _ => Err(format!("{name}: seed 1 does not pass; `wavetank run` shows why")),
+        }
     }
 
     /// Returns the fractions of a seed's CPU time that are spent on checks and on metrics.
@@ -215,6 +224,10 @@ fn run_benchmarks(
     (rows, named): (&[BenchRow<'_>], &[String]),
     update: bool,
 ) -> Result<(), String> {
+    if update {
+        let installed = programs::PROGRAM_ROWS.iter().try_for_each(ProgramRow::check_installed);
+        installed.map_err(|why| format!("{BASELINE_TABLE_PATH} was not updated: {why}"))?;
+    }
     let mut output = format!("{BASELINE_TABLE_PREFACE}\n");
     let mut print = |line: &str| {
         println!("{line}");
@@ -230,7 +243,8 @@ fn run_benchmarks(
         print(&format!(
             "- Checks take {checks:.1}% of the CPU time of `swarm`, and metrics {metrics:.1}%."
         ));
-        print(&format!("- A request to redis-server: {}.", bench.compare_redis_cpu_time(update)?));
+        print("");
+        bench.print_program_table(&mut print)?;
     }
     match count_error {
         Some(why) if update => return Err(format!("{BASELINE_TABLE_PATH} was not updated: {why}")),
@@ -278,6 +292,7 @@ fn dispatch_args(args: &[String]) -> Result<(), String> {
                 .map(drop)
         }
         [flag] if flag == "--check" => check_against_saved_table(),
+        [flag] if flag == "--programs" => bench.print_program_table(&mut |line| println!("{line}")),
         [flag] if flag == "--update" => run_benchmarks(&bench, (BENCH_ROWS, &[]), true),
         [flag] if flag == "--help" || flag == "-h" => {
             println!("{USAGE}");
