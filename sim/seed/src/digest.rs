@@ -1,7 +1,7 @@
 //! The run's digest: a chained 128-bit hash of everything that happened in a run.
 //!
-//! Entries are hashed in blocks, each together with the digest so far, so order matters and two runs
-//! that diverge never match again. A checkpoint every 1,024 entries allows two runs to be bisected. Entries hold
+//! Entries are hashed together with the digest so far, so order matters and two runs that diverge
+//! never match again. A checkpoint every 1,024 entries allows two runs to be bisected. Entries hold
 //! simulator events and node events, but no addresses, task ids or wall time. The text of a window
 //! of entries can be recorded too, to show the first entry in which two runs differ.
 
@@ -14,16 +14,21 @@ use crate::Time;
 /// Entries between two checkpoints.
 pub const DIGEST_CHECKPOINT_INTERVAL: u64 = 1024;
 
-/// Entries per block. Hashing is several times faster for long inputs.
+/// Entries per block of a batched digest. Hashing is several times faster for long inputs.
 const ENTRIES_PER_BLOCK: u64 = 32;
 const _: () = assert!(DIGEST_CHECKPOINT_INTERVAL.is_multiple_of(ENTRIES_PER_BLOCK));
 
-/// A digest under construction.
+/// A digest under construction. The values of a default one must never change, because stored files
+/// contain them as checksums.
 #[derive(Debug, Default)]
 pub struct Digest {
+    /// Whether a block has many entries, each followed by its length. Otherwise it has one.
+    is_batched: bool,
+    /// The hash of the last complete block.
+    running_hash: u128,
     entry_count: u64,
     checkpoint_hashes: Vec<u128>,
-    /// The hash of the previous block, if any, and the entries since. Each ends with its length.
+    /// The incomplete block, if any: `running_hash`, and then entries.
     block: Vec<u8>,
     recorded_range: Range<u64>,
     recorded_entries: Vec<DigestEntry>,
@@ -45,6 +50,11 @@ pub struct DigestEntry {
 }
 
 impl Digest {
+    /// A faster digest with different values, for the events of a run.
+    pub(crate) fn batched() -> Digest {
+        Digest { is_batched: true, ..Digest::default() }
+    }
+
     /// Selects the range of entries whose text is recorded.
     pub fn set_recorded_range(&mut self, window: Range<u64>) {
         self.recorded_range = window;
@@ -60,29 +70,33 @@ impl Digest {
     /// should be recorded.
     #[inline]
     pub fn add(&mut self, fill: impl FnOnce(&mut Vec<u8>)) -> bool {
+        if self.block.is_empty() {
+            self.block.extend_from_slice(&self.running_hash.to_le_bytes());
+        }
         let start = self.block.len();
         fill(&mut self.block);
-        let len = self.block.len().wrapping_sub(start) as u32;
-        self.block.extend_from_slice(&len.to_le_bytes());
+        if self.is_batched {
+            let len = self.block.len().wrapping_sub(start) as u32;
+            self.block.extend_from_slice(&len.to_le_bytes());
+        }
         self.entry_count += 1;
-        if self.entry_count.is_multiple_of(ENTRIES_PER_BLOCK) {
-            self.start_block();
+        if !self.is_batched || self.entry_count.is_multiple_of(ENTRIES_PER_BLOCK) {
+            self.end_block();
         }
         self.recorded_range.contains(&(self.entry_count - 1))
     }
 
-    fn start_block(&mut self) {
-        let hash = self.state();
+    fn end_block(&mut self) {
+        self.running_hash = self.state();
         self.block.clear();
-        self.block.extend_from_slice(&hash.to_le_bytes());
         if self.entry_count.is_multiple_of(DIGEST_CHECKPOINT_INTERVAL) {
-            self.checkpoint_hashes.push(self.state());
+            self.checkpoint_hashes.push(self.running_hash);
         }
     }
 
     /// The digest of all entries so far.
     fn state(&self) -> u128 {
-        xxh3_128(&self.block)
+        if self.block.is_empty() { self.running_hash } else { xxh3_128(&self.block) }
     }
 
     /// Records the text of the most recently added entry.
@@ -143,7 +157,7 @@ mod tests {
     use super::*;
 
     fn digest_of(entries: &[u64]) -> Digest {
-        let mut digest = Digest::default();
+        let mut digest = Digest::batched();
         for e in entries {
             digest.add(|b| b.extend_from_slice(&e.to_le_bytes()));
         }

@@ -57,7 +57,7 @@ impl Env {
             faults,
             stats: RunStats::default(),
             termination: RunStopState::default(),
-            digest: Digest::default(),
+            digest: Digest::batched(),
             event_outbox: KernelEventOutbox::default(),
             observer: OptionalObserver::default(),
             attachment: None,
