@@ -45,7 +45,7 @@ const SETUP_WORKLOAD_TIMEOUT_NS: Time = 3_600_000_000_000;
 /// How long all nodes stay down after the final fault.
 const FINAL_FAULT_DOWNTIME_NS: Time = 500_000_000;
 /// The number of engine events between two checks of the run's memory use.
-const EVENTS_PER_MEMORY_CHECK: u64 = 1024;
+const EVENTS_PER_MEMORY_CHECK: u64 = 256;
 
 /// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
 pub(crate) enum FaultPlanEntry {

@@ -2,8 +2,8 @@
 //!
 //! Each node has one worker, a madsim task that polls that host's tasks, so whatever they spawn
 //! belongs to the node. After a poll the worker picks the next runner, the engine or a task, and
-//! wakes its worker. madsim interleaves the workers with the tasks that node code spawned, and advances the
-//! clock.
+//! wakes its worker. madsim interleaves the workers with the tasks that node code spawned, and
+//! advances the clock.
 //!
 //! Two more nodes belong to no host. The engine's node also handles wakeups of tasks that cannot be
 //! polled, and drops the tasks of a crashed host. Whatever their `Drop` spawns is killed
