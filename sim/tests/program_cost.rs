@@ -6,17 +6,20 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use crate::program::{project_root, run_scenario, run_wavetank, scratch_dir};
-use crate::programs::{client_output, tool_works, write_scenario};
+use crate::programs::{client_output, write_scenario};
 
 /// The path of the program in `fast_path.c`, which checks the results of its own syscalls.
-static PROGRAM: LazyLock<String> = LazyLock::new(|| {
-    let path = scratch_dir("fast_path_program").join("fast_path");
-    let source = project_root().join("sim/examples/conform/fast_path.c");
+static PROGRAM: LazyLock<String> = LazyLock::new(|| compile("fast_path.c", "fast_path", &[]));
+
+/// Compiles a file of `sim/examples/conform`, and returns the path of the program.
+fn compile(source: &str, name: &str, flags: &[&str]) -> String {
+    let path = scratch_dir(&format!("{name}_program")).join(name);
+    let source = project_root().join("sim/examples/conform").join(source);
     let mut cc = Command::new("cc");
-    cc.args(["-O2", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
+    cc.args(flags).args(["-O2", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
     assert!(cc.status().unwrap().success());
     path.display().to_string()
-});
+}
 
 /// Writes a scenario in which the program's client talks to its server on another host.
 fn echo_scenario(name: &str) -> String {
@@ -81,30 +84,18 @@ fn overwritten_fast_path_log_is_reported() {
     assert!(result.to_string().contains("has overwritten memory that is not its own"), "{result}");
 }
 
-/// Prints the milliseconds that 100 sleeps of 20 us take: alone, beside an idle thread, and with
-/// another syscall between them.
-const SHORT_SLEEPS: &str = r#"python3 -c "
-import os, threading, time
-def measure(between):
-    start = time.monotonic()
-    for _ in range(100):
-        time.sleep(20e-6)
-        between()
-    print(round(1000 * (time.monotonic() - start)))
-measure(int)
-threading.Thread(target=time.sleep, args=[10], daemon=True).start()
-measure(int)
-measure(os.getppid)
-""#;
+/// Returns the milliseconds that 100 sleeps of 20 us take: in a row, and between other syscalls.
+fn short_sleep_millis(name: &str, flags: &[&str]) -> Vec<u32> {
+    let program = compile("short_sleeps.c", name, flags);
+    let lines = client_output(&write_scenario(name, &program, ""), "1");
+    lines.iter().map(|line| line.parse().unwrap()).collect()
+}
 
 #[test]
-fn only_a_thread_that_polls_with_short_sleeps_is_slowed() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
-    let lines = client_output(&write_scenario("short_sleeps", SHORT_SLEEPS, ""), "1");
-    let millis: Vec<u32> = lines.iter().map(|line| line.parse().unwrap()).collect();
-    assert!(matches!(millis[..], [5..=6, 90..=101, 5..=6]), "{millis:?}");
+fn short_sleeps_grow_only_while_a_go_program_polls() {
+    assert_eq!(short_sleep_millis("sleeps_in_c", &[]), [5, 5]);
+    let in_go = short_sleep_millis("sleeps_in_go", &["-DLOOK_LIKE_GO"]);
+    assert!(matches!(in_go[..], [90..=101, 5]), "{in_go:?}");
 }
 
 #[test]

@@ -38,7 +38,8 @@ pub struct Machine {
     pub debugger: Debugger,
     /// Random bytes that change when the host is powered on.
     pub boot_id: [u8; 16],
-    /// The number of turns so far, and of syscalls on the fast path. No thread has run while it stays the same.
+    /// The number of turns so far, and of syscalls on the fast path. No thread has run while it
+    /// stays the same.
     pub turns: Cell<u64>,
     /// The unsupported syscalls that have been reported.
     pub unsupported_syscalls: RefCell<Vec<u64>>,

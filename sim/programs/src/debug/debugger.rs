@@ -244,8 +244,10 @@ fn run_to_breakpoint(
 ) -> io::Result<Option<Stop>> {
     let memory = ctx.memory();
     let tracee = &ctx.thread.tracee;
+    let space = ctx.process().address_space();
     let originals: Vec<(u64, [u8; 1])> = breakpoints
         .iter()
+        .filter(|address| !space.call_sites.borrow().is_inside_jump(**address))
         .filter_map(|address| Some((*address, memory.read(Ptr::new(*address)).ok()?)))
         .collect();
     memory.patch(originals.iter().map(|(address, _)| (*address, [INT3])))?;

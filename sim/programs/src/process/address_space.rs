@@ -33,6 +33,7 @@ pub struct AddressSpace {
     pub sanitizer_code: RefCell<Vec<Range<u64>>>,
     /// Whether the process has mapped memory in which it can generate code.
     pub generates_code: Cell<bool>,
+    pub has_go_runtime: Cell<bool>,
 }
 
 impl AddressSpace {
@@ -48,6 +49,7 @@ impl AddressSpace {
             write_tracker: RefCell::default(),
             sanitizer_code: RefCell::default(),
             generates_code: Cell::new(false),
+            has_go_runtime: Cell::new(false),
         }
     }
 
@@ -69,6 +71,9 @@ impl AddressSpace {
         mapping: Range<u64>,
         offset: u64,
     ) -> io::Result<()> {
+        if scan.has_go_runtime {
+            self.has_go_runtime.set(true);
+        }
         if scan.has_sanitizer {
             self.sanitizer_code.borrow_mut().push(mapping.clone());
         }

@@ -8,8 +8,8 @@
 //!
 //! Before a turn, [`prepare`] puts that knowledge in shared memory. Code in the program computes the
 //! results from it, and logs the syscalls (`tracer::fast_path_code`, `tracer::call_sites`). After the
-//! turn, [`replay`] runs their ordinary handlers. Nothing else has run in between, so the effects are
-//! the same as with a stop. A handler that disagrees with the logged result ends the run.
+//! turn, [`replay`] runs their ordinary handlers. Nothing else has run in between, so they find the
+//! state that was prepared. A handler that disagrees with the logged result ends the run.
 
 use std::io;
 use std::pin::pin;

@@ -100,16 +100,16 @@ pub async fn clock_nanosleep(
     }
 }
 
-/// The least time that a sleep takes. A thread that keeps sleeping for less than the timer slack,
-/// while nothing else on its host runs, is polling for a change. As with other polls, the pauses
-/// grow. Go's monitor thread does this for a millisecond before most timers.
+/// The least time that a sleep takes. Go's monitor thread polls with sleeps of 20 us, for a millisecond
+/// before most timers. As with other polls, the pauses grow while nothing else on the host runs.
+/// Goroutines do not notice, because they sleep with other syscalls.
 fn shortest_sleep(ctx: &Context, requested: Duration) -> Duration {
-    let turn = ctx.machine.turns.get();
-    let (last_turn, last_sleep) = ctx.thread.last_short_sleep.get();
-    if requested >= TIMER_SLACK {
+    if requested >= TIMER_SLACK || !ctx.process().address_space().has_go_runtime.get() {
         return TIMER_SLACK;
     }
-    let is_repeated = turn == last_turn + 1 && ctx.process().threads.borrow().len() > 1;
+    let turn = ctx.machine.turns.get();
+    let (last_turn, last_sleep) = ctx.thread.last_short_sleep.get();
+    let is_repeated = turn == last_turn + 1;
     let sleep =
         if is_repeated { (2 * last_sleep).clamp(TIMER_SLACK, BACK_OFF_MAX) } else { TIMER_SLACK };
     ctx.thread.last_short_sleep.set((turn, sleep));

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
 use iced_x86::{Instruction, Mnemonic};
 use syscalls::Sysno;
@@ -33,12 +34,18 @@ const GO_SYSCALL6: [u8; 12] =
 #[derive(Clone, Default)]
 pub struct CallSites {
     uses_by_address: BTreeMap<u64, u32>,
-    is_any_redirected: bool,
+    /// The code that jumps have replaced.
+    jumps: Vec<Range<u64>>,
 }
 
 impl CallSites {
     pub fn is_any_redirected(&self) -> bool {
-        self.is_any_redirected
+        !self.jumps.is_empty()
+    }
+
+    /// Whether a breakpoint at `address` would corrupt a jump, which may replace two instructions.
+    pub fn is_inside_jump(&self, address: u64) -> bool {
+        self.jumps.iter().any(|jump| jump.start < address && address < jump.end)
     }
 
     /// Counts a use of the `syscall` at `address`. Returns whether it is time to redirect it.
@@ -76,7 +83,7 @@ impl CallSites {
             // jmp rcx
             &[0xff, 0xe1],
         ];
-        self.is_any_redirected = true;
+        self.jumps.push(jump_address..jump_address + replaced_len as u64);
         memory.patch([(stub, stub_code.concat()), (jump_address, jump)])
     }
 }

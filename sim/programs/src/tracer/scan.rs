@@ -35,6 +35,7 @@ pub struct CodeScan {
     pub has_sanitizer: bool,
     /// Whether the file contains the runtime of LeakSanitizer, as AddressSanitizer's does.
     pub has_leak_sanitizer: bool,
+    pub has_go_runtime: bool,
 }
 
 /// Scans the file at `path`. A file that is not ELF has no instructions.
@@ -76,7 +77,8 @@ impl CodeScan {
         };
         let has_sanitizer = contains("SUMMARY: %s: %s");
         let has_leak_sanitizer = has_sanitizer && contains("LeakSanitizer has encountered");
-        CodeScan { is_elf: true, instructions, has_sanitizer, has_leak_sanitizer }
+        let has_go_runtime = elf.file.section_by_name(".go.buildinfo").is_some();
+        CodeScan { is_elf: true, instructions, has_sanitizer, has_leak_sanitizer, has_go_runtime }
     }
 }
 

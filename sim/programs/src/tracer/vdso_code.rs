@@ -6,7 +6,7 @@ use std::mem::offset_of;
 
 use bytemuck::{Pod, Zeroable};
 
-/// How many times a process may read the clocks before it has to make a syscall.
+/// How many times a host's processes may read the clocks before one has to make a syscall.
 pub const READS_PER_UPDATE: u64 = 200;
 
 /// The offsets of the functions in [`code`].
