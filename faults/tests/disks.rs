@@ -384,14 +384,16 @@ fn power_loss_undoes_directory_operations() {
 #[test]
 fn fail_slow_disk_is_slow_intermittently() {
     let rest = "when=300ms lasts=300ms least=50 episode=40ms calm=40ms";
-    let (outcome, _, observations) =
-        run_log_writer(&n1_fault_toml("disk_fail_slow", rest), 1, false);
-    let baseline = run_log_writer("", 1, false).2.slowest_iteration;
-    assert!(
-        observations.slowest_iteration > baseline * 5,
-        "{:?} {baseline:?}",
-        observations.slowest_iteration
-    );
+    let fault = n1_fault_toml("disk_fail_slow", rest);
+    // A healthy disk has rare slow requests too, so this compares medians.
+    let slowest = |faults: &str| {
+        let mut times =
+            [1, 2, 3, 4, 5].map(|seed| run_log_writer(faults, seed, false).2.slowest_iteration);
+        times.sort();
+        times[2]
+    };
+    assert!(slowest(&fault) > slowest("") * 5, "{:?} {:?}", slowest(&fault), slowest(""));
+    let (outcome, ..) = run_log_writer(&fault, 1, false);
     let slow = effect_count(&outcome, "disk_fail_slow");
     assert!((2..40).contains(&slow), "some jobs, not all: {slow}");
 }

@@ -254,13 +254,13 @@ fn a_grey_link_is_slow_one_way() {
     let line = n1_fault_toml("link_grey", "factor=200 loss=10% direction=out");
     let (received, outcome) = run_traffic(DATAGRAM_PATTERN, 3, &line, 1);
     let span = first_fault_window_us(&outcome);
-    let usual = messages_sent_during(&received, (2, 1), span)
-        .map(ReceivedMessage::latency_us)
-        .max()
-        .unwrap();
+    let mut reverse: Vec<u64> =
+        messages_sent_during(&received, (2, 1), span).map(ReceivedMessage::latency_us).collect();
+    reverse.sort_unstable();
+    let usual = reverse[reverse.len() / 2];
     let grey: Vec<u64> =
         messages_sent_during(&received, (1, 2), span).map(ReceivedMessage::latency_us).collect();
-    assert!(grey.iter().all(|us| *us > 8 * usual), "{usual} {grey:?}");
+    assert!(grey.iter().all(|us| *us > 100 * usual), "{usual} {grey:?}");
     let sent = messages_sent_during(&received, (2, 1), span).count();
     assert!(grey.len() < sent && grey.len() > sent / 2, "{} of {sent}", grey.len());
     assert!(total_effects(&outcome) > grey.len() as u64);

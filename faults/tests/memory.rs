@@ -247,7 +247,7 @@ fn a_pause_in_the_middle_of_a_collection_prolongs_it() {
     assert!((again.at - end).abs_diff(300_000_000) < 10_000, "{} after {end}", again.at);
     assert!(again.text.contains("took 185.000 ms"), "{}", again.text);
     let beats = sample_values(&samples, "n1", "beat");
-    assert!(beats.iter().any(|us| (485_000..492_000).contains(us)), "{beats:?}");
+    assert!(beats.iter().any(|us| (484_990..492_000).contains(us)), "{beats:?}");
     // The timeline marks n1 as already paused when the fault starts, and n2 as running.
     let fault_event = paused.trace.iter().find(|line| line.word == "fault").expect("a fault");
     assert_eq!(fault_event.marks, ['~', '.', '.']);

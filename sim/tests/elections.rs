@@ -88,7 +88,8 @@ fn split_vote_rate_matches_the_closed_form() {
 
 #[test]
 fn four_of_five_servers_with_equal_logs_match_availsim() {
-    let mut all = sweep_metric_values("cold_start_elects", 1500, &[], "election_won");
+    // The 90th percentile is close to the split votes: with 1,500 seeds it ranges from 540 to 680 ms.
+    let mut all = sweep_metric_values("cold_start_elects", 6000, &[], "election_won");
     assert_near_published("mean", mean(&all), 469.0, 0.03);
     all.sort_by(f64::total_cmp);
     for (fraction, published) in [(0.1, 379.0), (0.5, 423.0), (0.9, 562.0), (0.95, 814.0)] {
