@@ -141,6 +141,12 @@ static void wake_waiters(void) {
         // A woken thread may already be waiting again.
         assert(wake(&word, WAITERS) >= WAITERS - woken);
     }
+    usleep(1000);
+    assert(wake(&word, 0) == 1);
+    assert(wake(&word, -1) == 1);
+    assert(wake((int *)((char *)&word + 1), 1) < 0);
+    assert(syscall(SYS_futex, &word, FUTEX_WAKE_BITSET_PRIVATE, 1, NULL, NULL, 0) == -1 && errno == EINVAL);
+    assert(syscall(SYS_futex, &word, FUTEX_WAKE_PRIVATE | FUTEX_CLOCK_REALTIME, 1) == -1 && errno == ENOSYS);
 }
 
 static void scribble(void) {

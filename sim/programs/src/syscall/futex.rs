@@ -21,6 +21,7 @@ pub async fn futex(
     uaddr2: Address,
     val3: u32,
 ) -> SysResult<usize> {
+    check_arguments(uaddr, futex_op, val3)?;
     let futexes = &ctx.machine.futexes;
     let key_of = |address: Address| {
         ctx.machine.vfs.mappings.futex_key(ctx.process(), address.0, futex_op.is_private)
@@ -38,8 +39,8 @@ pub async fn futex(
             expect(val)?;
             wait(ctx, key, bitset, deadline).await.map(|()| 0)
         }
-        FutexCommand::FUTEX_WAKE => Ok(futexes.wake(key, ANY_BITSET, val as usize)),
-        FutexCommand::FUTEX_WAKE_BITSET => Ok(futexes.wake(key, val3, val as usize)),
+        FutexCommand::FUTEX_WAKE => Ok(futexes.wake(key, ANY_BITSET, wake_limit(val))),
+        FutexCommand::FUTEX_WAKE_BITSET => Ok(futexes.wake(key, val3, wake_limit(val))),
         FutexCommand::FUTEX_REQUEUE | FutexCommand::FUTEX_CMP_REQUEUE => {
             if futex_op.command == FutexCommand::FUTEX_CMP_REQUEUE {
                 expect(val3)?;
@@ -48,8 +49,12 @@ pub async fn futex(
                 + futexes.requeue(key, key_of(uaddr2), val2))
         }
         FutexCommand::FUTEX_WAKE_OP => {
-            let second_limit = if apply_wake_op(ctx, Ptr::new(uaddr2.0), val3)? { val2 } else { 0 };
-            Ok(futexes.wake(key, ANY_BITSET, val as usize)
+            let second_limit = if apply_wake_op(ctx, Ptr::new(uaddr2.0), val3)? {
+                wake_limit(val2 as u32)
+            } else {
+                0
+            };
+            Ok(futexes.wake(key, ANY_BITSET, wake_limit(val))
                 + futexes.wake(key_of(uaddr2), ANY_BITSET, second_limit))
         }
         FutexCommand::FUTEX_LOCK_PI | FutexCommand::FUTEX_LOCK_PI2 => {
@@ -72,6 +77,25 @@ pub async fn futex(
         }
         command => Err(ctx.refuse(format_args!("futex({command})"), Errno::ENOSYS)),
     }
+}
+
+fn check_arguments(uaddr: Address, futex_op: FutexOperation, val3: u32) -> SysResult {
+    use FutexCommand as Command;
+    let is_wake = [Command::FUTEX_WAKE, Command::FUTEX_WAKE_BITSET].contains(&futex_op.command);
+    if is_wake && futex_op.uses_realtime_clock {
+        return Err(Errno::ENOSYS);
+    }
+    let has_bitset =
+        [Command::FUTEX_WAIT_BITSET, Command::FUTEX_WAKE_BITSET].contains(&futex_op.command);
+    if !uaddr.0.is_multiple_of(4) || (has_bitset && val3 == 0) {
+        return Err(Errno::EINVAL);
+    }
+    Ok(())
+}
+
+/// Linux compares the count with the limit only after it has woken a waiter.
+fn wake_limit(val: u32) -> usize {
+    (val as i32).max(1) as usize
 }
 
 /// The timeout is relative for `FUTEX_WAIT`, and absolute otherwise.
