@@ -22,6 +22,7 @@ CONTROL_PORT = 7000
 CLOSED_PORT = 7001
 OUTAGE_S = 5
 LARGE = 8 << 20
+SMALL = 16 << 10
 
 
 def outcome(action: Callable[[], object]) -> object:
@@ -58,6 +59,8 @@ class Server:
         self.port = self.listener.getsockname()[1]
 
     def run(self, case: str) -> None:
+        if case == "small":
+            self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SMALL)
         self.listener.listen(1 if case == "backlog" else 16)
         self.tell(self.port)
         getattr(self, case)()
@@ -95,6 +98,9 @@ class Server:
         self.control.recv(1)
         reads = [len(data) for data in iter(lambda: peer.recv(LARGE), b"")]
         self.tell(f"{sum(reads)} bytes, in several reads: {len(reads) > 1}")
+
+    def small(self) -> None:
+        self.large()
 
     def interrupted(self) -> None:
         with self.accept() as peer:
@@ -189,6 +195,19 @@ class Client:
         sock.close()
         print("large send:", self.reply())
 
+    def small(self) -> None:
+        sock = self.connect()
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SMALL)
+        sent = 0
+        while wait_for(sock, select.POLLOUT, 0.3):
+            sent += sock.send(bytes(SMALL), socket.MSG_DONTWAIT)
+        # Each end doubles the size that was set.
+        print("small buffers fill:", SMALL < sent < 8 * SMALL)
+        self.proceed()
+        sock.sendall(bytes(max(0, 64 * SMALL - sent)))
+        sock.close()
+        print("small buffers drain:", self.reply())
+
     def interrupted(self) -> None:
         sock = self.connect()
         sent = sock.send(bytes(LARGE))
@@ -249,5 +268,5 @@ def serve() -> None:
 if sys.argv[1] == "serve":
     serve()
 elif os.environ.get("WAVETANK_PHASE") != "after":
-    for case in ["killed", "closed", "half_closed", "large", "interrupted", "backlog", "time_wait", "outage"]:
+    for case in ["killed", "closed", "half_closed", "large", "small", "interrupted", "backlog", "time_wait", "outage"]:
         getattr(Client(sys.argv[2], case), case)()

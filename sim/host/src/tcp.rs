@@ -42,6 +42,8 @@ pub enum TcpSetting {
     GracefulOnKill(bool),
     /// The program has read all data that `recv` has returned so far.
     AllRead,
+    /// The most bytes that the peer may send ahead of `recv`, if that is less than the link's window.
+    ReceiveWindow(u64),
 }
 
 /// A handle to the socket of a connection. It does not keep the connection open.

@@ -87,6 +87,12 @@ impl Options {
         linger.is_some_and(|linger| linger.l_onoff != 0 && linger.l_linger == 0)
     }
 
+    /// Setting `SO_RCVBUF` turns off the autotuning of the window. Source: tcp(7).
+    fn fixed_receive_window(&self) -> Option<u64> {
+        let is_fixed = self.0.contains_key(&socket_level(SocketOption::SO_RCVBUF));
+        is_fixed.then(|| self.receive_buffer_bytes() as u64)
+    }
+
     fn keepalive(&self) -> Option<Keepalive> {
         let value = |option| self.int(tcp_level(option)) as u32;
         let seconds = |option| Duration::from_secs(value(option).into());
@@ -224,6 +230,9 @@ impl Socket {
             tcp.socket.set(TcpSetting::Keepalive(options.keepalive()));
             tcp.socket.set(TcpSetting::UserTimeout(options.user_timeout()));
             tcp.socket.set(TcpSetting::GracefulOnKill(!options.resets_on_close()));
+            if let Some(bytes) = options.fixed_receive_window() {
+                tcp.socket.set(TcpSetting::ReceiveWindow(bytes));
+            }
         }
     }
 }

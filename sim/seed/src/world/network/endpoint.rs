@@ -80,6 +80,8 @@ pub(super) struct Endpoint {
     pub probing_window: bool,
     /// Bytes that were sent and that the peer's node has not read yet.
     pub window_used_bytes: u64,
+    /// The peer's own limit on `window_used_bytes`, if it has one.
+    pub peer_window_bytes: Option<u64>,
     /// The arrival time of the last packet that this endpoint sent.
     pub last_sent_arrives_at: Time,
 }
@@ -105,8 +107,9 @@ impl Endpoint {
     }
 
     pub fn window_has_room(&self, env: &Env, bytes: u64) -> bool {
-        self.window_used_bytes == 0
-            || self.window_used_bytes + bytes <= env.profile.hardware.link_window.0
+        let window =
+            env.profile.hardware.link_window.0.min(self.peer_window_bytes.unwrap_or(u64::MAX));
+        self.window_used_bytes == 0 || self.window_used_bytes + bytes <= window
     }
 
     /// How long the endpoint retransmits before the connection times out.

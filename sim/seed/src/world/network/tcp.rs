@@ -25,6 +25,11 @@ impl Network {
             TcpSetting::UserTimeout(timeout) => e.user_timeout = timeout.map(nanos),
             TcpSetting::GracefulOnKill(is_graceful) => e.is_graceful_on_kill = is_graceful,
             TcpSetting::AllRead => e.has_unread_data = false,
+            TcpSetting::ReceiveWindow(bytes) => {
+                let peer = e.peer_endpoint;
+                self.endpoints[peer].peer_window_bytes = Some(bytes);
+                self.flush_send_queue(env, peer);
+            }
             other => panic!("the network does not model {other:?}"),
         }
     }
