@@ -55,7 +55,7 @@ pub const PROGRAM_ROWS: &[ProgramRow] = &[
     ProgramRow::new("ten times as long", IDLE_ETCD, "etcd --version"),
     ProgramRow::new("100 MB of output", PRINTING, "true"),
     ProgramRow::new("ten times the output", PRINTING, "true")
-        .with(&[("cluster.program", "{here}/printing.sh 1GB")]),
+        .with(&[("cluster.program", "sim/benches/programs/printing.sh 1GB")]),
     ProgramRow::new("NATS", "sim/benches/programs/nats.toml", "nats-server --version"),
     ProgramRow::new(
         "ZooKeeper",
