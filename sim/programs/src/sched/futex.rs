@@ -79,7 +79,7 @@ impl Futexes {
     /// `addresses`. Returns their number, or `None` if they do not fit.
     pub fn list_private_waiters(&self, address_space: u64, addresses: &mut [u64]) -> Option<usize> {
         let mut count = 0;
-        for waiter in self.0.borrow().iter().filter(|waiter| waiter.bitset != 0) {
+        for waiter in self.0.borrow().iter() {
             if let FutexKey::Private { address_space: space, address } = waiter.key.get()
                 && space == address_space
             {
