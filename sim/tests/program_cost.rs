@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use crate::program::{project_root, run_scenario, run_wavetank, scratch_dir};
 use crate::programs::{client_output, write_scenario};
 
-/// The path of the program in `fast_path.c`, which checks the results of its own syscalls.
+/// The path of the program in `fast_path.c`, which asserts the result of each syscall.
 static PROGRAM: LazyLock<String> = LazyLock::new(|| compile("fast_path.c", "fast_path", &[]));
 
 /// Compiles a file of `sim/examples/conform`, and returns the path of the program.

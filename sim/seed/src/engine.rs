@@ -407,8 +407,8 @@ impl Engine {
         None
     }
 
-    /// Passes due events to the world's components until none is left, or until the engine has work
-    /// of its own. Then it returns the time of that work, and the event if one is the cause.
+    /// Passes due events to the world's components until none is left or the engine has to act. In
+    /// the second case, returns the time and the engine event, if there is one.
     #[inline]
     fn dispatch_to_components(&mut self) -> Option<(Time, Option<EngineEvent>)> {
         let mut world = self.run_handle.world();

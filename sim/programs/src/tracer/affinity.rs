@@ -1,7 +1,7 @@
 //! Keeps the tracer and its tracees on one CPU.
 //!
 //! Only one of them runs at a time, yet the real scheduler wakes each on an idle CPU. Every stop
-//! then costs two inter-processor interrupts and cold caches, which doubles its price.
+//! then costs two inter-processor interrupts and cold caches, which adds about 40% to its cost.
 //!
 //! The tracer releases itself for one stop now and then. The scheduler moves it to an idle CPU if
 //! there is one, so parallel runs do not stay on the same CPU. Programs cannot see any of this.

@@ -16,7 +16,7 @@ use super::scan::{LOOKBACK_BYTES, instruction_by_consensus};
 use super::{Memory, Tracee, maps};
 use crate::abi::PAGE_BYTES;
 
-/// A site is redirected at this use. That takes about as long as these syscalls did.
+/// A site is redirected after this many uses. Redirecting costs about as much as that many stops.
 const USES_BEFORE_REDIRECT: u32 = 32;
 /// The most code that a stub copies.
 const COPIED_BYTES_MAX: usize = 32;
