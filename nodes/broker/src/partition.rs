@@ -11,7 +11,8 @@
 //! A new leader's high watermark may be lower than the one consumers saw from the previous leader.
 //! The leader therefore hides it until it reaches the log end offset at the start of the epoch
 //! (KIP-207). With `watermark_from = metadata`, the leader immediately exposes the value from the
-//! metadata, and advances it with the first record of its own epoch.
+//! metadata, and advances it with the first record of its own epoch. If `watermark_update` is also
+//! `logged`, it exposes each later value only after the metadata log has committed it.
 //!
 //! The log is in `log`, waiting requests are in `waits`, and requests to the controller are in
 //! `replica`.
@@ -59,6 +60,8 @@ struct LeaderState {
     fenced_replicas: Vec<i32>,
     /// The end offsets of the leader's own log.
     local_end_offsets: EndOffsets,
+    /// The highest high watermark that the metadata log is known to have committed.
+    logged_watermark: i64,
 }
 
 #[derive(Debug)]
@@ -132,6 +135,16 @@ impl Partition {
         self.high_watermark
     }
 
+    /// The high watermark in fetch responses and events.
+    pub(crate) fn reported_watermark(&self) -> i64 {
+        match &self.role {
+            ReplicaRole::Leader(leader_state) if self.rules.exposes_logged_watermark => {
+                self.high_watermark.min(leader_state.logged_watermark)
+            }
+            _ => self.high_watermark,
+        }
+    }
+
     /// Returns the offset up to which consumers may read (exclusive).
     pub(crate) fn consumer_fetch_limit(&self) -> Result<i64, ResponseError> {
         match &self.role {
@@ -141,7 +154,7 @@ impl Partition {
                 Ok(leader_state.local_end_offsets.log_end)
             }
             ReplicaRole::Leader(leader_state) if self.exposes_watermark(leader_state) => {
-                Ok(self.high_watermark)
+                Ok(self.reported_watermark())
             }
             ReplicaRole::Leader(_) => Err(ResponseError::OffsetNotAvailable),
             _ => Err(ResponseError::NotLeaderOrFollower),
@@ -351,6 +364,7 @@ impl Partition {
             followers: others.map(|id| (*id, new)).collect(),
             fenced_replicas: fenced.to_vec(),
             local_end_offsets,
+            logged_watermark: self.high_watermark,
         })
     }
 
@@ -553,19 +567,37 @@ impl Partition {
             held_back || (self.rules.strict_min_isr && leader_state.isr.len() < self.min_isr());
         if reached > self.high_watermark && !held_back {
             self.high_watermark = reached;
+            if self.rules.exposes_logged_watermark {
+                effects.watermark_to_log = Some(reached);
+            }
         }
         if self.exposes_watermark(leader_state) {
             self.emit_watermark(effects);
         }
     }
 
+    /// Records that the metadata log has committed high watermark `end` during leader epoch `epoch`.
+    /// If that is not this leader's epoch, a successor may have started without the value.
+    pub(crate) fn on_watermark_logged(&mut self, epoch: i32, end: i64) -> PartitionEffects {
+        let mut effects = PartitionEffects::default();
+        if let ReplicaRole::Leader(leader_state) = &mut self.role
+            && self.rules.exposes_logged_watermark
+            && epoch == self.leader_epoch
+        {
+            leader_state.logged_watermark = leader_state.logged_watermark.max(end);
+            self.emit_watermark(&mut effects);
+        }
+        effects
+    }
+
     fn emit_watermark(&mut self, effects: &mut PartitionEffects) {
-        if self.emitted_high_watermark != Some(self.high_watermark) {
-            self.emitted_high_watermark = Some(self.high_watermark);
+        let end = self.reported_watermark();
+        if self.emitted_high_watermark != Some(end) {
+            self.emitted_high_watermark = Some(end);
             effects.events.push(Event::Watermark {
                 place: self.id.clone(),
                 epoch: self.leader_epoch,
-                end: self.high_watermark,
+                end,
                 leads: self.is_leader(),
             });
         }

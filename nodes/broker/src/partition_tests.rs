@@ -14,6 +14,7 @@ pub(super) fn default_rules() -> ReplicationRules {
         follower_lag_max: Duration::from_secs(10),
         strict_min_isr: false,
         watermark_from_metadata: false,
+        exposes_logged_watermark: false,
         needs_two_followers: false,
         registers_waiter_late: false,
         injected_bugs: InjectedBugs::default(),
@@ -112,6 +113,28 @@ fn watermark_from_metadata_is_exposed_immediately() {
     assert_eq!(partition.consumer_fetch_limit(), Ok(0));
     append_durably(&mut partition, 11);
     assert_eq!(partition.consumer_fetch_limit(), Ok(11));
+}
+
+#[test]
+fn logged_watermark_is_hidden_until_the_metadata_log_commits_it() {
+    let rules = ReplicationRules {
+        watermark_from_metadata: true,
+        exposes_logged_watermark: true,
+        ..default_rules()
+    };
+    let mut partition = leader_with_rules(rules, &[1], 0);
+    partition.on_append(3);
+    let effects = partition.on_fsync(3);
+    assert_eq!(effects.watermark_to_log, Some(3));
+    assert!(effects.events.is_empty());
+    assert_eq!(partition.acks_all_offset(), 3);
+    assert_eq!(partition.consumer_fetch_limit(), Ok(0));
+
+    partition.on_watermark_logged(6, 3);
+    assert_eq!(partition.reported_watermark(), 0, "a successor was elected before the commit");
+
+    assert_eq!(event_names(&partition.on_watermark_logged(5, 3)), ["watermark"]);
+    assert_eq!(partition.consumer_fetch_limit(), Ok(3));
 }
 
 #[test]

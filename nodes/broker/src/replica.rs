@@ -28,6 +28,9 @@ use crate::rules::ReplicationRules;
 use crate::waits::{
     PendingProduce, ProduceWaitCondition, ProduceWaitOutcome, ProduceWaiterKey, WaitingRequests,
 };
+use crate::watermark::WatermarkPropagator;
+
+mod watermark;
 
 /// Delay before retrying an ISR proposal that the controller neither accepted nor rejected.
 const ISR_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -44,6 +47,7 @@ pub(crate) struct ReplicaContext {
     pub(crate) control_plane: ControlPlane,
     pub(crate) rules: ReplicationRules,
     pub(crate) hot_path_logger: HotPathLogger,
+    pub(crate) watermark_updater: WatermarkPropagator<ControlPlane>,
     /// The memory budget for caching recent batches, shared by all logs.
     pub(crate) cache_budget: CacheBudget,
     /// The thread that sends requests to the controller and handles log notifications.
@@ -179,6 +183,9 @@ impl Replica {
         );
         if let Some(proposal) = effects.isr_proposal {
             self.spawn_isr_proposal(proposal);
+        }
+        if let Some(end) = effects.watermark_to_log {
+            self.spawn_watermark_logger(partition.leader_epoch(), end);
         }
     }
 
@@ -507,7 +514,7 @@ impl Replica {
         }
         FetchLookup::Readable {
             end_offset,
-            high_watermark: partition.high_watermark(),
+            high_watermark: partition.reported_watermark(),
             leader_epoch: partition.leader_epoch(),
         }
     }

@@ -7,6 +7,7 @@ use host::Host;
 
 use crate::config::{
     AcksAllRule, BrokerSettings, UncleanStopPolicy, WaiterRegistrationOrder, WatermarkFrom,
+    WatermarkUpdateMode,
 };
 
 host::plants! {
@@ -62,6 +63,9 @@ pub(crate) struct ReplicationRules {
     pub(crate) strict_min_isr: bool,
     /// Whether a new leader takes its high watermark from the metadata.
     pub(crate) watermark_from_metadata: bool,
+    /// Whether consumers see a high watermark only after the metadata log has committed it. The
+    /// next leader starts from that value, so it cannot expose a lower one.
+    pub(crate) exposes_logged_watermark: bool,
     /// Whether acks=all waits for two replicas besides the leader.
     pub(crate) needs_two_followers: bool,
     /// Whether a produce request is registered as waiting only after followers can fetch its
@@ -78,6 +82,8 @@ impl ReplicationRules {
             follower_lag_max: own.replica_lag_max,
             strict_min_isr: own.unclean_stop == UncleanStopPolicy::Distrusted,
             watermark_from_metadata: own.watermark_from == WatermarkFrom::Metadata,
+            exposes_logged_watermark: own.watermark_from == WatermarkFrom::Metadata
+                && own.watermark_update == WatermarkUpdateMode::Logged,
             needs_two_followers: own.quorum == AcksAllRule::TwoWithoutSelf,
             registers_waiter_late: own.register == WaiterRegistrationOrder::After,
             injected_bugs: InjectedBugs::of(host),

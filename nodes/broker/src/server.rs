@@ -65,7 +65,6 @@ pub(crate) struct Broker {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) hot_path_logger: HotPathLogger,
     pub(crate) full_text_indexer: FullTextIndexer,
-    pub(crate) watermark_updater: WatermarkPropagator<ControlPlane>,
     worker_threads: Vec<Thread>,
     next_unique_id: AtomicU64,
     connections: Mutex<BTreeMap<u64, OpenConnection>>,
@@ -94,6 +93,7 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         control_plane: control_plane.clone(),
         rules: ReplicationRules::new(&host, me.id as i32, &settings),
         hot_path_logger: hot_path_logger.clone(),
+        watermark_updater: WatermarkPropagator::start(&host, &settings, control_plane.clone()),
         cache_budget: CacheBudget::from_settings(&settings),
         thread: host.thread("fetch"),
         first_log_failure: Mutex::default(),
@@ -119,7 +119,6 @@ pub async fn run(host: Host, config: Config, members: Members) -> io::Result<()>
         worker_threads: workers.collect(),
         next_unique_id: AtomicU64::new(0),
         connections: Mutex::default(),
-        watermark_updater: WatermarkPropagator::start(&host, &settings, control_plane.clone()),
         group_coordinator: GroupCoordinator::new(
             &host,
             &control_plane,

@@ -3,7 +3,8 @@
 //!
 //! - `none`: the watermark is not propagated. A new leader queries its ISR.
 //! - `logged`: it is committed through consensus before the record is acknowledged. Updates that
-//!   queue up meanwhile share one proposal.
+//!   queue up meanwhile share one proposal. With `watermark_from = metadata`, it is also committed
+//!   before consumers see it.
 //! - `direct`: it is stored only in this broker's memory and is lost in a crash.
 //! - `spawned`: it is stored in memory immediately, and one task per batch is spawned on the
 //!   request's thread. The task waits for a shared lock, holds it for the cost of a proposal, and
@@ -38,9 +39,12 @@ pub(crate) trait WatermarkMetadataStore: Send + Sync + 'static {
     /// Stores the high watermark in this broker's memory immediately. A value below the current one
     /// is ignored.
     fn raise_in_memory(&self, partition_id: &PartitionId, end: i64);
-    /// Submits all of `ends` in one proposal. Completes when it is committed to the metadata.
-    fn propose(&self, ends: Vec<(PartitionId, i64)>)
-    -> impl Future<Output = io::Result<()>> + Send;
+    /// Submits all of `ends` in one proposal. Completes when it is committed to the metadata, with
+    /// each partition's leader epoch at that time.
+    fn propose(
+        &self,
+        ends: Vec<(PartitionId, i64)>,
+    ) -> impl Future<Output = io::Result<Vec<i32>>> + Send;
 }
 
 impl WatermarkMetadataStore for ControlPlane {
@@ -48,7 +52,7 @@ impl WatermarkMetadataStore for ControlPlane {
         self.metadata().raise_local_watermark(partition_id, end);
     }
 
-    async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
+    async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<Vec<i32>> {
         self.persist_watermarks(&ends).await.map_err(|AlterPartitionError(code)| {
             io::Error::other(format!(
                 "the metadata log rejected a high watermark update with error code {code}"
@@ -57,13 +61,14 @@ impl WatermarkMetadataStore for ControlPlane {
     }
 }
 
-type ProposalResult = Result<(), io::ErrorKind>;
+/// Receives a partition's leader epoch at the time of the commit.
+type ProposalWaiter = oneshot::Sender<Result<i32, io::ErrorKind>>;
 
-/// High watermark updates that have not been proposed yet.
+/// The high watermark updates of one proposal, and the tasks that wait for it.
 #[derive(Default)]
-struct UnproposedWatermarks {
+struct WatermarkBatch {
     by_partition: BTreeMap<PartitionId, i64>,
-    waiters: Vec<oneshot::Sender<ProposalResult>>,
+    waiters: Vec<(PartitionId, ProposalWaiter)>,
 }
 
 /// The count and memory reservation of unfinished proposal tasks in `spawned` mode.
@@ -77,8 +82,11 @@ struct WatermarkPropagatorShared<M> {
     mode: How,
     host: Host,
     store: M,
-    pending: Mutex<UnproposedWatermarks>,
+    /// The updates that have not been proposed yet.
+    pending: Mutex<WatermarkBatch>,
     pending_notify: Notify,
+    /// In `logged` mode, the updates of the proposal in flight.
+    in_flight: Mutex<WatermarkBatch>,
     /// The lock that all spawned proposal tasks contend for.
     proposal_lock: tokio::sync::Mutex<()>,
     proposal_task_memory: Mutex<PendingProposalTasks>,
@@ -99,6 +107,7 @@ impl<M: WatermarkMetadataStore> WatermarkPropagator<M> {
             store,
             pending: Mutex::default(),
             pending_notify: Notify::new(),
+            in_flight: Mutex::default(),
             proposal_lock: tokio::sync::Mutex::new(()),
             proposal_task_memory: Mutex::default(),
         });
@@ -114,38 +123,44 @@ impl<M: WatermarkMetadataStore> WatermarkPropagator<M> {
         WatermarkPropagator(inner)
     }
 
+    /// In `logged` mode, waits until the metadata log has committed high watermark `end`. Returns
+    /// the partition's leader epoch at that time.
+    pub(crate) async fn commit(&self, partition_id: &PartitionId, end: i64) -> io::Result<i32> {
+        let (tx, rx) = oneshot::channel();
+        self.0.enqueue(partition_id, end, tx);
+        rx.await.unwrap_or(Err(io::ErrorKind::BrokenPipe)).map_err(io::Error::from)
+    }
+
     /// Records that the high watermark is now `end`. A task on `thread` must call this before it
-    /// acknowledges records below `end`.
-    ///
-    /// # Errors
-    /// In `logged` mode, if the update could not be committed to the metadata.
+    /// acknowledges records below `end`. In `logged` mode, returns the result of [`Self::commit`].
     pub(crate) async fn update(
         &self,
         thread: &Thread,
         partition_id: &PartitionId,
         end: i64,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<i32>> {
         let inner = &self.0;
         if inner.mode == How::None {
-            return Ok(());
+            return Ok(None);
         }
         let started_at = inner.host.now();
         if inner.mode == How::Logged {
-            inner.propose_and_wait(partition_id, end).await?;
-        } else {
-            let apply = Work { kind: "metadata_apply", bytes: 0 };
-            thread.run_job(apply, || inner.store.raise_in_memory(partition_id, end)).await;
+            let leader_epoch = self.commit(partition_id, end).await?;
+            inner.emit_updated(partition_id.clone(), end, started_at);
+            return Ok(Some(leader_epoch));
         }
+        let apply = Work { kind: "metadata_apply", bytes: 0 };
+        thread.run_job(apply, || inner.store.raise_in_memory(partition_id, end)).await;
         match inner.mode {
             How::Spawned => {
                 inner.clone().spawn_proposal_task(thread, partition_id.clone(), end).await;
-                return Ok(());
+                return Ok(None);
             }
             How::Background => inner.add_pending(partition_id.clone(), end),
             _ => {}
         }
         inner.emit_updated(partition_id.clone(), end, started_at);
-        Ok(())
+        Ok(None)
     }
 }
 
@@ -157,34 +172,40 @@ impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
         self.host.emit(BrokerEvent::WatermarkNoted { place: partition_id, end, ns });
     }
 
-    /// Queues the update and waits until the proposal that includes it is committed.
-    async fn propose_and_wait(&self, partition_id: &PartitionId, end: i64) -> io::Result<()> {
-        let (tx, rx) = oneshot::channel();
-        {
-            let mut pending = self.pending.lock();
-            raise_watermark(&mut pending.by_partition, partition_id.clone(), end);
-            pending.waiters.push(tx);
+    /// Adds `waiter` to the proposal in flight if that covers the update, or else to the next one.
+    fn enqueue(&self, partition_id: &PartitionId, end: i64, waiter: ProposalWaiter) {
+        let mut in_flight = self.in_flight.lock();
+        if in_flight.by_partition.get(partition_id).is_some_and(|proposed| *proposed >= end) {
+            in_flight.waiters.push((partition_id.clone(), waiter));
+            return;
         }
+        let mut pending = self.pending.lock();
+        raise_watermark(&mut pending.by_partition, partition_id.clone(), end);
+        pending.waiters.push((partition_id.clone(), waiter));
         self.pending_notify.notify_one();
-        match rx.await {
-            Ok(result) => result.map_err(io::Error::from),
-            Err(_) => Err(io::ErrorKind::BrokenPipe.into()),
-        }
     }
 
     /// Proposes pending updates, one proposal at a time.
     async fn propose_continuously(self: Arc<Self>) {
         loop {
             self.pending_notify.notified().await;
-            let UnproposedWatermarks { by_partition, waiters } =
-                std::mem::take(&mut *self.pending.lock());
-            if waiters.is_empty() {
+            let batch = std::mem::take(&mut *self.pending.lock());
+            if batch.waiters.is_empty() {
                 continue;
             }
-            let outcome = self.store.propose(by_partition.into_iter().collect()).await;
-            let result = outcome.map_err(|why| why.kind());
-            for waiter in waiters {
-                let _ = waiter.send(result);
+            let ends = batch.by_partition.clone().into_iter().collect();
+            *self.in_flight.lock() = batch;
+            let result = self.store.propose(ends).await.map_err(|why| why.kind());
+            let batch = std::mem::take(&mut *self.in_flight.lock());
+            let epochs: Result<BTreeMap<_, _>, _> =
+                result.map(|epochs| batch.by_partition.into_keys().zip(epochs).collect());
+            for (partition_id, waiter) in batch.waiters {
+                let _ = waiter.send(match &epochs {
+                    Ok(epochs) => {
+                        epochs.get(&partition_id).copied().ok_or(io::ErrorKind::InvalidData)
+                    }
+                    Err(kind) => Err(*kind),
+                });
             }
         }
     }

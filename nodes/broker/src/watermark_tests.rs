@@ -15,7 +15,7 @@ struct RecordedStoreCalls {
 }
 
 /// A mock metadata store. Each proposal waits for a permit, and the next `rejections_left`
-/// proposals fail.
+/// proposals fail. Partition n is in leader epoch 10 + n.
 #[derive(Clone)]
 struct MockWatermarkStore {
     calls: Arc<Mutex<RecordedStoreCalls>>,
@@ -28,7 +28,9 @@ impl WatermarkMetadataStore for MockWatermarkStore {
         self.calls.lock().set_local_args.push((partition_id.clone(), end));
     }
 
-    async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<()> {
+    async fn propose(&self, ends: Vec<(PartitionId, i64)>) -> io::Result<Vec<i32>> {
+        let epochs =
+            ends.iter().map(|(partition_id, _)| 10 + partition_id.partition as i32).collect();
         self.calls.lock().propose_args.push(ends);
         self.proposal_permits.acquire().await.expect("the semaphore is open").forget();
         let mut rejections = self.rejections_left.lock();
@@ -36,7 +38,7 @@ impl WatermarkMetadataStore for MockWatermarkStore {
             *rejections -= 1;
             return Err(io::ErrorKind::TimedOut.into());
         }
-        Ok(())
+        Ok(epochs)
     }
 }
 
@@ -61,7 +63,11 @@ impl WatermarkFixture {
     }
 
     /// Updates the high watermark on the worker thread. The returned receiver yields the result.
-    fn update(&self, partition_id: &PartitionId, end: i64) -> oneshot::Receiver<io::Result<()>> {
+    fn update(
+        &self,
+        partition_id: &PartitionId,
+        end: i64,
+    ) -> oneshot::Receiver<io::Result<Option<i32>>> {
         let (tx, rx) = oneshot::channel();
         let watermarks = self.updater.clone();
         let partition_id = partition_id.clone();
@@ -129,6 +135,22 @@ fn logged_mode_waits_for_commit_and_batches_pending_updates() {
         vec![(test_partition_id(0), 8), (test_partition_id(1), 9)],
     ];
     assert_eq!(fixture.proposals(), expected);
+}
+
+#[test]
+fn logged_mode_shares_the_proposal_in_flight_and_returns_the_leader_epoch() {
+    let fixture = WatermarkFixture::new(&[("watermark_update", "logged")]);
+    let first = fixture.update(&test_partition_id(1), 5);
+    fixture.wait_until("the first proposal", |calls| calls.propose_args.len() == 1);
+    let covered = fixture.update(&test_partition_id(1), 5);
+    let other = fixture.update(&test_partition_id(2), 5);
+    let (tx, rx) = oneshot::channel();
+    fixture.machine.host().thread("worker").spawn("marker", async move { tx.send(()) });
+    rx.blocking_recv().unwrap();
+    fixture.store.proposal_permits.add_permits(2);
+    let epochs = [first, covered, other].map(|rx| rx.blocking_recv().unwrap().unwrap());
+    assert_eq!(epochs, [Some(11), Some(11), Some(12)]);
+    assert_eq!(fixture.proposals(), [[(test_partition_id(1), 5)], [(test_partition_id(2), 5)]]);
 }
 
 #[test]

@@ -42,11 +42,11 @@ impl ControlPlane {
     }
 
     /// Durably records lower bounds for these high watermarks in the metadata log. Waits
-    /// indefinitely if there is no controller.
+    /// indefinitely if there is no controller. Returns each partition's leader epoch after the commit.
     pub(crate) async fn persist_watermarks(
         &self,
         watermarks: &[(PartitionId, i64)],
-    ) -> Result<(), AlterPartitionError> {
+    ) -> Result<Vec<i32>, AlterPartitionError> {
         let to_change = |(partition_id, end): &(PartitionId, i64)| {
             let end = Bytes::copy_from_slice(&end.to_be_bytes());
             let change = PartitionData::default()
@@ -54,7 +54,8 @@ impl ControlPlane {
                 .with_unknown_tagged_field(WATERMARK_TAG, end);
             (partition_id.clone(), change)
         };
-        self.send_alter_partition(watermarks.iter().map(to_change).collect()).await.map(|_| ())
+        let results = self.send_alter_partition(watermarks.iter().map(to_change).collect()).await?;
+        Ok(results.iter().map(|result| result.leader_epoch).collect())
     }
 
     /// Sends one AlterPartition request for all `changes`. Returns the per-partition results, or

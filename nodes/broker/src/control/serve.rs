@@ -154,27 +154,29 @@ impl ControlPlane {
         let watermark_error = self.serve_raise_watermarks(&request).await;
         for topic in request.topics {
             let mut topic_response = TopicData::default().with_topic_id(topic.topic_id);
+            let topic_id = topic_id_from_uuid(topic.topic_id.as_u128());
             for partition in topic.partitions {
                 let index = partition.partition_index;
-                topic_response.partitions.push(
-                    match partition.unknown_tagged_fields.contains_key(&WATERMARK_TAG) {
-                        true => PartitionData::default()
-                            .with_partition_index(index)
-                            .with_error_code(watermark_error),
-                        false => {
-                            self.serve_isr_change(
-                                requester,
-                                topic_id_from_uuid(topic.topic_id.as_u128()),
-                                partition,
-                            )
-                            .await
-                        }
-                    },
-                );
+                let response = if partition.unknown_tagged_fields.contains_key(&WATERMARK_TAG) {
+                    PartitionData::default()
+                        .with_partition_index(index)
+                        .with_error_code(watermark_error)
+                        .with_leader_epoch(self.leader_epoch_of(topic_id, index).unwrap_or(-1))
+                } else {
+                    self.serve_isr_change(requester, topic_id, partition).await
+                };
+                topic_response.partitions.push(response);
             }
             out.topics.push(topic_response);
         }
         out
+    }
+
+    fn leader_epoch_of(&self, topic_id: u64, partition: i32) -> Option<i32> {
+        let partition = u32::try_from(partition).ok()?;
+        self.metadata.with_applied_image(|image| {
+            Some(image.partition(image.topic_name(topic_id)?, partition)?.leader_epoch)
+        })
     }
 
     /// Appends all high watermarks in `request` to the metadata log. Returns the first error code,

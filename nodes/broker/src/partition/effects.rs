@@ -26,6 +26,8 @@ pub(crate) struct PartitionEffects {
     pub(crate) events: Vec<Event>,
     /// An ISR change to send to the controller.
     pub(crate) isr_proposal: Option<IsrProposal>,
+    /// A high watermark that stays hidden from consumers until the metadata log has committed it.
+    pub(crate) watermark_to_log: Option<i64>,
     /// A follower's acknowledgement: its old end offset, its new end offset, and whether it is in
     /// the ISR.
     pub(crate) received_follower_ack: Option<(i64, i64, bool)>,

@@ -251,8 +251,10 @@ impl PendingFetch<'_> {
                 (replica, end_offset, high_watermark, leader_epoch)
             }
             Ok((replica, FetchLookup::Diverging(epoch, end))) => {
-                (out.high_watermark, out.log_start_offset) =
-                    (replica.with_partition(|p| p.high_watermark()), replica.log.start_offset());
+                (out.high_watermark, out.log_start_offset) = (
+                    replica.with_partition(|p| p.reported_watermark()),
+                    replica.log.start_offset(),
+                );
                 out.diverging_epoch = Some((epoch, end));
                 return (out, false);
             }

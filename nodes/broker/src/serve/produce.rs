@@ -293,13 +293,10 @@ impl AppendedProduce {
         let waiter_key = waiting.waiter_key.take();
         let BatchAwaitingAck { replica, appended, outcome_index, .. } = &waiting;
         let acknowledged = match self.pending.outcome(*outcome_index) {
-            Some(ProduceWaitOutcome::AcksMet) => {
-                let end = replica.with_partition(|partition| partition.high_watermark());
-                match broker.watermark_updater.update(thread, &replica.partition_id, end).await {
-                    Ok(()) => replica.acknowledge_batch(*appended, self.acks),
-                    Err(_) => Err((ResponseError::KafkaStorageError, "watermark_not_noted")),
-                }
-            }
+            Some(ProduceWaitOutcome::AcksMet) => match replica.propagate_watermark(thread).await {
+                Ok(()) => replica.acknowledge_batch(*appended, self.acks),
+                Err(_) => Err((ResponseError::KafkaStorageError, "watermark_not_noted")),
+            },
             Some(ProduceWaitOutcome::LeadershipLost) => {
                 let deleted =
                     replica.with_partition(|partition| partition.check_leader_epoch(-1)).err();
