@@ -143,7 +143,9 @@ fn find_iteration(
         let counting = if trace.is_unchanged(stepper) {
             Some(BTreeSet::new())
         } else if trace.steps.len() <= COUNTING_PERIOD_MAX {
-            counters::counting_instructions(&trace, trace.changes(stepper))
+            // The registers alone rule out most loops, and reading the memory is expensive.
+            counters::counting_instructions(&trace, trace.changed_registers(stepper))
+                .and_then(|_| counters::counting_instructions(&trace, trace.changes(stepper)))
         } else {
             None
         };

@@ -186,6 +186,13 @@ impl Trace {
 
     /// The locations whose content differs from that before the first step.
     pub fn changes(&self, stepper: &Stepper<'_>) -> BTreeSet<Location> {
+        let mut changes = self.changed_registers(stepper);
+        changes.extend(self.written.iter().flat_map(|range| self.changed_bytes(stepper, *range)));
+        changes
+    }
+
+    /// The registers and flags among [`Trace::changes`].
+    pub fn changed_registers(&self, stepper: &Stepper<'_>) -> BTreeSet<Location> {
         let before = register_values(self.initial_registers);
         let now = register_values(stepper.registers);
         let mut changes: BTreeSet<Location> =
@@ -193,7 +200,6 @@ impl Trace {
         if (self.initial_registers.eflags ^ stepper.registers.eflags) & STATUS_FLAGS != 0 {
             changes.extend(flags(u32::MAX));
         }
-        changes.extend(self.written.iter().flat_map(|range| self.changed_bytes(stepper, *range)));
         changes
     }
 
