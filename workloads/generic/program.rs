@@ -51,8 +51,8 @@ host::settings! {
 
 /// The operation kind for one whole run of the command.
 const COMMAND_RUN_OP_KIND: &str = "run";
-/// The pause before a failed read-back is retried.
-const READ_BACK_RETRY_PAUSE: Duration = Duration::from_millis(100);
+const READ_BACK_PAUSE_MIN: Duration = Duration::from_millis(100);
+const READ_BACK_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients run a command repeatedly, and again after the final fault. The operations that it \
@@ -155,6 +155,13 @@ fn outcome_of_exit_code(exit: Option<i32>) -> OpOutcome {
     if exit == Some(0) { OpOutcome::Ok } else { OpOutcome::Fail }
 }
 
+/// The pause before a failed read-back is retried. It grows, because starting an interpreter costs
+/// more CPU time than seconds of an idle cluster. It shrinks near the deadline, so that a late
+/// recovery still counts.
+fn next_read_back_pause(previous: Duration, time_left: Duration) -> Duration {
+    (2 * previous).min(time_left / 2).clamp(READ_BACK_PAUSE_MIN, READ_BACK_PAUSE_MAX)
+}
+
 impl WorkloadRun for ClientProgramLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
@@ -178,17 +185,37 @@ impl WorkloadRun for ClientProgramLoad {
             let deadline = client.host.now() + self.params.within;
             let op = op_id_of_command_run(&client, self.params.count);
             self.record_invocation(&client, op);
+            let mut pause = Duration::ZERO;
             loop {
                 let exit = self.run_command(&client, WorkloadPhase::ReadBack, op).await;
                 if matches!(exit, None | Some(0)) || client.host.now() >= deadline {
                     return client.record_return(op, outcome_of_exit_code(exit), 0, 0);
                 }
-                client.host.clock().sleep(READ_BACK_RETRY_PAUSE).await;
+                pause = next_read_back_pause(pause, deadline.since(client.host.now()));
+                client.host.clock().sleep(pause).await;
             }
         })
     }
 
     fn read_back_timeout(&self) -> Duration {
         self.params.within
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn read_back_is_retried_rarely_except_at_the_start_and_before_the_deadline() {
+        let mut time_left = Duration::from_secs(10);
+        let mut pause = Duration::ZERO;
+        let mut millis = Vec::new();
+        while !time_left.is_zero() {
+            pause = next_read_back_pause(pause, time_left);
+            time_left = time_left.saturating_sub(pause);
+            millis.push(pause.as_millis());
+        }
+        assert_eq!(millis, [100, 200, 400, 800, 1600, 3000, 1950, 975, 487, 243, 121, 100, 100]);
     }
 }
