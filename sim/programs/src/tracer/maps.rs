@@ -66,9 +66,16 @@ pub fn executable_of(process: HostPid) -> String {
 
 /// The process's mappings in order of address. Empty if the process is gone.
 pub fn read(process: HostPid) -> Vec<Mapping> {
+    read_named(process, "")
+}
+
+/// Like [`read`], for the mappings whose name contains `name`.
+pub fn read_named(process: HostPid, name: &str) -> Vec<Mapping> {
     let maps = std::fs::read(format!("/proc/{process}/maps")).unwrap_or_default();
+    let finder = memchr::memmem::Finder::new(name);
+    let lines = maps.split(|byte| *byte == b'\n').filter(|line| finder.find(line).is_some());
     let mut mappings: Vec<Mapping> =
-        String::from_utf8_lossy(&maps).lines().filter_map(Mapping::parse).collect();
+        lines.filter_map(|line| Mapping::parse(&String::from_utf8_lossy(line))).collect();
     for mapping in &mut mappings {
         if mapping
             .name

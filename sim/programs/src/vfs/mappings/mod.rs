@@ -31,6 +31,9 @@ use crate::tracer::write_tracker::WriteTracker;
 use shadow::{Shadow, mapped_shadows};
 
 const COLLECTION_INTERVAL: Duration = Duration::from_millis(100);
+/// Finding the unmapped shadows takes a millisecond for a large process. Unless that could free the
+/// space of a deleted file, it is only done at one in this many collections.
+const COLLECTIONS_PER_CLEANUP: u32 = 20;
 /// Each shadow is an open file of the simulator. At this number, and each time that it doubles, the
 /// unused ones are closed immediately.
 const MANY_SHADOWS: usize = 64;
@@ -228,10 +231,15 @@ impl Mappings {
 async fn collect_periodically(machine: Rc<Machine>) {
     let mappings = &machine.vfs.mappings;
     let mut last_turns = 0;
+    let mut collections = 0;
     while !mappings.shadows.borrow().is_empty() {
         machine.clocks.host.sleep(COLLECTION_INTERVAL).await;
         if std::mem::replace(&mut last_turns, machine.turns.get()) != machine.turns.get() {
-            mappings.drop_unmapped(&machine);
+            collections = (collections + 1) % COLLECTIONS_PER_CLEANUP;
+            let is_deleted = |shadow: &Rc<Shadow>| shadow.handle.node.link_count() == 0;
+            if collections == 0 || mappings.all_shadows().iter().any(is_deleted) {
+                mappings.drop_unmapped(&machine);
+            }
             mappings.collect_on_disk(&machine);
         }
     }

@@ -29,8 +29,9 @@ const COMPARED_BYTES: u64 = 128 << 10;
 /// The mappings of shadows in a process.
 pub fn mapped_shadows(process: &Process) -> impl Iterator<Item = Mapping> + use<> {
     let has_any = process.address_space().has_mapped_shadow.get();
-    let all = if has_any { maps::read(process.host_pid) } else { Vec::new() };
-    all.into_iter().filter(|mapping| mapping.name.contains(SHADOW_NAME))
+    let shadows =
+        if has_any { maps::read_named(process.host_pid, SHADOW_NAME) } else { Vec::new() };
+    shadows.into_iter()
 }
 
 /// A shared mapping.
