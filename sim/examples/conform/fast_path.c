@@ -15,6 +15,7 @@
 #include <netdb.h>
 #include <netinet/tcp.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -84,6 +85,7 @@ static void exchange(int fds[2], int epoll) {
         memset(received, 0, piece);
     }
     wait_for_bytes(fds[0], len);
+    assert(call(SYS_read, fds[0], received, -1, 0) == -EFAULT);
     assert(call(SYS_recvfrom, fds[0], received, 1, MSG_PEEK) == 1);
     assert(call(SYS_epoll_wait, epoll, &event, 1, 0) == 1);
     for (int done = 0; done < len;) {
@@ -116,6 +118,14 @@ static void ask(struct sockaddr_in address) {
     assert(shutdown(fd, SHUT_WR) == 0 && call(SYS_sendto, fd, &byte, 1, MSG_NOSIGNAL) == -EPIPE);
     assert(call(SYS_read, fd, &byte, 1, 0) == 0);
     assert(close(fd) == 0 && call(SYS_read, fd, &byte, 1, 0) == -EBADF);
+    // A poll that may not block does not take a signal that its mask would let through.
+    sigset_t all, none;
+    sigfillset(&all);
+    sigemptyset(&none);
+    sigprocmask(SIG_BLOCK, &all, NULL);
+    syscall(SYS_tgkill, getpid(), getpid(), SIGUSR1);
+    assert(epoll_pwait(epoll, &(struct epoll_event){0}, 1, 0, &none) == 0);
+    assert(syscall(SYS_futex, NULL, FUTEX_WAKE, 1) == -1 && errno == EFAULT);
 }
 
 static int word, other_word;

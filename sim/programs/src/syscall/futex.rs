@@ -30,6 +30,10 @@ pub async fn futex(
     let word = Ptr::<u32>::new(uaddr.0);
     let expect =
         |value: u32| if ctx.memory().read(word)? == value { Ok(()) } else { Err(Errno::EAGAIN) };
+    if !futex_op.is_private {
+        // Linux identifies a shared futex by its page, even for a wake.
+        ctx.memory().read(word)?;
+    }
     let val2 = timeout.address as u32 as usize;
     match futex_op.command {
         FutexCommand::FUTEX_WAIT | FutexCommand::FUTEX_WAIT_BITSET => {

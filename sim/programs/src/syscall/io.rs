@@ -41,6 +41,9 @@ fn status_flags(ctx: &Context, flags: ReadWriteFlags) -> SysResult<OpenFlags> {
 /// Looks up the file of a transfer. With `O_DIRECT`, the buffers must be aligned.
 fn file_for(ctx: &Context, fd: Fd, buffers: &Buffers) -> SysResult<Rc<OpenFile>> {
     let file = ctx.file(fd)?;
+    if !buffers.is_in_user_space() {
+        return Err(Errno::EFAULT);
+    }
     let is_direct = matches!(file.kind, FileKind::Regular(_)) && file.has_flag(OpenFlags::O_DIRECT);
     if is_direct && !buffers.is_aligned(SECTOR_BYTES) { Err(Errno::EINVAL) } else { Ok(file) }
 }

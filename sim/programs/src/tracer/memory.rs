@@ -136,6 +136,13 @@ impl Buffers {
         self.parts.iter().map(|(_, len)| *len).sum::<usize>().min(TRANSFER_BYTES_MAX)
     }
 
+    /// Whether no buffer reaches into the kernel's half of the address space. Linux checks this
+    /// before a transfer, however few bytes that moves.
+    pub fn is_in_user_space(&self) -> bool {
+        let end = |(address, len): &(u64, usize)| address.saturating_add(*len as u64);
+        self.parts.iter().map(end).all(|end| i64::try_from(end).is_ok())
+    }
+
     /// Whether every address and length is a multiple of `unit`.
     pub fn is_aligned(&self, unit: u64) -> bool {
         self.parts
