@@ -82,6 +82,16 @@ fn busy_waits_end_at_the_same_point_in_every_run() {
 }
 
 #[test]
+fn hot_rdtsc_is_redirected_and_behaves_as_the_instruction() {
+    let native = Command::new(&*CPU_PROGRAM).arg("tsc_often").output().unwrap();
+    assert!(native.stdout.starts_with(b"0f "), "{native:?}");
+    let path = scenario_for("tsc_often");
+    let first = client_output(&path, "1");
+    assert!(matches!(&first[..], [line] if line.starts_with("e9 ")), "no jump: {first:?}");
+    assert_eq!(client_output(&path, "1"), first);
+}
+
+#[test]
 fn busy_wait_that_cannot_be_proved_is_reported() {
     let risks = replay_risks(&scenario_for("slow"));
     assert!(risks.len() == 1 && risks[0].contains("was preempted"), "{risks:?}");

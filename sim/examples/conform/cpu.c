@@ -1,6 +1,7 @@
 // Programs whose behaviour would depend on the real CPU or the real clock, unless the simulator prevents it.
 // Usage: cpu MODE. Build with `cc -O2 -pthread -mrdrnd -mrdseed`.
 #define _GNU_SOURCE
+#include <assert.h>
 #include <cpuid.h>
 #include <fcntl.h>
 #include <immintrin.h>
@@ -170,6 +171,32 @@ static void wait_on_rdtsc(void) {
     printf("waited until %.9f\n", seconds(CLOCK_MONOTONIC));
 }
 
+// Reads the counter often enough for the simulator to redirect the instruction, and checks that the
+// flags and the other registers survive. Prints the instruction's first byte.
+static void read_tsc_often(void) {
+    unsigned long previous = 0;
+    const unsigned char *site;
+    for (unsigned long i = 0; i < 5000; i++) {
+        unsigned long low, high, rcx = i, flags_before, flags_after;
+        __asm__ volatile("lea 1f(%%rip), %[site]; sub $128, %%rsp; cmp $2500, %%rcx; pushf; pop %[before]\n"
+                         // The `lea` is encoded as 48 8d 92, so the stub is below the code.
+                         "1: rdtsc; lea 0x100(%%rdx), %%rdx; pushf; pop %[after]; add $128, %%rsp"
+                         : "=&a"(low), "=&d"(high), "+c"(rcx), [site] "=&r"(site),
+                           [before] "=&r"(flags_before), [after] "=&r"(flags_after));
+        high -= 0x100;
+        unsigned long now = high << 32 | low;
+        const unsigned long status_flags = 0x8d5;
+        assert(rcx == i && ((flags_before ^ flags_after) & status_flags) == 0);
+        assert(low >> 32 == 0 && high >> 32 == 0 && now > previous);
+        if (i % 10 == 0) {
+            usleep(1000);
+            assert(__rdtsc() - now > 500000);
+        }
+        previous = now;
+    }
+    printf("%02x %lu\n", *site, previous);
+}
+
 static void *exec_echo(void *unused) {
     execlp("echo", "echo", "replaced", NULL);
     return unused;
@@ -319,6 +346,7 @@ int main(int argc, char **argv) {
         {"ring", poll_ring},
         {"together", spin_together},
         {"rdtsc", wait_on_rdtsc},
+        {"tsc_often", read_tsc_often},
         {"threads", use_threads_and_clocks},
         {"signals", use_signals},
         {"after_exec", after_exec},

@@ -21,8 +21,6 @@ use crate::vfs::Vfs;
 pub const MEMORY_BYTES: u64 = 8 << 30;
 pub const KERNEL_RELEASE: &str = "6.1.0";
 const FIRST_PID: Pid = 100;
-/// The least advance of the time stamp counter between two reads, about what `rdtsc` takes.
-const TIME_STAMP_STEP: u64 = 8;
 
 pub struct Machine {
     pub host: Host,
@@ -46,7 +44,6 @@ pub struct Machine {
     /// A process that has exited stays here until its parent has waited for it.
     processes: RefCell<BTreeMap<Pid, Weak<Process>>>,
     next_id: Cell<Pid>,
-    last_time_stamp: Cell<u64>,
 }
 
 impl Machine {
@@ -69,7 +66,6 @@ impl Machine {
             unsupported_syscalls: RefCell::default(),
             processes: RefCell::default(),
             next_id: Cell::new(FIRST_PID),
-            last_time_stamp: Cell::new(0),
             host,
             program,
             clocks,
@@ -107,12 +103,5 @@ impl Machine {
     /// The stream from which a process gets `getrandom`, `/dev/urandom` and `rdrand`.
     pub fn process_rng(&self, pid: Pid) -> Rng {
         self.host.rng("process", self.program.run ^ u64::from(pid) << 48)
-    }
-
-    /// The result of an `rdtsc`, for a CPU of 1 GHz. It increases with every read.
-    pub fn next_time_stamp(&self) -> u64 {
-        let now = self.clocks.monotonic().as_nanos() as u64;
-        self.last_time_stamp.update(|last| now.max(last + TIME_STAMP_STEP));
-        self.last_time_stamp.get()
     }
 }

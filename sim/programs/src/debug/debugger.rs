@@ -247,7 +247,7 @@ fn run_to_breakpoint(
     let space = ctx.process().address_space();
     let originals: Vec<(u64, [u8; 1])> = breakpoints
         .iter()
-        .filter(|address| !space.call_sites.borrow().is_inside_jump(**address))
+        .filter(|address| !space.is_inside_jump(**address))
         .filter_map(|address| Some((*address, memory.read(Ptr::new(*address)).ok()?)))
         .collect();
     memory.patch(originals.iter().map(|(address, _)| (*address, [INT3])))?;

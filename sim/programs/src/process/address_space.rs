@@ -10,6 +10,7 @@ use host::{Host, NoteKind};
 
 use crate::tracer::call_sites::CallSites;
 use crate::tracer::instructions::{INT3, Patches};
+use crate::tracer::rdtsc_sites::RdtscSites;
 use crate::tracer::spin::LoopBreakpoints;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::write_tracker::WriteTracker;
@@ -24,6 +25,7 @@ pub struct AddressSpace {
     pub patches: RefCell<Patches>,
     pub loop_breakpoints: RefCell<LoopBreakpoints>,
     pub call_sites: RefCell<CallSites>,
+    pub rdtsc_sites: RefCell<RdtscSites>,
     /// Whether a file of a mount has been mapped.
     pub has_mapped_shadow: Cell<bool>,
     /// The addresses of the shared mappings of such files. Some may have been unmapped since.
@@ -44,6 +46,7 @@ impl AddressSpace {
             patches: RefCell::default(),
             loop_breakpoints: RefCell::default(),
             call_sites: RefCell::default(),
+            rdtsc_sites: RefCell::default(),
             has_mapped_shadow: Cell::new(false),
             shared_ranges: RefCell::default(),
             write_tracker: RefCell::default(),
@@ -51,6 +54,12 @@ impl AddressSpace {
             generates_code: Cell::new(false),
             has_go_runtime: Cell::new(false),
         }
+    }
+
+    /// Whether a breakpoint at `address` would corrupt the jump of a redirected instruction.
+    pub fn is_inside_jump(&self, address: u64) -> bool {
+        let rdtsc_sites = self.rdtsc_sites.borrow();
+        self.call_sites.borrow().is_inside_jump(address) || rdtsc_sites.is_inside_jump(address)
     }
 
     /// Restores the program's own bytes in `data`, which was read from `address`.
@@ -83,6 +92,7 @@ impl AddressSpace {
             host.note(NoteKind::Unchecked, text);
         }
         self.loop_breakpoints.borrow_mut().forget(&mapping);
+        self.rdtsc_sites.borrow_mut().forget(&mapping);
         self.patches.borrow_mut().apply(memory, scan, mapping, offset)
     }
 }

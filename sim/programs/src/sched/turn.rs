@@ -144,10 +144,13 @@ fn emulate_instruction(ctx: &Context, signal: Signal) -> io::Result<Option<u32>>
     let tracee = &ctx.thread.tracee;
     let trap = Trap::recognise(tracee, signal, &process.address_space().patches.borrow())?;
     let Some(trap) = trap else { return Ok(None) };
-    let limit = if trap.reads_clock() { CLOCK_TRAPS_PER_TURN } else { OTHER_TRAPS_PER_TURN };
-    trap.emulate(tracee, || ctx.machine.next_time_stamp(), || process.random_u64())?;
+    let clock_site = trap.reads_clock().then(|| trap.address());
+    trap.emulate(tracee, || ctx.machine.shared_pages.read_time_stamp(), || process.random_u64())?;
     hide_trap(ctx, signal)?;
-    Ok(Some(limit))
+    let Some(address) = clock_site else { return Ok(Some(OTHER_TRAPS_PER_TURN)) };
+    let space = process.address_space();
+    space.rdtsc_sites.borrow_mut().on_trap(tracee, address, space.pages)?;
+    Ok(Some(CLOCK_TRAPS_PER_TURN))
 }
 
 fn recognise_loop_breakpoint(ctx: &Context, signal: Signal) -> io::Result<Option<Hit>> {

@@ -288,5 +288,8 @@ fn on_counter_jump(ctx: &Context, jump: CounterJump, period: usize) -> io::Resul
         ctx.machine.host.note(NoteKind::ReplayRisk, &risk);
     }
     let space = ctx.process().address_space();
+    if space.is_inside_jump(jump.instruction) {
+        return Ok(());
+    }
     space.loop_breakpoints.borrow_mut().add(ctx.memory(), jump.instruction, period)
 }

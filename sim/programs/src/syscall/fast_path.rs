@@ -66,6 +66,9 @@ pub fn on_stop(ctx: &Context) -> io::Result<()> {
         return Ok(());
     }
     let start = address.saturating_sub(WINDOW_BYTES as u64);
+    if space.rdtsc_sites.borrow().overlaps(start..address) {
+        return Ok(());
+    }
     let mut window = [0; WINDOW_BYTES];
     if ctx.memory().read_into(start, &mut window) < WINDOW_BYTES {
         return Ok(());

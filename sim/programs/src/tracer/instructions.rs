@@ -89,6 +89,10 @@ impl Trap {
         }))
     }
 
+    pub fn address(&self) -> u64 {
+        self.registers.rip - self.instruction.len() as u64
+    }
+
     pub fn reads_clock(&self) -> bool {
         matches!(self.instruction.mnemonic(), Mnemonic::Rdtsc | Mnemonic::Rdtscp)
     }

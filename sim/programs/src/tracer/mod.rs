@@ -9,6 +9,7 @@ pub mod instructions;
 pub mod maps;
 mod memory;
 mod page_ioctls;
+pub mod rdtsc_sites;
 mod scan;
 pub mod seccomp;
 mod shared_pages;

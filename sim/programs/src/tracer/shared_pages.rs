@@ -1,5 +1,5 @@
-//! The memory that the simulator shares with all processes of a boot: the time that `vdso_code`
-//! reads, and the state from which `fast_path_code` handles syscalls. One thread runs at a time, so
+//! The memory that the simulator shares with all processes of a boot: the times that `vdso_code` and
+//! `rdtsc_sites` read, and the state from which `fast_path_code` handles syscalls. One thread runs at a time, so
 //! they need no locks, and updating them takes no syscall.
 #![allow(unsafe_code)]
 
@@ -14,6 +14,7 @@ use memmap2::MmapRaw;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::fast_path_code::FastPathData;
+use super::rdtsc_sites::{STUB_READS_PER_UPDATE, TICKS_PER_READ, TimeStampCounter};
 use super::vdso_code::{ClockData, READS_PER_UPDATE};
 use crate::abi::PAGE_BYTES;
 
@@ -21,11 +22,14 @@ use crate::abi::PAGE_BYTES;
 pub const SHARED_BYTES: u64 = (size_of::<SharedData>() as u64).next_multiple_of(PAGE_BYTES);
 /// The offset of the [`FastPathData`] in the mapping. The [`ClockData`] is at its start.
 pub const FAST_PATH_OFFSET: u64 = offset_of!(SharedData, fast_path) as u64;
+/// The offset of the [`TimeStampCounter`] in the mapping.
+pub const TIME_STAMP_OFFSET: u64 = offset_of!(SharedData, time_stamp_counter) as u64;
 
 #[derive(Clone, Copy, Pod, Zeroable)]
 #[repr(C)]
 struct SharedData {
     clock: ClockData,
+    time_stamp_counter: TimeStampCounter,
     fast_path: FastPathData,
 }
 
@@ -64,8 +68,22 @@ impl SharedPages {
         if self.time_published_at.get().is_none_or(|last| now_ns > last + READS_PER_UPDATE) {
             self.time_published_at.set(Some(now_ns));
             let clock = ClockData { now_ns: clocks_by_id(), reads_left: READS_PER_UPDATE };
-            self.with_data(|data| data.clock = clock);
+            self.with_data(|data| {
+                data.clock = clock;
+                let counter = &mut data.time_stamp_counter;
+                counter.next = counter.next.max(clock.now_ns[libc::CLOCK_MONOTONIC as usize]);
+                counter.reads_left = STUB_READS_PER_UPDATE;
+            });
         }
+    }
+
+    /// The result of an `rdtsc` that has trapped.
+    pub fn read_time_stamp(&self) -> u64 {
+        self.with_data(|SharedData { time_stamp_counter: counter, .. }| {
+            let result = counter.next;
+            counter.next = result.wrapping_add(TICKS_PER_READ);
+            result
+        })
     }
 
     /// `access` must not resume a thread. A program's stray writes may have put anything there.

@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use object::{Object, ObjectSymbol};
 use syscalls::Sysno;
 
-use super::shared_pages::{FAST_PATH_OFFSET, SHARED_BYTES};
+use super::shared_pages::{FAST_PATH_OFFSET, SHARED_BYTES, TIME_STAMP_OFFSET};
 use super::{Memory, Tracee, fast_path_code, sys, vdso_code};
 use crate::abi::{Errno, PAGE_BYTES, SysResult};
 
@@ -125,6 +125,11 @@ impl SimulatorPages {
     pub fn fast_path_buffer(self) -> u64 {
         let offset = std::mem::offset_of!(fast_path_code::FastPathData, buffer) as u64;
         self.0 + PAGE_BYTES + FAST_PATH_OFFSET + offset
+    }
+
+    /// The address of the host's time stamp counter.
+    pub fn time_stamp_counter(self) -> u64 {
+        self.0 + PAGE_BYTES + TIME_STAMP_OFFSET
     }
 
     /// The address of [`SCRATCH_BYTES`] that the program does not use.
