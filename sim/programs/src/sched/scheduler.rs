@@ -124,6 +124,11 @@ impl Scheduler {
         self.tasks.wakeups.wake_when_needed(task);
     }
 
+    /// Whether any thread waits for its turn.
+    pub fn has_runnable(&self) -> bool {
+        !self.runnable.borrow().is_empty()
+    }
+
     /// How many syscalls the scheduled thread may make before another could be chosen.
     pub fn syscalls_before_switch(&self) -> u64 {
         self.syscalls_before_switch.get()

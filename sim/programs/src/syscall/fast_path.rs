@@ -99,11 +99,12 @@ fn note_use(ctx: &Context, number: u64, args: SyscallArgs) -> bool {
 }
 
 /// Enables the fast path for the thread's next turn, for as many syscalls as the scheduler would let
-/// it make without a switch.
+/// it make without a switch. While no other thread can run, that is any number.
 pub fn prepare(ctx: &Context) {
     let Context { machine, thread } = ctx;
     let space = ctx.process().address_space();
-    let calls = machine.scheduler.syscalls_before_switch().min(CALLS_MAX as u64);
+    let calls_before_switch = machine.scheduler.syscalls_before_switch().min(CALLS_MAX as u64);
+    let calls = if is_alone(ctx) { CALLS_MAX as u64 } else { calls_before_switch };
     // The thread could unblock a pending signal during its turn, which would interrupt the replay.
     let has_pending_signal = ctx.process().signals.pending_for(thread.tid).0 != 0;
     if calls == 0 || !space.call_sites.borrow().is_any_redirected() || has_pending_signal {
@@ -111,12 +112,18 @@ pub fn prepare(ctx: &Context) {
     }
     machine.shared_pages.with_fast_path(|data| {
         data.calls_left = calls;
+        data.calls_from_wake = calls_before_switch;
         data.tid = thread.tid.into();
         data.idle_epoll_fd = idle_epoll(ctx).map_or(NONE, |fd| fd.0 as u64);
         let waiter_count = machine.futexes.list_private_waiters(space.id, &mut data.futex_waiters);
         data.futex_waiter_count = waiter_count.map_or(NONE, |count| count as u64);
         prepare_sockets(ctx, data);
     });
+}
+
+/// Whether the scheduler has no other thread to switch to. A store could wake one that spins.
+fn is_alone(ctx: &Context) -> bool {
+    !ctx.machine.scheduler.has_runnable() && ctx.machine.watchdog.spinning.borrow().is_empty()
 }
 
 /// The epoll instance that the thread polls, if the next poll would find nothing and take no time.
@@ -196,10 +203,14 @@ pub fn replay(ctx: &Context) -> io::Result<u64> {
         data.calls_left = 0;
         let count = std::mem::take(&mut data.log_len);
         let log = data.log.get(..count as usize).ok_or_else(|| mismatch(ctx, "syscall"))?;
+        let wakes_nothing =
+            |call: &&LoggedCall| call.number != Sysno::futex as u64 || call.result == 0;
+        let made_alone =
+            if is_alone(ctx) { log.iter().take_while(wakes_nothing).count() } else { 0 };
+        ctx.machine.scheduler.count_syscalls(count - made_alone as u64);
         log.iter().try_for_each(|call| replay_call(ctx, call, &data.buffer)).map(|()| count)
     })?;
     if count > 0 {
-        ctx.machine.scheduler.count_syscalls(count);
         ctx.machine.turns.update(|turns| turns + count);
         ctx.add_cpu_time(count as u32 * SYSCALL_CPU_TIME);
     }

@@ -30,6 +30,8 @@ pub const NONE: u64 = u64::MAX;
 pub struct FastPathData {
     /// How many more syscalls may be handled.
     pub calls_left: u64,
+    /// What `calls_left` is limited to by a syscall that wakes a thread, counting that syscall.
+    pub calls_from_wake: u64,
     pub tid: u64,
     /// An epoll instance that has no events, or [`NONE`].
     pub idle_epoll_fd: u64,
@@ -177,6 +179,12 @@ std::arch::global_asm!(
     "jb .Lreturn",
     "cmp rdi, [rbx + 8 * rcx + {futex_waiters}]",
     "jne 2b",
+    "mov r8, [rbx + {calls_from_wake}]",
+    "test r8, r8",
+    "jz .Ldecline",
+    "cmp r8, [rbx + {calls_left}]",
+    "cmova r8, [rbx + {calls_left}]",
+    "mov [rbx + {calls_left}], r8",
     "mov qword ptr [rbx + 8 * rcx + {futex_waiters}], -1",
     "inc eax",
     "jmp 2b",
@@ -241,6 +249,7 @@ std::arch::global_asm!(
     ".popsection",
     distance_to_data = const PAGE_BYTES - OFFSET_IN_PAGE + FAST_PATH_OFFSET,
     calls_left = const offset_of!(FastPathData, calls_left),
+    calls_from_wake = const offset_of!(FastPathData, calls_from_wake),
     tid = const offset_of!(FastPathData, tid),
     idle_epoll_fd = const offset_of!(FastPathData, idle_epoll_fd),
     socket_count = const offset_of!(FastPathData, socket_count),
