@@ -152,7 +152,8 @@ host::settings! {
         watermark_from: WatermarkFrom = "replicas";
         /// How the high watermark is written to the metadata: never (`none`), before a record is
         /// acknowledged (`logged`), by a task per batch (`spawned`), only in this broker's memory
-        /// (`direct`) or periodically (`background`).
+        /// (`direct`) or periodically (`background`). With `logged` and `watermark_from = metadata`,
+        /// consumers also see it only after it is written.
         watermark_update: WatermarkUpdateMode = "none";
         /// The update interval if `watermark_update` is `background`.
         watermark_interval: Duration = "5s", "10ms..1h";

@@ -387,9 +387,8 @@ fn alter_partition_is_applied_once_and_reaches_all_brokers() {
                 c.request_isr_change(&partition_id, old.0 + 1, old.1, &state.replicas).await;
             assert_eq!(other.unwrap_err().0, ResponseError::FencedLeaderEpoch.code());
             let end = 70 + i64::from(partition_id.partition);
-            c.persist_watermarks(&[(partition_id.clone(), end), (partition_id, end - 9)])
-                .await
-                .unwrap();
+            let ends = [(partition_id.clone(), end), (partition_id, end - 9)];
+            assert_eq!(c.persist_watermarks(&ends).await.unwrap(), [old.0; 2]);
             done.unwrap()
         });
         assert_eq!(shrunk, (vec![leader as i32], 1));

@@ -293,10 +293,10 @@ impl AppendedProduce {
         let waiter_key = waiting.waiter_key.take();
         let BatchAwaitingAck { replica, appended, outcome_index, .. } = &waiting;
         let acknowledged = match self.pending.outcome(*outcome_index) {
-            Some(ProduceWaitOutcome::AcksMet) => match replica.propagate_watermark(thread).await {
-                Ok(()) => replica.acknowledge_batch(*appended, self.acks),
-                Err(_) => Err((ResponseError::KafkaStorageError, "watermark_not_noted")),
-            },
+            Some(ProduceWaitOutcome::AcksMet) => {
+                let propagated = replica.propagate_watermark(thread).await;
+                propagated.and_then(|()| replica.acknowledge_batch(*appended, self.acks))
+            }
             Some(ProduceWaitOutcome::LeadershipLost) => {
                 let deleted =
                     replica.with_partition(|partition| partition.check_leader_epoch(-1)).err();
