@@ -23,7 +23,7 @@ use kernel::storm::{ClientProtocol, StormConfig};
 use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
 use report::sweep::{CiReporter, SweepHtmlReport};
-use report::terminal::print_stdout;
+use report::terminal::{print_stderr, print_stdout};
 
 use super::sweep::SweepOutputs;
 use crate::args::{
@@ -186,6 +186,11 @@ impl StormArgs {
 /// Generates a scenario from the arguments, sweeps it and prints the results.
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let scenario_path = args.to_storm().write_scenario(session, args.save.as_deref())?;
+    if args.save.is_some() && !args.sets.is_empty() {
+        print_stderr(
+            "warning: the saved scenario does not include --set; repeat the flag with `sweep`, or edit the file\n",
+        );
+    }
     let report =
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = report.transpose()?;
