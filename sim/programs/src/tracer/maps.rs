@@ -66,13 +66,13 @@ pub fn executable_of(process: HostPid) -> String {
 
 /// The process's mappings in order of address. Empty if the process is gone.
 pub fn read(process: HostPid) -> Vec<Mapping> {
-    read_named(process, "")
+    read_matching(process, "")
 }
 
-/// Like [`read`], for the mappings whose name contains `name`.
-pub fn read_named(process: HostPid, name: &str) -> Vec<Mapping> {
+/// Like [`read`], but parses only the lines that contain `text`.
+pub fn read_matching(process: HostPid, text: &str) -> Vec<Mapping> {
     let maps = std::fs::read(format!("/proc/{process}/maps")).unwrap_or_default();
-    let finder = memchr::memmem::Finder::new(name);
+    let finder = memchr::memmem::Finder::new(text);
     let lines = maps.split(|byte| *byte == b'\n').filter(|line| finder.find(line).is_some());
     let mut mappings: Vec<Mapping> =
         lines.filter_map(|line| Mapping::parse(&String::from_utf8_lossy(line))).collect();

@@ -28,12 +28,9 @@ use crate::process::{Process, Thread};
 use crate::sched::futex::FutexKey;
 use crate::tracer::maps::{self, Mapping};
 use crate::tracer::write_tracker::WriteTracker;
-use shadow::{Shadow, mapped_shadows};
+use shadow::{Shadow, ShadowMappings, mapped_shadows};
 
 const COLLECTION_INTERVAL: Duration = Duration::from_millis(100);
-/// Finding the unmapped shadows takes a millisecond for a large process. Unless that could free the
-/// space of a deleted file, it is only done at one in this many collections.
-const COLLECTIONS_PER_CLEANUP: u32 = 20;
 /// Each shadow is an open file of the simulator. At this number, and each time that it doubles, the
 /// unused ones are closed immediately.
 const MANY_SHADOWS: usize = 64;
@@ -158,24 +155,30 @@ impl Mappings {
 
     /// Collects the stores to a file.
     pub fn collect(&self, machine: &Machine, node: &Node) {
-        self.shadow(node).inspect(|shadow| shadow.collect(machine));
+        self.shadow(node).inspect(|shadow| shadow.collect(&ShadowMappings::of(machine)));
     }
 
     /// Collects the stores to all files on the disk.
     pub fn collect_on_disk(&self, machine: &Machine) {
+        self.collect_on_disk_among(&ShadowMappings::of(machine));
+    }
+
+    fn collect_on_disk_among(&self, mapped: &ShadowMappings<'_>) {
         let on_disk =
             self.all_shadows().into_iter().filter(|it| it.handle.node.mount.device.is_some());
-        on_disk.for_each(|shadow| shadow.collect(machine));
+        on_disk.for_each(|shadow| shadow.collect(mapped));
     }
 
     /// Collects the stores to the files that no process maps any more, and closes their shadows.
     /// `munmap` is not intercepted, so this asks the real kernel.
     pub fn drop_unmapped(&self, machine: &Machine) {
-        let processes = machine.live_processes();
-        let mappings = processes.iter().flat_map(|process| mapped_shadows(process));
-        let mapped: BTreeSet<u64> = mappings.map(|mapping| mapping.inode).collect();
-        for shadow in self.all_shadows().iter().filter(|it| !mapped.contains(&it.real_inode)) {
-            shadow.collect(machine);
+        self.drop_unmapped_among(&ShadowMappings::of(machine));
+    }
+
+    fn drop_unmapped_among(&self, mapped: &ShadowMappings<'_>) {
+        let inodes: BTreeSet<u64> = mapped.all().iter().map(|(_, mapping)| mapping.inode).collect();
+        for shadow in self.all_shadows().iter().filter(|it| !inodes.contains(&it.real_inode)) {
+            shadow.collect(mapped);
             self.shadows.borrow_mut().remove(&shadow.handle.node.id());
         }
     }
@@ -231,16 +234,12 @@ impl Mappings {
 async fn collect_periodically(machine: Rc<Machine>) {
     let mappings = &machine.vfs.mappings;
     let mut last_turns = 0;
-    let mut collections = 0;
     while !mappings.shadows.borrow().is_empty() {
         machine.clocks.host.sleep(COLLECTION_INTERVAL).await;
         if std::mem::replace(&mut last_turns, machine.turns.get()) != machine.turns.get() {
-            collections = (collections + 1) % COLLECTIONS_PER_CLEANUP;
-            let is_deleted = |shadow: &Rc<Shadow>| shadow.handle.node.link_count() == 0;
-            if collections == 0 || mappings.all_shadows().iter().any(is_deleted) {
-                mappings.drop_unmapped(&machine);
-            }
-            mappings.collect_on_disk(&machine);
+            let mapped = ShadowMappings::of(&machine);
+            mappings.drop_unmapped_among(&mapped);
+            mappings.collect_on_disk_among(&mapped);
         }
     }
     mappings.is_collector_running.set(false);

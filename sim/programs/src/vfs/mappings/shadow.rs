@@ -5,12 +5,13 @@
 //! record disappears with the mapping. For a mapping that has come or gone, and on a kernel that cannot
 //! track writes, every page of it that is not a hole is therefore compared. The result is the same.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::rc::Rc;
 
 use filesystem::{ErrorCursor, PAGE_BYTES, RangeSet};
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
@@ -30,8 +31,30 @@ const COMPARED_BYTES: u64 = 128 << 10;
 pub fn mapped_shadows(process: &Process) -> impl Iterator<Item = Mapping> + use<> {
     let has_any = process.address_space().has_mapped_shadow.get();
     let shadows =
-        if has_any { maps::read_named(process.host_pid, SHADOW_NAME) } else { Vec::new() };
+        if has_any { maps::read_matching(process.host_pid, SHADOW_NAME) } else { Vec::new() };
     shadows.into_iter()
+}
+
+/// The mappings of shadows on a host, while none of its threads runs. Reading them takes a
+/// millisecond for a large process, so it is done at most once, and only if they are needed.
+pub struct ShadowMappings<'a> {
+    machine: &'a Machine,
+    all: OnceCell<Vec<(Rc<Process>, Mapping)>>,
+}
+
+impl ShadowMappings<'_> {
+    pub fn of(machine: &Machine) -> ShadowMappings<'_> {
+        ShadowMappings { machine, all: OnceCell::new() }
+    }
+
+    pub fn all(&self) -> &[(Rc<Process>, Mapping)] {
+        let with_owner = |process: Rc<Process>| {
+            mapped_shadows(&process).map(move |mapping| (process.clone(), mapping))
+        };
+        self.all.get_or_init(|| {
+            self.machine.live_processes().into_iter().flat_map(with_owner).collect()
+        })
+    }
 }
 
 /// A shared mapping.
@@ -119,7 +142,7 @@ impl Shadow {
     }
 
     /// Writes the pages that processes have changed to the file.
-    pub fn collect(&self, machine: &Machine) {
+    pub fn collect(&self, mapped: &ShadowMappings<'_>) {
         self.copy_damage();
         if !self.is_writable.get() {
             return;
@@ -127,25 +150,22 @@ impl Shadow {
         let resident = self.resident_pages();
         let mut suspect = self.untracked.take();
         let mut views = BTreeSet::new();
-        for process in machine.live_processes() {
+        let is_view = |mapping: &Mapping| mapping.inode == self.real_inode && mapping.is_shared();
+        for (process, mapping) in mapped.all().iter().filter(|(_, mapping)| is_view(mapping)) {
             let space = process.address_space();
             let tracker = space.write_tracker.borrow();
-            for mapping in
-                mapped_shadows(&process).filter(|it| it.inode == self.real_inode && it.is_shared())
-            {
-                let Range { start, end } = mapping.range;
-                let view = View {
-                    address_space: space.id,
-                    address: start,
-                    offset: mapping.offset,
-                    len: end - start,
-                };
-                match tracker.as_ref().and_then(|it| it.take_written(&mapping, &resident)) {
-                    Some(written) => suspect.extend(written.iter()),
-                    None => suspect.insert(view.file_range()),
-                }
-                views.insert(view);
+            let Range { start, end } = mapping.range;
+            let view = View {
+                address_space: space.id,
+                address: start,
+                offset: mapping.offset,
+                len: end - start,
+            };
+            match tracker.as_ref().and_then(|it| it.take_written(mapping, &resident)) {
+                Some(written) => suspect.extend(written.iter()),
+                None => suspect.insert(view.file_range()),
             }
+            views.insert(view);
         }
         suspect.extend(self.views.borrow().symmetric_difference(&views).map(View::file_range));
         self.views.replace(views);
