@@ -65,6 +65,20 @@ fn fast_path_counts_the_woken_threads() {
 }
 
 #[test]
+fn thread_stops_for_the_scheduler_only_once_it_has_woken_a_rival() {
+    let lines =
+        client_output(&write_scenario("fast_rival", &format!("{} rival", *PROGRAM), ""), "1");
+    let count = |label: &str| -> u32 {
+        lines.iter().find_map(|line| line.strip_prefix(label)).unwrap().parse().unwrap()
+    };
+    // The first three of the 3,000 rounds come before the redirection. Each calls `gettid` ten times.
+    assert_eq!(count("syscall 186: "), (3_000 - 3) * 10);
+    // The scheduler chooses between the two threads after one in 8 of the 3,000 wakes. That gives a
+    // mean of 188 and a standard deviation of 13.
+    assert!(count("overtaken: ").abs_diff(188) < 55, "{lines:?}");
+}
+
+#[test]
 fn strace_shows_the_fast_path_and_does_not_change_the_run() {
     let path = echo_scenario("fast_strace");
     let traced = run_wavetank(&["run", &path, "--seed", "1", "--strace"]);

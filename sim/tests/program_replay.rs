@@ -92,6 +92,12 @@ fn hot_rdtsc_is_redirected_and_behaves_as_the_instruction() {
 }
 
 #[test]
+fn rdtsc_stub_is_fast_and_survives_signals_and_fixed_mappings() {
+    let lines = client_output(&scenario_for("tsc_stub"), "1");
+    assert!(lines.len() == 3 && lines.iter().all(|line| line.ends_with(": 1")), "{lines:?}");
+}
+
+#[test]
 fn busy_wait_that_cannot_be_proved_is_reported() {
     let risks = replay_risks(&scenario_for("slow"));
     assert!(risks.len() == 1 && risks[0].contains("was preempted"), "{risks:?}");

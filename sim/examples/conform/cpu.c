@@ -2,6 +2,7 @@
 // Usage: cpu MODE. Build with `cc -O2 -pthread -mrdrnd -mrdseed`.
 #define _GNU_SOURCE
 #include <assert.h>
+#include <execinfo.h>
 #include <cpuid.h>
 #include <fcntl.h>
 #include <immintrin.h>
@@ -188,13 +189,46 @@ static void read_tsc_often(void) {
         const unsigned long status_flags = 0x8d5;
         assert(rcx == i && ((flags_before ^ flags_after) & status_flags) == 0);
         assert(low >> 32 == 0 && high >> 32 == 0 && now > previous);
-        if (i % 10 == 0) {
+        if (i % 500 == 0) {
             usleep(1000);
             assert(__rdtsc() - now > 500000);
         }
         previous = now;
     }
     printf("%02x %lu\n", *site, previous);
+}
+
+// `shl rdx, 32` lets the simulator redirect the `rdtsc`.
+static __attribute__((noinline)) unsigned long read_tsc(void) {
+    unsigned long low, high;
+    __asm__ volatile("rdtsc; shl $32, %%rdx" : "=a"(low), "=d"(high));
+    return high | low;
+}
+
+static void record_stack_depth(int signal) {
+    void *frames[16];
+    flag = backtrace(frames, 16);
+}
+
+static void use_redirected_tsc(void) {
+    double start = seconds(CLOCK_MONOTONIC);
+    for (int i = 0; i < 2000000; i++) read_tsc();
+    printf("two million reads take less than a second: %d\n", seconds(CLOCK_MONOTONIC) - start < 1);
+
+    record_stack_depth(0);
+    int depth_here = flag;
+    flag = 0;
+    signal(SIGALRM, record_stack_depth);
+    ualarm(20000, 0);
+    while (!flag) read_tsc();
+    printf("a handler can unwind through the reader: %d\n", flag > depth_here);
+
+    // The gigabyte below the program is free on Linux, and holds the stub in a simulation.
+    extern char __executable_start;
+    const size_t len = 1ul << 30;
+    int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED;
+    assert(mmap((void *)((size_t)&__executable_start - len), len, PROT_NONE, flags, -1, 0) != MAP_FAILED);
+    printf("the counter can be read after MAP_FIXED: %d\n", read_tsc() > 0);
 }
 
 static void *exec_echo(void *unused) {
@@ -347,6 +381,7 @@ int main(int argc, char **argv) {
         {"together", spin_together},
         {"rdtsc", wait_on_rdtsc},
         {"tsc_often", read_tsc_often},
+        {"tsc_stub", use_redirected_tsc},
         {"threads", use_threads_and_clocks},
         {"signals", use_signals},
         {"after_exec", after_exec},

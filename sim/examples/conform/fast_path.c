@@ -5,6 +5,7 @@
 //   fast_path ask HOST       its client
 //   fast_path loopback       both, in one process
 //   fast_path futex          wakes threads that wait on a futex
+//   fast_path rival          counts how often a woken thread runs before its waker continues
 //   fast_path scribble       overwrites the memory that it shares with the simulator
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -86,6 +87,7 @@ static void exchange(int fds[2], int epoll) {
     }
     wait_for_bytes(fds[0], len);
     assert(call(SYS_read, fds[0], received, -1, 0) == -EFAULT);
+    assert(call(SYS_read, fds[0], received, 1L << 48, 0) == -EFAULT);
     assert(call(SYS_recvfrom, fds[0], received, 1, MSG_PEEK) == 1);
     assert(call(SYS_epoll_wait, epoll, &event, 1, 0) == 1);
     for (int done = 0; done < len;) {
@@ -124,7 +126,7 @@ static void ask(struct sockaddr_in address) {
     sigemptyset(&none);
     sigprocmask(SIG_BLOCK, &all, NULL);
     syscall(SYS_tgkill, getpid(), getpid(), SIGUSR1);
-    assert(epoll_pwait(epoll, &(struct epoll_event){0}, 1, 0, &none) == 0);
+    assert(epoll_pwait(epoll_create1(0), &(struct epoll_event){0}, 1, 0, &none) == 0);
     assert(syscall(SYS_futex, NULL, FUTEX_WAKE, 1) == -1 && errno == EFAULT);
 }
 
@@ -159,6 +161,27 @@ static void wake_waiters(void) {
     assert(syscall(SYS_futex, &word, FUTEX_WAKE_PRIVATE | FUTEX_CLOCK_REALTIME, 1) == -1 && errno == ENOSYS);
 }
 
+static volatile int wakeups;
+
+static void *count_wakeups(void *unused) {
+    for (;; wakeups++) syscall(SYS_futex, &word, FUTEX_WAIT_PRIVATE, 0, NULL);
+    return unused;
+}
+
+static void race_with_woken_thread(void) {
+    pthread_t thread;
+    pthread_create(&thread, NULL, count_wakeups, NULL);
+    int overtaken = 0;
+    for (int round = 0; round < 10 * ROUNDS; round++) {
+        usleep(1000);
+        for (int i = 0; i < 10; i++) call(SYS_gettid, 0, NULL, 0, 0);
+        int before = wakeups;
+        wake(&word, 1);
+        overtaken += wakeups != before;
+    }
+    printf("overtaken: %d\n", overtaken);
+}
+
 static void scribble(void) {
     char line[300], *start, *end;
     FILE *maps = fopen("/proc/self/maps", "r");
@@ -184,6 +207,7 @@ int main(int argc, char **argv) {
         ask(address);
     }
     if (!strcmp(argv[1], "futex")) wake_waiters();
+    if (!strcmp(argv[1], "rival")) race_with_woken_thread();
     if (!strcmp(argv[1], "scribble")) scribble();
     for (int number = 0; number < 512; number++)
         if (fast_calls[number]) printf("syscall %d: %ld\n", number, fast_calls[number]);

@@ -153,9 +153,14 @@ impl Context {
     /// a thread that waits for a time by polling would need a thousand turns per millisecond.
     pub async fn back_off(&self) {
         self.thread.idle_polls.update(|polls| polls.saturating_add(1));
-        let delay = Duration::from_micros(self.thread.idle_polls.get().into()).min(BACK_OFF_MAX);
+        let delay = self.last_back_off();
         self.machine.clocks.host.sleep(delay).await;
         self.add_cpu_time(delay);
+    }
+
+    /// How long the last of the thread's consecutive polls took.
+    pub fn last_back_off(&self) -> Duration {
+        Duration::from_micros(self.thread.idle_polls.get().into()).min(BACK_OFF_MAX)
     }
 
     /// Charges CPU time to the thread, which may expire CPU timers.

@@ -62,6 +62,13 @@ impl AddressSpace {
         self.call_sites.borrow().is_inside_jump(address) || rdtsc_sites.is_inside_jump(address)
     }
 
+    /// Gives up the stubs in a range that the program is about to map. It may have found the range
+    /// free before the stubs were placed.
+    pub fn vacate(&self, memory: Memory, range: Range<u64>) -> io::Result<()> {
+        self.call_sites.borrow_mut().vacate(memory, &range)?;
+        self.rdtsc_sites.borrow_mut().vacate(memory, &range)
+    }
+
     /// Restores the program's own bytes in `data`, which was read from `address`.
     pub fn hide_traps(&self, address: u64, data: &mut [u8]) {
         let patches = self.patches.borrow();

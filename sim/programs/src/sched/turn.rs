@@ -51,6 +51,9 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     let Context { machine, thread } = ctx;
     machine.debugger.before_turn(machine);
     machine.shared_pages.publish_time(machine.clocks.now().0, || machine.clocks.by_id());
+    if thread.idle_polls.get() > 0 {
+        machine.shared_pages.allow_time_stamp_reads(ctx.last_back_off());
+    }
     fast_path::prepare(ctx);
     let end = run_until_end(ctx, resume)?;
     if fast_path::replay(ctx)? > 0 || matches!(end, TurnEnd::Syscall) {
@@ -142,13 +145,25 @@ fn enter_syscall(ctx: &Context) -> io::Result<()> {
 fn emulate_instruction(ctx: &Context, signal: Signal) -> io::Result<Option<u32>> {
     let process = ctx.process();
     let tracee = &ctx.thread.tracee;
-    let trap = Trap::recognise(tracee, signal, &process.address_space().patches.borrow())?;
-    let Some(trap) = trap else { return Ok(None) };
-    let clock_site = trap.reads_clock().then(|| trap.address());
+    let space = process.address_space();
+    let trap = Trap::recognise(tracee, signal, &space.patches.borrow())?;
+    let Some(mut trap) = trap else { return Ok(None) };
+    let address = trap.address();
+    let reads_clock = trap.reads_clock();
+    let stub_return_address = space.rdtsc_sites.borrow().return_address(address);
+    if let Some(return_address) = stub_return_address {
+        // A signal may arrive next, and a stub has no unwind information.
+        trap.continue_at(return_address);
+    }
     trap.emulate(tracee, || ctx.machine.shared_pages.read_time_stamp(), || process.random_u64())?;
     hide_trap(ctx, signal)?;
-    let Some(address) = clock_site else { return Ok(Some(OTHER_TRAPS_PER_TURN)) };
-    let space = process.address_space();
+    if stub_return_address.is_some() {
+        // The stub has already served all reads that it may.
+        return Ok(Some(0));
+    }
+    if !reads_clock {
+        return Ok(Some(OTHER_TRAPS_PER_TURN));
+    }
     space.rdtsc_sites.borrow_mut().on_trap(tracee, address, space.pages)?;
     Ok(Some(CLOCK_TRAPS_PER_TURN))
 }

@@ -253,7 +253,9 @@ impl Watchdog {
                 return Ok(decision);
             }
         }
-        if fast_path::is_running_in(ctx)? {
+        let rip = ctx.thread.tracee.registers()?.rip;
+        let stub = ctx.process().address_space().rdtsc_sites.borrow().return_address(rip);
+        if stub.is_some() || fast_path::is_running_in(ctx)? {
             return Ok(Decision::Continue);
         }
         let text = format!(

@@ -99,7 +99,7 @@ fn note_use(ctx: &Context, number: u64, args: SyscallArgs) -> bool {
 }
 
 /// Enables the fast path for the thread's next turn, for as many syscalls as the scheduler would let
-/// it make without a switch. While no other thread can run, that is any number.
+/// it make without a switch. While no other thread can run, only the size of the log limits them.
 pub fn prepare(ctx: &Context) {
     let Context { machine, thread } = ctx;
     let space = ctx.process().address_space();
@@ -112,7 +112,7 @@ pub fn prepare(ctx: &Context) {
     }
     machine.shared_pages.with_fast_path(|data| {
         data.calls_left = calls;
-        data.calls_from_wake = calls_before_switch;
+        data.calls_left_at_wake = calls_before_switch;
         data.tid = thread.tid.into();
         data.idle_epoll_fd = idle_epoll(ctx).map_or(NONE, |fd| fd.0 as u64);
         let waiter_count = machine.futexes.list_private_waiters(space.id, &mut data.futex_waiters);

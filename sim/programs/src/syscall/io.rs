@@ -41,9 +41,6 @@ fn status_flags(ctx: &Context, flags: ReadWriteFlags) -> SysResult<OpenFlags> {
 /// Looks up the file of a transfer. With `O_DIRECT`, the buffers must be aligned.
 fn file_for(ctx: &Context, fd: Fd, buffers: &Buffers) -> SysResult<Rc<OpenFile>> {
     let file = ctx.file(fd)?;
-    if !buffers.is_in_user_space() {
-        return Err(Errno::EFAULT);
-    }
     let is_direct = matches!(file.kind, FileKind::Regular(_)) && file.has_flag(OpenFlags::O_DIRECT);
     if is_direct && !buffers.is_aligned(SECTOR_BYTES) { Err(Errno::EINVAL) } else { Ok(file) }
 }
@@ -104,7 +101,7 @@ fn watch_for_sanitizer_report(ctx: &Context, fd: Fd, data: &[u8]) {
 }
 
 pub async fn read(ctx: &Context, fd: Fd, buf: OutBuffer, count: usize) -> SysResult<usize> {
-    read_into(ctx, fd, ctx.memory().buffer(buf.0, count), None).await
+    read_into(ctx, fd, ctx.memory().checked_buffer(buf.0, count)?, None).await
 }
 
 pub async fn pread64(
@@ -114,7 +111,7 @@ pub async fn pread64(
     count: usize,
     offset: i64,
 ) -> SysResult<usize> {
-    read_into(ctx, fd, ctx.memory().buffer(buf.0, count), position(offset)?).await
+    read_into(ctx, fd, ctx.memory().checked_buffer(buf.0, count)?, position(offset)?).await
 }
 
 pub async fn readv(ctx: &Context, fd: Fd, iov: OutVector, iovcnt: usize) -> SysResult<usize> {
@@ -145,7 +142,7 @@ pub async fn preadv2(
 }
 
 pub async fn write(ctx: &Context, fd: Fd, buf: InBuffer, count: usize) -> SysResult<usize> {
-    write_from(ctx, fd, ctx.memory().buffer(buf.0, count), None).await
+    write_from(ctx, fd, ctx.memory().checked_buffer(buf.0, count)?, None).await
 }
 
 pub async fn pwrite64(
@@ -155,7 +152,7 @@ pub async fn pwrite64(
     count: usize,
     offset: i64,
 ) -> SysResult<usize> {
-    write_from(ctx, fd, ctx.memory().buffer(buf.0, count), position(offset)?).await
+    write_from(ctx, fd, ctx.memory().checked_buffer(buf.0, count)?, position(offset)?).await
 }
 
 pub async fn writev(ctx: &Context, fd: Fd, iov: InVector, iovcnt: usize) -> SysResult<usize> {

@@ -22,8 +22,17 @@ pub async fn mmap(
     offset: u64,
 ) -> SysResult<Address> {
     let request = MapRequest { addr: addr.0, length, prot, flags, offset };
+    let is_code = prot.contains(Protection::PROT_EXEC);
+    if flags.contains(MapFlags::MAP_FIXED) {
+        let end = addr.0.saturating_add(length).checked_next_multiple_of(PAGE_BYTES);
+        ctx.process().address_space().vacate(ctx.memory(), addr.0..end.unwrap_or(u64::MAX))?;
+    }
     if flags.contains(MapFlags::MAP_ANONYMOUS) {
-        return request.inject(ctx, -1).inspect(|_| note_generated_code(ctx)).map(Address);
+        let address = request.inject(ctx, -1)?;
+        if is_code {
+            note_generated_code(ctx);
+        }
+        return Ok(Address(address));
     }
     let file = ctx.file(fd)?;
     if flags.contains(MapFlags::MAP_SYNC) {
@@ -36,7 +45,6 @@ pub async fn mmap(
     if !access.is_readable() || stores_to_file && !access.is_writable() {
         return Err(Errno::EACCES);
     }
-    let is_code = prot.contains(Protection::PROT_EXEC);
     let is_private_code = is_code && !flags.contains(MapFlags::MAP_SHARED);
     let (address, scan) = match &file.kind {
         FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {

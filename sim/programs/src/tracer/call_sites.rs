@@ -12,6 +12,7 @@ use std::ops::Range;
 use iced_x86::{Instruction, Mnemonic};
 use syscalls::Sysno;
 
+use super::jump::{JMP_REL32, JUMP_BYTES, Jump};
 use super::scan::{LOOKBACK_BYTES, instruction_by_consensus};
 use super::{Memory, Tracee, maps};
 use crate::abi::PAGE_BYTES;
@@ -22,8 +23,6 @@ const USES_BEFORE_REDIRECT: u32 = 32;
 const COPIED_BYTES_MAX: usize = 32;
 /// The code before a `syscall` that is examined.
 pub const WINDOW_BYTES: usize = LOOKBACK_BYTES + 2 * COPIED_BYTES_MAX;
-/// The length of `jmp rel32`.
-const JUMP_BYTES: usize = 5;
 const NOP: u8 = 0x90;
 /// The four moves with which Go's `Syscall6` begins. The jump replaces the first two, because none
 /// is long enough.
@@ -34,8 +33,7 @@ const GO_SYSCALL6: [u8; 12] =
 #[derive(Clone, Default)]
 pub struct CallSites {
     uses_by_address: BTreeMap<u64, u32>,
-    /// The code that jumps have replaced.
-    jumps: Vec<Range<u64>>,
+    jumps: Vec<Jump>,
 }
 
 impl CallSites {
@@ -45,7 +43,13 @@ impl CallSites {
 
     /// Whether a breakpoint at `address` would corrupt a jump, which may replace two instructions.
     pub fn is_inside_jump(&self, address: u64) -> bool {
-        self.jumps.iter().any(|jump| jump.start < address && address < jump.end)
+        self.jumps.iter().any(|jump| jump.address != address && jump.range().contains(&address))
+    }
+
+    /// Removes the jumps whose stubs are in `range`.
+    pub fn vacate(&mut self, memory: Memory, range: &Range<u64>) -> io::Result<()> {
+        let mut jumps = self.jumps.extract_if(.., |jump| range.contains(&jump.stub));
+        jumps.try_for_each(|jump| jump.remove(memory))
     }
 
     /// Counts a use of the `syscall` at `address`. Returns whether it is time to redirect it.
@@ -70,10 +74,11 @@ impl CallSites {
         let jump_address = address - copied_len as u64;
         let distance = stub.wrapping_sub(jump_address + JUMP_BYTES as u64) as i64;
         let Ok(distance) = i32::try_from(distance) else { return Ok(()) };
-        let mut jump = [&[0xe9][..], &distance.to_le_bytes()].concat();
-        jump.resize(replaced_len, NOP);
+        let mut code = [&[JMP_REL32][..], &distance.to_le_bytes()].concat();
+        code.resize(replaced_len, NOP);
+        let copied = &window[WINDOW_BYTES - copied_len..];
         let stub_code = [
-            &window[WINDOW_BYTES - copied_len..],
+            copied,
             // mov r11, address
             &[0x49, 0xbb],
             &address.to_le_bytes(),
@@ -83,8 +88,11 @@ impl CallSites {
             // jmp rcx
             &[0xff, 0xe1],
         ];
-        self.jumps.push(jump_address..jump_address + replaced_len as u64);
-        memory.patch([(stub, stub_code.concat()), (jump_address, jump)])
+        let original_code = copied[..replaced_len].to_vec();
+        let jump = Jump { address: jump_address, code, original_code, stub };
+        jump.install(memory, &stub_code.concat())?;
+        self.jumps.push(jump);
+        Ok(())
     }
 }
 

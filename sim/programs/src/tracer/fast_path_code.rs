@@ -11,6 +11,7 @@ use std::mem::offset_of;
 use bytemuck::{Pod, Zeroable};
 
 use super::SyscallArgs;
+use super::memory::USER_ADDRESS_BITS;
 use super::shared_pages::FAST_PATH_OFFSET;
 use crate::abi::PAGE_BYTES;
 
@@ -30,8 +31,9 @@ pub const NONE: u64 = u64::MAX;
 pub struct FastPathData {
     /// How many more syscalls may be handled.
     pub calls_left: u64,
-    /// What `calls_left` is limited to by a syscall that wakes a thread, counting that syscall.
-    pub calls_from_wake: u64,
+    /// A futex wake that finds a waiter first lowers `calls_left` to this. The scheduler then has a
+    /// thread to switch to.
+    pub calls_left_at_wake: u64,
     pub tid: u64,
     /// An epoll instance that has no events, or [`NONE`].
     pub idle_epoll_fd: u64,
@@ -179,7 +181,7 @@ std::arch::global_asm!(
     "jb .Lreturn",
     "cmp rdi, [rbx + 8 * rcx + {futex_waiters}]",
     "jne 2b",
-    "mov r8, [rbx + {calls_from_wake}]",
+    "mov r8, [rbx + {calls_left_at_wake}]",
     "test r8, r8",
     "jz .Ldecline",
     "cmp r8, [rbx + {calls_left}]",
@@ -199,6 +201,9 @@ std::arch::global_asm!(
     ".Lfind_socket:",
     "test rdx, rdx",
     "jle .Ldecline",
+    "lea rax, [rsi + rdx]",
+    "shr rax, {user_address_bits}",
+    "jnz .Ldecline",
     "imul rax, [rbx + {socket_count}], {socket_state_bytes}",
     "2: sub rax, {socket_state_bytes}",
     "jb .Ldecline",
@@ -249,7 +254,7 @@ std::arch::global_asm!(
     ".popsection",
     distance_to_data = const PAGE_BYTES - OFFSET_IN_PAGE + FAST_PATH_OFFSET,
     calls_left = const offset_of!(FastPathData, calls_left),
-    calls_from_wake = const offset_of!(FastPathData, calls_from_wake),
+    calls_left_at_wake = const offset_of!(FastPathData, calls_left_at_wake),
     tid = const offset_of!(FastPathData, tid),
     idle_epoll_fd = const offset_of!(FastPathData, idle_epoll_fd),
     socket_count = const offset_of!(FastPathData, socket_count),
@@ -276,6 +281,7 @@ std::arch::global_asm!(
     buffer_bytes = const BUFFER_BYTES,
     futex_wake_private = const libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG,
     msg_nosignal = const libc::MSG_NOSIGNAL,
+    user_address_bits = const USER_ADDRESS_BITS,
     eagain = const libc::EAGAIN,
     sys_read = const libc::SYS_read,
     sys_write = const libc::SYS_write,

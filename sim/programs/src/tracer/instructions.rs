@@ -93,6 +93,11 @@ impl Trap {
         self.registers.rip - self.instruction.len() as u64
     }
 
+    /// Makes the thread continue at `address`, instead of after the instruction.
+    pub fn continue_at(&mut self, address: u64) {
+        self.registers.rip = address;
+    }
+
     pub fn reads_clock(&self) -> bool {
         matches!(self.instruction.mnemonic(), Mnemonic::Rdtsc | Mnemonic::Rdtscp)
     }

@@ -10,6 +10,8 @@ use crate::abi::{Errno, PAGE_BYTES, Ptr, SysResult};
 
 /// The most bytes that one syscall transfers. Linux's limit is 2 GiB.
 const TRANSFER_BYTES_MAX: usize = 1 << 30;
+/// The width of addresses in user space, with four levels of page tables.
+pub const USER_ADDRESS_BITS: u32 = 47;
 /// `IOV_MAX`.
 const IOVEC_COUNT_MAX: usize = 1024;
 /// A value up to this size is read without an allocation.
@@ -111,6 +113,13 @@ impl Memory {
         Buffers { memory: self, parts: vec![(address, len)] }
     }
 
+    /// Like [`Memory::buffer`], but it must end in user space. `read` and `write` check that before
+    /// the transfer, however few bytes it moves.
+    pub fn checked_buffer(self, address: u64, len: usize) -> SysResult<Buffers> {
+        let is_in_user_space = address.saturating_add(len as u64) >> USER_ADDRESS_BITS == 0;
+        is_in_user_space.then(|| self.buffer(address, len)).ok_or(Errno::EFAULT)
+    }
+
     /// The buffers that an array of `iovec` describes.
     pub fn buffers(self, iov: Ptr<iovec>, count: usize) -> SysResult<Buffers> {
         if count > IOVEC_COUNT_MAX {
@@ -134,13 +143,6 @@ impl Buffers {
     /// The total size, or as much as one syscall transfers.
     pub fn capacity(&self) -> usize {
         self.parts.iter().map(|(_, len)| *len).sum::<usize>().min(TRANSFER_BYTES_MAX)
-    }
-
-    /// Whether no buffer reaches into the kernel's half of the address space. Linux checks this
-    /// before a transfer, however few bytes that moves.
-    pub fn is_in_user_space(&self) -> bool {
-        let end = |(address, len): &(u64, usize)| address.saturating_add(*len as u64);
-        self.parts.iter().map(end).all(|end| i64::try_from(end).is_ok())
     }
 
     /// Whether every address and length is a multiple of `unit`.

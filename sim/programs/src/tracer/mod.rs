@@ -6,6 +6,7 @@ pub mod call_sites;
 pub mod elf;
 pub mod fast_path_code;
 pub mod instructions;
+mod jump;
 pub mod maps;
 mod memory;
 mod page_ioctls;

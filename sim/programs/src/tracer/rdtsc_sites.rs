@@ -6,7 +6,7 @@
 //! is known as instruction punning (Chamith et al., PLDI 2017).
 #![allow(unsafe_code)]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::mem::offset_of;
 use std::ops::Range;
@@ -15,20 +15,23 @@ use bytemuck::{Pod, Zeroable};
 use syscalls::Sysno;
 
 use super::instructions::INT3;
+use super::jump::{JMP_REL32, JUMP_BYTES, Jump};
 use super::vdso::SimulatorPages;
 use super::{Memory, Tracee, maps};
-use crate::abi::{PAGE_BYTES, Ptr};
+use crate::abi::PAGE_BYTES;
 
 /// The least advance of the time stamp counter between two reads, about what `rdtsc` takes.
 pub const TICKS_PER_READ: u64 = 8;
-/// The reads that stubs serve until the time advances. Later ones trap, so that a polling thread
+/// The reads that stubs serve until the time advances. The next one traps, so that a polling thread
 /// lets time pass.
 pub const STUB_READS_PER_UPDATE: u64 = 64;
+/// A thread that keeps reading pauses for longer and longer, and gets one more read for this much of
+/// each pause. Otherwise a computation that times its steps would take seconds of virtual time. The
+/// counter runs ahead of the clock by at most an eighth of a pause.
+pub const PAUSE_NS_PER_READ: u64 = 8 * TICKS_PER_READ;
 /// A site is redirected after this many traps. Redirecting costs about as much as that many.
 const TRAPS_BEFORE_REDIRECT: u32 = 32;
 const RDTSC: [u8; 2] = [0x0f, 0x31];
-const JMP_REL32: u8 = 0xe9;
-const JUMP_BYTES: u64 = 5;
 /// The length of `mov rdx, imm64`, with which a stub begins.
 const PROLOGUE_BYTES: u64 = 10;
 
@@ -86,35 +89,48 @@ fn stub_body() -> &'static [u8] {
 }
 
 fn stub_bytes() -> u64 {
-    PROLOGUE_BYTES + stub_body().len() as u64 + JUMP_BYTES
+    PROLOGUE_BYTES + (stub_body().len() + JUMP_BYTES) as u64
 }
 
 /// The `rdtsc` instructions of an address space.
 #[derive(Clone, Default)]
 pub struct RdtscSites {
     traps_by_address: BTreeMap<u64, u32>,
-    /// The addresses of the redirected sites.
-    redirected: BTreeSet<u64>,
-    /// The addresses of the stubs. None crosses the end of a page.
-    stubs: BTreeSet<u64>,
+    /// By the address of the site. Each includes the bytes that it shares with the next instruction.
+    jumps: BTreeMap<u64, Jump>,
+    /// The address of each stub's site, by the stub's address. No stub crosses the end of a page.
+    sites_by_stub: BTreeMap<u64, u64>,
 }
 
 impl RdtscSites {
     /// Whether `range` has a byte of a jump, and must therefore not be patched.
     pub fn overlaps(&self, range: Range<u64>) -> bool {
-        let earliest = range.start.saturating_sub(JUMP_BYTES - 1);
-        self.redirected.range(earliest..range.end).next().is_some()
+        let nearest = self.jumps.range(..range.end).next_back();
+        nearest.is_some_and(|(_, jump)| range.start < jump.range().end)
     }
 
     /// Whether `address` is a byte of a jump other than the first.
     pub fn is_inside_jump(&self, address: u64) -> bool {
-        self.overlaps(address..address + 1) && !self.redirected.contains(&address)
+        self.overlaps(address..address + 1) && !self.jumps.contains_key(&address)
+    }
+
+    /// If `address` is in a stub, returns the address at which that continues the program.
+    pub fn return_address(&self, address: u64) -> Option<u64> {
+        let (stub, site) = self.sites_by_stub.range(..=address).next_back()?;
+        (address < stub + stub_bytes()).then_some(site + RDTSC.len() as u64)
     }
 
     /// Forgets the sites in a range that has been mapped again.
     pub fn forget(&mut self, range: &Range<u64>) {
         self.traps_by_address.retain(|address, _| !range.contains(address));
-        self.redirected.retain(|address| !range.contains(address));
+        self.jumps.retain(|address, _| !range.contains(address));
+    }
+
+    /// Removes the stubs in `range`, and their jumps.
+    pub fn vacate(&mut self, memory: Memory, range: &Range<u64>) -> io::Result<()> {
+        self.sites_by_stub.retain(|stub, _| !range.contains(stub));
+        let mut jumps = self.jumps.extract_if(.., |_, jump| range.contains(&jump.stub));
+        jumps.try_for_each(|(_, jump)| jump.remove(memory))
     }
 
     /// Counts a trap of `tracee` at `address`. Redirects the site once it is hot, if it can.
@@ -126,30 +142,33 @@ impl RdtscSites {
     ) -> io::Result<()> {
         let traps = self.traps_by_address.entry(address).or_default();
         *traps = traps.saturating_add(1);
-        if *traps != TRAPS_BEFORE_REDIRECT || self.overlaps(address..address + JUMP_BYTES) {
+        if *traps != TRAPS_BEFORE_REDIRECT || self.overlaps(address..address + JUMP_BYTES as u64) {
             return Ok(());
         }
         let memory = Memory(tracee.host_tid);
-        let Ok(code) = memory.read_array(Ptr::<u8>::new(address), JUMP_BYTES as usize) else {
+        let Ok(original_code) = memory.read_bytes(address, JUMP_BYTES) else { return Ok(()) };
+        let Some(&[first, second, third]) = original_code.strip_prefix(&RDTSC) else {
             return Ok(());
         };
         // A breakpoint would be removed later, and code that is generated at run time may be moved.
-        if !code.starts_with(&RDTSC) || code.contains(&INT3) || !is_in_code_of_file(memory, address)
-        {
+        if original_code.contains(&INT3) || !is_in_code_of_file(memory, address) {
             return Ok(());
         }
-        let Some((low_byte, stub)) = self.place_stub(address, [code[2], code[3], code[4]]) else {
+        let Some((low_byte, stub)) = self.place_stub(address, [first, second, third]) else {
             return Ok(());
         };
         let page = stub - stub % PAGE_BYTES;
-        let is_mapped = self.stubs.range(page..page + PAGE_BYTES).next().is_some();
+        let is_mapped = self.sites_by_stub.range(page..page + PAGE_BYTES).next().is_some();
         if !is_mapped && !map_page(tracee, page, pages) {
             return Ok(());
         }
-        self.stubs.insert(stub);
-        self.redirected.insert(address);
-        let code = stub_code(stub, address + RDTSC.len() as u64, pages.time_stamp_counter());
-        memory.patch([(stub, code), (address, vec![JMP_REL32, low_byte])])
+        let code = vec![JMP_REL32, low_byte, first, second, third];
+        let jump = Jump { address, code, original_code, stub };
+        let return_address = address + RDTSC.len() as u64;
+        jump.install(memory, &stub_code(stub, return_address, pages.time_stamp_counter()))?;
+        self.sites_by_stub.insert(stub, address);
+        self.jumps.insert(address, jump);
+        Ok(())
     }
 
     /// Finds room for the stub of a jump at `address`, whose displacement ends in `high_bytes`.
@@ -161,10 +180,10 @@ impl RdtscSites {
         if displacement >= 0 || displacement == i32::MIN {
             return None;
         }
-        let lowest = (address + JUMP_BYTES).checked_add_signed(displacement.into())?;
+        let lowest = (address + JUMP_BYTES as u64).checked_add_signed(displacement.into())?;
         let len = stub_bytes();
         let is_free = |stub: u64| {
-            let mut neighbours = self.stubs.range(stub.saturating_sub(len - 1)..stub + len);
+            let mut neighbours = self.sites_by_stub.range(stub.saturating_sub(len - 1)..stub + len);
             stub % PAGE_BYTES + len <= PAGE_BYTES && neighbours.next().is_none()
         };
         (0..=u8::MAX).map(|low| (low, lowest + u64::from(low))).find(|(_, stub)| is_free(*stub))
@@ -207,10 +226,13 @@ mod tests {
         for address in [SITE, SITE + 9, SITE + 18] {
             let (low, stub) = sites.place_stub(address, SHL).unwrap();
             let displacement = i32::from_le_bytes([low, SHL[0], SHL[1], SHL[2]]);
-            assert_eq!((address + JUMP_BYTES).wrapping_add_signed(displacement.into()), stub);
+            assert_eq!(
+                (address + JUMP_BYTES as u64).wrapping_add_signed(displacement.into()),
+                stub
+            );
             assert!(stub >= previous_end);
             previous_end = stub + stub_bytes();
-            sites.stubs.insert(stub);
+            sites.sites_by_stub.insert(stub, address);
         }
     }
 

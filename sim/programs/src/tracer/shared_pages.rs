@@ -1,6 +1,6 @@
 //! The memory that the simulator shares with all processes of a boot: the times that `vdso_code` and
-//! `rdtsc_sites` read, and the state from which `fast_path_code` handles syscalls. One thread runs at a time, so
-//! they need no locks, and updating them takes no syscall.
+//! `rdtsc_sites` read, and the state from which `fast_path_code` handles syscalls. One thread runs at
+//! a time, so they need no locks, and updating them takes no syscall.
 #![allow(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
@@ -8,13 +8,16 @@ use std::fs::File;
 use std::io;
 use std::mem::offset_of;
 use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
 
 use bytemuck::{Pod, Zeroable};
 use memmap2::MmapRaw;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::fast_path_code::FastPathData;
-use super::rdtsc_sites::{STUB_READS_PER_UPDATE, TICKS_PER_READ, TimeStampCounter};
+use super::rdtsc_sites::{
+    PAUSE_NS_PER_READ, STUB_READS_PER_UPDATE, TICKS_PER_READ, TimeStampCounter,
+};
 use super::vdso_code::{ClockData, READS_PER_UPDATE};
 use crate::abi::PAGE_BYTES;
 
@@ -75,6 +78,14 @@ impl SharedPages {
                 counter.reads_left = STUB_READS_PER_UPDATE;
             });
         }
+    }
+
+    /// Raises the budget of `rdtsc` reads for a thread that has just paused for `pause`.
+    pub fn allow_time_stamp_reads(&self, pause: Duration) {
+        let reads = pause.as_nanos() as u64 / PAUSE_NS_PER_READ;
+        self.with_data(|SharedData { time_stamp_counter: counter, .. }| {
+            counter.reads_left = counter.reads_left.max(reads);
+        });
     }
 
     /// The result of an `rdtsc` that has trapped.
