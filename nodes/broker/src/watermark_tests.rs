@@ -129,7 +129,9 @@ fn logged_mode_waits_for_commit_and_batches_pending_updates() {
     assert!(first.try_recv().is_err(), "acknowledged before the metadata commit");
     fixture.store.proposal_permits.add_permits(2);
     first.blocking_recv().unwrap().unwrap();
-    rest.into_iter().for_each(|rx| rx.blocking_recv().unwrap().unwrap());
+    for rx in rest {
+        rx.blocking_recv().unwrap().unwrap();
+    }
     let expected = [
         vec![(test_partition_id(0), 1)],
         vec![(test_partition_id(0), 8), (test_partition_id(1), 9)],
@@ -145,7 +147,7 @@ fn logged_mode_shares_the_proposal_in_flight_and_returns_the_leader_epoch() {
     let covered = fixture.update(&test_partition_id(1), 5);
     let other = fixture.update(&test_partition_id(2), 5);
     let (tx, rx) = oneshot::channel();
-    fixture.machine.host().thread("worker").spawn("marker", async move { tx.send(()) });
+    fixture.machine.host().thread("worker").spawn("marker", async move { tx.send(()).unwrap() });
     rx.blocking_recv().unwrap();
     fixture.store.proposal_permits.add_permits(2);
     let epochs = [first, covered, other].map(|rx| rx.blocking_recv().unwrap().unwrap());
