@@ -11,7 +11,7 @@
 //! A new leader's high watermark may be lower than the one consumers saw from the previous leader.
 //! The leader therefore hides it until it reaches the log end offset at the start of the epoch
 //! (KIP-207). With `watermark_from = metadata`, the leader immediately exposes the value from the
-//! metadata, and advances it with the first record of its own epoch. If `watermark_update` is also
+//! metadata, and advances it with the first record of the new epoch. If `watermark_update` is also
 //! `logged`, it exposes each later value only after the metadata log has committed it.
 //!
 //! The log is in `log`, waiting requests are in `waits`, and requests to the controller are in

@@ -158,7 +158,7 @@ fn emulate_instruction(ctx: &Context, signal: Signal) -> io::Result<Option<u32>>
     trap.emulate(tracee, || ctx.machine.shared_pages.read_time_stamp(), || process.random_u64())?;
     hide_trap(ctx, signal)?;
     if stub_return_address.is_some() {
-        // The stub has already served all reads that it may.
+        // A stub traps only when its budget of reads is spent, so the turn ends now.
         return Ok(Some(0));
     }
     if !reads_clock {

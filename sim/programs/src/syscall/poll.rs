@@ -297,7 +297,7 @@ async fn wait_for_events(
         ready = epoll.take_events(maxevents as usize);
         (ready.len(), vec![epoll.waiters.clone()])
     };
-    // Unlike `ppoll`, it does not look for signals if it may not block. Source: `ep_poll`.
+    // Unlike `ppoll`, epoll ignores pending signals if the timeout is 0. Source: `ep_poll`.
     let mask = ctx.memory().read_if_not_null(sigmask)?.filter(|_| timeout != Some(Duration::ZERO));
     wait_until_ready(ctx, timeout, mask, check).await?;
     ctx.memory().write_array(events.0, &ready)?;

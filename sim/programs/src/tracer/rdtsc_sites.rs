@@ -35,7 +35,7 @@ const RDTSC: [u8; 2] = [0x0f, 0x31];
 /// The length of `mov rdx, imm64`, with which a stub begins.
 const PROLOGUE_BYTES: u64 = 10;
 
-/// The time stamp counter of a host.
+/// The time stamp counter of a host. It runs at 1 GHz, and increases with every read.
 #[derive(Clone, Copy, Pod, Zeroable)]
 #[repr(C)]
 pub struct TimeStampCounter {

@@ -39,7 +39,7 @@ impl Filter {
             NATIVE_SYSCALLS.iter().map(|syscall| (syscall.id().into(), vec![])).collect();
         // Executable memory is intercepted, because its code may contain `rdrand`.
         let is_not_executable = || argument_bits(2, libc::PROT_EXEC, 0);
-        // So is `MAP_FIXED`, which could replace a stub of the simulator.
+        // `MAP_FIXED` is intercepted, because it could replace a stub of the simulator.
         let is_anonymous =
             argument_bits(3, libc::MAP_ANONYMOUS | libc::MAP_FIXED, libc::MAP_ANONYMOUS);
         let rule = |conditions| vec![SeccompRule::new(conditions).expect("it has a condition")];
