@@ -93,6 +93,12 @@ pub(super) fn named_files(program: &Program) -> Vec<PathBuf> {
     paths.filter(|path| path.is_absolute() && path.is_file()).collect()
 }
 
+/// The files that the arguments name in lists such as Java's class path, `/a.jar:/b.jar`.
+fn listed_files(program: &Program) -> impl Iterator<Item = PathBuf> {
+    let lists = program.args.iter().skip(1).filter(|arg| arg.contains(':'));
+    lists.flat_map(std::env::split_paths).filter(|path| path.is_absolute() && path.is_file())
+}
+
 pub(super) fn prepare(
     line: &str,
     placeholders: &Placeholders<'_>,
@@ -127,10 +133,11 @@ pub(super) fn prepare(
         hears: None,
         run: 0,
     };
-    let files = named_files(&program);
+    let mut files = named_files(&program);
     let is_explicit = !settings.project.0.is_empty() || settings.copy_project;
     let project =
         if is_explicit { Project::at(&directory) } else { Project::around(&directory, &files) };
+    files.extend(listed_files(&program));
     program.env.extend(assertions::environment());
     program.env.push(format!("PATH={}", program_path(&executable, &project.directory)));
     if imports_from_working_directory(line, &executable) {
