@@ -83,6 +83,17 @@ impl TomlDoc {
         self.table_locations.retain(|key, _| key != path && !key.starts_with(&prefix));
     }
 
+    /// Moves a table and everything in it to another path.
+    pub fn move_table(&mut self, from: &str, to: &str) {
+        let moved = |key: String| match key.strip_prefix(from) {
+            Some(rest) if rest.is_empty() || rest.starts_with('.') => format!("{to}{rest}"),
+            _ => key,
+        };
+        let TomlDoc { items, table_locations } = std::mem::take(self);
+        self.items.extend(items.into_iter().map(|(key, item)| (moved(key), item)));
+        self.table_locations.extend(table_locations.into_iter().map(|(key, at)| (moved(key), at)));
+    }
+
     /// The released name of [`Self::remove`].
     #[doc(hidden)]
     pub fn forget(&mut self, path: &str) {

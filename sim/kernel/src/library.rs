@@ -497,6 +497,11 @@ fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
         known.iter().filter(|k| suffixes.iter().any(|t| k.ends_with(t))).collect();
     // Every profile constant has a `value` key, so a bare `value` refers only to a workload's.
     matching.retain(|k| key != "value" || !k.starts_with("profile."));
+    // A fixed value overrides a random choice of the same setting.
+    let in_config = format!("cluster.config.{key}");
+    if matching.iter().any(|k| **k == in_config) {
+        matching.retain(|k| k.strip_prefix("cluster.draw.") != Some(key));
+    }
     let table = format!("{key}.");
     let children: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
     let optional = OPTIONAL_KEYS.iter().find(|k| **k == key || k.ends_with(&suffixes[0]));

@@ -3,9 +3,9 @@
 //! its failure scenario. The base's title, description, symptoms and claims are not inherited.
 //!
 //! A `[[workload]]` or `[[fault]]` entry without `kind` modifies the base's entry at the same
-//! index, and one with `kind` replaces it. `fault = []` removes all faults. A value in
-//! `cluster.config` overrides the base's random choice in `cluster.draw`, and vice versa.
-//! `without` lists further keys and tables that are not inherited.
+//! index, and one with `kind` replaces it. `fault = []` removes all faults, and
+//! `[[extra_fault]]` appends one. A value in `cluster.config` overrides the base's random choice in
+//! `cluster.draw`, and vice versa. `without` lists further keys and tables that are not inherited.
 //!
 //! Not supported: arbitrary paths as the base. A scenario that is loaded by path may be `like` a
 //! file next to it, or a built-in scenario.
@@ -67,7 +67,8 @@ impl Library {
             };
             layers.push(parse_scenario(&file, &text, &self.directory_of(&current, &file)?)?);
         }
-        let first = layers.pop().expect("there is at least one layer");
+        let mut first = layers.pop().expect("there is at least one layer");
+        append_extra_faults(&mut first);
         layers.into_iter().rev().try_fold(first, |base, derived| {
             let is_missing =
                 |key: &&String| base.get(key).is_none() && base.children(key).is_empty();
@@ -112,7 +113,16 @@ fn merge_over_base(mut base: TomlDoc, mut derived: TomlDoc) -> TomlDoc {
         derived.children(table).iter().for_each(|key| base.remove(&format!("{opposite}.{key}")));
     }
     base.merge(derived);
+    append_extra_faults(&mut base);
     base
+}
+
+/// Turns each `[[extra_fault]]` into a further `[[fault]]`.
+fn append_extra_faults(doc: &mut TomlDoc) {
+    let fault_count = doc.count_tables("fault");
+    for i in 0..doc.count_tables("extra_fault") {
+        doc.move_table(&format!("extra_fault.{i}"), &format!("fault.{}", fault_count + i));
+    }
 }
 
 #[cfg(test)]
@@ -148,6 +158,18 @@ mod tests {
         assert_eq!(of("workload.0.count").as_deref(), Some("1"));
         assert_eq!(of("fault.1.lasts").as_deref(), Some("2s"));
         assert_eq!((of("title").as_deref(), of("shows.symptoms")), (Some("b"), None));
+    }
+
+    #[test]
+    fn extra_faults_follow_the_inherited_ones() {
+        let all = values_merged_over_base(
+            "extra_fault = [{ kind = 'stop' }, { kind = 'power_loss', when = { event = 'synced' } }]",
+        );
+        let kinds: Vec<_> =
+            (0..5).filter_map(|i| find_value(&all, &format!("fault.{i}.kind"))).collect();
+        assert_eq!(kinds, ["crash", "pause", "stop", "power_loss"]);
+        assert_eq!(find_value(&all, "fault.3.when.event").as_deref(), Some("synced"));
+        assert!(all.iter().all(|(key, _)| !key.starts_with("extra_fault")), "{all:?}");
     }
 
     #[test]

@@ -68,6 +68,11 @@ const TOP_LEVEL_KEY_DOCS: KeyDocs = &[
         "With `like`: the keys and tables that are not inherited, such as `fault` or `cluster.draw`.",
     ),
     (
+        "extra_fault",
+        "list of tables",
+        "With `like`: faults to add after the inherited ones. Each has the keys of a `[[fault]]`.",
+    ),
+    (
         "vars",
         "table",
         "Variables. `{NAME}` stands for one in any value, and in the templates of programs. If it \
