@@ -297,6 +297,33 @@ fn log_patterns_trigger_faults_and_assign_roles() {
 }
 
 #[test]
+fn a_sweep_warns_of_a_pattern_that_never_fired_a_fault() {
+    let typo = "[[extra_fault]]\nkind = 'crash'\nwhen = { printed = 'one term' }\nlasts = '1ms'";
+    let directory = write_cluster("cluster_unmatched", &format!("{ELECTION}{typo}"));
+    let expected = [
+        "printed /won term [0-4]$/ 2 times, in 2 seeds",
+        "no fault ever fired on `printed = 'one term'`",
+    ];
+    let output = assert_output(&directory, "sweep s.toml --seeds 0..2 --out out", 0, &expected);
+    assert_eq!(output.matches("no fault ever fired").count(), 1, "{output}");
+}
+
+#[test]
+fn files_in_a_list_of_paths_are_visible() {
+    let jars = std::env::temp_dir().join(format!("wavetank-jars-{}", std::process::id()));
+    fs::create_dir_all(&jars).unwrap();
+    fs::write(jars.join("a.jar"), "first of the list\n").unwrap();
+    let body = format!(
+        r#"cluster.hosts = 1
+        cluster.program = "sh -c 'cat ${{0%:*}}; sleep 99' {}/a.jar:/missing.jar""#,
+        jars.display()
+    );
+    let (_, output) = wavetank_in(&write_cluster("cluster_class_path", &body), TRACE);
+    fs::remove_dir_all(&jars).unwrap();
+    assert!(output.contains("n1 prints: first of the list"), "{output}");
+}
+
+#[test]
 fn without_follower_when_a_new_leader_deposes_the_old_one() {
     let body = ELECTION.replace("[0-4]$", "5").replace("    lasts = '100ms'\n", "");
     let directory = write_cluster("cluster_deposed", &body);
@@ -370,12 +397,13 @@ fn a_suite_runs_outside_the_repository_and_can_be_varied() {
         let output = command.env("XDG_CACHE_HOME", directory.join("my cache")).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    let report = run(&["run", "sqlite.toml"]);
+    let report = run(&["run", "sqlite.toml", "--set", "crash_model=ext4"]);
     let missing = run(&["run", "etcd", "--set", "path=/usr"]);
     let typo = run(&["run", "typo.toml"]);
     let list = run(&["list"]);
     fs::remove_dir_all(&directory).unwrap();
     assert!(report.contains("PASS") && report.contains("1 fault, 1 fired"), "{report}");
+    assert!(!report.contains("has: crash_model"), "{report}");
     assert!(missing.contains("run `sudo apt install etcd-server`"), "{missing}");
     assert!(typo.contains("the base scenario has no key or table `faults`"), "{typo}");
     assert!(list.contains("zookeeper") && !list.contains("faults_of"), "{list}");

@@ -31,7 +31,7 @@ host::settings! {
 
     /// The parameters of `program`.
     pub struct ProgramParams {
-        /// The command to run. `{hosts}` and `{hosts:PORT}` expand to the cluster's hosts.
+        /// The command to run. `{hosts}` and `{hosts:PORT}` expand to the hosts that are in no group.
         run: Text = "";
         /// The number of clients that run the command concurrently.
         clients: u64 = "1", "1..1000";

@@ -16,7 +16,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 host::settings! {
     /// The parameters of `setup`.
     pub struct SetupParams {
-        /// The command to run. `{hosts}` and `{hosts:PORT}` expand to the cluster's hosts.
+        /// The command to run. `{hosts}` and `{hosts:PORT}` expand to the hosts that are in no group.
         run: Text = "";
         /// The time within which it must exit with 0. Until then it is started again if it fails.
         within: Duration = "30s", "1ms..1h";

@@ -16,6 +16,7 @@ use host::statistics::quantile;
 use host::unit::Ratio;
 use seed::evidence::NoteKind;
 use seed::outcome::{FailureClass, Verdict, exit};
+use seed::printed;
 use seed::scenario::Scenario;
 
 use super::coverage::StateFaultCoverage;
@@ -415,7 +416,15 @@ impl SweepTally {
             .iter()
             .filter(|(_, r)| r.times_reached == 0)
             .map(|(name, _)| name.as_str())
+            .filter(|name| printed::pattern_text(name).is_none())
             .collect()
+    }
+
+    /// Returns the `printed` triggers on which no fault fired. They do not fail a sweep, because a
+    /// rare line may need thousands of seeds.
+    pub fn unmatched_patterns(&self) -> impl Iterator<Item = &str> {
+        let unreached = self.sometimes_counts.iter().filter(|(_, r)| r.times_reached == 0);
+        unreached.filter_map(|(name, _)| printed::pattern_text(name))
     }
 
     /// Returns whether faults were planned but none had an effect in any seed. False for a fix, and

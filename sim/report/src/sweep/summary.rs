@@ -320,7 +320,11 @@ impl SweepSummary<'_> {
             let text = if why.is_empty() { what } else { format!("{what}: {why}") };
             format!("  {}\n", colour.warn(&text))
         });
-        let idle: String = idle.collect();
+        let unmatched = self.tally.unmatched_patterns().map(|pattern| {
+            let text = format!("no fault ever fired on `printed = '{pattern}'`; check the pattern");
+            format!("  {}\n", colour.warn(&text))
+        });
+        let idle: String = idle.chain(unmatched).collect();
         let harmless = match self.tally.faults_had_no_effect(&self.scenario) {
             true => {
                 let text = "no fault had an effect in any seed: this fails the sweep";

@@ -5,11 +5,14 @@
 //! Each fault defines what counts as an effect. When two faults overlap, their joint effects are
 //! attributed to the later one. Whether each would have had an effect alone is not determined.
 
+use std::collections::BTreeMap;
+
 use crate::condition::MetricCondition;
 use crate::engine::EngineReport;
 use crate::history::{History, Trigger};
 use crate::outcome::{FaultTally, IneffectiveFault, NoEffectReason};
 use crate::plan::{FiredFault, Plan, When};
+use crate::printed;
 use crate::world::{FaultFiring, World};
 
 /// Returns the counters for each kind of fault.
@@ -27,6 +30,21 @@ pub(super) fn tally_faults(plan: &Plan, report: &EngineReport, world: &World) ->
         out[i].effects += world.env.faults.effect_count(index);
     }
     out
+}
+
+/// Returns each pattern that a planned fault waits for, with the number of faults that it fired.
+/// Counts by kind would hide a mistyped pattern behind other faults of that kind.
+pub(super) fn tally_patterns(plan: &Plan, report: &EngineReport) -> BTreeMap<String, u64> {
+    let mut counts = BTreeMap::new();
+    for (index, fault) in plan.drawn.iter().enumerate() {
+        if let When::Event { word, .. } = &fault.when
+            && printed::pattern_text(word).is_some()
+        {
+            let has_fired = report.fired_faults.iter().any(|(fired, _)| *fired == index);
+            *counts.entry(word.clone()).or_default() += u64::from(has_fired);
+        }
+    }
+    counts
 }
 
 /// Appends a planned fault for each occurrence that triggered an `nth = "each"` fault. Only faults

@@ -56,7 +56,8 @@ pub(super) fn build_outcome(
     let sometimes = history.active_checks.iter().filter(|w| w.claim == PropertyKind::Sometimes);
     let sometimes = sometimes.map(|w| (w.word.clone(), w.check.count()));
     let declared = history.active_checks.iter().flat_map(|w| w.check.declared_conditions());
-    let sometimes = sometimes.chain(declared).collect();
+    let patterns = fault_effects::tally_patterns(&plan, &report);
+    let sometimes = sometimes.chain(declared).chain(patterns).collect();
     let polls = world.env.stats.totals().polls;
     let outcome = Outcome {
         scenario: scenario.name.clone(),
