@@ -14,6 +14,9 @@ CONFLICTS = ["40001", "40P01", "23505"]
 # The SQLSTATEs of corrupt data and of a corrupt index.
 CORRUPTION = ["XX001", "XX002"]
 MAINTENANCE = ["CHECKPOINT", "VACUUM lists", "CREATE INDEX CONCURRENTLY extra ON lists (k)"]
+# Each seed leaves some out, because one operation can repair the damage of another (swarm testing).
+ENABLED_MAINTENANCE = random.sample(MAINTENANCE, random.choice([1, 2, 3]))
+SAVEPOINT_CHANCE = random.choice([0, 0.01])
 
 maintenance_lock = threading.Lock()
 
@@ -82,11 +85,11 @@ def perform(session: Session, command: str) -> None:
 def step(session: Session) -> None:
     if random.random() < 0.05 and maintenance_lock.acquire(blocking=False):
         try:
-            maintain(MAINTENANCE, lambda command: perform(session, command))
+            maintain(ENABLED_MAINTENANCE, lambda command: perform(session, command))
         finally:
             maintenance_lock.release()
     else:
-        lists.random_transaction(session, savepoint_chance=0.01, pause_chance=0.2)
+        lists.random_transaction(session, SAVEPOINT_CHANCE, pause_chance=0.2)
 
 
 if sys.argv[2:3] == ["setup"]:
