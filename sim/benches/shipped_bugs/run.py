@@ -13,6 +13,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 import tomllib
 from collections import deque
 from collections.abc import Iterator
@@ -26,6 +27,13 @@ ROOT = HERE.parents[2]
 INSTALLS = ROOT / "target/shipped_bugs"
 FOUND = HERE / "found.json"
 WAVETANK = os.environ.get("WAVETANK", str(ROOT / "target/release/wavetank"))
+
+# The setting with which a suite uses the version in a prefix, where that is not `path`.
+VERSION_SETTINGS = {
+    "sqlite": "library={0}/lib/libsqlite3.so.0",
+    "zookeeper": "classpath={0}/usr/share/java/zookeeper-jute.jar:{0}/usr/share/java/zookeeper.jar"
+    ":/usr/share/java/slf4j-simple.jar",
+}
 
 Bug = dict[str, Any]
 
@@ -42,6 +50,22 @@ class Search:
     other_alarms: dict[str, str] = field(default_factory=dict)
 
 
+def extract_debian_package(release: str, package: str, prefix: Path) -> None:
+    """Takes the package from this machine's Debian mirror, without changing the machine's package lists."""
+    query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
+    mirror = subprocess.run(query, check=True, capture_output=True, text=True).stdout.split()[0]
+    with tempfile.TemporaryDirectory() as work:
+        keyring = "/usr/share/keyrings/debian-archive-keyring.gpg"
+        Path(work, "sources.list").write_text(f"deb [signed-by={keyring}] {mirror} {release} main\n")
+        Path(work, "lists").mkdir()
+        options = {"Etc::SourceList": "sources.list", "Etc::SourceParts": "lists", "State::Lists": "lists", "Cache": ""}
+        apt = ["apt-get", "-qq", *(f"-oDir::{name}={work}/{path}" for name, path in options.items())]
+        subprocess.run([*apt, "update"], check=True)
+        subprocess.run([*apt, "download", package + "*"], cwd=work, check=True)
+        subprocess.run(["dpkg-deb", "--extract", next(Path(work).glob("*.deb")), prefix], check=True)
+    (prefix / "bin").symlink_to("usr/bin")
+
+
 def install(version: str) -> Path:
     """Returns the prefix in which the version is installed."""
     prefix = INSTALLS / re.sub("[:=]", "-", version)
@@ -50,11 +74,10 @@ def install(version: str) -> Path:
         return prefix
     print(f"installing {version}", file=sys.stderr)
     shutil.rmtree(prefix, ignore_errors=True)
-    if package := version.partition("debian:")[2]:
-        prefix.mkdir(parents=True)
-        subprocess.run(["apt-get", "download", "-qq", package + "*"], cwd=prefix, check=True)
-        subprocess.run(["dpkg-deb", "--extract", next(prefix.glob("*.deb")), prefix], check=True)
-        (prefix / "bin").symlink_to("usr/bin")
+    INSTALLS.mkdir(parents=True, exist_ok=True)
+    release, _, package = version.rpartition(":")
+    if release:
+        extract_debian_package(release, package, prefix)
     else:
         create = ["micromamba", "create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix", str(prefix)]
         subprocess.run([*create, version], check=True, stdout=subprocess.DEVNULL)
@@ -63,8 +86,7 @@ def install(version: str) -> Path:
 
 
 def command(bug: Bug, version: str, seed: int) -> list[str]:
-    prefix = install(bug[version])
-    choice = f"library={prefix}/lib/libsqlite3.so.0" if bug["suite"] == "sqlite" else f"path={prefix}/bin"
+    choice = VERSION_SETTINGS.get(bug["suite"], "path={0}/bin").format(install(bug[version]))
     return [WAVETANK, "run", bug["suite"], "--seed", str(seed), "--set", choice, *bug.get("set", [])]
 
 
