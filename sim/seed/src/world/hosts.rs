@@ -8,14 +8,13 @@ use std::ops::{Index, IndexMut, Range};
 use host::arm::{OpOutput, RetainedState, Ticket};
 use host::{Addr, Member, Members};
 
+use super::error_grace::ErrorGrace;
 use super::scheduler::{Scheduler, WaitReason};
 use crate::Time;
 use crate::model::overlaps::ActiveFaultValues;
 
 /// The identity of the first client. Nodes have lower identities.
 const FIRST_CLIENT_RNG_KEY: u64 = 1 << 20;
-/// An injected error excuses a node's exit for this long.
-const INJECTED_ERROR_GRACE_NS: Time = 1_000_000_000;
 
 /// All hosts, by index.
 #[derive(Default)]
@@ -158,8 +157,8 @@ pub(crate) struct Host {
     /// The plan entry that requested a stop during this boot.
     stop_requested_by: Option<usize>,
     stop_waiters: Vec<Ticket>,
-    /// When this boot last got an injected error or a failed allocation.
-    last_injected_error_at: Option<Time>,
+    /// The grace period of this boot's last injected error or failed allocation.
+    error_grace: Option<ErrorGrace>,
     panic_injected: bool,
     /// The node exited because its disk is damaged, and is not restarted.
     refused_to_serve: bool,
@@ -272,22 +271,19 @@ impl Host {
 
     /// Records that the process got an injected error or a failed allocation.
     pub(super) fn note_induced_error(&mut self, now: Time) {
-        self.last_injected_error_at = Some(now);
+        self.error_grace = Some(ErrorGrace::new(now));
     }
 
-    /// Excludes the time from `start` to `end`, in which the process cannot act, from the age of
-    /// such an error.
-    pub(super) fn extend_error_grace(&mut self, start: Time, end: Time) {
-        let is_in_grace = |at: &Time| start.saturating_sub(*at) <= INJECTED_ERROR_GRACE_NS;
-        if let Some(at) = self.last_injected_error_at.filter(is_in_grace) {
-            self.last_injected_error_at = Some((at + (end - start)).min(end));
+    /// See [`ErrorGrace::extend`].
+    pub(super) fn extend_error_grace(&mut self, delay: Range<Time>, total_max_ns: Time) {
+        if let Some(grace) = &mut self.error_grace {
+            grace.extend(delay, total_max_ns);
         }
     }
 
     /// Whether an injected error or a failed allocation is recent enough to excuse an exit.
     pub(super) fn has_recent_injected_error(&self, now: Time) -> bool {
-        self.last_injected_error_at
-            .is_some_and(|at| now.saturating_sub(at) <= INJECTED_ERROR_GRACE_NS)
+        self.error_grace.as_ref().is_some_and(|grace| grace.covers(now))
     }
 
     /// Wakes the tasks that wait for a stop request. Returns false if there is no process or a stop
@@ -351,7 +347,7 @@ impl Host {
         if self.has_process || !self.powered || self.is_kept_down() || self.refused_to_serve {
             return None;
         }
-        self.last_injected_error_at = None;
+        self.error_grace = None;
         self.panic_injected = false;
         self.boot_number += 1;
         self.has_process = true;

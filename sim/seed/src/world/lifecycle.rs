@@ -73,7 +73,7 @@ impl World {
         let env = &mut self.env;
         let Some(since) = env.hosts[host].resume() else { return };
         let ns = env.now() - since;
-        env.hosts[host].extend_error_grace(since, since + ns);
+        env.hosts[host].extend_error_grace(since..since + ns, Time::MAX);
         self.cpus.thaw(env, host);
         self.memory.extend_gc_pause(env, host, ns);
         self.cpus.continue_process(env, host);

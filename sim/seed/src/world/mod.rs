@@ -21,6 +21,7 @@ mod clocks;
 mod cpus;
 mod dedup;
 mod env;
+mod error_grace;
 mod faults;
 mod hosts;
 mod lifecycle;

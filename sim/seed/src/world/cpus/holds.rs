@@ -35,6 +35,17 @@ pub(crate) enum HoldRule {
     Random { share: Ratio, longest_ns: Time },
 }
 
+impl HoldRule {
+    /// How long these holds may delay an exit. With many threads, some thread is always held at
+    /// random, but an exit waits for only a few holds.
+    fn exit_delay_max_ns(&self) -> Time {
+        match self {
+            HoldRule::Named(_) | HoldRule::Any => Time::MAX,
+            HoldRule::Random { longest_ns, .. } => longest_ns.saturating_mul(2),
+        }
+    }
+}
+
 struct HoldFault {
     plan_entry: usize,
     rule: HoldRule,
@@ -125,15 +136,19 @@ impl ProgramHolds {
     ) -> Option<Duration> {
         let now = env.now();
         let mut until = now;
+        let mut delay_max_ns = 0;
         for fault in &mut self.faults {
             if let Some(end) = fault.begin_hold(now, thread) {
                 env.faults.add_effects(fault.plan_entry, 1);
                 fault.held_until.insert(thread.tid, end);
             }
-            until = until.max(fault.held_until.get(&thread.tid).copied().unwrap_or(now));
+            if let Some(&end) = fault.held_until.get(&thread.tid).filter(|end| **end > now) {
+                until = until.max(end);
+                delay_max_ns = delay_max_ns.max(fault.rule.exit_delay_max_ns());
+            }
         }
         let wait_ns = Some((until - now).min(RECHECK_NS)).filter(|ns| *ns > 0)?;
-        env.hosts[host].extend_error_grace(now, now + wait_ns);
+        env.hosts[host].extend_error_grace(now..now + wait_ns, delay_max_ns);
         Some(Duration::from_nanos(wait_ns))
     }
 }
