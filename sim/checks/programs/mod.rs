@@ -4,6 +4,7 @@ cfg_if! {
     if #[cfg(all())] {
         mod assertion;
         mod command_succeeds;
+        mod no_segfault;
         mod sanitizer;
         mod test_setup;
         mod unanswered;
