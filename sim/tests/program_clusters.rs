@@ -256,6 +256,19 @@ fn sidecars_share_the_host_and_their_failure_fails_the_run() {
     assert_output(&directory, "run s.toml --set code=3", 3, &["the sidecar `sh` exited with 3"]);
 }
 
+#[test]
+fn the_segfault_of_a_worker_fails_if_asked() {
+    let directory = write_cluster(
+        "cluster_segfault",
+        r#"vars = { signal = 'SEGV' }
+        check.always = ['no_segfault']
+        cluster.hosts = 1
+        cluster.program = "sh -c 'sleep 99 & sleep 2; kill -{signal} $!; exec sleep 99'""#,
+    );
+    assert_output(&directory, "run s.toml", 1, &["no_segfault", "sleep was killed by SIGSEGV"]);
+    assert_output(&directory, "run s.toml --set signal=ABRT", 0, &["killed by SIGABRT"]);
+}
+
 /// n1 leads from 1.5 s after its first start. n2 campaigns at 3 s and leads from 3.5 s.
 const ELECTION: &str = r#"
     [cluster]
@@ -294,6 +307,7 @@ fn log_patterns_trigger_faults_and_assign_roles() {
     let leaderless_ms = metrics["no_leader_total"].as_f64().unwrap();
     assert!((1450.0..1550.0).contains(&leaderless_ms), "{leaderless_ms}");
     assert_output(&directory, "run s.toml --set leader_when=term.4", 2, &["no leader"]);
+    assert_output(&directory, "run s.toml --set leader_when=Won", 2, &["check that `leader_when`"]);
 }
 
 #[test]

@@ -51,7 +51,9 @@ impl Check for ElectionSafety {
         if !self.has_leader_without_term {
             return evidence;
         }
-        evidence.with_vacuity_reason("`election_safety` needs a group `term` in `leader_when`")
+        evidence.with_vacuity_reason(
+            "`election_safety` needs a group `term` in `leader_when` that captures a number",
+        )
     }
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {

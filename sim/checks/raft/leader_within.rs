@@ -31,6 +31,7 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
         return Err("the duration must be greater than 0, for example `leader_within(5s)`".into());
     }
     Ok(Box::new(LeaderWithin {
+        reports_leaders: false,
         leadership: LeadershipTracker::default(),
         wait_tracker: TimeToLeader::new(within),
     }))
@@ -77,6 +78,8 @@ impl TimeToLeader {
 struct LeaderWithin {
     leadership: LeadershipTracker,
     wait_tracker: TimeToLeader,
+    /// Whether the nodes are known to report their leader. A program may have the wrong pattern.
+    reports_leaders: bool,
 }
 
 /// Describes a node's role and term.
@@ -101,11 +104,13 @@ impl LeaderWithin {
             format!("{} {what}", view.host_name(host))
         };
         let nodes: Vec<String> = (0..view.node_count()).map(describe_node).collect();
-        format!(
-            "no leader; {}{}",
-            nodes.join(", "),
+        let hint = if self.reports_leaders {
             self.wait_tracker.raise_settle_hint(view.now())
-        )
+        } else {
+            "; none was ever seen, so for a program check that `leader_when` matches its output"
+                .into()
+        };
+        format!("no leader; {}{hint}", nodes.join(", "))
     }
 }
 
@@ -120,6 +125,8 @@ impl Check for LeaderWithin {
         if starts_phase(observed, "heal") {
             self.wait_tracker.healed_at = Some(observed.at);
         }
+        self.reports_leaders |= observed.get::<RaftEvent>().is_some()
+            || matches!(observed.get(), Some(programs::RoleEvent::Leader { .. }));
         let is_relevant = self.leadership.record(observed).is_some();
         if is_relevant
             && self.wait_tracker.healed_at.is_some()

@@ -124,6 +124,18 @@ host::events! {
 struct Record {
     antithesis_assert: Option<AssertRecord>,
     antithesis_setup: Option<SetupRecord>,
+    /// Custom events, which may have any name.
+    #[serde(flatten)]
+    others: serde_json::Map<String, Value>,
+}
+
+impl Record {
+    /// Whether it has an assertion whose key is missing or misspelt.
+    fn has_stray_assertion(&self) -> bool {
+        self.others
+            .iter()
+            .any(|(key, value)| key == "assert_type" || value.get("assert_type").is_some())
+    }
 }
 
 #[derive(Deserialize)]
@@ -223,6 +235,10 @@ fn is_cut_off(text: &[u8]) -> bool {
 
 /// A line may have several objects, if threads write the newline separately.
 fn parse_line(line: &[u8], reports: &mut Vec<Report>) {
+    let reject = |why| {
+        let line = quote(&String::from_utf8_lossy(line));
+        Report::Assertion(AssertionEvent::Rejected { why, line })
+    };
     for record in serde_json::Deserializer::from_slice(line).into_iter() {
         match record {
             Ok(Record { antithesis_assert: Some(record), .. }) => {
@@ -231,12 +247,12 @@ fn parse_line(line: &[u8], reports: &mut Vec<Report>) {
             Ok(Record { antithesis_setup: Some(setup), .. }) if setup.status == "complete" => {
                 reports.push(Report::SetupComplete)
             }
-            Ok(_) => {}
-            Err(error) => {
-                let why = error.to_string();
-                let line = quote(&String::from_utf8_lossy(line));
-                return reports.push(Report::Assertion(AssertionEvent::Rejected { why, line }));
+            Ok(record) if record.has_stray_assertion() => {
+                return reports
+                    .push(reject("an assertion needs the key `antithesis_assert`".into()));
             }
+            Ok(_) => {}
+            Err(error) => return reports.push(reject(error.to_string())),
         }
     }
 }
@@ -301,6 +317,10 @@ mod tests {
         assert_eq!(texts(&format!("{{\"custom\": 1}}{setup}\r\n\n")), ["setup"]);
         assert!(texts("{\"antithesis_assert\": {}}\n")[0].contains("missing field"));
         assert!(texts(&record("never", true, true, true))[0].contains("unknown variant `never`"));
+        let misspelt = record("always", true, true, false).replace("antithesis_", "antithesis-");
+        for stray in [&misspelt, "{\"assert_type\": \"always\"}\n"] {
+            assert!(texts(stray)[0].contains("needs the key `antithesis_assert`"), "{stray}");
+        }
     }
 
     proptest! {
