@@ -157,8 +157,9 @@ def replay(name: str, bug: Bug, stored: dict[str, Any], cpu_seconds: float) -> b
             print(f"FAILED   {name}: not found within {cpu_seconds / 60:g} CPU minutes")
             return False
         seed = seeds[0]
-    if has_symptom(bug, run_seed(command(bug, "fixed", seed))[0]):
-        print(f"FAILED   {name}: seed {seed} shows the symptom on {bug['fixed']} too")
+    control = run_seed(command(bug, "fixed", seed))[0]
+    if has_symptom(bug, control) or control["verdict"] not in ["pass", "fail"]:
+        print(f"FAILED   {name}: on {bug['fixed']}, seed {seed} shows the symptom too, or tests nothing")
         return False
     print(f"ok       {name}: seed {seed}", flush=True)
     return True
@@ -172,8 +173,9 @@ def table_row(bug: Bug, stored: dict[str, Any]) -> str:
         ", ".join(bug[version].split("=")[1] for version in ["faulty", "fixed"]),
         f"seed {faulty.with_symptom[0]}" if faulty.with_symptom else f"no, in {faulty.seeds} seeds",
         f"{faulty.cpu_seconds / 60:.1f}",
-        *([str(fixed.passed), str(len(fixed.with_symptom)), str(len(fixed.other_alarms))] if fixed.seeds else [""] * 3),
     ]
+    control = [f"{fixed.passed} of {fixed.seeds}", str(len(fixed.with_symptom)), str(len(fixed.other_alarms))]
+    cells += control if fixed.seeds else [""] * len(control)
     return "| " + " | ".join(cells) + " |"
 
 
@@ -182,7 +184,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="BUG", help=f"one of {', '.join(bugs)} (default: all)")
     parser.add_argument("--minutes", type=float, default=15, help="CPU minutes per bug (default: 15)")
-    parser.add_argument("--control-minutes", type=float, default=4, help="the same on the fixed version (default: 4)")
+    parser.add_argument("--control-minutes", type=float, default=3, help="the same on the fixed version (default: 3)")
+    parser.add_argument("--table", action="store_true", help="only print the table of found.json")
     parser.add_argument("--replay", action="store_true", help="only check the seeds in found.json")
     arguments = parser.parse_args()
     if unknown := set(arguments.names) - set(bugs):
@@ -196,8 +199,9 @@ def main() -> int:
     columns = ["bug", "faulty, fixed", "found", "CPU minutes", "fixed: passed", "with the symptom", "other alarms"]
     print("| " + " | ".join(columns) + " |\n" + "| --- " * len(columns) + "|", flush=True)
     for name in names:
-        stored[name] = measure(bugs[name], 60 * arguments.minutes, 60 * arguments.control_minutes)
-        FOUND.write_text(json.dumps(stored, indent=1) + "\n")
+        if not arguments.table:
+            stored[name] = measure(bugs[name], 60 * arguments.minutes, 60 * arguments.control_minutes)
+            FOUND.write_text(json.dumps(stored, indent=1) + "\n")
         print(table_row(bugs[name], stored[name]), flush=True)
     return 0
 

@@ -20,13 +20,13 @@ def log(kind: str, f: str, value: object) -> None:
 
 if os.environ["WAVETANK_PHASE"] == "after":
     log("invoke", "read", None)
-    values = []
+    jobs = {}
     while (reply := call("reserve-with-timeout 0"))[0] == b"RESERVED":
-        body = connection.read(int(reply[2]) + 2)
+        jobs[int(reply[1])] = connection.read(int(reply[2]) + 2)
+    log("ok", "read", [int(body) for body in jobs.values() if body.endswith(b"\r\n")])
+    for job, body in jobs.items():
         if not body.endswith(b"\r\n"):
-            sys.exit(f"job {int(reply[1])} has the body {body!r}")
-        values.append(int(body))
-    log("ok", "read", values)
+            sys.exit(f"job {job} has the body {body!r}")
 else:
     for value in range(10, 30):
         log("invoke", "add", value)
