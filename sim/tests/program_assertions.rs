@@ -34,6 +34,8 @@ fn a_violated_always_is_a_safety_failure_with_its_message_and_location() {
     let directory = server_that_writes("assertion_always", &record("always", true, true, false));
     let expected = r#"n1 violates always "it adds up"; at bank.c:7 in pay; details {"total":99}"#;
     assert_output(&directory, "run s.toml", 1, &["FAIL", "safety", expected]);
+    assert_output(&directory, "run s.toml --set ignored_assertions=^adds", 1, &[expected]);
+    assert_output(&directory, "run s.toml --set ignored_assertions=adds", 0, &["PASS"]);
 }
 
 #[test]

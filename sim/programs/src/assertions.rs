@@ -263,6 +263,11 @@ pub fn on_file_write(ctx: &Context, file: &Location, data: &[u8]) {
         let reports = ctx.process().assertion_output.borrow_mut().write(data);
         for report in reports {
             match report {
+                Report::Assertion(
+                    AssertionEvent::Declared { assertion }
+                    | AssertionEvent::Held { assertion }
+                    | AssertionEvent::Violated { assertion, .. },
+                ) if ctx.machine.ignored_assertions.matches(&assertion.message) => {}
                 Report::Assertion(event) => ctx.machine.host.emit(event),
                 Report::SetupComplete => ctx.machine.host.emit(ReadinessEvent::SetupComplete),
             }

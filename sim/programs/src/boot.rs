@@ -119,7 +119,8 @@ impl Boot {
         let vfs = Vfs::mount(&host, launch, &tmpfs)?;
         let network = Network::new(host.clone(), tasks.clone(), ports, launch.program.framed);
         let program = launch.with_simulated_paths(launch.program.clone());
-        let machine = Machine::new(host, program, clocks, tasks, vfs, network, boot_id)?;
+        let mut machine = Machine::new(host, program, clocks, tasks, vfs, network, boot_id)?;
+        machine.ignored_assertions = launch.ignored_assertions.clone();
         Ok(Boot { machine: Rc::new(machine), tmpfs })
     }
 

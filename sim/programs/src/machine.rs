@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::{Rc, Weak};
 
-use host::{Host, Rng};
+use host::{Host, LinePattern, Rng};
 
 use crate::Program;
 use crate::abi::Pid;
@@ -36,6 +36,8 @@ pub struct Machine {
     pub vfs: Vfs,
     pub network: Rc<Network>,
     pub debugger: Debugger,
+    /// Matches the messages of the assertions that are not reported.
+    pub ignored_assertions: LinePattern,
     /// Random bytes that change when the host is powered on.
     pub boot_id: [u8; 16],
     /// The number of turns so far, and of syscalls on the fast path. No thread has run while it
@@ -64,6 +66,7 @@ impl Machine {
             watchdog: Watchdog::new(host.rng("spin", program.run)),
             hold_rng: RefCell::new(host.rng("hold steps", program.run)),
             debugger: Debugger::new(&host),
+            ignored_assertions: LinePattern::default(),
             futexes: Futexes::default(),
             turns: Cell::new(0),
             unsupported_syscalls: RefCell::default(),

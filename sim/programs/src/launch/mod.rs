@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use filesystem::device::SharedFileSystem;
 use filesystem::{CrashModel, Inode, Timestamp, Tree};
 use host::settings::Text;
-use host::{Host, Members};
+use host::{Host, LinePattern, Members};
 
 pub(crate) use command::find_executable;
 pub use command::{find, find_in};
@@ -120,6 +120,7 @@ pub struct Launch {
     /// The file system that is mounted instead of the host's disk.
     pub(crate) scratch_disk: Option<SharedFileSystem>,
     pub(crate) companions: Companions,
+    pub(crate) ignored_assertions: LinePattern,
 }
 
 impl Launch {
@@ -158,6 +159,7 @@ impl Launch {
             disk_image: None,
             scratch_disk: None,
             companions: Companions::default(),
+            ignored_assertions: LinePattern::default(),
         }
     }
 

@@ -133,10 +133,11 @@ impl Node<'_> {
 
     /// Prepares a command with the host's environment and working directory.
     fn launch(&self, line: &str, project: &ProjectSettings) -> io::Result<Launch> {
-        let NodeSettings { config, file_system, .. } = self.settings;
+        let NodeSettings { config, file_system, service, .. } = self.settings;
         let mut launch =
             Launch::on_host(line, self.host, self.members, project).map_err(io::Error::other)?;
         launch.crash_model = file_system.crash_model;
+        launch.ignored_assertions = service.ignored_assertions.clone();
         let placeholders = Placeholders::of_host(self.host, self.members);
         for variable in placeholders.split(&config.env.0).unwrap_or_default() {
             launch.set_variable(&variable);

@@ -67,6 +67,9 @@ host::settings! {
         ready: Readiness = "";
         /// The time from the start of the run within which `ready` must hold.
         ready_within: Duration = "60s", "1ms..1h";
+        /// A regular expression for the messages of the program's assertions that do not count, such
+        /// as one that declares a disk error unreachable.
+        ignored_assertions: LinePattern = "";
     }
 
     /// The lines of output by which a program reports its role. In each pattern, a group named
