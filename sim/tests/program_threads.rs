@@ -70,6 +70,21 @@ fn a_held_or_paused_server_may_still_exit_because_of_a_failed_fsync() {
 }
 
 #[test]
+fn a_server_may_exit_because_the_fsync_of_its_killed_predecessor_failed() {
+    let directory = write_cluster(
+        "inherited_error",
+        r#"fault = [
+            { kind = 'disk_stall', when = '0s', lasts = '500ms' },
+            { kind = 'sync_error', when = '0s', share = '100%', lasts = '1s' },
+            { kind = 'crash', when = '300ms', lasts = '1s' },
+        ]
+        cluster.hosts = 1
+        cluster.program = "sh -c 'sleep 1.2; echo >> f; sync f || exit 1; sleep 99'""#,
+    );
+    assert_output(&directory, "run s.toml --trace full", 0, &["the command exits with 1"]);
+}
+
+#[test]
 fn thread_stall_blocks_one_thread_until_it_ends() {
     let directory = write_cluster(
         "thread_stall",

@@ -63,6 +63,9 @@ pub trait Device: Send + Sync {
     /// Records that an operation failed or was cut short for lack of space.
     fn on_out_of_space(&self);
 
+    /// Records that a program has learnt of a failed sync, which may be that of an earlier process.
+    fn on_write_error_reported(&self) {}
+
     /// Records that a program asks for the free space.
     fn on_space_query(&self);
 

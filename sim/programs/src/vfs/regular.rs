@@ -236,5 +236,11 @@ pub(super) fn take_write_error(node: &Node, cursor: &Cell<ErrorCursor>) -> SysRe
     let mut advanced = cursor.get();
     let has_failed = node.mount.files().take_write_error(node.number, &mut advanced);
     cursor.set(advanced);
-    if has_failed { Err(Errno::EIO) } else { Ok(()) }
+    if !has_failed {
+        return Ok(());
+    }
+    if let Some(device) = &node.mount.device {
+        device.on_write_error_reported();
+    }
+    Err(Errno::EIO)
 }

@@ -61,6 +61,13 @@ impl Device for SimBackend {
         });
     }
 
+    fn on_write_error_reported(&self) {
+        self.with_world(|w| {
+            let now = w.env.now();
+            w.env.hosts[self.host_index].note_induced_error(now)
+        });
+    }
+
     fn on_space_query(&self) {
         self.with_world(|w| w.storage.disk(self.host_index).count_space_query(&mut w.env));
     }

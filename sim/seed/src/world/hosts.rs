@@ -270,7 +270,7 @@ impl Host {
     }
 
     /// Records that the process got an injected error or a failed allocation.
-    pub(super) fn note_induced_error(&mut self, now: Time) {
+    pub(crate) fn note_induced_error(&mut self, now: Time) {
         self.error_grace = Some(ErrorGrace::new(now));
     }
 
