@@ -318,7 +318,9 @@ fn a_sweep_warns_of_a_pattern_that_never_fired_a_fault() {
         "printed /won term [0-4]$/ 2 times, in 2 seeds",
         "no fault ever fired on `printed = 'one term'`",
     ];
-    let output = assert_output(&directory, "sweep s.toml --seeds 0..2 --out out", 0, &expected);
+    // With `ci.seeds` seeds, an unreached `sometimes` check would fail the sweep.
+    let line = "sweep s.toml --seeds 0..2 --set ci.seeds=2 --out out";
+    let output = assert_output(&directory, line, 0, &expected);
     assert_eq!(output.matches("no fault ever fired").count(), 1, "{output}");
 }
 
