@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 
 use host::Members;
 
-use super::search_path::{
-    find_command, find_on_search_path, installation_of, is_virtualenv_bin, program_path,
-};
+use super::search_path::{find_command, find_on_search_path, is_virtualenv_bin, program_path};
+use super::visibility::{directories_of_files, directories_of_search_paths};
 use super::{Launch, Placeholders, Project, ProjectSettings};
 use crate::{Journal, Program, assertions};
 
@@ -93,12 +92,6 @@ pub(super) fn named_files(program: &Program) -> Vec<PathBuf> {
     paths.filter(|path| path.is_absolute() && path.is_file()).collect()
 }
 
-/// The files that the arguments name in lists such as Java's class path, `/a.jar:/b.jar`.
-fn listed_files(program: &Program) -> impl Iterator<Item = PathBuf> {
-    let lists = program.args.iter().skip(1).filter(|arg| arg.contains(':'));
-    lists.flat_map(std::env::split_paths).filter(|path| path.is_absolute() && path.is_file())
-}
-
 pub(super) fn prepare(
     line: &str,
     placeholders: &Placeholders<'_>,
@@ -133,28 +126,20 @@ pub(super) fn prepare(
         hears: None,
         run: 0,
     };
-    let mut files = named_files(&program);
+    let files = named_files(&program);
     let is_explicit = !settings.project.0.is_empty() || settings.copy_project;
     let project =
         if is_explicit { Project::at(&directory) } else { Project::around(&directory, &files) };
-    files.extend(listed_files(&program));
     program.env.extend(assertions::environment());
     program.env.push(format!("PATH={}", program_path(&executable, &project.directory)));
     if imports_from_working_directory(line, &executable) {
         program.env.push(format!("PYTHONPATH={}", project.directory.display()));
     }
-    // A path such as `a/../b` needs `a` to exist. Showing `a/..` reveals nothing inside it.
-    let detours =
-        files.iter().flat_map(|file| file.ancestors()).filter(|path| path.ends_with(".."));
-    let detours = detours.filter_map(|path| Some(path.parent()?.canonicalize().ok()?.join("..")));
-    let canonical = files.iter().filter_map(|file| file.canonicalize().ok());
-    let files = files.iter().cloned().chain(canonical);
-    let shown = files
-        .filter_map(|file| installation_of(&file)?.canonicalize().ok())
-        .chain(detours)
-        .chain([directory]);
-    program.shown =
-        shown.map(|path| path.display().to_string()).filter(|path| path != "/").collect();
+    program.shown = directories_of_files(&files);
+    program.shown.extend(program.args[1..].iter().flat_map(|it| directories_of_search_paths(it)));
+    if directory != Path::new("/") {
+        program.shown.push(directory.display().to_string());
+    }
     Ok(Launch {
         copies_project: settings.copy_project,
         ..Launch::with_empty_disk(program, project)

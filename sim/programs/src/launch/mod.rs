@@ -7,6 +7,7 @@ mod placeholders;
 mod project;
 pub mod search_path;
 mod shebang;
+mod visibility;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -195,6 +196,7 @@ impl Launch {
         // getenv returns the first match, so a default of the same name has to go.
         self.program.env.retain(|default| default.split('=').next() != name);
         self.program.env.push(variable.into());
+        self.program.shown.extend(visibility::directories_of_search_paths(variable));
     }
 
     /// The real path for one that programs see.
