@@ -158,8 +158,8 @@ fn every_check_catches_some_injected_bug() {
     // A server's lost update fails this check. See
     // `clients::transactions_are_checked_at_the_chosen_level`.
     covered.insert("consistent");
-    // Only a program has processes. See `program_clusters::the_segfault_of_a_worker_fails_if_asked`.
-    covered.insert("no_segfault");
+    // Only a program has processes. See `program_clusters::the_crash_of_a_worker_fails_if_asked`.
+    covered.insert("no_process_crash");
     covered.remove("kernel");
     assert_eq!(covered, checks);
 }

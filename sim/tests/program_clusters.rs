@@ -257,16 +257,26 @@ fn sidecars_share_the_host_and_their_failure_fails_the_run() {
 }
 
 #[test]
-fn the_segfault_of_a_worker_fails_if_asked() {
+fn the_crash_of_a_worker_fails_if_asked() {
     let directory = write_cluster(
-        "cluster_segfault",
-        r#"vars = { signal = 'SEGV' }
-        check.always = ['no_segfault']
+        "cluster_worker_crash",
+        r#"vars = { signal = 'SEGV', fsync_errors = '0%', gap = 0 }
+        check.always = ['no_process_crash']
         cluster.hosts = 1
-        cluster.program = "sh -c 'sleep 99 & sleep 2; kill -{signal} $!; exec sleep 99'""#,
+        cluster.program = """sh -c 'sleep 99 & sleep 2; echo > f; sync f; sleep {gap}; \
+            kill -{signal} $!; exec sleep 99'"""
+        fault = [{ kind = 'sync_error', when = '0s', share = '100%', chance = '{fsync_errors}' }]"#,
     );
-    assert_output(&directory, "run s.toml", 1, &["no_segfault", "sleep was killed by SIGSEGV"]);
-    assert_output(&directory, "run s.toml --set signal=ABRT", 0, &["killed by SIGABRT"]);
+    for (settings, code, signal) in [
+        ("gap=0", 1, "SIGSEGV"),
+        ("fsync_errors=100%", 1, "SIGSEGV"),
+        ("signal=ABRT", 1, "SIGABRT"),
+        ("signal=ABRT fsync_errors=100%", 0, "SIGABRT"),
+        ("signal=ABRT fsync_errors=100% gap=1.1", 1, "SIGABRT"),
+    ] {
+        let death = format!("sleep was killed by {signal}");
+        assert_output(&directory, &format!("run s.toml --set {settings}"), code, &[&death]);
+    }
 }
 
 /// n1 leads from 1.5 s after its first start. n2 campaigns at 3 s and leads from 3.5 s.
@@ -325,18 +335,24 @@ fn a_sweep_warns_of_a_pattern_that_never_fired_a_fault() {
 }
 
 #[test]
-fn files_in_a_list_of_paths_are_visible() {
-    let jars = std::env::temp_dir().join(format!("wavetank-jars-{}", std::process::id()));
-    fs::create_dir_all(&jars).unwrap();
-    fs::write(jars.join("a.jar"), "first of the list\n").unwrap();
-    let body = format!(
-        r#"cluster.hosts = 1
-        cluster.program = "sh -c 'cat ${{0%:*}}; sleep 99' {}/a.jar:/missing.jar""#,
-        jars.display()
-    );
+fn search_paths_are_visible() {
+    let root = std::env::temp_dir().join(format!("wavetank-jars-{}", std::process::id()));
+    for name in ["file", "directory", "wildcard", "variable", "state"] {
+        fs::create_dir_all(root.join(name)).unwrap();
+        fs::write(root.join(name).join("a.jar"), format!("found the {name}\n")).unwrap();
+    }
+    let body = r#"cluster.hosts = 1
+        cluster.node = "program"
+        cluster.config.env = "CLASSPATH=ROOT/variable"
+        cluster.config.run = """sh -c 'cat $(dirname $0)/*/a.jar; sleep 99' ROOT/state \
+            ROOT/file/a.jar:/missing.jar ROOT/directory:ROOT/wildcard/*""""#;
+    let body = body.replace("ROOT", root.to_str().unwrap());
     let (_, output) = wavetank_in(&write_cluster("cluster_class_path", &body), TRACE);
-    fs::remove_dir_all(&jars).unwrap();
-    assert!(output.contains("n1 prints: first of the list"), "{output}");
+    fs::remove_dir_all(&root).unwrap();
+    for name in ["file", "directory", "wildcard", "variable"] {
+        assert!(output.contains(&format!("n1 prints: found the {name}")), "{output}");
+    }
+    assert!(!output.contains("found the state"), "{output}");
 }
 
 #[test]

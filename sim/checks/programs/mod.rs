@@ -4,7 +4,7 @@ cfg_if! {
     if #[cfg(all())] {
         mod assertion;
         mod command_succeeds;
-        mod no_segfault;
+        mod no_process_crash;
         mod sanitizer;
         mod test_setup;
         mod unanswered;

@@ -123,6 +123,11 @@ impl CheckView<'_> {
         self.is_live(host)
     }
 
+    /// Whether the host got an injected error so recently that the error would excuse an exit.
+    pub fn has_recent_injected_error(&self, host: usize) -> bool {
+        self.world.env.hosts[host].has_recent_injected_error(self.now())
+    }
+
     /// Whether the host's process is paused.
     pub fn is_paused(&self, host: usize) -> bool {
         self.world.env.hosts[host].is_paused()

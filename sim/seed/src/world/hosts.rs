@@ -282,7 +282,7 @@ impl Host {
     }
 
     /// Whether an injected error or a failed allocation is recent enough to excuse an exit.
-    pub(super) fn has_recent_injected_error(&self, now: Time) -> bool {
+    pub(crate) fn has_recent_injected_error(&self, now: Time) -> bool {
         self.error_grace.as_ref().is_some_and(|grace| grace.covers(now))
     }
 

@@ -1,0 +1,49 @@
+//! Checks that no process of a server crashes. Without it, only the crash of a host's first process
+//! fails a run, and clients take the crash of a worker for an injected fault.
+//!
+//! SIGABRT is allowed shortly after an injected error, because servers abort on purpose when an
+//! fsync fails.
+
+use host::Event;
+use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP};
+use programs::ProgramEvent;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::registry::CheckDefinition;
+
+use crate::common::entry::{define_invariant, make_without_argument};
+
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
+    "no process of a server crashes, except with SIGABRT after an injected error",
+    make_without_argument::<NoProcessCrash>,
+);
+
+#[derive(Default)]
+struct NoProcessCrash;
+
+impl Check for NoProcessCrash {
+    hears!(ProgramEvent);
+
+    fn observes_whole_run(&self) -> bool {
+        true
+    }
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let Some(death @ ProgramEvent::Died { signal, .. }) = observed.get() else {
+            return Ok(());
+        };
+        let is_crash = match *signal as i32 {
+            SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGTRAP => true,
+            SIGABRT => !view.has_recent_injected_error(observed.host),
+            _ => false,
+        };
+        if is_crash && observed.host < view.node_count() {
+            let host = view.host_name(observed.host);
+            return Err(Finding::on_host(observed.host, format!("on {host}, {}", death.text())));
+        }
+        Ok(())
+    }
+}
