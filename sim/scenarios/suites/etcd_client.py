@@ -9,9 +9,9 @@ import time
 
 import registers
 from grpc_wire import Channel, Message, decode, encode
-from harness import HOSTS, IS_FINAL, expect_sometimes, maintain, run_threads
+from harness import HOSTS, IS_FINAL, choose_maintenance, maintain, run_threads
 
-MAINTENANCE = ["compact", "defragment", "move_leader"]
+MAINTENANCE = choose_maintenance(["compact", "defragment", "move_leader"])
 BULK_BATCH = 250
 bulk_batches = list(range(int(sys.argv[2]) // BULK_BATCH))
 bulk_start = time.monotonic() + random.uniform(0, 5)
@@ -67,5 +67,4 @@ if IS_FINAL:
     for host in HOSTS:
         registers.read_all(Session(host))
 else:
-    expect_sometimes(MAINTENANCE)
     run_threads(6, Session, step, pause=0.06)

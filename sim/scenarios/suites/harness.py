@@ -74,10 +74,16 @@ def report(assert_type: str, condition: bool, message: str, details: Any = None)
         file.write(json.dumps({"antithesis_assert": {"hit": True, "must_hit": True, **fields}}) + "\n")
 
 
-def expect_sometimes(names: Sequence[str]) -> None:
-    """Declares operations that some seed of a sweep must complete."""
-    for name in names:
+def choose_maintenance(names: Sequence[str]) -> list[str]:
+    """Declares operations that some seed of a sweep must complete, and returns those of this seed.
+
+    Seeds leave some out, because one operation can repair the damage of another (swarm testing).
+    """
+    distinct = sorted(set(names))
+    for name in distinct:
         report("sometimes", False, name)
+    chosen = random.sample(distinct, random.randint(1, len(distinct)))
+    return [name for name in names if name in chosen]
 
 
 def maintain(names: Sequence[str], perform: Callable[[str], object]) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 import harness
 from harness import HOSTS, IS_FINAL, connect, receive, receive_line, record, unique_values
 
-MAINTENANCE = ["$JS.API.STREAM.LEADER.STEPDOWN.values"]
+MAINTENANCE = harness.choose_maintenance(["$JS.API.STREAM.LEADER.STEPDOWN.values"])
 MESSAGE_NOT_FOUND = 10037
 
 
@@ -62,5 +62,4 @@ if sys.argv[2:] == ["setup"]:
 elif IS_FINAL:
     record("read", None, None, Session(random.choice(HOSTS)).read_all)
 else:
-    harness.expect_sometimes(MAINTENANCE)
     harness.run_threads(3, Session, step, pause=0.1)

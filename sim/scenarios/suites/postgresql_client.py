@@ -7,15 +7,14 @@ import threading
 from typing import Any
 
 import lists
-from harness import HOSTS, IS_FINAL, Rejected, connect, expect_sometimes, maintain, receive, report, run_threads
+from harness import HOSTS, IS_FINAL, Rejected, choose_maintenance, connect, maintain, receive, report, run_threads
 
 # The SQLSTATEs of a serialization failure, a deadlock and a duplicate key.
 CONFLICTS = ["40001", "40P01", "23505"]
 # The SQLSTATEs of corrupt data and of a corrupt index.
 CORRUPTION = ["XX001", "XX002"]
-MAINTENANCE = ["CHECKPOINT", "VACUUM lists", "CREATE INDEX CONCURRENTLY extra ON lists (k)"]
-# Each seed leaves some out, because one operation can repair the damage of another (swarm testing).
-ENABLED_MAINTENANCE = random.sample(MAINTENANCE, random.choice([1, 2, 3]))
+INTERNAL_ERROR = "XX000"
+MAINTENANCE = choose_maintenance(["CHECKPOINT", "VACUUM lists", "CREATE INDEX CONCURRENTLY extra ON lists (k)"])
 SAVEPOINT_CHANCE = random.choice([0, 0.01])
 
 maintenance_lock = threading.Lock()
@@ -48,6 +47,8 @@ class Session:
                 fields = {field[0]: field[1:] for field in body.decode().split("\0") if field}
                 if fields["C"] in CORRUPTION:
                     report("always", False, "PostgreSQL finds no corruption", fields["M"])
+                if fields["C"] == INTERNAL_ERROR:
+                    report("always", False, "PostgreSQL has no internal error", fields["M"])
                 if fields["C"] not in CONFLICTS:
                     raise OSError(fields["M"])
                 conflict = fields["M"]
@@ -85,7 +86,7 @@ def perform(session: Session, command: str) -> None:
 def step(session: Session) -> None:
     if random.random() < 0.05 and maintenance_lock.acquire(blocking=False):
         try:
-            maintain(ENABLED_MAINTENANCE, lambda command: perform(session, command))
+            maintain(MAINTENANCE, lambda command: perform(session, command))
         finally:
             maintenance_lock.release()
     else:
@@ -99,5 +100,4 @@ elif IS_FINAL:
     lists.read_all(Session(HOSTS[0]))
     check_index(Session(HOSTS[0]), "lists_pkey")
 else:
-    expect_sometimes(MAINTENANCE)
     run_threads(6, Session, step, pause=0.005)

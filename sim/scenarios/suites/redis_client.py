@@ -3,10 +3,10 @@
 import random
 
 import registers
-from harness import HOSTS, IS_FINAL, connect, expect_sometimes, maintain, receive_line, run_threads
+from harness import HOSTS, IS_FINAL, choose_maintenance, connect, maintain, receive_line, run_threads
 
 COMPARE_AND_SET = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('set', KEYS[1], ARGV[2]) end"
-MAINTENANCE = ["BGREWRITEAOF", "BGSAVE"]
+MAINTENANCE = choose_maintenance(["BGREWRITEAOF", "BGSAVE"])
 
 
 class Session:
@@ -45,5 +45,4 @@ def step(session: Session) -> None:
 if IS_FINAL:
     registers.read_all(Session(HOSTS[0]))
 else:
-    expect_sometimes(MAINTENANCE)
     run_threads(3, Session, step, pause=0.01)

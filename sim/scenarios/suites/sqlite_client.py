@@ -6,11 +6,11 @@ import sys
 from typing import Any
 
 import lists
-from harness import HOSTS, IS_FINAL, Rejected, connect, expect_sometimes, maintain, receive_line, report, run_threads
+from harness import HOSTS, IS_FINAL, Rejected, choose_maintenance, connect, maintain, receive_line, report, run_threads
 
-CHECKPOINTS = [f"PRAGMA wal_checkpoint({mode})" for mode in ["passive", "full", "restart", "truncate"]]
+PASSIVE, *CHECKPOINTS = [f"PRAGMA wal_checkpoint({mode})" for mode in ["passive", "full", "restart", "truncate"]]
 # A passive checkpoint is the usual one, and the only one that runs beside a writer.
-MAINTENANCE = [*CHECKPOINTS[:1] * 12, *CHECKPOINTS[1:], "VACUUM", "REINDEX", "PRAGMA integrity_check"]
+MAINTENANCE = choose_maintenance([*[PASSIVE] * 12, *CHECKPOINTS, "VACUUM", "REINDEX", "PRAGMA integrity_check"])
 MAINTENANCE_CHANCE = random.choice([0.02, 0.1, 0.3])
 
 
@@ -55,5 +55,4 @@ elif IS_FINAL:
     lists.read_all(Session(HOSTS[0]))
     perform(Session(HOSTS[0]), "PRAGMA integrity_check")
 else:
-    expect_sometimes(MAINTENANCE)
     run_threads(random.choice([2, 4]), Session, step, pause=0.004)

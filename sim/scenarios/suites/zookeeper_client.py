@@ -4,9 +4,9 @@ import itertools
 import random
 import struct
 
-from harness import HOSTS, IS_FINAL, connect, expect_sometimes, maintain, receive, record, run_threads, unique_values
+from harness import HOSTS, IS_FINAL, choose_maintenance, connect, maintain, receive, record, run_threads, unique_values
 
-MAINTENANCE = ["reconfig"]
+MAINTENANCE = choose_maintenance(["reconfig"])
 CREATE, GET_CHILDREN, SYNC, RECONFIG = 1, 8, 9, 16
 ALL_PERMISSIONS = 31
 SESSION_TIMEOUT_MS = 4000
@@ -70,5 +70,4 @@ if IS_FINAL:
     for host in HOSTS:
         record("read", None, None, Session(host).read_all)
 else:
-    expect_sometimes(MAINTENANCE)
     run_threads(3, Session, step, pause=0.05)
