@@ -345,7 +345,7 @@ fn search_paths_are_visible() {
         cluster.node = "program"
         cluster.config.env = "CLASSPATH=ROOT/variable"
         cluster.config.run = """sh -c 'cat $(dirname $0)/*/a.jar; sleep 99' ROOT/state \
-            ROOT/file/a.jar:/missing.jar ROOT/directory:ROOT/wildcard/*""""#;
+            ROOT/state/* -cp ROOT/file/a.jar:ROOT/directory:ROOT/wildcard/*:.""""#;
     let body = body.replace("ROOT", root.to_str().unwrap());
     let (_, output) = wavetank_in(&write_cluster("cluster_class_path", &body), TRACE);
     fs::remove_dir_all(&root).unwrap();

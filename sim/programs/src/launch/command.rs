@@ -136,7 +136,7 @@ pub(super) fn prepare(
         program.env.push(format!("PYTHONPATH={}", project.directory.display()));
     }
     program.shown = directories_of_files(&files);
-    program.shown.extend(program.args[1..].iter().flat_map(|it| directories_of_search_paths(it)));
+    program.shown.extend(directories_of_search_paths(&program.args));
     if directory != Path::new("/") {
         program.shown.push(directory.display().to_string());
     }

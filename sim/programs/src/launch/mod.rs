@@ -196,7 +196,7 @@ impl Launch {
         // getenv returns the first match, so a default of the same name has to go.
         self.program.env.retain(|default| default.split('=').next() != name);
         self.program.env.push(variable.into());
-        self.program.shown.extend(visibility::directories_of_search_paths(variable));
+        self.program.shown.extend(visibility::directories_of_search_paths(&[variable.into()]));
     }
 
     /// The real path for one that programs see.

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use super::search_path::installation_of;
 
-/// The variables that are search paths for code, even with a single entry.
-const SEARCH_PATH_VARIABLES: &[&str] = &[
+/// The variables and the options of Java whose value is a search path for code. Other directories
+/// in a command, as in `rm /var/lib/app/*`, usually hold state, which must stay hidden.
+const SEARCH_PATH_NAMES: &[&str] = &[
     "CLASSPATH",
     "LD_LIBRARY_PATH",
     "LD_PRELOAD",
@@ -16,6 +17,11 @@ const SEARCH_PATH_VARIABLES: &[&str] = &[
     "PERL5LIB",
     "PYTHONPATH",
     "RUBYLIB",
+    "-cp",
+    "-classpath",
+    "--class-path",
+    "--module-path",
+    "-Djava.library.path",
 ];
 
 /// The directories that a program needs in order to use `files`.
@@ -34,61 +40,69 @@ pub(super) fn directories_of_files(files: &[PathBuf]) -> Vec<String> {
         .collect()
 }
 
-/// The directories of the search paths in `text`, which is an argument, a script or `NAME=value`.
-pub(super) fn directories_of_search_paths(text: &str) -> Vec<String> {
-    let words = shlex::split(text).unwrap_or_default();
-    let words = words.iter().map(String::as_str).filter(|word| *word != text);
-    let entries = words.chain([text]).flat_map(search_path_entries);
-    let files: Vec<_> = entries.filter_map(as_file_pattern).collect();
-    directories_of_files(&files)
+/// What must be visible of the search paths in `words`, which are arguments or `NAME=value`. An
+/// argument may be a shell script.
+pub(super) fn directories_of_search_paths(words: &[String]) -> Vec<String> {
+    let scripts = words.iter().filter(|word| word.contains(char::is_whitespace));
+    let scripts: Vec<_> = scripts.filter_map(|script| shlex::split(script)).collect();
+    let commands = scripts.iter().map(Vec::as_slice).chain([words]);
+    let entries = commands.flat_map(search_paths).flat_map(std::env::split_paths);
+    let files: Vec<_> = entries.filter_map(|entry| as_file_pattern(&entry)).collect();
+    let mut directories = directories_of_files(&files);
+    // Of a top-level directory such as `/tmp`, only the files that are named become visible.
+    directories.retain(|directory| Path::new(directory).parent() != Some(Path::new("/")));
+    let named = files.iter().filter(|file| file.is_file());
+    directories.extend(named.map(|file| file.display().to_string()));
+    directories
 }
 
-/// The absolute entries of `word`, if it is a search path. A single directory is none, because
-/// `--dir=/var/lib/app` and `file:/var/lib/app` name state, which must stay hidden.
-fn search_path_entries(word: &str) -> Vec<&Path> {
-    let assignment = word.split_once('=').filter(|(name, _)| !name.contains('/'));
-    let (name, list) = assignment.unwrap_or(("", word));
-    let entries: Vec<_> = list.split(':').map(Path::new).filter(|it| it.is_absolute()).collect();
-    let is_search_path = match entries[..] {
-        [entry] => {
-            SEARCH_PATH_VARIABLES.contains(&name)
-                || entry.ends_with("*")
-                || entry.extension().is_some_and(|extension| extension == "jar")
-        }
-        _ => true,
-    };
-    if is_search_path { entries } else { Vec::new() }
+/// The values of [`SEARCH_PATH_NAMES`], written as `NAME=value` or `-option value`.
+fn search_paths(words: &[String]) -> impl Iterator<Item = &str> {
+    let assignments = words.iter().filter_map(|word| word.split_once('='));
+    let pairs = words.windows(2).map(|pair| (pair[0].as_str(), pair[1].as_str()));
+    let options = pairs.filter(|(name, _)| name.starts_with('-'));
+    let named = assignments.chain(options);
+    named.filter(|(name, _)| SEARCH_PATH_NAMES.contains(name)).map(|(_, value)| value)
 }
 
-/// Returns a file as it is, and a directory as `DIRECTORY/*`. Top-level directories such as `/tmp`
-/// and `/proc` stay hidden.
+/// Returns an absolute path of a file as it is, and that of a directory as `DIRECTORY/*`.
 fn as_file_pattern(entry: &Path) -> Option<PathBuf> {
-    if entry.is_file() {
-        return Some(entry.into());
+    if !entry.is_absolute() {
+        None
+    } else if entry.is_dir() {
+        Some(entry.join("*"))
+    } else {
+        (entry.is_file() || entry.ends_with("*")).then(|| entry.into())
     }
-    let directory = if entry.ends_with("*") { entry.parent()? } else { entry };
-    let is_top_level = directory.components().count() <= 2;
-    (directory.is_dir() && !is_top_level).then(|| directory.join("*"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn directories(line: &str) -> Vec<String> {
+        directories_of_search_paths(&shlex::split(line).unwrap())
+    }
+
     #[test]
     fn search_paths_are_visible_and_state_directories_are_not() {
-        for text in [
-            "/usr/share:/missing",
-            "/usr/share/*",
-            "conf:/usr/share/*",
+        for line in [
+            "-cp /usr/share:.",
+            "-classpath conf:/usr/share/*",
             "--module-path=/missing:/usr/share",
             "LD_LIBRARY_PATH=/usr/share",
-            "exec java -cp '/usr/share/*:/missing.jar' Main",
+            "sh -c \"exec java -cp '/usr/share/*:/missing.jar' Main\"",
         ] {
-            assert_eq!(directories_of_search_paths(text), ["/usr/share"], "{text}");
+            assert_eq!(directories(line), ["/usr/share"], "{line}");
         }
-        for text in ["/usr/share", "DB_PATH=/usr/share", "file:/usr/share", "/proc:/tmp/*", "/:/"] {
-            assert!(directories_of_search_paths(text).is_empty(), "{text}");
+        for line in [
+            "--dir /usr/share",
+            "DATA_PATH=/usr/share:/usr/lib",
+            "sh -c 'rm /usr/share/*'",
+            "-cp /:/proc:/tmp/*",
+        ] {
+            assert!(directories(line).is_empty(), "{line}");
         }
+        assert_eq!(directories("LD_PRELOAD=/etc/passwd"), ["/etc/passwd"]);
     }
 }
