@@ -5,7 +5,7 @@
 //! fsync fails.
 
 use host::Event;
-use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP};
+use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 use programs::ProgramEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
@@ -36,7 +36,7 @@ impl Check for NoProcessCrash {
             return Ok(());
         };
         let is_crash = match *signal as i32 {
-            SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGTRAP => true,
+            SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGSYS | SIGTRAP => true,
             SIGABRT => !view.has_recent_injected_error(observed.host),
             _ => false,
         };

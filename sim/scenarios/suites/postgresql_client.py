@@ -47,7 +47,8 @@ class Session:
                 fields = {field[0]: field[1:] for field in body.decode().split("\0") if field}
                 if fields["C"] in CORRUPTION:
                     report("always", False, "PostgreSQL finds no corruption", fields["M"])
-                if fields["C"] == INTERNAL_ERROR:
+                # A checkpoint that fails because of an injected error has this SQLSTATE too.
+                if fields["C"] == INTERNAL_ERROR and fields["M"] != "checkpoint request failed":
                     report("always", False, "PostgreSQL has no internal error", fields["M"])
                 if fields["C"] not in CONFLICTS:
                     raise OSError(fields["M"])
