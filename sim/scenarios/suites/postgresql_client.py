@@ -1,4 +1,4 @@
-"""List-append transactions in PostgreSQL. Arguments: the host, and optionally `setup FILLFACTOR`."""
+"""List-append transactions in PostgreSQL. Arguments: the host, and optionally `setup FILLFACTOR PADDING`."""
 
 import random
 import struct
@@ -15,6 +15,7 @@ CONFLICTS = ["40001", "40P01", "23505"]
 CORRUPTION = ["XX001", "XX002"]
 INTERNAL_ERROR = "XX000"
 MAINTENANCE = choose_maintenance(["CHECKPOINT", "VACUUM lists", "CREATE INDEX CONCURRENTLY extra ON lists (k)"])
+MAINTENANCE_CHANCE = random.choice([0.005, 0.02, 0.05])
 SAVEPOINT_CHANCE = random.choice([0, 0.01])
 
 maintenance_lock = threading.Lock()
@@ -85,7 +86,7 @@ def perform(session: Session, command: str) -> None:
 
 
 def step(session: Session) -> None:
-    if random.random() < 0.05 and maintenance_lock.acquire(blocking=False):
+    if random.random() < MAINTENANCE_CHANCE and maintenance_lock.acquire(blocking=False):
         try:
             maintain(MAINTENANCE, lambda command: perform(session, command))
         finally:
@@ -94,9 +95,17 @@ def step(session: Session) -> None:
         lists.random_transaction(session, SAVEPOINT_CHANCE, pause_chance=0.2)
 
 
+def set_up(session: Session, fillfactor: str, padding: str) -> None:
+    # Recovery fsyncs every file, and the templates have two thirds of them.
+    session.execute("UPDATE pg_database SET datistemplate = false")
+    for template in ["template0", "template1"]:
+        session.execute(f"DROP DATABASE IF EXISTS {template}")
+    columns = f"k int PRIMARY KEY, v text, padding text DEFAULT repeat('x', {padding})"
+    session.execute(f"CREATE EXTENSION amcheck; CREATE TABLE lists ({columns}) WITH (fillfactor = {fillfactor})")
+
+
 if sys.argv[2:3] == ["setup"]:
-    table = f"lists (k int PRIMARY KEY, v text) WITH (fillfactor = {sys.argv[3]})"
-    Session(HOSTS[0]).execute(f"CREATE EXTENSION amcheck; CREATE TABLE {table}")
+    set_up(Session(HOSTS[0]), *sys.argv[3:])
 elif IS_FINAL:
     lists.read_all(Session(HOSTS[0]))
     check_index(Session(HOSTS[0]), "lists_pkey")
