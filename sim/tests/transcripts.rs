@@ -301,6 +301,8 @@ fn every_printed_command_runs() {
             "plants" => Some(5),
             // The manual's example fails in some seeds.
             "storm" => Some(1),
+            // As the README says, this finds a real bug in some seeds if the system's SQLite is old.
+            "sweep" if words[1] == "sqlite" => code.filter(|code| [0, 1].contains(code)),
             "check-program" => code.filter(|code| [0, 5].contains(code)),
             "calibrate" if cfg!(debug_assertions) => Some(64),
             "run" if words.iter().any(|w| w == "--plant") => Some(1),
