@@ -273,6 +273,8 @@ fn every_printed_command_runs() {
             "plants" => &["--seeds", "0..20", "--budget", "1ns"],
             "calibrate" => &["--rounds", "3"],
             "tune" => &["--seeds", "0..2"],
+            // The system's SQLite may have the shipped bugs, which are both in WAL mode.
+            "sweep" if words[1] == "sqlite" => &["--set", "journal_mode=delete"],
             _ => &[],
         };
         words.extend(limits.iter().map(|word| (*word).to_string()));
@@ -301,8 +303,6 @@ fn every_printed_command_runs() {
             "plants" => Some(5),
             // The manual's example fails in some seeds.
             "storm" => Some(1),
-            // As the README says, this finds a real bug in some seeds if the system's SQLite is old.
-            "sweep" if words[1] == "sqlite" => code.filter(|code| [0, 1].contains(code)),
             "check-program" => code.filter(|code| [0, 5].contains(code)),
             "calibrate" if cfg!(debug_assertions) => Some(64),
             "run" if words.iter().any(|w| w == "--plant") => Some(1),
