@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::search_path::installation_of;
 
-/// The variables and the options of Java whose value is a search path for code. Other directories
-/// in a command, as in `rm /var/lib/app/*`, usually hold state, which must stay hidden.
+/// The environment variables and Java options whose value is a search path for code. Other
+/// directories in a command, as in `rm /var/lib/app/*`, usually hold state, which must stay hidden.
 const SEARCH_PATH_NAMES: &[&str] = &[
     "CLASSPATH",
     "LD_LIBRARY_PATH",
