@@ -41,6 +41,7 @@ Transactions are checked for serializability, sets for lost elements, counters f
 kafka for the anomalies below, and all other models for linearizability. The verdict is `valid` if
 a property other than linearizability was checked, and `unknown` if no operation succeeded.
 `--consistency durable` checks only that the reads marked :final? reflect every acknowledged write.
+`--consistency stale-reads` allows a read of any age, but only of a state that the writes produce.
 An invocation with `:after N` is ordered after the operation with `:index N`.
 
 In JSONL, each line is one history and declares its own model, initial value and meaning of nil:
@@ -98,8 +99,8 @@ pub struct JudgeArgs {
     #[arg(long, value_name = "VALUE", value_parser = recorded::parse_value)]
     #[arg(allow_negative_numbers = true)]
     pub init: Option<Datum>,
-    /// The consistency level to check for transactions, sets, counters or queues; `durable` applies
-    /// to every model.
+    /// The consistency level to check for transactions, sets, counters or queues; `durable` and
+    /// `stale-reads` apply to every model.
     #[arg(long, value_name = "LEVEL", value_parser = named_value_parser(Consistency::ALL))]
     pub consistency: Option<Consistency>,
     /// What a failed cas means: `nothing` (it was not executed) or `mismatch` (it found a different

@@ -79,6 +79,8 @@ pub struct JepsenEvent {
     /// `:after`, on an invocation: the operation takes effect after the one invoked with this
     /// `:index`.
     pub predecessor_index: Option<i64>,
+    /// `:seek-to-beginning?`, on an `assign`: the consumer rewinds all of its partitions.
+    pub seeks_to_beginning: bool,
 }
 
 impl JepsenEvent {
@@ -94,6 +96,7 @@ impl JepsenEvent {
             time_ns: None,
             is_final: false,
             predecessor_index: None,
+            seeks_to_beginning: false,
         }
     }
 
@@ -136,6 +139,7 @@ impl JepsenEvent {
         fields.push(format!(":value {}", print::format_value(&value)));
         fields.extend(self.is_final.then(|| ":final? true".to_string()));
         fields.extend(self.predecessor_index.map(|after| format!(":after {after}")));
+        fields.extend(self.seeks_to_beginning.then(|| ":seek-to-beginning? true".to_string()));
         format!("{{{}}}", fields.join(", "))
     }
 
@@ -230,6 +234,8 @@ impl EventFields {
         let is_final = self.take("final?").or_else(|| self.take("final"));
         entry.is_final = is_final == Some(Datum::Bool(true));
         entry.predecessor_index = self.take("after").as_ref().and_then(as_integer);
+        let seeks = self.take("seek-to-beginning?").or_else(|| self.take("seek-to-beginning"));
+        entry.seeks_to_beginning = seeks == Some(Datum::Bool(true));
         Ok(Some(entry))
     }
 }

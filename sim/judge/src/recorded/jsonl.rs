@@ -4,15 +4,18 @@
 //! is the completion's value. Positions are renumbered, with invocations first on ties. The fields
 //! and their limits are those of `crate::parse`.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value};
 
 use super::dialect::Dialect;
-use super::options::{Model, Options};
+use super::options::{Consistency, Model, Options};
 use super::recording::{RecordedOp, Recording};
 use super::report::Report;
 use crate::datum::Datum;
-use crate::history::Status;
+use crate::history::{Action, Op, Status};
 use crate::judgement::{History, HistoryOps};
+use crate::kafka::{self, KafkaOp};
 use crate::line::{
     check_version_and_fields, get_ops_array, parse_history_id, parse_nil_is_absent, parse_raw_op,
 };
@@ -34,14 +37,7 @@ pub enum Line {
 /// Returns a one-sentence message if the line is not a valid history.
 pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
     let why = match crate::parse(text) {
-        Ok(history) if any_op_succeeded(&history) => return Ok(Line::History(history)),
-        Ok(history) => {
-            let line: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
-            let named = Model::ALL.iter().find(|(word, _)| line["model"] == *word);
-            let model = named.map_or(Model::Register, |(_, model)| *model);
-            let report = Report::for_no_successful_ops(model, history.events.len());
-            return Ok(Line::Judged(history.id, report));
-        }
+        Ok(history) => return classify_history(text, history, options),
         Err(why) => why,
     };
     let Ok(Value::Object(line)) = serde_json::from_str(text) else { return Err(why) };
@@ -87,6 +83,33 @@ pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
     Ok(Line::Judged(parse_history_id(&line)?, recording.judge(&options)?))
 }
 
+/// Judges a history of `crate::parse` if `History::judge` would give the wrong verdict.
+fn classify_history(text: &str, history: History, options: &Options) -> Result<Line, String> {
+    let has_success = any_op_succeeded(&history);
+    if has_success && options.consistency != Some(Consistency::StaleReads) {
+        return Ok(Line::History(history));
+    }
+    let line: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let named = Model::ALL.iter().find(|(word, _)| line["model"] == *word);
+    let model = named.map_or(Model::Register, |(_, model)| *model);
+    if !has_success {
+        let report = Report::for_no_successful_ops(model, history.events.len());
+        return Ok(Line::Judged(history.id, report));
+    }
+    let init = match &history.content {
+        HistoryOps::Parts(parts) => parts[0].init.clone(),
+        HistoryOps::Kafka(_) => Datum::Absent,
+    };
+    let options = Options {
+        model: Some(model),
+        init: Some(init),
+        nil_reads_any: false,
+        failed_cas_compared: false,
+        ..options.clone()
+    };
+    Ok(Line::Judged(history.id.clone(), convert_history(history).judge(&options)?))
+}
+
 fn any_op_succeeded(history: &History) -> bool {
     match &history.content {
         HistoryOps::Parts(parts) => {
@@ -129,8 +152,85 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
             is_final: false,
             jepsen_index: None,
             predecessor_index: None,
+            seeks_to_beginning: false,
         });
     }
+    Ok(to_recording(ops))
+}
+
+/// Converts a history of `crate::parse`, for a level that `History::judge` does not check.
+fn convert_history(history: History) -> Recording {
+    let mut ops = Vec::new();
+    let mut initial_values = BTreeMap::new();
+    match history.content {
+        HistoryOps::Parts(parts) => {
+            for part in parts {
+                let key = part.key.map(Datum::Text);
+                initial_values.extend(key.clone().map(|key| (key, part.init)));
+                ops.extend(
+                    part.ops.iter().map(|op| RecordedOp { key: key.clone(), ..convert_op(op) }),
+                );
+            }
+        }
+        HistoryOps::Kafka(all) => ops.extend(all.iter().map(convert_kafka_op)),
+    }
+    let mut recording = to_recording(ops);
+    recording.initial_values = initial_values;
+    recording
+}
+
+fn convert_op(op: &Op) -> RecordedOp {
+    let (f, input, output) = match op.action.clone() {
+        Action::Read(found) => ("read", Datum::Absent, found),
+        Action::Write(value) => ("write", value, Some(Datum::Absent)),
+        Action::Append(item, _) => ("append", item, Some(Datum::Absent)),
+        Action::Cas(old, new, done) => ("cas", Datum::List(vec![old, new]), done.map(Datum::Bool)),
+    };
+    recorded_op(op, f, input, output)
+}
+
+fn convert_kafka_op(op: &KafkaOp) -> RecordedOp {
+    let list = |items: &[Datum]| Datum::List(items.to_vec());
+    let text = |text: &str| Datum::Text(text.to_string());
+    let (f, request, response) = match &op.action {
+        kafka::Action::Send(partition, value, offset) => {
+            let sent = list(&[offset.map_or(Datum::Absent, Datum::Int), value.clone()]);
+            ("send", vec![text(partition), value.clone()], vec![text(partition), sent])
+        }
+        kafka::Action::Poll(records) => {
+            let record = |(partition, offset, value): &(String, i64, Datum)| {
+                list(&[text(partition), list(&[list(&[Datum::Int(*offset), value.clone()])])])
+            };
+            ("poll", Vec::new(), vec![Datum::List(records.iter().map(record).collect())])
+        }
+    };
+    let [input, output] =
+        [request, response].map(|rest| list(&[Datum::List([vec![text(f)], rest].concat())]));
+    recorded_op(op, f, input, Some(output))
+}
+
+/// An `ok` operation whose `output` is `None` has an unconstrained result, so it is indeterminate.
+fn recorded_op<A>(op: &Op<A>, f: &str, input: Datum, output: Option<Datum>) -> RecordedOp {
+    let is_unconstrained = op.status == Status::Ok && output.is_none();
+    RecordedOp {
+        id: op.id.clone(),
+        process: op.client.clone().unwrap_or_else(|| "-".to_string()),
+        f: f.to_string(),
+        key: None,
+        input,
+        output: output.filter(|_| op.status == Status::Ok).unwrap_or(Datum::Absent),
+        invoke_position: op.call,
+        return_position: op.ret,
+        status: if is_unconstrained { Status::Unknown } else { op.status },
+        is_final: false,
+        jepsen_index: None,
+        predecessor_index: None,
+        seeks_to_beginning: false,
+    }
+}
+
+/// Renumbers the positions of `ops`.
+fn to_recording(mut ops: Vec<RecordedOp>) -> Recording {
     ops.sort_by_key(|call| call.invoke_position);
     let ends = |(n, call): (usize, &RecordedOp)| {
         [Some((call.invoke_position, false, n)), call.return_position.map(|at| (at, true, n))]
@@ -146,5 +246,5 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
         recording.op_and_line_by_event.push((n, 0));
     }
     recording.ops = ops;
-    Ok(recording)
+    recording
 }

@@ -12,11 +12,13 @@ mod queue;
 mod registers;
 mod rw;
 mod set;
+mod stale;
 mod txn;
+mod written;
 
 use super::edn::abbreviated_edn;
 use super::options::{Consistency, Model};
-use super::view::{ConsistencyOutcome, ResolvedHistory};
+use super::view::{ConsistencyOutcome, OpView, ResolvedHistory};
 use crate::datum::Datum;
 
 /// Checks the prefix of a history up to event `last`.
@@ -31,33 +33,52 @@ pub(crate) fn check_history_prefix(
     objects.sort_by_key(Vec::len);
     let eventual = counter::checks_final_reads_only(history);
     for views in &objects {
-        let budget = &mut budget;
-        let outcome = &mut outcome;
-        match history.model {
-            _ if history.is_durability_only() => durable::check_durability(history, views, outcome),
-            Model::Kv if history.has_range_reads => {
-                map::check_kv_with_ranges(history, views, budget, outcome)
-            }
-            Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Mutex => {
-                registers::check_register(history, views, budget, outcome)
-            }
-            Model::MultiRegister => map::check_multi_register(history, views, budget, outcome),
-            Model::Set => set::check_set(history, views, budget, outcome),
-            Model::Counter => counter::check_counter(history, (views, eventual), budget, outcome),
-            Model::Queue => queue::check_queue(history, views, budget, outcome),
-            Model::Kafka => partitions::check_kafka_partitions(history, views, outcome),
-            Model::ListAppend => append::check_list_append(history, views, outcome),
-            Model::RwRegister => rw::check_rw_register(history, views, outcome),
-        }?;
+        check_object(history, (views, eventual), &mut budget, &mut outcome)?;
     }
     Ok(outcome)
+}
+
+/// Checks the operations on one object. With `eventual`, a counter's earlier reads are not checked.
+fn check_object(
+    history: &ResolvedHistory<'_>,
+    (views, eventual): (&[OpView<'_>], bool),
+    budget: &mut u64,
+    outcome: &mut ConsistencyOutcome,
+) -> Result<(), String> {
+    match history.model {
+        _ if history.is_durability_only() => durable::check_durability(history, views, outcome),
+        Model::Register | Model::CasRegister | Model::MultiRegister | Model::Kv | Model::Log
+            if history.allows_stale_reads() =>
+        {
+            stale::check_reads_are_explained(history, views, outcome)
+        }
+        Model::Kv if history.has_range_reads => {
+            map::check_kv_with_ranges(history, views, budget, outcome)
+        }
+        Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Mutex => {
+            registers::check_register(history, views, budget, outcome)
+        }
+        Model::MultiRegister => map::check_multi_register(history, views, budget, outcome),
+        Model::Set => set::check_set(history, views, budget, outcome),
+        Model::Counter => counter::check_counter(history, (views, eventual), budget, outcome),
+        Model::Queue => queue::check_queue(history, views, budget, outcome),
+        Model::Kafka => partitions::check_kafka_partitions(history, views, outcome),
+        Model::ListAppend => append::check_list_append(history, views, outcome),
+        Model::RwRegister => rw::check_rw_register(history, views, outcome),
+    }?;
+    // The dependency graph ignores real time and repeated values, which this check does not.
+    let has_graph = matches!(history.model, Model::ListAppend | Model::RwRegister);
+    if has_graph && history.allows_stale_reads() && outcome.findings.is_empty() {
+        stale::check_reads_are_explained(history, views, outcome)?;
+    }
+    Ok(())
 }
 
 /// Returns whether linearizability is checked, and a description of what is and is not checked.
 pub(crate) fn describe_check_scope(
     history: &ResolvedHistory<'_>,
 ) -> Result<(bool, String), String> {
-    use Consistency::{Durable, Eventual, Linearizable};
+    use Consistency::{Durable, Eventual, Linearizable, StaleReads};
     let model = history.model;
     let level = history.options.consistency;
     let has_init =
@@ -79,6 +100,10 @@ pub(crate) fn describe_check_scope(
         (_, Some(Durable)) => {
             "the final reads reflect every acknowledged write; not checked: other reads"
         }
+        // A lock has no reads, so it must be linearizable.
+        (_, Some(StaleReads)) if model != Model::Mutex => {
+            "every read returns a state that the writes can produce; not checked: its age"
+        }
         (Model::ListAppend | Model::RwRegister, level) if level != Some(Eventual) => {
             return Ok((false, txn::describe_checked_properties(history)));
         }
@@ -98,7 +123,7 @@ pub(crate) fn describe_check_scope(
         (Model::Kafka, None) => {
             "the anomalies of sends and polls; not checked: transactions, committed offsets"
         }
-        (_, None | Some(Linearizable)) if model != Model::Kafka => {
+        (_, None | Some(Linearizable | StaleReads)) if model != Model::Kafka => {
             let from = if history.default_value == Datum::Absent {
                 String::new()
             } else {

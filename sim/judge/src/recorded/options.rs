@@ -80,6 +80,9 @@ pub enum Consistency {
     /// The `ok` reads marked `:final?` reflect every acknowledged write. Other reads are not
     /// judged.
     Durable,
+    /// A read may return a state of any age, but only one that the writes can produce. Every model
+    /// supports this level.
+    StaleReads,
 }
 
 impl Consistency {
@@ -92,6 +95,7 @@ impl Consistency {
         ("read-committed", Consistency::ReadCommitted),
         ("eventual", Consistency::Eventual),
         ("durable", Consistency::Durable),
+        ("stale-reads", Consistency::StaleReads),
     ];
 
     /// The level's name.

@@ -45,6 +45,8 @@ pub(crate) struct RecordedOp {
     pub jepsen_index: Option<i64>,
     /// The `:index` of the operation that precedes it in program order.
     pub predecessor_index: Option<i64>,
+    /// Whether it is an `assign` that may rewind its partitions.
+    pub seeks_to_beginning: bool,
 }
 
 /// The operations of a history read so far.
@@ -242,6 +244,7 @@ impl Recording {
             is_final: event.is_final,
             jepsen_index: event.index,
             predecessor_index: event.predecessor_index,
+            seeks_to_beginning: event.seeks_to_beginning,
         });
         Ok(())
     }

@@ -203,6 +203,11 @@ impl<'a> ResolvedHistory<'a> {
         self.options.consistency == Some(Consistency::Durable)
     }
 
+    /// Whether reads may return states of any age.
+    pub(crate) fn allows_stale_reads(&self) -> bool {
+        self.options.consistency == Some(Consistency::StaleReads)
+    }
+
     /// The initial value of a key.
     pub(crate) fn initial_value(&self, key: Option<&Datum>) -> &Datum {
         key.and_then(|key| self.recording.initial_values.get(key)).unwrap_or(&self.default_value)

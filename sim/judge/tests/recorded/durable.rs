@@ -139,3 +139,29 @@ fn queues_and_partitions() {
     );
     assert_durability_summary(sends, "unknown 2/0/0");
 }
+
+#[test]
+fn final_reads_have_no_duplicates_or_unwritten_values() {
+    let send = "send [[:send :k 5]] -> [[:send :k [0 5]]]";
+    for (short, anomaly) in [
+        ("add 1; !read nil -> [1 1]", "duplicate"),
+        ("append 1; !read nil -> [1 1]", "duplicate"),
+        ("txn [[:append :x 1]]; !txn [[:r :x [1 1]]]", "duplicate"),
+        (r#"append "a"; !get nil -> "aa""#, "duplicate"),
+        (r#"append "a"; !get nil -> "ab""#, "unexpected"),
+        ("put [1 5]; !range [nil nil] -> [[1 5] [1 5]]", "duplicate"),
+        ("put [1 5]; !range [nil nil] -> [[1 5] [2 5]]", "unexpected"),
+        ("enqueue 1; !drain nil -> [1 1]", "duplicate"),
+        ("enqueue 1; dequeue nil -> 1; !drain nil -> [1]", "duplicate"),
+        (&format!("{send}; !poll [[:poll {{:k [[0 5] [1 5]]}}]]"), "duplicate"),
+        (&format!("{send}; !poll [[:poll {{:k [[0 5] [1 6]]}}]]"), "unsent"),
+    ] {
+        assert_durability_summary(short, &format!("violated {anomaly} 1/1/0"));
+    }
+    assert_durability_summary(
+        "put [1]; append 2; !get nil -> [1 2 3]",
+        "violated unexpected 2/2/0",
+    );
+    assert_durability_summary("add 2; ?add 2; !read nil -> 3", "violated unexpected 1/1/0");
+    assert_durability_summary("append 1; ?append 1; !read nil -> [1 1]", "valid 1/1/0");
+}

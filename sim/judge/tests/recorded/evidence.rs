@@ -72,17 +72,61 @@ fn duplicate_set_element_is_a_violation() {
 }
 
 #[test]
-fn a_poll_goes_back_only_after_reassignment() {
+fn a_poll_goes_back_only_after_its_partition_was_unassigned() {
     let poll = "1 do poll [[:poll]]->[[:poll {:k [[0 5]]}]]";
     let verdict = |between: &str| {
         let send = "0 do send [[:send :k 5]]->[[:send :k [0 5]]]";
         verdict_summary(&format!("{send}; {poll}; {between}{poll}"), &options_for_consistency(None))
     };
     let failed_poll = "1 invoke poll [[:poll]]; 1 fail poll; ";
-    for between in ["", failed_poll, "1 invoke assign [:k]; 1 fail assign; "] {
+    for between in
+        ["", failed_poll, "1 invoke assign [:j]; 1 fail assign; ", "1 do assign [:k :j]; "]
+    {
         assert_eq!(verdict(between), "kafka violated nonmonotonic-poll", "{between}");
     }
-    assert_eq!(verdict("1 do assign [:k]; "), "kafka valid");
+    for between in
+        ["1 do assign [:j]; 1 do assign [:k :j]; ", "1 do subscribe [:k]; ", "1 do crash; "]
+    {
+        assert_eq!(verdict(between), "kafka valid", "{between}");
+    }
+}
+
+#[test]
+fn assign_keeps_the_position_of_each_partition_unless_it_seeks() {
+    let anomalies = |assign: &str, lost_poll: bool, records: &str| {
+        let op = |process: u8, f: &str, input: &str, output: &str| {
+            format!(
+                "{{:process {process} :type :invoke :f :{f} :value {input}}}\n\
+                 {{:process {process} :type :ok :f :{f} :value {output}}}\n"
+            )
+        };
+        let poll = |process, records: &str| {
+            op(process, "poll", "[[:poll]]", &format!("[[:poll {{{records}}}]]"))
+        };
+        let mut text = String::new();
+        for (key, n) in [("x", 0), ("x", 1), ("x", 2), ("y", 0)] {
+            text += &op(
+                0,
+                "send",
+                &format!("[[:send :{key} {n}]]"),
+                &format!("[[:send :{key} [{n} {n}]]]"),
+            );
+        }
+        text += &poll(0, ":x [[0 0] [1 1] [2 2]]");
+        text += &poll(1, ":x [[0 0]] :y [[0 0]]");
+        text += &op(1, "assign", assign, "nil");
+        if lost_poll {
+            text += "{:process 1 :type :invoke :f :poll :value [[:poll]]}\n";
+        }
+        text += &poll(1, records);
+        let violation = judge_text(&text, &options_for_consistency(None)).violation;
+        violation.map(|violation| violation.anomalies).unwrap_or_default().join(" ")
+    };
+    assert_eq!(anomalies("[:x]", false, ":x [[1 1]] :y [[0 0]]"), "");
+    assert_eq!(anomalies("[:x]", false, ":x [[0 0]]"), "nonmonotonic-poll");
+    assert_eq!(anomalies("[:x]", false, ":x [[2 2]]"), "poll-skip");
+    assert_eq!(anomalies("[:x]", true, ":x [[2 2]]"), "");
+    assert_eq!(anomalies("[:x] :seek-to-beginning? true", false, ":x [[0 0]]"), "");
 }
 
 #[test]

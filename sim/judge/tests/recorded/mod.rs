@@ -11,4 +11,5 @@ mod orders;
 mod program_order;
 mod random;
 mod shorthand;
+mod stale;
 mod transactions;

@@ -117,7 +117,7 @@ fn partitions() {
     let both = format!("{}; {}; {}", send(0), send(1), poll("[0 0] [1 1]"));
     let cases = [
         (&*both, "kafka valid"),
-        (&format!("{both}; 1 do assign [\"k\"]; {}", poll("[0 0]")), "kafka valid"),
+        (&format!("{both}; 1 do assign []; {}", poll("[0 0]")), "kafka valid"),
         (&format!("{both}; {}", poll("[0 0]")), "kafka violated nonmonotonic-poll"),
         (&format!("{}; {}; {}", send(0), send(1), poll("[1 1]")), "kafka violated lost-write"),
     ];

@@ -35,6 +35,9 @@ struct TxnAppend<'a> {
 struct TxnRead<'a> {
     txn_index: usize,
     list: &'a Datum,
+    /// The items that must be a prefix of the version order. A stale read ends with the reader's
+    /// own appends at a position that they will not have.
+    ordered_items: &'a [Datum],
     /// The number of values that precede the reader's own appends.
     len_before_own_appends: usize,
     /// Whether the reader's first append to the key comes after this read.
@@ -48,6 +51,7 @@ struct ListAccesses<'a> {
 }
 
 struct ListAppendChecker<'a, 'b> {
+    history: &'a ResolvedHistory<'a>,
     views: &'a [OpView<'a>],
     level: Consistency,
     edges: Vec<DependencyEdge<'a>>,
@@ -61,6 +65,7 @@ pub(super) fn check_list_append(
     outcome: &mut ConsistencyOutcome,
 ) -> Result<(), String> {
     let mut lists = ListAppendChecker {
+        history,
         views,
         level: txn::level_to_check(history),
         edges: Vec::new(),
@@ -130,9 +135,11 @@ impl<'a> ListAppendChecker<'a, '_> {
                 self.add_finding("internal", name, &[txn_index], &text);
             } else {
                 let precedes_own_appends = own.is_empty() && last.is_some();
+                let may_be_stale = self.history.allows_stale_reads();
                 key.reads.push(TxnRead {
                     txn_index,
                     list: value,
+                    ordered_items: if may_be_stale { foreign } else { collection_items(value) },
                     len_before_own_appends: foreign.len(),
                     precedes_own_appends,
                 });
@@ -148,17 +155,15 @@ impl<'a> ListAppendChecker<'a, '_> {
             if failed(known) {
                 *known = append;
             } else if !std::ptr::eq(*known, append) && !failed(append) {
-                self.outcome.is_inconclusive = true;
-                return self.outcome.add_remark(txn::REPEATED_VALUE_NOTE);
+                return txn::skip_key(self.history, self.outcome);
             }
         }
-        let Some(longest) = key.reads.iter().max_by_key(|read| collection_items(read.list).len())
-        else {
+        let Some(longest) = key.reads.iter().max_by_key(|read| read.ordered_items.len()) else {
             return;
         };
-        let order = collection_items(longest.list);
+        let order = longest.ordered_items;
         if let Some(inconsistent) =
-            key.reads.iter().find(|read| !order.starts_with(collection_items(read.list)))
+            key.reads.iter().find(|read| !order.starts_with(read.ordered_items))
         {
             let other = self.views[longest.txn_index].op.display_id();
             let text = format!(
@@ -222,7 +227,7 @@ impl<'a> ListAppendChecker<'a, '_> {
             let Some((anomaly, why)) = wrong.filter(|wrong| reported.insert(*wrong)) else {
                 continue;
             };
-            let readers = key.reads.iter().filter(|read| collection_items(read.list).len() > at);
+            let readers = key.reads.iter().filter(|read| read.ordered_items.len() > at);
             let Some(first) = readers.min_by_key(|read| self.views[read.txn_index].return_position)
             else {
                 continue;
@@ -238,7 +243,9 @@ impl<'a> ListAppendChecker<'a, '_> {
                 &format!("the transaction read {}, {why}", abbreviated_edn(value)),
             );
             // Without real-time order, the value may still be appended later in the history.
-            let lasts = append.is_some() || self.level == Consistency::Linearizable;
+            let lasts = append.is_some()
+                || self.level == Consistency::Linearizable
+                || self.history.allows_stale_reads();
             self.outcome.add_finding(Finding { is_permanent: lasts, ..finding });
         }
         (order, seen)

@@ -2,7 +2,7 @@
 //! acknowledged before the read was invoked always count. Other adds invoked before it completed
 //! count only where they widen the bounds. Maelstrom's counters are only eventually consistent, so
 //! if some reads are marked `:final?`, only those are checked. For a linearizable counter, the
-//! checker also searches for a linearization.
+//! checker also searches for a linearization. With stale reads allowed, no add always counts.
 //!
 //! Not checked: whether a value within the bounds is the sum of some subset of the adds.
 
@@ -35,6 +35,37 @@ impl PrefixSums {
 
     fn sum_before(&self, event: i64) -> i128 {
         self.0[..self.0.partition_point(|(at, _)| *at < event)].last().map_or(0, |(_, sum)| *sum)
+    }
+}
+
+/// The greatest common divisor of the amounts invoked so far, by event position. It divides the sum
+/// of any subset of them.
+pub(super) struct CommonDivisors(Vec<(i64, i128)>);
+
+impl CommonDivisors {
+    /// Indexes adds that are in order of invocation.
+    pub(super) fn of<'a>(adds: impl Iterator<Item = (&'a OpView<'a>, i64)>) -> CommonDivisors {
+        let divisors = adds.scan(0, |divisor: &mut i128, (view, amount)| {
+            let mut rest = i128::from(amount).abs();
+            while rest != 0 {
+                (*divisor, rest) = (rest, *divisor % rest);
+            }
+            Some((view.op.invoke_position, *divisor))
+        });
+        CommonDivisors(divisors.collect())
+    }
+
+    /// Returns a finding if the divisor shows that no adds lead from `init` to `found`.
+    pub(super) fn check_read(&self, read: &OpView<'_>, found: i128, init: i64) -> Option<Finding> {
+        let invoked = self.0.partition_point(|(at, _)| *at < read.latest_effect_position());
+        let (_, divisor) = self.0[..invoked].last()?;
+        ((found - i128::from(init)).checked_rem(*divisor)? != 0).then(|| {
+            let text = format!(
+                "read returned {found}, but the counter starts at {init} and every add is a \
+                 multiple of {divisor}"
+            );
+            read.make_finding("unexpected", text)
+        })
     }
 }
 
@@ -81,9 +112,10 @@ pub(super) fn check_counter(
         let those = adds.iter().filter(|(_, amount)| amount.signum() == sign);
         let invoked =
             PrefixSums::of(those.clone().map(|(view, amount)| (view.op.invoke_position, *amount)));
+        let done = those.filter(|_| !history.allows_stale_reads());
         (
             invoked,
-            PrefixSums::of(those.map(|(view, amount)| (view.latest_effect_position(), *amount))),
+            PrefixSums::of(done.map(|(view, amount)| (view.latest_effect_position(), *amount))),
         )
     });
     let mut within = true;
@@ -100,9 +132,17 @@ pub(super) fn check_counter(
             // Without an explicit consistency level, a later `:final?` read could exempt this read
             // from the check.
             outcome.add_finding(Finding {
-                is_permanent: linear || view.op.is_final,
+                is_permanent: linear || view.op.is_final || history.allows_stale_reads(),
                 ..view.make_finding("out-of-bounds", text)
             });
+        }
+    }
+    if history.allows_stale_reads() && within {
+        let divisors = CommonDivisors::of(adds.iter().map(|(view, amount)| (*view, *amount)));
+        for (view, found) in &reads {
+            if let Some(finding) = divisors.check_read(view, (*found).into(), init) {
+                outcome.add_finding(finding);
+            }
         }
     }
     if reads.is_empty() {

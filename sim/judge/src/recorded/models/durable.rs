@@ -9,6 +9,7 @@ mod overwrites;
 
 use std::collections::BTreeSet;
 
+use super::counter::CommonDivisors;
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::counts;
@@ -128,7 +129,13 @@ impl DurabilityChecker<'_> {
                 reads.iter().any(|(read, _)| self.precedence.precedes(add, *read)),
             );
         }
+        let views = self.views;
+        let divisors =
+            CommonDivisors::of(adds.iter().map(|&(add, amount)| (&views[add], amount as i64)));
         for (read, found) in reads {
+            if let Some(finding) = divisors.check_read(&views[read], found, init) {
+                self.outcome.add_finding(finding);
+            }
             self.check_counter_read(read, found - i128::from(init), init, &adds);
         }
         Ok(())

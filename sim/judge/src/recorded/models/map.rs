@@ -6,7 +6,7 @@
 use super::{registers, txn};
 use crate::datum::Datum;
 use crate::history::{Action, Status};
-use crate::recorded::edn::{as_pair, collection_items};
+use crate::recorded::edn::{abbreviated_edn, as_pair, collection_items};
 use crate::recorded::order::{self, AtomicMapOp, ModelStep};
 use crate::recorded::view::{ConsistencyOutcome, OpView, ResolvedHistory};
 
@@ -51,7 +51,8 @@ pub(super) fn check_kv_with_ranges(
     let mut tasks = Vec::new();
     for view in views {
         if view.is_range_read() {
-            tasks.extend(range_read_step(view)?.map(|step| AtomicMapOp::new(view, vec![step])));
+            let range = parse_range_read(view)?;
+            tasks.extend(range.map(|range| AtomicMapOp::new(view, vec![range.to_step()])));
             continue;
         }
         let key =
@@ -79,7 +80,36 @@ pub(super) fn check_kv_with_ranges(
     Ok(())
 }
 
-fn range_read_step(view: &OpView<'_>) -> Result<Option<ModelStep>, String> {
+/// A range read that returned.
+pub(super) struct RangeRead<'a> {
+    pub from: &'a Datum,
+    to: &'a Datum,
+    /// The keys and values that it returned, sorted.
+    pub entries: Vec<(&'a Datum, &'a Datum)>,
+}
+
+impl RangeRead<'_> {
+    pub(super) fn contains(&self, key: &Datum) -> bool {
+        key >= self.from && (*self.to == Datum::Absent || key < self.to)
+    }
+
+    /// Finds an entry that no state of the map gives. Returns the anomaly, and what was found.
+    pub(super) fn find_malformed_entry(&self) -> Option<(&'static str, String)> {
+        if let Some((key, _)) = self.entries.iter().find(|(key, _)| !self.contains(key)) {
+            return Some(("unexpected", format!("key {} outside its range", abbreviated_edn(key))));
+        }
+        let twice = self.entries.windows(2).find(|pair| pair[0].0 == pair[1].0)?;
+        Some(("duplicate", format!("key {} twice", abbreviated_edn(twice[0].0))))
+    }
+
+    fn to_step(&self) -> ModelStep {
+        let entries = self.entries.iter().map(|&(key, value)| (key.clone(), value.clone()));
+        ModelStep::ExpectRange(self.from.clone(), self.to.clone(), entries.collect())
+    }
+}
+
+/// Parses a range read. Returns `None` if it has no result.
+pub(super) fn parse_range_read<'a>(view: &OpView<'a>) -> Result<Option<RangeRead<'a>>, String> {
     let wrong =
         || view.op.invalid_op_error("a range must take [from to] and return [[key value] ..]");
     let (from, to) = as_pair(view.input).ok_or_else(wrong)?;
@@ -87,9 +117,8 @@ fn range_read_step(view: &OpView<'_>) -> Result<Option<ModelStep>, String> {
     if !matches!(output, Datum::List(_) | Datum::Absent) {
         return Err(wrong());
     }
-    let entry = |entry| as_pair(entry).map(|(key, value)| (key.clone(), value.clone()));
-    let mut found: Vec<_> =
-        collection_items(output).iter().map(entry).collect::<Option<_>>().ok_or_else(wrong)?;
-    found.sort();
-    Ok(Some(ModelStep::ExpectRange(from.clone(), to.clone(), found)))
+    let mut entries: Vec<_> =
+        collection_items(output).iter().map(as_pair).collect::<Option<_>>().ok_or_else(wrong)?;
+    entries.sort();
+    Ok(Some(RangeRead { from, to, entries }))
 }

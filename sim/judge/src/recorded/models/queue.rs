@@ -4,8 +4,10 @@
 //! If no value is enqueued twice, most anomalies are found without a search: `unexpected`,
 //! `duplicate`, `reordered`, and `lost` for a value that was in the queue when it was found empty
 //! (Henzinger, Sezgin and Vafeiadis, Aspect-Oriented Linearizability Proofs, 2013). If there are
-//! none, the checker searches for a linearization, unless the consistency level is eventual. Not
-//! supported: at-least-once queues.
+//! none, the checker searches for a linearization, unless the consistency level is eventual.
+//!
+//! Finding the queue empty is the only result that just reads. With stale reads allowed, it is
+//! ignored, and there is no search. Not supported: at-least-once queues.
 
 use std::collections::BTreeMap;
 
@@ -58,6 +60,12 @@ pub(super) fn check_queue(
             _ => return view.unsupported_op_error("enqueue, dequeue, drain"),
         }
     }
+    if history.allows_stale_reads() {
+        let ignored = queue.empty_dequeues.drain(..);
+        let is_empty =
+            |view: &&OpView<'_>| view.output.map_or(&[][..], collection_items).is_empty();
+        outcome.skipped_reads += ignored.filter(is_empty).count() as u64;
+    }
     let ordered = history.options.consistency != Some(Consistency::Eventual);
     let mut found = queue.find_excess_dequeues();
     found.extend(queue.find_skipped_values(ordered));
@@ -66,7 +74,7 @@ pub(super) fn check_queue(
             queue.find_undrained_values().map(|finding| Finding { is_permanent: false, ..finding }),
         );
     }
-    if ordered && found.is_empty() {
+    if ordered && found.is_empty() && !history.allows_stale_reads() {
         order::check_linearizable(
             queue.linearization_tasks(),
             (&BTreeMap::new(), &Datum::Absent),

@@ -18,6 +18,9 @@ use crate::recorded::edn::abbreviated_edn;
 use crate::recorded::options::Consistency;
 use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
 
+const UNWRITTEN_VALUES_NOTE: &str =
+    "values that were read but that no transaction wrote (not treated as anomalies)";
+
 /// The transactions that wrote or read one value of a key.
 #[derive(Default)]
 struct VersionAccesses<'a> {
@@ -69,8 +72,7 @@ pub(super) fn check_rw_register(
             version.writers.iter().filter(not_failed).count() + usize::from(*value == init)
         };
         if key.iter().map(times).any(|times| times > 1) {
-            outcome.is_inconclusive = true;
-            outcome.add_remark(txn::REPEATED_VALUE_NOTE);
+            txn::skip_key(history, outcome);
             continue;
         }
         for (value, version) in key {
@@ -84,6 +86,10 @@ pub(super) fn check_rw_register(
         if txn::level_to_check(history) == Consistency::Linearizable {
             add_timed_version_edges(views, (name, init), key, &written, &mut timed);
         }
+    }
+    if history.allows_stale_reads() {
+        // That level reports them.
+        outcome.remark_counts.remove(UNWRITTEN_VALUES_NOTE);
     }
     txn::report_cycles(history, views, nodes, edges, timed, outcome);
     Ok(())
@@ -162,10 +168,7 @@ fn add_dependency_edges<'a>(
                 by
             }
             (None, Some(_)) => {
-                outcome.add_remark(
-                    "values that were read but that no transaction wrote (not treated as \
-                     anomalies)",
-                );
+                outcome.add_remark(UNWRITTEN_VALUES_NOTE);
                 *nodes += 1;
                 *nodes - 1
             }

@@ -4,7 +4,8 @@
 //! read to be invoked starts after that and lacks it, and no concurrent read has it. It is
 //! `unexpected` if it was never added, or all its adds failed. Earlier reads that miss it are
 //! stale. They are counted, but are violations only under linearizability, which also searches for
-//! a linearization. A read that returns an element twice is a `duplicate`.
+//! a linearization. A read that returns an element twice is a `duplicate`. With stale reads
+//! allowed, a read may miss any element, because each may be stored under a key of its own.
 //!
 //! Not modelled: removal.
 
@@ -101,6 +102,9 @@ pub(super) fn check_set(
                     format!("{} was read twice", abbreviated_edn(twice)),
                 ),
             );
+        }
+        if history.allows_stale_reads() {
+            continue;
         }
         let expected = known_present_at.iter().take_while(|(at, ..)| *at < view.op.invoke_position);
         let mut missing = expected.filter(|(.., element)| !found.contains(element));

@@ -16,9 +16,6 @@ use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory
 /// The maximum number of a key's unordered writers that get an edge from a reader that saw none of
 /// them.
 pub(super) const MAX_UNORDERED_WRITERS: usize = 32;
-/// The note for a skipped key.
-pub(super) const REPEATED_VALUE_NOTE: &str =
-    "keys skipped because the same value was written to them twice";
 /// The maximum number of a cycle's edges to report.
 const MAX_REPORTED_EDGES: usize = 24;
 
@@ -56,9 +53,22 @@ pub(super) fn parse_micro_ops<'a>(
     Ok(steps)
 }
 
-/// Returns the consistency level to check.
+/// Returns the isolation level to check.
 pub(super) fn level_to_check(history: &ResolvedHistory<'_>) -> Consistency {
-    history.options.consistency.unwrap_or(Consistency::Serializable)
+    match history.options.consistency {
+        // Stale reads add only `rw` edges, which this level ignores.
+        Some(Consistency::StaleReads) => Consistency::ReadCommitted,
+        level => level.unwrap_or(Consistency::Serializable),
+    }
+}
+
+/// Records that a key has no dependency edges, because a value was written to it twice.
+pub(super) fn skip_key(history: &ResolvedHistory<'_>, outcome: &mut ConsistencyOutcome) {
+    // With stale reads allowed, the key's reads are still compared with its writes.
+    if !history.allows_stale_reads() {
+        outcome.is_inconclusive = true;
+        outcome.add_remark("keys skipped because the same value was written to them twice");
+    }
 }
 
 /// Describes which properties are checked and which are not.

@@ -11,9 +11,9 @@ use crate::datum::Datum;
 use crate::history::{Action, Status};
 use crate::recorded::counts;
 use crate::recorded::edn::{abbreviated_edn, as_pair, collection_items};
-use crate::recorded::models::{registers, txn};
+use crate::recorded::models::written::{Overwrite, Unwritten, WrittenValues};
+use crate::recorded::models::{map, registers, txn};
 use crate::recorded::options::Model;
-use crate::recorded::view::OpView;
 
 /// An operation, and the value that it wrote, appended or read.
 type KeyAccess<'a> = (usize, &'a Datum);
@@ -49,12 +49,13 @@ impl<'a> DurabilityChecker<'a> {
         }
         for (i, view) in self.views.iter().enumerate() {
             if view.is_range_read() && view.op.is_final {
-                collect_range_accesses(i, view, &mut keys)?;
+                self.collect_range_accesses(i, &mut keys)?;
             }
         }
         for (key, accesses) in &keys {
             self.check_reads_of_writes(*key, accesses);
             self.check_reads_of_appends(*key, accesses);
+            self.check_no_phantom_elements(*key, accesses);
         }
         Ok(())
     }
@@ -175,8 +176,7 @@ impl<'a> DurabilityChecker<'a> {
         }
     }
 
-    /// Checks that each final read contains the appends that precede it, and no element that was
-    /// never appended.
+    /// Checks that each final read contains the appends that precede it.
     fn check_reads_of_appends(&mut self, key: Option<&Datum>, accesses: &KeyAccesses<'_>) {
         let KeyAccesses { writes, appends, final_reads } = accesses;
         let is_set = self.history.model == Model::Set;
@@ -219,58 +219,57 @@ impl<'a> DurabilityChecker<'a> {
                 let finding = self.lost_writes_finding(read, "lost", text, &lost);
                 self.outcome.add_finding(finding);
             }
-            if writes.is_empty() {
-                self.check_no_phantom_elements(key, (read, found), appends);
-            }
         }
         self.record_read_back_of_each(appends.iter().map(|(op, _)| *op), &covered);
     }
 
-    /// Each element that a final read found is initial or was appended.
-    fn check_no_phantom_elements(
-        &mut self,
-        key: Option<&Datum>,
-        access: KeyAccess<'_>,
-        appends: &[KeyAccess<'_>],
-    ) {
-        let (read, found) = access;
+    /// Each element that a final read found was written, and at least as often as it was found.
+    fn check_no_phantom_elements(&mut self, key: Option<&'a Datum>, accesses: &KeyAccesses<'a>) {
+        let is_list = matches!(self.history.model, Model::Set | Model::Log | Model::ListAppend);
+        if !is_list && accesses.appends.is_empty() {
+            return;
+        }
+        let views = self.views;
+        let overwrite =
+            |&(op, value): &KeyAccess<'a>| Overwrite { view: &views[op], value, expected: None };
+        let overwrites: Vec<Overwrite<'a>> = accesses.writes.iter().map(overwrite).collect();
+        let appends = accesses.appends.iter().map(|&(op, item)| (&views[op], item));
         let init = self.history.initial_value(key);
-        let appended = appends.iter().filter(|(append, _)| self.may_be_visible_to(*append, read));
-        let known: BTreeSet<&Datum> =
-            appended.map(|(_, value)| *value).chain(collection_items(init)).chain([init]).collect();
-        if let Some(unexpected) = collection_items(found).iter().find(|item| !known.contains(item))
-        {
-            let why = "which was never added, or only by a failed operation";
-            let text = format!(
-                "{} found the element {}, {why}",
-                describe_final_read(key),
-                abbreviated_edn(unexpected)
-            );
-            self.outcome.add_finding(self.views[read].make_finding("unexpected", text));
+        let written = WrittenValues::new(init, is_list, &overwrites, appends);
+        for &(read, found) in &accesses.final_reads {
+            let why = match written.explain(found, &views[read]) {
+                Ok(_) => continue,
+                // `check_reads_of_writes` reports a value without any base.
+                Err(Unwritten::Value(_)) if !matches!(found, Datum::Text(_)) => continue,
+                Err(why) => why,
+            };
+            let text = format!("{} found {}", describe_final_read(key), why.describe());
+            self.outcome.add_finding(views[read].make_finding(why.anomaly_name(), text));
         }
     }
-}
 
-/// A final range read is a read of every key in its range.
-fn collect_range_accesses<'a>(
-    i: usize,
-    view: &OpView<'a>,
-    keys: &mut AccessesByKey<'a>,
-) -> Result<(), String> {
-    let wrong = || view.op.invalid_op_error("expected [from to], with the result [[key value] ..]");
-    let (from, to) = as_pair(view.input).ok_or_else(wrong)?;
-    let Some(output) = view.output else { return Ok(()) };
-    let found: Option<BTreeMap<&Datum, &Datum>> =
-        collection_items(output).iter().map(as_pair).collect();
-    let found = found.ok_or_else(wrong)?;
-    for key in found.keys() {
-        keys.entry(Some(key)).or_default();
+    /// A final range read is a read of every key in its range.
+    fn collect_range_accesses(
+        &mut self,
+        i: usize,
+        keys: &mut AccessesByKey<'a>,
+    ) -> Result<(), String> {
+        let view = &self.views[i];
+        let Some(range) = map::parse_range_read(view)? else { return Ok(()) };
+        if let Some((name, found)) = range.find_malformed_entry() {
+            let text = format!("{} found {found}", describe_final_read(None));
+            self.outcome.add_finding(view.make_finding(name, text));
+        }
+        let found: BTreeMap<&Datum, &Datum> = range.entries.iter().copied().collect();
+        for key in found.keys() {
+            keys.entry(Some(key)).or_default();
+        }
+        for (key, accesses) in keys.range_mut(Some(range.from)..) {
+            let Some(key) = key.filter(|key| range.contains(key)) else { break };
+            accesses.final_reads.push((i, found.get(key).copied().unwrap_or(&Datum::Absent)));
+        }
+        Ok(())
     }
-    for (key, accesses) in keys.range_mut(Some(from)..) {
-        let Some(key) = key.filter(|key| *to == Datum::Absent || *key < to) else { break };
-        accesses.final_reads.push((i, found.get(key).copied().unwrap_or(&Datum::Absent)));
-    }
-    Ok(())
 }
 
 /// Whether appending to `base` can produce `found`.

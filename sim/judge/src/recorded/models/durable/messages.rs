@@ -1,7 +1,7 @@
 //! Durability of queues and kafka partitions. Reading consumes messages, so a message that any `ok`
 //! dequeue or poll delivered counts as read back. One that was never delivered is lost if the final
 //! reads should have reached it. A later delivery would undo that, so these findings hold only at
-//! the end of a history.
+//! the end of a history. A final read must not deliver a message more often than it was sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::history::Status;
 use crate::kafka::Action;
 use crate::recorded::edn::{abbreviated_edn, collection_items};
 use crate::recorded::models::partitions;
-use crate::recorded::view::Finding;
+use crate::recorded::view::{Finding, OpView};
 
 /// The operations on a queue. Failed operations are left out.
 #[derive(Default)]
@@ -59,25 +59,31 @@ impl<'a> DurabilityChecker<'a> {
     pub(super) fn check_queue(&mut self) -> Result<(), String> {
         let QueueOps {
             mut enqueues,
-            deliveries,
+            mut deliveries,
             emptying_final_reads,
             max_indeterminate_taken,
             non_final_indeterminate,
         } = self.collect_queue_ops()?;
-        let mut first_call = BTreeMap::new();
+        let mut enqueued_at: BTreeMap<&Datum, Vec<i64>> = BTreeMap::new();
         for enqueue in enqueues.iter().map(|i| &self.views[*i]) {
-            first_call.entry(enqueue.input).or_insert(enqueue.op.invoke_position);
+            enqueued_at.entry(enqueue.input).or_default().push(enqueue.op.invoke_position);
         }
         let mut unclaimed: BTreeMap<&Datum, usize> = BTreeMap::new();
+        deliveries.sort_by_key(|(i, _)| self.precedence.completed_at[*i]);
         for (i, value) in deliveries {
-            *unclaimed.entry(value).or_default() += 1;
+            let delivered = unclaimed.entry(value).or_default();
+            *delivered += 1;
             let view = &self.views[i];
-            if view.op.is_final
-                && first_call.get(value).is_none_or(|call| *call > view.latest_effect_position())
-            {
-                let text = format!("{} was dequeued and never enqueued", abbreviated_edn(value));
-                self.outcome.add_finding(view.make_finding("unexpected", text));
-            }
+            let (name, why) = match count_before(enqueued_at.get(value), view) {
+                _ if !view.op.is_final => continue,
+                0 => ("unexpected", "and never enqueued"),
+                enqueued if enqueued < *delivered => {
+                    ("duplicate", "more often than it was enqueued")
+                }
+                _ => continue,
+            };
+            let text = format!("{} was dequeued {why}", abbreviated_edn(value));
+            self.outcome.add_finding(view.make_finding(name, text));
         }
         enqueues.retain(|i| self.views[*i].status == Status::Ok);
         enqueues.sort_by_key(|i| self.precedence.completed_at[*i]);
@@ -119,7 +125,48 @@ impl<'a> DurabilityChecker<'a> {
         Ok(())
     }
 
+    /// Each record of a final poll was sent, and at least as often as it has offsets.
+    fn check_final_polls_were_sent(&mut self) -> Result<(), String> {
+        let mut sent_at: BTreeMap<(String, Datum), Vec<i64>> = BTreeMap::new();
+        let mut polls = Vec::new();
+        for view in self.views.iter().filter(|view| view.status != Status::Fail) {
+            for action in partitions::parse_kafka_actions(view)? {
+                match action {
+                    Action::Send(partition, value, _) => {
+                        sent_at.entry((partition, value)).or_default().push(view.op.invoke_position)
+                    }
+                    Action::Poll(records) if view.op.is_final && view.status == Status::Ok => {
+                        polls.push((view, records));
+                    }
+                    Action::Poll(_) => {}
+                }
+            }
+        }
+        polls.sort_by_key(|(view, _)| view.return_position);
+        let mut offsets: BTreeMap<(String, Datum), BTreeSet<i64>> = BTreeMap::new();
+        for (view, records) in polls {
+            for (partition, offset, value) in records {
+                let record = (partition, value);
+                let offsets = offsets.entry(record.clone()).or_default();
+                offsets.insert(offset);
+                let (name, why) = match count_before(sent_at.get(&record), view) {
+                    0 => ("unsent", "but had not been sent"),
+                    sent if sent < offsets.len() => {
+                        ("duplicate", "and has more offsets than sends")
+                    }
+                    _ => continue,
+                };
+                let (partition, value) = record;
+                let value = abbreviated_edn(&value);
+                let text = format!("{value} was polled at {partition}@{offset} {why}");
+                self.outcome.add_finding(view.make_finding(name, text));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn check_kafka(&mut self) -> Result<(), String> {
+        self.check_final_polls_were_sent()?;
         let mut sends = Vec::new();
         let mut final_polls = Vec::new();
         let mut polled = BTreeSet::new();
@@ -166,4 +213,9 @@ impl<'a> DurabilityChecker<'a> {
         }
         Ok(())
     }
+}
+
+/// How many of the ascending `invocations` precede the return of `view`.
+fn count_before(invocations: Option<&Vec<i64>>, view: &OpView<'_>) -> usize {
+    invocations.map_or(0, |all| all.partition_point(|at| *at < view.latest_effect_position()))
 }
