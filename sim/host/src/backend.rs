@@ -339,6 +339,11 @@ pub trait Backend: Send + Sync + 'static {
         let _ = thread;
         None
     }
+    /// See [`crate::Host::set_thread_inspector`].
+    #[doc(hidden)]
+    fn set_thread_inspector(&self, inspector: crate::program::ThreadInspector) {
+        drop(inspector);
+    }
     /// The virtual time of the run, if one is in progress.
     fn virtual_time_ns(&self) -> Option<u64> {
         None

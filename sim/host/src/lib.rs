@@ -247,6 +247,12 @@ impl Host {
         self.backend.thread_hold(thread)
     }
 
+    /// Lets the simulator list this host's blocked threads when it reports a liveness failure.
+    #[doc(hidden)]
+    pub fn set_thread_inspector(&self, inspector: program::ThreadInspector) {
+        self.backend.set_thread_inspector(inspector);
+    }
+
     /// The virtual time of the run in nanoseconds, as traces show it. Unlike the host's clocks, no
     /// fault affects it. Returns `None` after the run has ended, and on a real machine.
     pub fn virtual_time_ns(&self) -> Option<u64> {

@@ -17,6 +17,10 @@ pub enum NoteKind {
     Unchecked,
     /// What a power loss dropped that made the run fail. The lines after the first name callers.
     PowerLoss,
+    /// The threads that were blocked when a liveness check gave up, one per line after the first.
+    Blocked,
+    /// A likely bug that does not fail the run.
+    Warning,
 }
 
 impl NoteKind {
@@ -29,6 +33,8 @@ impl NoteKind {
             NoteKind::ReplayRisk => "replay_risk",
             NoteKind::Unchecked => "unchecked",
             NoteKind::PowerLoss => "power_loss",
+            NoteKind::Blocked => "blocked",
+            NoteKind::Warning => "warning",
         }
     }
 }

@@ -192,12 +192,13 @@ pub fn parse_keyword(text: &str, allowed: &'static str) -> Result<&'static str, 
     Err(format!("`{text}` is not one of {}{hint}", allowed.replace('|', ", ")))
 }
 
-/// A boolean is written as `on` or `off`.
+/// A boolean is written as `on` or `off`, or as TOML's `true` or `false`.
 impl Setting for bool {
     const KIND: &'static str = "word";
     const WORDS: &'static str = "on|off";
     fn parse(text: &str, _: &'static str) -> Result<Self, String> {
-        parse_keyword(text, Self::WORDS).map(|word| word == "on")
+        let toml_boolean = text.trim().parse();
+        toml_boolean.or_else(|_| parse_keyword(text, Self::WORDS).map(|word| word == "on"))
     }
     fn show(&self) -> String {
         (if *self { "on" } else { "off" }).to_string()

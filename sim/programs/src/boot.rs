@@ -17,6 +17,7 @@ use send_wrapper::SendWrapper;
 use crate::Program;
 use crate::abi::{SigInfo, Signal, WaitStatus};
 use crate::context::Context;
+use crate::debug::blocked;
 use crate::fd::{Listener, OutputLine};
 use crate::launch::Launch;
 use crate::machine::Machine;
@@ -117,11 +118,19 @@ impl Boot {
         let clocks = Clocks { host: host.clock(), boot_time };
         let tasks = Rc::<Tasks>::default();
         let vfs = Vfs::mount(&host, launch, &tmpfs)?;
-        let network = Network::new(host.clone(), tasks.clone(), ports, launch.program.framed);
+        let network = Network::new(
+            host.clone(),
+            tasks.clone(),
+            ports,
+            launch.program.framed,
+            launch.contacts.clone(),
+        );
         let program = launch.with_simulated_paths(launch.program.clone());
         let mut machine = Machine::new(host, program, clocks, tasks, vfs, network, boot_id)?;
         machine.ignored_assertions = launch.ignored_assertions.clone();
-        Ok(Boot { machine: Rc::new(machine), tmpfs })
+        let machine = Rc::new(machine);
+        machine.host.set_thread_inspector(blocked::inspector(&machine));
+        Ok(Boot { machine, tmpfs })
     }
 
     async fn run(&self, first: &Rc<Process>, sidecars: &[Rc<Process>]) -> io::Result<Exit> {

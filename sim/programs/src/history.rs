@@ -86,6 +86,11 @@ pub enum HistoryEvent {
         /// Whether it reads back after the final fault.
         is_final: bool,
     },
+    /// The client starts anew in the phase `load`, to test whether the cluster serves it.
+    ProbeStarted {
+        /// Whether the read-back is over, so that its writes are not read back.
+        is_after_read_back: bool,
+    },
     /// The command or phase ended on its own. A run without this event was killed.
     RunExited {
         /// Its exit code.
@@ -145,7 +150,7 @@ impl Event for HistoryEvent {
 
     fn word(&self) -> &'static str {
         match self {
-            HistoryEvent::RunStarted { .. } => "client_started",
+            HistoryEvent::RunStarted { .. } | HistoryEvent::ProbeStarted { .. } => "client_started",
             HistoryEvent::RunExited { .. } => "client_exited",
             HistoryEvent::Invoked { .. } => "client_invoked",
             HistoryEvent::Completed { .. } | HistoryEvent::Reported { .. } => "client_completed",
@@ -157,6 +162,7 @@ impl Event for HistoryEvent {
         match self {
             HistoryEvent::RunStarted { is_final: false } => "starts its workload".to_string(),
             HistoryEvent::RunStarted { is_final: true } => "starts to read back".to_string(),
+            HistoryEvent::ProbeStarted { .. } => "starts as a new client".to_string(),
             HistoryEvent::RunExited { code } => format!("exits with {code}"),
             HistoryEvent::Invoked { request, .. } => format!("invokes {}", request.describe()),
             HistoryEvent::Completed { request, kind, output, .. }
@@ -175,6 +181,9 @@ impl Event for HistoryEvent {
         };
         match self {
             HistoryEvent::RunStarted { is_final } => facts.num(u64::from(*is_final)),
+            HistoryEvent::ProbeStarted { is_after_read_back } => {
+                facts.num(2 + u64::from(*is_after_read_back))
+            }
             HistoryEvent::RunExited { code } => facts.num(*code as u64),
             HistoryEvent::Invoked { id, request } => {
                 note(facts, request);
@@ -194,6 +203,7 @@ impl Event for HistoryEvent {
     fn weight(&self) -> EventWeight {
         match self {
             HistoryEvent::RunStarted { .. }
+            | HistoryEvent::ProbeStarted { .. }
             | HistoryEvent::RunExited { .. }
             | HistoryEvent::Rejected { .. } => EventWeight::Fine,
             _ => EventWeight::Detail,

@@ -83,6 +83,12 @@ pub use node::{
 };
 pub use syscall::table::markdown as syscall_table;
 
+/// What only Wavetank's own crates use. It may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::net::contacts::{ServerContacts, ServerWait};
+}
+
 /// A callback for each line that a program prints. Returns `true` to keep the line out of the
 /// timeline.
 pub type Hears = Arc<dyn Fn(&str) -> bool + Send + Sync>;

@@ -2,6 +2,7 @@
 //! [`DebugOptions`] to the run. Nothing here changes the run or its digest.
 
 pub mod backtrace;
+pub mod blocked;
 mod core_file;
 pub mod crash;
 mod debugger;

@@ -152,6 +152,11 @@ impl Epoll {
         events
     }
 
+    /// The files that the instance watches.
+    pub fn watched_files(&self) -> Vec<Rc<OpenFile>> {
+        self.interests.borrow().values().filter_map(|interest| interest.file.upgrade()).collect()
+    }
+
     pub fn has_events(&self) -> bool {
         let interests = self.interests.borrow();
         let ready_list = self.ready_list.borrow();

@@ -24,6 +24,7 @@ pub use project::{PROJECT_MOUNT, Project};
 pub use shebang::Shebang;
 
 use crate::companions::Companions;
+use crate::net::contacts::ServerContacts;
 use crate::{Journal, Program};
 use copy::Fidelity;
 
@@ -122,6 +123,7 @@ pub struct Launch {
     pub(crate) scratch_disk: Option<SharedFileSystem>,
     pub(crate) companions: Companions,
     pub(crate) ignored_assertions: LinePattern,
+    pub(crate) contacts: Option<ServerContacts>,
 }
 
 impl Launch {
@@ -161,7 +163,14 @@ impl Launch {
             scratch_disk: None,
             companions: Companions::default(),
             ignored_assertions: LinePattern::default(),
+            contacts: None,
         }
+    }
+
+    /// Records in `contacts` how other hosts answer the program.
+    #[doc(hidden)]
+    pub fn record_contacts(&mut self, contacts: &ServerContacts) {
+        self.contacts = Some(contacts.clone());
     }
 
     pub(crate) fn effective_crash_model(&self) -> CrashModel {

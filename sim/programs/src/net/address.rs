@@ -40,6 +40,12 @@ pub fn host_with_ip(ip: IpAddr) -> Option<String> {
     }
 }
 
+/// Formats an address with the name of its host, as in `n2:7000`.
+pub fn format_endpoint(address: SocketAddr) -> String {
+    let host = host_with_ip(address.ip());
+    host.map_or(address.to_string(), |host| format!("{host}:{}", address.port()))
+}
+
 /// The content of `/etc/hosts` on the host `own_name`.
 pub fn hosts_file(own_name: &str, members: &Members) -> String {
     let others =

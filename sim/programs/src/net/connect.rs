@@ -12,6 +12,7 @@ use filesystem::FileType;
 use host::Addr;
 
 use super::address::{destination, host_with_ip};
+use super::contacts::Contact;
 use super::listen::free_slots;
 use super::ports::UnixName;
 use super::socket::State;
@@ -225,11 +226,12 @@ impl Socket {
             Some(host) => {
                 let net = network.host.net();
                 let source_port = self.local_inet().port();
+                let contact = network.contacts.as_ref().map(|log| log.connect(&network.host, to));
                 network.tasks.spawn(async move {
                     let result = net
                         .dial_from(source_port, &Addr(format!("{host}:{}", to.port())), timeout)
                         .await;
-                    socket.upgrade().inspect(|socket| socket.on_dial_result(to, result));
+                    socket.upgrade().inspect(|socket| socket.on_dial_result(to, result, contact));
                 })
             }
             None if self.try_connect_locally(to) => return Ok(()),
@@ -237,7 +239,7 @@ impl Socket {
                 network.tasks.spawn(retransmit_local_syn(socket, network.host.clock(), to, timeout))
             }
         };
-        self.state.replace(State::Connecting { _attempt: Rc::new(attempt) });
+        self.state.replace(State::Connecting { to, _attempt: Rc::new(attempt) });
         Ok(())
     }
 
@@ -251,7 +253,12 @@ impl Socket {
         true
     }
 
-    fn on_dial_result(&self, to: SocketAddr, result: std::io::Result<host::Conn>) {
+    fn on_dial_result(
+        &self,
+        to: SocketAddr,
+        result: std::io::Result<host::Conn>,
+        contact: Option<Contact>,
+    ) {
         match result {
             Ok(conn) => {
                 self.peer.replace(Some(Address::Inet(to)));
@@ -259,6 +266,7 @@ impl Socket {
                     self,
                     conn,
                     self.network.is_framed,
+                    contact,
                 )));
                 self.apply_options();
                 self.waiters.notify();

@@ -224,7 +224,7 @@ impl Network {
             .unwrap_or(UNNAMED_PEER_PORTS.start() + unnamed_offset as u16);
         let peer = SocketAddr::from((ip_of_host(conn.peer()), peer_port));
         let child = listener.new_child(Address::Inet(local), Address::Inet(peer));
-        child.state.replace(State::Connected(tcp::open_stream(&child, conn, false)));
+        child.state.replace(State::Connected(tcp::open_stream(&child, conn, false, None)));
         listener.enqueue(child);
     }
 

@@ -8,6 +8,7 @@
 pub mod address;
 mod ancillary;
 mod connect;
+pub mod contacts;
 mod datagram;
 pub mod interfaces;
 mod listen;
@@ -32,6 +33,7 @@ pub use ports::PortHistory;
 pub use socket::{Incoming, Outgoing, Preview, Socket};
 
 use crate::sched::Tasks;
+use contacts::ServerContacts;
 use listen::PortListeners;
 use ports::Ports;
 use udp::UdpReceiver;
@@ -49,6 +51,8 @@ pub struct Network {
     udp_receivers: RefCell<BTreeMap<u16, UdpReceiver>>,
     /// Whether the peers are Wavetank's own nodes, which exchange length-prefixed messages.
     is_framed: bool,
+    /// Set for a client's command.
+    contacts: Option<ServerContacts>,
     next_socket_id: Cell<u64>,
 }
 
@@ -58,7 +62,13 @@ impl Network {
         self.tcp_listeners.borrow().contains_key(&port)
     }
 
-    pub fn new(host: Host, tasks: Rc<Tasks>, history: PortHistory, is_framed: bool) -> Rc<Network> {
+    pub fn new(
+        host: Host,
+        tasks: Rc<Tasks>,
+        history: PortHistory,
+        is_framed: bool,
+        contacts: Option<ServerContacts>,
+    ) -> Rc<Network> {
         Rc::new(Network {
             ip: address::ip_of_host(host.name()),
             ports: Ports::new(host.clock(), history),
@@ -68,6 +78,7 @@ impl Network {
             host,
             tasks,
             is_framed,
+            contacts,
         })
     }
 

@@ -1,8 +1,10 @@
 //! A socket, and the operations that are the same for streams and datagrams.
 
 use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
 use std::rc::Rc;
 
+use super::address::format_endpoint;
 use super::ancillary::ControlMessage;
 use super::datagram::DatagramState;
 use super::listen::AcceptQueue;
@@ -25,6 +27,7 @@ pub(super) enum State {
     Listening(Rc<AcceptQueue>),
     /// Closing the socket cancels the attempt.
     Connecting {
+        to: SocketAddr,
         _attempt: Rc<TaskGuard>,
     },
     Connected(Rc<Stream>),
@@ -126,6 +129,20 @@ impl Socket {
 
     pub fn local_address(&self) -> Address {
         self.local.borrow().clone()
+    }
+
+    /// Names the socket's peer for a report, or else its own port.
+    pub fn describe(&self) -> String {
+        let protocol = if self.is_datagram() { "UDP" } else { "TCP" };
+        let peer = self.peer.borrow().as_ref().and_then(Address::as_inet);
+        match (self.state(), peer, self.local_address().as_inet()) {
+            (_, _, None) if self.is_unix() => "Unix socket".to_string(),
+            (_, _, None) => "netlink socket".to_string(),
+            (State::Connecting { to, .. }, ..) => format!("connecting to {}", format_endpoint(to)),
+            (State::Listening(_), _, Some(local)) => format!("listening on port {}", local.port()),
+            (_, Some(peer), _) => format!("{protocol} peer {}", format_endpoint(peer)),
+            (_, None, Some(local)) => format!("{protocol} port {}", local.port()),
+        }
     }
 
     pub fn peer_address(&self) -> SysResult<Address> {

@@ -18,6 +18,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use host::tcp::{TcpSetting, TcpSocket};
 use host::{Conn, Receiver, Sender};
 
+use super::contacts::Contact;
 use super::stream::{Stream, Transport};
 use super::{IO_CLASS, Socket};
 use crate::sched::{LocalFuture, TaskGuard, WaitQueue};
@@ -38,11 +39,19 @@ pub(super) struct TcpConnection {
     send_buffer: Rc<SendBuffer>,
     /// For a framed connection, the start of a message whose end has not been written yet.
     partial_message: Option<RefCell<BytesMut>>,
+    /// Set for the connections of a client's command.
+    contact: Option<Box<Contact>>,
     _tasks: [TaskGuard; 2],
 }
 
 /// Creates the stream of a socket whose connection to another host has been established.
-pub(super) fn open_stream(socket: &Socket, conn: Conn, is_framed: bool) -> Rc<Stream> {
+pub(super) fn open_stream(
+    socket: &Socket,
+    conn: Conn,
+    is_framed: bool,
+    contact: Option<Contact>,
+) -> Rc<Stream> {
+    contact.iter().for_each(Contact::on_established);
     let stream = Stream::new(socket);
     let tcp_socket = conn.tcp_socket();
     let (sender, receiver) = conn.split();
@@ -56,6 +65,7 @@ pub(super) fn open_stream(socket: &Socket, conn: Conn, is_framed: bool) -> Rc<St
             sender: RefCell::new(Some(sender)),
             send_buffer,
             partial_message: is_framed.then(RefCell::default),
+            contact: contact.map(Box::new),
             _tasks: [tasks.spawn(receiving), tasks.spawn(sending)],
         })
     });
@@ -72,6 +82,7 @@ impl TcpConnection {
     }
 
     pub fn send(&self, mut data: Bytes) {
+        self.contact.iter().for_each(|contact| contact.on_request());
         if let Some(partial) = &self.partial_message {
             let mut partial = partial.borrow_mut();
             partial.extend_from_slice(&data);
@@ -157,6 +168,9 @@ async fn receive_data(stream: &Weak<Stream>, receiver: &mut Receiver, is_framed:
         let Ok(message) = receiver.recv().await else { return };
         let Some(stream) = stream.upgrade() else { return };
         let Some(message) = message else { return stream.on_fin() };
+        if let Some(contact) = stream.remote().and_then(|tcp| tcp.contact.as_ref()) {
+            contact.on_reply(message.parts().next().map_or(&[], |part| &part[..]));
+        }
         let prefix =
             is_framed.then(|| Bytes::copy_from_slice(&(message.len() as u32).to_be_bytes()));
         for part in

@@ -80,6 +80,7 @@ impl UdpLinks {
         data: &[u8],
     ) -> SysResult {
         let peer = host_with_ip(to.ip()).ok_or(Errno::ENETUNREACH)?;
+        network.contacts.iter().for_each(|log| log.on_datagram_sent(to));
         let datagram = Bytes::from([&from_port.to_be_bytes(), data].concat());
         let mut links = self.0.borrow_mut();
         if links.get(&to).is_some_and(|link| link.borrow_mut().try_send(&datagram)) {
@@ -169,8 +170,10 @@ async fn receive_from_link(network: Rc<Network>, port: u16, conn: Conn) {
         let Some(from_port) = message.first_chunk().map(|port| u16::from_be_bytes(*port)) else {
             continue;
         };
+        let from = (peer_ip, from_port).into();
+        network.contacts.iter().for_each(|log| log.on_datagram_received(from));
         network.deliver_udp(
-            (peer_ip, from_port).into(),
+            from,
             (network.ip, port).into(),
             IpHeader::with_defaults(network.ip.into()),
             message.slice(2..),

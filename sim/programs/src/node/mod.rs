@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use filesystem::device::Device;
+use host::program::ProgramExit;
 use host::{Host, Members, NoteKind};
 
 pub use output::RoleEvent;
@@ -118,7 +119,7 @@ impl Node<'_> {
         }
         let code = exit.status.shell_code();
         self.host.emit(ProgramEvent::Ended { code });
-        let quote = watcher.lock().unwrap_or_else(PoisonError::into_inner).quote_for_exit();
+        let last_line = watcher.lock().unwrap_or_else(PoisonError::into_inner).last_line();
         // The code and the signal are one word, so the signal does not change the kind of failure.
         let status = match exit.status {
             WaitStatus::Killed(signal) => format!("{code}/{signal}"),
@@ -128,7 +129,9 @@ impl Node<'_> {
         if subject != SERVER {
             self.host.emit(ProgramEvent::Stuck { why: format!("{subject} exited with {status}") });
         }
-        Err(io::Error::other(format!("{subject} exited with {status}{quote}")))
+        let is_deliberate =
+            matches!(exit.status, WaitStatus::Exited(_) | WaitStatus::Killed(Signal::SIGABRT));
+        Err(io::Error::other(ProgramExit { subject, status, last_line, is_deliberate }))
     }
 
     /// Prepares a command with the host's environment and working directory.

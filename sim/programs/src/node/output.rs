@@ -125,9 +125,9 @@ impl OutputWatcher {
         self.last_line = line.chars().take(QUOTED_CHARS_MAX).collect();
     }
 
-    /// The line that best explains an exit, after a colon, or nothing.
-    pub fn quote_for_exit(&self) -> String {
-        if self.last_line.is_empty() { String::new() } else { format!(": {}", self.last_line) }
+    /// The line that best explains an exit. It may be empty.
+    pub fn last_line(&self) -> String {
+        self.last_line.clone()
     }
 
     fn role_event(&self, line: &str) -> Option<RoleEvent> {

@@ -24,7 +24,7 @@ use host::Rng;
 pub use address_space::AddressSpace;
 pub use limits::Limits;
 pub use sanitizer::SanitizerOutput;
-pub use thread::{NAME_BYTES_MAX, Thread};
+pub use thread::{NAME_BYTES_MAX, SyscallInProgress, Thread};
 
 use crate::abi::{Fd, OpenFlags, Pid, Signal, SysResult, WaitStatus};
 use crate::assertions::AssertionOutput;

@@ -12,10 +12,19 @@ use crate::abi::{Pid, Ptr, SigSet};
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
 use crate::syscall::fast_path::RecentFiles;
-use crate::tracer::Tracee;
+use crate::tracer::{SyscallArgs, Tracee};
 
 /// `TASK_COMM_LEN`, without the NUL.
 pub const NAME_BYTES_MAX: usize = 15;
+
+/// A syscall that has not returned.
+#[derive(Clone, Copy)]
+pub struct SyscallInProgress {
+    pub number: u64,
+    pub args: SyscallArgs,
+    /// The virtual time at which it began.
+    pub since_ns: u64,
+}
 
 pub struct Thread {
     pub tid: Pid,
@@ -27,6 +36,7 @@ pub struct Thread {
     pub clear_child_tid: Cell<Ptr<u32>>,
     pub robust_list: Cell<Ptr<robust_list_head>>,
     pub cpu_time: Cell<Duration>,
+    pub syscall_in_progress: Cell<Option<SyscallInProgress>>,
 
     /// Notified when the thread should look again at whatever it waits for, as after a signal.
     pub wakeups: Rc<WaitQueue>,
@@ -72,6 +82,7 @@ impl Thread {
             clear_child_tid: Cell::new(Ptr::NULL),
             robust_list: Cell::new(Ptr::NULL),
             cpu_time: Cell::default(),
+            syscall_in_progress: Cell::new(None),
             wakeups: Rc::default(),
             temporary_mask: Cell::new(None),
             awaited_signals: Cell::default(),

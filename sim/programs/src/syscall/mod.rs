@@ -32,6 +32,7 @@ use syscalls::Sysno;
 use crate::abi::{Errno, SysResult};
 use crate::context::Context;
 use crate::event::ProgramEvent;
+use crate::process::SyscallInProgress;
 use crate::sched::holds;
 use crate::tracer::{Resume, SyscallArgs};
 use strace::Tracer;
@@ -51,10 +52,13 @@ pub fn dispatch(ctx: &Context) {
     if ctx.machine.vfs.is_crash_test {
         ctx.machine.vfs.mappings.collect_on_disk(&ctx.machine);
     }
+    let since_ns = ctx.machine.host.virtual_time_ns().unwrap_or_default();
+    ctx.thread.syscall_in_progress.set(Some(SyscallInProgress { number, args, since_ns }));
     let caller = ctx.clone();
     let syscall = async move {
         holds::before_syscall(&caller, number).await;
         let result = observe(&caller, number, args, execute(&caller, number, args)).await;
+        caller.thread.syscall_in_progress.set(None);
         caller.add_cpu_time(SYSCALL_CPU_TIME);
         holds::after_syscall(&caller, number).await;
         match result {

@@ -1,0 +1,210 @@
+//! Follows whether the servers answer one run of a client's command. When the command fails, this
+//! tells a server that is down from one that answers without the data.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use host::Host;
+
+use super::address::format_endpoint;
+
+/// A request is unanswered if its connection is closed this long after it. Protocols end with
+/// messages that get no reply, such as PostgreSQL's `Terminate`, but then close immediately.
+const REPLY_WAIT_MIN_NS: u64 = 200_000_000;
+
+/// How a server responded last.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Response {
+    NoConnection,
+    NoReply,
+    /// It replied with this status that it is not available.
+    Unavailable(String),
+    Reply,
+}
+
+struct Connection {
+    server: SocketAddr,
+    /// When the client sent the last data, or the SYN, if the server has not responded since.
+    waiting_since_ns: Option<u64>,
+    has_had_reply: bool,
+}
+
+#[derive(Default)]
+struct Contacts {
+    last_responses: BTreeMap<SocketAddr, Response>,
+    connections: BTreeMap<u64, Connection>,
+    next_connection_id: u64,
+    longest_wait: Option<ServerWait>,
+}
+
+/// A time in which a client waited for a server.
+#[derive(Clone, Debug)]
+pub struct ServerWait {
+    /// The server's host and port.
+    pub server: String,
+    /// The length of the wait so far.
+    pub waited_ns: u64,
+}
+
+/// The exchanges of one run of a client's command with other hosts.
+#[derive(Clone, Default)]
+pub struct ServerContacts(Arc<Mutex<Contacts>>);
+
+impl ServerContacts {
+    fn lock(&self) -> MutexGuard<'_, Contacts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Describes a server that did not serve the command's last request to it, if there is one.
+    pub fn unanswered(&self) -> Option<String> {
+        self.lock().last_responses.iter().find_map(|(server, response)| {
+            let server = format_endpoint(*server);
+            match response {
+                Response::NoConnection => Some(format!("{server} accepts no connection")),
+                Response::NoReply => Some(format!("{server} does not reply")),
+                Response::Unavailable(status) => Some(format!("{server} replies `{status}`")),
+                Response::Reply => None,
+            }
+        })
+    }
+
+    /// Whether any server answered the command's last request to it.
+    pub fn is_any_answering(&self) -> bool {
+        self.lock().last_responses.values().any(|response| *response == Response::Reply)
+    }
+
+    /// The oldest request that has no reply at `now_ns`.
+    pub fn current_wait(&self, now_ns: u64) -> Option<ServerWait> {
+        let contacts = self.lock();
+        let waits = contacts.connections.values();
+        let waits = waits.filter_map(|it| Some((it.waiting_since_ns?, it.server)));
+        let (since_ns, server) = waits.min()?;
+        Some(ServerWait { server: format_endpoint(server), waited_ns: now_ns - since_ns })
+    }
+
+    /// The longest wait that has ended since the last call.
+    pub fn take_longest_wait(&self) -> Option<ServerWait> {
+        self.lock().longest_wait.take()
+    }
+
+    /// Records that the client sends a SYN.
+    pub(super) fn connect(&self, host: &Host, server: SocketAddr) -> Contact {
+        let mut contacts = self.lock();
+        let id = contacts.next_connection_id;
+        contacts.next_connection_id += 1;
+        let waiting_since_ns = host.virtual_time_ns();
+        let connection = Connection { server, waiting_since_ns, has_had_reply: false };
+        contacts.connections.insert(id, connection);
+        contacts.last_responses.insert(server, Response::NoConnection);
+        Contact { contacts: self.clone(), host: host.clone(), id, server }
+    }
+
+    pub(super) fn on_datagram_sent(&self, server: SocketAddr) {
+        self.lock().last_responses.insert(server, Response::NoReply);
+    }
+
+    pub(super) fn on_datagram_received(&self, server: SocketAddr) {
+        self.lock().last_responses.insert(server, Response::Reply);
+    }
+}
+
+/// One connection, from its SYN until it is dropped.
+pub(super) struct Contact {
+    contacts: ServerContacts,
+    host: Host,
+    id: u64,
+    server: SocketAddr,
+}
+
+impl Contact {
+    /// Ends the connection's wait, and returns its length if there was one.
+    fn end_wait(&self, contacts: &mut Contacts) -> Option<u64> {
+        let since_ns = contacts.connections.get_mut(&self.id)?.waiting_since_ns.take()?;
+        let waited_ns = self.host.virtual_time_ns()? - since_ns;
+        if contacts.longest_wait.as_ref().is_none_or(|longest| longest.waited_ns < waited_ns) {
+            let server = format_endpoint(self.server);
+            contacts.longest_wait = Some(ServerWait { server, waited_ns });
+        }
+        Some(waited_ns)
+    }
+
+    pub fn on_established(&self) {
+        let mut contacts = self.contacts.lock();
+        self.end_wait(&mut contacts);
+        // The kernel accepts connections even for a process that hangs.
+        contacts.last_responses.insert(self.server, Response::NoReply);
+    }
+
+    pub fn on_request(&self) {
+        if let Some(connection) = self.contacts.lock().connections.get_mut(&self.id) {
+            connection.waiting_since_ns = self.host.virtual_time_ns();
+        }
+    }
+
+    pub fn on_reply(&self, data: &[u8]) {
+        let mut contacts = self.contacts.lock();
+        let was_waiting = self.end_wait(&mut contacts).is_some();
+        let Some(connection) = contacts.connections.get_mut(&self.id) else { return };
+        let is_first = !std::mem::replace(&mut connection.has_had_reply, true);
+        // Only the start of a reply has its status.
+        if was_waiting || is_first {
+            let response = unavailable_status(data).map_or(Response::Reply, Response::Unavailable);
+            contacts.last_responses.insert(self.server, response);
+        }
+    }
+}
+
+impl Drop for Contact {
+    fn drop(&mut self) {
+        let mut contacts = self.contacts.lock();
+        let has_given_up = self.end_wait(&mut contacts).is_some_and(|ns| ns >= REPLY_WAIT_MIN_NS);
+        let connection = contacts.connections.remove(&self.id);
+        if has_given_up && connection.is_some_and(|connection| connection.has_had_reply) {
+            contacts.last_responses.insert(self.server, Response::NoReply);
+        }
+    }
+}
+
+/// Returns the status if `reply` starts with the standard way of HTTP, Redis or PostgreSQL to say
+/// that the service is not available.
+fn unavailable_status(reply: &[u8]) -> Option<String> {
+    const STATUS_BYTES_MAX: usize = 64;
+    let start = String::from_utf8_lossy(&reply[..reply.len().min(STATUS_BYTES_MAX)]);
+    let mut words = start.split_whitespace();
+    match (words.next()?, words.next()) {
+        ("HTTP/1.0" | "HTTP/1.1", Some(code @ ("502" | "503" | "504"))) => {
+            Some(format!("HTTP {code}"))
+        }
+        (error @ ("-LOADING" | "-MASTERDOWN" | "-CLUSTERDOWN" | "-BUSY"), _) => Some(error.into()),
+        _ if start.starts_with('E') && start.contains("\0C57P03\0") => {
+            Some("57P03 cannot_connect_now".into())
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn only_a_status_of_unavailability_is_recognised() {
+        let status = |reply: &[u8]| unavailable_status(reply).unwrap_or_default();
+        assert_eq!(status(b"HTTP/1.1 503 Service Unavailable\r\n"), "HTTP 503");
+        assert_eq!(status(b"-LOADING Redis is loading the dataset\r\n"), "-LOADING");
+        assert_eq!(status(b"E\0\0\0\x5fSFATAL\0VFATAL\0C57P03\0M"), "57P03 cannot_connect_now");
+        for answer in ["HTTP/1.1 500 no such table", "HTTP/1.1 200 503", "$8\r\n-LOADING", ""] {
+            assert_eq!(status(answer.as_bytes()), "", "{answer}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn arbitrary_replies_are_answers(reply in prop::collection::vec(any::<u8>(), 0..100)) {
+            prop_assert_eq!(unavailable_status(&reply), None);
+        }
+    }
+}
