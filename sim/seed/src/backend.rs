@@ -375,6 +375,10 @@ impl Arm for SimBackend {
         self.with_world_in_any_boot(|world| world.env.scenario_names.clone()).unwrap_or_default()
     }
 
+    fn set_thread_inspector(&self, inspector: host::program::ThreadInspector) {
+        self.with_world(|world| world.env.thread_inspectors.insert(self.host_index, inspector));
+    }
+
     fn has_thread_fault(&self) -> bool {
         let is_active = self.with_world(|world| {
             let holds = world.cpus.program_holds(self.host_index);

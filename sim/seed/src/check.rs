@@ -12,7 +12,8 @@ use host::{Event, Mono, Role};
 
 use crate::Time;
 pub use crate::event::PhaseTimes;
-use crate::evidence::CheckEvidence;
+use crate::evidence::{CheckEvidence, ViolationKind};
+use crate::internal::{ControlResult, ControlRun};
 use crate::world::World;
 
 /// An event with its time and origin, as passed to a check.
@@ -298,6 +299,12 @@ impl CheckView<'_> {
         self.world.env.faults.any_effect()
     }
 
+    /// Whether any client has tried to reach the host.
+    #[doc(hidden)]
+    pub fn was_contacted_by_client(&self, host: usize) -> bool {
+        self.world.network.was_contacted_by_client(host)
+    }
+
     /// Whether the run has an observer, such as a report that is being recorded.
     pub fn has_observer(&self) -> bool {
         self.world.env.observer.is_enabled()
@@ -484,6 +491,14 @@ pub struct CheckSettings {
     pub consistency: Option<String>,
     /// `check.final_fault`.
     pub final_fault: FinalFault,
+    /// `check.never_printed`.
+    pub never_printed: Option<String>,
+    /// `check.final_command`.
+    pub final_command: Option<String>,
+    /// `check.service_recovers`, if it is set.
+    pub service_recovers: Option<bool>,
+    /// `check.allow_stale_reads`.
+    pub allows_stale_reads: bool,
     /// Whether the scenario lists no checks and therefore uses its node's default checks.
     pub uses_default_checks: bool,
     /// When the steady state is, if the scenario has `recovery` or `check.steady_from`.
@@ -571,6 +586,41 @@ pub trait Check: Send {
     fn evidence(&self, _view: &CheckView<'_>) -> CheckEvidence {
         CheckEvidence::default()
     }
+
+    /// Returns the number of items that the check has compared with its rule. With zero, the check
+    /// is reported as not exercised. With `None`, the counts of its evidence decide that, and
+    /// without those, whether any event of a type that it subscribes to has occurred.
+    fn compared(&self, _view: &CheckView<'_>) -> Option<u64> {
+        None
+    }
+
+    /// Returns the kind of the violation that the check has just reported. With `None`, sweeps
+    /// group its violations by the start of their text.
+    fn violation_kind(&self, _view: &CheckView<'_>) -> Option<ViolationKind> {
+        None
+    }
+
+    /// Whether the check needs new clients to be served after the heal and after the read-back.
+    #[doc(hidden)]
+    fn probes_service(&self) -> bool {
+        false
+    }
+
+    /// Called after `conclude`. If it returns a run, the check gets that run's `control_result`, and
+    /// concludes again.
+    #[doc(hidden)]
+    fn needed_control_run(&self) -> Option<ControlRun> {
+        None
+    }
+
+    /// Called instead of `conclude` in a control run.
+    #[doc(hidden)]
+    fn control_result(&self) -> Option<ControlResult> {
+        None
+    }
+
+    #[doc(hidden)]
+    fn apply_control_result(&mut self, _result: &ControlResult) {}
 
     /// For `measures` checks: whether the check also receives events before the load phase and
     /// after the metrics close.

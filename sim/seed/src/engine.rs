@@ -5,10 +5,11 @@
 //! heal, recovery (load without faults), settle, final fault (only if a check reads data back) and
 //! verdict. Invariants must hold while faults are active. Once all faults are healed, liveness
 //! properties must hold within `settle`. If one does not, the verdict names what is missing and on
-//! which hosts.
+//! which hosts. `service` adds the phases in which new clients must be served.
 
 mod faults;
 mod phases;
+mod service;
 mod stall;
 
 use std::collections::BTreeSet;
@@ -22,7 +23,9 @@ use crate::backend::SimBackend;
 use crate::branch::Branch;
 use crate::check::FinalFault;
 use crate::event::KernelEvent;
+use crate::evidence::ViolationKind;
 use crate::fault::Fault;
+use crate::internal::ProbeStage;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, Violation};
 use crate::panics::catch_node_panic;
@@ -33,7 +36,7 @@ use crate::shared::RunHandle;
 use crate::task::spawn_task;
 use crate::unsupported;
 use crate::workload::WorkloadRun;
-use crate::world::{EngineEvent, ScheduledEvent, World, WorldSnapshot};
+use crate::world::{EngineEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
 use stall::SuspectedDeadlock;
 
 /// How often `eventually` checks are polled.
@@ -76,6 +79,10 @@ pub(crate) struct EngineConfig {
     /// The name of the check that needs a read-back after the final fault. `None` skips both.
     pub read_back_check_name: Option<String>,
     pub final_fault: FinalFault,
+    /// Whether new clients must be served after the heal and after the read-back.
+    pub probes_service: bool,
+    /// Whether the clients only read back, as in a control run without load.
+    pub skips_load: bool,
     pub operation_mask: Arc<SkippedOps>,
     /// The scenario's `limits.polls`.
     pub polls_max: u64,
@@ -126,6 +133,15 @@ enum RunPhase {
     Recovery {
         deadline: Time,
     },
+    /// The load is over, but its clients continue while one of them is blocked.
+    AwaitBlockedClients {
+        load_ended_at: Time,
+    },
+    /// New clients start once the hosts are ready.
+    AwaitHosts {
+        started_at: Time,
+    },
+    Probe(ProbeStage),
     Settle {
         started_at: Time,
         deadline: Time,
@@ -139,6 +155,7 @@ enum RunPhase {
     ReadBack {
         deadline: Time,
     },
+    FinalCommand,
     Finished,
 }
 
@@ -208,14 +225,14 @@ impl Engine {
     fn handle_event(&mut self, at: Time, event: EngineEvent) {
         match event {
             EngineEvent::Boot { host } => self.boot_node(host),
-            EngineEvent::Panicked { host, message: text, .. }
-                if unsupported::is_unsupported_api_panic(&text) =>
+            EngineEvent::Panicked { host, panic, .. }
+                if unsupported::is_unsupported_api_panic(&panic.text) =>
             {
                 let name = self.run_handle.world().env.hosts[host].name().to_string();
-                self.abort_with_scenario_error(format!("{name}: {text}"));
+                self.abort_with_scenario_error(format!("{name}: {}", panic.text));
             }
-            EngineEvent::Panicked { host, boot, message: text } => {
-                self.run_handle.world().on_panic(host, boot, text)
+            EngineEvent::Panicked { host, boot, panic } => {
+                self.run_handle.world().on_panic(host, boot, *panic)
             }
             EngineEvent::FaultBegin { plan_entry, trigger_host: event_host } => {
                 self.fire_fault(at, plan_entry, event_host)
@@ -289,7 +306,7 @@ impl Engine {
         let root = async move {
             // Called inside the task, so that what it spawns on madsim belongs to this host.
             let node = start(Host::new(Arc::new(backend)), members);
-            let error = node.await.err().map(|e| e.to_string());
+            let error = node.await.err().map(|error| Box::new(NodeFailure::of_error(&error)));
             shared
                 .world()
                 .env
@@ -344,10 +361,12 @@ impl Engine {
         let now = world.now();
         let EngineConfig { polls_max, memory_bytes_max: bytes_max, .. } = self.config;
         let mut failure = None;
+        let mut kind = None;
         if let Some(text) = world.env.termination.take_livelock() {
             failure = Some((FailureClass::Livelock, text));
-        } else if let Some(text) = world.env.termination.take_panic() {
-            failure = Some((FailureClass::Panic, text));
+        } else if let Some(panic) = world.env.termination.take_panic() {
+            failure = Some((FailureClass::Panic, panic.text));
+            kind = Some(panic.kind);
         } else if self.is_over_poll_limit(&world) {
             failure = Some((
                 FailureClass::Time,
@@ -368,7 +387,8 @@ impl Engine {
             self.report.failure_class.get_or_insert(class);
             let violation =
                 Violation { check: "kernel".into(), at_ns: now, hosts: Vec::new(), text };
-            self.run_handle.history().violations.push(violation);
+            let kind = kind.unwrap_or_else(|| ViolationKind::new(class.word()));
+            self.run_handle.history().push_violation(violation, Some(kind));
             self.phase = RunPhase::Finished;
         }
     }
@@ -380,6 +400,8 @@ impl Engine {
         let next_event_at = world.env.scheduler.next_event_time();
         if world.env.scheduler.has_only_bookkeeping()
             && self.active_faults.is_empty()
+            // A new client shows whether the server or only its old client is stuck.
+            && !self.config.probes_service
             && world.run_status.unfinished_clients() > 0
         {
             let history = self.run_handle.history();

@@ -4,10 +4,13 @@
 //!
 //! Evidence is derived from events that are already in the digest, so it is not part of the digest.
 
+use std::collections::BTreeMap;
+
 pub use host::NoteKind;
 use serde::{Deserialize, Serialize};
 
 use crate::Time;
+pub use crate::violation_kind::ViolationKind;
 
 /// What one check, or all checks of a run, examined.
 #[derive(Clone, Debug, Default)]
@@ -17,16 +20,25 @@ pub struct CheckEvidence {
     pub checked_counts: Vec<EvidenceCount>,
     /// Reasons why a pass would prove nothing. Any entry makes the run `vacuous`.
     pub vacuity_reasons: Vec<String>,
-    /// Checks that saw none of the events that they test, for example a Raft invariant on an
-    /// external program.
+    /// Checks that compared nothing, for example a Raft invariant on an external program.
     pub unexercised_checks: Vec<String>,
+    /// The number of items that each check compared, for the checks that count them.
+    pub compared_by_check: BTreeMap<String, u64>,
+    /// The number of `sometimes` checks and assertions.
+    pub sometimes_count: u64,
+    /// How many of them were met.
+    pub sometimes_met_count: u64,
+    /// The kind of the violation that decides the verdict, if its check has one.
+    pub violation_kind: Option<ViolationKind>,
+    /// Whether the run went through all of its phases.
+    pub is_complete: bool,
     /// A mistake in the test, as opposed to a bug in the system under test.
     pub test_mistake: Option<TestMistake>,
     /// The client operations that show the first violation, in order of invocation.
     pub violation_operations: Vec<ViolationOperation>,
     /// The clients' history as EDN. Only a run with an observer renders it.
     pub history_edn: Option<String>,
-    /// The hosts' notes, in the order in which they were made.
+    /// The notes of the hosts and then of the checks, in the order in which they were made.
     pub notes: Vec<RunNote>,
 }
 
@@ -91,6 +103,9 @@ impl CheckEvidence {
         if self.violation_operations.is_empty() {
             self.violation_operations = other.violation_operations;
         }
+        self.sometimes_count += other.sometimes_count;
+        self.sometimes_met_count += other.sometimes_met_count;
+        self.notes.extend(other.notes);
         self.history_edn = self.history_edn.take().or(other.history_edn);
     }
 }

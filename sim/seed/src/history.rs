@@ -2,6 +2,8 @@
 //! plan's triggers and to the trace, if there is one, and is then dropped. Only what a check
 //! chooses to keep is stored, so a run of a million events needs no more memory than a run of ten.
 
+mod conclude;
+
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Poll, Waker};
@@ -11,12 +13,12 @@ use host::{DigestInputBuffer, Event, EventWeight, LinePattern, Role};
 
 use crate::Time;
 use crate::check::{
-    Check, CheckView, Conclusion, EventFilter, ExcusedViolations, Finding, Measure, ObservedEvent,
-    PropertyKind,
+    Check, CheckView, ExcusedViolations, Finding, Measure, ObservedEvent, PropertyKind,
 };
 use crate::condition::MetricCondition;
 use crate::event::{ClientEvent, KernelEvent, OpOutcome};
-use crate::evidence::CheckEvidence;
+use crate::evidence::ViolationKind;
+use crate::internal::ServiceEvent;
 use crate::mask::ClientOpId;
 use crate::observe::ObservedActivity;
 use crate::printed;
@@ -24,6 +26,7 @@ use crate::readiness::Readiness;
 use crate::verdict::{Excuse, RunTraceLine, Violation};
 pub use crate::world::Trigger;
 use crate::world::{EngineEvent, LastEventByKind, World};
+pub(crate) use conclude::ControlResults;
 
 /// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
 /// are not part of the timeline.
@@ -162,6 +165,12 @@ pub struct History {
     pub(crate) violations: Vec<Violation>,
     /// The index in `violations` of the first unexpected violation.
     pub(crate) first_unexpected_violation: Option<usize>,
+    /// The kinds of the violations that have one, by check and text.
+    violation_kinds: BTreeMap<(String, String), ViolationKind>,
+    /// Whether a check concluded that the run waited for the cluster in vain.
+    pub(crate) has_timed_out: bool,
+    /// When a new client was last served.
+    pub(crate) last_served_at: Option<Time>,
     /// The operations that clients invoked. Recorded only with `Trace::Ops`.
     pub(crate) invoked_op_ids: Vec<ClientOpId>,
     pub(crate) trace: Vec<RunTraceLine>,
@@ -240,7 +249,7 @@ impl History {
         });
         let observed_event = ObservedEvent { at: now, host, boot, event };
         let view = CheckView { world, host_roles: &self.host_roles };
-        let mut findings: Vec<(String, Finding, bool)> = Vec::new();
+        let mut findings = Vec::new();
         let seeks_target =
             self.target_sometimes_check.is_some() && self.sometimes_reached_at.is_none();
         let subscribed =
@@ -265,18 +274,19 @@ impl History {
             }
             if let Err(finding) = observed {
                 active_check.has_failed = true;
-                findings.push((active_check.word.clone(), finding, active_check.expected));
+                let kind = active_check.check.violation_kind(&view);
+                findings.push((active_check.word.clone(), finding, kind, active_check.expected));
             }
         }
         if findings.is_empty() {
             return;
         }
-        for (check, finding, expected) in findings {
+        for (check, finding, kind, expected) in findings {
             world.env.notify_observer(|| ObservedActivity::Violated);
             if !expected {
                 world.env.termination.request_stop();
             }
-            self.add_violation(violation_from_finding(world, check, now, finding), expected);
+            self.add_violation(violation_from_finding(world, check, now, finding), kind, expected);
         }
     }
 
@@ -290,6 +300,9 @@ impl History {
                 self.invoked_op_ids.push((*client, *op));
             }
             _ => {}
+        }
+        if let Some(ServiceEvent::Served) = any.downcast_ref() {
+            self.last_served_at = Some(world.now());
         }
         if let Some(event) = any.downcast_ref::<ReadinessEvent>() {
             self.readiness.on_event(host, event);
@@ -395,87 +408,34 @@ impl History {
         });
     }
 
-    /// Runs the checks that need the whole history. Returns the reasons why any of them could not
-    /// decide.
-    pub fn conclude(&mut self, world: &World) -> Vec<String> {
-        let mut undecided = Vec::new();
-        if self.first_unexpected_violation.is_some() {
-            return undecided;
-        }
-        let view = CheckView { world, host_roles: &self.host_roles };
-        let mut violations = Vec::new();
-        for active_check in self.active_checks.iter_mut().filter(|w| !w.has_failed) {
-            match active_check.check.conclude(&view) {
-                Conclusion::Holds => {}
-                Conclusion::Undecided(why) => {
-                    undecided.push(format!("{}: {why}", active_check.word))
-                }
-                Conclusion::Violated(finding) => {
-                    active_check.has_failed = true;
-                    let word = active_check.word.clone();
-                    violations.push((
-                        violation_from_finding(world, word, world.now(), finding),
-                        active_check.expected,
-                    ));
-                }
-            }
-        }
-        for (violation, expected) in violations {
-            self.add_violation(violation, expected);
-        }
-        undecided
-    }
-
-    /// Merges the evidence of all checks. A violation that a check found at the end of the run gets
-    /// the completion time of the operation that it blames.
-    pub(crate) fn collect_evidence(&mut self, world: &World) -> CheckEvidence {
-        let view = CheckView { world, host_roles: &self.host_roles };
-        let mut all = CheckEvidence::default();
-        for (index, active_check) in self.active_checks.iter().enumerate() {
-            let mut evidence = active_check.check.evidence(&view);
-            if active_check.has_failed || active_check.liveness_reported {
-                // A failed check has stopped observing, so gaps in its evidence are meaningless.
-                evidence.vacuity_reasons.clear();
-                evidence.test_mistake = None;
-            }
-            let blamed = evidence.violation_operations.iter().find(|operation| operation.blamed);
-            let violation = self.violations.iter_mut().find(|v| v.check == active_check.word);
-            if let Some((operation, violation)) = blamed.zip(violation) {
-                violation.at_ns = operation.completed_ns.unwrap_or(violation.at_ns);
-            }
-            all.merge(evidence);
-            let can_fail =
-                matches!(active_check.claim, PropertyKind::Always | PropertyKind::Eventually);
-            if can_fail && !self.was_check_exercised(index) {
-                all.unexercised_checks.push(active_check.word.clone());
-            }
-        }
-        all
-    }
-
-    /// Whether a check received any event that it tests. `KernelEvent`s do not count, unless the
-    /// check subscribes to nothing else.
-    fn was_check_exercised(&self, watch: usize) -> bool {
-        let kernel = TypeId::of::<KernelEvent>();
-        let EventFilter::Only(types) = self.active_checks[watch].check.hears() else { return true };
-        let mut subjects = types.iter().filter(|event_type| **event_type != kernel).peekable();
-        subjects.peek().is_none()
-            || subjects
-                .any(|event_type| self.subscribers.iter().any(|h| h.event_type == *event_type))
-    }
-
-    fn add_violation(&mut self, violation: Violation, expected: bool) {
+    /// Records a violation of a safety property.
+    fn add_violation(&mut self, violation: Violation, kind: Option<ViolationKind>, expected: bool) {
         if !expected {
             self.first_unexpected_violation.get_or_insert(self.violations.len());
         }
+        self.push_violation(violation, kind);
+    }
+
+    pub(crate) fn push_violation(&mut self, violation: Violation, kind: Option<ViolationKind>) {
+        let key = (violation.check.clone(), violation.text.clone());
+        self.violation_kinds.extend(kind.map(|kind| (key, kind)));
         self.violations.push(violation);
     }
 
-    /// Removes and returns all violations. The first unexpected one, which makes the run unsafe, is
-    /// moved to the front.
+    pub(crate) fn kind_of(&self, violation: &Violation) -> Option<ViolationKind> {
+        self.violation_kinds.get(&(violation.check.clone(), violation.text.clone())).cloned()
+    }
+
+    /// Removes and returns all violations. The one that decides the verdict is moved to the front:
+    /// the first that makes the run unsafe, or else the earliest unexpected one.
     pub fn take_violations(&mut self) -> Vec<Violation> {
         let mut all = std::mem::take(&mut self.violations);
-        if let Some(at) = self.first_unexpected_violation {
+        let is_expected = |violation: &Violation| {
+            self.active_checks.iter().any(|it| it.expected && it.word == violation.check)
+        };
+        let unexpected = (0..all.len()).filter(|at| !is_expected(&all[*at]));
+        let earliest = unexpected.min_by_key(|at| all[*at].at_ns);
+        if let Some(at) = self.first_unexpected_violation.or(earliest) {
             all[..=at].rotate_right(1);
         }
         all

@@ -39,6 +39,7 @@ pub use host::doc;
 pub use model::Time;
 
 mod backend;
+mod blocked;
 pub mod branch;
 pub mod check;
 pub mod claims;
@@ -51,6 +52,8 @@ pub mod evidence;
 mod executor;
 pub mod fault;
 pub mod history;
+#[doc(hidden)]
+pub mod internal;
 mod madsim_clock;
 mod mask;
 pub mod model;
@@ -73,5 +76,6 @@ mod task;
 mod tests;
 mod unsupported;
 mod verdict;
+mod violation_kind;
 pub mod workload;
 pub mod world;

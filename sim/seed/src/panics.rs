@@ -9,7 +9,9 @@ use std::sync::Once;
 
 use madsim::task::NodeId;
 
+use crate::evidence::ViolationKind;
 use crate::unsupported;
+use crate::world::NodeFailure;
 
 /// The kind of code that this thread is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,8 +24,8 @@ enum ExecutionContext {
 /// A panic that was caught.
 #[derive(Default)]
 pub(crate) struct CaughtPanic {
-    /// The panic's message and location.
-    pub message: String,
+    /// Its text is the panic's message and location.
+    pub failure: NodeFailure,
     /// The madsim node, if a madsim task panicked.
     pub madsim_node: Option<NodeId>,
 }
@@ -46,7 +48,9 @@ pub(crate) fn install_panic_hook() {
             running => {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
-                LAST_PANIC.set(Some(CaughtPanic { message: format_panic(info), madsim_node }));
+                let kind = ViolationKind::of_panic(info.location().map_or("", |at| at.file()));
+                let failure = NodeFailure { text: format_panic(info), kind };
+                LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node }));
             }
         }));
     });
@@ -55,7 +59,7 @@ pub(crate) fn install_panic_hook() {
 /// Prints the saved panic before the process aborts. madsim's task library aborts if a task panics
 /// while it is being dropped, and the original panic would otherwise never be printed.
 fn print_panic_before_abort() {
-    if let Some(CaughtPanic { message: text, .. }) = LAST_PANIC.take() {
+    if let Some(CaughtPanic { failure: NodeFailure { text, .. }, .. }) = LAST_PANIC.take() {
         eprintln!("error: a madsim task panicked in `Drop`, which aborts the process: {text}");
     }
 }
@@ -69,18 +73,18 @@ fn format_panic(info: &PanicHookInfo<'_>) -> String {
     }
 }
 
-/// Runs node code and catches a panic. The error is the panic's message and location.
+/// Runs node code and catches a panic.
 #[inline(always)]
-pub(crate) fn catch_node_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn catch_node_panic<T>(work: impl FnOnce() -> T) -> Result<T, Box<NodeFailure>> {
     let before = EXECUTION_CONTEXT.replace(ExecutionContext::HostTask);
     let result = catch_unwind(AssertUnwindSafe(work));
     EXECUTION_CONTEXT.set(before);
-    result.map_err(take_panic_message)
+    result.map_err(take_panic)
 }
 
 #[cold]
-fn take_panic_message(_payload: Box<dyn std::any::Any + Send>) -> String {
-    LAST_PANIC.take().unwrap_or_default().message
+fn take_panic(_payload: Box<dyn std::any::Any + Send>) -> Box<NodeFailure> {
+    Box::new(LAST_PANIC.take().unwrap_or_default().failure)
 }
 
 /// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside

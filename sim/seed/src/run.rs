@@ -23,11 +23,13 @@ use host::unit::nanos;
 use madsim::runtime::Runtime;
 
 use crate::Time;
+use crate::check::FinalFault;
 use crate::draw::RandomStreams;
 use crate::engine::{Engine, EngineConfig, FaultPlanEntry};
-use crate::evidence::{TestMistake, TestMistakeKind};
+use crate::evidence::{NoteKind, TestMistake, TestMistakeKind};
 use crate::executor;
-use crate::history::{ActiveCheck, History};
+use crate::history::{ActiveCheck, ControlResults, History};
+use crate::internal::ControlRun;
 use crate::observe::RunObservers;
 use crate::outcome::{Outcome, OutcomeWithEvidence, Verdict};
 use crate::panics::{catch_node_panic, install_panic_hook};
@@ -41,6 +43,7 @@ pub use metrics::{
     POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric, poll_overhead_ppm,
 };
 pub use options::Options;
+use verdict::FinishedRun;
 
 /// The prefix of the error for a bug in the simulator itself.
 pub const SIMULATOR_PANIC_PREFIX: &str = "the simulator itself panicked";
@@ -107,6 +110,8 @@ pub fn run_with_attachment(
     outcome.undecided.retain(|why| !evidence.vacuity_reasons.contains(why));
     outcome.undecided.insert(0, mistake.text.clone());
     evidence.violation_operations.clear();
+    evidence.violation_kind = None;
+    evidence.notes.retain(|note| !matches!(note.kind, NoteKind::Blocked | NoteKind::Warning));
     evidence.test_mistake = Some(mistake);
     Ok(run)
 }
@@ -118,6 +123,52 @@ fn run_once(
     observers: RunObservers,
     attachment: Option<Attachment>,
 ) -> Result<OutcomeWithEvidence, String> {
+    let configure = |config| EngineConfig { observers, attachment, ..config };
+    simulate(scenario, registry, options, configure, move |scenario, options, run| {
+        let run_control = |control| run_control(scenario, registry, options, control);
+        verdict::build_outcome(scenario, options, run, run_control)
+    })
+}
+
+/// Runs a variation of the seed for its checks. It draws from the seed's own streams, and is not
+/// part of the digest. If it cannot run, the checks keep their conclusions.
+fn run_control(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    control: ControlRun,
+) -> ControlResults {
+    let plan = options.plan.clone().unwrap_or_default();
+    let plan = Plan { drawn: Vec::new(), exact: Vec::new(), branch: None, ..plan };
+    let options = Options {
+        plan: Some(plan),
+        plants: options.plants.clone(),
+        mute: options.mute.clone(),
+        weave: options.weave,
+        ..Options::seed(options.seed)
+    };
+    let configure = |config| {
+        let mut config = EngineConfig { final_fault: FinalFault::None, ..config };
+        if control == ControlRun::WithoutLoad {
+            config.skips_load = true;
+            config.probes_service = false;
+            config.read_back_check_name.get_or_insert_default();
+        }
+        config
+    };
+    let finish =
+        |_: &Arc<Scenario>, _: &Options, run: FinishedRun| Ok(run.history.control_results());
+    simulate(scenario, registry, &options, configure, finish).unwrap_or_default()
+}
+
+/// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.
+fn simulate<T: Send + 'static>(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    configure: impl FnOnce(EngineConfig) -> EngineConfig,
+    finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
     let streams = RandomStreams::new(options.seed);
     let boot = scenario.node_boot_fn(registry, &streams)?;
     let mut plan = match &options.plan {
@@ -141,15 +192,18 @@ fn run_once(
         }
     }
     let active_checks = build_active_checks(scenario, registry, &options.mute)?;
-    let setup = build_run_setup(scenario, registry, boot, (&plan, fork_from), options, observers)?;
-    let setup = EngineConfig { attachment, ..setup };
+    let setup = build_run_setup(scenario, registry, boot, (&plan, fork_from), options)?;
+    let setup = configure(setup);
     install_panic_hook();
     let scenario = scenario.clone();
     let options = options.clone();
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
         .stack_size(8 << 20)
-        .spawn(move || run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan))
+        .spawn(move || {
+            let run = run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan)?;
+            finish(&scenario, &options, run)
+        })
         .map_err(|e| format!("{THREAD_SPAWN_ERROR_PREFIX}: {e}"))?;
     thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -199,7 +253,6 @@ fn build_run_setup(
     boot_node: crate::registry::BootFn,
     (plan, first_branch_entry): (&Plan, usize),
     options: &Options,
-    observers: RunObservers,
 ) -> Result<EngineConfig, String> {
     let mut faults = Vec::new();
     for sampled in &plan.drawn {
@@ -239,7 +292,9 @@ fn build_run_setup(
         load_phase_ns: load_phase_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
         recovery_phase_ns: nanos(scenario.head.recovery),
         settle_phase_ns: nanos(scenario.head.settle),
-        read_back_check_name: find_read_back_check(scenario, registry)?,
+        read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
+        probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
+        skips_load: false,
         final_fault: scenario.settings_for_checks().final_fault,
         operation_mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
@@ -248,7 +303,7 @@ fn build_run_setup(
         branch: options.branch,
         first_branch_entry,
         world_snapshot_at: options.look_at,
-        observers,
+        observers: RunObservers::default(),
         attachment: None,
     })
 }
@@ -261,16 +316,17 @@ fn load_phase_ns(scenario: &Scenario, seed: u64) -> Time {
     duration_ns + RandomStreams::new(seed).stream("duration jitter", 0, 0).between(0, max_jitter_ns)
 }
 
-/// Returns the first check of the scenario that needs the final fault and the read-back phase, if
-/// any. Muting the check does not remove those phases.
-fn find_read_back_check(
+/// Returns the first check of the scenario that needs certain phases, if any. Muting the check does
+/// not remove those phases.
+fn find_check(
     scenario: &Scenario,
     registry: &Registry,
+    needs_phases: fn(&dyn crate::check::Check) -> bool,
 ) -> Result<Option<String>, String> {
     for named in &scenario.checks {
         let definition =
             registry.check(&named.word).expect("the check was validated with the scenario");
-        if (definition.make)(named.argument.as_deref())?.reads_back() {
+        if needs_phases(&*(definition.make)(named.argument.as_deref())?) {
             return Ok(Some(named.word.clone()));
         }
     }
@@ -293,7 +349,7 @@ fn run_on_this_thread(
     setup: EngineConfig,
     active_checks: Vec<ActiveCheck>,
     plan: Plan,
-) -> Result<OutcomeWithEvidence, String> {
+) -> Result<FinishedRun, String> {
     if options.perturbed {
         // Make the thread take its hash keys from the OS before the runtime can seed them.
         let _ = RandomState::new();
@@ -330,7 +386,7 @@ fn run_on_this_thread(
         return Err(unsupported::TOKIO_SPAWN_UNSUPPORTED.to_string());
     }
     let plan = fault_effects::with_repeated_faults(plan, &world);
-    verdict::build_outcome(scenario, options, plan, (world, history, report), canary)
+    Ok(FinishedRun { plan, world, history, report, canary })
 }
 
 /// Returns a fingerprint of this thread's hash keys. It depends only on the seed and on the number

@@ -244,6 +244,13 @@ impl Scenario {
         settings::parse_check_settings(&self.effective)
     }
 
+    /// Whether the scenario runs programs and lists no checks. Its clients then need not print
+    /// operations for the default check to compare.
+    #[doc(hidden)]
+    pub fn has_only_optional_checks(&self) -> bool {
+        self.cluster.node.0 == "program" && self.settings_for_checks().uses_default_checks
+    }
+
     /// The maximum fraction by which a seed may lengthen the load phase.
     pub(crate) fn duration_jitter(&self) -> host::unit::Ratio {
         settings::duration_jitter(&self.effective)
@@ -284,7 +291,8 @@ impl Scenario {
                 drop_default_boot_time(r, &mut head.boot);
             }
         }
-        let (workloads, has_dated_workload) = workloads::read_workloads(r, registry, cluster.hosts);
+        let (mut workloads, has_dated_workload) =
+            workloads::read_workloads(r, registry, cluster.hosts);
         let dated =
             has_dated_workload || registry.node(&cluster.node.0).is_some_and(|node| node.dated);
         let swarm = fault_limits::read_swarm_table(r);
@@ -295,7 +303,11 @@ impl Scenario {
             );
         }
         let faults = read_faults(r, registry, (&cluster, &config), &swarm);
-        let checks = checks::read_checks(r, registry, &cluster.node.0);
+        let mut checks = checks::read_checks(r, registry, &cluster.node.0);
+        workloads.extend(workloads::read_final_command(r, registry, &config));
+        for name in workloads.iter().filter_map(|workload| workload.required_check()) {
+            checks::add_check(r, registry, &mut checks, "workload", name);
+        }
         checks::extend_default_settle(r, &checks, &mut head.settle);
         let check: CheckTable = r.read_settings("check", "");
         let shows = read_shows_table(r, registry, &checks);

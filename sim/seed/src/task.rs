@@ -111,8 +111,8 @@ fn poll_if_admitted(shared: RunHandle, id: u64) -> bool {
             Some(tracing_waker) => tracing_waker.poll(&mut body.future, &body.waker),
         }
     });
-    let panicked = |message| {
-        shared.world().env.scheduler.schedule_in(0, EngineEvent::Panicked { host, boot, message });
+    let panicked = |panic| {
+        shared.world().env.scheduler.schedule_in(0, EngineEvent::Panicked { host, boot, panic });
     };
     match polled {
         Ok(Poll::Pending) => {
@@ -122,7 +122,7 @@ fn poll_if_admitted(shared: RunHandle, id: u64) -> bool {
             return false;
         }
         Ok(Poll::Ready(())) => {}
-        Err(text) => panicked(text),
+        Err(panic) => panicked(panic),
     }
     // A panic in Drop must not take the process down either.
     catch_node_panic(|| drop(body)).unwrap_or_else(panicked);

@@ -14,6 +14,7 @@ use host::settings::Setting;
 use host::{Host, Members};
 
 use crate::event::{ClientEvent, OpOutcome};
+use crate::internal::{OpenRequest, ProbeStage};
 use crate::mask::SkippedOps;
 use crate::observe::ObservedActivity;
 use crate::shared::RunHandle;
@@ -37,6 +38,11 @@ pub trait Workload: Send + Sync {
     fn is_setup(&self) -> bool {
         false
     }
+    /// The check without which the workload's result would be ignored. The scenario gets it.
+    #[doc(hidden)]
+    fn required_check(&self) -> Option<&'static str> {
+        None
+    }
 }
 
 /// Wraps a workload that the scenario marks with `before`.
@@ -57,6 +63,10 @@ impl Workload for SetupPhaseWorkload {
 
     fn is_setup(&self) -> bool {
         self.0.is_setup()
+    }
+
+    fn required_check(&self) -> Option<&'static str> {
+        self.0.required_check()
     }
 }
 
@@ -87,7 +97,8 @@ pub trait WorkloadRun: Send + Sync {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture;
     /// Reads back one client's acknowledged writes after the final fault.
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture;
-    /// How long a client retries the read-back. The run waits this long in addition to `settle`.
+    /// How long a client retries the read-back, unless it retries for a longer `settle`. The run
+    /// waits that long in addition to `settle`.
     fn read_back_timeout(&self) -> Duration {
         Duration::ZERO
     }
@@ -95,6 +106,26 @@ pub trait WorkloadRun: Send + Sync {
     /// record of `orders`". Called after the run. `Some` makes the run `vacuous`.
     fn untested(&self) -> Option<String> {
         None
+    }
+    /// Starts a client anew, and completes when it has been served or has given up.
+    #[doc(hidden)]
+    fn probe_service(self: Arc<Self>, _client: Client, _stage: ProbeStage) -> ClientFuture {
+        Box::pin(async {})
+    }
+    /// The oldest open request of a client of the load phase that may wait without a timeout.
+    #[doc(hidden)]
+    fn open_request(&self, _client_number: u64, _now_ns: u64) -> Option<OpenRequest> {
+        None
+    }
+    /// Whether the workload has a `final_command`.
+    #[doc(hidden)]
+    fn has_final_command(&self) -> bool {
+        false
+    }
+    /// Runs after everything else.
+    #[doc(hidden)]
+    fn final_command(self: Arc<Self>, _client: Client) -> ClientFuture {
+        Box::pin(async {})
     }
 }
 
@@ -114,6 +145,8 @@ pub struct Client {
     pub(crate) run_handle: RunHandle,
     /// The index of the client's host among all hosts of the run.
     pub(crate) host_index: usize,
+    pub(crate) settle: Duration,
+    pub(crate) load_duration: Duration,
 }
 
 /// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could
@@ -140,7 +173,35 @@ impl Client {
     pub fn real(host: Host, members: Members, number: u64) -> Client {
         let skipped_ops = Arc::default();
         let run_handle = RunHandle::unstarted();
-        Client { host, number, index: number, members, skipped_ops, run_handle, host_index: 0 }
+        Client {
+            host,
+            number,
+            index: number,
+            members,
+            skipped_ops,
+            run_handle,
+            host_index: 0,
+            settle: Duration::ZERO,
+            load_duration: Duration::ZERO,
+        }
+    }
+
+    /// The scenario's `settle`: how long the cluster may take to recover.
+    #[doc(hidden)]
+    pub fn settle_timeout(&self) -> Duration {
+        self.settle
+    }
+
+    /// How long an attempt that has begun by its deadline may continue.
+    #[doc(hidden)]
+    pub fn last_attempt_timeout(&self) -> Duration {
+        self.settle.max(self.load_duration)
+    }
+
+    /// Records which threads are blocked now, in case the run ends with a liveness failure.
+    #[doc(hidden)]
+    pub fn record_blocked_threads(&self) {
+        crate::blocked::record_blocked_threads(self.run_handle);
     }
 
     /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.

@@ -5,6 +5,7 @@
 //! a liveness failure, because data loss is more serious and only the read-back can reveal it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use host::Host;
 use host::program::ReadinessEvent;
@@ -16,9 +17,12 @@ use super::{
 };
 use crate::Time;
 use crate::backend::SimBackend;
+use crate::blocked::record_blocked_threads;
 use crate::check::{CheckView, FinalFault, LivenessStatus, PropertyKind};
 use crate::event::KernelEvent;
+use crate::evidence::ViolationKind;
 use crate::history::{History, Trigger};
+use crate::internal::ProbeStage;
 use crate::outcome::{FailureClass, Violation};
 use crate::plan::{PlannedFault, When};
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
@@ -66,6 +70,12 @@ impl Engine {
             RunPhase::Recovery { deadline } if clients_left == 0 || now >= deadline => {
                 self.start_settle_phase(now, "settle");
             }
+            RunPhase::AwaitBlockedClients { load_ended_at } => {
+                self.poll_blocked_clients(now, load_ended_at)
+            }
+            RunPhase::AwaitHosts { started_at } => self.poll_hosts(now, started_at),
+            RunPhase::Probe(stage) if clients_left == 0 => self.finish_probe(now, stage),
+            RunPhase::FinalCommand if clients_left == 0 => self.complete_run(),
             RunPhase::Settle { started_at, deadline } => {
                 self.poll_settle_phase(now, started_at, deadline)
             }
@@ -74,7 +84,7 @@ impl Engine {
             }
             RunPhase::Reboot { deadline } => self.poll_reboot_recovery(now, deadline),
             RunPhase::ReadBack { deadline } if clients_left == 0 || now >= deadline => {
-                self.finish_read_back(clients_left);
+                self.finish_read_back(now, clients_left);
             }
             _ => {}
         }
@@ -128,8 +138,13 @@ impl Engine {
         }
         self.next_condition_check_at = now + CONDITION_POLL_NS;
         let numbers = (0..self.config.client_workloads.len())
-            .filter(|n| !self.config.prepare_rounds.iter().any(|round| round.contains(n)));
+            .filter(|n| self.is_load_client(*n) && !self.config.skips_load);
         self.start_clients(numbers.collect(), |workload, client| workload.load(client));
+    }
+
+    /// Whether the client runs in the load phase, and not before it.
+    pub(super) fn is_load_client(&self, number: usize) -> bool {
+        !self.config.prepare_rounds.iter().any(|round| round.contains(&number))
     }
 
     /// Schedules the armed plan entries, or registers their triggers. A branch's entries that were
@@ -216,7 +231,7 @@ impl Engine {
             .any(|(plan_entry, _)| matches!(plan_entry, FaultPlanEntry::Replayed(_)))
     }
 
-    fn start_clients(
+    pub(super) fn start_clients(
         &mut self,
         numbers: Vec<usize>,
         start: fn(Arc<dyn WorkloadRun>, Client) -> ClientFuture,
@@ -240,6 +255,8 @@ impl Engine {
                 skipped_ops: self.config.operation_mask.clone(),
                 run_handle: self.run_handle,
                 host_index: host,
+                settle: Duration::from_nanos(self.config.settle_phase_ns),
+                load_duration: Duration::from_nanos(self.config.load_phase_ns),
             };
             let shared = self.run_handle;
             let root = async move {
@@ -293,14 +310,22 @@ impl Engine {
         world.env.scheduler.wake_engine();
     }
 
-    /// Cancels the client tasks.
+    /// Ends the load, and stops its clients unless one of them may be blocked for good.
     fn end_load_phase(&mut self, now: Time) {
+        self.report_open_requests(now);
+        self.run_handle.world().run_status.end_load(now);
+        if !self.config.probes_service || self.blocked_clients(now, now).is_empty() {
+            self.stop_clients();
+        }
+    }
+
+    pub(super) fn stop_clients(&mut self) {
         let mut world = self.run_handle.world();
         for task in &self.client_task_ids {
             world.cancel_task(*task);
         }
         world.env.hosts.bump_client_generation();
-        world.run_status.end_load(now);
+        world.run_status.set_unfinished_clients(0);
     }
 
     /// Starts the settle phase, which has neither workloads nor faults.
@@ -308,18 +333,22 @@ impl Engine {
         if self.config.recovery_phase_ns > 0 {
             self.end_load_phase(now);
         }
+        if self.config.probes_service {
+            self.enter_phase(RunPhase::AwaitBlockedClients { load_ended_at: now }, name);
+            return self.advance_phase_at(now);
+        }
         let deadline = now + self.config.settle_phase_ns;
         self.enter_phase(RunPhase::Settle { started_at: now, deadline }, name);
-        self.run_handle
-            .world()
-            .env
-            .scheduler
-            .schedule(now + LIVENESS_POLL_NS, EngineEvent::AdvancePhase);
+        self.advance_phase_at(now + LIVENESS_POLL_NS);
+    }
+
+    pub(super) fn advance_phase_at(&self, at: Time) {
+        self.run_handle.world().env.scheduler.schedule(at, EngineEvent::AdvancePhase);
     }
 
     /// Returns the `eventually` checks that do not hold yet, each as its name and what it is
     /// waiting for.
-    fn unmet_liveness_checks(&self) -> Vec<(String, String)> {
+    pub(super) fn unmet_liveness_checks(&self) -> Vec<(String, String)> {
         let world = self.run_handle.world();
         let history = self.run_handle.history();
         let view = CheckView { world: &world, host_roles: &history.host_roles };
@@ -353,22 +382,17 @@ impl Engine {
         }
         let unmet = self.unmet_liveness_checks();
         if !unmet.is_empty() && now < until {
-            self.run_handle
-                .world()
-                .env
-                .scheduler
-                .schedule(now + LIVENESS_POLL_NS, EngineEvent::AdvancePhase);
-            return;
+            return self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
         for (check, what) in unmet {
-            self.report_liveness_failure(check, what);
+            self.report_liveness_failure(check, what, |kind| kind);
         }
         {
             let world = self.run_handle.world();
             self.run_handle.history().close_measures(&world);
         }
         if self.config.read_back_check_name.is_none() {
-            return self.complete_run();
+            return self.start_final_commands(now);
         }
         self.inject_final_fault(now);
     }
@@ -395,6 +419,19 @@ impl Engine {
         world.env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
     }
 
+    /// Runs the workloads' final commands, if there are any, and then ends the run.
+    pub(super) fn start_final_commands(&mut self, now: Time) {
+        let workloads = self.config.client_workloads.iter().enumerate();
+        let numbers: Vec<usize> =
+            workloads.filter(|(_, (it, _))| it.has_final_command()).map(|(n, _)| n).collect();
+        if numbers.is_empty() || self.config.skips_load {
+            return self.complete_run();
+        }
+        self.enter_phase(RunPhase::FinalCommand, "final_command");
+        self.start_clients(numbers, |workload, client| workload.final_command(client));
+        self.advance_phase_at(now);
+    }
+
     /// Ends a run that went through all of its phases.
     fn complete_run(&mut self) {
         // The clients of a workload share one workload object, so only the first client's is
@@ -408,10 +445,16 @@ impl Engine {
     }
 
     /// Records a liveness violation. Each check is reported only once, so not again after the final
-    /// fault.
-    fn report_liveness_failure(&mut self, check: String, text: String) {
+    /// fault. `adjust_kind` gets the kind that the check reports.
+    pub(super) fn report_liveness_failure(
+        &mut self,
+        check: String,
+        text: String,
+        adjust_kind: impl FnOnce(Option<ViolationKind>) -> Option<ViolationKind>,
+    ) {
+        record_blocked_threads(self.run_handle);
         let world = self.run_handle.world();
-        let mut history = self.run_handle.history();
+        let history = &mut *self.run_handle.history();
         // A muted check is not in the list and is not reported.
         let Some(active_check) = history.active_checks.iter_mut().find(|w| w.word == check) else {
             return;
@@ -422,8 +465,10 @@ impl Engine {
         if !active_check.expected {
             self.report.failure_class.get_or_insert(FailureClass::Liveness);
         }
+        let view = CheckView { world: &world, host_roles: &history.host_roles };
+        let kind = adjust_kind(active_check.check.violation_kind(&view));
         let violation = Violation { check, at_ns: world.now(), hosts: Vec::new(), text };
-        history.violations.push(violation);
+        history.push_violation(violation, kind);
     }
 
     fn start_reboot_phase(&mut self, now: Time) {
@@ -447,17 +492,14 @@ impl Engine {
             })
         };
         if now < until && !(up && self.unmet_liveness_checks().is_empty()) {
-            self.run_handle
-                .world()
-                .env
-                .scheduler
-                .schedule(now + LIVENESS_POLL_NS, EngineEvent::AdvancePhase);
-            return;
+            return self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
         for (check, what) in self.unmet_liveness_checks() {
-            self.report_liveness_failure(check, format!("after final fault: {what}"));
+            self.report_liveness_failure(check, format!("after final fault: {what}"), |kind| {
+                Some(kind?.at("after the final fault"))
+            });
         }
-        self.report_unready_host();
+        self.report_unready_host("after the final fault");
         let overdue = self.is_unrecovered();
         self.run_handle.world().run_status.begin_read_back(overdue);
         let retries = self
@@ -466,7 +508,8 @@ impl Engine {
             .iter()
             .map(|(workload, _)| workload.read_back_timeout())
             .max();
-        let retries_ns = nanos(retries.unwrap_or_default());
+        let retries = retries.filter(|retries| !retries.is_zero());
+        let retries_ns = retries.map_or(0, |it| nanos(it).max(self.config.settle_phase_ns));
         let deadline =
             now + retries_ns + self.config.settle_phase_ns.max(self.config.load_phase_ns);
         self.enter_phase(RunPhase::ReadBack { deadline }, "read_back_begins");
@@ -476,36 +519,41 @@ impl Engine {
     }
 
     /// Records a liveness violation if a running host has not become ready since its last boot.
-    fn report_unready_host(&mut self) {
-        let world = self.run_handle.world();
-        let mut history = self.run_handle.history();
-        let unready =
-            history.readiness.awaited().find(|(host, _)| world.env.hosts[*host].has_process());
-        let Some((host, condition)) = unready else { return };
-        let name = world.env.hosts[host].name().to_string();
-        let text = format!(
-            "{name} was not ready again after the final fault; `{}` did not hold within `settle`",
-            condition.text
-        );
+    /// `when` names the phase, and is the place of the failure's kind.
+    pub(super) fn report_unready_host(&mut self, when: &'static str) {
+        let violation = {
+            let world = self.run_handle.world();
+            let history = self.run_handle.history();
+            let mut unready = history.readiness.awaited();
+            let unready = unready.find(|(host, _)| world.env.hosts[*host].has_process());
+            let Some((host, condition)) = unready else { return };
+            let name = world.env.hosts[host].name().to_string();
+            let text = format!(
+                "{name} was not ready again {when}; `{}` did not hold within `settle`",
+                condition.text
+            );
+            Violation { check: "kernel".into(), at_ns: world.now(), hosts: vec![name], text }
+        };
+        record_blocked_threads(self.run_handle);
         self.report.failure_class.get_or_insert(FailureClass::Liveness);
-        history.violations.push(Violation {
-            check: "kernel".into(),
-            at_ns: world.now(),
-            hosts: vec![name],
-            text,
-        });
+        let kind = ViolationKind::new("not_ready").at(when).timed_out_at(violation.at_ns);
+        self.run_handle.history().push_violation(violation, Some(kind));
     }
 
-    fn finish_read_back(&mut self, clients_left: usize) {
+    fn finish_read_back(&mut self, now: Time, clients_left: usize) {
         let check = self.config.read_back_check_name.clone().filter(|_| clients_left > 0);
         if let Some(check) = check {
             let text = format!(
-                "{clients_left} of {} clients were still reading back when the time for it ran out; \
-                 if the system is only slow to recover, raise `settle`",
+                "{clients_left} of {} clients were still reading back when the time for it ran out",
                 self.config.client_workloads.len()
             );
-            self.report_liveness_failure(check, text);
+            let kind = ViolationKind::new("read_back_unfinished").timed_out_at(now);
+            self.report_liveness_failure(check, text, |_| Some(kind));
+            self.stop_clients();
         }
-        self.complete_run();
+        if self.config.probes_service {
+            return self.start_probe(now, ProbeStage::AfterReadBack);
+        }
+        self.start_final_commands(now);
     }
 }

@@ -70,19 +70,22 @@ pub(super) fn run_in_per_host_mode(
 fn handle_panic(
     world: &mut World,
     ids: &[NodeId],
-    CaughtPanic { message: text, madsim_node }: CaughtPanic,
+    CaughtPanic { failure, madsim_node }: CaughtPanic,
 ) {
     let now = world.now();
     match ids.iter().position(|id| Some(*id) == madsim_node) {
         Some(host) if host < world.env.hosts.len() => {
             let boot = world.env.hosts[host].boot_number();
-            world.env.scheduler.schedule(now, EngineEvent::Panicked { host, boot, message: text });
+            world
+                .env
+                .scheduler
+                .schedule(now, EngineEvent::Panicked { host, boot, panic: Box::new(failure) });
         }
         _ => {
             world
                 .env
                 .termination
-                .set_panic(format!("a madsim task that belongs to no host: {text}"));
+                .set_panic(failure.with_prefix("a madsim task that belongs to no host: "));
             world.env.scheduler.wake_engine();
         }
     }

@@ -8,37 +8,54 @@ use super::options::Options;
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
 use crate::engine::EngineReport;
 use crate::evidence::{CheckEvidence, TestMistakeKind};
-use crate::history::History;
+use crate::history::{ControlResults, History};
+use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
 use crate::plan::{Plan, Selector};
 use crate::registry::unknown_name_error;
 use crate::scenario::{Scenario, Symptom};
 use crate::world::World;
 
+/// The state at the end of a run.
+pub(super) struct FinishedRun {
+    pub plan: Plan,
+    pub world: World,
+    pub history: History,
+    pub report: EngineReport,
+    /// See [`Outcome::canary`].
+    pub canary: (u64, u64),
+}
+
 /// Collects the checks' conclusions and evidence, and builds the outcome.
 pub(super) fn build_outcome(
     scenario: &Scenario,
     options: &Options,
-    plan: Plan,
-    (mut world, mut history, report): (World, History, EngineReport),
-    canary: (u64, u64),
+    FinishedRun { plan, mut world, mut history, report, canary }: FinishedRun,
+    run_control: impl FnMut(ControlRun) -> ControlResults,
 ) -> Result<OutcomeWithEvidence, String> {
     let virtual_ns = world.now();
     let branched = options.branch.is_some() && options.plan.is_none();
     let PhaseTimes { load_began, load_ended, .. } = world.run_status.phase_times();
     let load_ns = load_began
         .map_or(0, |started_at| load_ended.unwrap_or(virtual_ns).saturating_sub(started_at));
-    let mut undecided = history.conclude(&world);
-    let evidence = collect_evidence(scenario, &plan, (&world, &mut history, &report));
+    let mut undecided = history.conclude_with_controls(&world, run_control);
+    let mut evidence = collect_evidence(scenario, &plan, (&world, &mut history, &report));
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.
     let metrics = collect_metrics(&world, &history);
     let shown = evaluate_symptoms(scenario, &plan, &history, &metrics)?;
     // With several failures the lowest exit code wins, and safety has the lowest.
     let class = if history.first_unexpected_violation.is_some() {
         Some(FailureClass::Safety)
+    } else if history.has_timed_out {
+        Some(FailureClass::Liveness)
     } else {
         report.failure_class
     };
+    let violations = history.take_violations();
+    evidence.violation_kind = violations.first().and_then(|violation| history.kind_of(violation));
+    if class == Some(FailureClass::Liveness) {
+        evidence.notes.extend(world.env.blocked_threads.take());
+    }
     let min_acks = plan.min_acks(scenario.min_acks);
     let inconclusive =
         inconclusive_verdict(&evidence, (history.acked_op_count, min_acks), &mut undecided);
@@ -82,7 +99,7 @@ pub(super) fn build_outcome(
         shown,
         drawn: plan.drawn,
         fired: report.fired_faults.into_iter().map(|(_, fired)| fired).collect(),
-        violations: history.take_violations(),
+        violations,
         asked: history.invoked_op_ids,
         undecided,
         charged: world.env.stats.cpu_work_kinds(),
@@ -128,7 +145,8 @@ fn collect_evidence(
 ) -> CheckEvidence {
     let mut evidence = history.collect_evidence(world);
     evidence.vacuity_reasons.extend(report.untested_reasons.iter().cloned());
-    evidence.notes.clone_from(&world.env.notes);
+    evidence.notes.splice(..0, world.env.notes.iter().cloned());
+    evidence.is_complete = report.completed_all_phases;
     let wants_leader = |on: &Selector| match on {
         Selector::Named(names) => names.iter().any(|name| name == "leader"),
         other => *other == Selector::Leader,
@@ -144,9 +162,16 @@ fn collect_evidence(
         ));
     }
     let watched = history.failable_check_count();
-    if watched > 0 && evidence.unexercised_checks.len() as u64 == watched {
+    // Assertions compare too, although no scenario lists them.
+    let has_compared = evidence.compared_by_check.values().any(|count| *count > 0);
+    let is_optional = scenario.has_only_optional_checks();
+    if watched > 0
+        && evidence.unexercised_checks.len() as u64 == watched
+        && !has_compared
+        && !is_optional
+    {
         let checks = evidence.unexercised_checks.join(", ");
-        evidence.vacuity_reasons.push(format!("none of the checks saw a relevant event: {checks}"));
+        evidence.vacuity_reasons.push(format!("none of the checks compared anything: {checks}"));
     }
     // A run that was stopped early or whose workload was shrunk is not expected to cover
     // everything. Neither is a scenario with `min_acks = 0`.

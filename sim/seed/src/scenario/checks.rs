@@ -39,7 +39,22 @@ pub(super) fn read_checks(
     );
     let mut checks = read_check_lists(r, registry, node);
     if settings.consistency.is_some() {
-        add_consistency_check(r, registry, &mut checks);
+        checks.retain(|check| check.word != "linearizable" && check.word != "consistent");
+        add_check(r, registry, &mut checks, "check.consistency", "consistent");
+    }
+    if settings.allows_stale_reads && checks.iter().any(|check| check.word == "linearizable") {
+        checks.retain(|check| check.word != "linearizable");
+        add_check(r, registry, &mut checks, "check.allow_stale_reads", "reads_valid");
+    }
+    if settings.never_printed.is_some() {
+        add_check(r, registry, &mut checks, "check.never_printed", "never_printed");
+    }
+    match settings.service_recovers {
+        Some(true) => {
+            add_check(r, registry, &mut checks, "check.service_recovers", "service_recovers")
+        }
+        Some(false) => checks.retain(|check| check.word != "service_recovers"),
+        None => {}
     }
     validate_check_settings(r, registry, &checks, &settings);
     checks
@@ -63,25 +78,19 @@ pub(super) fn extend_default_settle(
     }
 }
 
-/// Adds the check `consistent`, which verifies `check.consistency`, and removes `linearizable`.
-fn add_consistency_check(
+/// Adds the check `name`, which the setting `key` asks for, unless it is listed.
+pub(super) fn add_check(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
     checks: &mut Vec<CheckUse>,
+    key: &str,
+    name: &str,
 ) {
-    const CONSISTENCY_CHECK: &str = "consistent";
-    if registry.check(CONSISTENCY_CHECK).is_none() {
-        return r.add_problem(
-            "check.consistency",
-            format!("this program has no check `{CONSISTENCY_CHECK}`"),
-        );
+    if registry.check(name).is_none() {
+        r.add_problem(key, format!("this program has no check `{name}`"));
+    } else if checks.iter().all(|check| check.word != name) {
+        checks.push(CheckUse { text: name.to_string(), word: name.to_string(), argument: None });
     }
-    checks.retain(|check| check.word != "linearizable" && check.word != CONSISTENCY_CHECK);
-    checks.push(CheckUse {
-        text: CONSISTENCY_CHECK.to_string(),
-        word: CONSISTENCY_CHECK.to_string(),
-        argument: None,
-    });
 }
 
 /// Reports the first error from configuring the checks with `settings`.

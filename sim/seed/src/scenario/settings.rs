@@ -1,9 +1,10 @@
-//! Scenario keys that are stored only in `Scenario::effective`: `duration_jitter`, and `model`,
-//! `consistency`, `final_fault` and `steady_from` of `[check]`. An omitted key is not listed among
-//! the effective values, so it does not change the hash of a scenario.
+//! Scenario keys that are stored only in `Scenario::effective`: `duration_jitter`, and most keys of
+//! `[check]`. An omitted key is not listed among the effective values, so it does not change the
+//! hash of a scenario.
 
 use std::time::Duration;
 
+use host::LinePattern;
 use host::settings::{Setting, SettingField, Settings, Text};
 use host::unit::Ratio;
 
@@ -30,6 +31,16 @@ host::settings! {
         /// second half of `recovery` into the load phase: it begins this long after the start of
         /// that phase. The cluster must then serve its clients despite the faults that are active.
         steady_from: Duration = "0ns", "0ns..1d";
+        /// Adds the check `service_recovers`: after all faults are healed, and again after the
+        /// read-back, a newly started client must get a write acknowledged.
+        service_recovers: bool = "off";
+        /// Replaces `linearizable` with `reads_valid`, for a system that may serve old data.
+        allow_stale_reads: bool = "off";
+        /// A regular expression that no line of a server's output may match.
+        never_printed: LinePattern = "";
+        /// A command that runs on a client's host at the end of the run, and must exit with 0
+        /// within `settle`. Otherwise its output is the violation.
+        final_command: Text = "";
     }
 
     /// The keys at the top level.
@@ -48,6 +59,10 @@ pub const OPTIONAL_KEYS: &[&str] = &[
     "check.consistency",
     "check.final_fault",
     "check.steady_from",
+    "check.service_recovers",
+    "check.allow_stale_reads",
+    "check.never_printed",
+    "check.final_command",
 ];
 
 const DURATION_JITTER_KEY: &str = "duration_jitter";
@@ -65,8 +80,17 @@ pub(super) fn parse_check_settings(values: &[EffectiveSetting]) -> CheckSettings
         value.key == "check.always" && value.origin.starts_with("default")
     };
     let uses_default_checks = consistency.is_none() && values.iter().any(is_node_default);
-    let steady_state = steady_state(values);
-    CheckSettings { model_name, consistency, final_fault, uses_default_checks, steady_state }
+    CheckSettings {
+        model_name,
+        consistency,
+        final_fault,
+        never_printed: text("check.never_printed"),
+        final_command: text("check.final_command"),
+        service_recovers: parse_setting(values, "check.service_recovers"),
+        allows_stale_reads: parse_setting(values, "check.allow_stale_reads").unwrap_or(false),
+        uses_default_checks,
+        steady_state: steady_state(values),
+    }
 }
 
 fn steady_state(values: &[EffectiveSetting]) -> Option<SteadyPeriod> {

@@ -70,6 +70,24 @@ pub(super) fn read_workloads(
     (out, dated)
 }
 
+/// Returns the workload that runs `check.final_command`, if that is set. The command belongs to the
+/// same project as the servers, whose settings are `node_config`.
+pub(super) fn read_final_command(
+    r: &mut SettingsReader<'_>,
+    registry: &Registry,
+    node_config: &Params,
+) -> Option<Arc<dyn Workload>> {
+    let command = super::settings::parse_check_settings(&r.effective).final_command?;
+    let mut params = Params::from([("run".to_string(), command)]);
+    let inherited = ["project", "copy_project", "path"].map(|key| node_config.get_key_value(key));
+    params.extend(inherited.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())));
+    let workload = match registry.workload("final_command") {
+        Some(definition) => definition.make(&params).map_err(|(_, why)| why),
+        None => Err("this program has no workload `final_command`".to_string()),
+    };
+    workload.map_err(|why| r.add_problem("check.final_command", why)).ok()
+}
+
 fn read_before_setting(r: &mut SettingsReader<'_>, section: &str) -> bool {
     let Some(text) = r.read_scalar(section, "before") else { return false };
     let key = format!("{section}.before");

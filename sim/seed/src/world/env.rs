@@ -1,7 +1,10 @@
 //! The services that all components of the world need. None of them depends on a component.
 
+use std::collections::BTreeMap;
+
 use host::backend::Attachment;
 use host::program::ScenarioNames;
+use host::program::ThreadInspector;
 use host::{DigestInputBuffer, NoteKind};
 
 use super::faults::{DiskEvent, Faults};
@@ -38,6 +41,10 @@ pub(crate) struct Env {
     pub attachment: Option<Attachment>,
     pub scenario_names: ScenarioNames,
     pub notes: Vec<RunNote>,
+    /// By host. Only hosts that run programs have one.
+    pub thread_inspectors: BTreeMap<usize, ThreadInspector>,
+    /// The threads that were blocked when the first wait for the cluster was given up.
+    pub blocked_threads: Option<RunNote>,
 }
 
 impl Env {
@@ -65,6 +72,8 @@ impl Env {
             attachment: None,
             scenario_names: ScenarioNames::default(),
             notes: Vec::new(),
+            thread_inspectors: BTreeMap::new(),
+            blocked_threads: None,
         }
     }
 

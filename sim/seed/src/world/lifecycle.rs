@@ -12,6 +12,7 @@ use host::unit::nanos;
 
 use super::World;
 use super::scheduled_event::EngineEvent;
+use super::status::NodeFailure;
 use super::{DiskImage, TornWriteParams};
 use crate::Time;
 use crate::event::KernelEvent;
@@ -154,7 +155,7 @@ impl World {
     }
 
     /// Handles the return of the main function of `boot`.
-    pub(super) fn on_exit(&mut self, host: usize, boot: u32, error: Option<String>) {
+    pub(super) fn on_exit(&mut self, host: usize, boot: u32, error: Option<Box<NodeFailure>>) {
         let state = &self.env.hosts[host];
         if !state.is_alive_in_boot(boot) {
             return;
@@ -168,9 +169,10 @@ impl World {
             NodeFailureCause::Unexplained
         };
         self.kill_live_process(host);
-        if let Some(why) = &error {
-            self.handle_node_failure(host, failure, &format!(" gave up: {why}"));
+        if let Some(error) = &error {
+            self.handle_node_failure(host, failure, &error.with_prefix(" gave up: "));
         }
+        let error = error.map(|error| error.text);
         self.env.event_outbox.push(host, KernelEvent::Exited { error });
         if let Some(plan_entry) = stopped_by {
             self.env.faults.add_effects(plan_entry, 1);
@@ -182,7 +184,7 @@ impl World {
     }
 
     /// Handles a panic in a task of `boot`. A damaged disk does not excuse a panic.
-    pub(crate) fn on_panic(&mut self, host: usize, boot: u32, text: String) {
+    pub(crate) fn on_panic(&mut self, host: usize, boot: u32, panic: NodeFailure) {
         let state = &self.env.hosts[host];
         if !state.is_alive_in_boot(boot) {
             return;
@@ -193,13 +195,13 @@ impl World {
             NodeFailureCause::Unexplained
         };
         self.kill_live_process(host);
-        self.handle_node_failure(host, failure, &format!(": {text}"));
-        self.env.event_outbox.push(host, KernelEvent::Panicked { text });
+        self.handle_node_failure(host, failure, &panic.with_prefix(": "));
+        self.env.event_outbox.push(host, KernelEvent::Panicked { text: panic.text });
     }
 
-    fn handle_node_failure(&mut self, host: usize, failure: NodeFailureCause, why: &str) {
+    fn handle_node_failure(&mut self, host: usize, cause: NodeFailureCause, failure: &NodeFailure) {
         let env = &mut self.env;
-        match failure {
+        match cause {
             NodeFailureCause::Injected => {
                 env.stats.count_excused_failure();
                 env.scheduler.schedule_in(RESTART_DELAY_NS, EngineEvent::Boot { host });
@@ -209,7 +211,7 @@ impl World {
                 env.hosts[host].set_refused_to_serve(true);
             }
             NodeFailureCause::Unexplained => {
-                env.termination.record_node_failure(format!("{}{why}", env.hosts[host].name()));
+                env.termination.record_node_failure(failure.with_prefix(env.hosts[host].name()));
             }
         }
     }

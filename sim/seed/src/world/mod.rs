@@ -201,6 +201,8 @@ impl World {
     }
 }
 
+pub(crate) use status::NodeFailure;
+
 // Released names.
 #[doc(hidden)]
 pub use self::EACH_OCCURRENCE as EACH;

@@ -27,9 +27,7 @@ impl RunStatus {
         self.phase_times.healed = Some(now);
     }
 
-    /// Records that the clients have been stopped.
     pub fn end_load(&mut self, now: Time) {
-        self.unfinished_clients = 0;
         self.phase_times.load_ended = Some(now);
     }
 

@@ -35,7 +35,7 @@ pub(crate) enum ScheduledEvent {
     NodeExited {
         host: usize,
         boot: u32,
-        error: Option<String>,
+        error: Option<Box<super::status::NodeFailure>>,
     },
     Engine(EngineEvent),
 }
@@ -94,7 +94,7 @@ pub(crate) enum EngineEvent {
     /// A host's process starts.
     Boot { host: usize },
     /// A task panicked.
-    Panicked { host: usize, boot: u32, message: String },
+    Panicked { host: usize, boot: u32, panic: Box<super::status::NodeFailure> },
     /// A planned fault begins. `trigger_host` is the host of the event that triggered it.
     FaultBegin { plan_entry: usize, trigger_host: Option<usize> },
     /// A planned fault acts again.

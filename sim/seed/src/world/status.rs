@@ -1,12 +1,41 @@
 //! Reasons to end a run early. Any component can set one, and the engine acts on it in its next
 //! step.
 
+use crate::evidence::ViolationKind;
+
+/// A panic, or an error that a node's main function returned.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeFailure {
+    pub text: String,
+    pub kind: ViolationKind,
+}
+
+impl NodeFailure {
+    pub fn of_error(error: &std::io::Error) -> NodeFailure {
+        let text = error.to_string();
+        let exit = error.get_ref().and_then(|it| it.downcast_ref::<host::program::ProgramExit>());
+        let kind = match exit {
+            Some(exit) => {
+                let reason = if exit.is_deliberate { exit.last_line.as_str() } else { "" };
+                ViolationKind::new("exit").at(&exit.status).with_message(reason)
+            }
+            None => ViolationKind::new("error").with_message(&text),
+        };
+        NodeFailure { text, kind }
+    }
+
+    /// The same failure, with `prefix` before its text.
+    pub fn with_prefix(&self, prefix: &str) -> NodeFailure {
+        NodeFailure { text: format!("{prefix}{}", self.text), kind: self.kind.clone() }
+    }
+}
+
 /// Whether the run has to end, and why.
 #[derive(Default)]
 pub(crate) struct RunStopState {
     stop_requested: bool,
     livelock_message: Option<String>,
-    panic_message: Option<String>,
+    panic: Option<NodeFailure>,
     tolerates_node_failures: bool,
 }
 
@@ -23,7 +52,7 @@ impl RunStopState {
     /// Whether a livelock or a panic waits to be reported.
     #[inline]
     pub fn has_failure(&self) -> bool {
-        self.livelock_message.is_some() || self.panic_message.is_some()
+        self.livelock_message.is_some() || self.panic.is_some()
     }
 
     pub fn has_livelock(&self) -> bool {
@@ -38,18 +67,18 @@ impl RunStopState {
         self.livelock_message.take()
     }
 
-    pub fn set_panic(&mut self, text: String) {
-        self.panic_message = Some(text);
+    pub fn set_panic(&mut self, failure: NodeFailure) {
+        self.panic = Some(failure);
     }
 
-    pub fn take_panic(&mut self) -> Option<String> {
-        self.panic_message.take()
+    pub fn take_panic(&mut self) -> Option<NodeFailure> {
+        self.panic.take()
     }
 
     /// Records that a node panicked or returned an error that no fault explains.
-    pub(super) fn record_node_failure(&mut self, text: String) {
+    pub(super) fn record_node_failure(&mut self, failure: NodeFailure) {
         if !self.tolerates_node_failures {
-            self.set_panic(text);
+            self.set_panic(failure);
         }
     }
 

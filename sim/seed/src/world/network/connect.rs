@@ -61,6 +61,10 @@ fn connection_result(env: &Env, end: usize, peer_host: usize) -> Result<OpOutput
 }
 
 impl Network {
+    pub fn was_contacted_by_client(&self, host: usize) -> bool {
+        self.contacted_by_clients.contains(&host)
+    }
+
     pub fn listen(&mut self, env: &Env, host: usize, addr: &Addr) -> Result<OpOutput> {
         let (at, port) = resolve_addr(env, addr)?;
         if at != host {
@@ -133,6 +137,9 @@ impl Network {
             Ok(target) => target,
             Err(error) => return env.scheduler.open_completed_request(host, Err(error)),
         };
+        if !env.hosts.is_node(host) {
+            self.contacted_by_clients.insert(to_host);
+        }
         let connect_ticket = env.scheduler.open_request(host, WaitReason::Connect);
         let deadline = env.now().saturating_add(nanos(timeout));
         env.scheduler.schedule(deadline, NetworkEvent::ConnectTimeout(connect_ticket));

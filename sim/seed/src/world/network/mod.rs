@@ -66,6 +66,8 @@ pub(crate) struct Network {
     /// The message classes that these faults refer to, indexed by class id.
     message_classes: Vec<String>,
     buffered_bytes: u64,
+    /// The hosts to which a client has sent a SYN.
+    contacted_by_clients: std::collections::BTreeSet<usize>,
 }
 
 impl Network {

@@ -1,0 +1,123 @@
+//! The phases in which the cluster must serve new clients: after the heal, because the final fault
+//! would restart whatever is stuck, and again after the read-back. The workloads run the clients
+//! and decide when to give up. A check reports the result.
+
+use host::unit::nanos;
+
+use super::{Engine, LIVENESS_POLL_NS, RunPhase};
+use crate::Time;
+use crate::blocked::describe_host;
+use crate::internal::{OpenRequest, ProbeStage, ServiceEvent};
+
+/// A client whose request is this old at the end of the load may be blocked for good.
+const BLOCKED_MIN_NS: Time = 1_000_000_000;
+
+impl Engine {
+    /// The oldest open request of each client that has one, with the client's host.
+    fn open_requests(&self, now: Time) -> Vec<(usize, OpenRequest)> {
+        let nodes = self.run_handle.world().env.hosts.node_indices().len();
+        let workloads = self.config.client_workloads.iter().enumerate();
+        workloads
+            .filter_map(|(n, (it, _))| Some((nodes + n, it.open_request(n as u64, now)?)))
+            .collect()
+    }
+
+    /// Tells the checks which requests the end of the load cuts off.
+    pub(super) fn report_open_requests(&self, now: Time) {
+        for (host, OpenRequest { text, waited_ns }) in self.open_requests(now) {
+            let event = ServiceEvent::Waited { request: text, waited_ns };
+            self.run_handle.emit_event(&mut self.run_handle.world(), host, &event);
+        }
+    }
+
+    /// The requests that were already old at `load_ended_at`, and are still open.
+    pub(super) fn blocked_clients(
+        &self,
+        now: Time,
+        load_ended_at: Time,
+    ) -> Vec<(usize, OpenRequest)> {
+        let mut requests = self.open_requests(now);
+        requests.retain(|(_, request)| request.waited_ns >= now - load_ended_at + BLOCKED_MIN_NS);
+        requests
+    }
+
+    /// Gives blocked clients `settle` to time out or to get their response. The other clients
+    /// continue meanwhile, so that the final fault still finds recent writes.
+    pub(super) fn poll_blocked_clients(&mut self, now: Time, load_ended_at: Time) {
+        if self.run_handle.world().run_status.unfinished_clients() > 0 {
+            let blocked = self.blocked_clients(now, load_ended_at);
+            if !blocked.is_empty() && now < load_ended_at + self.config.settle_phase_ns {
+                return self.advance_phase_at(now + LIVENESS_POLL_NS);
+            }
+            for (host, OpenRequest { text, waited_ns }) in blocked {
+                let threads = describe_host(self.run_handle, host);
+                let event = ServiceEvent::StayedBlocked { request: text, waited_ns, threads };
+                self.run_handle.emit_event(&mut self.run_handle.world(), host, &event);
+            }
+            self.stop_clients();
+        }
+        // The next step comes after the stopped clients have been dropped.
+        self.phase = RunPhase::AwaitHosts { started_at: now };
+        self.advance_phase_at(now);
+    }
+
+    /// Waits for the other liveness conditions first, so that the new writes are the last thing
+    /// before the final fault.
+    pub(super) fn poll_hosts(&mut self, now: Time, started_at: Time) {
+        let unmet = self.unmet_liveness_checks();
+        let is_waiting = !unmet.is_empty() || self.is_any_host_starting(now - started_at);
+        if is_waiting && now < started_at + self.config.settle_phase_ns {
+            return self.advance_phase_at(now + LIVENESS_POLL_NS);
+        }
+        for (check, what) in unmet {
+            self.report_liveness_failure(check, what, |kind| kind);
+        }
+        self.report_unready_host("after all faults were healed");
+        self.start_probe(now, ProbeStage::AfterHeal);
+    }
+
+    /// Whether a host with a readiness condition is booting, or is running and not ready.
+    fn is_any_host_starting(&self, waited_ns: Time) -> bool {
+        let world = self.run_handle.world();
+        let history = self.run_handle.history();
+        let may_be_booting = waited_ns <= nanos(world.env.profile.hardware.boot_time.max);
+        let conditions = self.config.readiness_conditions.iter().enumerate();
+        conditions.filter(|(_, condition)| condition.is_some()).any(|(host, _)| {
+            if world.env.hosts[host].has_process() {
+                history.readiness.awaited().any(|(unready, _)| unready == host)
+            } else {
+                may_be_booting
+            }
+        })
+    }
+
+    pub(super) fn start_probe(&mut self, now: Time, stage: ProbeStage) {
+        self.enter_phase(RunPhase::Probe(stage), "new_clients");
+        let all = 0..self.config.client_workloads.len();
+        let numbers = all.filter(|number| self.is_load_client(*number)).collect();
+        self.start_clients(
+            numbers,
+            match stage {
+                ProbeStage::AfterHeal => {
+                    |it, client| it.probe_service(client, ProbeStage::AfterHeal)
+                }
+                ProbeStage::AfterReadBack => {
+                    |it, client| it.probe_service(client, ProbeStage::AfterReadBack)
+                }
+            },
+        );
+        self.advance_phase_at(now);
+    }
+
+    pub(super) fn finish_probe(&mut self, now: Time, stage: ProbeStage) {
+        if stage == ProbeStage::AfterReadBack {
+            return self.start_final_commands(now);
+        }
+        // The settle phase ends one poll after its start, which is the last acknowledgement.
+        let started_at = self.run_handle.history().last_served_at.unwrap_or(now);
+        let has_waited = self.report.failure_class.is_some();
+        let deadline = if has_waited { now } else { now + self.config.settle_phase_ns };
+        self.phase = RunPhase::Settle { started_at, deadline };
+        self.advance_phase_at(now.max(started_at + LIVENESS_POLL_NS));
+    }
+}

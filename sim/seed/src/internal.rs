@@ -1,0 +1,80 @@
+//! What Wavetank's own workloads and checks need from the engine to test that a service recovers.
+//! It may change in any version.
+
+use std::any::Any;
+
+/// When a new client must be served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeStage {
+    /// After all faults are healed, and before the final fault.
+    AfterHeal,
+    AfterReadBack,
+}
+
+/// A request of a client that has had no response.
+#[derive(Clone, Debug)]
+pub struct OpenRequest {
+    /// The request as a noun phrase.
+    pub text: String,
+    pub waited_ns: u64,
+}
+
+/// A variation of a seed that a check needs to tell a bug from a property of the test. It has no
+/// planned faults and no final fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ControlRun {
+    /// The clients only read back, and so see the initial state.
+    WithoutLoad,
+    WithoutFaults,
+}
+
+/// What a check's instance in a [`ControlRun`] tells its instance in the seed's own run.
+pub type ControlResult = Box<dyn Any + Send>;
+
+/// Formats a virtual time for a message, as `2.301 s`.
+pub fn format_seconds(ns: u64) -> String {
+    format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
+}
+
+host::events! {
+    /// Whether the cluster serves a client.
+    pub enum ServiceEvent: "service" {
+        /// A new client was served.
+        Served = "served" => Detail, "is served";
+        /// A new client gave up.
+        Unserved = "not_served" {
+            /// What it needed and got, as the rest of a sentence that starts with its name.
+            why: String,
+            /// Whether the client reported no error, so that it may have had nothing left to write.
+            may_be_idle: bool,
+        } => Story, "{why}";
+        /// A client's last attempt to read back, or to run the final command, got no answer.
+        Unanswered = "not_answered" {
+            /// What the server did instead.
+            why: String,
+        } => Story, "gives up: {why}";
+        /// A request has been open for a long time.
+        Waited = "waited" {
+            /// The request.
+            request: String,
+            /// For how long.
+            waited_ns: u64,
+        } => Fine, "has waited {waited_ns} ns for {request}";
+        /// A request from the load phase is still open `settle` after all faults were healed.
+        StayedBlocked = "stayed_blocked" {
+            /// The request.
+            request: String,
+            /// For how long.
+            waited_ns: u64,
+            /// The client's blocked threads, one per line.
+            threads: String = untold,
+        } => Story, "is still waiting for {request}";
+        /// The final command has succeeded, or its time is up.
+        FinalCommandEnded = "final_command_ended" {
+            /// How it failed. Empty if it succeeded.
+            failure: String,
+            /// The last lines that it printed.
+            output: String = untold,
+        } => Detail, "has run the final command";
+    }
+}
