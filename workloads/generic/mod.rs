@@ -1,5 +1,5 @@
-//! Workloads that need no client library: client programs, a setup command, built-in clients for common protocols,
-//! and a client that only waits for an election.
+//! Workloads that need no client library: client programs, setup and final commands, built-in
+//! clients for common protocols, and a client that only waits for an election.
 
 // Shared by the workloads below.
 mod reporter;
@@ -10,6 +10,8 @@ use programs::{HistoryEvent, ProgramEvent};
 cfg_if! {
     if #[cfg(all())] {
         mod await_leader;
+        #[dated]
+        mod final_command;
         // A client program may print the date.
         #[dated]
         #[events(ProgramEvent, HistoryEvent)]

@@ -4,9 +4,12 @@
 //! operation, whose outcome is its exit code.
 //!
 //! Output lines that describe operations (see `line`) form the client's history (see `transcript`),
-//! which the checks verify. Other lines go to the timeline.
+//! which the checks verify. Other lines go to the timeline. `probe` starts the command anew, to test
+//! that the cluster has recovered.
 
+mod activity;
 mod line;
+mod probe;
 mod transcript;
 
 use std::collections::BTreeMap;
@@ -17,12 +20,15 @@ use host::settings::Text;
 use host::unit::DurationRange;
 use programs::{Launch, OutputLine, ProgramEvent, ProjectSettings, run_with_listener};
 use seed::event::OpOutcome;
+use seed::internal::{OpenRequest, ProbeStage, ServiceEvent};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
 use crate::common::per_run::PerRunWorkload;
-use crate::common::timing::sample_duration;
+use crate::common::timing::{next_retry_pause, sample_duration};
 use crate::generic::reporter::HistoryRecorder;
+use activity::Activity;
+use probe::Probe;
 use transcript::ClientOutputRecorder;
 
 host::settings! {
@@ -44,15 +50,14 @@ host::settings! {
         delay: Duration = "0ns", "0ns..1h";
         /// The pause after each run.
         think: DurationRange = "10ms..50ms", "0ns..1h";
-        /// How long the command is retried after the final fault, until it succeeds.
+        /// How long the command is retried until it succeeds, after the heal and after the final
+        /// fault. If `settle` is longer, that applies.
         within: Duration = "10s", "1ms..1h";
     }
 }
 
 /// The operation kind for one whole run of the command.
 const COMMAND_RUN_OP_KIND: &str = "run";
-const READ_BACK_PAUSE_MIN: Duration = Duration::from_millis(100);
-const READ_BACK_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients run a command repeatedly, and again after the final fault. The operations that it \
@@ -66,7 +71,7 @@ pub fn make_workload(
     let new_load = move || ClientProgramLoad {
         params: params.clone(),
         project: project.clone(),
-        load_runs_by_client: Mutex::default(),
+        clients: Mutex::default(),
     };
     Ok(PerRunWorkload { client_count, new_load })
 }
@@ -74,29 +79,78 @@ pub fn make_workload(
 struct ClientProgramLoad {
     params: ProgramParams,
     project: ProjectSettings,
-    /// The number of times that each client has started its command during the load phase.
-    load_runs_by_client: Mutex<BTreeMap<u64, u64>>,
+    clients: Mutex<BTreeMap<u64, ClientState>>,
+}
+
+type SharedTranscript = Arc<Mutex<ClientOutputRecorder>>;
+
+#[derive(Default)]
+struct ClientState {
+    /// The number of times that the command has started with `WAVETANK_PHASE=load`.
+    run_count: u64,
+    /// The number of finished runs of the load phase that attempted a write.
+    writing_run_count: u64,
+    /// What those runs did, whether or not they wrote.
+    activity: Activity,
+    /// The run of the load phase that has not exited.
+    current_run: Option<SharedTranscript>,
+}
+
+impl ClientState {
+    fn finish_current_run(&mut self) {
+        let Some(transcript) = self.current_run.take() else { return };
+        let activity = &lock(&transcript).activity;
+        self.writing_run_count += u64::from(activity.has_attempted_write);
+        self.activity.add(activity);
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum WorkloadPhase {
     Load,
+    Probe(ProbeStage),
     ReadBack,
 }
 
 impl ClientProgramLoad {
+    fn with_state<T>(&self, client: &Client, act: impl FnOnce(&mut ClientState) -> T) -> T {
+        act(lock(&self.clients).entry(client.number).or_default())
+    }
+
+    fn run_count(&self, client: &Client) -> u64 {
+        self.with_state(client, |state| state.run_count)
+    }
+
+    /// How long the cluster may take to serve the client again.
+    fn recovery_timeout(&self, client: &Client) -> Duration {
+        self.params.within.max(client.settle_timeout())
+    }
+
+    /// Records the start of a run whose operations get the ids after `op`.
+    fn start_transcript(&self, client: &Client, phase: WorkloadPhase, op: u64) -> SharedTranscript {
+        let recorder = match phase {
+            WorkloadPhase::Probe(stage) => HistoryRecorder::start_probe(client, stage),
+            _ => HistoryRecorder::start_run(client, phase == WorkloadPhase::ReadBack),
+        };
+        Arc::new(Mutex::new(ClientOutputRecorder::new(recorder, op)))
+    }
+
     /// Runs the command once and returns its exit code, or `None` if the simulator cannot run it to
     /// completion.
-    async fn run_command(&self, client: &Client, phase: WorkloadPhase, op: u64) -> Option<i32> {
-        let reporter = HistoryRecorder::start_run(client, phase == WorkloadPhase::ReadBack);
-        if phase == WorkloadPhase::Load {
-            self.record_invocation(client, op);
-        }
-        let transcript = Arc::new(Mutex::new(ClientOutputRecorder::new(reporter, op)));
+    async fn run_command(
+        &self,
+        client: &Client,
+        phase: WorkloadPhase,
+        op: u64,
+        transcript: SharedTranscript,
+    ) -> Option<i32> {
         let recorder = transcript.clone();
         let listener = Arc::new(move |line: OutputLine<'_>| lock(&recorder).process_line(line));
         let exit = match self.prepare_launch(client, phase, op) {
-            Ok(launch) => run_with_listener(client.host.clone(), launch, listener).await,
+            Ok(mut launch) => {
+                launch.record_contacts(&lock(&transcript).contacts);
+                run_with_listener(client.host.clone(), launch, listener).await
+            }
             Err(why) => Err(std::io::Error::other(why)),
         };
         match exit {
@@ -128,19 +182,19 @@ impl ClientProgramLoad {
         phase: WorkloadPhase,
         op: u64,
     ) -> Result<Launch, String> {
-        let mut load_runs = lock(&self.load_runs_by_client);
-        let runs = load_runs.entry(client.number).or_default();
+        let is_read_back = phase == WorkloadPhase::ReadBack;
+        let runs = self.run_count(client);
         let mut launch =
             Launch::on_host(&self.params.run.0, &client.host, &client.members, &self.project)?;
         let program = &mut launch.program;
         program.ends_with_first = true;
-        program.run = op + u64::from(phase == WorkloadPhase::ReadBack);
-        let phase_name = if phase == WorkloadPhase::Load { "load" } else { "after" };
+        program.run = op + u64::from(is_read_back);
+        let phase_name = if is_read_back { "after" } else { "load" };
         program.env.push(format!("WAVETANK_PHASE={phase_name}"));
         program.env.push(format!("WAVETANK_CLIENT={}", client.index));
         program.env.push(format!("WAVETANK_RUN={runs}"));
         program.framed = self.params.cluster == ClusterSoftware::BuiltInNodes;
-        *runs += u64::from(phase == WorkloadPhase::Load);
+        self.with_state(client, |state| state.run_count += u64::from(!is_read_back));
         Ok(launch)
     }
 }
@@ -155,13 +209,6 @@ fn outcome_of_exit_code(exit: Option<i32>) -> OpOutcome {
     if exit == Some(0) { OpOutcome::Ok } else { OpOutcome::Fail }
 }
 
-/// The pause before a failed read-back is retried. It grows, because starting an interpreter costs
-/// more CPU time than seconds of an idle cluster. It shrinks near the deadline, so that a late
-/// recovery still counts.
-fn next_read_back_pause(previous: Duration, time_left: Duration) -> Duration {
-    (2 * previous).min(time_left / 2).clamp(READ_BACK_PAUSE_MIN, READ_BACK_PAUSE_MAX)
-}
-
 impl WorkloadRun for ClientProgramLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
@@ -171,7 +218,11 @@ impl WorkloadRun for ClientProgramLoad {
             for run in 0..self.params.count {
                 let op = op_id_of_command_run(&client, run);
                 if !client.skips_op(op) {
-                    let exit = self.run_command(&client, WorkloadPhase::Load, op).await;
+                    let transcript = self.start_transcript(&client, WorkloadPhase::Load, op);
+                    self.record_invocation(&client, op);
+                    self.with_state(&client, |state| state.current_run = Some(transcript.clone()));
+                    let exit = self.run_command(&client, WorkloadPhase::Load, op, transcript).await;
+                    self.with_state(&client, ClientState::finish_current_run);
                     client.record_return(op, outcome_of_exit_code(exit), 0, 0);
                 }
                 let pause = sample_duration(self.params.think, &mut client.host.rng("load", run));
@@ -182,16 +233,25 @@ impl WorkloadRun for ClientProgramLoad {
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            let deadline = client.host.now() + self.params.within;
+            let deadline = client.host.now() + self.recovery_timeout(&client);
             let op = op_id_of_command_run(&client, self.params.count);
             self.record_invocation(&client, op);
             let mut pause = Duration::ZERO;
             loop {
-                let exit = self.run_command(&client, WorkloadPhase::ReadBack, op).await;
-                if matches!(exit, None | Some(0)) || client.host.now() >= deadline {
+                let phase = WorkloadPhase::ReadBack;
+                let transcript = self.start_transcript(&client, phase, op);
+                let exit = self.run_command(&client, phase, op, transcript.clone()).await;
+                if matches!(exit, None | Some(0)) {
                     return client.record_return(op, outcome_of_exit_code(exit), 0, 0);
                 }
-                pause = next_read_back_pause(pause, deadline.since(client.host.now()));
+                if client.host.now() >= deadline {
+                    client.record_blocked_threads();
+                    if let Some(why) = lock(&transcript).contacts.unanswered() {
+                        client.host.emit(ServiceEvent::Unanswered { why });
+                    }
+                    return client.record_return(op, OpOutcome::Fail, 0, 0);
+                }
+                pause = next_retry_pause(pause, deadline.since(client.host.now()));
                 client.host.clock().sleep(pause).await;
             }
         })
@@ -200,22 +260,22 @@ impl WorkloadRun for ClientProgramLoad {
     fn read_back_timeout(&self) -> Duration {
         self.params.within
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    fn probe_service(self: Arc<Self>, client: Client, stage: ProbeStage) -> ClientFuture {
+        Box::pin(async move {
+            let probe = self.with_state(&client, |state| {
+                state.finish_current_run();
+                let habits = state.activity.clone();
+                let runs_per_write = state.run_count.checked_div(state.writing_run_count);
+                let runs_per_write = runs_per_write.unwrap_or_default();
+                Probe { load: &self, client: &client, stage, habits, runs_per_write }
+            });
+            probe.run().await;
+        })
+    }
 
-    #[test]
-    fn read_back_is_retried_rarely_except_at_the_start_and_before_the_deadline() {
-        let mut time_left = Duration::from_secs(10);
-        let mut pause = Duration::ZERO;
-        let mut millis = Vec::new();
-        while !time_left.is_zero() {
-            pause = next_read_back_pause(pause, time_left);
-            time_left = time_left.saturating_sub(pause);
-            millis.push(pause.as_millis());
-        }
-        assert_eq!(millis, [100, 200, 400, 800, 1600, 3000, 1950, 975, 487, 243, 121, 100, 100]);
+    fn open_request(&self, client_number: u64, now_ns: u64) -> Option<OpenRequest> {
+        let transcript = lock(&self.clients).get(&client_number)?.current_run.clone()?;
+        lock(&transcript).open_request(now_ns)
     }
 }

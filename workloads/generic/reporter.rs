@@ -10,13 +10,15 @@ use judge::Datum;
 use judge::recorded::JepsenEventType;
 use programs::{HistoryEvent, ProgramEvent, Request};
 use seed::event::OpOutcome;
+use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
 
 /// Records one run of a client.
 #[derive(Clone)]
 pub(crate) struct HistoryRecorder {
     client: Client,
-    is_read_back: bool,
+    /// Whether the operations count for metrics and triggers.
+    is_load: bool,
 }
 
 /// An operation that was invoked and has not completed.
@@ -29,7 +31,25 @@ impl HistoryRecorder {
     /// Records that a run starts. `is_final` is true for reading back after the final fault.
     pub(crate) fn start_run(client: &Client, is_final: bool) -> HistoryRecorder {
         client.host.emit(HistoryEvent::RunStarted { is_final });
-        HistoryRecorder { client: client.clone(), is_read_back: is_final }
+        HistoryRecorder { client: client.clone(), is_load: !is_final }
+    }
+
+    /// Records that a client starts anew, to test whether the cluster serves it.
+    pub(crate) fn start_probe(client: &Client, stage: ProbeStage) -> HistoryRecorder {
+        let is_after_read_back = stage == ProbeStage::AfterReadBack;
+        client.host.emit(HistoryEvent::ProbeStarted { is_after_read_back });
+        HistoryRecorder { client: client.clone(), is_load: false }
+    }
+
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.client.host.virtual_time_ns().unwrap_or_default()
+    }
+
+    /// Records how long an operation of the load phase has waited, if its invocation is unknown.
+    pub(crate) fn record_wait(&self, request: String, waited_ns: u64) {
+        if self.is_load {
+            self.client.host.emit(ServiceEvent::Waited { request, waited_ns });
+        }
     }
 
     pub(crate) fn record_exit(&self, code: i32) {
@@ -73,7 +93,7 @@ impl HistoryRecorder {
     }
 
     fn record_client_op_start(&self, id: u64, request: &Request) {
-        if self.is_read_back {
+        if !self.is_load {
             return;
         }
         let key = match &request.key {
@@ -85,7 +105,7 @@ impl HistoryRecorder {
     }
 
     fn record_client_op_end(&self, id: u64, kind: JepsenEventType) {
-        if self.is_read_back {
+        if !self.is_load {
             return;
         }
         let outcome = match kind {

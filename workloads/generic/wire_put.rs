@@ -4,22 +4,25 @@
 //! A request that got no response may have taken effect. It is recorded as `info` and is not
 //! retried. A rejected request had no effect.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+mod client;
+mod probe;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::{DurationRange, Ratio};
-use host::{Addr, Mono};
-use judge::Datum;
-use judge::recorded::JepsenEventType;
-use programs::ProgramEvent;
+use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
+use crate::common::mutex::lock;
 use crate::common::per_run::PerRunWorkload;
 use crate::common::timing::{sample_duration, stagger_start};
 use crate::generic::reporter::HistoryRecorder;
-use crate::generic::wire::{ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol};
+use crate::generic::wire::WireProtocol;
+use client::{SendOutcome, WireClient};
+use probe::{Probe, probe_key_index};
 
 host::settings! {
     /// The parameters of `wire_put`.
@@ -33,6 +36,8 @@ host::settings! {
         to: Text = "n1";
         /// The host to read from after the final fault. If empty, `to` is used.
         from: Text = "";
+        /// Whether the clients use all hosts in turn, one each, instead of `to` and `from`.
+        spread: bool = "off";
         /// The number of concurrent clients. Each puts one value at a time.
         clients: u64 = "4", "1..1000";
         /// The total number of puts across all clients.
@@ -58,165 +63,59 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
 const RECOVERY_WAIT_MIN: Duration = Duration::from_secs(30);
-/// The maximum number of distinct errors that a client reports.
-const REPORTED_ERRORS_MAX: usize = 5;
-/// The maximum length of a reported error, in characters.
-const ERROR_CHARS_MAX: usize = 160;
 
 pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
     let client_count = params.clients;
-    let new_load = move || WirePutLoad { params: params.clone() };
+    let new_load = move || WirePutLoad { params: params.clone(), clients: Mutex::default() };
     Ok(PerRunWorkload { client_count, new_load })
+}
+
+impl WirePutParams {
+    /// The host to which the client sends its writes.
+    fn home_host<'a>(&'a self, client: &'a Client) -> &'a str {
+        let members = &client.members.all;
+        if self.spread { &members[client.index as usize % members.len()].name } else { &self.to.0 }
+    }
+
+    fn recovery_wait_min(&self) -> Duration {
+        RECOVERY_WAIT_MIN.max(self.within * 3)
+    }
+
+    /// How long the service may take to serve the client again.
+    fn recovery_timeout(&self, client: &Client) -> Duration {
+        self.recovery_wait_min().max(client.settle_timeout())
+    }
 }
 
 struct WirePutLoad {
     params: WirePutParams,
+    clients: Mutex<BTreeMap<u64, ClientState>>,
 }
 
-/// The outcome of sending a request.
-enum SendOutcome {
-    Response(ServiceResponse),
-    /// The request was sent, but no response arrived.
-    NoResponse,
-    /// The request was never sent, because the client could not connect.
-    Unsent,
+#[derive(Default)]
+struct ClientState {
+    /// The keys whose last put has had no response.
+    interrupted_keys: BTreeSet<String>,
+    /// Whether the client was started anew before the final fault, and so has one more key.
+    has_probed: bool,
 }
 
-/// One client's connection to a host, and the reporter for its operations. It reconnects after a
-/// failure.
-struct WireClient {
-    client: Client,
-    recorder: HistoryRecorder,
-    server_addr: Addr,
-    protocol: WireProtocol,
-    timeout: Duration,
-    connection: Option<ServiceConnection>,
-    has_had_response: bool,
-    reported_errors: BTreeSet<String>,
-}
+impl WirePutLoad {
+    fn with_state<T>(&self, client: &Client, act: impl FnOnce(&mut ClientState) -> T) -> T {
+        act(lock(&self.clients).entry(client.number).or_default())
+    }
 
-impl WireClient {
-    fn new(
-        client: &Client,
-        recorder: HistoryRecorder,
-        params: &WirePutParams,
-        to: &str,
-    ) -> WireClient {
-        WireClient {
-            client: client.clone(),
-            recorder,
-            server_addr: Addr(format!("{to}:{}", params.port)),
-            protocol: params.protocol,
-            timeout: params.within,
-            connection: None,
-            has_had_response: false,
-            reported_errors: BTreeSet::new(),
+    /// The hosts to read back from. The client moves to the next when one redirects it.
+    fn read_back_hosts<'a>(&'a self, client: &'a Client) -> Vec<&'a str> {
+        let params = &self.params;
+        if !params.spread {
+            return vec![if params.from.0.is_empty() { &params.to.0 } else { &params.from.0 }];
         }
+        let mut hosts: Vec<&str> = client.members.all.iter().map(|it| it.name.as_str()).collect();
+        let home = client.index as usize % hosts.len();
+        hosts.rotate_left(home);
+        hosts
     }
-
-    async fn put(&mut self, id: u64, key: &str, value: &str) {
-        let request = programs::Request::new("write", Some(text_datum(key)), text_datum(value));
-        let pending = self.recorder.record_invocation(id, request);
-        let kind = match self.send(ServiceRequest::Put { key, value }).await {
-            SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
-            SendOutcome::NoResponse | SendOutcome::Response(ServiceResponse::Indeterminate) => {
-                JepsenEventType::Info
-            }
-            SendOutcome::Response(_) | SendOutcome::Unsent => JepsenEventType::Fail,
-        };
-        self.recorder.record_completion(pending, kind, Datum::Absent);
-    }
-
-    /// Reads a key and returns whether that succeeded.
-    async fn get(&mut self, id: u64, key: &str) -> bool {
-        let request = programs::Request::new("read", Some(text_datum(key)), Datum::Absent);
-        let pending = self.recorder.record_invocation(id, request);
-        let SendOutcome::Response(ServiceResponse::Value(found)) =
-            self.send(ServiceRequest::Get { key }).await
-        else {
-            self.recorder.record_completion(pending, JepsenEventType::Fail, Datum::Absent);
-            return false;
-        };
-        self.recorder.record_completion(
-            pending,
-            JepsenEventType::Ok,
-            found.map_or(Datum::Absent, Datum::Text),
-        );
-        true
-    }
-
-    async fn send(&mut self, request: ServiceRequest<'_>) -> SendOutcome {
-        let clock = self.client.host.clock();
-        let deadline = clock.now() + self.timeout;
-        let Some(mut stream) = self.connect(deadline).await else {
-            self.report_no_response("cannot connect to");
-            return SendOutcome::Unsent;
-        };
-        match clock.timeout(deadline.since(clock.now()), stream.call(request)).await {
-            Some(Ok(response)) => {
-                match &response {
-                    ServiceResponse::Rejected(why) => {
-                        self.report_error(&format!("{} refuses: {why}", self.server_addr))
-                    }
-                    ServiceResponse::Indeterminate if !self.has_had_response => {
-                        self.report_error(&format!(
-                            "{} replies with a server error (5xx)",
-                            self.server_addr
-                        ));
-                    }
-                    _ => self.has_had_response = true,
-                }
-                self.connection = Some(stream).filter(|stream| !stream.is_closed);
-                return SendOutcome::Response(response);
-            }
-            Some(Err(why)) if why.is_empty() => {
-                self.report_no_response("the connection was closed by")
-            }
-            Some(Err(why)) => self.report_error(&why),
-            None => self.report_no_response("no reply from"),
-        }
-        SendOutcome::NoResponse
-    }
-
-    async fn connect(&mut self, deadline: Mono) -> Option<ServiceConnection> {
-        let clock = self.client.host.clock();
-        while self.connection.is_none() && clock.now() < deadline {
-            self.connection =
-                ServiceConnection::connect(&self.client.host, &self.server_addr, self.protocol)
-                    .await;
-            if self.connection.is_none() {
-                clock.sleep(RETRY_PAUSE).await;
-            }
-        }
-        self.connection.take()
-    }
-
-    /// Reports a request that got no response. Does nothing once the service has responded, because
-    /// faults are then the likelier cause.
-    fn report_no_response(&mut self, what: &str) {
-        if !self.has_had_response {
-            self.report_error(&format!(
-                "{what} {} (protocol {})",
-                self.server_addr,
-                self.protocol.word()
-            ));
-        }
-    }
-
-    /// Adds the reason why the service does not serve this client to the timeline.
-    fn report_error(&mut self, why: &str) {
-        let why: String =
-            why.lines().next().unwrap_or_default().chars().take(ERROR_CHARS_MAX).collect();
-        if self.reported_errors.len() < REPORTED_ERRORS_MAX
-            && self.reported_errors.insert(why.clone())
-        {
-            self.client.host.emit(ProgramEvent::Unserved { why });
-        }
-    }
-}
-
-fn text_datum(text: &str) -> Datum {
-    Datum::Text(text.to_string())
 }
 
 /// Returns the name of key number `index` of a client. `client` is 0-based.
@@ -233,14 +132,22 @@ impl WorkloadRun for WirePutLoad {
                 clock.sleep(params.delay).await;
             }
             let reporter = HistoryRecorder::start_run(&client, false);
-            let mut connection = WireClient::new(&client, reporter, params, &params.to.0);
+            let mut connection =
+                WireClient::new(&client, reporter, params, params.home_host(&client));
             stagger_start(&client, Duration::from_millis(20)).await;
             for op in (client.index..params.count).step_by(params.clients as usize) {
                 let mut rng = client.host.rng("load", op);
                 let written = client_key_name(client.number, rng.below(params.keys));
                 let pause = sample_duration(params.think, &mut rng);
                 if !client.skips_op(op) {
-                    connection.put(op, &written, &format!("op{op}-{}", client.host.name())).await;
+                    self.with_state(&client, |it| it.interrupted_keys.insert(written.clone()));
+                    let value = format!("op{op}-{}", client.host.name());
+                    if !matches!(
+                        connection.put(op, &written, &value).await,
+                        SendOutcome::NoResponse
+                    ) {
+                        self.with_state(&client, |it| it.interrupted_keys.remove(&written));
+                    }
                     if rng.chance(params.reads.0) {
                         let writer = client.number - client.index + rng.below(params.clients);
                         connection
@@ -260,24 +167,60 @@ impl WorkloadRun for WirePutLoad {
         Box::pin(async move {
             let params = &self.params;
             let clock = client.host.clock();
-            let from = if params.from.0.is_empty() { &params.to.0 } else { &params.from.0 };
-            let mut connection =
-                WireClient::new(&client, HistoryRecorder::start_run(&client, true), params, from);
-            let deadline = clock.now() + self.read_back_timeout();
-            for index in 0..params.keys {
+            let recorder = HistoryRecorder::start_run(&client, true);
+            let hosts = self.read_back_hosts(&client);
+            let connect = |n: usize| {
+                WireClient::new(&client, recorder.clone(), params, hosts[n % hosts.len()])
+            };
+            let mut redirects = 0;
+            let mut connection = connect(redirects);
+            let deadline = clock.now() + params.recovery_timeout(&client);
+            let has_probed = self.with_state(&client, |state| state.has_probed);
+            let probe_key = has_probed.then(|| probe_key_index(params, ProbeStage::AfterHeal));
+            for index in (0..params.keys).chain(probe_key) {
                 let key = client_key_name(client.number, index);
                 // A service that is still starting rejects requests, or is not listening yet.
-                while !connection.get(index, &key).await {
-                    if clock.now() >= deadline {
-                        return client.record_failed_read_back(&key);
+                let outcome = loop {
+                    let outcome = connection.get(index, &key).await;
+                    if outcome.is_success() || clock.now() >= deadline {
+                        break outcome;
+                    }
+                    if outcome.may_be_redirect() && hosts.len() > 1 {
+                        redirects += 1;
+                        connection = connect(redirects);
                     }
                     clock.sleep(RETRY_PAUSE).await;
+                };
+                if outcome.is_success() {
+                    continue;
                 }
+                client.record_blocked_threads();
+                if !outcome.has_response() {
+                    client
+                        .host
+                        .emit(ServiceEvent::Unanswered { why: connection.describe(&outcome) });
+                    return client.record_failed_read_back(&key);
+                }
+                // The other keys show whether the service is down, or has lost this one.
+                client.record_failed_read_back(&key);
             }
         })
     }
 
     fn read_back_timeout(&self) -> Duration {
-        RECOVERY_WAIT_MIN.max(self.params.within * 3)
+        self.params.recovery_wait_min()
+    }
+
+    fn probe_service(self: Arc<Self>, client: Client, stage: ProbeStage) -> ClientFuture {
+        Box::pin(async move {
+            let params = &self.params;
+            let mut interrupted_keys = self.with_state(&client, |state| {
+                state.has_probed = true;
+                std::mem::take(&mut state.interrupted_keys)
+            });
+            // Without reads in the load phase, the host may not serve any.
+            interrupted_keys.retain(|_| params.reads.0 > 0);
+            Probe { params, client: &client, stage, interrupted_keys }.run().await;
+        })
     }
 }

@@ -7,13 +7,19 @@ use std::collections::BTreeMap;
 
 use judge::Datum;
 use judge::recorded::{JepsenEvent, JepsenEventType};
+use programs::internal::{ServerContacts, ServerWait};
 use programs::{OutputLine, Request};
+use seed::internal::OpenRequest;
 
+use super::activity::Activity;
 use super::line::{PrintedOperation, parse_operation_line};
 use crate::generic::reporter::{HistoryRecorder, PendingOperation};
 
 /// The maximum number of characters quoted from a rejected line.
 const QUOTED_CHARS_MAX: usize = 200;
+
+/// Shorter waits for a server are not reported.
+const REPORTED_WAIT_MIN_NS: u64 = 10_000_000;
 
 const BUFFERED_OUTPUT_HINT: &str = "\
     an invocation and its completion arrived in one write, so their times are unknown; stdout is \
@@ -23,12 +29,23 @@ const BUFFERED_OUTPUT_HINT: &str = "\
 /// Identifies one write to stdout or stderr: whether it went to stdout, and its number.
 type OutputWriteId = (bool, u64);
 
+/// An operation whose invocation has been printed.
+struct OpenOperation {
+    pending: PendingOperation,
+    invoked_in: OutputWriteId,
+    invoked_at_ns: u64,
+}
+
 pub(super) struct ClientOutputRecorder {
     recorder: HistoryRecorder,
+    pub activity: Activity,
+    pub contacts: ServerContacts,
+    /// The last line that was not an operation.
+    pub last_line: String,
     /// The id of the last operation.
     last_op_id: u64,
-    /// Each process's open operation, and the write that contained its invocation.
-    open_operations: BTreeMap<String, (PendingOperation, OutputWriteId)>,
+    /// Each process's open operation.
+    open_operations: BTreeMap<String, OpenOperation>,
     /// An invalid last line without a newline, and its error. It is reported only if the command
     /// succeeds.
     invalid_last_line: Option<(String, String)>,
@@ -41,6 +58,9 @@ impl ClientOutputRecorder {
         let open_operations = BTreeMap::new();
         ClientOutputRecorder {
             recorder,
+            activity: Activity::default(),
+            contacts: ServerContacts::default(),
+            last_line: String::new(),
             last_op_id: first_id,
             open_operations,
             invalid_last_line: None,
@@ -52,11 +72,22 @@ impl ClientOutputRecorder {
     pub(super) fn process_line(&mut self, line: OutputLine<'_>) -> bool {
         let recorded =
             parse_operation_line(line.text, line.is_stdout).and_then(|printed| match printed {
-                None => Ok(false),
+                None => {
+                    if !line.text.is_empty() {
+                        self.last_line = line.text.chars().take(QUOTED_CHARS_MAX).collect();
+                    }
+                    Ok(false)
+                }
                 Some(PrintedOperation::Event(entry)) => {
                     self.record_event(entry, (line.is_stdout, line.write)).map(|()| true)
                 }
                 Some(PrintedOperation::ShortForm { request, status, output }) => {
+                    let wait = self.contacts.take_longest_wait();
+                    if let Some(wait) = wait.filter(|wait| wait.waited_ns >= REPORTED_WAIT_MIN_NS) {
+                        self.recorder
+                            .record_wait(format!("`{}`", request.describe()), wait.waited_ns);
+                    }
+                    self.activity.on_completion(&request, status, &output);
                     self.last_op_id += 1;
                     self.recorder.record_whole_operation(self.last_op_id, request, status, output);
                     Ok(true)
@@ -78,10 +109,27 @@ impl ClientOutputRecorder {
         if let Some((line, why)) = self.invalid_last_line.take().filter(|_| code == 0) {
             self.reject_line(line, why);
         }
-        for (pending, _) in std::mem::take(&mut self.open_operations).into_values() {
+        self.activity.on_exit();
+        for OpenOperation { pending, .. } in std::mem::take(&mut self.open_operations).into_values()
+        {
+            self.activity.on_completion(&pending.request, JepsenEventType::Info, &Datum::Absent);
             self.recorder.record_completion(pending, JepsenEventType::Info, Datum::Absent);
         }
         self.recorder.record_exit(code);
+    }
+
+    /// The oldest open operation. If the client prints no invocations, the oldest request that it
+    /// has sent without a reply.
+    pub(super) fn open_request(&self, now_ns: u64) -> Option<OpenRequest> {
+        let request = if self.activity.prints_invocations {
+            let oldest = self.open_operations.values().min_by_key(|it| it.invoked_at_ns)?;
+            let text = format!("`{}`", oldest.pending.request.describe());
+            OpenRequest { text, waited_ns: now_ns - oldest.invoked_at_ns }
+        } else {
+            let ServerWait { server, waited_ns } = self.contacts.current_wait(now_ns)?;
+            OpenRequest { text: format!("a request to {server}"), waited_ns }
+        };
+        Some(request).filter(|request| request.waited_ns >= REPORTED_WAIT_MIN_NS)
     }
 
     fn reject_line(&mut self, line: String, why: String) {
@@ -93,7 +141,7 @@ impl ClientOutputRecorder {
     fn record_event(&mut self, entry: JepsenEvent, write: OutputWriteId) -> Result<(), String> {
         let process = entry.process.unwrap_or_default();
         if entry.kind == JepsenEventType::Invoke {
-            if let Some((pending, _)) = self.open_operations.get(&process) {
+            if let Some(OpenOperation { pending, .. }) = self.open_operations.get(&process) {
                 return Err(format!(
                     "`{}` of the same process is still open; complete every operation with \"ok\", \
                      \"fail\" or \"info\", and give each thread its own `process`",
@@ -103,13 +151,15 @@ impl ClientOutputRecorder {
             let mut request = Request::new(&entry.f, entry.key, entry.value);
             request.process.clone_from(&process);
             self.last_op_id += 1;
-            self.open_operations.insert(
-                process,
-                (self.recorder.record_invocation(self.last_op_id, request), write),
-            );
+            self.activity.on_invocation(&request);
+            let pending = self.recorder.record_invocation(self.last_op_id, request);
+            let invoked_at_ns = self.recorder.now_ns();
+            self.open_operations
+                .insert(process, OpenOperation { pending, invoked_in: write, invoked_at_ns });
             return Ok(());
         }
-        let Some((pending, invoked_in)) = self.open_operations.remove(&process) else {
+        let Some(OpenOperation { pending, invoked_in, .. }) = self.open_operations.remove(&process)
+        else {
             return Err(
                 "this process has no open operation; print a line with \"type\": \"invoke\" \
                  and the same `process` before each request"
@@ -117,6 +167,7 @@ impl ClientOutputRecorder {
             );
         };
         let request = pending.request.clone();
+        self.activity.on_completion(&request, entry.kind, &entry.value);
         self.recorder.record_completion(pending, entry.kind, entry.value);
         if request.f != entry.f || (entry.key.is_some() && entry.key != request.key) {
             return Err(format!("the open operation of this process is `{}`", request.describe()));

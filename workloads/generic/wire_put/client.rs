@@ -1,0 +1,201 @@
+//! One built-in client's requests to one host.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use host::{Addr, Mono};
+use judge::Datum;
+use judge::recorded::JepsenEventType;
+use programs::ProgramEvent;
+use seed::workload::Client;
+
+use super::{RETRY_PAUSE, WirePutParams};
+use crate::generic::reporter::HistoryRecorder;
+use crate::generic::wire::{ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol};
+
+/// The maximum number of distinct errors that a client reports.
+const REPORTED_ERRORS_MAX: usize = 5;
+/// The maximum length of a reported error, in characters.
+const ERROR_CHARS_MAX: usize = 160;
+
+/// The outcome of sending a request.
+pub(super) enum SendOutcome {
+    Response(ServiceResponse),
+    /// The request was sent, but no response arrived.
+    NoResponse,
+    /// The request was never sent, because the client could not connect.
+    Unsent,
+}
+
+impl SendOutcome {
+    pub fn is_success(&self) -> bool {
+        matches!(self, SendOutcome::Response(ServiceResponse::Done | ServiceResponse::Value(_)))
+    }
+
+    pub fn has_response(&self) -> bool {
+        matches!(self, SendOutcome::Response(_))
+    }
+
+    /// Whether a working host may have rejected the request because it is not the primary.
+    pub fn may_be_redirect(&self) -> bool {
+        const FAILURES: [&str; 7] =
+            ["LOADING", "MASTERDOWN", "CLUSTERDOWN", "BUSY", "MISCONF", "OOM", "SERVER_ERROR"];
+        let SendOutcome::Response(ServiceResponse::Rejected(why)) = self else { return false };
+        !FAILURES.iter().any(|failure| why.starts_with(failure))
+    }
+}
+
+/// One client's connection to a host, and the reporter for its operations. It reconnects after a
+/// failure.
+pub(super) struct WireClient {
+    client: Client,
+    recorder: HistoryRecorder,
+    server_addr: Addr,
+    protocol: WireProtocol,
+    timeout: Duration,
+    connection: Option<ServiceConnection>,
+    has_had_response: bool,
+    reported_errors: BTreeSet<String>,
+}
+
+impl WireClient {
+    pub fn new(
+        client: &Client,
+        recorder: HistoryRecorder,
+        params: &WirePutParams,
+        to: &str,
+    ) -> WireClient {
+        WireClient {
+            client: client.clone(),
+            recorder,
+            server_addr: Addr(format!("{to}:{}", params.port)),
+            protocol: params.protocol,
+            timeout: params.within,
+            connection: None,
+            has_had_response: false,
+            reported_errors: BTreeSet::new(),
+        }
+    }
+
+    pub async fn put(&mut self, id: u64, key: &str, value: &str) -> SendOutcome {
+        let request = programs::Request::new("write", Some(text_datum(key)), text_datum(value));
+        let pending = self.recorder.record_invocation(id, request);
+        let outcome = self.send(ServiceRequest::Put { key, value }).await;
+        let kind = match outcome {
+            SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
+            SendOutcome::NoResponse | SendOutcome::Response(ServiceResponse::Indeterminate) => {
+                JepsenEventType::Info
+            }
+            SendOutcome::Response(_) | SendOutcome::Unsent => JepsenEventType::Fail,
+        };
+        self.recorder.record_completion(pending, kind, Datum::Absent);
+        outcome
+    }
+
+    pub async fn get(&mut self, id: u64, key: &str) -> SendOutcome {
+        let request = programs::Request::new("read", Some(text_datum(key)), Datum::Absent);
+        let pending = self.recorder.record_invocation(id, request);
+        let outcome = self.send(ServiceRequest::Get { key }).await;
+        let (kind, output) = match &outcome {
+            SendOutcome::Response(ServiceResponse::Value(found)) => {
+                (JepsenEventType::Ok, found.as_deref().map_or(Datum::Absent, text_datum))
+            }
+            _ => (JepsenEventType::Fail, Datum::Absent),
+        };
+        self.recorder.record_completion(pending, kind, output);
+        outcome
+    }
+
+    /// Describes the outcome of a request that did not succeed.
+    pub fn describe(&self, outcome: &SendOutcome) -> String {
+        let what = match outcome {
+            SendOutcome::Unsent => "accepts no connection".to_string(),
+            SendOutcome::NoResponse => "does not reply".to_string(),
+            SendOutcome::Response(ServiceResponse::Rejected(why)) => {
+                format!("refuses: {}", first_line(why))
+            }
+            SendOutcome::Response(ServiceResponse::Indeterminate) => {
+                "replies with a server error (5xx)".to_string()
+            }
+            SendOutcome::Response(_) => "sends an unexpected reply".to_string(),
+        };
+        format!("{} {what}", self.server_addr)
+    }
+
+    /// Sends a request without recording it.
+    pub async fn send(&mut self, request: ServiceRequest<'_>) -> SendOutcome {
+        let clock = self.client.host.clock();
+        let deadline = clock.now() + self.timeout;
+        let Some(mut stream) = self.connect(deadline).await else {
+            self.report_no_response("cannot connect to");
+            return SendOutcome::Unsent;
+        };
+        match clock.timeout(deadline.since(clock.now()), stream.call(request)).await {
+            Some(Ok(response)) => {
+                match &response {
+                    ServiceResponse::Rejected(why) => {
+                        self.report_error(&format!("{} refuses: {why}", self.server_addr))
+                    }
+                    ServiceResponse::Indeterminate if !self.has_had_response => {
+                        self.report_error(&format!(
+                            "{} replies with a server error (5xx)",
+                            self.server_addr
+                        ));
+                    }
+                    _ => self.has_had_response = true,
+                }
+                self.connection = Some(stream).filter(|stream| !stream.is_closed);
+                return SendOutcome::Response(response);
+            }
+            Some(Err(why)) if why.is_empty() => {
+                self.report_no_response("the connection was closed by")
+            }
+            Some(Err(why)) => self.report_error(&why),
+            None => self.report_no_response("no reply from"),
+        }
+        SendOutcome::NoResponse
+    }
+
+    async fn connect(&mut self, deadline: Mono) -> Option<ServiceConnection> {
+        let clock = self.client.host.clock();
+        while self.connection.is_none() && clock.now() < deadline {
+            self.connection =
+                ServiceConnection::connect(&self.client.host, &self.server_addr, self.protocol)
+                    .await;
+            if self.connection.is_none() {
+                clock.sleep(RETRY_PAUSE).await;
+            }
+        }
+        self.connection.take()
+    }
+
+    /// Reports a request that got no response. Does nothing once the service has responded, because
+    /// faults are then the likelier cause.
+    fn report_no_response(&mut self, what: &str) {
+        if !self.has_had_response {
+            self.report_error(&format!(
+                "{what} {} (protocol {})",
+                self.server_addr,
+                self.protocol.word()
+            ));
+        }
+    }
+
+    /// Adds the reason why the service does not serve this client to the timeline.
+    fn report_error(&mut self, why: &str) {
+        let why = first_line(why);
+        if self.reported_errors.len() < REPORTED_ERRORS_MAX
+            && self.reported_errors.insert(why.clone())
+        {
+            self.client.host.emit(ProgramEvent::Unserved { why });
+        }
+    }
+}
+
+fn text_datum(text: &str) -> Datum {
+    Datum::Text(text.to_string())
+}
+
+fn first_line(text: &str) -> String {
+    text.lines().next().unwrap_or_default().trim_end().chars().take(ERROR_CHARS_MAX).collect()
+}

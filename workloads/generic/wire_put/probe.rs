@@ -1,0 +1,98 @@
+//! Tests whether the cluster serves a newly started built-in client. It writes a fresh key, so that
+//! no earlier loss is overwritten.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use host::unit::show_duration;
+use seed::internal::{ProbeStage, ServiceEvent};
+use seed::workload::Client;
+
+use super::client::{SendOutcome, WireClient};
+use super::{RETRY_PAUSE, WirePutParams, client_key_name};
+use crate::generic::reporter::HistoryRecorder;
+use crate::generic::wire::{ServiceRequest, ServiceResponse};
+
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// The index of the key that a client writes in `stage`. The keys of the load phase come first.
+pub(super) fn probe_key_index(params: &WirePutParams, stage: ProbeStage) -> u64 {
+    params.keys + u64::from(stage == ProbeStage::AfterReadBack)
+}
+
+/// The test of one client.
+pub(super) struct Probe<'a> {
+    pub params: &'a WirePutParams,
+    pub client: &'a Client,
+    pub stage: ProbeStage,
+    /// The keys whose last put got no response. They are read first, because the server may still
+    /// hold their locks.
+    pub interrupted_keys: BTreeSet<String>,
+}
+
+impl Probe<'_> {
+    pub async fn run(mut self) {
+        let clock = self.client.host.clock();
+        let wait = self.params.recovery_timeout(self.client);
+        let deadline = clock.now() + wait;
+        let recorder = HistoryRecorder::start_probe(self.client, self.stage);
+        let home = self.params.home_host(self.client);
+        let mut connection = WireClient::new(self.client, recorder.clone(), self.params, home);
+        let mut pause = RETRY_PAUSE;
+        for attempt in 0.. {
+            let Err(error) = self.attempt(&mut connection, &recorder, attempt).await else {
+                return self.client.host.emit(ServiceEvent::Served);
+            };
+            if clock.now() >= deadline {
+                self.client.record_blocked_threads();
+                let why =
+                    format!("had no write acknowledged within {}: {error}", show_duration(wait));
+                return self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle: false });
+            }
+            clock.sleep(pause).await;
+            pause = (2 * pause).min(RETRY_PAUSE_MAX);
+        }
+    }
+
+    async fn attempt(
+        &mut self,
+        connection: &mut WireClient,
+        recorder: &HistoryRecorder,
+        attempt: u64,
+    ) -> Result<(), String> {
+        while let Some(key) = self.interrupted_keys.first() {
+            let outcome = connection.get(attempt, key).await;
+            if !outcome.has_response() {
+                return Err(format!("{} (reading {key:?})", connection.describe(&outcome)));
+            }
+            self.interrupted_keys.pop_first();
+        }
+        let key = client_key_name(self.client.number, probe_key_index(self.params, self.stage));
+        let value = format!("new{attempt}-{}", self.client.host.name());
+        let outcome = connection.put(attempt, &key, &value).await;
+        let is_served = outcome.is_success()
+            || (outcome.may_be_redirect() && self.is_replica(connection, recorder).await);
+        if is_served { Ok(()) } else { Err(connection.describe(&outcome)) }
+    }
+
+    /// Whether the client's host follows another host that accepts writes, as after a failover.
+    /// These requests are not recorded, because a replica may lag.
+    async fn is_replica(&self, connection: &mut WireClient, recorder: &HistoryRecorder) -> bool {
+        let key = &client_key_name(self.client.number, self.params.keys + 2);
+        let value = &format!("stage{}", probe_key_index(self.params, self.stage));
+        let home = self.params.home_host(self.client);
+        for member in self.client.members.all.iter().filter(|member| member.name != home) {
+            let mut other =
+                WireClient::new(self.client, recorder.clone(), self.params, &member.name);
+            if other.send(ServiceRequest::Put { key, value }).await.is_success() {
+                return match connection.send(ServiceRequest::Get { key }).await {
+                    SendOutcome::Response(ServiceResponse::Value(found)) => {
+                        found.as_ref() == Some(value)
+                    }
+                    outcome => outcome.may_be_redirect(),
+                };
+            }
+        }
+        false
+    }
+}
