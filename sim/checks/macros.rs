@@ -22,6 +22,40 @@ macro_rules! hears {
     };
 }
 
+/// Implements `Check::compared`. Every invariant and liveness check needs it.
+macro_rules! compares {
+    (|$check:ident| $count:expr) => {
+        fn compared(&self, _: &seed::check::CheckView<'_>) -> Option<u64> {
+            let $check = self;
+            Some($count)
+        }
+    };
+}
+
+/// Implements `Check::violation_kind`, with the code of the check's only rule, or of the one that
+/// was broken. `--known` files store these codes, so they must never change.
+macro_rules! violation_code {
+    ($code:literal) => {
+        violation_code!(|_check| $code);
+    };
+    (|$check:ident| $code:expr) => {
+        fn violation_kind(
+            &self,
+            _: &seed::check::CheckView<'_>,
+        ) -> Option<seed::evidence::ViolationKind> {
+            let $check = self;
+            Some(seed::evidence::ViolationKind::new($code))
+        }
+    };
+}
+
+/// Creates a `BrokenRule` from its code and the arguments of `format!`.
+macro_rules! broken_rule {
+    ($code:literal, $($text:tt)+) => {
+        $crate::common::rule::BrokenRule { code: $code, text: format!($($text)+) }
+    };
+}
+
 /// Declares the checks of a directory and defines its `definitions()`. Each check is a module with
 /// a constant `CHECK_DEFINITION`, and is named after that module.
 ///

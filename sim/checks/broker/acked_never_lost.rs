@@ -37,6 +37,7 @@ use crate::broker::partition::{
 use crate::broker::runs::{ConsecutiveEntries, RangeSet, RunLengthMap};
 use crate::common::entry::define_invariant;
 use crate::common::phase::starts_phase;
+use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every record acknowledged with acks=all can be read back after all brokers lose power \
@@ -104,19 +105,24 @@ impl PartitionRecords {
         client: u64,
         first: u64,
         count: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenRule> {
         if client == CORRUPT_RECORD_CLIENT {
-            return Err(format!("the record at {first} is not what was sent"));
+            return Err(broken_rule!(
+                "corrupt_record",
+                "the record at {first} is not what was sent"
+            ));
         }
         let empty = ClientRecords::default();
         let records = self.records_by_client.get(&client).unwrap_or(&empty);
         if let Some(record) = records.sent.first_missing(first, count) {
-            return Err(format!(
+            return Err(broken_rule!(
+                "unsent_record",
                 "record {record} of client {client} was read back, but was never sent"
             ));
         }
         if let Some(record) = records.failed.first_present(first, count) {
-            return Err(format!(
+            return Err(broken_rule!(
+                "failed_record",
                 "record {record} of client {client} was read back, but had been reported as failed"
             ));
         }
@@ -147,7 +153,7 @@ impl PartitionRecords {
         self.count_lost(&ReadBackRecords::new(), 0)
     }
 
-    fn on_read_finished(&mut self, reader: usize, start: i64) -> Result<(), String> {
+    fn on_read_finished(&mut self, reader: usize, start: i64) -> Result<(), BrokenRule> {
         self.is_read_finished = true;
         let back = self.read_by_host.remove(&reader).unwrap_or_default();
         self.max_acked_found =
@@ -161,11 +167,14 @@ impl PartitionRecords {
         back: &ReadBackRecords,
         start: i64,
         symptom: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenRule> {
         let start = start.min(self.max_log_start).max(0) as u64;
         let Some((client, record)) = self.first_lost(back, start) else { return Ok(()) };
         let Some(why) = self.loss_excuse else {
-            return Err(format!("record {record} of client {client}, acknowledged, {symptom}"));
+            return Err(broken_rule!(
+                "lost_record",
+                "record {record} of client {client}, acknowledged, {symptom}"
+            ));
         };
         self.record_excused_loss(back, start, why);
         Ok(())
@@ -190,11 +199,12 @@ impl PartitionRecords {
     }
 
     /// Treats the partition as unreadable. Fails if it has acknowledged records and no excuse.
-    fn on_partition_unreadable(&mut self) -> Result<(), String> {
+    fn on_partition_unreadable(&mut self) -> Result<(), BrokenRule> {
         self.check_for_loss(&BTreeMap::new(), self.max_log_start, "cannot be read")
+            .map_err(|why| BrokenRule { code: "unreadable", ..why })
     }
 
-    fn on_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
+    fn on_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), BrokenRule> {
         match event {
             RecordEvent::Sent { client, first, count, .. } => {
                 self.records_by_client.entry(*client).or_default().sent.add_range(*first, *count);
@@ -240,6 +250,7 @@ struct AckedNeverLost {
     fenced_brokers: BTreeSet<i32>,
     /// A partition with acknowledged records that no client finished reading, and was not excused.
     unread_partition: Option<PartitionId>,
+    broken_rule: &'static str,
 }
 
 impl AckedNeverLost {
@@ -247,6 +258,7 @@ impl AckedNeverLost {
         let partition_id = partition_of(event);
         let result =
             get_or_default(&mut self.partitions, partition_id).on_record_event(host, event);
+        let result = result.map_err(|why| why.record(&mut self.broken_rule));
         result.map_err(|why| Finding::on_host(host, format!("{partition_id}: {why}")))
     }
 
@@ -262,6 +274,8 @@ impl AckedNeverLost {
 
 impl Check for AckedNeverLost {
     hears!(KernelEvent, BrokerEvent, RecordEvent, RecoveryEvent);
+    compares!(|check| check.partitions.values().map(|partition| partition.max_acked_found).sum());
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

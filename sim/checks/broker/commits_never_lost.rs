@@ -48,6 +48,8 @@ struct CommitsNeverLost {
     has_any_member_joined: bool,
     /// The committed offsets that no client has fetched since the read-back phase began.
     unfetched_commits: BTreeSet<GroupPartition>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl CommitsNeverLost {
@@ -106,7 +108,9 @@ impl CommitsNeverLost {
                 let key = (group.clone(), place.clone());
                 let late = self.indeterminate_commits.get(&key).map_or(i64::MAX, |late| late.1);
                 let Some(acked) = self.acked_at_fetch.remove(&(host, key)) else { return Ok(()) };
+                self.compared_count += 1;
                 if *offset < acked.min(late) {
+                    self.broken_rule = "lost_commit";
                     return Err(format!(
                         "group {group} committed offset {acked} of {place}, but a later offset \
                          fetch returned {offset}"
@@ -115,6 +119,7 @@ impl CommitsNeverLost {
             }
             GroupEvent::Unread { place, group } => {
                 if let Some((_, acked)) = self.acked_commits.get(&(group.clone(), place.clone())) {
+                    self.broken_rule = "unreadable";
                     return Err(format!(
                         "group {group} committed offset {acked} of {place}, but the offset \
                          cannot be fetched"
@@ -129,6 +134,8 @@ impl CommitsNeverLost {
 
 impl Check for CommitsNeverLost {
     hears!(KernelEvent, BrokerEvent, GroupEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(BrokerEvent::Deleted { place, .. }) = observed.get() {

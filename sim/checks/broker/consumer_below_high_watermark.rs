@@ -34,6 +34,8 @@ struct ConsumerBelowHighWatermark {
     isr_tracker: IsrTracker,
     /// The highest high watermark that each broker has reached since its last restart.
     max_watermarks: PerPartition<BTreeMap<usize, i64>>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl ConsumerBelowHighWatermark {
@@ -53,6 +55,7 @@ impl ConsumerBelowHighWatermark {
                 let reached =
                     get_or_default(&mut self.max_watermarks, place).entry(host).or_default();
                 *reached = (*reached).max(*end);
+                self.compared_count += u64::from(*leads);
                 let lagging = if *leads {
                     self.isr_tracker.isr_member_not_durable_to(
                         (place, host, *epoch),
@@ -63,6 +66,7 @@ impl ConsumerBelowHighWatermark {
                     None
                 };
                 lagging.map_or(Ok(()), |(broker, durable)| {
+                    self.broken_rule = "watermark_not_durable";
                     Err(format!(
                         "{} set the high watermark of {place} to {end}, but in-sync replica \
                          n{broker} is durable only before offset {durable}",
@@ -75,13 +79,16 @@ impl ConsumerBelowHighWatermark {
                     .get(&host)
                     .copied()
                     .unwrap_or(0);
+                self.compared_count += 1;
                 if last >= watermark {
+                    self.broken_rule = "served_above_watermark";
                     Err(format!(
                         "{} served {place} to a consumer through offset {last}, but its high \
                          watermark is {watermark}",
                         node_name(host)
                     ))
                 } else if *watermark > reached {
+                    self.broken_rule = "reported_unreached_watermark";
                     Err(format!(
                         "{} reported high watermark {watermark} for {place} to a consumer, but \
                          has only reached {reached}",
@@ -99,6 +106,8 @@ impl ConsumerBelowHighWatermark {
 
 impl Check for ConsumerBelowHighWatermark {
     hears!(BrokerEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

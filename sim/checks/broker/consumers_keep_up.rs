@@ -141,7 +141,7 @@ impl ConsumersKeepUp {
                     "{name} did not process offset {last} of {partition_id} within {limit}; \
                      {progress}"
                 );
-                self.steady_state.report(view, text);
+                self.steady_state.report(view, "lagging", text);
             }
         }
     }
@@ -149,6 +149,8 @@ impl ConsumersKeepUp {
 
 impl Check for ConsumersKeepUp {
     hears!(KernelEvent, BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent);
+    compares!(|check| check.checked_count);
+    violation_code!("lagging");
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;

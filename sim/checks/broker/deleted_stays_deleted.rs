@@ -39,6 +39,7 @@ struct PartitionLogBounds {
 struct DeletedStaysDeleted {
     partitions: PerPartition<PartitionLogBounds>,
     deletion_count: u64,
+    broken_rule: &'static str,
 }
 
 impl DeletedStaysDeleted {
@@ -62,6 +63,7 @@ impl DeletedStaysDeleted {
                 let logs = get_or_default(&mut self.partitions, place);
                 logs.log_start_by_host.insert(host, *start);
                 if *start > logs.max_watermark {
+                    self.broken_rule = "deleted_above_watermark";
                     let watermark = logs.max_watermark;
                     return violation(
                         place,
@@ -85,12 +87,14 @@ impl DeletedStaysDeleted {
                 let logs = get_or_default(&mut self.partitions, place);
                 // After a restart, a broker opens the old log if it had not finished removing it.
                 if logs.deletion_boot_by_host.remove(&host) == Some(boot) && *end > 0 {
+                    self.broken_rule = "topic_reappeared";
                     let why =
                         format!("has {end} records of a deleted topic in the new topic's log");
                     return violation(place, why);
                 }
                 let previous = logs.log_start_by_host.insert(host, *start).unwrap_or(0);
                 if *start < previous.min(*end) && !is_corrupted {
+                    self.broken_rule = "records_reappeared";
                     return violation(
                         place,
                         format!(
@@ -108,6 +112,8 @@ impl DeletedStaysDeleted {
 
 impl Check for DeletedStaysDeleted {
     hears!(BrokerEvent);
+    compares!(|check| check.deletion_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

@@ -93,6 +93,8 @@ impl DeletedTopicsRemoved {
 
 impl Check for DeletedTopicsRemoved {
     hears!(BrokerEvent);
+    compares!(|check| check.removed_log_count);
+    violation_code!("files_left");
 
     fn observe(
         &mut self,

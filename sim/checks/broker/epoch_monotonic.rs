@@ -19,6 +19,7 @@ use seed::registry::CheckDefinition;
 use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "each leader epoch of a partition is started by one broker in one boot, epochs never \
@@ -29,6 +30,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 #[derive(Default)]
 struct EpochMonotonic {
     partitions: PerPartition<PartitionEpochs>,
+    broken_rule: &'static str,
 }
 
 /// The epochs of a partition.
@@ -56,22 +58,27 @@ struct ReplicaEpochState {
 
 impl ReplicaEpochState {
     /// Moves the replica to `epoch`. Fails if it has seen a later epoch in this boot.
-    fn enter_epoch(&mut self, boot: u32, epoch: i32) -> Result<(), String> {
+    fn enter_epoch(&mut self, boot: u32, epoch: i32) -> Result<(), BrokenRule> {
         if self.boot_number != boot {
             (self.boot_number, self.current_epoch, self.is_leader) = (boot, None, false);
         }
         match self.current_epoch.replace(epoch) {
-            Some(known) if known > epoch => Err(format!("it had already seen epoch {known}")),
+            Some(known) if known > epoch => {
+                Err(broken_rule!("epoch_went_back", "it had already seen epoch {known}"))
+            }
             _ => Ok(()),
         }
     }
 
     /// Records a batch of `epoch` at offset `first`. Fails if the log contains a later epoch.
-    fn on_batch_appended(&mut self, epoch: i32, first: i64) -> Result<(), String> {
+    fn on_batch_appended(&mut self, epoch: i32, first: i64) -> Result<(), BrokenRule> {
         if let Some((last, _)) = self.epoch_start_offsets.last_key_value()
             && *last > epoch
         {
-            return Err(format!("its log already contains epoch {last}"));
+            return Err(broken_rule!(
+                "log_epoch_went_back",
+                "its log already contains epoch {last}"
+            ));
         }
         self.epoch_start_offsets.entry(epoch).or_insert(first);
         Ok(())
@@ -79,15 +86,21 @@ impl ReplicaEpochState {
 }
 
 impl PartitionEpochs {
-    fn on_leader_begins(&mut self, host: usize, boot: u32, epoch: i32) -> Result<(), String> {
+    fn on_leader_begins(&mut self, host: usize, boot: u32, epoch: i32) -> Result<(), BrokenRule> {
         if let Some(previous) = self.leader_by_epoch.insert(epoch, host) {
-            return Err(format!("{} had already started that epoch", node_name(previous)));
+            return Err(broken_rule!(
+                "epoch_started_twice",
+                "{} had already started that epoch",
+                node_name(previous)
+            ));
         }
         let replica = self.replicas.entry(host).or_default();
         replica.enter_epoch(boot, epoch)?;
         replica.is_leader = true;
         match replica.last_led_epoch.replace(epoch) {
-            Some(led) if led > epoch => Err(format!("it had already been leader in epoch {led}")),
+            Some(led) if led > epoch => {
+                Err(broken_rule!("led_older_epoch", "it had already been leader in epoch {led}"))
+            }
             _ => Ok(()),
         }
     }
@@ -98,7 +111,7 @@ impl PartitionEpochs {
         host: usize,
         boot: u32,
         event: &BrokerEvent,
-    ) -> Result<(), (i32, String)> {
+    ) -> Result<(), (i32, BrokenRule)> {
         match event {
             BrokerEvent::LeaderBegins { epoch, .. } => {
                 self.on_leader_begins(host, boot, *epoch).map_err(|why| (*epoch, why))
@@ -123,7 +136,10 @@ impl PartitionEpochs {
                     && replica.boot_number == boot
                     && replica.last_led_epoch == Some(*epoch);
                 if *leads && !own {
-                    return Err((*epoch, "it does not lead in that epoch".into()));
+                    return Err((
+                        *epoch,
+                        broken_rule!("appended_without_leading", "it does not lead in that epoch"),
+                    ));
                 }
                 replica.on_batch_appended(*epoch, *first).map_err(|why| (*epoch, why))
             }
@@ -151,6 +167,7 @@ impl EpochMonotonic {
         let result =
             get_or_default(&mut self.partitions, partition_id).check_event(host, boot, event);
         result.map_err(|(epoch, why)| {
+            let why = why.record(&mut self.broken_rule);
             let text =
                 format!("{} {verb} {partition_id} in epoch {epoch}, but {why}", node_name(host));
             Finding::on_host(host, text)
@@ -160,6 +177,8 @@ impl EpochMonotonic {
 
 impl Check for EpochMonotonic {
     hears!(BrokerEvent);
+    compares!(|check| check.partitions.values().map(|it| it.leader_by_epoch.len() as u64).sum());
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         observed.get().map_or(Ok(()), |event| self.check_event(observed.host, observed.boot, event))
@@ -262,6 +281,9 @@ mod tests {
         run_check_on_events(&events).unwrap();
         let mut log = ReplicaEpochState::default();
         log.on_batch_appended(4, 10).unwrap();
-        assert_eq!(log.on_batch_appended(3, 11).unwrap_err(), "its log already contains epoch 4");
+        assert_eq!(
+            log.on_batch_appended(3, 11).unwrap_err().text,
+            "its log already contains epoch 4"
+        );
     }
 }

@@ -115,6 +115,10 @@ impl FullyReplicated {
 
 impl Check for FullyReplicated {
     hears!(KernelEvent, BrokerEvent);
+    violation_code!(|check| match check.steady_state.broken_rule() {
+        "" => "not_replicated",
+        code => code,
+    });
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)
@@ -134,8 +138,11 @@ impl Check for FullyReplicated {
         let Some(event) = observed.get() else { return Ok(()) };
         if self.is_change(event) && self.steady_state.started_at(view).is_some() {
             let change = host::Event::text(event);
-            self.steady_state
-                .report(view, format!("replication is not stable: n{broker} {change}"));
+            self.steady_state.report(
+                view,
+                "unstable",
+                format!("replication is not stable: n{broker} {change}"),
+            );
         }
         self.record(broker, event);
         Ok(())
@@ -155,9 +162,13 @@ impl Check for FullyReplicated {
         Some(true)
     }
 
-    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+    fn compared(&self, view: &CheckView<'_>) -> Option<u64> {
         let is_checked = !is_any_node_damaged_and_down(view);
-        let count = if is_checked { self.existing_partitions().count() as u64 } else { 0 };
+        Some(if is_checked { self.existing_partitions().count() as u64 } else { 0 })
+    }
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let count = self.compared(view).unwrap_or_default();
         CheckEvidence::default().with_count(count, "partitions fully replicated")
     }
 }

@@ -132,6 +132,8 @@ impl GroupSettles {
 
 impl Check for GroupSettles {
     hears!(KernelEvent, GroupEvent);
+    compares!(|check| check.groups.values().filter(|group| group.has_settled).count() as u64);
+    violation_code!("unsettled");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if starts_phase(observed, "heal") {

@@ -113,7 +113,7 @@ impl GroupsStable {
             "{name} is not stable, although no member has started, stopped or stalled for {limit}: \
              {why}"
         );
-        self.steady_state.report(view, text);
+        self.steady_state.report(view, "unstable", text);
     }
 
     fn check_all_groups(&mut self, view: &CheckView<'_>) {
@@ -136,7 +136,7 @@ impl GroupsStable {
                     && !self.stalled_hosts.contains(&observed.host) =>
             {
                 let text = format!("{client} was removed from group {group}, but had not stalled");
-                self.steady_state.report(view, text);
+                self.steady_state.report(view, "member_removed", text);
             }
             Some(GroupEvent::CommitRefused { group, code, .. }) if *code != 0 => {
                 let group = Subscriber::Group(group.clone());
@@ -152,7 +152,11 @@ impl GroupsStable {
             @ (ConsumerEvent::RequestFailed { .. } | ConsumerEvent::UnexpectedResponse { .. }),
         ) = observed.get()
         {
-            self.steady_state.report(view, format!("{client}: {}", host::Event::text(event)));
+            self.steady_state.report(
+                view,
+                "request_failed",
+                format!("{client}: {}", host::Event::text(event)),
+            );
         }
         if let Some(ConsumerEvent::ProbePassed { .. }) = observed.get() {
             self.passed_probes += 1;
@@ -198,6 +202,8 @@ impl GroupsStable {
 
 impl Check for GroupsStable {
     hears!(KernelEvent, ConsumerEvent, GroupEvent);
+    compares!(|check| check.checked_periods.len() as u64);
+    violation_code!(|check| check.steady_state.broken_rule());
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;

@@ -95,6 +95,7 @@ impl PartitionWatermarks {
 #[derive(Default)]
 struct HighWatermarkMonotonic {
     partitions: PerPartition<PartitionWatermarks>,
+    compared_count: u64,
 }
 
 impl HighWatermarkMonotonic {
@@ -108,6 +109,7 @@ impl HighWatermarkMonotonic {
             }
             _ => return Ok(()),
         };
+        self.compared_count += 1;
         get_or_default(&mut self.partitions, place).check_exposed_watermark(host, epoch, end, is_response).map_err(|why| {
             let text = format!(
                 "{} exposed an out-of-order high watermark for {place}: {end} in epoch {epoch}; \
@@ -121,6 +123,8 @@ impl HighWatermarkMonotonic {
 
 impl Check for HighWatermarkMonotonic {
     hears!(BrokerEvent);
+    compares!(|check| check.compared_count);
+    violation_code!("went_back");
 
     fn observe(
         &mut self,

@@ -22,6 +22,7 @@ use crate::broker::partition::{PerPartition, detect_history_reset, get_or_defaul
 use crate::broker::runs::{ConsecutiveEntries, RangeSet, RunLengthMap};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "each record of an idempotent producer appears in its partition once, in the producer's order",
@@ -51,7 +52,7 @@ impl ProducerRecords {
         first_key: u64,
         len: u64,
         offset: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenRule> {
         let result = self.offsets_by_record.insert(ConsecutiveEntries {
             first_key,
             len,
@@ -62,7 +63,10 @@ impl ProducerRecords {
             let record = conflict.key;
             let (_, one) = conflict.existing;
             let (_, other) = conflict.rejected;
-            format!("contain a duplicate: record {record} is at offsets {one} and {other}")
+            broken_rule!(
+                "duplicate",
+                "contain a duplicate: record {record} is at offsets {one} and {other}"
+            )
         })?;
         let [Some(run), before, after] = self.offsets_by_record.run_and_neighbors(first_key) else {
             return Ok(());
@@ -72,7 +76,8 @@ impl ProducerRecords {
             // The last record of `one` must precede the first record of `next`.
             let is_abandoned = self.abandoned.first_missing(one.first_key, one.len).is_none();
             if one.first_value + one.len > next.first_value && !is_abandoned {
-                return Err(format!(
+                return Err(broken_rule!(
+                    "out_of_order",
                     "are out of order: record {} is at offset {}, record {} at offset {}",
                     one.end_key() - 1,
                     one.first_value + one.len - 1,
@@ -93,6 +98,8 @@ struct IdempotentOnce {
     any_idempotent_read: bool,
     /// Whether a record of an idempotent producer was acknowledged.
     any_idempotent_acked: bool,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl IdempotentOnce {
@@ -120,8 +127,10 @@ impl IdempotentOnce {
                 let records = partition.records_by_client.get_mut(client);
                 let offset = u64::try_from(*offset);
                 if let (Some(records), Ok(offset)) = (records, offset) {
+                    self.compared_count += *count;
                     let outcome = records.check_and_record_offsets(*first, *count, offset);
                     return outcome.map_err(|why| {
+                        let why = why.record(&mut self.broken_rule);
                         format!("{partition_id}: the records of client {client} {why}")
                     });
                 }
@@ -135,6 +144,7 @@ impl IdempotentOnce {
         match self.producer_ids.insert(producer) {
             true => Ok(()),
             false => {
+                self.broken_rule = "producer_id_reused";
                 Err(format!("{} assigned producer id {producer} a second time", node_name(host)))
             }
         }
@@ -143,6 +153,8 @@ impl IdempotentOnce {
 
 impl Check for IdempotentOnce {
     hears!(BrokerEvent, RecordEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

@@ -30,6 +30,7 @@ use crate::broker::partition::{
 };
 use crate::common::entry::define_invariant;
 use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "acks=all waits for the whole ISR, which has at least min.insync.replicas members, and no \
@@ -78,10 +79,11 @@ impl PossibleIsr {
         isr: &[i32],
         unclean: bool,
         durable_end: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenRule> {
         let leader = broker_id_of_host(host);
         if !isr.contains(&leader) {
-            return Err(format!(
+            return Err(broken_rule!(
+                "leader_outside_isr",
                 "became leader but is not in its own ISR; the ISR is {}",
                 format_broker_names(isr)
             ));
@@ -102,7 +104,8 @@ impl PossibleIsr {
         if !had_leader || was_in_isr || is_eligible || unclean {
             return Ok(());
         }
-        Err(format!(
+        Err(broken_rule!(
+            "leader_outside_previous_isr",
             "became leader but was not in the previous ISR; that ISR was {}",
             format_broker_names(&before)
         ))
@@ -142,6 +145,8 @@ struct IsrRules {
     allows_unclean_election: bool,
     isr_tracker: IsrTracker,
     partitions: PerPartition<PossibleIsr>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl IsrRules {
@@ -158,7 +163,7 @@ impl IsrRules {
         &self,
         (host, event): (usize, &BrokerEvent),
         is_corrupted: impl Fn(usize) -> bool,
-    ) -> Option<String> {
+    ) -> Option<BrokenRule> {
         let BrokerEvent::IsrChanged { place, epoch, isr, ends, watermark } = event else {
             return None;
         };
@@ -172,14 +177,16 @@ impl IsrRules {
         for broker in joining.filter(|b| **b != broker_id_of_host(host)) {
             let known_end = ends.iter().find(|(b, _)| b == broker).map_or(0, |(_, end)| *end);
             if known_end < *watermark {
-                return Some(format!(
+                return Some(broken_rule!(
+                    "joined_behind",
                     "added n{broker} to the ISR with a known log end of only {known_end}; the high \
                      watermark is {watermark}"
                 ));
             }
             let durable = self.isr_tracker.durable_end(place, *broker);
             if durable < partition.max_watermark {
-                return Some(format!(
+                return Some(broken_rule!(
+                    "joined_not_durable",
                     "added n{broker} to the ISR although it is durable only before offset \
                      {durable}; the high watermark had reached {}",
                     partition.max_watermark
@@ -194,12 +201,13 @@ impl IsrRules {
         host: usize,
         event: &BrokerEvent,
         is_corrupted: impl Fn(usize) -> bool,
-    ) -> Option<String> {
+    ) -> Option<BrokenRule> {
         let BrokerEvent::Acked { place, epoch, last, acks: -1, isr, min_isr, .. } = event else {
             return None;
         };
         if isr < min_isr {
-            return Some(format!(
+            return Some(broken_rule!(
+                "acked_below_min_isr",
                 "acknowledged offset {last} with an ISR of size {isr}; min.insync.replicas is \
                  {min_isr}"
             ));
@@ -209,7 +217,8 @@ impl IsrRules {
             last + 1,
             is_corrupted,
         )?;
-        Some(format!(
+        Some(broken_rule!(
+            "acked_not_durable",
             "acknowledged offset {last}, but in-sync replica n{broker} is durable only before \
              offset {durable}"
         ))
@@ -228,7 +237,8 @@ impl IsrRules {
                 let partition = get_or_default(&mut self.partitions, place);
                 let error =
                     partition.on_leader_begins(host, *epoch, isr, excused, durable_end).err();
-                let unclean_text = "was elected though it was not in sync".to_string();
+                let unclean_text =
+                    broken_rule!("unclean_election", "was elected though it was not in sync");
                 (place, error.or((*unclean && !excused).then_some(unclean_text)))
             }
             BrokerEvent::Deleted { place, epoch } => {
@@ -271,7 +281,14 @@ impl IsrRules {
             }
         };
         self.isr_tracker.observe(host, event);
+        self.compared_count += u64::from(matches!(
+            event,
+            BrokerEvent::LeaderBegins { .. }
+                | BrokerEvent::IsrChanged { .. }
+                | BrokerEvent::Acked { .. }
+        ));
         violation.map_or(Ok(()), |why| {
+            let why = why.record(&mut self.broken_rule);
             Err(Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
         })
     }
@@ -279,6 +296,8 @@ impl IsrRules {
 
 impl Check for IsrRules {
     hears!(BrokerEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

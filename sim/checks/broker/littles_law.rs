@@ -50,6 +50,8 @@ impl LittlesLaw {
 
 impl Check for LittlesLaw {
     hears!(KernelEvent, RecordEvent);
+    compares!(|check| check.0.records_acked + check.0.records_failed);
+    violation_code!("out_of_tolerance");
 
     fn observe(
         &mut self,

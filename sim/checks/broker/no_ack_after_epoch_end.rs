@@ -20,6 +20,7 @@ use crate::broker::partition::{
 };
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "only a leader acknowledges records, and every later leader starts with all records that \
@@ -46,7 +47,7 @@ impl PartitionEpochs {
         boot: u32,
         epoch: i32,
         end: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenRule> {
         self.self_declared_leaders.insert(host, (boot, epoch));
         if !self.first_checked_epoch.is_checked(epoch) {
             return Ok(());
@@ -58,7 +59,8 @@ impl PartitionEpochs {
         for (old, (last, leader)) in older {
             if *last >= end {
                 let leader = node_name(*leader);
-                return Err(format!(
+                return Err(broken_rule!(
+                    "leader_lacks_acked",
                     "begins epoch {epoch} with a log that ends at {end}; {leader} acknowledged \
                      offset {last} in epoch {old}"
                 ));
@@ -73,9 +75,10 @@ impl PartitionEpochs {
         epoch: i32,
         last: i64,
         acks: i16,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenRule> {
         if self.self_declared_leaders.get(&host) != Some(&(boot, epoch)) {
-            return Err(format!(
+            return Err(broken_rule!(
+                "acked_without_leading",
                 "acknowledged offset {last} in epoch {epoch}, in which it is not the leader"
             ));
         }
@@ -87,7 +90,8 @@ impl PartitionEpochs {
         for (new, (end, leader)) in self.log_end_at_epoch_start.range(epoch + 1..) {
             if last >= *end {
                 let leader = node_name(*leader);
-                return Err(format!(
+                return Err(broken_rule!(
+                    "acked_after_epoch_end",
                     "acknowledged offset {last} in epoch {epoch}, but a later leader lacks it; \
                      {leader} began epoch {new} with a log that ends at {end}"
                 ));
@@ -100,6 +104,8 @@ impl PartitionEpochs {
 #[derive(Default)]
 struct NoAckAfterEpochEnd {
     partitions: PerPartition<PartitionEpochs>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl NoAckAfterEpochEnd {
@@ -129,12 +135,16 @@ impl NoAckAfterEpochEnd {
             ),
             _ => return Ok(()),
         };
+        self.compared_count += u64::from(matches!(event, BrokerEvent::Acked { .. }));
+        let result = result.map_err(|why| why.record(&mut self.broken_rule));
         result.map_err(|why| Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
     }
 }
 
 impl Check for NoAckAfterEpochEnd {
     hears!(BrokerEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

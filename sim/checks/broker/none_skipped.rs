@@ -31,6 +31,7 @@ struct NoneSkipped {
     log_starts: BTreeMap<PartitionId, i64>,
     /// Records that members processed, repeats included.
     records_consumed: u64,
+    compared_count: u64,
 }
 
 impl NoneSkipped {
@@ -64,6 +65,7 @@ impl NoneSkipped {
             }
             GroupEvent::Commits { place, group, offset, .. } => {
                 let processed = self.processed_offsets.get(&(group.clone(), place.clone()));
+                self.compared_count += u64::from(processed.is_some());
                 if let Some(gap) = processed.and_then(|processed| processed.first_gap(*offset)) {
                     return Err(format!(
                         "group {group} committed offset {offset} of {place}, but no member has \
@@ -79,6 +81,8 @@ impl NoneSkipped {
 
 impl Check for NoneSkipped {
     hears!(BrokerEvent, GroupEvent);
+    compares!(|check| check.compared_count);
+    violation_code!("skipped_records");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {

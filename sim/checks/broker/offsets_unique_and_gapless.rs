@@ -22,6 +22,7 @@ use crate::broker::partition::{PerPartition, detect_history_reset, get_or_defaul
 use crate::broker::runs::{ConsecutiveEntries, RangeSet, RunLengthMap};
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "each offset of a partition is assigned to exactly one record, and no offset is skipped",
@@ -31,6 +32,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 #[derive(Default)]
 struct OffsetsUniqueAndGapless {
     partitions: PerPartition<PartitionOffsets>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 /// The observed offsets of one partition.
@@ -49,7 +52,7 @@ struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
-    fn on_broker_event(&mut self, host: usize, event: &BrokerEvent) -> Result<(), String> {
+    fn on_broker_event(&mut self, host: usize, event: &BrokerEvent) -> Result<(), BrokenRule> {
         match event {
             BrokerEvent::LogOpened { end, .. } => {
                 self.log_end_offsets.insert(host, *end);
@@ -63,14 +66,18 @@ impl PartitionOffsets {
             BrokerEvent::Appended { epoch, first, last, leads, .. } => {
                 let end = self.log_end_offsets.insert(host, last + 1).unwrap_or(*first);
                 if end != *first || last < first {
-                    return Err(format!("appends {first}..={last} to a log that ends at {end}"));
+                    return Err(broken_rule!(
+                        "appended_elsewhere",
+                        "appends {first}..={last} to a log that ends at {end}"
+                    ));
                 }
                 if !leads {
                     return Ok(());
                 }
                 let next = self.next_offset_by_epoch.entry(*epoch).or_insert(*first);
                 if *first < *next {
-                    return Err(format!(
+                    return Err(broken_rule!(
+                        "assigned_twice",
                         "assigned offsets {first}..={last} a second time in epoch {epoch}"
                     ));
                 }
@@ -89,7 +96,7 @@ impl PartitionOffsets {
         first: u64,
         count: u64,
         offset: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenRule> {
         let Ok(offset) = u64::try_from(offset) else { return Ok(()) };
         if self.may_have_lost_records {
             return Ok(());
@@ -101,11 +108,15 @@ impl PartitionOffsets {
             let at = conflict.key;
             let old = show(conflict.existing);
             let new = show(conflict.rejected);
-            format!("offset {at} holds {new}; it previously held {old}")
+            broken_rule!("record_changed", "offset {at} holds {new}; it previously held {old}")
         })
     }
 
-    fn on_client_record_event(&mut self, host: usize, event: &RecordEvent) -> Result<(), String> {
+    fn on_client_record_event(
+        &mut self,
+        host: usize,
+        event: &RecordEvent,
+    ) -> Result<(), BrokenRule> {
         match event {
             RecordEvent::Told { client, first, count, offset, acks: -1, .. } => {
                 self.note_assigned_offsets(*client, *first, *count, *offset)
@@ -121,7 +132,9 @@ impl PartitionOffsets {
                 let start = (*start).max(0) as u64;
                 let end = (*end).max(0) as u64;
                 match read.first_missing(start, end.saturating_sub(start)) {
-                    Some(at) => Err(format!("offset {at} of {start}..{end} has no record")),
+                    Some(at) => {
+                        Err(broken_rule!("gap", "offset {at} of {start}..{end} has no record"))
+                    }
                     None => Ok(()),
                 }
             }
@@ -148,6 +161,7 @@ impl OffsetsUniqueAndGapless {
             let place = partition_of(event);
             let result = get_or_default(&mut self.partitions, place)
                 .on_client_record_event(observed.host, event);
+            let result = result.map_err(|why| why.record(&mut self.broken_rule));
             return result
                 .map_err(|why| Finding::on_host(observed.host, format!("{place}: {why}")));
         }
@@ -162,7 +176,9 @@ impl OffsetsUniqueAndGapless {
         };
         let result =
             get_or_default(&mut self.partitions, place).on_broker_event(observed.host, event);
+        self.compared_count += u64::from(matches!(event, BrokerEvent::Appended { .. }));
         result.map_err(|why| {
+            let why = why.record(&mut self.broken_rule);
             Finding::on_host(observed.host, format!("{place}: {} {why}", node_name(observed.host)))
         })
     }
@@ -170,6 +186,8 @@ impl OffsetsUniqueAndGapless {
 
 impl Check for OffsetsUniqueAndGapless {
     hears!(BrokerEvent, RecordEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

@@ -27,6 +27,7 @@ struct OldGenerationFenced {
     /// The group's newest generation at the time each pending commit was sent, by client and
     /// partition.
     generation_at_commit_send: BTreeMap<(usize, PartitionId), i32>,
+    compared_count: u64,
 }
 
 impl OldGenerationFenced {
@@ -43,6 +44,7 @@ impl OldGenerationFenced {
             GroupEvent::Committed { place, group, generation, offset } => {
                 let newest =
                     self.generation_at_commit_send.remove(&(host, place.clone())).unwrap_or(0);
+                self.compared_count += 1;
                 if newest > *generation {
                     return Err(format!(
                         "a member of generation {generation} of group {group} committed offset \
@@ -59,6 +61,8 @@ impl OldGenerationFenced {
 
 impl Check for OldGenerationFenced {
     hears!(GroupEvent);
+    compares!(|check| check.compared_count);
+    violation_code!("stale_commit_accepted");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let result = observed.get().map_or(Ok(()), |event| self.check_event(observed.host, event));

@@ -24,6 +24,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 struct OneOwnerPerGeneration {
     /// The owner of each partition, by group and generation.
     partition_owners: BTreeMap<(Arc<str>, i32), BTreeMap<PartitionId, Arc<str>>>,
+    compared_count: u64,
 }
 
 impl OneOwnerPerGeneration {
@@ -32,6 +33,7 @@ impl OneOwnerPerGeneration {
             return Ok(());
         };
         let owners = self.partition_owners.entry((group.clone(), *generation)).or_default();
+        self.compared_count += places.len() as u64;
         for partition_id in places {
             let owner = owners.entry(partition_id.clone()).or_insert_with(|| member.clone());
             if owner != member {
@@ -49,6 +51,8 @@ impl OneOwnerPerGeneration {
 
 impl Check for OneOwnerPerGeneration {
     hears!(GroupEvent);
+    compares!(|check| check.compared_count);
+    violation_code!("two_owners");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let result = observed.get().map_or(Ok(()), |event| self.check_event(event));

@@ -210,6 +210,8 @@ impl ReplicaLogs {
 #[derive(Default)]
 struct ReplicasEqualBelowHighWatermark {
     partitions: PerPartition<ReplicaLogs>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl ReplicasEqualBelowHighWatermark {
@@ -223,12 +225,20 @@ impl ReplicasEqualBelowHighWatermark {
             return Ok(());
         };
         let result = get_or_default(&mut self.partitions, place).on_broker_event(host, event);
-        result.map_err(|why| Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
+        self.compared_count += u64::from(matches!(event, BrokerEvent::Watermark { end: 1.., .. }));
+        result.map_err(|why| {
+            let is_truncation = matches!(event, BrokerEvent::Truncated { .. });
+            self.broken_rule =
+                if is_truncation { "truncated_committed" } else { "different_batches" };
+            Finding::on_host(host, format!("{place}: {} {why}", node_name(host)))
+        })
     }
 }
 
 impl Check for ReplicasEqualBelowHighWatermark {
     hears!(BrokerEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,

@@ -7,5 +7,6 @@ pub(crate) mod evidence;
 #[cfg(feature = "raft")]
 pub(crate) mod node;
 pub(crate) mod phase;
+pub(crate) mod rule;
 pub(crate) mod statistics;
 pub(crate) mod steady_state;

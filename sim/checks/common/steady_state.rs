@@ -9,11 +9,13 @@ use seed::Time;
 use seed::check::{CheckSettings, CheckView, LivenessStatus, SteadyPeriod};
 use seed::evidence::CheckEvidence;
 
+use super::rule::BrokenRule;
+
 /// Tells when the steady state is, and keeps the first violation in it.
 #[derive(Default)]
 pub(crate) struct SteadyState {
     period: Option<SteadyPeriod>,
-    violation: Option<String>,
+    violation: Option<BrokenRule>,
 }
 
 impl SteadyState {
@@ -49,17 +51,29 @@ impl SteadyState {
     }
 
     /// Records a violation that was detected now, unless there was an earlier one.
-    pub(crate) fn report(&mut self, view: &CheckView<'_>, text: impl AsRef<str>) {
+    pub(crate) fn report(
+        &mut self,
+        view: &CheckView<'_>,
+        code: &'static str,
+        text: impl AsRef<str>,
+    ) {
         let start = self.started_at(view).unwrap_or(view.now());
         self.violation.get_or_insert_with(|| {
             let now = show_millis(view.now());
             let start = show_millis(start);
-            format!("{} (at {now} ms; the steady state began at {start} ms)", text.as_ref())
+            let text =
+                format!("{} (at {now} ms; the steady state began at {start} ms)", text.as_ref());
+            BrokenRule { code, text }
         });
     }
 
     pub(crate) fn status(&self) -> LivenessStatus {
-        self.violation.clone().map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
+        self.violation.clone().map_or(LivenessStatus::Holds, |it| LivenessStatus::Awaits(it.text))
+    }
+
+    /// The code of the violation, if there is one.
+    pub(crate) fn broken_rule(&self) -> &'static str {
+        self.violation.as_ref().map_or("", |violation| violation.code)
     }
 
     /// Returns the evidence of a check that examined `count` items. If there were none, the run is

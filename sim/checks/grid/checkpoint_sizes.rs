@@ -17,7 +17,9 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 );
 
 #[derive(Default)]
-struct CheckpointSizes;
+struct CheckpointSizes {
+    compared_count: u64,
+}
 
 fn check_checkpoint_size(
     host: usize,
@@ -37,10 +39,13 @@ fn check_checkpoint_size(
 
 impl Check for CheckpointSizes {
     hears!(GridEvent);
+    compares!(|check| check.compared_count);
+    violation_code!("wrong_size");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {
             Some(GridEvent::CheckpointStarted { pages, memory, reason }) => {
+                self.compared_count += 1;
                 check_checkpoint_size(observed.host, (*pages, *memory), reason)
             }
             _ => Ok(()),

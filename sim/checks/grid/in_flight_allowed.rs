@@ -15,7 +15,9 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 );
 
 #[derive(Default)]
-struct RowsInFlightBounded;
+struct RowsInFlightBounded {
+    compared_count: u64,
+}
 
 fn check_rows_in_flight(host: usize, event: &TableLoaderEvent) -> Result<(), Finding> {
     match event {
@@ -31,8 +33,12 @@ fn check_rows_in_flight(host: usize, event: &TableLoaderEvent) -> Result<(), Fin
 
 impl Check for RowsInFlightBounded {
     hears!(TableLoaderEvent);
+    compares!(|check| check.compared_count);
+    violation_code!("over_limit");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.compared_count +=
+            u64::from(matches!(observed.get(), Some(TableLoaderEvent::Enlisted { .. })));
         observed.get().map_or(Ok(()), |event| check_rows_in_flight(observed.host, event))
     }
 }

@@ -19,7 +19,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 #[derive(Default)]
 struct IndexConsistentCheck {
     /// Whether any partition was scanned.
-    has_scanned_partition: bool,
+    scan_count: u64,
 }
 
 fn check_scan_mismatches(host: usize, event: &GridEvent) -> Result<(), Finding> {
@@ -39,14 +39,16 @@ fn check_scan_mismatches(host: usize, event: &GridEvent) -> Result<(), Finding> 
 
 impl Check for IndexConsistentCheck {
     hears!(GridEvent);
+    compares!(|check| check.scan_count);
+    violation_code!("inconsistent");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        self.has_scanned_partition |= matches!(observed.get(), Some(GridEvent::Scanned { .. }));
+        self.scan_count += u64::from(matches!(observed.get(), Some(GridEvent::Scanned { .. })));
         observed.get().map_or(Ok(()), |event| check_scan_mismatches(observed.host, event))
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        if self.has_scanned_partition {
+        if self.scan_count > 0 {
             return CheckEvidence::default();
         }
         CheckEvidence::default().with_vacuity_reason(

@@ -160,6 +160,8 @@ impl LeaseFailuresExplained {
 
 impl Check for LeaseFailuresExplained {
     hears!(GridEvent, RaftEvent);
+    compares!(|check| check.checkable_updates().len() as u64);
+    violation_code!("unexplained_failures");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(GridEvent::LeaseAsked { took_ns, known_ns }) = observed.get() {

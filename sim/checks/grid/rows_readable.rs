@@ -24,6 +24,7 @@ struct RowsReadable {
     partitions: BTreeMap<u32, PartitionRowCounts>,
     /// Whether a fault was injected.
     had_fault: bool,
+    broken_rule: &'static str,
 }
 
 /// Row counts of one partition.
@@ -89,6 +90,7 @@ impl RowsReadable {
         match event {
             TableLoaderEvent::Loaded { .. } => self.is_load_complete = true,
             TableLoaderEvent::Unread { partition } if self.is_load_complete => {
+                self.broken_rule = "unreadable";
                 return Err(Finding::on_host(
                     host,
                     format!("partition {partition} cannot be read"),
@@ -96,7 +98,7 @@ impl RowsReadable {
             }
             _ => {}
         }
-        check_row_comparison(host, event)
+        check_row_comparison(host, event).inspect_err(|_| self.broken_rule = "wrong_rows")
     }
 }
 
@@ -116,6 +118,8 @@ fn check_row_comparison(host: usize, event: &TableLoaderEvent) -> Result<(), Fin
 
 impl Check for RowsReadable {
     hears!(KernelEvent, TableLoaderEvent);
+    compares!(|check| check.partitions.values().map(|rows| rows.acked_at_last_read).sum());
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.had_fault |= matches!(observed.get(), Some(KernelEvent::Fault { .. }));

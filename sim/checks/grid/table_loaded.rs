@@ -71,6 +71,8 @@ impl TableLoadedCheck {
 
 impl Check for TableLoadedCheck {
     hears!(TableLoaderEvent, GridEvent, RaftEvent);
+    compares!(|check| u64::from(check.is_load_complete));
+    violation_code!("incomplete");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = observed.get() {

@@ -38,6 +38,8 @@ impl UnavailableWarnedOnce {
 
 impl Check for UnavailableWarnedOnce {
     hears!(GridEvent);
+    compares!(|check| check.seen_warnings.len() as u64);
+    violation_code!("warned_again");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {

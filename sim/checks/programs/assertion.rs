@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use programs::{Assertion, AssertionEvent, AssertionKind};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
-use seed::evidence::{CheckEvidence, TestMistakeKind};
+use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
@@ -23,6 +23,12 @@ struct Assertions {
     /// The kind of each assertion, and how often it was satisfied or violated, by name.
     by_name: BTreeMap<String, (AssertionKind, u64)>,
     first_invalid_line: Option<String>,
+    kind: Option<ViolationKind>,
+}
+
+/// Whether the assertion only says what some run should reach, and cannot fail a run.
+fn is_coverage_goal(kind: AssertionKind) -> bool {
+    matches!(kind, AssertionKind::Sometimes | AssertionKind::Reachable)
 }
 
 impl Assertions {
@@ -33,6 +39,15 @@ impl Assertions {
 
 impl Check for Assertions {
     hears!(AssertionEvent);
+
+    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
+        self.kind.clone()
+    }
+
+    fn compared(&self, _: &CheckView<'_>) -> Option<u64> {
+        let evaluated = self.by_name.values().filter(|(kind, _)| !is_coverage_goal(*kind));
+        (!self.by_name.is_empty()).then(|| evaluated.map(|(_, count)| count).sum())
+    }
 
     fn observes_whole_run(&self) -> bool {
         true
@@ -49,7 +64,7 @@ impl Check for Assertions {
             Some(AssertionEvent::Held { assertion }) => self.count(assertion, 1),
             Some(AssertionEvent::Violated { assertion, details }) => {
                 self.count(assertion, 1);
-                // Failures are grouped by the text before the first semicolon.
+                self.kind = Some(ViolationKind::new("violated").at(assertion.name()));
                 let mut text = format!("{host} violates {}", assertion.name());
                 for (label, value) in [("at", &assertion.location), ("details", details)] {
                     text.extend((!value.is_empty()).then(|| format!("; {label} {value}")));
@@ -80,6 +95,10 @@ impl Check for Assertions {
         if !self.by_name.is_empty() {
             let reached = self.by_name.values().filter(|(_, count)| *count > 0).count();
             evidence = evidence.with_count(reached as u64, "assertions reached");
+        }
+        for (_, count) in self.by_name.values().filter(|(kind, _)| is_coverage_goal(*kind)) {
+            evidence.sometimes_count += 1;
+            evidence.sometimes_met_count += u64::from(*count > 0);
         }
         match &self.first_invalid_line {
             Some(text) => evidence.with_test_mistake(TestMistakeKind::ClientOutput, text),

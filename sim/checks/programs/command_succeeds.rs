@@ -3,15 +3,21 @@
 //! loses its connection.
 //!
 //! The violation is reported at the end of the run, so that data loss is reported before the
-//! command failure that it causes. The engine reports a command that never exits.
+//! command failure that it causes. It is one of liveness if the servers did not answer. The engine
+//! reports a command that never exits.
 
 use std::collections::BTreeMap;
 
-use programs::ProgramEvent;
+use judge::recorded::JepsenEventType;
+use programs::{HistoryEvent, ProgramEvent};
+use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::evidence::ViolationKind;
+use seed::internal::ServiceEvent;
 use seed::registry::CheckDefinition;
 
+use super::availability::Availability;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::phase::starts_phase;
 
@@ -22,72 +28,108 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 
 const QUOTED_CHARS_MAX: usize = 300;
 
+/// One client's command after the final fault.
+#[derive(Default)]
+struct ReadBack {
+    command: String,
+    /// How its last attempt failed.
+    reason: String,
+    last_line: String,
+    /// Whether its last attempt printed a successful read.
+    has_read: bool,
+    /// When it succeeded or was given up.
+    ended: Option<(Time, OpOutcome)>,
+}
+
 #[derive(Default)]
 struct CommandSucceeds {
     is_reading_back: bool,
-    /// The command that each client's host runs after the final fault.
-    read_back_commands: BTreeMap<usize, String>,
-    /// Why each host's command last failed.
-    failure_reasons: BTreeMap<usize, String>,
-    /// The last line that each host's command printed.
-    last_lines: BTreeMap<usize, String>,
-    first_failure: Option<Finding>,
+    /// By the client's host.
+    read_backs: BTreeMap<usize, ReadBack>,
+    availability: Availability,
+    kind: Option<ViolationKind>,
+}
+
+impl CommandSucceeds {
+    fn judge(&self, view: &CheckView<'_>, host: usize) -> Option<(Finding, ViolationKind)> {
+        let ReadBack { command, reason, last_line, has_read, ended } = &self.read_backs[&host];
+        let (at_ns, _) = ended.filter(|(_, outcome)| *outcome == OpOutcome::Fail)?;
+        let is_unserved = self.availability.is_served_after_read_back == Some(false);
+        let (problem, kind) = match self.availability.unanswered.get(&host) {
+            Some(unanswered) => (
+                format!("the service is down after all faults were healed: {}", unanswered.why),
+                ViolationKind::new("unanswered").timed_out_at(at_ns),
+            ),
+            // The data is there, and the command fails as new clients do.
+            None if is_unserved && *has_read => (
+                "the service answers reads, but fails after all faults were healed".to_string(),
+                ViolationKind::new("unserved").timed_out_at(at_ns),
+            ),
+            None => (
+                "a client failed after all faults were healed".to_string(),
+                ViolationKind::new("failed"),
+            ),
+        };
+        let mut text = format!("{problem}; `{command}` fails on {} {reason}", view.host_name(host));
+        if !last_line.is_empty() {
+            text.push_str(&format!("; its last line: {last_line}"));
+        }
+        Some((Finding::on_host(host, text), kind))
+    }
 }
 
 impl Check for CommandSucceeds {
-    hears!(KernelEvent, ClientEvent, ProgramEvent);
+    hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent, ServiceEvent);
+    compares!(|check| check.read_backs.values().filter(|it| it.ended.is_some()).count() as u64);
 
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.availability.observe(observed);
         self.is_reading_back |= starts_phase(observed, "read_back_begins");
         if !self.is_reading_back {
             return Ok(());
         }
-        let reason = match observed.get() {
-            Some(ProgramEvent::Ended { code }) => Some(format!(
-                "with exit code {code} until `within` has passed; raise `within` if the server \
-                 is just slow to recover"
-            )),
-            Some(ProgramEvent::Stuck { why }) => Some(format!("because {why}")),
-            Some(ProgramEvent::Printed { text }) => {
-                self.last_lines
-                    .insert(observed.host, text.chars().take(QUOTED_CHARS_MAX).collect());
-                None
-            }
-            _ => None,
-        };
-        self.failure_reasons.extend(reason.map(|reason| (observed.host, reason)));
+        if let Some(ClientEvent::Invoked { kind: "run", key, .. }) = observed.get() {
+            let read_back = ReadBack { command: key.clone(), ..ReadBack::default() };
+            self.read_backs.insert(observed.host, read_back);
+        }
+        let read_back = self.read_backs.get_mut(&observed.host);
+        let Some(read_back) = read_back.filter(|it| it.ended.is_none()) else { return Ok(()) };
         match observed.get() {
-            Some(ClientEvent::Invoked { kind: "run", key, .. }) => {
-                self.read_back_commands.insert(observed.host, key.clone());
+            Some(ProgramEvent::Ended { code }) => {
+                read_back.reason = format!("with exit code {code}")
             }
-            Some(ClientEvent::Returned { end: OpOutcome::Fail, .. })
-                if self.first_failure.is_none() =>
-            {
-                let Some(command) = self.read_back_commands.get(&observed.host) else {
-                    return Ok(());
-                };
-                let reason = self.failure_reasons.get(&observed.host).map_or("", String::as_str);
-                let host = view.host_name(observed.host);
-                let last_line = self.last_lines.get(&observed.host);
-                let quote =
-                    last_line.map_or(String::new(), |line| format!("; its last line: {line}"));
-                let text = format!(
-                    "a client failed after all faults were healed; `{command}` fails on {host} \
-                     {reason}{quote}"
-                );
-                self.first_failure = Some(Finding::on_host(observed.host, text));
+            Some(ProgramEvent::Stuck { why }) => read_back.reason = format!("because {why}"),
+            Some(ProgramEvent::Printed { text }) => {
+                read_back.last_line = text.chars().take(QUOTED_CHARS_MAX).collect();
             }
             _ => {}
+        }
+        match observed.get() {
+            Some(HistoryEvent::RunStarted { .. }) => read_back.has_read = false,
+            Some(
+                HistoryEvent::Completed { request, kind: JepsenEventType::Ok, .. }
+                | HistoryEvent::Reported { request, kind: JepsenEventType::Ok, .. },
+            ) => read_back.has_read |= request.is_read(),
+            _ => {}
+        }
+        if let Some(ClientEvent::Returned { end, .. }) = observed.get() {
+            read_back.ended = Some((observed.at, *end));
         }
         Ok(())
     }
 
-    fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
-        self.first_failure.take().map_or(Conclusion::Holds, Conclusion::Violated)
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        let failures = self.read_backs.keys().filter_map(|host| self.judge(view, *host));
+        // A loss is more serious than an outage.
+        let Some((finding, kind)) = failures.min_by_key(|(_, kind)| kind.timed_out_at_ns) else {
+            return Conclusion::Holds;
+        };
+        self.kind = Some(kind);
+        Conclusion::Violated(finding)
+    }
+
+    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
+        self.kind.clone()
     }
 
     fn reads_back(&self) -> bool {

@@ -1,12 +1,19 @@
 //! Checks of unmodified programs and of the commands that act as their clients.
 
+// Shared by the checks below.
+pub(crate) mod availability;
+
 cfg_if! {
     if #[cfg(all())] {
         mod assertion;
         mod command_succeeds;
+        mod final_command_succeeds;
+        mod never_printed;
         mod no_process_crash;
         mod sanitizer;
+        mod service_recovers;
         mod test_setup;
         mod unanswered;
+        mod unchecked;
     }
 }

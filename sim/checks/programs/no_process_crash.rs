@@ -4,10 +4,13 @@
 //! SIGABRT is allowed shortly after an injected error, because servers abort on purpose when an
 //! fsync fails.
 
+use std::collections::BTreeSet;
+
 use host::Event;
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 use programs::ProgramEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::ViolationKind;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
@@ -18,10 +21,19 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 );
 
 #[derive(Default)]
-struct NoProcessCrash;
+struct NoProcessCrash {
+    /// The hosts on which a server has run.
+    servers: BTreeSet<usize>,
+    kind: Option<ViolationKind>,
+}
 
 impl Check for NoProcessCrash {
     hears!(ProgramEvent);
+    compares!(|check| check.servers.len() as u64);
+
+    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
+        self.kind.clone()
+    }
 
     fn observes_whole_run(&self) -> bool {
         true
@@ -32,7 +44,8 @@ impl Check for NoProcessCrash {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        let Some(death @ ProgramEvent::Died { signal, .. }) = observed.get() else {
+        self.servers.extend(Some(observed.host).filter(|host| *host < view.node_count()));
+        let Some(death @ ProgramEvent::Died { program, signal }) = observed.get() else {
             return Ok(());
         };
         let is_crash = match *signal as i32 {
@@ -41,6 +54,8 @@ impl Check for NoProcessCrash {
             _ => false,
         };
         if is_crash && observed.host < view.node_count() {
+            let name = program.rsplit('/').next().unwrap_or(program);
+            self.kind = Some(ViolationKind::new("crash").at(format!("{name}, signal {signal}")));
             let host = view.host_name(observed.host);
             return Err(Finding::on_host(observed.host, format!("on {host}, {}", death.text())));
         }

@@ -6,6 +6,7 @@
 
 use programs::SanitizerEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::ViolationKind;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
@@ -16,10 +17,16 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 );
 
 #[derive(Default)]
-struct SanitizerReports;
+struct SanitizerReports {
+    kind: Option<ViolationKind>,
+}
 
 impl Check for SanitizerReports {
     hears!(SanitizerEvent);
+
+    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
+        self.kind.clone()
+    }
 
     fn observes_whole_run(&self) -> bool {
         true
@@ -34,6 +41,15 @@ impl Check for SanitizerReports {
             return Ok(());
         };
         // Failures are grouped by this text: by the kind of error, and its function or location.
+        // UBSan names no function, so only its line tells two reports in one file apart.
+        let location =
+            summary.rsplit_once(" at ").filter(|_| sanitizer == "UndefinedBehaviorSanitizer");
+        let file_and_line = location.and_then(|(_, location)| location.rsplit('/').next());
+        self.kind = Some(
+            ViolationKind::new(sanitizer)
+                .at(file_and_line.unwrap_or_default())
+                .with_message(summary),
+        );
         let host = view.host_name(observed.host);
         Err(Finding::on_host(observed.host, format!("{host}: {sanitizer}: {summary}")))
     }

@@ -66,6 +66,8 @@ struct SetupMistakeDetector {
     hosts: BTreeMap<usize, HostDiagnostics>,
     /// The hosts of the clients that report a history, and whether each is reading back.
     is_reading_back_by_client: BTreeMap<usize, bool>,
+    /// Whether the clients are those that test recovery. Their failures are not mistakes.
+    is_probing: bool,
     write_attempts: AttemptCounts,
     read_attempts: AttemptCounts,
     read_back_op_count: u64,
@@ -145,6 +147,14 @@ impl SetupMistakeDetector {
     }
 
     fn on_history_event(&mut self, host: usize, event: &HistoryEvent, view: &CheckView<'_>) {
+        match event {
+            HistoryEvent::ProbeStarted { .. } => self.is_probing = true,
+            HistoryEvent::RunStarted { .. } => self.is_probing = false,
+            _ => {}
+        }
+        if self.is_probing && !matches!(event, HistoryEvent::Rejected { .. }) {
+            return;
+        }
         let is_final = self.is_reading_back_by_client.get(&host).copied().unwrap_or_default();
         let mut count = |request: &Request, is_new: bool, kind: JepsenEventType| {
             self.read_back_op_count += u64::from(is_final && is_new);

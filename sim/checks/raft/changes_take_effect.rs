@@ -56,6 +56,8 @@ impl ChangesTakeEffect {
 
 impl Check for ChangesTakeEffect {
     hears!(ClientEvent, RaftEvent; no entries);
+    compares!(|check| check.checked_count);
+    violation_code!("wrong_voters");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(config) = observed.get().and_then(RaftMembership::from_event) {

@@ -34,6 +34,8 @@ struct ReportedCommit {
 struct CommitMonotonic {
     committed_entries: BTreeMap<u32, LogIndexWindow<ReportedCommit>>,
     commit_indexes: BTreeMap<(u32, usize), u64>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl CommitMonotonic {
@@ -44,7 +46,9 @@ impl CommitMonotonic {
     fn on_commit(&mut self, group: u32, index: u64, commit: ReportedCommit) -> Result<(), Finding> {
         let commit_index = self.commit_indexes.entry((group, commit.host)).or_insert(0);
         let before = std::mem::replace(commit_index, index);
+        self.compared_count += 1;
         if index < before {
+            self.broken_rule = "went_back";
             let name = node_name(commit.host);
             let group = format_group_suffix(group);
             let text =
@@ -76,12 +80,15 @@ impl CommitMonotonic {
             first.term,
             commit.term
         );
+        self.broken_rule = "different_entries";
         Err(Finding { hosts: vec![first.host, commit.host], text })
     }
 }
 
 impl Check for CommitMonotonic {
     hears!(RaftEvent; no Appended, AppendAcked, Applied);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let commit = |term: &u64, chain: &u64| ReportedCommit {

@@ -34,6 +34,8 @@ struct GroupConfigHistory {
 #[derive(Default)]
 struct ConfigAgreed {
     groups: BTreeMap<u32, GroupConfigHistory>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 /// Whether two configurations have the same members in the same roles.
@@ -57,11 +59,13 @@ impl ConfigAgreed {
     }
 
     fn on_config(&mut self, id: u32, host: usize, config: RaftMembership) -> Result<(), Finding> {
-        let group = self.group_mut(id);
+        self.compared_count += 1;
+        let group = self.groups.entry(id).or_default();
         let name = node_name(host);
         let of = format_group_suffix(id);
         let index = config.log_index;
         if index > group.commit_index {
+            self.broken_rule = "uncommitted";
             let text = format!(
                 "{name} uses the configuration{of} at index {index}, but the commit index is \
                  only {}",
@@ -74,6 +78,7 @@ impl ConfigAgreed {
             return Ok(());
         }
         if let Some((other, _)) = known {
+            self.broken_rule = "different_configurations";
             let text = format!(
                 "{name} and {} use different configurations{of} from index {index} on",
                 node_name(other)
@@ -91,6 +96,7 @@ impl ConfigAgreed {
             group.by_log_index.insert(index, (host, config));
             return Ok(());
         }
+        self.broken_rule = "invalid_change";
         let text = format!(
             "{name} uses a configuration{of} at index {index} that cannot follow the \
              previous one"
@@ -101,6 +107,8 @@ impl ConfigAgreed {
 
 impl Check for ConfigAgreed {
     hears!(RaftEvent);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };

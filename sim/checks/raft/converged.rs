@@ -90,6 +90,12 @@ impl ConvergedCheck {
         self.groups.iter().find_map(describe)
     }
 
+    /// The number of members of all groups that have applied an entry.
+    fn count_applied_positions(&self) -> u64 {
+        let positions = self.groups.values().flat_map(|group| group.applied_by_host.values());
+        positions.filter(|(index, _)| *index > 0).count() as u64
+    }
+
     fn on_exit(&mut self, host: usize) {
         for group in self.groups.values_mut() {
             group.applied_by_host.remove(&host);
@@ -99,6 +105,8 @@ impl ConvergedCheck {
 
 impl Check for ConvergedCheck {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked);
+    compares!(|check| check.count_applied_positions());
+    violation_code!("not_converged");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if termination_cause(observed).is_some() {

@@ -45,6 +45,8 @@ impl ElectionSafety {
 
 impl Check for ElectionSafety {
     hears!(RaftEvent, RoleEvent; no entries);
+    compares!(|check| check.winners.len() as u64);
+    violation_code!("two_leaders");
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
         let evidence = CheckEvidence::default();

@@ -25,12 +25,13 @@ pub(super) fn make_check(
     if max_size.0 == 0 {
         return Err(format!("the size must be greater than 0, {example}"));
     }
-    Ok(Box::new(FilesBounded { files, max_size }))
+    Ok(Box::new(FilesBounded { files, max_size, compared_count: 0 }))
 }
 
 struct FilesBounded {
     files: BoundedFiles,
     max_size: Size,
+    compared_count: u64,
 }
 
 impl FilesBounded {
@@ -51,6 +52,8 @@ impl FilesBounded {
 
 impl Check for FilesBounded {
     hears!(RaftEvent; no entries);
+    compares!(|check| check.compared_count);
+    violation_code!("over_limit");
 
     fn observe(
         &mut self,
@@ -58,11 +61,11 @@ impl Check for FilesBounded {
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
         match observed.get() {
-            Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => self
-                .check_size(
-                    observed.host,
-                    view.file_bytes_with_prefix(observed.host, self.files.directory),
-                ),
+            Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
+                self.compared_count += 1;
+                let bytes = view.file_bytes_with_prefix(observed.host, self.files.directory);
+                self.check_size(observed.host, bytes)
+            }
             _ => Ok(()),
         }
     }
@@ -83,7 +86,7 @@ mod tests {
 
     #[test]
     fn log_may_reach_but_not_exceed_limit() {
-        let check = FilesBounded { files: LOG_FILES, max_size: Size(2_000_000) };
+        let check = FilesBounded { files: LOG_FILES, max_size: Size(2_000_000), compared_count: 0 };
         check.check_size(1, 2_000_000).unwrap();
         let finding = check.check_size(1, 2_000_096).unwrap_err();
         assert_eq!(

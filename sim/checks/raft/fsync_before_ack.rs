@@ -35,6 +35,7 @@ struct FsyncBeforeAck {
     /// The most recent segment and its file name, cached because there are thousands of
     /// acknowledgements but only tens of segments.
     cached_segment_name: Option<(u64, String)>,
+    compared_count: u64,
 }
 
 /// An acknowledgement of a log entry, with the entry's end offset in its WAL segment.
@@ -56,6 +57,7 @@ impl FsyncBeforeAck {
         if self.oldest_segments.get(&host).is_some_and(|oldest| ack.wal_segment < *oldest) {
             return Ok(());
         }
+        self.compared_count += 1;
         let cached =
             self.cached_segment_name.take().filter(|(segment, _)| *segment == ack.wal_segment);
         let (_, file) = self
@@ -78,6 +80,8 @@ impl FsyncBeforeAck {
 
 impl Check for FsyncBeforeAck {
     hears!(RaftEvent; no Appended, Committed, Applied);
+    compares!(|check| check.compared_count);
+    violation_code!("not_durable");
 
     fn observe(
         &mut self,

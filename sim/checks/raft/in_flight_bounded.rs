@@ -26,11 +26,12 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     if max_size.0 == 0 {
         return Err(format!("the size must be greater than 0, {example}"));
     }
-    Ok(Box::new(PeerQueueBounded { max_size }))
+    Ok(Box::new(PeerQueueBounded { max_size, compared_count: 0 }))
 }
 
 struct PeerQueueBounded {
     max_size: Size,
+    compared_count: u64,
 }
 
 impl PeerQueueBounded {
@@ -50,8 +51,12 @@ impl PeerQueueBounded {
 
 impl Check for PeerQueueBounded {
     hears!(RaftEvent; no entries);
+    compares!(|check| check.compared_count);
+    violation_code!("over_limit");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.compared_count +=
+            u64::from(matches!(observed.get(), Some(RaftEvent::QueueGrew { .. })));
         self.check_queue_size(observed)
     }
 }
@@ -69,7 +74,7 @@ mod tests {
 
     #[test]
     fn queue_may_reach_but_not_exceed_limit() {
-        let check = PeerQueueBounded { max_size: Size(2_000_000) };
+        let check = PeerQueueBounded { max_size: Size(2_000_000), compared_count: 0 };
         let judge = |bytes| {
             let event = RaftEvent::QueueGrew { group: 0, to: 4, bytes };
             check

@@ -32,6 +32,8 @@ struct LeaderLogEnd {
 #[derive(Default)]
 struct LeaderAppendOnly {
     leaders: BTreeMap<(usize, u32), LeaderLogEnd>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl LeaderAppendOnly {
@@ -49,7 +51,9 @@ impl LeaderAppendOnly {
             RaftEvent::Appended { group, first, last, .. } => {
                 let Some(log) = self.leaders.get_mut(&key) else { return Ok(()) };
                 let LeaderLogEnd { term, last_index: previous_last } = *log;
+                self.compared_count += 1;
                 if first != previous_last + 1 {
+                    self.broken_rule = "overwrote_entries";
                     let n = node_name(host);
                     let group = format_group_suffix(group);
                     let text = format!(
@@ -63,6 +67,7 @@ impl LeaderAppendOnly {
             RaftEvent::SnapshotInstalled { group, index, .. } => {
                 let beyond = self.leaders.get(&key).filter(|log| index > log.last_index);
                 let Some(LeaderLogEnd { term, .. }) = beyond else { return Ok(()) };
+                self.broken_rule = "installed_snapshot";
                 let n = node_name(host);
                 let group = format_group_suffix(group);
                 let text = format!(
@@ -78,6 +83,8 @@ impl LeaderAppendOnly {
 
 impl Check for LeaderAppendOnly {
     hears!(KernelEvent, RaftEvent; no AppendAcked, Committed, Applied);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = observed.get() {

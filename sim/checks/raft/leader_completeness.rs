@@ -42,6 +42,8 @@ struct GroupCommitHistory {
     term_and_hash_by_index: LogIndexWindow<(u64, u64)>,
     /// For each term, its leader and the end of the leader's log when it was elected.
     leader_by_term: BTreeMap<u64, (usize, HashedLogPosition)>,
+    /// How often a leader's log was compared with an earlier term's commit.
+    compared_count: u64,
 }
 
 /// The commits and leaders of each group.
@@ -111,6 +113,7 @@ impl LeaderCompleteness {
         }
         let after = learned.saturating_add(1);
         state.leader_by_term.range(after..).try_for_each(|(term, (leader, log))| {
+            state.compared_count += 1;
             check_leader_has_commit(group, (*leader, *term), *log, commit)
         })
     }
@@ -138,7 +141,10 @@ impl LeaderCompleteness {
         }
         let commits = state.highest_commit_by_term.range(..term).map(|(_, mark)| *mark);
         match commits.max_by_key(|mark| mark.index) {
-            Some(newest) => check_leader_has_commit(group, leader, log, newest),
+            Some(newest) => {
+                state.compared_count += 1;
+                check_leader_has_commit(group, leader, log, newest)
+            }
             None => Ok(()),
         }
     }
@@ -146,6 +152,8 @@ impl LeaderCompleteness {
 
 impl Check for LeaderCompleteness {
     hears!(RaftEvent; no Appended, AppendAcked, Applied);
+    compares!(|check| check.groups.values().map(|group| group.compared_count).sum());
+    violation_code!("lacks_committed_entry");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {

@@ -116,6 +116,12 @@ impl LeaderWithin {
 
 impl Check for LeaderWithin {
     hears!(KernelEvent, RaftEvent, programs::RoleEvent; no entries);
+    compares!(|check| u64::from(check.reports_leaders && check.wait_tracker.healed_at.is_some()));
+    violation_code!(|check| if check.wait_tracker.late_election_message().is_some() {
+        "late_leader"
+    } else {
+        "no_leader"
+    });
 
     fn observe(
         &mut self,

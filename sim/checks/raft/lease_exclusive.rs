@@ -199,10 +199,13 @@ struct LeaseExclusive {
     leases: LeaseTracker,
     /// The number of leases that were acquired or renewed.
     grant_count: u64,
+    broken_rule: &'static str,
 }
 
 impl Check for LeaseExclusive {
     hears!(KernelEvent, RaftEvent, GridEvent; no entries);
+    compares!(|check| check.grant_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,
@@ -220,7 +223,8 @@ impl Check for LeaseExclusive {
                 now: observed.at,
                 expiry_fn: end,
             }
-            .check_grant(&self.leases, &own);
+            .check_grant(&self.leases, &own)
+            .inspect_err(|_| self.broken_rule = "two_leases");
         }
         let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
         let context = LeaseCheckContext {
@@ -234,12 +238,16 @@ impl Check for LeaseExclusive {
                 self.grant_count += 1;
                 let own =
                     ReportedLease { term: *term, holder_boot: observed.boot, expiry_ns: *until_ns };
-                context.check_grant(&self.leases, &own)
+                context
+                    .check_grant(&self.leases, &own)
+                    .inspect_err(|_| self.broken_rule = "two_leases")
             }
-            RaftEvent::Leader { term, .. } => context.check_election(&self.leases, *term),
-            RaftEvent::LeaseRead { term, reads, .. } => {
-                context.check_reads(&self.leases, *term, *reads)
-            }
+            RaftEvent::Leader { term, .. } => context
+                .check_election(&self.leases, *term)
+                .inspect_err(|_| self.broken_rule = "elected_during_lease"),
+            RaftEvent::LeaseRead { term, reads, .. } => context
+                .check_reads(&self.leases, *term, *reads)
+                .inspect_err(|_| self.broken_rule = "read_without_lease"),
             _ => Ok(()),
         }
     }

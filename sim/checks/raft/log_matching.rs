@@ -83,6 +83,7 @@ struct ReportedEntry {
 #[derive(Default)]
 struct LogMatching {
     entries_by_group: BTreeMap<u32, LogIndexWindow<(ReportedEntry, Vec<ReportedEntry>)>>,
+    compared_count: u64,
 }
 
 impl LogMatching {
@@ -96,6 +97,7 @@ impl LogMatching {
             return Ok(());
         };
         let known = std::iter::once(&*first).chain(&*others).find(|m| m.term == entry.term);
+        self.compared_count += u64::from(known.is_some());
         match known {
             Some(known) if known.chain_hash == entry.chain_hash => Ok(()),
             Some(known) => {
@@ -119,6 +121,8 @@ impl LogMatching {
 
 impl Check for LogMatching {
     hears!(RaftEvent; no AppendAcked, Applied);
+    compares!(|check| check.compared_count);
+    violation_code!("different_prefixes");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let (group, index, term, chain) = match observed.get() {

@@ -36,6 +36,7 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
         leadership: LeadershipTracker::default(),
         grace_period: ElectionGracePeriod::new(nanos(grace)),
         is_after_final_fault: false,
+        role_change_count: 0,
     }))
 }
 
@@ -43,6 +44,7 @@ struct NoNeedlessElection {
     leadership: LeadershipTracker,
     grace_period: ElectionGracePeriod,
     is_after_final_fault: bool,
+    role_change_count: u64,
 }
 
 impl NoNeedlessElection {
@@ -54,6 +56,7 @@ impl NoNeedlessElection {
         self.is_after_final_fault |= starts_phase(observed, "blackout");
         self.grace_period.restart_if_disturbed(observed);
         let Some(transition) = self.leadership.record(observed) else { return Ok(()) };
+        self.role_change_count += u64::from(observed.get::<KernelEvent>().is_none());
         if self.is_after_final_fault || !transition.is_unrequested_new_term() || disturbed() {
             return Ok(());
         }
@@ -72,6 +75,8 @@ impl NoNeedlessElection {
 
 impl Check for NoNeedlessElection {
     hears!(KernelEvent, RaftEvent, programs::RoleEvent);
+    compares!(|check| check.role_change_count);
+    violation_code!("needless_election");
 
     fn observe(
         &mut self,
@@ -102,7 +107,12 @@ mod tests {
         let leadership = LeadershipTracker::default();
         let is_after_final_fault = false;
         let grace_period = ElectionGracePeriod::new(1_000_000_000);
-        let mut check = NoNeedlessElection { leadership, grace_period, is_after_final_fault };
+        let mut check = NoNeedlessElection {
+            leadership,
+            grace_period,
+            is_after_final_fault,
+            role_change_count: 0,
+        };
         facts.iter().try_for_each(|(at, host, event)| {
             let observed =
                 ObservedEvent { at: at * 1_000_000, host: *host, boot: 1, event: *event };

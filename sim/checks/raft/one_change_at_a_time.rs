@@ -33,6 +33,7 @@ struct GroupConfigChanges {
 #[derive(Default)]
 struct OneConfigChangeAtATime {
     groups: BTreeMap<u32, GroupConfigChanges>,
+    compared_count: u64,
 }
 
 impl OneConfigChangeAtATime {
@@ -48,6 +49,7 @@ impl OneConfigChangeAtATime {
     }
 
     fn on_config_change(&mut self, id: u32, host: usize, index: u64) -> Result<(), Finding> {
+        self.compared_count += 1;
         let group = self.group_mut(id);
         let changes = group.log_indexes_by_host.entry(host).or_default();
         let before = changes.last().copied();
@@ -67,6 +69,8 @@ impl OneConfigChangeAtATime {
 
 impl Check for OneConfigChangeAtATime {
     hears!(RaftEvent);
+    compares!(|check| check.compared_count);
+    violation_code!("overlapping_changes");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {

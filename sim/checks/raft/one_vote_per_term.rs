@@ -32,6 +32,7 @@ struct GrantedVote {
 struct OneVotePerTerm {
     votes: BTreeMap<(u32, u64, usize), GrantedVote>,
     termination_causes: BTreeMap<usize, &'static str>,
+    broken_rule: &'static str,
 }
 
 impl OneVotePerTerm {
@@ -48,6 +49,11 @@ impl OneVotePerTerm {
         if first.candidate == to {
             return Ok(());
         }
+        self.broken_rule = if first.voter_boot == voter_boot {
+            "second_vote"
+        } else {
+            "second_vote_after_restart"
+        };
         let how = self.termination_causes.get(&host).copied().unwrap_or("restart");
         let between = if first.voter_boot == voter_boot {
             "then,".into()
@@ -66,6 +72,8 @@ impl OneVotePerTerm {
 
 impl Check for OneVotePerTerm {
     hears!(KernelEvent, RaftEvent; no entries);
+    compares!(|check| check.votes.len() as u64);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(RaftEvent::VoteGranted { group, term, to }) = observed.get() {

@@ -16,6 +16,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::evidence::counted_evidence;
 use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
 use crate::raft::group::format_group_suffix;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -37,7 +38,7 @@ struct MemberState {
 
 impl MemberState {
     /// Records `event`. Returns how it violates the invariant, if it does.
-    fn record(&mut self, event: &RaftEvent) -> Option<String> {
+    fn record(&mut self, event: &RaftEvent) -> Option<BrokenRule> {
         match *event {
             RaftEvent::Recovered { term, vote, commit, last, .. } => {
                 self.current_term = term;
@@ -46,8 +47,9 @@ impl MemberState {
             }
             RaftEvent::Follower { term, .. } | RaftEvent::Candidate { term, .. } => {
                 let previous = std::mem::replace(&mut self.current_term, term);
-                return (term < previous)
-                    .then(|| format!("went back from term {previous} to term {term}"));
+                return (term < previous).then(|| {
+                    broken_rule!("term_went_back", "went back from term {previous} to term {term}")
+                });
             }
             RaftEvent::Leader { term, .. } => self.promised_term = self.promised_term.max(term),
             RaftEvent::VoteGranted { term, to, .. } => {
@@ -67,14 +69,23 @@ impl MemberState {
         None
     }
 
-    fn describe_forgotten_promise(&self, term: u64, vote: u64, last_index: u64) -> Option<String> {
+    fn describe_forgotten_promise(
+        &self,
+        term: u64,
+        vote: u64,
+        last_index: u64,
+    ) -> Option<BrokenRule> {
         let MemberState { promised_term, promised_index, last_vote: (vote_term, to), .. } = *self;
         if term < promised_term {
-            Some(format!("recovered term {term}, but had sent messages in term {promised_term}"))
+            Some(broken_rule!(
+                "forgot_term",
+                "recovered term {term}, but had sent messages in term {promised_term}"
+            ))
         } else if term == vote_term && vote != to {
-            Some(format!("did not recover its vote for n{to} in term {term}"))
+            Some(broken_rule!("forgot_vote", "did not recover its vote for n{to} in term {term}"))
         } else if last_index < promised_index {
-            Some(format!(
+            Some(broken_rule!(
+                "forgot_entries",
                 "recovered its log up to index {last_index}, but had acknowledged the committed \
                  entry {promised_index}"
             ))
@@ -89,10 +100,13 @@ struct PromisesSurviveRestart {
     /// By group and host.
     members: BTreeMap<(u32, usize), MemberState>,
     checked_restart_count: u64,
+    broken_rule: &'static str,
 }
 
 impl Check for PromisesSurviveRestart {
     hears!(RaftEvent; no Appended, Applied);
+    compares!(|check| check.checked_restart_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(
         &mut self,
@@ -109,6 +123,7 @@ impl Check for PromisesSurviveRestart {
             self.checked_restart_count += u64::from(member.promised_term > 0);
         }
         let Some(violation) = member.record(event) else { return Ok(()) };
+        let violation = violation.record(&mut self.broken_rule);
         let text = format!("{}{} {violation}", node_name(host), format_group_suffix(event.group()));
         Err(Finding::on_host(host, text))
     }
@@ -157,7 +172,7 @@ mod tests {
             acked(3, 9),
         ];
         let mut member = MemberState::default();
-        promises.iter().chain(last).find_map(|event| member.record(event))
+        promises.iter().chain(last).find_map(|event| member.record(event)).map(|rule| rule.text)
     }
 
     #[test]

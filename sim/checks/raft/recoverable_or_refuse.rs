@@ -26,6 +26,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
 use crate::raft::group::format_group_suffix;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -73,24 +74,27 @@ impl PromisedState {
     }
 
     /// Describes the first promise that the recovered state breaks, if any.
-    fn describe_broken_promise(&self, recovered: RecoveredState) -> Option<String> {
+    fn describe_broken_promise(&self, recovered: RecoveredState) -> Option<BrokenRule> {
         let RecoveredState { last_index: last, term, voted_for } = recovered;
         if last < self.acked_index {
-            return Some(format!(
+            return Some(broken_rule!(
+                "forgot_entries",
                 "its log ends at {last}, but it acknowledged {}",
                 self.acked_index
             ));
         }
         if term < self.term {
-            return Some(format!(
+            return Some(broken_rule!(
+                "forgot_term",
                 "its term is {term}, but it voted or acknowledged entries in term {}",
                 self.term
             ));
         }
         match self.voted_for {
-            Some(to) if term == self.term && voted_for != to => {
-                Some(format!("it has forgotten its vote for n{to} in term {term}"))
-            }
+            Some(to) if term == self.term && voted_for != to => Some(broken_rule!(
+                "forgot_vote",
+                "it has forgotten its vote for n{to} in term {term}"
+            )),
             _ => None,
         }
     }
@@ -100,17 +104,21 @@ impl PromisedState {
 #[derive(Default)]
 struct RecoverableOrRefuseCheck {
     promised: BTreeMap<(u32, usize), PromisedState>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl RecoverableOrRefuseCheck {
     fn check_recovery(
-        &self,
+        &mut self,
         group: u32,
         host: usize,
         recovered: RecoveredState,
     ) -> Result<(), Finding> {
+        self.compared_count += 1;
         let promised = self.promised.get(&(group, host)).copied().unwrap_or_default();
         let Some(missing) = promised.describe_broken_promise(recovered) else { return Ok(()) };
+        let missing = missing.record(&mut self.broken_rule);
         let name = node_name(host);
         let group = format_group_suffix(group);
         let text =
@@ -121,6 +129,12 @@ impl RecoverableOrRefuseCheck {
 
 impl Check for RecoverableOrRefuseCheck {
     hears!(RaftEvent; no Committed, Applied);
+    violation_code!(|check| check.broken_rule);
+
+    fn compared(&self, view: &CheckView<'_>) -> Option<u64> {
+        let refusals = (0..view.node_count()).filter(|host| view.has_refused_to_serve(*host));
+        Some(self.compared_count + refusals.count() as u64)
+    }
 
     fn observe(
         &mut self,

@@ -36,10 +36,15 @@ struct ReplacedSuffix {
 
 /// The most recently replaced suffix of each (host, group).
 #[derive(Default)]
-struct ReplacedEntriesStayGone(BTreeMap<(usize, u32), ReplacedSuffix>);
+struct ReplacedEntriesStayGone {
+    suffixes: BTreeMap<(usize, u32), ReplacedSuffix>,
+    compared_count: u64,
+}
 
 impl Check for ReplacedEntriesStayGone {
     hears!(RaftEvent; no Appended, Applied);
+    compares!(|check| check.compared_count);
+    violation_code!("entries_reappeared");
 
     fn observe(
         &mut self,
@@ -50,7 +55,7 @@ impl Check for ReplacedEntriesStayGone {
         let key = (observed.host, event.group());
         match *event {
             RaftEvent::Replaced { term, first, last, last_term, .. } => {
-                self.0.insert(
+                self.suffixes.insert(
                     key,
                     ReplacedSuffix {
                         replacing_term: term,
@@ -64,23 +69,25 @@ impl Check for ReplacedEntriesStayGone {
                 let covers = |suffix: &&mut ReplacedSuffix| {
                     term == suffix.replacing_term && index >= suffix.first_index
                 };
-                self.0
+                self.suffixes
                     .get_mut(&key)
                     .filter(covers)
                     .into_iter()
                     .for_each(|suffix| suffix.is_replacement_acked = true);
             }
-            RaftEvent::SnapshotInstalled { .. } => drop(self.0.remove(&key)),
+            RaftEvent::SnapshotInstalled { .. } => drop(self.suffixes.remove(&key)),
             RaftEvent::Recovered { group, last, last_term, .. } => {
                 let is_intact = !view.has_disk_damage(observed.host)
                     && !view.has_silent_data_loss(observed.host);
+                let is_replaced = self.suffixes.get(&key).is_some_and(|it| it.is_replacement_acked);
+                self.compared_count += u64::from(is_intact && is_replaced);
                 let has_reappeared = |suffix: &ReplacedSuffix| {
                     is_intact
                         && suffix.is_replacement_acked
                         && suffix.last_index_and_term == (last, last_term)
                 };
                 if let Some(ReplacedSuffix { first_index: first, replacing_term: term, .. }) =
-                    self.0.remove(&key).filter(has_reappeared)
+                    self.suffixes.remove(&key).filter(has_reappeared)
                 {
                     let name = node_name(observed.host);
                     let group = format_group_suffix(group);

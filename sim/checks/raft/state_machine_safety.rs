@@ -34,6 +34,8 @@ struct AppliedState {
 struct StateMachineSafety {
     states: BTreeMap<u32, LogIndexWindow<AppliedState>>,
     applied_indexes: BTreeMap<(u32, usize), u64>,
+    compared_count: u64,
+    broken_rule: &'static str,
 }
 
 impl StateMachineSafety {
@@ -49,7 +51,9 @@ impl StateMachineSafety {
     ) -> Result<(), Finding> {
         let applied_index = self.applied_indexes.entry((group, state.host)).or_insert(0);
         let before = std::mem::replace(applied_index, last);
+        self.compared_count += 1;
         if first != before + 1 {
+            self.broken_rule = "out_of_order";
             let name = node_name(state.host);
             let group = format_group_suffix(group);
             let text = format!(
@@ -72,8 +76,10 @@ impl StateMachineSafety {
         };
         let first = *slot.get_or_insert(state);
         let what = if first.chain_hash != state.chain_hash {
+            self.broken_rule = "different_entries";
             "different entries"
         } else if first.state_hash != state.state_hash {
+            self.broken_rule = "different_states";
             "the same entries, but have different states"
         } else {
             return Ok(());
@@ -88,6 +94,8 @@ impl StateMachineSafety {
 
 impl Check for StateMachineSafety {
     hears!(RaftEvent; no Appended, AppendAcked, Committed);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         let host = observed.host;

@@ -30,11 +30,12 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     if limit == 0 {
         return Err(format!("the limit must be greater than 0, {example}"));
     }
-    Ok(Box::new(WaitersBounded { limit }))
+    Ok(Box::new(WaitersBounded { limit, compared_count: 0 }))
 }
 
 struct WaitersBounded {
     limit: u64,
+    compared_count: u64,
 }
 
 impl WaitersBounded {
@@ -62,6 +63,9 @@ impl WaitersBounded {
 }
 
 impl Check for WaitersBounded {
+    compares!(|check| check.compared_count);
+    violation_code!("over_limit");
+
     fn observe(
         &mut self,
         observed: &ObservedEvent<'_>,
@@ -70,6 +74,10 @@ impl Check for WaitersBounded {
         if observed.host >= view.node_count() {
             return Ok(());
         }
+        // A program is one task, whatever it does.
+        let is_from_node_code = observed.get::<seed::event::KernelEvent>().is_none()
+            && observed.get::<programs::ProgramEvent>().is_none();
+        self.compared_count += u64::from(is_from_node_code);
         self.check_tasks_and_waiters(observed, view.task_count(observed.host) as u64)
     }
 }
@@ -89,7 +97,7 @@ mod tests {
 
     #[test]
     fn tasks_and_waiters_may_reach_but_not_exceed_limit() {
-        let check = WaitersBounded { limit: 100 };
+        let check = WaitersBounded { limit: 100, compared_count: 0 };
         let judge = |event: &dyn host::Event, tasks| {
             check
                 .check_tasks_and_waiters(&ObservedEvent { at: 1, host: 2, boot: 1, event }, tasks)

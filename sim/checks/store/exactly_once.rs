@@ -89,6 +89,10 @@ struct ExactlyOnce {
 }
 
 impl ExactlyOnce {
+    fn count_applied(&self) -> u64 {
+        self.sessions.values().map(|session| session.distinct_count).sum()
+    }
+
     fn on_apply(
         &mut self,
         session: u64,
@@ -108,6 +112,8 @@ impl ExactlyOnce {
 
 impl Check for ExactlyOnce {
     hears!(StoreEvent);
+    compares!(|check| check.count_applied());
+    violation_code!("applied_twice");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {
@@ -121,7 +127,7 @@ impl Check for ExactlyOnce {
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        let applied = self.sessions.values().map(|session| session.distinct_count).sum();
+        let applied = self.count_applied();
         let evidence = CheckEvidence::default().with_count(applied, "writes applied exactly once");
         match applied {
             0 => evidence.with_vacuity_reason(

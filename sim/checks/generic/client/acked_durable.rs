@@ -22,12 +22,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use seed::Time;
+use seed::check::Conclusion;
 use seed::check::{Check, CheckView, ExcusedViolations, Finding, ObservedEvent};
 use seed::event::{ClientEvent, OpOutcome};
+use seed::evidence::ViolationKind;
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
+use crate::common::rule::BrokenRule;
 use crate::generic::client::history::{ClientKindDispatch, RequiredGuarantee};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -85,10 +89,15 @@ struct AckedDurable {
     writes_in_flight: BTreeMap<OpId, (String, WriteEffect)>,
     /// Keys with an acknowledged write that were unreadable because the cluster had not recovered.
     excused_unreadable_keys: BTreeSet<String>,
+    read_back_count: u64,
+    broken_rule: &'static str,
+    /// The first key that could not be read, with the time and the client's host. Unless another key
+    /// can be read, the cluster is down, which does not show a loss.
+    first_unreadable: Option<(Time, usize, BrokenRule)>,
 }
 
 impl KeyWrites {
-    fn acknowledge(&mut self, name: &str, write: AckedWrite) -> Result<(), String> {
+    fn acknowledge(&mut self, name: &str, write: AckedWrite) -> Result<(), BrokenRule> {
         self.ack_count += 1;
         match write.effect {
             WriteEffect::Put(value) => {
@@ -101,7 +110,8 @@ impl KeyWrites {
                 let one = newest.effect.describe();
                 let other = write.effect.describe();
                 let version = write.version;
-                Err(format!(
+                Err(broken_rule!(
+                    "version_reused",
                     "{one} and {other} were both acknowledged as version {version} of {name}"
                 ))
             }
@@ -113,23 +123,30 @@ impl KeyWrites {
         }
     }
 
-    fn check_may_be_missing(&self, name: &str) -> Result<(), String> {
+    fn check_may_be_missing(&self, name: &str) -> Result<(), BrokenRule> {
         match self.newest_acked {
             Some(AckedWrite { version, effect: WriteEffect::Put(_) })
                 if self.possible_deletes == 0 =>
             {
-                Err(format!("{name}, acknowledged as version {version}, is missing"))
+                Err(broken_rule!(
+                    "lost_write",
+                    "{name}, acknowledged as version {version}, is missing"
+                ))
             }
             _ => Ok(()),
         }
     }
 
-    fn check_value(&self, name: &str, (version, value): (u64, u64)) -> Result<(), String> {
+    fn check_value(&self, name: &str, (version, value): (u64, u64)) -> Result<(), BrokenRule> {
         let description = describe_value(value);
         let Some(acked_version) = self.possible_values.get(&value).copied() else {
             return Err(match value {
-                u64::MAX => format!("{name} reads as something that no client wrote"),
-                _ => format!(
+                u64::MAX => broken_rule!(
+                    "unwritten_value",
+                    "{name} reads as something that no client wrote"
+                ),
+                _ => broken_rule!(
+                    "failed_write_applied",
                     "{name} reads as {description}, but that write had failed or was never requested"
                 ),
             });
@@ -137,19 +154,22 @@ impl KeyWrites {
         if let Some(AckedWrite { version: newest_version, effect }) = self.newest_acked {
             if version < newest_version {
                 let how = if effect == WriteEffect::Delete { "deleted in " } else { "" };
-                return Err(format!(
+                return Err(broken_rule!(
+                    "lost_write",
                     "{name}, acknowledged as {how}version {newest_version}, reads as version {version}"
                 ));
             }
             if version == newest_version && effect != WriteEffect::Put(value) {
                 let effect = effect.describe();
-                return Err(format!(
+                return Err(broken_rule!(
+                    "wrong_value",
                     "{name} reads as {description} in version {version}, in which {effect} was acknowledged"
                 ));
             }
         }
         if acked_version > 0 && acked_version != version {
-            return Err(format!(
+            return Err(broken_rule!(
+                "wrong_version",
                 "{name} reads as {description} in version {version}, but that value was acknowledged as \
                  version {acked_version}"
             ));
@@ -170,7 +190,7 @@ impl AckedDurable {
         }
     }
 
-    fn on_return(&mut self, op: OpId, outcome: OpOutcome, version: u64) -> Result<(), String> {
+    fn on_return(&mut self, op: OpId, outcome: OpOutcome, version: u64) -> Result<(), BrokenRule> {
         let Some((name, effect)) = self.writes_in_flight.remove(&op) else { return Ok(()) };
         let key = self.keys.get_mut(&name).expect("the key was added when the write was invoked");
         match (outcome, effect) {
@@ -187,7 +207,7 @@ impl AckedDurable {
         }
     }
 
-    fn check_read(&self, name: &str, found: Option<(u64, u64)>) -> Result<(), String> {
+    fn check_read(&self, name: &str, found: Option<(u64, u64)>) -> Result<(), BrokenRule> {
         let empty = KeyWrites::default();
         let key = self.keys.get(name).unwrap_or(&empty);
         match found {
@@ -196,11 +216,12 @@ impl AckedDurable {
         }
     }
 
-    fn check_may_be_unreadable(&self, name: &str) -> Result<(), String> {
+    fn check_may_be_unreadable(&self, name: &str) -> Result<(), BrokenRule> {
         match self.keys.get(name).and_then(|k| k.newest_acked) {
-            Some(AckedWrite { version, .. }) => {
-                Err(format!("{name}, acknowledged as version {version}, cannot be read"))
-            }
+            Some(AckedWrite { version, .. }) => Err(broken_rule!(
+                "unreadable",
+                "{name}, acknowledged as version {version}, cannot be read"
+            )),
             None => Ok(()),
         }
     }
@@ -216,6 +237,7 @@ fn describe_value(value: u64) -> String {
 
 impl Check for AckedDurable {
     hears!(ClientEvent);
+    compares!(|check| check.read_back_count);
 
     fn observe(
         &mut self,
@@ -243,16 +265,37 @@ impl Check for AckedDurable {
             ClientEvent::Returned { op, end, version, .. } => {
                 self.on_return((observed.host, *op), *end, *version)
             }
-            ClientEvent::ReadBack { key, found, .. } => self.check_read(key, *found),
+            ClientEvent::ReadBack { key, found, .. } => {
+                self.read_back_count += 1;
+                self.check_read(key, *found)
+            }
             ClientEvent::ReadBackFailed { key, .. } => match self.check_may_be_unreadable(key) {
                 Err(_) if view.is_recovery_overdue() => {
                     self.excused_unreadable_keys.insert(key.clone());
                     Ok(())
                 }
+                Err(why) if self.read_back_count == 0 => {
+                    self.first_unreadable.get_or_insert((observed.at, observed.host, why));
+                    Ok(())
+                }
                 result => result,
             },
         };
-        result.map_err(|text| Finding::on_host(observed.host, text))
+        result.map_err(|why| Finding::on_host(observed.host, why.record(&mut self.broken_rule)))
+    }
+
+    fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
+        let Some((_, host, why)) = self.first_unreadable.clone() else { return Conclusion::Holds };
+        Conclusion::Violated(Finding::on_host(host, why.record(&mut self.broken_rule)))
+    }
+
+    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
+        Some(match self.first_unreadable {
+            Some((at, ..)) if self.read_back_count == 0 && self.broken_rule == "unreadable" => {
+                ViolationKind::new("unanswered").timed_out_at(at)
+            }
+            _ => ViolationKind::new(self.broken_rule),
+        })
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
@@ -332,11 +375,11 @@ mod tests {
     #[test]
     fn every_form_of_loss_is_detected() {
         let check = fixture_with_three_writes();
-        let missing = check.check_read("k", None).unwrap_err();
+        let missing = check.check_read("k", None).unwrap_err().text;
         assert_eq!(missing, "k, acknowledged as version 5, is missing");
-        let older = check.check_read("k", Some((4, 1))).unwrap_err();
+        let older = check.check_read("k", Some((4, 1))).unwrap_err().text;
         assert_eq!(older, "k, acknowledged as version 5, reads as version 4");
-        let other = check.check_read("k", Some((5, 2))).unwrap_err();
+        let other = check.check_read("k", Some((5, 2))).unwrap_err().text;
         assert!(other.contains("in version 5, in which the value of client 0, op 1"), "{other}");
         assert!(check.check_may_be_unreadable("k").is_err());
     }
@@ -344,7 +387,7 @@ mod tests {
     #[test]
     fn unwritten_and_failed_values_are_violations() {
         let check = fixture_with_three_writes();
-        assert!(check.check_read("k", Some((6, 3))).unwrap_err().contains("client 0, op 3"));
+        assert!(check.check_read("k", Some((6, 3))).unwrap_err().text.contains("client 0, op 3"));
         assert!(check.check_read("k", Some((6, 77))).is_err());
         assert!(check.check_read("other", Some((1, 1))).is_err());
     }
@@ -356,13 +399,13 @@ mod tests {
         assert!(check.on_return((8, 1), OpOutcome::Ok, 5).is_err());
         let mut check = fixture_with_three_writes();
         check.on_invoke((8, 1), "k", WriteEffect::Delete);
-        let text = check.on_return((8, 1), OpOutcome::Ok, 5).unwrap_err();
+        let text = check.on_return((8, 1), OpOutcome::Ok, 5).unwrap_err().text;
         assert!(text.ends_with("and a delete were both acknowledged as version 5 of k"), "{text}");
     }
 
     #[test]
     fn value_with_unexpected_version_is_a_violation() {
-        let text = fixture_with_three_writes().check_read("k", Some((9, 1))).unwrap_err();
+        let text = fixture_with_three_writes().check_read("k", Some((9, 1))).unwrap_err().text;
         assert_eq!(
             text,
             "k reads as the value of client 0, op 1 in version 9, but that value was \
@@ -376,10 +419,14 @@ mod tests {
         record_delete(&mut check, 4, OpOutcome::Ok, 7);
         check.check_read("k", None).unwrap();
         check.check_read("k", Some((8, 2))).expect("op 2 may have taken effect after the delete");
-        let reappeared = check.check_read("k", Some((5, 1))).unwrap_err();
+        let reappeared = check.check_read("k", Some((5, 1))).unwrap_err().text;
         assert_eq!(reappeared, "k, acknowledged as deleted in version 7, reads as version 5");
         assert!(
-            check.check_read("k", Some((7, 2))).unwrap_err().contains("a delete was acknowledged")
+            check
+                .check_read("k", Some((7, 2)))
+                .unwrap_err()
+                .text
+                .contains("a delete was acknowledged")
         );
         assert!(check.check_may_be_unreadable("k").is_err());
     }

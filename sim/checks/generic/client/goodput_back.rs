@@ -4,11 +4,12 @@
 //! it is busy with requests that clients have abandoned, is in a metastable failure: the outage
 //! outlives its trigger.
 //!
-//! A run is checked only if its scenario has a `recovery`, a fault fired, and the baseline has at
-//! least 20 acknowledgements. Only such runs have the metrics `goodput_calm`, `goodput_end` and
-//! `goodput_ratio`, so other runs never show a symptom that uses one of them. The workload must
-//! last through the recovery, because finished clients get no acknowledgements. Source: Bronson et
-//! al., Metastable Failures in Distributed Systems (2021).
+//! The rates are compared only if the scenario has a `recovery`, a fault fired, and the baseline has
+//! at least 20 acknowledgements. Only such runs have the metrics `goodput_calm`, `goodput_end` and
+//! `goodput_ratio`, so other runs never show a symptom that uses one of them. A recovery in which
+//! clients try and get no acknowledgement at all is below any baseline. The workload must last
+//! through the recovery, because finished clients get no acknowledgements. Source: Bronson et al.,
+//! Metastable Failures in Distributed Systems (2021).
 
 use host::unit::{Ratio, parse_ratio, show_ratio};
 use seed::Time;
@@ -46,6 +47,8 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
         baseline_acks: 0,
         first_fault_at: None,
         ack_times_after_heal: Vec::new(),
+        last_failure_at: None,
+        open_request_count: 0,
     }))
 }
 
@@ -56,6 +59,10 @@ struct GoodputRecovery {
     first_fault_at: Option<Time>,
     /// The times of the acknowledgements after the heal.
     ack_times_after_heal: Vec<Time>,
+    /// When the last request failed or timed out.
+    last_failure_at: Option<Time>,
+    /// The number of requests without a response.
+    open_request_count: u64,
 }
 
 /// The two rates to compare, in thousandths of acknowledgements per second.
@@ -76,6 +83,16 @@ impl GoodputRecovery {
     fn record_event(&mut self, observed: &ObservedEvent<'_>, healed: bool) {
         if let Some(KernelEvent::Fault { .. }) = observed.get() {
             self.first_fault_at.get_or_insert(observed.at);
+        }
+        match observed.get() {
+            Some(ClientEvent::Invoked { .. }) => self.open_request_count += 1,
+            Some(ClientEvent::Returned { end, .. }) => {
+                self.open_request_count = self.open_request_count.saturating_sub(1);
+                if *end != OpOutcome::Ok {
+                    self.last_failure_at = Some(observed.at);
+                }
+            }
+            _ => {}
         }
         if let Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) = observed.get() {
             self.baseline_acks += u64::from(self.first_fault_at.is_none() && !healed);
@@ -110,8 +127,28 @@ impl GoodputRecovery {
         })
     }
 
+    /// Describes a recovery in whose second half clients tried in vain.
+    fn describe_outage(&self, instants: PhaseTimes) -> Option<String> {
+        let ended = instants.load_ended?;
+        let window_ns = (ended - instants.healed?) / 2;
+        let is_in_window = |at: &Time| *at > ended - window_ns;
+        // A client that has had no acknowledgement since the heal is not merely between two.
+        let is_blocked = self.open_request_count > 0 && self.ack_times_after_heal.is_empty();
+        let has_tried = self.last_failure_at.as_ref().is_some_and(is_in_window) || is_blocked;
+        let has_ack = self.ack_times_after_heal.last().is_some_and(is_in_window);
+        (window_ns > 0 && self.first_fault_at.is_some() && has_tried && !has_ack).then(|| {
+            format!(
+                "goodput did not return: the last {} ms of the recovery had no acknowledgement",
+                host::unit::show_millis(window_ns)
+            )
+        })
+    }
+
     fn describe_shortfall(&self, instants: PhaseTimes) -> Option<String> {
-        let GoodputRates { baseline, recovered, recovery_window_ns } = self.rates(instants)?;
+        let Some(GoodputRates { baseline, recovered, recovery_window_ns }) = self.rates(instants)
+        else {
+            return self.describe_outage(instants);
+        };
         let threshold = u128::from(baseline) * u128::from(self.required_ratio.0) / 1_000_000;
         let show = |rate: u64| format!("{}.{:03}", rate / 1_000, rate % 1_000);
         (u128::from(recovered) < threshold).then(|| {
@@ -129,13 +166,16 @@ impl GoodputRecovery {
 
 impl Check for GoodputRecovery {
     hears!(KernelEvent, ClientEvent);
+    violation_code!("goodput_low");
 
     fn observe(
         &mut self,
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        self.record_event(observed, view.phase_times().healed.is_some());
+        if view.phase_times().load_ended.is_none() {
+            self.record_event(observed, view.phase_times().healed.is_some());
+        }
         Ok(())
     }
 
@@ -165,9 +205,13 @@ impl Check for GoodputRecovery {
         ]
     }
 
+    fn compared(&self, view: &CheckView<'_>) -> Option<u64> {
+        Some(u64::from(self.rates(view.phase_times()).is_some()))
+    }
+
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
         let instants = view.phase_times();
-        let compared = u64::from(self.rates(instants).is_some());
+        let compared = self.compared(view).unwrap_or_default();
         let evidence = CheckEvidence::default().with_count(compared, "goodput comparisons");
         // In a swarm the first fault often comes too early for a baseline, so that alone does not
         // make the run vacuous.
@@ -197,6 +241,8 @@ mod tests {
             baseline_acks: 0,
             first_fault_at: None,
             ack_times_after_heal: Vec::new(),
+            last_failure_at: None,
+            open_request_count: 0,
         };
         let ok =
             ClientEvent::Returned { client: 0, op: 0, end: OpOutcome::Ok, version: 1, value: 0 };

@@ -87,6 +87,10 @@ struct Linearizable {
 }
 
 impl Linearizable {
+    fn count_ops(&self, is_counted: fn(KeyAction) -> bool) -> u64 {
+        self.ops_by_key.iter().flatten().filter(|op| is_counted(op.action)).count() as u64
+    }
+
     fn key_index(&mut self, name: &str) -> usize {
         if let Some(key) = self.key_indices.get(name) {
             return *key;
@@ -261,6 +265,10 @@ fn violation_finding(part: &Subhistory, name: &impl Fn(usize) -> String) -> Find
 
 impl Check for Linearizable {
     hears!(KernelEvent, ClientEvent);
+    compares!(
+        |check| check.count_ops(|action| matches!(action, KeyAction::Read(_) | KeyAction::Cas(..)))
+    );
+    violation_code!("not_linearizable");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(KernelEvent::Phase { name: "blackout" }) = observed.get() {
@@ -303,12 +311,8 @@ impl Check for Linearizable {
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        let reads = self
-            .ops_by_key
-            .iter()
-            .flatten()
-            .filter(|key_op| matches!(key_op.action, KeyAction::Read(_)));
-        CheckEvidence::default().with_count(reads.count() as u64, "reads linearizable")
+        let reads = self.count_ops(|action| matches!(action, KeyAction::Read(_)));
+        CheckEvidence::default().with_count(reads, "reads linearizable")
     }
 }
 

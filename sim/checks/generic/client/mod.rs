@@ -11,6 +11,7 @@ cfg_if! {
         mod latency;
         mod linearizable;
         mod read_fresh;
+        mod reads_valid;
         mod requests_succeed;
     }
 }

@@ -207,6 +207,8 @@ impl ReadFresh {
 
 impl Check for ReadFresh {
     hears!(KernelEvent, ClientEvent);
+    compares!(|check| check.reads_checked);
+    violation_code!("stale_read");
 
     fn observe(
         &mut self,

@@ -3,13 +3,17 @@
 //!
 //! A compare-and-set may fail. An operation that began before the steady state may have any
 //! outcome, but must end within the same time from its start.
+//!
+//! A client's command is timed only if it prints no operations. Otherwise it may run for any time,
+//! but must not fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::CheckEvidence;
+use seed::internal::ServiceEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_liveness_check;
@@ -31,6 +35,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
             steady_state: SteadyState::default(),
             pending_ops: BTreeMap::new(),
             checked_count: 0,
+            printing_clients: BTreeSet::new(),
         }))
     },
 );
@@ -48,6 +53,8 @@ struct RequestsSucceed {
     /// By the client's host and the operation's number.
     pending_ops: BTreeMap<(usize, u64), PendingOp>,
     checked_count: u64,
+    /// The clients whose commands print operations.
+    printing_clients: BTreeSet<usize>,
 }
 
 impl RequestsSucceed {
@@ -60,23 +67,39 @@ impl RequestsSucceed {
         outcome: Option<OpOutcome>,
     ) {
         let Some(start) = self.steady_state.started_at(view) else { return };
-        self.checked_count += 1;
-        let problem = match outcome {
-            _ if self.limit.is_exceeded(op.invoked_at.max(start), view.now()) => {
-                format!("took longer than {}", self.limit)
-            }
-            _ if op.invoked_at < start => return,
-            Some(OpOutcome::Fail) if !op.is_conditional => "failed".to_string(),
-            Some(OpOutcome::Unknown) => "ended with an unknown outcome".to_string(),
+        let is_slow = self.limit.is_exceeded(op.invoked_at.max(start), view.now());
+        let is_timed = op.kind != "run" || !self.printing_clients.contains(&host);
+        self.checked_count += u64::from(is_timed);
+        let (code, problem) = match outcome {
+            _ if is_slow && is_timed => ("slow", format!("took longer than {}", self.limit)),
+            _ if op.invoked_at < start && !is_slow => return,
+            Some(OpOutcome::Fail) if !op.is_conditional => ("failed", "failed".to_string()),
+            Some(OpOutcome::Unknown) => ("unknown", "ended with an unknown outcome".to_string()),
             _ => return,
         };
         let client = view.host_name(host);
-        self.steady_state.report(view, format!("`{} {}` of {client} {problem}", op.kind, op.key));
+        self.steady_state.report(
+            view,
+            code,
+            format!("`{} {}` of {client} {problem}", op.kind, op.key),
+        );
+    }
+
+    /// Checks a request whose time a client's connections show, because it printed no invocation.
+    fn check_wait(&mut self, view: &CheckView<'_>, host: usize, request: &str, waited_ns: Time) {
+        let Some(start) = self.steady_state.started_at(view) else { return };
+        if self.limit.is_exceeded((view.now() - waited_ns).max(start), view.now()) {
+            let text =
+                format!("{request} of {} took longer than {}", view.host_name(host), self.limit);
+            self.steady_state.report(view, "slow", text);
+        }
     }
 }
 
 impl Check for RequestsSucceed {
-    hears!(KernelEvent, ClientEvent);
+    hears!(KernelEvent, ClientEvent, ServiceEvent);
+    compares!(|check| check.checked_count);
+    violation_code!(|check| check.steady_state.broken_rule());
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;
@@ -89,8 +112,13 @@ impl Check for RequestsSucceed {
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
         let host = observed.host;
+        if let Some(ServiceEvent::Waited { request, waited_ns }) = observed.get() {
+            self.check_wait(view, host, request, *waited_ns);
+            return Ok(());
+        }
         match observed.get() {
             Some(ClientEvent::Invoked { op, kind, key, .. }) => {
+                self.printing_clients.extend((*kind != "run").then_some(host));
                 self.pending_ops.entry((host, *op)).or_insert_with(|| PendingOp {
                     invoked_at: observed.at,
                     kind,

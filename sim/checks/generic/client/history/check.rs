@@ -3,19 +3,22 @@
 //! use this for the clients of unmodified programs, each with its own [`RequiredGuarantee`].
 
 use judge::Ruling;
-use judge::recorded::{Consistency, Dialect, Model, Options, Recording, Report};
+use judge::recorded::{Consistency, Dialect, JepsenEventType, Model, Options, Recording, Report};
 use programs::HistoryEvent;
+use seed::Time;
 use seed::check::{
     Check, CheckSettings, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent,
 };
 use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::{CheckEvidence, TestMistakeKind};
+use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
+use seed::internal::{ControlResult, ControlRun, ServiceEvent, format_seconds};
 
-use super::explain::{ViolationExplainer, ViolationExplanation, absent_value_hint, format_seconds};
+use super::explain::{ViolationExplainer, ViolationExplanation, absent_value_hint};
 use super::level::RequiredGuarantee;
 use super::prepare::PreparedHistory;
 use super::record::ClientHistory;
 use crate::common::entry::reject_argument;
+use crate::programs::availability::Availability;
 
 /// The maximum number of search steps for one history, which take a few seconds.
 const SEARCH_STEPS_MAX: u64 = 50_000_000;
@@ -26,9 +29,20 @@ pub(crate) struct HistoryCheck {
     model: Option<Model>,
     /// Whether the scenario has this check only as its node's default.
     is_implicitly_enabled: bool,
-    /// The host and key of the first read-back that a built-in client abandoned.
-    first_failed_read_back: Option<(usize, String)>,
+    first_failed_read_back: Option<FailedReadBack>,
+    availability: Availability,
     pub(super) evidence: CheckEvidence,
+    compared_count: u64,
+    kind: Option<ViolationKind>,
+    /// Whether the last conclusion may be wrong if the system has an initial state.
+    is_doubtful: bool,
+}
+
+/// A key that a built-in client could not read back.
+struct FailedReadBack {
+    host: usize,
+    key: String,
+    at_ns: Time,
 }
 
 impl HistoryCheck {
@@ -39,7 +53,11 @@ impl HistoryCheck {
             model: None,
             is_implicitly_enabled: false,
             first_failed_read_back: None,
+            availability: Availability::default(),
             evidence: CheckEvidence::default(),
+            compared_count: 0,
+            kind: None,
+            is_doubtful: false,
         }
     }
 
@@ -73,7 +91,8 @@ impl HistoryCheck {
         }
         let prepared =
             self.history.prepare_for_judge(self.required_level == RequiredGuarantee::Durable);
-        let report = match self.run_judge(&prepared) {
+        self.is_doubtful = true;
+        let mut report = match self.run_judge(&prepared) {
             Ok(report) => report,
             Err(why) => {
                 let advice =
@@ -89,33 +108,36 @@ impl HistoryCheck {
                 return Conclusion::Holds;
             }
         };
+        let initial_count = prepared.operations.iter().filter(|op| op.is_initial()).count() as u64;
+        let counts = &mut report.counts;
+        counts.writes_acknowledged = counts.writes_acknowledged.saturating_sub(initial_count);
+        counts.writes_read_back = counts.writes_read_back.saturating_sub(initial_count);
+        self.is_doubtful = report.violation.is_some() || prepared.synthetic_write_count > 0;
+        self.compared_count = self.count_compared(&report, &prepared);
         let explainer =
             ViolationExplainer { history: &self.history, prepared_history: &prepared, host_name };
         let mut evidence = self.build_evidence(&report, &prepared);
         let unread =
             report.counts.first_unread_write.and_then(|index| explainer.operation_of_event(index));
+        let unread = unread.filter(|write| !prepared.operations[*write].is_initial());
         let blamed =
             report.violation.as_ref().map(|violation| explainer.blamed_operation(violation));
         let uncertain = blamed
             .filter(|op| self.history.may_reflect_unreported_write(&prepared.operations[*op]));
-        let explanation = match (&report.violation, &self.first_failed_read_back) {
-            (Some(violation), _) if uncertain.is_none() => {
+        let explanation = match &report.violation {
+            Some(violation) if uncertain.is_none() => {
                 Some(explainer.explain(self.required_level, &report, violation))
             }
-            (None, Some((host, key)))
-                if self.required_level == RequiredGuarantee::Durable && !is_overdue =>
-            {
-                let text = format!(
-                    "reads still fail after all faults were healed; {} gave up on {key:?}",
-                    host_name(*host)
-                );
-                Some(ViolationExplanation { text, hosts: vec![*host], operations: Vec::new() })
+            None if self.required_level == RequiredGuarantee::Durable && !is_overdue => {
+                self.explain_failed_read_back(host_name, unread.is_some())
             }
             _ => None,
         };
-        let conclusion = if let Some(ViolationExplanation { text, hosts, operations }) = explanation
+        let conclusion = if let Some(ViolationExplanation { text, kind, hosts, operations }) =
+            explanation
         {
             evidence.violation_operations = operations;
+            self.kind = Some(kind);
             Conclusion::Violated(Finding { hosts, text })
         } else if let Some(read) = uncertain {
             Conclusion::Undecided(format!(
@@ -136,6 +158,57 @@ impl HistoryCheck {
         conclusion
     }
 
+    /// Explains a read-back that was given up. A key is lost if the service works otherwise.
+    fn explain_failed_read_back(
+        &self,
+        host_name: &dyn Fn(usize) -> String,
+        has_unread_write: bool,
+    ) -> Option<ViolationExplanation> {
+        let explanation = |host, text, kind| {
+            Some(ViolationExplanation { text, kind, hosts: vec![host], operations: Vec::new() })
+        };
+        let unanswered = &self.availability.unanswered;
+        let is_client = |host: &usize| self.history.is_reporting_client(*host);
+        let outage = |host, why: &str, at_ns| {
+            let text = format!(
+                "the service is down after all faults were healed; {} could not read back: {why}",
+                host_name(host)
+            );
+            explanation(host, text, ViolationKind::new("unanswered").timed_out_at(at_ns))
+        };
+        let Some(FailedReadBack { host, key, at_ns }) = &self.first_failed_read_back else {
+            let (host, it) =
+                unanswered.iter().find(|(host, _)| is_client(host) && has_unread_write)?;
+            return outage(*host, &it.why, it.at_ns);
+        };
+        if let Some(it) = unanswered.get(host) {
+            return outage(*host, &it.why, *at_ns);
+        }
+        let has_later_read =
+            self.history.operations.iter().any(|op| {
+                op.outcome == JepsenEventType::Ok && op.invocation_position.at_ns >= *at_ns
+            });
+        if !has_later_read && self.availability.is_served_after_read_back != Some(true) {
+            return outage(*host, &format!("its reads of {key:?} get errors"), *at_ns);
+        }
+        let text = format!(
+            "reads still fail after all faults were healed; {} gave up on {key:?}, although the service \
+             answers other requests",
+            host_name(*host)
+        );
+        explanation(*host, text, ViolationKind::new("unreadable"))
+    }
+
+    /// The number of results that could have shown a violation.
+    fn count_compared(&self, report: &Report, prepared: &PreparedHistory) -> u64 {
+        if self.required_level == RequiredGuarantee::Durable {
+            return report.counts.writes_read_back;
+        }
+        let observes = |f: &str| matches!(f, "cas" | "acquire");
+        let conditional = prepared.operations.iter().filter(|op| observes(&op.request.f));
+        report.counts.reads + conditional.count() as u64
+    }
+
     fn build_evidence(&self, report: &Report, prepared: &PreparedHistory) -> CheckEvidence {
         if self.required_level == RequiredGuarantee::Durable && report.model == Model::Mutex {
             // A lock leaves nothing to read back.
@@ -149,20 +222,20 @@ impl HistoryCheck {
             _ if report.verdict == "linearizable" => {
                 evidence.with_count(counts.reads, "reads linearizable")
             }
+            RequiredGuarantee::Written => evidence.with_count(counts.reads, "reads valid"),
             _ => evidence.with_count(counts.reads, "reads consistent"),
         };
         if prepared.synthetic_write_count > 0 {
             let what = "unreported values excused by failed client runs";
             evidence = evidence.with_count(prepared.synthetic_write_count as u64, what);
         }
-        let observes = |f: &str| matches!(f, "cas" | "acquire");
-        let has_observed =
-            counts.reads > 0 || prepared.operations.iter().any(|op| observes(&op.request.f));
+        let needs_reads =
+            !matches!(self.required_level, RequiredGuarantee::Durable | RequiredGuarantee::Written);
         if self.is_implicitly_enabled {
             evidence
         } else if counts.writes_acknowledged == 0 {
             evidence.with_vacuity_reason("no write was acknowledged, so there was nothing to check")
-        } else if self.required_level != RequiredGuarantee::Durable && !has_observed {
+        } else if needs_reads && self.compared_count == 0 {
             let level = self.required_level.name();
             evidence.with_vacuity_reason(format!(
                 "no client read a key that was written, so any history is {level}"
@@ -234,7 +307,8 @@ fn parse_setting<T: Copy>(
 }
 
 impl Check for HistoryCheck {
-    hears!(ClientEvent, HistoryEvent);
+    hears!(ClientEvent, HistoryEvent, ServiceEvent);
+    compares!(|check| check.compared_count);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.model = parse_setting(Model::ALL, "model", settings.model_name.as_deref())?;
@@ -254,16 +328,41 @@ impl Check for HistoryCheck {
     }
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        self.availability.observe(observed);
         if let Some(event) = observed.get::<HistoryEvent>() {
             self.history.record(observed.host, observed.at, event);
         } else if let Some(ClientEvent::ReadBackFailed { key, .. }) = observed.get() {
-            self.first_failed_read_back.get_or_insert_with(|| (observed.host, key.clone()));
+            self.first_failed_read_back.get_or_insert_with(|| FailedReadBack {
+                host: observed.host,
+                key: key.clone(),
+                at_ns: observed.at,
+            });
         }
         Ok(())
     }
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
         self.check_history(&|host| view.host_name(host).to_string(), view.is_recovery_overdue())
+    }
+
+    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
+        self.kind.clone()
+    }
+
+    fn needed_control_run(&self) -> Option<ControlRun> {
+        (self.is_doubtful && self.history.may_have_initial_state())
+            .then_some(ControlRun::WithoutLoad)
+    }
+
+    fn control_result(&self) -> Option<ControlResult> {
+        Some(Box::new(self.history.initial_reads()))
+    }
+
+    fn apply_control_result(&mut self, result: &ControlResult) {
+        if let Some(reads) = result.downcast_ref() {
+            self.history.set_initial_state(reads);
+            self.kind = None;
+        }
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
@@ -314,7 +413,7 @@ impl<V: Check + Default + 'static> ClientKindDispatch<V> {
 }
 
 impl<V: Check> Check for ClientKindDispatch<V> {
-    hears!(KernelEvent, ClientEvent, HistoryEvent);
+    hears!(KernelEvent, ClientEvent, HistoryEvent, ServiceEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.history_check.configure(settings)
@@ -348,6 +447,28 @@ impl<V: Check> Check for ClientKindDispatch<V> {
             return self.versioned_check.evidence(view);
         }
         self.history_check.evidence(view)
+    }
+
+    fn compared(&self, view: &CheckView<'_>) -> Option<u64> {
+        Some(self.history_check.compared(view)? + self.versioned_check.compared(view)?)
+    }
+
+    fn violation_kind(&self, view: &CheckView<'_>) -> Option<ViolationKind> {
+        self.history_check
+            .violation_kind(view)
+            .or_else(|| self.versioned_check.violation_kind(view))
+    }
+
+    fn needed_control_run(&self) -> Option<ControlRun> {
+        self.history_check.needed_control_run()
+    }
+
+    fn control_result(&self) -> Option<ControlResult> {
+        self.history_check.control_result()
+    }
+
+    fn apply_control_result(&mut self, result: &ControlResult) {
+        self.history_check.apply_control_result(result);
     }
 
     fn reads_back(&self) -> bool {

@@ -1,13 +1,12 @@
 //! Describes a violation in the clients' terms: their keys and values, their hosts, and virtual
 //! times.
 //!
-//! Each text starts with the kind of violation and has its details after a semicolon, because
-//! sweeps group failures by the text before the semicolon.
+//! Each text starts with the kind of violation and has its details after a semicolon.
 
 use judge::Datum;
 use judge::recorded::{Report, Violation};
-use seed::Time;
-use seed::evidence;
+use seed::evidence::{self, ViolationKind};
+use seed::internal::format_seconds;
 
 use super::level::RequiredGuarantee;
 use super::prepare::{
@@ -16,7 +15,13 @@ use super::prepare::{
 };
 use super::record::{ClientHistory, RecordedOperation};
 
-const STALE_READ_LABEL: &str = "stale read";
+/// What is wrong with a read of a register.
+#[derive(Clone, Copy)]
+enum ReadAnomaly {
+    Stale,
+    FailedWrite,
+    Unwritten,
+}
 
 /// Describes the operations of one history.
 pub(super) struct ViolationExplainer<'a> {
@@ -28,20 +33,19 @@ pub(super) struct ViolationExplainer<'a> {
 /// A human-readable description of a violation.
 pub(super) struct ViolationExplanation {
     pub text: String,
+    pub kind: ViolationKind,
     /// The hosts involved, starting with the host of the blamed operation.
     pub hosts: Vec<usize>,
     pub operations: Vec<evidence::ViolationOperation>,
-}
-
-/// Formats a virtual time as `2.301 s`.
-pub(super) fn format_seconds(ns: Time) -> String {
-    format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
 }
 
 impl ViolationExplainer<'_> {
     /// Describes an operation with its completion time, as in `c1's write "k" = 1 at 2.301 s`.
     pub(super) fn describe_operation(&self, index: usize) -> String {
         let operation = &self.prepared_history.operations[index];
+        if operation.is_initial() {
+            return format!("the initial {}", operation.request.describe());
+        }
         let at = operation.completion_position.unwrap_or(operation.invocation_position);
         let text = operation.request.describe_result(operation.outcome, &operation.output);
         format!(
@@ -77,23 +81,44 @@ impl ViolationExplainer<'_> {
         let named = |id: &str| self.operation_of_event(id.parse().ok()?);
         let blamed = self.blamed_operation(violation);
         let counts = &report.counts;
-        let headline = |otherwise: &str| match level {
-            RequiredGuarantee::Durable if counts.writes_lost > 0 => format!(
-                "acknowledged writes lost: {} of {}",
-                counts.writes_lost, counts.writes_acknowledged
+        let headline = |otherwise: &str, kind: ViolationKind| match level {
+            RequiredGuarantee::Durable if counts.writes_lost > 0 => (
+                format!(
+                    "acknowledged writes lost: {} of {}",
+                    counts.writes_lost, counts.writes_acknowledged
+                ),
+                ViolationKind::new("lost_write"),
             ),
-            _ => otherwise.to_string(),
+            _ => (otherwise.to_string(), kind),
         };
-        if let Some((kind, details, related)) = self.diagnose_register_read(blamed) {
-            let kind = if kind == STALE_READ_LABEL { headline(kind) } else { kind.to_string() };
-            return self.build_explanation(format!("{kind}; {details}"), blamed, &related, false);
+        if let Some((anomaly, details, related)) = self.diagnose_register_read(blamed) {
+            let (label, kind) = match anomaly {
+                ReadAnomaly::Stale => headline("stale read", ViolationKind::new("stale_read")),
+                ReadAnomaly::FailedWrite => (
+                    "a failed write took effect".into(),
+                    ViolationKind::new("failed_write_applied"),
+                ),
+                ReadAnomaly::Unwritten => (
+                    "a read returned an unwritten value".into(),
+                    ViolationKind::new("unwritten_value"),
+                ),
+            };
+            return self.build_explanation(
+                format!("{label}; {details}"),
+                kind,
+                blamed,
+                &related,
+                false,
+            );
         }
         let anomalies = match violation.anomalies.as_slice() {
             [] => String::new(),
             names => format!(" ({})", names.join(", ")),
         };
-        let kind =
+        let label =
             format!("the {} history is not {}{anomalies}", report.model.as_str(), level.name());
+        let first_anomaly = violation.anomalies.first().copied().unwrap_or_default();
+        let (label, kind) = headline(&label, ViolationKind::new("inconsistent").at(first_anomaly));
         let name_operation = |line: &String| {
             let rename = |line: String, name: &&str| {
                 line.replace(&format!("{name} by "), &format!("{name} in operation "))
@@ -101,20 +126,15 @@ impl ViolationExplainer<'_> {
             violation.anomalies.iter().fold(line.trim().to_string(), rename)
         };
         let lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
-        let text = format!(
-            "{}; {}: {}",
-            headline(&kind),
-            self.describe_operation(blamed),
-            lines.join("; ")
-        );
+        let text = format!("{label}; {}: {}", self.describe_operation(blamed), lines.join("; "));
         let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
         // The lines from `judge` refer to operations by their `:index`.
-        self.build_explanation(text, blamed, &around, !violation.anomalies.is_empty())
+        self.build_explanation(text, kind, blamed, &around, !violation.anomalies.is_empty())
     }
 
     /// If a single register read proves the violation, returns the kind of violation, its details
     /// and the writes involved.
-    fn diagnose_register_read(&self, blamed: usize) -> Option<(&'static str, String, Vec<usize>)> {
+    fn diagnose_register_read(&self, blamed: usize) -> Option<(ReadAnomaly, String, Vec<usize>)> {
         let operations = &self.prepared_history.operations;
         let read = &operations[blamed];
         if !is_register_read(&read.request) || !are_all_register_ops(operations) {
@@ -146,19 +166,16 @@ impl ViolationExplainer<'_> {
                      not \"fail\")",
                     self.describe_operation(write)
                 );
-                return Some(("a failed write took effect", details, related));
+                return Some((ReadAnomaly::FailedWrite, details, related));
             }
             let why = match writes().find(|(_, op)| wrote_it(op)) {
                 Some(_) => {
                     "before any client invoked a write of it (print \"invoke\" before the request)"
                 }
-                None if newer.is_none() => {
-                    "which no client wrote (keys that clients write must start empty)"
-                }
                 None => "which no client wrote",
             };
             let details = format!("{read_phrase}, {why}{}", absent_value_hint(&read.output));
-            return Some(("a read returned an unwritten value", details, related));
+            return Some((ReadAnomaly::Unwritten, details, related));
         }
         let (write, newer) = newer?;
         if !sources.iter().all(|(_, source)| source.precedes(newer)) {
@@ -167,7 +184,7 @@ impl ViolationExplainer<'_> {
         let details =
             format!("{} was acknowledged before {read_phrase}", self.describe_operation(write));
         let related = [write].into_iter().chain(sources.last().map(|(index, _)| *index)).collect();
-        Some((STALE_READ_LABEL, details, related))
+        Some((ReadAnomaly::Stale, details, related))
     }
 
     /// Combines `text` with the operations involved. If `numbered` is set, each operation is
@@ -175,6 +192,7 @@ impl ViolationExplainer<'_> {
     pub(super) fn build_explanation(
         &self,
         text: String,
+        kind: ViolationKind,
         blamed: usize,
         related: &[usize],
         numbered: bool,
@@ -196,6 +214,9 @@ impl ViolationExplainer<'_> {
             let operation = &operations[*index];
             let mut shown = evidence::ViolationOperation::default();
             shown.host = (self.host_name)(self.host_of_operation(*index));
+            if operation.is_initial() {
+                shown.host = "initial".to_string();
+            }
             shown.invoked_ns = operation.invocation_position.at_ns;
             shown.completed_ns = operation.completion_position.map(|instant| instant.at_ns);
             shown.text = operation.request.describe_result(operation.outcome, &operation.output);
@@ -208,7 +229,7 @@ impl ViolationExplainer<'_> {
                 self.history.command_runs[operation.client_run_index].is_read_back_phase;
             shown
         };
-        ViolationExplanation { text, hosts, operations: involved.iter().map(show).collect() }
+        ViolationExplanation { text, kind, hosts, operations: involved.iter().map(show).collect() }
     }
 }
 

@@ -9,6 +9,8 @@ pub(crate) enum RequiredGuarantee {
     Durable,
     /// Linearizability, or strict serializability for transactions.
     Linearizable,
+    /// Reads may be stale, but return only what was written.
+    Written,
     /// The level in `check.consistency`, or the model's default if that is not set.
     FromScenario(Option<Consistency>),
 }
@@ -18,6 +20,7 @@ impl RequiredGuarantee {
         match self {
             RequiredGuarantee::Durable => "durable",
             RequiredGuarantee::Linearizable => "linearizable",
+            RequiredGuarantee::Written => "valid",
             RequiredGuarantee::FromScenario(consistency) => {
                 consistency.map_or("valid", Consistency::as_str)
             }
@@ -28,6 +31,7 @@ impl RequiredGuarantee {
         match self {
             RequiredGuarantee::Durable => Some(Consistency::Durable),
             RequiredGuarantee::Linearizable => Some(Consistency::Linearizable),
+            RequiredGuarantee::Written => Some(Consistency::StaleReads),
             RequiredGuarantee::FromScenario(consistency) => consistency,
         }
     }

@@ -1,7 +1,8 @@
 //! Converts a [`ClientHistory`] to the events of a Jepsen history. Two rules prevent false
 //! positives:
 //!
-//! - A key that no client wrote may hold anything, so its reads are omitted.
+//! - A key that no client wrote may hold anything, so its reads are omitted. Other keys start empty,
+//!   unless the history has their initial writes.
 //! - A client that reports writes only on completion cannot report the write that was in flight
 //!   when it failed or was killed. Each such client run excuses one value that was read but never
 //!   reported, by adding a synthetic `info` write.
@@ -90,7 +91,7 @@ impl ClientHistory {
     /// Builds the history for `judge`. With `for_durability`, it also omits final reads that follow
     /// a final write, because they do not show what survived the final fault.
     pub(super) fn prepare_for_judge(&self, for_durability: bool) -> PreparedHistory {
-        let operations = self.operations.clone();
+        let operations = [&self.initial_writes[..], &self.operations[..]].concat();
         let mut prepared = PreparedHistory {
             operations,
             events: Vec::new(),
@@ -233,7 +234,8 @@ impl ClientHistory {
             entry.value = value.clone();
             entry.index = Some(position);
             entry.time_ns = Some(instant.at_ns);
-            entry.is_final = self.command_runs[operation.client_run_index].is_read_back_phase;
+            entry.is_final = !operation.is_initial()
+                && self.command_runs[operation.client_run_index].is_read_back_phase;
             if let Some(chain) = operation.ordering_chain_key().filter(|_| !is_completion) {
                 entry.predecessor_index = chain_ends.get(&chain).copied();
                 if operation.outcome == JepsenEventType::Ok {

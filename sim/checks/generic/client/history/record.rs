@@ -16,12 +16,17 @@ pub(super) struct HistoryPosition {
     pub(super) at_ns: Time,
 }
 
+/// The sequence number before the first event. Lower ones are for the writes of the initial state.
+pub(super) const SEQUENCE_START: u64 = 1 << 32;
+
 /// One run of a client's command.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClientCommandRun {
     pub(super) host: usize,
     pub(super) start_position: HistoryPosition,
     pub(super) is_read_back_phase: bool,
+    /// Whether it tests that a new client is served.
+    pub(super) is_probe: bool,
     /// `None` if the command was killed.
     pub(super) exit_code: Option<i32>,
 }
@@ -42,6 +47,11 @@ pub(super) struct RecordedOperation {
 }
 
 impl RecordedOperation {
+    /// Whether it stands for data that was there before any client wrote.
+    pub(super) fn is_initial(&self) -> bool {
+        self.invocation_position.sequence < SEQUENCE_START
+    }
+
     /// Whether this operation certainly took effect before `later`.
     pub(super) fn precedes(&self, later: &RecordedOperation) -> bool {
         let Some(completed) =
@@ -75,6 +85,10 @@ pub(crate) struct ClientHistory {
     open_operations: BTreeMap<(usize, u64), usize>,
     /// Whether a line of client output was rejected. If so, the history cannot be checked.
     pub(super) has_rejected_line: bool,
+    /// Whether the read-back is over. Later operations are not checked.
+    is_closed: bool,
+    /// The writes that give the initial state, if it is known.
+    pub(super) initial_writes: Vec<RecordedOperation>,
 }
 
 impl ClientHistory {
@@ -85,13 +99,18 @@ impl ClientHistory {
 
     pub(crate) fn record(&mut self, host: usize, at_ns: Time, event: &HistoryEvent) {
         self.event_count += 1;
-        let now = HistoryPosition { sequence: self.event_count, at_ns };
-        if let HistoryEvent::RunStarted { is_final } = event {
+        let now = HistoryPosition { sequence: SEQUENCE_START + self.event_count, at_ns };
+        self.is_closed |= matches!(event, HistoryEvent::ProbeStarted { is_after_read_back: true });
+        if self.is_closed {
+            return;
+        }
+        if let HistoryEvent::RunStarted { .. } | HistoryEvent::ProbeStarted { .. } = event {
             self.last_client_run_by_host.insert(host, self.command_runs.len());
             self.command_runs.push(ClientCommandRun {
                 host,
                 start_position: now,
-                is_read_back_phase: *is_final,
+                is_read_back_phase: matches!(event, HistoryEvent::RunStarted { is_final: true }),
+                is_probe: matches!(event, HistoryEvent::ProbeStarted { .. }),
                 exit_code: None,
             });
         }
@@ -105,7 +124,11 @@ impl ClientHistory {
             completion_position: None,
             is_invoke_backdated: false,
         };
+        let is_probe = self.command_runs[client_run_index].is_probe;
         match event {
+            // A new client may get a lock whose holder was killed, without any release.
+            HistoryEvent::Invoked { request, .. } | HistoryEvent::Reported { request, .. }
+                if is_probe && matches!(request.f.as_str(), "acquire" | "release") => {}
             HistoryEvent::RunExited { code } => {
                 self.command_runs[client_run_index].exit_code = Some(*code)
             }
@@ -138,10 +161,9 @@ impl ClientHistory {
     /// Returns the time at which operations stopped succeeding, if none succeeded in the second
     /// half of the load phase.
     pub(super) fn no_success_since(&self, load_ended_ns: Time) -> Option<Time> {
-        let load = self
-            .operations
-            .iter()
-            .filter(|op| !self.command_runs[op.client_run_index].is_read_back_phase);
+        let is_load = |run: &ClientCommandRun| !run.is_read_back_phase && !run.is_probe;
+        let load =
+            self.operations.iter().filter(|op| is_load(&self.command_runs[op.client_run_index]));
         // Failure is a normal response to a cas, a dequeue, a lock or a transaction.
         let is_plain = |op: &RecordedOperation| {
             matches!(op.request.f.as_str(), "read" | "get" | "write" | "put")

@@ -8,7 +8,7 @@ use judge::Datum;
 use judge::recorded::{Consistency, Dialect, JepsenEventType, Options, Recording};
 use programs::{HistoryEvent, Request};
 use proptest::prelude::*;
-use seed::check::Conclusion;
+use seed::check::{Check, Conclusion};
 use seed::evidence::TestMistakeKind;
 
 use super::check::HistoryCheck;
@@ -394,5 +394,63 @@ proptest! {
             recording.line(&(line + "\n")).unwrap();
         }
         prop_assert_eq!(recording.judge(&Options::default()).unwrap().verdict, "linearizable");
+    }
+}
+
+/// A history of sequential operations, each as (f, argument, result) in JSON, by one client run.
+fn sequential_script(is_final: bool, operations: &[(&str, &str, &str)]) -> HistoryScript {
+    let datum = |json: &str| Datum::of(&json.parse().unwrap());
+    let mut script = HistoryScript::default();
+    script.push_event(1, HistoryEvent::RunStarted { is_final });
+    for (f, input, output) in operations {
+        let request = Arc::new(Request::new(f, None, datum(input)));
+        script.push_event(1, HistoryEvent::Invoked { id: 0, request });
+        script.complete(1, JepsenEventType::Ok, datum(output));
+    }
+    script
+}
+
+#[test]
+fn every_model_may_have_an_initial_state() {
+    let txn = |steps| ("txn", steps, steps);
+    let read = |result| ("read", "null", result);
+    // What an untouched system returns, a write, and a right and a wrong read after it.
+    let cases = [
+        (read("100"), ("write", "99", "99"), read("99"), read("100")),
+        (read("[7]"), ("add", "1", "1"), read("[1, 7]"), read("[1, 7, 8]")),
+        (read("100"), ("add", "1", "1"), read("101"), read("102")),
+        (read("[7, 8]"), ("append", "1", "1"), read("[7, 8, 1]"), read("[8, 7, 1]")),
+        (
+            txn(r#"[["r", 1, [7]]]"#),
+            txn(r#"[["append", 1, 2]]"#),
+            txn(r#"[["r", 1, [7, 2]]]"#),
+            txn(r#"[["r", 1, [9, 2]]]"#),
+        ),
+        (
+            txn(r#"[["r", 1, 100]]"#),
+            txn(r#"[["w", 1, 99]]"#),
+            txn(r#"[["r", 1, 99]]"#),
+            txn(r#"[["r", 1, 98]]"#),
+        ),
+    ];
+    for (initial, write, right, wrong) in cases {
+        let level = RequiredGuarantee::Linearizable;
+        let (_, control) = sequential_script(true, &[initial]).check(level);
+        for (last, holds) in [(right, true), (wrong, false)] {
+            let (conclusion, mut check) =
+                sequential_script(false, &[initial, write, last]).check(level);
+            assert!(
+                conclusion != Conclusion::Holds && check.needed_control_run().is_some(),
+                "{last:?}"
+            );
+            check.apply_control_result(&control.control_result().unwrap());
+            let conclusion = check.check_history(&|host| format!("c{host}"), false);
+            assert_eq!(
+                matches!(conclusion, Conclusion::Violated(_)),
+                !holds,
+                "{last:?}: {conclusion:?}"
+            );
+            assert_eq!(conclusion == Conclusion::Holds, holds, "{last:?}: {conclusion:?}");
+        }
     }
 }

@@ -1,0 +1,17 @@
+//! A violation of one of a check's several rules.
+
+/// The rule that was broken, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BrokenRule {
+    /// See `violation_code!`.
+    pub code: &'static str,
+    pub text: String,
+}
+
+impl BrokenRule {
+    /// Stores the code in `broken_rule`, and returns the text.
+    pub(crate) fn record(self, broken_rule: &mut &'static str) -> String {
+        *broken_rule = self.code;
+        self.text
+    }
+}

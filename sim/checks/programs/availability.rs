@@ -1,0 +1,48 @@
+//! Follows whether the servers answer at the end of a run. A read-back that fails shows a loss only
+//! if they do. Otherwise the service is down, which is a failure of liveness.
+
+use std::collections::BTreeMap;
+
+use programs::HistoryEvent;
+use seed::Time;
+use seed::check::ObservedEvent;
+use seed::internal::ServiceEvent;
+
+/// A client's last attempt, to which a server did not answer.
+#[derive(Clone)]
+pub(crate) struct Unanswered {
+    pub at_ns: Time,
+    /// What the server did instead.
+    pub why: String,
+}
+
+/// Needs `HistoryEvent` and `ServiceEvent`.
+#[derive(Default)]
+pub(crate) struct Availability {
+    /// By the client's host.
+    pub unanswered: BTreeMap<usize, Unanswered>,
+    is_after_read_back: bool,
+    /// Whether all new clients were served after the read-back, if any were started.
+    pub is_served_after_read_back: Option<bool>,
+}
+
+impl Availability {
+    pub(crate) fn observe(&mut self, observed: &ObservedEvent<'_>) {
+        if let Some(HistoryEvent::ProbeStarted { is_after_read_back }) = observed.get() {
+            self.is_after_read_back = *is_after_read_back;
+        }
+        match observed.get() {
+            Some(ServiceEvent::Unanswered { why }) => {
+                let unanswered = Unanswered { at_ns: observed.at, why: why.clone() };
+                self.unanswered.insert(observed.host, unanswered);
+            }
+            Some(ServiceEvent::Served) if self.is_after_read_back => {
+                self.is_served_after_read_back.get_or_insert(true);
+            }
+            Some(ServiceEvent::Unserved { may_be_idle: false, .. }) if self.is_after_read_back => {
+                self.is_served_after_read_back = Some(false);
+            }
+            _ => {}
+        }
+    }
+}
