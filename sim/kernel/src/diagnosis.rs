@@ -1,7 +1,9 @@
-//! Determines whether data that is missing after the final fault was lost by that fault or earlier.
-//! The seed is replayed without the final fault, which leaves the run unchanged up to that point.
+//! Replays a failing seed with one setting changed, which leaves the run the same until that setting
+//! matters. Without the final fault, it shows whether that fault lost the data or an earlier one.
+//! With a longer `settle`, it shows whether the service is stuck or only slow.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use seed::check::FinalFault;
 use seed::history::Trace;
@@ -59,5 +61,53 @@ pub fn replay_without_final_fault(
         final_fault,
         verdict_without_fault: replay.verdict,
         violation_without_fault,
+    }))
+}
+
+/// The result of the replay with a longer `settle`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TimeoutDiagnosis {
+    /// The `settle` of the replay.
+    pub settle: Duration,
+    /// The verdict of the replay.
+    pub verdict: Verdict,
+    /// Whether the replay also gave up waiting.
+    pub timed_out_again: bool,
+}
+
+/// Replays `run`, a run of `scenario_name` with `overrides`, with much more time to recover. Returns
+/// `None` without replaying unless it failed because it gave up waiting for a program.
+pub fn replay_with_longer_settle(
+    session: &Session,
+    scenario_name: &str,
+    overrides: &RunOverrides,
+    run: &OutcomeWithEvidence,
+    examine: RunSeedFn<'_>,
+) -> Result<Option<TimeoutDiagnosis>, Error> {
+    const FACTOR: u32 = 6;
+    const SETTLE_MIN: Duration = Duration::from_secs(120);
+    const SETTLE_MAX: Duration = Duration::from_secs(3600);
+    let has_timed_out = |run: &OutcomeWithEvidence| {
+        let kind = run.evidence.violation_kind.as_ref();
+        run.outcome.class.is_some() && kind.is_some_and(|kind| kind.timed_out_at_ns.is_some())
+    };
+    if !has_timed_out(run) {
+        return Ok(None);
+    }
+    let before = session.load_scenario(scenario_name, &overrides.settings)?.head.settle;
+    let settle = (FACTOR * before).clamp(SETTLE_MIN, SETTLE_MAX);
+    if settle <= before {
+        return Ok(None);
+    }
+    let mut sets = overrides.settings.clone();
+    sets.push(("settle".to_string(), host::unit::show_duration(settle)));
+    let scenario = session.load_scenario(scenario_name, &sets)?;
+    let options = session.run_options(&scenario, Some(run.outcome.seed), overrides, Trace::Off)?;
+    let replay = examine(&scenario, &options)?;
+    Ok(Some(TimeoutDiagnosis {
+        settle,
+        verdict: replay.outcome.verdict,
+        timed_out_again: has_timed_out(&replay),
     }))
 }

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use seed::evidence::{CheckEvidence, NoteKind, RunNote, TestMistake, ViolationOperation};
+use seed::evidence::{
+    CheckEvidence, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
+};
 use seed::outcome::{
     Excuse, FailureClass, FaultTally, IneffectiveFault, Outcome, OutcomeWithEvidence,
     SymptomResult, Verdict, Violation,
@@ -84,9 +86,17 @@ pub struct SeedDetails {
     /// Counts of what the checks examined, such as acknowledged writes.
     #[serde(default)]
     pub checked: Vec<CheckedItemCount>,
-    /// Checks that saw no relevant event.
+    /// Checks that compared nothing.
     #[serde(default)]
     pub not_exercised: Vec<String>,
+    /// The number of items that each check compared, for the checks that count them.
+    #[serde(default)]
+    pub compared: BTreeMap<String, u64>,
+    /// Whether the run went through all of its phases.
+    #[serde(default)]
+    pub complete: bool,
+    /// The kind of the first violation, if its check has one.
+    pub kind: Option<ViolationKind>,
     /// The reasons why parts of the run could not be checked conclusively.
     #[serde(default)]
     pub undecided: Vec<String>,
@@ -208,6 +218,11 @@ impl SeedResult {
                 .map(|c| CheckedItemCount { count: c.count, what: c.what.to_string() })
                 .collect(),
             not_exercised: evidence.unexercised_checks.clone(),
+            compared: evidence.compared_by_check.clone(),
+            complete: evidence.is_complete,
+            // The time is not stored, and a result must equal its stored form.
+            kind: (evidence.violation_kind.as_ref())
+                .map(|kind| ViolationKind::new(&kind.code).at(&kind.place)),
             undecided: outcome.undecided.clone(),
             mistake: evidence.test_mistake.clone(),
             operations: evidence.violation_operations.clone(),
@@ -316,6 +331,15 @@ impl SeedResult {
         let mut result = self.clone();
         result.details.iter_mut().for_each(|details| details.notes.clear());
         result
+    }
+
+    /// Whether the seed has checks, none of which compared anything.
+    pub(crate) fn has_compared_nothing(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| {
+            details.watched > 0
+                && details.not_exercised.len() as u64 == details.watched
+                && details.compared.values().all(|count| *count == 0)
+        })
     }
 
     /// The mistake in the test that the seed found, if any.

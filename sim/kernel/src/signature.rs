@@ -1,4 +1,5 @@
-//! The part of a violation's text that is the same in every seed that has the same bug.
+//! The part of a violation's text that is the same in every seed that has the same bug. It is the
+//! `place` of format known 1, so it must not change.
 
 /// The number of words of a violation's text that identify its kind.
 const SIGNATURE_WORD_COUNT: usize = 16;

@@ -64,11 +64,13 @@ pub struct StormConfig {
     pub client_command: Option<String>,
     /// The number of concurrent clients; by default 4 built-in ones, or one command.
     pub client_count: Option<u64>,
+    /// Whether the built-in clients use all hosts, and not only the first.
+    pub spread_clients: bool,
     /// How long clients send requests, in virtual time.
     pub load_duration: Duration,
     /// Whether to inject only the final fault.
     pub final_fault_only: bool,
-    /// Whether to skip the check `linearizable`.
+    /// Whether `reads_valid` replaces the check `linearizable`.
     pub allow_stale_reads: bool,
     /// Keys of `[check]` with their values.
     pub check_table_entries: Vec<(&'static str, String)>,
@@ -120,6 +122,7 @@ impl StormConfig {
             port: None,
             client_command: None,
             client_count: None,
+            spread_clients: false,
             load_duration: Duration::from_secs(5),
             final_fault_only: false,
             allow_stale_reads: false,
@@ -252,13 +255,18 @@ impl StormConfig {
             None => {
                 let (protocol, port) = self.infer_protocol_and_port()?;
                 let word = format!("{protocol:?}").to_lowercase();
+                let spread = if self.spread_clients { "spread = true\n" } else { "" };
                 format!(
-                    "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\nthink = \"10ms..50ms\"\n"
+                    "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\n{spread}think = \"10ms..50ms\"\n"
                 )
             }
         };
-        let clients =
-            self.client_count.unwrap_or(if self.client_command.is_some() { 1 } else { 4 });
+        let built_in_count = if self.spread_clients { self.host_count.max(4) } else { 4 };
+        let clients = self.client_count.unwrap_or(if self.client_command.is_some() {
+            1
+        } else {
+            built_in_count
+        });
         let delay = host::unit::show_duration(CLIENT_START_DELAY);
         // The count is effectively unlimited: clients run until the load phase ends.
         Ok(format!(
@@ -267,11 +275,11 @@ impl StormConfig {
     }
 
     fn checks_toml(&self) -> String {
-        let mut always = vec!["\"acked_durable\""];
-        always.extend((!self.allow_stale_reads).then_some("\"linearizable\""));
+        let reads = if self.allow_stale_reads { "\"reads_valid\"" } else { "\"linearizable\"" };
+        let mut always = vec!["\"acked_durable\"", reads];
         always.extend(self.client_command.is_some().then_some("\"command_succeeds\""));
         format!(
-            "[check]\nalways = [{}]\n{}",
+            "[check]\nalways = [{}]\nservice_recovers = true\n{}",
             always.join(", "),
             format_toml_assignments(&self.check_table_entries)
         )

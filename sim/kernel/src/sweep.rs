@@ -56,7 +56,10 @@ mod config;
 pub mod coverage;
 mod directory;
 mod envelope;
+mod frequency;
 pub mod kind;
+#[doc(hidden)]
+pub mod known;
 mod merge;
 mod other_build;
 mod outcome;

@@ -52,22 +52,30 @@ pub struct CheckFlags {
     /// snapshot-isolation, read-committed or eventual.
     #[arg(long, value_name = "LEVEL")]
     pub consistency: Option<String>,
-    /// Disable the `linearizable` check, for systems that allow stale reads.
+    /// Accept reads of old data. Duplicates and values that no client wrote still fail.
     #[arg(long, conflicts_with = "consistency")]
     pub allow_stale_reads: bool,
     /// The fault injected on all nodes at once before clients read their data back [default:
     /// power_loss].
     #[arg(long, value_name = "FAULT", value_parser = ["power_loss", "crash", "none"])]
     pub final_fault: Option<String>,
+    /// Fail if a line of a server's output matches this regular expression.
+    #[arg(long, value_name = "PATTERN")]
+    pub never_printed: Option<String>,
+    /// Run a command on a client's host at the end, and fail with its output unless it exits with 0.
+    #[arg(long, value_name = "COMMAND")]
+    pub final_command: Option<String>,
 }
 
 impl CheckFlags {
     /// Returns each `[check]` key with the value of its flag, if given.
-    pub fn scenario_settings(&self) -> [(&'static str, Option<String>); 3] {
+    pub fn scenario_settings(&self) -> [(&'static str, Option<String>); 5] {
         [
             ("model", self.model.clone()),
             ("consistency", self.consistency.clone()),
             ("final_fault", self.final_fault.clone()),
+            ("never_printed", self.never_printed.clone()),
+            ("final_command", self.final_command.clone()),
         ]
     }
 }
@@ -89,9 +97,9 @@ impl From<RunOverrideFlags> for RunOverrideArgs {
         for (key, value) in flags.checks.scenario_settings() {
             overrides.settings.extend(value.map(|value| (format!("check.{key}"), value)));
         }
-        overrides
-            .muted_checks
-            .extend(flags.checks.allow_stale_reads.then(|| "linearizable".to_string()));
+        if flags.checks.allow_stale_reads {
+            overrides.settings.push(("check.allow_stale_reads".into(), "true".into()));
+        }
         overrides.merge_plan_settings();
         RunOverrideArgs(overrides)
     }

@@ -21,11 +21,12 @@ pub struct CiReportArgs {
     /// Write the failing seeds to a file, one per line, for use with --seeds-from.
     #[arg(long, value_name = "FILE")]
     pub failed_seeds: Option<PathBuf>,
-    /// Read known failures, identified by class, check and message, from a file; a missing file
+    /// Read known failures, identified by class, check, code and place, from a file; a missing file
     /// counts as empty.
     #[arg(long, value_name = "FILE")]
     pub known: Option<PathBuf>,
-    /// Fail only on failures that are not in the --known file.
+    /// Fail only on failures that are not in the --known file or have become much more frequent, and
+    /// if known ones end more than half of the seeds early.
     #[arg(long, requires = "known")]
     pub new_only: bool,
     /// Record this sweep's failures in the --known file, replacing the entries for this scenario.
@@ -54,7 +55,8 @@ impl CiReportArgs {
     ) -> FailurePolicy {
         let mut policy = FailurePolicy::default();
         policy.inconclusive_tolerance = tolerance;
-        policy.known_failure_kinds = findings.known_failures().clone();
+        policy.known_failure_kinds = findings.known_failures().kinds();
+        policy.known_failures = findings.known_failures().clone();
         policy.new_failures_only = self.new_only;
         policy
     }

@@ -15,7 +15,7 @@ use kernel::breakpoint::EventBreakpoint;
 use kernel::cause::CauseSearchConfig;
 use kernel::changes::RunOverrides;
 use kernel::crash::explain::{REDUCTION_TIME_MAX, add_power_loss_note};
-use kernel::diagnosis::FinalFaultDiagnosis;
+use kernel::diagnosis::{RunSeedFn, replay_with_longer_settle, replay_without_final_fault};
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
@@ -30,6 +30,7 @@ use report::interrupt::InterruptHandler;
 use report::progress::{ProgressLine, run_with_progress_updates};
 use report::run::breakpoint::run_with_breakpoint;
 use report::run::files::RunOutputFiles;
+use report::run::text::Diagnosis;
 use report::run::text::{MetricFilter, RunReport};
 use report::terminal::{print_stderr, print_stdout};
 
@@ -153,7 +154,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let page = RunReport {
         override_args: args.changes.to_shell_arguments(),
         evidence: &run.evidence,
-        final_fault_diagnosis: match args.format {
+        diagnosis: match args.format {
             OutputFormat::Human => {
                 diagnose_with_progress(session, &args.scenario, &args.changes, &run)?
             }
@@ -207,7 +208,7 @@ pub fn run_and_render(
     let report = RunReport {
         override_args: overrides.to_shell_arguments(),
         evidence: &run.evidence,
-        final_fault_diagnosis: diagnose_with_progress(session, name_or_path, overrides, &run)?,
+        diagnosis: diagnose_with_progress(session, name_or_path, overrides, &run)?,
         metric_filter: MetricFilter::Listed,
         ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
     };
@@ -260,14 +261,16 @@ fn diagnose_with_progress(
     name_or_path: &str,
     overrides: &RunOverrides,
     run: &OutcomeWithEvidence,
-) -> Result<Option<FinalFaultDiagnosis>, Error> {
-    kernel::diagnosis::replay_without_final_fault(
-        session,
-        name_or_path,
-        overrides,
-        run,
-        &|scenario, options| run_seed_with_progress(session, scenario, options),
-    )
+) -> Result<Option<Diagnosis>, Error> {
+    let examine: RunSeedFn<'_> =
+        &|scenario, options| run_seed_with_progress(session, scenario, options);
+    if let Some(diagnosis) =
+        replay_with_longer_settle(session, name_or_path, overrides, run, examine)?
+    {
+        return Ok(Some(Diagnosis::Timeout(diagnosis)));
+    }
+    let diagnosis = replay_without_final_fault(session, name_or_path, overrides, run, examine)?;
+    Ok(diagnosis.map(Diagnosis::FinalFault))
 }
 
 /// Rejects a `--keep-plan` path that would overwrite the scenario file.

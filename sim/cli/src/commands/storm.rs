@@ -1,6 +1,7 @@
 //! `storm -- COMMAND`: tests any program without a scenario file. The program runs on simulated
 //! hosts while clients write and read, and crashes, power losses, disk faults and network faults
-//! are injected. Then all faults are healed, and the acknowledged writes are read back.
+//! are injected. Then all faults are healed, new clients must be served, and after a final power
+//! loss the acknowledged writes are read back.
 //!
 //! The arguments become a scenario, which is saved and then swept like any other. The text output
 //! ends with the report of the first failing seed or, if nothing was tested, with the notes of such a
@@ -79,14 +80,17 @@ pub struct StormArgs {
     #[arg(long)]
     pub port: Option<u16>,
     /// A custom client command, which reaches the service at host `n1`. It runs repeatedly with
-    /// WAVETANK_PHASE=load. After the final power loss it runs with WAVETANK_PHASE=after, and must
-    /// then read back every key and exit with 0. The operations that it prints are checked; see
-    /// below.
+    /// WAVETANK_PHASE=load, and must get a write acknowledged once all faults are healed. After the
+    /// final power loss it runs with WAVETANK_PHASE=after, and must then read back every key and
+    /// exit with 0. The operations that it prints are checked; see below.
     #[arg(long, value_name = "COMMAND")]
     pub client: Option<String>,
     /// The number of concurrent clients [default: 4, or 1 with --client].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub clients: Option<u64>,
+    /// Spread the built-in clients over all hosts, instead of sending them all to `n1`.
+    #[arg(long, conflicts_with = "client")]
+    pub spread_clients: bool,
     /// Set an environment variable for the program (repeatable).
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_env_var)]
     pub env: Vec<String>,
@@ -173,6 +177,7 @@ impl StormArgs {
         storm.port = self.port;
         storm.client_command = self.client.clone();
         storm.client_count = self.clients;
+        storm.spread_clients = self.spread_clients;
         storm.load_duration = self.duration;
         storm.final_fault_only = self.calm;
         storm.allow_stale_reads = self.checks.allow_stale_reads;

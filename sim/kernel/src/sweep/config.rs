@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::kind::FailureKindKey;
+use super::known::{FailureKindKey, KnownFailures};
 use super::runner::{SeedIsolation, WorkerConfig};
 use super::spec::ScenarioRunSpec;
 use super::tally::{InconclusiveTolerance, SweepTally};
@@ -104,6 +104,9 @@ pub struct FailurePolicy {
     pub inconclusive_tolerance: InconclusiveTolerance,
     /// The known kinds of failure.
     pub known_failure_kinds: BTreeSet<FailureKindKey>,
+    /// What else the file of known failures says about them.
+    #[doc(hidden)]
+    pub known_failures: KnownFailures,
     /// Whether only failures that are not in `known_failure_kinds` fail the sweep.
     pub new_failures_only: bool,
 }
@@ -113,6 +116,7 @@ impl FailurePolicy {
     pub(super) fn empty_tally(&self, shards: u64, is_fix: bool) -> SweepTally {
         let mut tally = SweepTally::new(shards, self.inconclusive_tolerance);
         tally.known_failure_kinds = self.known_failure_kinds.clone();
+        tally.known_failures = self.known_failures.clone();
         tally.fail_on_new_only = self.new_failures_only;
         tally.is_fix_scenario = is_fix;
         tally

@@ -1,69 +1,29 @@
-//! Groups failures into kinds that are stable across seeds and commits. A kind consists of the
-//! class, the check and the `place`: the start of the violation's text, with every word that
-//! contains a digit masked. This ignores hosts, terms, keys and line numbers, but still
-//! distinguishes two ways of violating one invariant.
+//! Groups failures into kinds that are stable across seeds, commits and machines. A kind consists
+//! of the class, the check, and the code and place that the check reports. For a check that reports
+//! none, the start of the violation's text stands in, as it did for all checks in format known 1.
 //!
-//! A file of known kinds has one JSON object per line: `{scenario, class, check, place}`, plus
-//! `format` if it is not 1. Root causes are not analysed, so two bugs that produce the same text
-//! are one kind.
+//! Root causes are not analysed, so two bugs that break the same rule in the same place are one kind.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
-
+pub use super::known::FailureKindKey;
+use super::known::KnownFailures;
 use crate::error::Error;
-pub(super) use crate::signature::violation_signature;
-
-/// The supported version of the file format.
-const KNOWN_FAILURES_VERSION: u64 = 1;
-
-/// The identity of a failure, used to group duplicates.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct FailureKindKey {
-    /// The scenario's name.
-    pub scenario: String,
-    /// The class, or the verdict where there is none.
-    pub class: String,
-    /// The violated check.
-    pub check: String,
-    /// The start of the violation's text, without numbers.
-    pub place: String,
-}
 
 /// Reads a file of known kinds. A missing file counts as empty.
 pub fn read_known_failures(path: &Path) -> Result<BTreeSet<FailureKindKey>, Error> {
-    if !path.exists() {
-        return Ok(BTreeSet::new());
-    }
-    let parse_line = |line: &str| {
-        let value: serde_json::Value =
-            serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
-        match value["format"].as_u64() {
-            None | Some(KNOWN_FAILURES_VERSION) => {
-                serde_json::from_value(value).map_err(|e| format!("not a valid known failure: {e}"))
-            }
-            Some(other) => Err(format!(
-                "unsupported format {other}; this version reads format {KNOWN_FAILURES_VERSION}, so use a \
-                 newer version"
-            )),
-        }
-    };
-    let text = host::text::read_text_file(path)?;
-    let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-    let line_error =
-        |number: u64, why| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
-    lines.map(|(number, line)| parse_line(line).map_err(|why| line_error(number, why))).collect()
+    Ok(KnownFailures::read(path)?.kinds())
 }
 
-/// Serialises kinds in the format that [`read_known_failures`] parses.
+/// Serialises kinds without their frequencies, in a format that [`read_known_failures`] parses.
 pub fn format_known_failures<'a>(kinds: impl IntoIterator<Item = &'a FailureKindKey>) -> String {
     kinds.into_iter().map(crate::json::to_json_line).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::signature::violation_signature;
 
     #[test]
     fn signature_ignores_numbers_but_not_words() {

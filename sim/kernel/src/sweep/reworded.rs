@@ -1,5 +1,5 @@
-//! Recovers the earlier wording of a violation. A known failure is identified by the start of its
-//! text, so without this, rewording a check would make users' stored failures count as new.
+//! Recovers the earlier wording of a violation, to match files in the format known 1, which identify
+//! a failure by the start of its text. Later formats use codes, so no rule is ever added.
 
 /// Returns the text that earlier versions printed for this violation of `check`.
 pub(super) fn legacy_violation_text(check: &str, text: &str) -> String {
@@ -172,7 +172,7 @@ const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sweep::kind::violation_signature;
+    use crate::signature::violation_signature;
 
     #[test]
     fn every_template_maps_back_to_its_former_kind() {

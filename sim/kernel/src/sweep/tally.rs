@@ -8,31 +8,26 @@
 //!
 //! For a scenario with `[shows]`, the required fraction of seeds must show the symptoms; a single
 //! seed that does not is not a failure. A sweep of at least `ci.seeds` seeds also fails if no seed
-//! reached a `sometimes` check, or if no fault had an effect in any seed.
+//! reached a `sometimes` check, or if no fault had an effect in any seed. Any sweep fails if its
+//! checks compared nothing in any seed.
+
+mod failures;
+mod notes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::statistics::quantile;
 use host::unit::Ratio;
-use seed::evidence::NoteKind;
+use seed::evidence::{NoteKind, ViolationKind};
 use seed::outcome::{FailureClass, Verdict, exit};
 use seed::printed;
 use seed::scenario::Scenario;
 
 use super::coverage::StateFaultCoverage;
-use super::kind::{FailureKindKey, violation_signature};
-use super::reworded::legacy_violation_text;
+use super::known::{FailureKindKey, KnownFailures};
 use crate::error::worst_exit_code;
 use crate::result::{CheckedItemCount, SeedResult};
-use crate::text::truncate_with_ellipsis;
-
-/// The maximum number of failing seeds that are listed individually.
-const LISTED_FAILURES_MAX: usize = 50;
-
-/// The maximum number of examples per group of failures.
-const EXAMPLES_MAX: usize = 20;
-/// The maximum length of each example's text, in characters.
-const EXAMPLE_CHARS_MAX: usize = 400;
+pub use notes::RecurringNote;
 
 /// The maximum number of seeds listed as not showing the symptoms, or as inconclusive.
 const LISTED_SEEDS_MAX: usize = 5;
@@ -127,6 +122,10 @@ pub struct FailuresOfKind {
     pub seeds: Vec<u64>,
     /// The first such failure.
     pub first_example: FailureExample,
+    /// The code and place of their violations.
+    pub kind: ViolationKind,
+    /// The other checks that these seeds violated.
+    also_violated: BTreeSet<String>,
     exit_code: i32,
 }
 
@@ -244,6 +243,17 @@ pub struct SweepTally {
     pub no_effect_faults: BTreeMap<String, BTreeMap<String, u64>>,
     /// The fractions of seeds that may be `unknown` or `vacuous`.
     pub tolerance: InconclusiveTolerance,
+    /// The checks that compared nothing in any seed. `None` until a seed has run.
+    pub unexercised_checks: Option<BTreeSet<String>>,
+    /// The seeds that a known failure ended early, so that it may have hidden others.
+    pub hidden_by_known_count: u64,
+    pub(super) known_failures: KnownFailures,
+    /// The vacuous seeds whose only shortcoming is that no check compared anything.
+    uncompared_vacuous_count: u64,
+    /// The seeds that passed although no check compared anything.
+    uncompared_passed_count: u64,
+    /// By their kind and the start of their text.
+    recurring_notes: BTreeMap<(NoteKind, String), RecurringNote>,
     /// The number of shards of the sweep; 1 if it is not sharded.
     shard_count: u64,
     metric_samples: BTreeMap<String, (String, Vec<f64>)>,
@@ -276,7 +286,14 @@ impl SweepTally {
         while self.replay_risks.len() > REPLAY_RISKS_MAX {
             self.replay_risks.pop_last();
         }
-        self.add_survived_crash(run);
+        self.add_notes(run);
+        if let Some(details) = &run.details {
+            let unexercised = &details.not_exercised;
+            let all = self
+                .unexercised_checks
+                .get_or_insert_with(|| unexercised.iter().cloned().collect());
+            all.retain(|check| unexercised.contains(check));
+        }
         for ineffective in run.details.iter().flat_map(|details| &details.idle) {
             let reasons = self.no_effect_faults.entry(ineffective.kind.clone()).or_default();
             *reasons.entry(ineffective.why.word().to_string()).or_default() += 1;
@@ -304,18 +321,6 @@ impl SweepTally {
         }
     }
 
-    fn add_survived_crash(&mut self, run: &SeedResult) {
-        let crash = run.notes(NoteKind::Crash).next().filter(|_| run.verdict != Verdict::Fail);
-        let Some(text) = crash.and_then(|note| note.lines().next()) else { return };
-        let earlier = self.survived_crashes.take();
-        let seeds = earlier.as_ref().map_or(0, |crashes| crashes.seeds) + 1;
-        self.survived_crashes =
-            Some(match earlier.filter(|crashes| crashes.first_seed < run.seed) {
-                Some(crashes) => SurvivedCrashes { seeds, ..crashes },
-                None => SurvivedCrashes { seeds, first_seed: run.seed, text: text.to_string() },
-            });
-    }
-
     fn add_verdict(&mut self, run: &SeedResult) {
         let code = run.exit_code();
         let mistake = run.test_mistake().filter(|_| code == exit::VACUOUS);
@@ -324,12 +329,16 @@ impl SweepTally {
             self.unknown_verdict_seeds.add(run);
         } else if is_inconclusive && run.verdict == Verdict::Vacuous {
             self.low_activity_seeds.add(run);
+            let has_one_reason = run.details.as_ref().is_some_and(|it| it.undecided.len() == 1);
+            self.uncompared_vacuous_count +=
+                u64::from(has_one_reason && run.has_compared_nothing());
         } else if code != exit::OK && run.verdict != Verdict::NotShown {
             self.failed_count += 1;
             self.first_test_mistake =
                 self.first_test_mistake.take().or(mistake.map(|mistake| mistake.text.clone()));
-            self.record_failure(run, failed_seed(run), code);
+            self.record_failure(run, code);
         } else {
+            self.uncompared_passed_count += u64::from(run.has_compared_nothing());
             for checked in run.details.iter().flat_map(|details| &details.checked) {
                 match self.checked_item_totals.iter_mut().find(|sum| sum.what == checked.what) {
                     Some(sum) => sum.count += checked.count,
@@ -345,53 +354,6 @@ impl SweepTally {
             - self.failed_count
             - self.unknown_verdict_seeds.count
             - self.low_activity_seeds.count
-    }
-
-    fn record_failure(&mut self, run: &SeedResult, failed_seed: FailedSeed, code: i32) {
-        let at_ns = run.violations.first().map_or(run.virtual_ns, |first| first.at_ns);
-        let reason = truncate_with_ellipsis(failure_reason(run), EXAMPLE_CHARS_MAX);
-        let class = failed_seed.class.clone();
-        let check = failed_seed.check.clone();
-        let check_failures =
-            self.failures_by_check.entry((class.clone(), check.clone())).or_default();
-        let kind = FailureKindKey {
-            scenario: run.scenario.clone(),
-            class,
-            check,
-            place: violation_signature(&reason),
-        };
-        let former = FailureKindKey {
-            place: violation_signature(&legacy_violation_text(&kind.check, &reason)),
-            ..kind.clone()
-        };
-        if self.known_failure_kinds.contains(&former) {
-            self.known_failure_kinds.insert(kind.clone());
-        }
-        if self.listed_failures.len() < LISTED_FAILURES_MAX
-            && !(self.fail_on_new_only && self.known_failure_kinds.contains(&kind))
-        {
-            self.listed_failures.push(failed_seed.clone());
-        }
-        let seed = failed_seed.seed;
-        let example = FailureExample { failed_seed, at_ns, reason };
-        check_failures.seed_count += 1;
-        if check_failures.examples.len() < EXAMPLES_MAX {
-            check_failures.examples.push(example.clone());
-        }
-        let kind_failures =
-            FailuresOfKind { seeds: Vec::new(), first_example: example, exit_code: code };
-        self.failures_by_kind.entry(kind).or_insert(kind_failures).seeds.push(seed);
-    }
-
-    /// Returns the exit codes of the failures, except those that `fail_on_new_only` ignores.
-    fn failure_exit_codes(&self) -> impl Iterator<Item = i32> {
-        let is_counted = |kind: &FailureKindKey| {
-            !(self.fail_on_new_only && self.known_failure_kinds.contains(kind))
-        };
-        self.failures_by_kind
-            .iter()
-            .filter(move |(kind, _)| is_counted(kind))
-            .map(|(_, failures)| failures.exit_code)
     }
 
     /// Returns whether enough seeds showed the scenario's symptoms, or `None` if it has no
@@ -442,6 +404,14 @@ impl SweepTally {
             && self.seed_count < scenario.ci.seeds.div_ceil(self.shard_count.max(1))
     }
 
+    /// Returns whether seeds passed, although the scenario's checks compared nothing in any of them.
+    /// Such seeds are vacuous unless `min_acks` is 0.
+    pub fn has_compared_nothing(&self, scenario: &Scenario) -> bool {
+        self.uncompared_passed_count > 0
+            && self.uncompared_passed_count == self.passed_count()
+            && !scenario.has_only_optional_checks()
+    }
+
     /// The sweep's exit code.
     pub fn exit_code(&self, scenario: &Scenario) -> i32 {
         worst_exit_code(self.failure_exit_codes().chain([self.exit_code_ignoring_seeds(scenario)]))
@@ -451,6 +421,8 @@ impl SweepTally {
     pub fn exit_code_ignoring_seeds(&self, scenario: &Scenario) -> i32 {
         let mut codes = Vec::new();
         codes.extend((self.too_many_unknown() || self.too_many_vacuous()).then_some(exit::VACUOUS));
+        let is_untested = self.has_compared_nothing(scenario) || self.too_many_hidden();
+        codes.extend(is_untested.then_some(exit::VACUOUS));
         // A mistake in the test fails the sweep even with `--new-only`.
         codes.extend(self.first_test_mistake.is_some().then_some(exit::VACUOUS));
         if self.timed_out_before_min_seeds(scenario) {
@@ -484,10 +456,11 @@ impl SweepTally {
 
     /// Returns whether the `low_activity_seeds` seeds exceed the tolerance. The limit is rounded
     /// up, so that one seed does not fail a small sweep, but at least one seed must test something.
+    /// A check may be about a rare situation, so seeds that only lacked it do not count.
     pub fn too_many_vacuous(&self) -> bool {
         let vacuous = self.low_activity_seeds.count;
         let limit = u128::from(self.tolerance.vacuous_ratio_max.0) * u128::from(self.seed_count);
-        u128::from(vacuous) > limit.div_ceil(1_000_000)
+        u128::from(vacuous - self.uncompared_vacuous_count) > limit.div_ceil(1_000_000)
             || (vacuous > 0 && self.passed_count() + self.failed_count == 0)
     }
 
@@ -511,32 +484,6 @@ impl SweepTally {
             seed_count: values.len(),
             nonzero_seed_count,
         })
-    }
-}
-
-/// Returns the text that explains why a seed failed.
-fn failure_reason(run: &SeedResult) -> &str {
-    let mistake = run.test_mistake().and_then(|mistake| mistake.text.lines().next());
-    let violation = run.violations.first().map(|first| first.text.as_str());
-    if run.verdict == Verdict::Fail { violation } else { mistake.or(violation) }.unwrap_or_default()
-}
-
-/// Builds the record of a failed seed.
-fn failed_seed(run: &SeedResult) -> FailedSeed {
-    let flaky = run.verdict == Verdict::Flaky;
-    let label =
-        run.class.filter(|_| !flaky).map_or(run.verdict.word(), FailureClass::word).to_string();
-    let first = run.violations.first();
-    let check = first.map_or("-", |first| &first.check).to_string();
-    let has_no_outcome = !run.has_run() || run.class == Some(FailureClass::Died);
-    let unreplayable_reason = (flaky || has_no_outcome)
-        .then(|| first.map(|first| first.text.clone()).unwrap_or_default());
-    FailedSeed {
-        seed: run.seed,
-        class: label,
-        check,
-        unreplayable_reason,
-        branch: run.branch.clone(),
     }
 }
 

@@ -3,15 +3,15 @@
 //! appear alongside. Rendering is pure, so golden files hold exactly what users see, apart from the
 //! masked digest.
 
+mod diagnosis;
 mod evidence;
 mod notes;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kernel::check::{FinalFault, Measure};
+use kernel::check::Measure;
 use kernel::claims::SimulatedQuantity;
-use kernel::diagnosis::FinalFaultDiagnosis;
 use kernel::draw::RandomStreams;
 use kernel::evidence::{CheckEvidence, NoteKind};
 use kernel::outcome::{FailureClass, Outcome, SymptomResult, Verdict, Violation, exit};
@@ -31,6 +31,7 @@ use host::text::shell_quote;
 use kernel::origin::RunProvenance;
 use kernel::session::Session;
 
+pub use diagnosis::Diagnosis;
 pub(crate) use evidence::format_labelled;
 
 /// The default for runs whose evidence was not kept.
@@ -54,8 +55,8 @@ pub struct RunReport<'a> {
     pub outcome: &'a Outcome,
     /// The evidence for the verdict.
     pub evidence: &'a CheckEvidence,
-    /// The result of rerunning the seed without the final fault.
-    pub final_fault_diagnosis: Option<FinalFaultDiagnosis>,
+    /// The result of rerunning the seed with one setting changed.
+    pub diagnosis: Option<Diagnosis>,
     /// The result of the scenario's fix (`shows.cure`) with the same seed.
     pub fix_outcome: Option<&'a Outcome>,
     /// Whether to use colours.
@@ -126,7 +127,7 @@ impl<'a> RunReport<'a> {
             override_args: String::new(),
             outcome,
             evidence: &NO_EVIDENCE,
-            final_fault_diagnosis: None,
+            diagnosis: None,
             fix_outcome: None,
             colour_mode: ColourMode::for_stdout(),
             digest_visibility: DigestVisibility::Shown,
@@ -144,6 +145,7 @@ impl<'a> RunReport<'a> {
         let notes = reported_notes(self.outcome, self.evidence);
         parts.extend(notes::render_power_losses(&notes));
         parts.extend(notes::render_crashes(&notes));
+        parts.extend(notes::render_blocked_threads(&notes));
         parts.extend(notes::render_remarks(&notes));
         parts.extend(self.render_symptoms());
         parts.extend(evidence::render_involved_ops(self.evidence));
@@ -238,15 +240,14 @@ impl<'a> RunReport<'a> {
             None => String::new(),
         };
         let others = self.outcome.violations.iter().filter(|o| o.check != v.check);
-        let others: Vec<&str> = others.map(|o| o.check.as_str()).collect();
+        let mut others: Vec<&str> = others.map(|o| o.check.as_str()).collect();
+        others.dedup();
         let also = match others.as_slice() {
             [] => String::new(),
             many => format!("  also violated: {}\n", many.join(", ")),
         };
-        let diagnosis = self
-            .final_fault_diagnosis
-            .as_ref()
-            .map_or(String::new(), |d| wrap_text(&describe_final_fault_rerun(d), 2, 100));
+        let diagnosis =
+            self.diagnosis.as_ref().map_or(String::new(), |it| wrap_text(&it.describe(), 2, 100));
         format!("{description}{}{also}{diagnosis}", violation_message(v, 2))
     }
 
@@ -478,33 +479,14 @@ pub fn format_ppm_as_percent(ppm: u64) -> String {
     format!("{}.{:02}%", ppm / 10_000, ppm / 100 % 100)
 }
 
-/// Renders the time and the message of a violation.
+/// Renders the time and the message of a violation. Lines after the first are a program's output.
 fn violation_message(v: &Violation, indent: usize) -> String {
-    wrap_text(&format!("violated at {}: {}", format_seconds(v.at_ns), v.text), indent, 100)
-}
-
-/// Describes the result of rerunning the seed without the final fault.
-fn describe_final_fault_rerun(diagnosis: &FinalFaultDiagnosis) -> String {
-    let is_crash = matches!(diagnosis.final_fault, FinalFault::Crash);
-    let fault = if is_crash { "crash" } else { "power loss" };
-    match &diagnosis.violation_without_fault {
-        Some(violation) => {
-            let kind = violation.text.split(';').next().unwrap_or_default();
-            format!(
-                "The seed also fails without the final {fault}. With `--final-fault none`: {kind}."
-            )
-        }
-        None if diagnosis.verdict_without_fault == Verdict::Pass => {
-            format!(
-                "The final {fault} of all hosts causes the failure: with `--final-fault none` \
-                 the seed passes."
-            )
-        }
-        None => format!(
-            "With `--final-fault none` the verdict is `{}`.",
-            diagnosis.verdict_without_fault.word()
-        ),
-    }
+    let mut lines = v.text.lines();
+    let sentence =
+        format!("violated at {}: {}", format_seconds(v.at_ns), lines.next().unwrap_or_default());
+    lines.fold(wrap_text(&sentence, indent, 100), |all, line| {
+        format!("{all}{:indent$}  {line}\n", "")
+    })
 }
 
 /// Returns a verdict in upper case, such as `NOT SHOWN`.

@@ -1,6 +1,6 @@
 //! A sweep's failures for CI jobs: JUnit XML, Markdown, a list of failed seeds, and, if GitHub's
 //! environment variables are set, annotations and a step summary. All formats group failures by
-//! [`FailureKindKey`]. A kind that is in the file of known failures is labelled as seen before, and
+//! their kind. A kind that is in the file of known failures is labelled as seen before, and
 //! with `--new-only` does not fail the sweep.
 //!
 //! Files are rewritten after each scenario, so an interrupted sweep of several scenarios leaves its
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use host::text::is_toml;
 use kernel::origin;
 use kernel::sweep::SweepResult;
-use kernel::sweep::kind::{self, FailureKindKey};
+use kernel::sweep::known::KnownFailures;
 
 use super::suite::ScenarioSweepReport;
 use super::{github, junit, markdown};
@@ -42,7 +42,7 @@ pub struct CiReporter {
     files: CiFiles,
     /// Whether several scenarios are swept, so that each failed seed is listed with its scenario.
     has_several_scenarios: bool,
-    known_failures: BTreeSet<FailureKindKey>,
+    known_failures: KnownFailures,
     project_root: PathBuf,
     library_dir: &'static str,
     suites: Vec<ScenarioSweepReport>,
@@ -76,7 +76,7 @@ impl CiReporter {
         let known_failures = files
             .known_failures
             .as_deref()
-            .map(kind::read_known_failures)
+            .map(KnownFailures::read)
             .transpose()?
             .unwrap_or_default();
         let project_root = session.project_root();
@@ -92,7 +92,7 @@ impl CiReporter {
     }
 
     /// The known failure kinds.
-    pub fn known_failures(&self) -> &BTreeSet<FailureKindKey> {
+    pub fn known_failures(&self) -> &KnownFailures {
         &self.known_failures
     }
 
@@ -118,10 +118,12 @@ impl CiReporter {
         if let Some(path) =
             self.files.known_failures.as_ref().filter(|_| self.files.updates_known_failures)
         {
-            let mut kinds = kind::read_known_failures(path)?;
-            kinds.retain(|kind| !is_complete || kind.scenario != suite.name);
-            kinds.extend(suite.failure_groups.iter().map(|finding| finding.kind.clone()));
-            write_atomically(path, &kind::format_known_failures(&kinds))?;
+            let mut known = KnownFailures::read(path)?;
+            if is_complete {
+                known.forget(&suite.name);
+            }
+            result.tally.remember_in(&mut known);
+            write_atomically(path, &known.to_text())?;
         }
         self.suites.push(suite);
         self.write_files()
@@ -164,6 +166,8 @@ fn format_failed_seeds(suite: &ScenarioSweepReport, named: bool) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kernel::sweep::kind::FailureKindKey;
+
     use super::*;
     use crate::sweep::suite::FailureGroup;
 

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kernel::evidence::NoteKind;
 use kernel::origin::RunProvenance;
 use kernel::outcome::{FaultTally, exit};
 use kernel::result::CheckedItemCount;
 use kernel::saved_plans::PlanReplayReport;
 use kernel::sweep::coverage::StateFaultCoverage;
+use kernel::sweep::tally::RecurringNote;
 use kernel::sweep::tally::SurvivedCrashes;
 use kernel::sweep::{SweepResult, SweepTally};
 use serde::Serialize;
@@ -32,6 +34,10 @@ struct SweepSummaryJson<'a> {
     kinds: Vec<FailureKindJson<'a>>,
     replay_risks: &'a BTreeSet<String>,
     survived_crashes: Option<&'a SurvivedCrashes>,
+    warnings: Vec<&'a RecurringNote>,
+    unchecked: Vec<&'a RecurringNote>,
+    not_exercised: Vec<&'a String>,
+    hidden_by_known: u64,
     sometimes: Vec<SometimesCheckJson<'a>>,
     faults: Vec<FaultTally>,
     idle: Vec<IneffectiveFaultsJson<'a>>,
@@ -52,10 +58,12 @@ struct SweepSummaryJson<'a> {
 struct FailureKindJson<'a> {
     class: &'a str,
     check: &'a str,
+    code: &'a str,
     place: &'a str,
     seeds: usize,
     first_seed: u64,
     seen_before: bool,
+    more_frequent: bool,
 }
 
 #[derive(Serialize)]
@@ -127,6 +135,10 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         kinds: failure_kinds_json(tally),
         replay_risks: &tally.replay_risks,
         survived_crashes: tally.survived_crashes.as_ref(),
+        warnings: tally.recurring_notes(NoteKind::Warning).collect(),
+        unchecked: tally.recurring_notes(NoteKind::Unchecked).collect(),
+        not_exercised: tally.unexercised_checks.iter().flatten().collect(),
+        hidden_by_known: tally.hidden_by_known_count,
         sometimes: sometimes.collect(),
         faults: faults.collect(),
         idle: idle.collect(),
@@ -155,10 +167,12 @@ fn failure_kinds_json(tally: &SweepTally) -> Vec<FailureKindJson<'_>> {
     let kinds = tally.failures_by_kind.iter().map(|(kind, same_kind)| FailureKindJson {
         class: &kind.class,
         check: &kind.check,
+        code: &same_kind.kind.code,
         place: &kind.place,
         seeds: same_kind.seeds.len(),
         first_seed: same_kind.seeds[0],
         seen_before: tally.known_failure_kinds.contains(kind),
+        more_frequent: tally.exceeded_frequency(kind).is_some(),
     });
     kinds.collect()
 }

@@ -85,7 +85,7 @@ impl ScenarioSweepReport {
                 reason: group.first_example.reason.clone(),
                 rerun_command: summary.portable_rerun_command(&group.first_example.failed_seed),
                 is_known,
-                is_excused: is_known && tally.fail_on_new_only,
+                is_excused: tally.is_excused(kind),
             }
         };
         let mut failure_groups: Vec<FailureGroup> =

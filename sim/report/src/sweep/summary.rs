@@ -6,6 +6,7 @@
 use std::ops::Deref;
 
 use host::text::shell_quote;
+use kernel::evidence::NoteKind;
 use kernel::outcome::{Verdict, exit};
 use kernel::sweep::tally::{
     FailedSeed, FailuresOfKind, FaultKindTotals, InconclusiveSeeds, MetricSummary, SometimesCounts,
@@ -230,6 +231,16 @@ impl SweepSummary<'_> {
                 "  {head}, {count}  {}  {}  {command}\n",
                 kind.class, kind.check
             ));
+            if let Some(before) = self.tally.exceeded_frequency(kind) {
+                let text = format!(
+                    "much more frequent than before: {} of {} seeds, against {} of {}",
+                    seeds.len(),
+                    self.tally.seed_count,
+                    before.failed,
+                    before.seeds
+                );
+                seen.push_str(&format!("    {}\n", colour.bad(&text)));
+            }
         }
         if more > 0 {
             text.push_str(&format!(
@@ -267,7 +278,20 @@ impl SweepSummary<'_> {
         });
         let risks =
             self.tally.replay_risks.iter().map(|risk| format_labelled("may not replay", risk));
-        crashes.chain(risks).collect()
+        let labels = [(NoteKind::Warning, "warning"), (NoteKind::Unchecked, "not checked")];
+        let notes = labels.into_iter().flat_map(|(kind, label)| {
+            self.tally.recurring_notes(kind).map(move |note| {
+                if note.seeds == self.tally.seed_count {
+                    return format_labelled(label, &note.text);
+                }
+                let seeds = count_with_noun(note.seeds, "seeds");
+                format_labelled(
+                    &format!("{label} in {seeds}, first in seed {}", note.first_seed),
+                    &note.text,
+                )
+            })
+        });
+        crashes.chain(notes).chain(risks).collect()
     }
 
     fn render_sometimes_checks(&self, colour: ColourMode) -> String {
@@ -399,6 +423,7 @@ impl SweepSummary<'_> {
         }
         text.push_str(&self.render_inconclusive_seeds(colour));
         text.push_str(&self.render_pass_summary());
+        text.push_str(&self.render_untested(colour));
         let failed = format_thousands(t.failed_count);
         let seeds = format_thousands(t.seed_count);
         match t.failure_rate_bound() {
@@ -453,6 +478,38 @@ impl SweepSummary<'_> {
         } else {
             ""
         }
+    }
+
+    /// Renders the checks that compared nothing, and the seeds that known failures cut short.
+    fn render_untested(&self, colour: ColourMode) -> String {
+        let t = &self.tally;
+        let mut text = String::new();
+        let unexercised: Vec<&str> =
+            t.unexercised_checks.iter().flatten().map(String::as_str).collect();
+        if t.passed_count() > 0 && !unexercised.is_empty() {
+            text.push_str(&format_labelled("not exercised in any seed", &unexercised.join(", ")));
+        }
+        if t.has_compared_nothing(&self.scenario) {
+            text.push_str(&format!(
+                "  {}\n",
+                colour.bad("no check compared anything: this fails the sweep")
+            ));
+        }
+        if t.fail_on_new_only && t.hidden_by_known_count > 0 {
+            let line = format!(
+                "not tested: {} of {} seeds ended early on a known failure (limit {})",
+                format_thousands(t.hidden_by_known_count),
+                format_thousands(t.seed_count),
+                host::unit::show_ratio(t.hidden_ratio_max())
+            );
+            let line = if t.too_many_hidden() {
+                colour.bad(&format!("{line}; fix it, or mute its check"))
+            } else {
+                line
+            };
+            text.push_str(&format!("  {line}\n"));
+        }
+        text
     }
 
     /// Renders how many seeds passed, and how much they checked.

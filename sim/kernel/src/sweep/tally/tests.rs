@@ -154,3 +154,39 @@ fn count_metric_reports_its_nonzero_seeds() {
     let summary = tally.metric_summary("needless_elections").unwrap();
     assert_eq!((summary.nonzero_seed_count, summary.seed_count, summary.max), (Some(2), 4, 3.0));
 }
+
+/// A sweep of 100 seeds with `--new-only`, of which `failed` violate `checks` at the end of the run.
+fn sweep_with_known(known: &KnownFailures, failed: u64, checks: &[&str]) -> SweepTally {
+    let mut tally = SweepTally {
+        known_failure_kinds: known.kinds(),
+        known_failures: known.clone(),
+        fail_on_new_only: true,
+        ..SweepTally::default()
+    };
+    for seed in 0..100 {
+        let violation = |check| json!({"check": check, "at_ns": 0, "hosts": [], "text": format!("wording {seed}x")});
+        let failure = json!({
+            "seed": seed, "verdict": "fail", "class": "safety", "complete": true,
+            "violations": checks.iter().map(violation).collect::<Vec<_>>(),
+            "kind": {"code": "lost_write", "place": ""},
+        });
+        add_result_with_fields(
+            &mut tally,
+            &if seed < failed { failure } else { json!({"seed": seed}) },
+        );
+    }
+    tally
+}
+
+#[test]
+fn known_failure_is_excused_unless_it_is_much_more_frequent_or_has_company() {
+    let usual = ["acked_durable", "linearizable"];
+    let mut known = KnownFailures::default();
+    sweep_with_known(&known, 5, &usual).remember_in(&mut known);
+    let code = |failed, checks: &[&str]| {
+        worst_exit_code(sweep_with_known(&known, failed, checks).failure_exit_codes())
+    };
+    assert_eq!(code(12, &usual), exit::OK);
+    assert_eq!(code(30, &usual), exit::SAFETY);
+    assert_eq!(code(5, &["acked_durable", "service_recovers"]), exit::SAFETY);
+}

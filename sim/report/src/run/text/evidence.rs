@@ -36,8 +36,12 @@ pub fn render_what_was_tested(
     let counts =
         evidence.checked_counts.iter().map(|count| count_with_noun(count.count, count.what));
     let checked: Vec<String> = counts.chain([describe_faults_injected(outcome, colour)]).collect();
+    let unmet = match (evidence.sometimes_met_count, evidence.sometimes_count) {
+        (0, count @ 1..) => format!("; {}", colour.warn(&format!("0 of {count} `sometimes` met"))),
+        _ => String::new(),
+    };
     format!(
-        "  {}\n  {}\n{excused}",
+        "  {}\n  {}{unmet}\n{excused}",
         checked.join(", "),
         describe_checks_held(outcome, evidence, colour)
     )
@@ -55,7 +59,10 @@ fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, colour: Col
     );
     match idle.as_slice() {
         [] => format!("{held} held"),
-        _ => format!("{held} held; not exercised: {}", idle.join(", ")),
+        _ => {
+            let text = format!("{held} held; not exercised: {}", idle.join(", "));
+            wrap_text(&text, 2, WRAP_WIDTH).trim().to_string()
+        }
     }
 }
 

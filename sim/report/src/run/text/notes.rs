@@ -49,6 +49,12 @@ pub fn render_power_losses(notes: &[&RunNote]) -> Vec<String> {
     notes.iter().filter(|note| note.kind == NoteKind::PowerLoss).map(render).collect()
 }
 
+/// Renders the threads that were blocked when the run gave up waiting.
+pub fn render_blocked_threads(notes: &[&RunNote]) -> Option<String> {
+    let note = notes.iter().find(|note| note.kind == NoteKind::Blocked)?;
+    Some(format_labelled(&format!("at {}", format_seconds(note.at_ns)), &note.text))
+}
+
 /// Renders the refused syscalls and flags, grouped by program.
 pub fn render_refusals(notes: &[&RunNote]) -> Option<String> {
     let mut lines_by_program = BTreeMap::<&str, Vec<String>>::new();
@@ -71,6 +77,7 @@ pub fn render_refusals(notes: &[&RunNote]) -> Option<String> {
 /// Renders the notes that are one sentence each.
 pub fn render_remarks(notes: &[&RunNote]) -> Option<String> {
     let labels = [
+        (NoteKind::Warning, "warning"),
         (NoteKind::Hint, "hint"),
         (NoteKind::ReplayRisk, "may not replay"),
         (NoteKind::Unchecked, "not checked"),

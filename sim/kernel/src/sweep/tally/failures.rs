@@ -1,0 +1,178 @@
+//! Groups the failed seeds of a sweep by kind, and decides which kinds `--new-only` excuses.
+
+use std::collections::BTreeSet;
+
+use host::unit::Ratio;
+use seed::evidence::ViolationKind;
+use seed::outcome::{FailureClass, Verdict};
+
+use super::{FailedSeed, FailureExample, FailuresOfKind, SweepTally};
+use crate::result::SeedResult;
+use crate::signature::violation_signature;
+use crate::sweep::known::{FailureKindKey, Frequency, KnownFailure, KnownFailures, MESSAGE_CODE};
+use crate::sweep::reworded::legacy_violation_text;
+use crate::text::truncate_with_ellipsis;
+
+/// The maximum number of failing seeds that are listed individually.
+const LISTED_FAILURES_MAX: usize = 50;
+
+/// The maximum number of examples per group of failures.
+const EXAMPLES_MAX: usize = 20;
+/// The maximum length of each example's text, in characters.
+const EXAMPLE_CHARS_MAX: usize = 400;
+
+/// The fraction of seeds that known failures may end early, unless more may be vacuous.
+const HIDDEN_RATIO_MAX: Ratio = Ratio(500_000);
+/// The code of a violation that is new although its seed also has a known failure.
+const BESIDE_KNOWN_CODE: &str = "beside_known_failure";
+
+impl SweepTally {
+    pub(super) fn record_failure(&mut self, run: &SeedResult, exit_code: i32) {
+        let mut failed_seed = failed_seed(run);
+        let mut reason = truncate_with_ellipsis(failure_reason(run), EXAMPLE_CHARS_MAX);
+        let mut at_ns = run.violations.first().map_or(run.virtual_ns, |first| first.at_ns);
+        let mut kind = violation_kind(run, &failed_seed, &reason);
+        let key_of = |seed: &FailedSeed, kind: &ViolationKind| {
+            FailureKindKey::new(&run.scenario, &seed.class, &seed.check, kind)
+        };
+        let mut key = key_of(&failed_seed, &kind);
+        if self.is_known_by_text(&key, &reason) {
+            self.known_failure_kinds.insert(key.clone());
+        }
+        if self.fail_on_new_only && self.known_failure_kinds.contains(&key) {
+            let mut others = run.violations.iter().skip(1);
+            if let Some(new) =
+                others.find(|it| !self.known_failures.may_also_violate(&key, &it.check))
+            {
+                failed_seed.check.clone_from(&new.check);
+                reason = truncate_with_ellipsis(&new.text, EXAMPLE_CHARS_MAX);
+                at_ns = new.at_ns;
+                kind = ViolationKind::new(BESIDE_KNOWN_CODE);
+                key = key_of(&failed_seed, &kind);
+            }
+        }
+        let is_known = self.known_failure_kinds.contains(&key);
+        let is_complete = run.details.as_ref().is_some_and(|details| details.complete);
+        self.hidden_by_known_count += u64::from(is_known && !is_complete);
+        if self.listed_failures.len() < LISTED_FAILURES_MAX && !(self.fail_on_new_only && is_known)
+        {
+            self.listed_failures.push(failed_seed.clone());
+        }
+        let example = FailureExample { failed_seed, at_ns, reason };
+        let of_check =
+            self.failures_by_check.entry((key.class.clone(), key.check.clone())).or_default();
+        of_check.seed_count += 1;
+        if of_check.examples.len() < EXAMPLES_MAX {
+            of_check.examples.push(example.clone());
+        }
+        let checks = run.violations.iter().map(|violation| &violation.check);
+        let others: Vec<String> = checks.filter(|check| **check != key.check).cloned().collect();
+        let of_kind = self.failures_by_kind.entry(key).or_insert(FailuresOfKind {
+            seeds: Vec::new(),
+            first_example: example,
+            kind,
+            also_violated: BTreeSet::new(),
+            exit_code,
+        });
+        of_kind.seeds.push(run.seed);
+        of_kind.also_violated.extend(others);
+    }
+
+    /// Whether an entry in format known 1 matches the failure.
+    fn is_known_by_text(&self, key: &FailureKindKey, reason: &str) -> bool {
+        !self.known_failure_kinds.is_empty()
+            && [reason, &legacy_violation_text(&key.check, reason)].into_iter().any(|text| {
+                let key = FailureKindKey { place: violation_signature(text), ..key.clone() };
+                self.known_failure_kinds.contains(&key)
+            })
+    }
+
+    /// How often the sweep had a kind of failure, if its seeds are a representative sample.
+    fn frequency(&self, failures: &FailuresOfKind) -> Option<Frequency> {
+        let failed = failures.seeds.len() as u64;
+        (!self.is_biased_sample).then_some(Frequency { failed, seeds: self.seed_count })
+    }
+
+    /// Returns the earlier frequency of a known failure, if it is now much more frequent.
+    #[doc(hidden)]
+    pub fn exceeded_frequency(&self, key: &FailureKindKey) -> Option<Frequency> {
+        let before = self.known_failures.frequency(key)?;
+        let now = self.frequency(self.failures_by_kind.get(key)?)?;
+        // Every shard makes its own tests.
+        let test_count = self.known_failures.frequency_count() as u64 * self.shard_count.max(1);
+        now.is_much_higher_than(before, test_count).then_some(before)
+    }
+
+    /// Whether `fail_on_new_only` ignores the failures of this kind.
+    pub fn is_excused(&self, key: &FailureKindKey) -> bool {
+        self.fail_on_new_only
+            && self.known_failure_kinds.contains(key)
+            && self.exceeded_frequency(key).is_none()
+    }
+
+    /// Returns the exit codes of the failures that are not excused.
+    pub(super) fn failure_exit_codes(&self) -> impl Iterator<Item = i32> {
+        let counted = self.failures_by_kind.iter().filter(|(key, _)| !self.is_excused(key));
+        counted.map(|(_, failures)| failures.exit_code)
+    }
+
+    /// The fraction of seeds that known failures may end early under `fail_on_new_only`.
+    pub fn hidden_ratio_max(&self) -> Ratio {
+        Ratio(HIDDEN_RATIO_MAX.0.max(self.tolerance.vacuous_ratio_max.0))
+    }
+
+    /// Whether known failures ended so many seeds early that new ones may have gone unnoticed. Seeds
+    /// that were chosen because they failed before are expected to.
+    pub fn too_many_hidden(&self) -> bool {
+        let hidden = u128::from(self.hidden_by_known_count) * 1_000_000;
+        let limit = u128::from(self.hidden_ratio_max().0) * u128::from(self.seed_count);
+        self.fail_on_new_only && !self.is_biased_sample && hidden > limit
+    }
+
+    /// Adds the sweep's kinds of failure to `known`.
+    #[doc(hidden)]
+    pub fn remember_in(&self, known: &mut KnownFailures) {
+        for (key, failures) in &self.failures_by_kind {
+            let also = failures.also_violated.clone();
+            known.add(KnownFailure::new(key, &failures.kind, also, self.frequency(failures)));
+        }
+    }
+}
+
+/// Returns the code and place of a seed's failure.
+fn violation_kind(run: &SeedResult, failed: &FailedSeed, reason: &str) -> ViolationKind {
+    let reported = run.details.as_ref().and_then(|details| details.kind.clone());
+    let has_message = run.verdict == Verdict::Fail
+        && (failed.check != "kernel" || run.class == Some(FailureClass::Panic));
+    match reported.filter(|_| run.verdict == Verdict::Fail) {
+        Some(kind) => kind,
+        None if has_message => ViolationKind::new(MESSAGE_CODE).at(violation_signature(reason)),
+        None => ViolationKind::new(&failed.class),
+    }
+}
+
+/// Returns the text that explains why a seed failed.
+fn failure_reason(run: &SeedResult) -> &str {
+    let mistake = run.test_mistake().and_then(|mistake| mistake.text.lines().next());
+    let violation = run.violations.first().map(|first| first.text.as_str());
+    if run.verdict == Verdict::Fail { violation } else { mistake.or(violation) }.unwrap_or_default()
+}
+
+/// Builds the record of a failed seed.
+fn failed_seed(run: &SeedResult) -> FailedSeed {
+    let flaky = run.verdict == Verdict::Flaky;
+    let label =
+        run.class.filter(|_| !flaky).map_or(run.verdict.word(), FailureClass::word).to_string();
+    let first = run.violations.first();
+    let check = first.map_or("-", |first| &first.check).to_string();
+    let has_no_outcome = !run.has_run() || run.class == Some(FailureClass::Died);
+    let unreplayable_reason = (flaky || has_no_outcome)
+        .then(|| first.map(|first| first.text.clone()).unwrap_or_default());
+    FailedSeed {
+        seed: run.seed,
+        class: label,
+        check,
+        unreplayable_reason,
+        branch: run.branch.clone(),
+    }
+}
