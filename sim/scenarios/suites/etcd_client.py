@@ -9,11 +9,11 @@ import time
 
 import registers
 from grpc_wire import Channel, Message, decode, encode
-from harness import HOSTS, IS_FINAL, choose_maintenance, maintain, run_threads
+from harness import HOSTS, IS_FINAL, RUN, choose_maintenance, maintain, run_threads
 
 MAINTENANCE = choose_maintenance(["compact", "defragment", "move_leader"])
 BULK_BATCH = 250
-bulk_batches = list(range(int(sys.argv[2]) // BULK_BATCH))
+bulk_batches = [] if RUN else list(range(int(sys.argv[2]) // BULK_BATCH))
 bulk_start = time.monotonic() + random.uniform(0, 5)
 
 

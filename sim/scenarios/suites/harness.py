@@ -16,8 +16,10 @@ from typing import Any
 
 HOSTS = sys.argv[1].split(",")
 IS_FINAL = os.environ.get("WAVETANK_PHASE") == "after"
+# A client is started anew to test recovery. In the read-back, this is the number of earlier runs.
+RUN = int(os.environ.get("WAVETANK_RUN", "0"))
 
-unique_values = itertools.count(1)
+unique_values = itertools.count(1 + RUN * 1_000_000)
 
 
 class Rejected(Exception):
@@ -87,7 +89,12 @@ def choose_maintenance(names: Sequence[str]) -> list[str]:
 
 
 def maintain(names: Sequence[str], perform: Callable[[str], object]) -> None:
-    """Performs a random maintenance operation, often several times in a row, as a retrying operator does."""
+    """Performs a random maintenance operation, often several times in a row, as a retrying operator does.
+
+    A later run performs none, because it could repair what the read-back is about to find.
+    """
+    if RUN > 0:
+        return
     name = random.choice(names)
     for _ in range(random.choice([1, 2, 4])):
         perform(name)

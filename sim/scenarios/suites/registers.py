@@ -3,9 +3,15 @@
 import random
 from typing import Protocol
 
-from harness import record, unique_values
+from harness import RUN, record, unique_values
 
-KEYS = ["a", "b", "c"]
+
+def keys_of_run(run: int) -> list[str]:
+    """A later run has a fresh key, so that it overwrites no loss."""
+    return [f"new{run}"] if run else ["a", "b", "c"]
+
+
+KEYS = keys_of_run(RUN)
 
 last_read: dict[str, int | None] = {}
 
@@ -45,5 +51,6 @@ def random_operation(session: Registers) -> None:
 
 
 def read_all(session: Registers) -> None:
-    for key in KEYS:
-        read(session, key)
+    for run in range(max(RUN, 1)):
+        for key in keys_of_run(run):
+            read(session, key)
