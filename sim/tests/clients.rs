@@ -3,54 +3,18 @@
 //! clients here are scripts that print a fixed history.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
 
 use serde_json::Value;
 
 use crate::pages;
-use crate::program::{parse_json_lines, project_root, scratch_dir, wavetank_command};
+use crate::program::project_root;
 use crate::programs::tool_works;
+use crate::test_dir::{CommandOutput, TestDir};
 
 /// The interpreter in the shebang lines of these tests and of the manual, whatever is on `PATH`.
 const PYTHON: &str = "/usr/bin/python3";
 
-/// A directory in which a test writes its files and runs the program.
-struct TestDir(PathBuf);
-
-/// A command's exit code, and its stdout and stderr, both verbatim (`raw_text`) and with whitespace
-/// collapsed (`collapsed_text`).
-struct CommandOutput {
-    exit_code: i32,
-    raw_text: String,
-    collapsed_text: String,
-}
-
-impl CommandOutput {
-    #[track_caller]
-    fn assert_exit_and_phrases(&self, code: i32, phrases: &[&str]) {
-        assert_eq!(self.exit_code, code, "{}", self.raw_text);
-        for phrase in phrases {
-            assert!(
-                self.collapsed_text.contains(phrase),
-                "`{phrase}` is missing:\n{}",
-                self.raw_text
-            );
-        }
-    }
-}
-
 impl TestDir {
-    fn new(name: &str) -> TestDir {
-        TestDir(scratch_dir(&format!("clients_{name}")))
-    }
-
-    fn write_file(&self, name: &str, text: &str) -> &TestDir {
-        fs::write(self.0.join(name), text).unwrap();
-        fs::set_permissions(self.0.join(name), fs::Permissions::from_mode(0o755)).unwrap();
-        self
-    }
-
     /// Writes `client.sh`, which prints `load` in the load phase and `after` afterwards, with one
     /// `write` per line.
     fn write_client_script(&self, load: &[&str], after: &[&str]) -> &TestDir {
@@ -72,22 +36,6 @@ impl TestDir {
              program = '''{server}'''\n[[workload]]\nkind = 'program'\nrun = './client.sh'\ncount = 1\n{more}"
         );
         self.write_file("test.toml", &text)
-    }
-
-    /// Runs `wavetank` with the space-separated arguments in `line`.
-    fn run_wavetank(&self, line: &str) -> CommandOutput {
-        let args: Vec<&str> = line.split(' ').collect();
-        let output = wavetank_command(&self.0, &args)
-            .env("WAVETANK_STATE", self.0.join("state"))
-            .output()
-            .unwrap();
-        let raw_text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        let collapsed_text = raw_text.split_whitespace().collect::<Vec<_>>().join(" ");
-        CommandOutput { exit_code: output.status.code().unwrap(), raw_text, collapsed_text }
-    }
-
-    fn run_json(&self, line: &str) -> Vec<Value> {
-        parse_json_lines(self.run_wavetank(line).raw_text.as_bytes())
     }
 }
 
@@ -464,5 +412,30 @@ fn clients_in_the_manual_detect_redis_without_persistence() {
         durable.assert_exit_and_phrases(0, &["2 seeds passed", "reads linearizable"]);
         dir.run_wavetank(&format!("{storm} --appendonly no"))
             .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
+    }
+}
+
+#[test]
+fn allowing_stale_reads_allows_nothing_else() {
+    let dir = TestDir::new("only_stale");
+    dir.write_scenario(IDLE_COMMAND, "");
+    let exit_code = |operations: &[(&str, &str, &str)]| {
+        dir.write_client_script(&as_strs(&sequential_history(operations)), &[]);
+        dir.run_wavetank("run test.toml --allow-stale-reads").exit_code
+    };
+    let adds = [("add", "1", "1"), ("add", "2", "2")];
+    let writes = [("write", "1", "1"), ("write", "2", "2")];
+    for (history, result, code) in [
+        (adds, "[1]", 0),
+        (adds, "[1, 2, 2]", 1),
+        (adds, "[1, 3]", 1),
+        (writes, "1", 0),
+        (writes, "3", 1),
+    ] {
+        assert_eq!(
+            exit_code(&[&history[..], &[("read", "null", result)]].concat()),
+            code,
+            "{result}"
+        );
     }
 }

@@ -156,6 +156,46 @@ fn known_failures_from_an_earlier_version_are_recognised() {
     assert_eq!(run_with_state_dir(&scratch_dir("findings_sample"), &line, false).0, 0);
 }
 
+/// Reads the sample file of format `known 2`.
+#[test]
+fn known_failures_with_codes_are_recognised() {
+    let line =
+        format!("{} --known sim/tests/released/known_2.jsonl --new-only", vote_bug_sweep_args());
+    assert_eq!(run_with_state_dir(&scratch_dir("findings_sample_2"), &line, false).0, 0);
+}
+
+#[test]
+fn known_failure_that_ends_most_seeds_early_fails_the_sweep() {
+    let dir = scratch_dir("findings_hidden");
+    let sweep =
+        "sweep swarm_elections --seeds 0..4 --plant vote_not_persisted --known @/known.jsonl";
+    assert_eq!(run_with_state_dir(&dir, &format!("{sweep} --remember"), false).0, 1);
+    let (code, stdout, _) = run_with_state_dir(&dir, &format!("{sweep} --new-only"), false);
+    assert!(
+        code == 6 && stdout.contains("4 of 4 seeds ended early on a known failure"),
+        "{stdout}"
+    );
+}
+
+#[test]
+fn kind_of_a_panic_is_its_file_within_its_crate_in_some_seed() {
+    let dir = scratch_dir("findings_panic");
+    let seed = seeds::seed_with_property("panic_in_a_dependency", 0..500, |seed| {
+        let outcome =
+            run_scenario(&format!("swarm_three --plant uncommitted_applied --seed {seed}"));
+        outcome["class"] == "panic"
+            && outcome["violations"][0]["text"].to_string().contains("raft-0.")
+    });
+    let sweep =
+        format!("sweep swarm_three --seeds {seed}..{} --plant uncommitted_applied", seed + 1);
+    assert_eq!(
+        run_with_state_dir(&dir, &format!("{sweep} --known @/known.jsonl --remember"), false).0,
+        3
+    );
+    let known = fs::read_to_string(dir.join("known.jsonl")).unwrap();
+    assert!(known.contains(r#""code":"panic","place":"raft/src/"#), "{known}");
+}
+
 #[test]
 fn missing_shard_is_reported_with_the_command_that_runs_it() {
     let dir = scratch_dir("findings_shards");

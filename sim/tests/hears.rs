@@ -46,6 +46,10 @@ impl Check for UnfilteredCheck {
         self.0.evidence(view)
     }
 
+    fn compared(&self, view: &CheckView<'_>) -> Option<u64> {
+        self.0.compared(view)
+    }
+
     fn count(&self) -> u64 {
         self.0.count()
     }
@@ -78,7 +82,7 @@ macro_rules! unfiltered_constructors {
     };
 }
 
-const UNFILTERED_CHECK_MAKERS: [MakeCheck; 100] = unfiltered_constructors![0 1 2 3 4 5 6 7 8 9];
+const UNFILTERED_CHECK_MAKERS: [MakeCheck; 110] = unfiltered_constructors![0 1 2 3 4 5 6 7 8 9 10];
 
 fn unfiltered_checks_registry() -> Registry {
     let entries = checks::definitions();

@@ -57,6 +57,7 @@ mod program_tcp;
 mod program_threads;
 mod programs;
 mod recorded;
+mod recovery;
 mod regressions;
 mod released;
 mod replay;
@@ -72,11 +73,13 @@ mod study;
 #[allow(dead_code)]
 #[path = "../main.rs"]
 mod tank;
+mod test_dir;
 mod tidy;
 mod transcripts;
 mod traps;
 mod tune;
 mod tutorial;
+mod unexercised;
 mod update;
 mod vacuity;
 mod verdicts;

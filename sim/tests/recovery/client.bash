@@ -1,0 +1,40 @@
+#!/bin/bash
+# A client of service.c. Its argument selects how it reports, and what it does.
+style=$1
+
+# request METHOD KEY [VALUE]: sets `status` and `body`.
+request() {
+    local reply timeout=(-t 1)
+    [ "$style" != no_timeout ] || timeout=()
+    status=000
+    exec 3<> /dev/tcp/n1/8080 || return 1
+    printf '%s /%s HTTP/1.1\r\nContent-Length: %d\r\n\r\n%s' "$1" "$2" ${#3} "$3" >&3
+    IFS= read -r "${timeout[@]}" -d '' reply <&3
+    exec 3>&-
+    status=${reply:9:3}
+    body=${reply#*$'\r\n\r\n'}
+    [ "$status" = 200 ] || [ "$status" = 404 ]
+}
+
+event() { echo "{\"type\": \"$1\", \"process\": 0, \"f\": \"$2\", \"key\": \"$3\", \"value\": $4}"; }
+
+# The next two print the short form.
+read_key() { request GET "$1" && echo "{\"f\": \"read\", \"key\": \"$1\", \"out\": ${body:-${2:-null}}}"; }
+write_key() { request PUT "$1" "$2" && echo "{\"f\": \"write\", \"key\": \"$1\", \"in\": $2}"; }
+
+case $WAVETANK_PHASE/$style in
+    */exit_code) request PUT a 1 ;;
+    after/stock) read_key a 100 ;;
+    after/*) read_key a ;;
+    load/short) write_key a "$WAVETANK_RUN" ;;
+    load/stock) read_key a 100 && write_key a $((${body:-100} - 1)) ;;
+    load/hides_errors) write_key a "$WAVETANK_RUN"; read_key a; true ;;
+    load/writes_twice) if [ "$WAVETANK_RUN" -lt 2 ]; then write_key a "$WAVETANK_RUN"; else read_key a; fi ;;
+    load/steady | load/no_timeout)
+        for ((value = WAVETANK_RUN * 1000; ; value++)); do
+            event invoke write a $value
+            if request PUT a $value; then event ok write a $value; else event info write a $value; fi
+            sleep 0.1
+        done
+        ;;
+esac
