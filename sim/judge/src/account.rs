@@ -1,13 +1,14 @@
-//! Explains a linearizability violation: the failing operation, the operations around it, and the
-//! results it could legally have returned. Legal results are found by rechecking the prefix with
-//! each candidate in place of the actual result, so they are exact for values that occur in the
-//! history. No proof is produced, because the shortest failing prefix is small enough to inspect.
+//! Explains a linearizability violation: the failing operation, the operations that prove the
+//! violation, those around it, and the results it could legally have returned. Legal results are
+//! found by rechecking the prefix with each candidate in place of the actual result, so they are
+//! exact for values that occur in the history.
 
 use crate::datum::Datum;
 use crate::history::{Action, Op, Status, Subhistory, prefix};
 use crate::judgement::Failure;
 use crate::plan::ProgramOrder;
 use crate::plan::uses_lists;
+use crate::proof::{Access, ProofOp, Role, Selection, find_proof};
 use crate::ways::{SearchResult, search_linearization};
 
 /// The maximum number of candidate results to try.
@@ -22,9 +23,11 @@ const MAX_CONCURRENT_SHOWN: usize = 12;
 /// The explanation of a linearizability violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViolationDetails<'a> {
-    /// The failing operation and those around it, in invocation order.
+    /// The failing operation and others, in invocation order. They are not linearizable by
+    /// themselves.
     pub around: Vec<&'a Op>,
-    /// The number of concurrent operations omitted from `around`.
+    /// The number of operations omitted from `around` that are concurrent with the failing one, or
+    /// that belong to a long proof.
     pub more: usize,
     /// The results that the failing operation could legally have returned.
     pub possible: Vec<String>,
@@ -32,20 +35,67 @@ pub struct ViolationDetails<'a> {
 
 /// Explains a violation in one object's history.
 pub fn explain_violation<'a>(part: &'a Subhistory, failure: &Failure) -> ViolationDetails<'a> {
-    let failing = &part.ops[failure.op];
-    let happened = |op: &&Op| op.status != Status::Fail && op.call <= failure.at;
-    let others = part.ops.iter().filter(|op| happened(op) && !std::ptr::eq(*op, failing));
-    let ended = |op: &&Op| op.end().is_some_and(|end| end < failing.call);
-    let (mut before, mut concurrent): (Vec<&Op>, Vec<&Op>) = others.partition(ended);
-    before.sort_by_key(|op| std::cmp::Reverse(op.end()));
-    before.truncate(MAX_PRECEDING_SHOWN);
-    // The most recently invoked concurrent operations are the most informative.
-    concurrent.sort_by_key(|op| std::cmp::Reverse(op.call));
-    let more = concurrent.len().saturating_sub(MAX_CONCURRENT_SHOWN);
-    concurrent.truncate(MAX_CONCURRENT_SHOWN);
-    let mut around: Vec<&Op> = before.into_iter().chain(concurrent).chain([failing]).collect();
-    around.sort_by_key(|op| op.call);
+    let (around, more) = explaining_ops(part, failure);
     ViolationDetails { around, more, possible: legal_results(part, &ProgramOrder::new(), failure) }
+}
+
+/// Returns only [`ViolationDetails::around`] and [`ViolationDetails::more`], which cost less than
+/// the legal results.
+pub fn explaining_ops<'a>(part: &'a Subhistory, failure: &Failure) -> (Vec<&'a Op>, usize) {
+    // `prefix` keeps the same operations, in the same order.
+    let ops: Vec<&Op> = part.ops.iter().filter(|op| op.call <= failure.at).collect();
+    let Some(failing) = ops.iter().position(|op| std::ptr::eq(*op, &part.ops[failure.op])) else {
+        return (vec![&part.ops[failure.op]], 0);
+    };
+    let others = (0..ops.len()).filter(|i| *i != failing && ops[*i].status != Status::Fail);
+    let has_ended = |i: &usize| ops[*i].end().is_some_and(|end| end < ops[failing].call);
+    let (mut context, mut concurrent): (Vec<usize>, Vec<usize>) = others.partition(has_ended);
+    context.sort_by_key(|i| std::cmp::Reverse(ops[*i].end()));
+    context.truncate(MAX_PRECEDING_SHOWN);
+    // The most recently invoked concurrent operations are the most informative.
+    concurrent.sort_by_key(|i| std::cmp::Reverse(ops[*i].call));
+    context.extend(concurrent.iter().take(MAX_CONCURRENT_SHOWN));
+
+    let truncated = prefix(part, failure.at);
+    let is_refuted = |selection: &Selection, budget: &mut u64| {
+        let with_role = |(op, role): (&usize, &Role)| match role {
+            Role::Exact => truncated.ops[*op].clone(),
+            Role::EffectOnly => effect_of(&truncated.ops[*op]),
+        };
+        let ops = selection.iter().map(with_role).collect();
+        let selected = Subhistory { key: None, init: part.init.clone(), ops };
+        let found = search_linearization(&selected, &ProgramOrder::new(), budget);
+        matches!(found, SearchResult::NotLinearizable { .. })
+    };
+    let described: Vec<ProofOp> = truncated.ops.iter().map(to_proof_op).collect();
+    let proof = find_proof(&described, failing, &context, is_refuted);
+    let mut around: Vec<&Op> = proof.shown.iter().map(|i| ops[*i]).collect();
+    around.sort_by_key(|op| op.call);
+    (around, proof.count_omitted(concurrent))
+}
+
+fn to_proof_op(op: &Op) -> ProofOp {
+    // Without a result, an operation's action is all that is known of it.
+    let action = match (op.status, op.action.clone()) {
+        (Status::Fail, _) | (Status::Unknown, Action::Read(_)) => Action::Read(None),
+        (Status::Unknown, Action::Append(item, _)) => Action::Append(item, None),
+        (Status::Unknown, Action::Cas(old, new, _)) => Action::Cas(old, new, Some(true)),
+        (_, action) => action,
+    };
+    let end = op.end().filter(|_| !matches!(action, Action::Cas(_, _, None)));
+    let accesses = Access::of_action(&Datum::Absent, action);
+    ProofOp { call: op.call, end: end.unwrap_or(i64::MAX), accesses }
+}
+
+/// Returns a write that does what `op` may have done, in any state.
+fn effect_of(op: &Op) -> Op {
+    let (action, status) = match op.action.clone() {
+        Action::Cas(_, new, Some(true)) => (Action::Write(new), op.status),
+        Action::Cas(_, new, _) => (Action::Write(new), Status::Unknown),
+        Action::Append(item, _) => (Action::Append(item, None), op.status),
+        action => (action, op.status),
+    };
+    Op { action, status, ..op.clone() }
 }
 
 /// Returns the results that the failing operation could legally have returned.

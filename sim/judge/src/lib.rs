@@ -30,12 +30,13 @@ mod judgement;
 pub mod kafka;
 mod line;
 mod plan;
+mod proof;
 pub mod recorded;
 mod search;
 mod tried;
 mod ways;
 
-pub use account::{ViolationDetails, explain_violation};
+pub use account::{ViolationDetails, explain_violation, explaining_ops};
 pub use datum::Datum;
 pub use history::{Action, Op, Status, Subhistory, prefix};
 #[doc(hidden)]

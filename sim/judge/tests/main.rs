@@ -8,4 +8,5 @@ mod classic;
 mod hard;
 mod lines;
 mod metamorphic;
+mod proofs;
 mod recorded;

@@ -81,6 +81,8 @@ After a poll with an unknown outcome, the client's next poll may skip ahead, but
 
 In the output, `prefix_events` is the number of events in the shortest failing prefix, and `op` is
 the operation whose return ends that prefix. For `unseen`, that is the last return in the history.
+`operations` has the ids of the operations that explain a violation. If linearizability was checked,
+they are not linearizable by themselves.
 
 Exit codes: 0 all linearizable or valid, 1 any violated, 6 any unknown, 65 invalid line or file.
 If several apply, the lowest is used.";

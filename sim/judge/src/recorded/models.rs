@@ -8,6 +8,7 @@ mod counter;
 mod durable;
 mod map;
 mod partitions;
+mod proof;
 mod queue;
 mod registers;
 mod rw;
@@ -16,6 +17,7 @@ mod stale;
 mod txn;
 mod written;
 
+pub(crate) use self::proof::prove_violation;
 use super::edn::abbreviated_edn;
 use super::options::{Consistency, Model};
 use super::view::{ConsistencyOutcome, OpView, ResolvedHistory};

@@ -77,9 +77,13 @@ pub struct Violation {
     pub anomalies: Vec<&'static str>,
     /// The affected key, if the history has several.
     pub key: Option<String>,
-    /// The operations around the failing one, in invocation order.
+    /// The failing operation and others, in invocation order. If linearizability was checked, they
+    /// are not linearizable by themselves.
     pub around: Vec<Bar>,
-    /// The number of concurrent operations omitted from `around`.
+    /// The ids of the operations in `around`, as the history has them.
+    pub around_ids: Vec<Value>,
+    /// The number of operations omitted from `around` that are concurrent with the failing one, or
+    /// that belong to a long proof.
     pub more: usize,
     /// The lines that describe the violation.
     pub lines: Vec<String>,
@@ -166,7 +170,7 @@ impl ResolvedHistory<'_> {
         let mut notes = vec![format!("{}: {note}", self.model.as_str())];
         notes.extend(outcome.remark_counts.iter().map(|(what, count)| format!("{what}: {count}")));
         let counts = counts::count_ops(self, &outcome)?;
-        let violation = self.first_violation(outcome.findings)?;
+        let violation = self.first_violation(outcome.findings, linearizable)?;
         let ruling = match (&violation, outcome.is_inconclusive || outcome.budget_exhausted) {
             (Some(_), _) => Ruling::Violated,
             (None, true) => Ruling::Unknown,
@@ -209,7 +213,11 @@ impl ResolvedHistory<'_> {
         Ok((bad, found))
     }
 
-    fn first_violation(&self, mut all: Vec<Finding>) -> Result<Option<Violation>, String> {
+    fn first_violation(
+        &self,
+        mut all: Vec<Finding>,
+        linearizable: bool,
+    ) -> Result<Option<Violation>, String> {
         all.sort_by_key(|finding| (finding.estimated_onset_event, finding.anomaly_name));
         let lasting: Vec<Finding> =
             all.iter().filter(|finding| finding.is_permanent).cloned().collect();
@@ -246,9 +254,13 @@ impl ResolvedHistory<'_> {
         let objects = self.ops_by_object(at)?;
         let blamed = |view: &&OpView<'_>| view.op_index == found[0].op_index;
         let object = objects.iter().find_map(|views| Some((views, views.iter().find(blamed)?)));
-        let (around, more) = object
-            .map(|(views, one)| self.bars_around_failure(views, one, &found[0]))
-            .unwrap_or_default();
+        // A set's anomalies name the operations that prove them.
+        let needs_proof =
+            linearizable && (self.model != Model::Set || found[0].anomaly_name.is_empty());
+        let (shown, more) = match object {
+            Some((views, one)) => self.ops_to_show(views, one, &found[0], needs_proof)?,
+            None => (Vec::new(), 0),
+        };
         let (last, line) = self.recording.op_and_line_by_event[at as usize - 1];
         Ok(Some(Violation {
             prefix_events: at as usize,
@@ -263,59 +275,77 @@ impl ResolvedHistory<'_> {
                 .and_then(|(_, one)| one.key)
                 .filter(|_| !self.has_range_reads)
                 .map(abbreviated_edn),
-            around,
+            around: shown.iter().map(|view| self.bar(view, &shown, &found[0])).collect(),
+            around_ids: shown.iter().map(|view| view.op.id.clone()).collect(),
             more,
             lines,
         }))
     }
 
-    /// Returns bars for the operations that a finding names, or else for those just before and
-    /// concurrent with the failing one. Also returns the number of concurrent operations omitted.
-    fn bars_around_failure(
+    /// Returns the operations that a finding names, or else those just before and concurrent with
+    /// the failing one, and with `needs_proof` those that prove the violation. Also returns the
+    /// number of operations omitted.
+    fn ops_to_show<'a>(
         &self,
-        views: &[OpView<'_>],
+        views: &[OpView<'a>],
         failing: &OpView<'_>,
         finding: &Finding,
-    ) -> (Vec<Bar>, usize) {
+        needs_proof: bool,
+    ) -> Result<(Vec<OpView<'a>>, usize), String> {
         let call = failing.op.invoke_position;
         let ret = failing.return_position.unwrap_or(i64::MAX);
-        let named = |view: &&OpView<'_>| finding.related_ops.contains(&view.op_index);
-        let counts = |view: &&OpView<'_>| {
+        let failing = views.partition_point(|view| view.op_index < failing.op_index);
+        let is_named = |i: &usize| finding.related_ops.contains(&views[*i].op_index);
+        let is_near = |i: &usize| {
+            let view = &views[*i];
             let compared = self.options.failed_cas_compared && view.function_name() == "cas";
-            view.status != Status::Fail || compared || view.return_position > Some(ret)
+            finding.related_ops.is_empty()
+                && view.op.invoke_position < ret
+                && (view.status != Status::Fail || compared || view.return_position > Some(ret))
         };
-        let end =
-            |view: &OpView<'_>| view.return_position.filter(|_| view.status != Status::Unknown);
-        let others = views.iter().filter(|view| view.op_index != failing.op_index);
-        let near = others
-            .clone()
-            .filter(|view| finding.related_ops.is_empty() && view.op.invoke_position < ret);
-        let (mut before, mut concurrent): (Vec<&OpView<'_>>, Vec<_>) =
-            near.filter(counts).partition(|view| end(view).is_some_and(|end| end < call));
-        before.sort_by_key(|view| std::cmp::Reverse(view.return_position));
-        before.truncate(MAX_PRECEDING_SHOWN);
+        let others = (0..views.len()).filter(|i| *i != failing);
+        let has_ended = |i: &usize| bar_end(&views[*i]).is_some_and(|end| end < call);
+        let (mut context, concurrent): (Vec<usize>, Vec<usize>) =
+            others.clone().filter(is_near).partition(has_ended);
+        context.sort_by_key(|i| std::cmp::Reverse(views[*i].return_position));
+        context.truncate(MAX_PRECEDING_SHOWN);
         // The concurrent operations invoked last are the most informative.
-        let more =
-            concurrent.drain(..concurrent.len().saturating_sub(MAX_CONCURRENT_SHOWN)).count();
-        let shown = before
-            .into_iter()
-            .chain(concurrent)
-            .chain(others.filter(named).take(MAX_CONCURRENT_SHOWN));
-        let bar = |view: &OpView<'_>| Bar {
+        context.extend(concurrent.iter().rev().take(MAX_CONCURRENT_SHOWN));
+        context.extend(others.filter(is_named).take(MAX_CONCURRENT_SHOWN));
+        context.push(failing);
+        context.sort_unstable();
+        let mut more = concurrent.len().saturating_sub(MAX_CONCURRENT_SHOWN);
+        if needs_proof {
+            let proof = models::prove_violation(self, views, failing, &context)?;
+            more = proof.count_omitted(concurrent);
+            context = proof.shown.into_iter().collect();
+        }
+        Ok((context.into_iter().map(|i| views[i]).collect(), more))
+    }
+
+    fn bar(&self, view: &OpView<'_>, shown: &[OpView<'_>], finding: &Finding) -> Bar {
+        let mut label = match view.key.filter(|_| self.has_range_reads) {
+            Some(key) => format!("{}: {}", abbreviated_edn(key), view.label()),
+            None => view.label(),
+        };
+        // The diagram cannot show the order of operations that overlap.
+        if let Some(index) = view.op.predecessor_index
+            && let Some(earlier) = shown.iter().find(|other| other.op.jepsen_index == Some(index))
+            && earlier.latest_effect_position() > view.op.invoke_position
+        {
+            label += &format!(" (after {index})");
+        }
+        Bar {
             process: escape_and_truncate(&view.op.process, 16),
             id: view.op.display_id(),
-            label: match view.key.filter(|_| self.has_range_reads) {
-                Some(key) => {
-                    escape_and_truncate(&format!("{}: {}", abbreviated_edn(key), view.label()), 90)
-                }
-                None => escape_and_truncate(&view.label(), 90),
-            },
+            label: escape_and_truncate(&label, 90),
             call: view.op.invoke_position,
-            end: end(view),
-            failing: view.op_index == failing.op_index,
-        };
-        let mut bars: Vec<Bar> = shown.chain([failing]).map(bar).collect();
-        bars.sort_by_key(|bar| bar.call);
-        (bars, more)
+            end: bar_end(view),
+            failing: view.op_index == finding.op_index,
+        }
     }
+}
+
+fn bar_end(view: &OpView<'_>) -> Option<i64> {
+    view.return_position.filter(|_| view.status != Status::Unknown)
 }

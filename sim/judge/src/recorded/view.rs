@@ -28,6 +28,8 @@ pub(crate) struct OpView<'a> {
     pub output: Option<&'a Datum>,
     pub return_position: Option<i64>,
     pub status: Status,
+    /// Whether it counts as a write that does not depend on what it found; see `crate::proof`.
+    pub is_effect_only: bool,
 }
 
 impl<'a> OpView<'a> {
@@ -52,6 +54,7 @@ impl<'a> OpView<'a> {
             output,
             return_position,
             status,
+            is_effect_only: false,
         };
         if let Some((key, input)) = as_pair(&op.input).filter(|_| tupled && !view.is_range_read()) {
             (view.key, view.input) = (Some(key), input);
@@ -154,6 +157,8 @@ pub(crate) enum WriteStatus {
 #[derive(Debug, Default)]
 pub(crate) struct ConsistencyOutcome {
     pub findings: Vec<Finding>,
+    /// Whether the caller needs only to know if there are findings.
+    pub skips_details: bool,
     /// Whether the search budget was exhausted.
     pub budget_exhausted: bool,
     /// Whether part of the history could not be checked.

@@ -9,6 +9,7 @@ mod evidence;
 mod models;
 mod orders;
 mod program_order;
+mod proofs;
 mod random;
 mod shorthand;
 mod stale;

@@ -97,7 +97,7 @@ const RANGE_KV_SPEC: SequentialSpec = SequentialSpec {
     },
 };
 
-const MODEL_SPECS: [(Model, SequentialSpec); 7] = [
+pub(super) const MODEL_SPECS: [(Model, SequentialSpec); 7] = [
     (Model::Set, SET_SPEC),
     (Model::Counter, COUNTER_SPEC),
     (Model::Queue, QUEUE_SPEC),

@@ -104,7 +104,9 @@ fn render_operation_table(key: Option<&str>, bars: &[Bar], more: usize) -> Strin
         key.map_or(String::new(), |key| format!("  key {}\n", truncate_and_sanitize(key, 80)));
     text.push_str(&render_table(bars.iter().map(row).collect(), 2, None));
     if more > 0 {
-        text.push_str(&format!("  and {more} more overlapping the failing operation\n"));
+        text.push_str(&format!(
+            "  and {more} more that overlap the failing operation or lead up to it\n"
+        ));
     }
     text
 }
@@ -137,8 +139,7 @@ mod tests {
     #[test]
     fn stale_read_is_shown_with_the_expected_value() {
         let (json_line, details) = judge_to_json_and_details(STALE_READ_HISTORY);
-        let expected =
-            r#"{"anomalies":[],"id":"stale","op":"b","prefix_events":4,"verdict":"violated"}"#;
+        let expected = r#"{"anomalies":[],"id":"stale","op":"b","operations":["a","b"],"prefix_events":4,"verdict":"violated"}"#;
         assert_eq!(json_line.trim_end(), expected);
         assert!(details.contains("!  2..3  2  b  read -> 1"), "{details}");
         assert!(details.contains("expected: read -> 2"), "{details}");

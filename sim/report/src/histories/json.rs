@@ -1,7 +1,7 @@
 //! The verdict on a history as JSON. The ids of histories and operations are whatever JSON the
 //! input has.
 
-use judge::kafka;
+use judge::{HistoryOps, explaining_ops, kafka};
 use kernel::histories::HistoryCheckOutcome;
 use serde::Serialize;
 use serde_json::Value;
@@ -13,6 +13,9 @@ struct VerdictJson<'a> {
     prefix_events: Option<usize>,
     op: Option<&'a Value>,
     anomalies: Vec<&'a str>,
+    /// The ids of the operations that the text output shows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    operations: Vec<&'a Value>,
     #[serde(flatten)]
     details: Option<VerdictDetailsJson<'a>>,
 }
@@ -34,6 +37,13 @@ pub fn render_verdict_json(event: HistoryCheckOutcome<'_>) -> String {
             prefix_events: judgement.prefix_events,
             op: judgement.op.as_ref(),
             anomalies: kafka::anomaly_types(&judgement.anomalies),
+            operations: match (&history.content, &judgement.failure) {
+                (HistoryOps::Parts(parts), Some(failure)) => {
+                    let (ops, _) = explaining_ops(&parts[failure.part], failure);
+                    ops.into_iter().map(|op| &op.id).collect()
+                }
+                _ => Vec::new(),
+            },
             details: None,
         },
         HistoryCheckOutcome::GeneralVerdict(id, report) => {
@@ -44,6 +54,7 @@ pub fn render_verdict_json(event: HistoryCheckOutcome<'_>) -> String {
                 prefix_events: violation.map(|v| v.prefix_events),
                 op: violation.map(|v| &v.op),
                 anomalies: violation.map_or_else(Vec::new, |v| v.anomalies.clone()),
+                operations: violation.iter().flat_map(|v| &v.around_ids).collect(),
                 details: Some(VerdictDetailsJson {
                     model: report.model.as_str(),
                     line: violation.and_then(|v| v.line),

@@ -21,6 +21,7 @@ pub(super) fn check_multi_register(
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         let step = |step: txn::MicroOp<'_>| match (step.is_write, step.value) {
             (true, value) => Some(ModelStep::Put(step.key.clone(), value.clone())),
+            (false, _) if view.is_effect_only => None,
             (false, Datum::Absent) if history.options.nil_reads_any => None,
             (false, value) => Some(ModelStep::ExpectEqual(step.key.clone(), value.clone())),
         };

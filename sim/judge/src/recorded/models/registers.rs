@@ -37,6 +37,10 @@ pub(super) fn check_register(
             outcome.budget_exhausted = true;
             return Ok(());
         }
+        SearchResult::NotLinearizable { .. } if outcome.skips_details => {
+            outcome.add_finding(views[0].make_finding("", String::new()));
+            return Ok(());
+        }
         SearchResult::NotLinearizable { linearizable_until } => linearizable_until,
     };
     let (op, at) =
@@ -88,11 +92,15 @@ pub(super) fn to_register_op(
         "cas" => {
             let (old, new) = as_pair(view.input)
                 .ok_or_else(|| view.op.invalid_op_error("a cas must take [old new]"))?;
+            if view.is_effect_only {
+                return Ok(view.as_op(Action::Write(new.clone())));
+            }
             let compared = view.status == Status::Fail && history.options.failed_cas_compared;
             let done = !compared && view.output != Some(&Datum::Bool(false));
             let op = view.as_op(Action::Cas(old.clone(), new.clone(), Some(done)));
             return Ok(if compared { Op { status: Status::Ok, ..op } } else { op });
         }
+        f if view.is_effect_only => Action::Write(Datum::Bool(f == "acquire")),
         f => Action::Cas(Datum::Bool(f == "release"), Datum::Bool(f == "acquire"), Some(true)),
     };
     Ok(view.as_op(action))
