@@ -16,26 +16,39 @@
 //! and process faults. The client runs the same way: it is the test binary, re-executed. The
 //! simulator is a separate binary. It is built once from this package, unless the `WAVETANK`
 //! environment variable gives the path of an existing one.
+//!
+//! Each run of the client therefore repeats the test up to [`Storm::run`], on a simulated host,
+//! without the test's environment variables, and skipping its other storms. That code must reach
+//! the same storm with the same settings, or the storm fails.
 
 #[path = "storm/client.rs"]
 mod client;
+#[path = "storm/replay.rs"]
+mod replay;
+#[path = "storm/runtime.rs"]
+mod runtime;
 
 use std::fmt::Debug;
 use std::future::Future;
 use std::io::Write;
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, Location};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 pub use client::{Client, Operation};
+use replay::{Role, StormInTest};
 
-/// The environment variable that gives a re-executed test its role: `client` or `host`.
-const ROLE_ENV_VAR: &str = "WAVETANK_ROLE";
 const HOSTS_ENV_VAR: &str = "WAVETANK_HOSTS";
 /// The maximum number of report lines in a failing test's panic message.
 const REPORT_LINES_MAX: usize = 40;
+/// The first line of the panic message of a storm that ran and failed.
+const FAILURE_HEADLINE: &str = "storm test failed";
+/// The options of `wavetank storm` that configure the program. Others, such as `--jobs`, may depend
+/// on environment variables, which a re-executed test does not have.
+const PROGRAM_OPTIONS: [&str; 3] = ["--env", "--others", "--set"];
 
 /// Placeholders for a host's identity, for use in [`Storm::args`]. The simulator expands them on
 /// each host, so they can be embedded in arguments but not parsed or computed with.
@@ -87,7 +100,7 @@ type ClientFn = Box<dyn Fn(Client) -> Pin<Box<dyn Future<Output = Option<String>
 
 enum ProgramUnderTest {
     Program(PathBuf),
-    MainFunction(Box<dyn Fn()>),
+    MainFunction(Box<dyn Fn() + Send>),
 }
 
 /// A builder for a test that runs your program under injected faults.
@@ -96,6 +109,8 @@ pub struct Storm {
     program_args: Vec<String>,
     host_count: u64,
     client_fn: Option<ClientFn>,
+    /// Where the test called `of` and `client`.
+    closure_sites: Vec<&'static Location<'static>>,
     seeds: Range<u64>,
     simulator_args: Vec<String>,
 }
@@ -108,10 +123,10 @@ impl Storm {
 
     /// Creates a storm that tests a `main` function, such as `shop::main`. The function takes no
     /// arguments, and should store its data under `/data`.
+    #[track_caller]
     pub fn of<T: 'static>(main: fn() -> T) -> Storm {
-        Storm::with_program_under_test(ProgramUnderTest::MainFunction(Box::new(move || {
-            drop(main())
-        })))
+        let main = ProgramUnderTest::MainFunction(Box::new(move || drop(main())));
+        Storm { closure_sites: vec![Location::caller()], ..Storm::with_program_under_test(main) }
     }
 
     fn with_program_under_test(program_under_test: ProgramUnderTest) -> Storm {
@@ -120,6 +135,7 @@ impl Storm {
             program_args: Vec::new(),
             host_count: 1,
             client_fn: None,
+            closure_sites: Vec::new(),
             seeds: 0..20,
             simulator_args: Vec::new(),
         }
@@ -141,9 +157,10 @@ impl Storm {
         Storm { program_args: args(host).into_iter().map(Into::into).collect(), ..self }
     }
 
-    /// Sets the client. It runs repeatedly while faults are injected, and once more after they are
-    /// healed; that last run must succeed. It runs on tokio and may use any library.
-    pub fn client<F>(self, work: impl Fn(Client) -> F + 'static) -> Storm
+    /// Sets the client. It runs repeatedly while faults are injected, and again after they are
+    /// healed, when it must succeed. It runs on tokio and may use any library.
+    #[track_caller]
+    pub fn client<F>(mut self, work: impl Fn(Client) -> F + 'static) -> Storm
     where
         F: Future + 'static,
         F::Output: ClientReturnValue,
@@ -153,6 +170,7 @@ impl Storm {
             Box::pin(async move { work.await.failure() })
                 as Pin<Box<dyn Future<Output = Option<String>>>>
         };
+        self.closure_sites.push(Location::caller());
         Storm { client_fn: Some(Box::new(work)), ..self }
     }
 
@@ -177,51 +195,55 @@ impl Storm {
     ///
     /// # Panics
     /// Panics if a seed fails. The message includes the seed, the failure, and a command that shows
-    /// the details.
+    /// the details. Also panics if the client could not be run, except under `#[should_panic]`,
+    /// where it prints the cause and returns, so that the test fails.
     #[track_caller]
     pub fn run(self) {
-        match std::env::var(ROLE_ENV_VAR).as_deref() {
-            Ok("client") => self.run_as_client(),
-            Ok("host") => match self.program_under_test {
-                ProgramUnderTest::MainFunction(main) => {
-                    main();
-                    std::process::exit(0)
-                }
-                ProgramUnderTest::Program(_) => std::process::exit(127),
-            },
-            _ => self.run_simulator(),
+        let Some(test) = replay::current_test_name() else {
+            panic!(
+                "the storm could not run: its client re-executes the test, whose name is unknown \
+                 on this thread; call `Storm::run` on the test's own thread"
+            );
+        };
+        let storm = StormInTest::start(test, self.fingerprint());
+        match Role::of_process() {
+            None => self.run_simulator(&storm),
+            Some(role) if storm.is_wanted() => self.run_in_role(role),
+            Some(_) => storm.skip(),
         }
     }
 
-    fn run_as_client(self) -> ! {
+    fn fingerprint(&self) -> u64 {
+        let host_count = self.host_count.to_string();
+        let options = self.simulator_args.windows(2);
+        let options = options.filter(|pair| PROGRAM_OPTIONS.contains(&pair[0].as_str())).flatten();
+        let settings = self.program_args.iter().chain(options).chain([&host_count]);
+        replay::fingerprint(&self.closure_sites, settings.map(String::as_str))
+    }
+
+    /// Runs the client or the program in a re-executed test, and exits.
+    fn run_in_role(self, role: Role) -> ! {
         // End the line that the test harness has started.
         println!();
-        let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.expect("failed to build a tokio runtime on the simulated host");
-        let work = self.client_fn.expect("the client role requires `Storm::client`");
-        let failure = runtime.block_on(work(Client::from_env()));
-        if let Some(why) = &failure {
-            println!("{why}");
-        }
-        std::process::exit(i32::from(failure.is_some()))
-    }
-
-    /// Returns the command that re-executes this test in the given role.
-    fn reexec_command(role: &str, test: &str) -> Vec<String> {
-        let exe = std::env::current_exe().expect("failed to find the test binary");
-        let prefix = [
-            "env",
-            &format!("{ROLE_ENV_VAR}={role}"),
-            &format!("{HOSTS_ENV_VAR}={{hosts}}"),
-            &exe.display().to_string(),
-        ];
-        let flags = [test, "--exact", "--nocapture", "--test-threads=1"];
-        prefix.into_iter().chain(flags).map(str::to_string).collect()
+        let run = || match (role, self.program_under_test) {
+            (Role::Client, _) => {
+                let work = self.client_fn.expect("the client role requires `Storm::client`");
+                replay::mark_reached();
+                let failure = runtime::block_on(|| work(Client::from_env()));
+                failure.inspect(|why| println!("{why}")).map_or(0, |_| 1)
+            }
+            (Role::Host, ProgramUnderTest::MainFunction(main)) => {
+                runtime::call_main(main);
+                0
+            }
+            (Role::Host, ProgramUnderTest::Program(_)) => 127,
+        };
+        // A panic must not reach the test, which may catch it or have `#[should_panic]`.
+        std::process::exit(std::panic::catch_unwind(AssertUnwindSafe(run)).unwrap_or(101))
     }
 
     #[track_caller]
-    fn run_simulator(self) {
-        let test = current_test_name();
+    fn run_simulator(self, storm: &StormInTest) {
         let args_are_valid = self.program_args.is_empty()
             || matches!(self.program_under_test, ProgramUnderTest::Program(_));
         assert!(
@@ -238,16 +260,20 @@ impl Storm {
             target_dir.map_or_else(std::env::temp_dir, Path::to_path_buf).join("storms");
         std::fs::create_dir_all(&scenario_dir)
             .expect("failed to create the directory for the scenario");
-        command.arg("--save").arg(scenario_dir.join(format!("{}.toml", test.replace("::", "."))));
+        let mut name = storm.test.replace("::", ".");
+        if storm.position > 0 {
+            name += &format!("-{}", storm.position + 1);
+        }
+        command.arg("--save").arg(scenario_dir.join(format!("{name}.toml")));
         if self.client_fn.is_some() {
             let client_args: Vec<String> =
-                Storm::reexec_command("client", &test).iter().map(|arg| shell_quote(arg)).collect();
+                storm.command(Role::Client).iter().map(|arg| shell_quote(arg)).collect();
             command.args(["--client", &client_args.join(" ")]);
         }
         command.args(&self.simulator_args).arg("--");
         match &self.program_under_test {
             ProgramUnderTest::Program(path) => command.arg(path),
-            ProgramUnderTest::MainFunction(_) => command.args(Storm::reexec_command("host", &test)),
+            ProgramUnderTest::MainFunction(_) => command.args(storm.command(Role::Host)),
         };
         let output = command
             .args(&self.program_args)
@@ -269,23 +295,25 @@ impl Storm {
         let is_command = |line: &&&str| commands.iter().any(|command| line.starts_with(command));
         text.extend(lines.iter().skip(report + REPORT_LINES_MAX).filter(is_command));
         text.extend(errors.lines().filter(|line| line.starts_with("error")));
-        panic!("storm test failed\n{}\n", text.join("\n"));
-    }
-}
-
-/// Returns the name of the current test: the thread's name or, on the main thread, the test filter
-/// argument.
-fn current_test_name() -> String {
-    match std::thread::current().name() {
-        Some(name) if name != "main" => name.to_string(),
-        _ => {
-            let args: Vec<String> = std::env::args().collect();
-            let filter = args.iter().skip(1).find(|arg| !arg.starts_with('-'));
-            filter.cloned().expect(
-                "cannot determine the test's name; run a single test by name, or omit \
-                 --test-threads=1",
-            )
+        let text = text.join("\n");
+        // The test harness prints its summary only if the test has returned.
+        let is_not_reached = |line: &&str| {
+            line.ends_with(replay::NOT_REACHED_TEXT) || line.contains("test result: ok.")
+        };
+        if lines.iter().any(is_not_reached) {
+            let message = format!(
+                "the storm could not run: the test `{}` was re-executed on a simulated host, and \
+                 did not reach this storm. The code before `Storm::run` must work there, on the \
+                 test's own thread, and give the same settings without the test's environment \
+                 variables.\n{text}\n",
+                storm.test
+            );
+            // With `#[should_panic]`, a test fails by not panicking.
+            assert!(replay::is_panic_expected(), "{message}");
+            return eprintln!("{message}");
         }
+        storm.record_failure();
+        panic!("{FAILURE_HEADLINE}\n{text}\n");
     }
 }
 

@@ -68,6 +68,7 @@ mod seeds;
 mod shrink;
 mod shrink_programs;
 mod stored;
+mod storm_api;
 mod structure;
 mod study;
 #[allow(dead_code)]
