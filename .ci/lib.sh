@@ -4,9 +4,13 @@
 
 ci_dir=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 
-# The release whose public API must keep compiling.
+# The releases, oldest first. A release is named by the first seven characters of its commit.
 # shellcheck disable=SC2034  # used by the scripts that source this file
-release_commit=f94f6b12bab7dc66edc0b58a3c35f3ae8ab6cad7
+releases=(
+    b5ddb177db75956f471a7389d46a95aada6059b0
+    f94f6b12bab7dc66edc0b58a3c35f3ae8ab6cad7
+    fc6327efefe4749f791b0faf1461f7fafbd122ea
+)
 
 # fail MESSAGE: prints MESSAGE and exits with 1.
 fail() {

@@ -1,5 +1,5 @@
-//! Uses every public item of the release, so it compiles only while the workspace stays compatible
-//! with that release. `.ci/api` type-checks it; nothing builds or runs it.
+//! Uses every public item of the releases, so it compiles only while the workspace stays compatible
+//! with them. `.ci/api` type-checks it; nothing builds or runs it.
 
 // Deprecating a released item is compatible, and nothing here is ever called.
 #![allow(warnings, clippy::all)]
