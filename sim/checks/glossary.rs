@@ -401,6 +401,41 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     ("log_flushes_min", "The lowest number of Raft log buffer flushes on one node."),
     ("log_flushes_max", "The highest number of Raft log buffer flushes on one node."),
+    (
+        "no_ack_cut_off",
+        "1 if the load ended during an outage, so that no_ack_max is a lower bound. That is so if \
+         no write requested after the last fault was acknowledged, or if clients were in their \
+         longest wait so far. It is also so if they had waited for 100 ms and ten median \
+         latencies, unless three earlier waits were as long.",
+    ),
+    (
+        "writes_cut_off",
+        "Writes that were stalled when the load ended, by the rules of no_ack_cut_off. The latency \
+         metrics do not include them.",
+    ),
+    ("reads_cut_off", "Reads that were stalled when the load ended; see writes_cut_off."),
+    (
+        "no_leader_cut_off",
+        "1 if no_leader_max and no_leader_total are lower bounds: the run ended without a leader, \
+         or the end of the load healed a fault that was keeping the cluster without one or was \
+         stalling the leader's disk.",
+    ),
+    (
+        "lease_gap_cut_off",
+        "1 if lease_gap_max and lease_gap_total are lower bounds: the faults were healed during a \
+         gap, or before any lease was extended after the last fault.",
+    ),
+    ("election_cut_off", "1 if the run ended during the election that election_won measures."),
+    (
+        "snapshot_cut_off",
+        "1 if the run ended during a snapshot that already exceeded snapshot_max.",
+    ),
+    ("recovery_cut_off", "1 if the run ended while a broker was restarting; see recovery_time."),
+    ("load_cut_off", "1 if a client did not finish loading its rows, so that it has no load_time."),
+    (
+        "checkpoint_cut_off",
+        "1 if the run ended during a checkpoint that already exceeded checkpoint_max.",
+    ),
     ("frames", "Messages sent between all hosts, including clients."),
     ("frame_bytes", "The total size of the messages sent between all hosts."),
     ("calls_unanswered", "Distinct unsupported syscalls that programs made."),

@@ -14,6 +14,7 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
@@ -25,7 +26,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
      be recorded in the metadata); spawns_per_second (task spawn rate of the busiest broker); \
      recovery_time (longest time from a restart to serving clients); recovery_batches (most \
      batches read during a restart); index_lock_busy (batches not indexed because the index was \
-     locked)",
+     locked); recovery_cut_off (only if the run ended during a restart)",
     make_without_argument::<BrokerMetrics>,
 );
 
@@ -121,6 +122,9 @@ impl BrokerMetrics {
             self.max_boot_batches_read
                 .map(|value| metric("recovery_batches", value, MetricUnit::Count)),
         );
+        if self.booting_brokers.values().any(|boot| !boot.is_first_boot) {
+            out.push(cut_off_metric("recovery_cut_off", true));
+        }
         out
     }
 }

@@ -1,6 +1,7 @@
 //! Building blocks for the checks of several subjects.
 
 pub(crate) mod counter;
+pub(crate) mod cut_off;
 pub(crate) mod entry;
 #[cfg(feature = "raft")]
 pub(crate) mod evidence;

@@ -8,15 +8,18 @@ use std::collections::BTreeMap;
 use grid::event::GridEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::node::termination_cause;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures the grid's page memory: checkpoints_min, checkpoints_max, log_flushes_min, \
      log_flushes_max (per node); checkpoint_pages_min, checkpoint_pages_max, checkpoint_max, \
      checkpoint_speed_min, checkpoint_speed_max (over all checkpoints); checkpoint_slowest_min, \
-     checkpoint_sync_share, page_replacements, throttlings",
+     checkpoint_sync_share, checkpoint_cut_off, page_replacements, throttlings",
     make_without_argument::<PageMemoryMetrics>,
 );
 
@@ -50,6 +53,8 @@ struct PageMemoryMetrics {
     checkpoints: Vec<FinishedCheckpoint>,
     page_replacement_starts: u64,
     throttlings: u64,
+    /// The start of the checkpoint in progress on each host.
+    checkpoint_started_at: BTreeMap<usize, Time>,
 }
 
 impl PageMemoryMetrics {
@@ -114,17 +119,30 @@ impl PageMemoryMetrics {
 }
 
 impl Check for PageMemoryMetrics {
-    hears!(GridEvent);
+    hears!(KernelEvent, GridEvent);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = observed.get() {
             self.record(observed.host, event);
         }
+        let has_finished = matches!(observed.get(), Some(GridEvent::CheckpointFinished { .. }));
+        if let Some(GridEvent::CheckpointStarted { .. }) = observed.get() {
+            self.checkpoint_started_at.insert(observed.host, observed.at);
+        } else if has_finished || termination_cause(observed).is_some() {
+            self.checkpoint_started_at.remove(&observed.host);
+        }
         Ok(())
     }
 
-    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
-        if self.nodes.is_empty() { Vec::new() } else { self.metrics() }
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
+        if self.nodes.is_empty() {
+            return Vec::new();
+        }
+        let longest = self.nodes.values().map(|node| node.longest_checkpoint).max().unwrap_or(0);
+        let is_cut_off = self.checkpoint_started_at.values().any(|at| view.now() - at > longest);
+        let mut out = self.metrics();
+        out.push(cut_off_metric("checkpoint_cut_off", is_cut_off));
+        out
     }
 }
 

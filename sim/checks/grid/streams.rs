@@ -10,6 +10,7 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::starts_phase;
 use crate::common::statistics::milli_rate_per_second;
@@ -17,7 +18,7 @@ use crate::common::statistics::milli_rate_per_second;
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures a streaming client: load_time, stream_time, rows_loaded, row_rate, \
      stream_in_flight_max, completions_cv, batches_failed, batches_repeated, rows_acked, \
-     rows_unacked",
+     rows_unacked, load_cut_off",
     make_without_argument::<StreamerMetrics>,
 );
 
@@ -107,6 +108,8 @@ impl StreamerMetrics {
                 milli_rate_per_second(rows, at - self.load_began_at),
                 MetricUnit::Rate,
             ));
+        } else {
+            out.push(cut_off_metric("load_cut_off", true));
         }
         out
     }

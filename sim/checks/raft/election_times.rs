@@ -19,13 +19,15 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::node::termination_cause;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures one election, from the first leader failure or else from the boot of all nodes: \
      election_won (until a stable leader is elected), election_heard (until its first follower), \
-     elections_split (terms in between without a winner)",
+     elections_split (terms in between without a winner), election_cut_off (only if the run \
+     ended first)",
     make_without_argument::<ElectionTimes>,
 );
 
@@ -155,7 +157,8 @@ impl Check for ElectionTimes {
             terms_without_winner: split,
         }) = self.result
         else {
-            return Vec::new();
+            let has_begun = self.has_leader_failed || !self.winner_by_term.is_empty();
+            return Vec::from_iter(has_begun.then(|| cut_off_metric("election_cut_off", true)));
         };
         let time = |name, value| Measure { name, value, unit: MetricUnit::Time };
         let heard = heard.map(|heard| time("election_heard", heard));

@@ -15,6 +15,10 @@
 //! candidate therefore does not end a leader's time by starting a term, but one that gets votes
 //! can. With several groups, each needs a leader.
 //!
+//! `no_leader_cut_off` is 1 if there is still no leader at the end, or if the end of the load
+//! healed a fault that was keeping the cluster without one. In a scenario with a `recovery`, the
+//! heal is part of what is measured.
+//!
 //! Programs report their roles through log patterns. If those capture no term, each campaign counts
 //! as a term, and so does each leader that did not campaign.
 
@@ -27,6 +31,7 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::{LAST_INSTANT_NS, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::node::termination_cause;
 use crate::raft::configs::MembershipTracker;
@@ -35,7 +40,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures elections: elections (terms started), reelections (those after the first leader), \
      needless_elections (reelections with no node down or paused and no link partitioned for the \
      preceding second), leader_changes, no_leader_total and no_leader_max (total and longest \
-     time without a leader, from the first leader to the end of the settle phase)",
+     time without a leader, from the first leader to the end of the settle phase), \
+     no_leader_cut_off (whether the end of the load or of the run interrupted such a time)",
     make_without_argument::<ElectionMetrics>,
 );
 
@@ -250,9 +256,14 @@ impl AbsenceTracker {
         self.open_since.is_some()
     }
 
+    /// Returns the length at time `at` of the gap in progress, or 0 if there is none.
+    pub(crate) fn open_for(&self, at: Time) -> Time {
+        self.open_since.map_or(0, |since| at - since)
+    }
+
     /// Returns the total and the longest gap up to time `at`, including one in progress.
     pub(crate) fn total_and_longest(&self, at: Time) -> (Time, Time) {
-        let open = self.open_since.map_or(0, |since| at - since);
+        let open = self.open_for(at);
         (self.total + open, self.longest.max(open))
     }
 }
@@ -320,6 +331,10 @@ struct ElectionMetrics {
     grace_period: ElectionGracePeriod,
     /// Whether there is no leader and the last one was lost during a failure.
     lost_leader_to_failure: bool,
+    /// The nodes that the end of the load booted while there was no leader.
+    boots_by_heal: usize,
+    /// Whether the end of the load shortened or prevented a time without a leader.
+    is_cut_off_by_heal: bool,
 }
 
 impl Default for ElectionMetrics {
@@ -333,6 +348,8 @@ impl Default for ElectionMetrics {
             leaderless_gaps: AbsenceTracker::default(),
             grace_period: ElectionGracePeriod::new(ElectionGracePeriod::DEFAULT_DURATION),
             lost_leader_to_failure: false,
+            boots_by_heal: 0,
+            is_cut_off_by_heal: false,
         }
     }
 }
@@ -345,6 +362,28 @@ impl ElectionMetrics {
         self.leaderless_gaps.update(at, has_leader);
         self.lost_leader_to_failure =
             !has_leader && if just_lost { disturbed } else { self.lost_leader_to_failure };
+    }
+
+    /// Processes an event that the end of the load caused by healing a fault.
+    fn on_heal(&mut self, observed: &ObservedEvent<'_>, view: &CheckView<'_>) {
+        let is_leaderless = self.leaderless_gaps.is_open();
+        self.is_cut_off_by_heal |= match observed.get() {
+            // The election after a crash takes its course, unless it needs the rebooted nodes.
+            Some(KernelEvent::Booted { .. }) if is_leaderless => {
+                self.boots_by_heal += 1;
+                2 * self.boots_by_heal >= view.node_count()
+            }
+            // A stalled leader still counts, but a longer stall might have deposed it.
+            Some(KernelEvent::DiskGoesOn { .. }) => {
+                is_leaderless || view.role(observed.host) == Some("leader")
+            }
+            Some(
+                KernelEvent::Resumed { .. }
+                | KernelEvent::LinkHealed { .. }
+                | KernelEvent::FaultOver { .. },
+            ) => is_leaderless,
+            _ => false,
+        };
     }
 
     fn count_transition(&mut self, transition: &LeadershipTransition, disturbed: bool) {
@@ -364,15 +403,20 @@ impl Check for ElectionMetrics {
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
         self.grace_period.restart_if_disturbed(observed);
+        let phases = view.phase_times();
+        let is_heal = phases.load_ended == phases.healed
+            && phases.healed.is_some_and(|at| observed.at - at <= LAST_INSTANT_NS);
+        if is_heal {
+            self.on_heal(observed, view);
+        }
         let Some(transition) = self.leadership.record(observed) else { return Ok(()) };
         let disturbed = view.is_any_node_unavailable()
             || self.grace_period.time_since_disturbance(observed.at).is_none();
         self.count_transition(&transition, disturbed || self.lost_leader_to_failure);
-        self.record_leader_presence(
-            observed.at,
-            self.leadership.all_led_groups_have_leader(view),
-            disturbed,
-        );
+        let has_leader = self.leadership.all_led_groups_have_leader(view);
+        // The heal can restore a leader before any event reports that its fault has ended.
+        self.is_cut_off_by_heal |= is_heal && has_leader && self.leaderless_gaps.is_open();
+        self.record_leader_presence(observed.at, has_leader, disturbed);
         Ok(())
     }
 
@@ -387,6 +431,10 @@ impl Check for ElectionMetrics {
             count("leader_changes", self.leader_changes),
             time("no_leader_total", total),
             time("no_leader_max", longest),
+            cut_off_metric(
+                "no_leader_cut_off",
+                self.is_cut_off_by_heal || self.leaderless_gaps.is_open(),
+            ),
         ]
     }
 }

@@ -3,7 +3,8 @@
 //! Leases are tracked in virtual time, as in `lease_exclusive`. Gaps count from the first lease to
 //! the start of the heal phase. `lease_gap_total` is their sum and `lease_gap_max` the longest,
 //! over all groups. `lease_reads` counts the reads served under a lease. A run without leases has
-//! none of these metrics.
+//! none of these metrics. `lease_gap_cut_off` is 1 if the heal phase starts during a gap, or before
+//! any lease was extended after the last fault.
 //!
 //! If a clock's drift changes between a lease's expiry and the next event of the run, the computed
 //! expiry is slightly off.
@@ -15,6 +16,7 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::{LAST_INSTANT_NS, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::starts_phase;
 use crate::raft::elections::AbsenceTracker;
@@ -24,7 +26,7 @@ use crate::raft::lease_exclusive::{LeaseTracker, ReportedLease, expiry_in_virtua
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures leases, if there are any: lease_gap_max and lease_gap_total (longest and total \
      time without a valid lease, from the first lease to the start of the heal phase), lease_reads \
-     (reads served under a lease)",
+     (reads served under a lease), lease_gap_cut_off (whether the heal phase interrupted a gap)",
     make_without_argument::<LeaseGapMetrics>,
 );
 
@@ -36,6 +38,11 @@ struct LeaseGapMetrics {
     lease_reads: u64,
     /// The longest and total gap, fixed at the start of the heal phase.
     longest_and_total_at_heal: Option<(Time, Time)>,
+    /// The latest expiry of any lease so far.
+    latest_expiry: Time,
+    /// The faults since a lease was last extended.
+    faults_since_extension: UnresolvedFaults,
+    is_cut_off: bool,
 }
 
 impl LeaseGapMetrics {
@@ -70,7 +77,12 @@ impl LeaseGapMetrics {
         else {
             return;
         };
-        let held = Self::last_expiry(&self.leases, group, end).is_some_and(|last| last > now);
+        let expiry = Self::last_expiry(&self.leases, group, end).unwrap_or(0);
+        if expiry > self.latest_expiry {
+            self.latest_expiry = expiry;
+            self.faults_since_extension.on_success(now);
+        }
+        let held = expiry > now;
         if held {
             self.gaps.entry(group).or_default();
         }
@@ -96,6 +108,7 @@ impl LeaseGapMetrics {
             metric("lease_gap_max", longest, MetricUnit::Time),
             metric("lease_gap_total", total, MetricUnit::Time),
             metric("lease_reads", self.lease_reads, MetricUnit::Count),
+            cut_off_metric("lease_gap_cut_off", self.is_cut_off),
         ]
     }
 }
@@ -114,8 +127,11 @@ impl Check for LeaseGapMetrics {
         }
         let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
         self.open_gaps_if_expired(observed.at, end);
+        self.faults_since_extension.observe(observed);
         self.record(observed.at, observed, end);
         if starts_phase(observed, "heal") {
+            self.is_cut_off = self.faults_since_extension.remain_at(observed.at)
+                || self.gaps.values().any(|gaps| gaps.open_for(observed.at) > LAST_INSTANT_NS);
             self.longest_and_total_at_heal = Some(self.longest_and_total(observed.at));
         }
         Ok(())
@@ -158,7 +174,7 @@ mod tests {
         ]);
         assert_eq!(check.longest_and_total(190), (30, 30 + 10));
         let values: Vec<u64> = check.metrics(190).iter().map(|m| m.value).collect();
-        assert_eq!(values, [30, 40, 0]);
+        assert_eq!(values, [30, 40, 0, 0]);
     }
 
     #[test]

@@ -8,14 +8,18 @@ use std::collections::BTreeMap;
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::node::termination_cause;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures snapshots: snapshots (local snapshots that became durable), snapshot_max (longest \
      time from start to durability), snapshots_installed (received from a peer), snapshot_1 to \
-     snapshot_5 (time to serialise a host's first to fifth snapshot)",
+     snapshot_5 (time to serialise a host's first to fifth snapshot), snapshot_cut_off \
+     (whether the run ended during its longest snapshot)",
     make_without_argument::<SnapshotMetrics>,
 );
 
@@ -32,6 +36,8 @@ struct SnapshotMetrics {
     nth_serialize_time_max: Vec<Time>,
     duration_max: Time,
     installed: u64,
+    /// The start of the snapshot in progress on each (group, host).
+    started_at: BTreeMap<(u32, usize), Time>,
 }
 
 impl SnapshotMetrics {
@@ -58,22 +64,36 @@ impl SnapshotMetrics {
 }
 
 impl Check for SnapshotMetrics {
-    hears!(RaftEvent; no entries);
+    hears!(KernelEvent, RaftEvent; no entries);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         if let Some(event) = observed.get() {
             self.record(observed.host, event);
+            let replica = (event.group(), observed.host);
+            match event {
+                RaftEvent::SnapshotStarted { .. } => {
+                    self.started_at.insert(replica, observed.at);
+                }
+                RaftEvent::SnapshotFinished { .. } | RaftEvent::SnapshotFailed { .. } => {
+                    self.started_at.remove(&replica);
+                }
+                _ => {}
+            }
+        } else if termination_cause(observed).is_some() {
+            self.started_at.retain(|(_, host), _| *host != observed.host);
         }
         Ok(())
     }
 
-    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+    fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
+        let is_cut_off = self.started_at.values().any(|at| view.now() - at > self.duration_max);
         let nth = NTH_SNAPSHOT_METRIC_NAMES.into_iter().zip(&self.nth_serialize_time_max);
         let nth = nth.map(|(name, value)| Measure { name, value: *value, unit: MetricUnit::Time });
         let all = [
             Measure { name: "snapshots", value: self.taken, unit: MetricUnit::Count },
             Measure { name: "snapshot_max", value: self.duration_max, unit: MetricUnit::Time },
             Measure { name: "snapshots_installed", value: self.installed, unit: MetricUnit::Count },
+            cut_off_metric("snapshot_cut_off", is_cut_off),
         ];
         all.into_iter().chain(nth).collect()
     }

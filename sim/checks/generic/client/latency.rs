@@ -15,6 +15,9 @@
 //! there is none, it runs to the end of the load phase, or to the last failure if no client tried
 //! again. Time without any demand does not count. A record counts as requested from the moment it
 //! is submitted to its producer.
+//!
+//! `no_ack_cut_off`, `writes_cut_off` and `reads_cut_off` report what the end of the load phase
+//! interrupted, by the rules of `common::cut_off`.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +26,7 @@ use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent}
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::registry::CheckDefinition;
 
+use crate::common::cut_off::{FinishedWaits, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
@@ -36,7 +40,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
      load); request_rate (operations completed per second, with any outcome); acks, failures, \
      unknowns, unfinished (operations by outcome); writes_failed (writes that failed or have an \
      unknown outcome); no_ack_max (longest time in which writes were requested and none was \
-     acknowledged)",
+     acknowledged); no_ack_cut_off, writes_cut_off, reads_cut_off (an outage and stalled \
+     operations that the end of the load interrupted)",
     make_without_argument::<LatencyMetrics>,
 );
 
@@ -71,6 +76,12 @@ struct LatencyMetrics {
     /// The number of writes among `failures` and `unknown_outcomes`.
     writes_failed_or_unknown: u64,
     outage: WriteOutageTracker,
+    write_waits: FinishedWaits,
+    read_waits: FinishedWaits,
+    /// The faults since the request of the last acknowledged write.
+    faults_since_write: UnresolvedFaults,
+    /// The faults since the request of the last successful read.
+    faults_since_read: UnresolvedFaults,
     load_began_at: Option<Time>,
     load_ended_at: Option<Time>,
 }
@@ -87,6 +98,7 @@ struct WriteOutageTracker {
     /// The time at which the last write completed, with any outcome.
     last_completed_at: Time,
     longest: Option<Time>,
+    finished: FinishedWaits,
 }
 
 impl WriteOutageTracker {
@@ -113,6 +125,7 @@ impl WriteOutageTracker {
         self.last_completed_at = at;
         if acknowledged {
             self.longest = self.longest_until(at);
+            self.finished.record(self.current_started_at.unwrap_or(at), at);
             self.current_started_at = self.has_pending_writes().then_some(at);
         }
     }
@@ -120,8 +133,13 @@ impl WriteOutageTracker {
     /// Returns the longest outage up to time `at`, including the current one, or `None` if no write
     /// was requested.
     fn longest_until(&self, at: Time) -> Option<Time> {
+        self.longest.max(self.current_until(at))
+    }
+
+    /// Returns the length of the current outage at time `at`, if there is one.
+    fn current_until(&self, at: Time) -> Option<Time> {
         let at = if self.has_pending_writes() { at } else { self.last_completed_at };
-        self.longest.max(self.current_started_at.map(|since| at.saturating_sub(since)))
+        self.current_started_at.map(|since| at.saturating_sub(since))
     }
 }
 
@@ -171,10 +189,14 @@ impl LatencyMetrics {
                 self.acked_ops += 1;
                 match invoked {
                     Some((Some(TimedOpKind::Write), invoked)) => {
-                        self.write_latencies.push(at - invoked)
+                        self.write_latencies.push(at - invoked);
+                        self.write_waits.record(invoked, at);
+                        self.faults_since_write.on_success(invoked);
                     }
                     Some((Some(TimedOpKind::Read), invoked)) => {
-                        self.read_latencies.push(at - invoked)
+                        self.read_latencies.push(at - invoked);
+                        self.read_waits.record(invoked, at);
+                        self.faults_since_read.on_success(invoked);
                     }
                     _ => {}
                 }
@@ -221,7 +243,34 @@ impl LatencyMetrics {
             value,
             unit: MetricUnit::Time,
         }));
+        let median = |name| out.iter().find(|m| m.name == name).map_or(0, |m| m.value);
+        let end = self.load_ended_at.unwrap_or(now);
+        let cut_off = self.cut_off_metrics(end, median("write_p50"), median("read_p50"));
+        out.extend(cut_off);
         out
+    }
+
+    /// Reports what was interrupted by the end of the load at time `end`.
+    fn cut_off_metrics(&self, end: Time, write_median: Time, read_median: Time) -> [Measure; 3] {
+        let is_unusual = |age| self.outage.finished.is_unusual(age, write_median);
+        let has_writes = self.outage.longest_until(end).is_some();
+        let is_in_outage = self.outage.current_until(end).is_some_and(is_unusual)
+            || (has_writes && self.faults_since_write.remain_at(end));
+        let ages = |wanted| {
+            let of_kind = self.in_flight.values().filter(move |(kind, _)| *kind == Some(wanted));
+            of_kind.map(|(_, invoked)| end.saturating_sub(*invoked))
+        };
+        let writes = ages(TimedOpKind::Write)
+            .filter(|age| is_in_outage || self.write_waits.is_unusual(*age, write_median));
+        let reads = ages(TimedOpKind::Read).filter(|age| {
+            self.faults_since_read.remain_at(end) || self.read_waits.is_unusual(*age, read_median)
+        });
+        let count = |name, value| Measure { name, value: value as u64, unit: MetricUnit::Count };
+        [
+            cut_off_metric("no_ack_cut_off", is_in_outage),
+            count("writes_cut_off", writes.count()),
+            count("reads_cut_off", reads.count()),
+        ]
     }
 }
 
@@ -247,6 +296,8 @@ impl Check for LatencyMetrics {
             None if starts_phase(observed, "load") => self.load_began_at = Some(observed.at),
             None if ends_load(observed, view) => self.load_ended_at = Some(observed.at),
             None => {
+                self.faults_since_write.observe(observed);
+                self.faults_since_read.observe(observed);
                 if let Some(count) = producer::submitted_record_count(observed) {
                     self.outage.on_records_queued(observed.at, count);
                 } else if let Some(count) = producer::dropped_record_count(observed) {
@@ -399,7 +450,7 @@ mod tests {
             ..LatencyMetrics::default()
         };
         check.outage.on_invoke(1);
-        assert_eq!(check.metrics(9).len(), 19);
+        assert_eq!(check.metrics(9).len(), 22);
         assert!(check.metrics(9).iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 }
