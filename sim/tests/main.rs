@@ -71,6 +71,8 @@ mod stored;
 mod storm_api;
 mod structure;
 mod study;
+mod study_cut_off;
+mod study_intervals;
 #[allow(dead_code)]
 #[path = "../main.rs"]
 mod tank;

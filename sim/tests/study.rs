@@ -31,7 +31,7 @@ fn successful_stdout(output: &Output) -> String {
 #[test]
 fn small_study_is_golden_in_all_formats() {
     let out = scratch_dir("study-golden");
-    let small = ["--seeds", "0..4", "--set", "heartbeat=25ms"];
+    let small = ["--seeds", "0..5", "--set", "heartbeat=25ms"];
     for (format_name, file) in
         [("human", "study.txt"), ("json", "study.json"), ("csv", "study.csv")]
     {
@@ -45,7 +45,7 @@ fn small_study_is_golden_in_all_formats() {
 
 #[test]
 fn json_output_has_the_documented_fields() {
-    let small = ["--seeds", "0..3", "--set", "heartbeat=25ms", "election_timeout=200ms..400ms"];
+    let small = ["--seeds", "0..5", "--set", "heartbeat=25ms", "election_timeout=200ms..400ms"];
     let output =
         study_command(&scratch_dir("study-json"), &[&small[..], &["--format", "json"]].concat());
     let object =
@@ -54,7 +54,7 @@ fn json_output_has_the_documented_fields() {
     assert_eq!(cells.len(), 1, "with every parameter set, there should be one cell");
     let cell = &cells[0];
     assert_eq!(cell["params"]["election_timeout"], "200ms..400ms");
-    assert_eq!((&cell["seeds"], &object["units"]["outage"]), (&3.into(), &"ms".into()));
+    assert_eq!((&cell["seeds"], &object["units"]["outage"]), (&5.into(), &"ms".into()));
     let outage = &cell["measures"]["outage"];
     for name in ["mean", "p10", "p50", "p90", "p99", "p999", "max"] {
         assert!(outage[name].as_f64().unwrap() > 0.0, "{name}: {object}");
@@ -249,7 +249,10 @@ fn failed_runs_are_listed_with_a_rerun_command() {
     assert_eq!(object["failed"], serde_json::json!([2, 2, 2, 2]));
     let csv = text("csv");
     let head: Vec<&str> = csv.lines().next().unwrap().split(',').collect();
-    assert!(head.ends_with(&["failed", "broken", "front", "recommended"]), "{head:?}");
+    assert!(
+        head.ends_with(&["failed", "broken", "front", "recommended", "lower_bound", "excluded"]),
+        "{head:?}"
+    );
     assert_eq!(csv.lines().count(), 1 + 4 * 3, "expected a line for each cell and column: {csv}");
 }
 

@@ -49,6 +49,23 @@ fn stall_to_survive_changes_the_recommendation_and_its_seed_shows_why() {
     assert_eq!(rerun["measures"]["leader_changes"].as_f64(), Some(1.0));
 }
 
+#[test]
+fn no_election_in_a_few_runs_is_not_reported_as_a_rate_of_zero() {
+    let (_, result) = run_tune("tune-zero", &["--for=etcd", "--seeds=0..20"]);
+    let best = &result["recommended"];
+    let number = |value: &Value| value.as_f64().unwrap_or_else(|| panic!("{best}"));
+    let monthly: f64 =
+        result["troubles"].as_array().unwrap().iter().map(|t| number(&t["per_month"])).sum();
+    // The Clopper-Pearson bound for 0 of 20 is 16.8%.
+    let share = number(&best["needless_per_month"]["ci"][1]) / monthly;
+    assert!((0.15..0.19).contains(&share), "{best}");
+    assert_eq!(best["calm_elections"], 0);
+    let expected =
+        number(&best["unseen_calm_per_month"]) * number(&best["calm_seconds"]) / 2_592_000.0;
+    assert!((expected - 3.0).abs() < 0.01, "the rule of three: {best}");
+    assert_eq!(result["moves"][0]["seeds"], 5);
+}
+
 /// All hosts pause for longer than any of the current timeouts, and in some seeds the leader is
 /// re-elected.
 #[test]

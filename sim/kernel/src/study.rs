@@ -19,7 +19,8 @@
 //! that end early through a safety violation, a panic, a limit or a worker crash are excluded from
 //! the statistics, and determine the exit code. A run that lacks its symptoms, does not recover in
 //! time or is vacuous still counts as a measurement, but may keep its cell from being recommended
-//! (`exclusion`). Nothing is recommended against a failure that no cell shows (`prevention`).
+//! (`exclusion`). So does a metric that the end of the run cut off (`lower_bounds`).
+//! Nothing is recommended against a failure that no cell shows (`prevention`).
 //!
 //! Not supported: adaptive designs.
 
@@ -31,6 +32,8 @@ mod definition;
 pub mod design;
 mod directory;
 mod exclusion;
+mod interval;
+mod lower_bounds;
 mod outcome;
 mod prevention;
 mod read;

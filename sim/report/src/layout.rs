@@ -160,7 +160,8 @@ fn part_to_html(part: &SectionPart) -> Html {
 /// Returns the sort key of a cell: its leading number, duration or size. `1s..2s` thus sorts after
 /// `300ms..600ms`.
 fn cell_sort_key(cell: &str) -> Option<f64> {
-    let first = cell.split("..").next()?.split(['[', '(', '%']).next()?.trim_matches([' ', '~']);
+    let first =
+        cell.split("..").next()?.split(['[', '(', '%']).next()?.trim_matches([' ', '~', '>', '=']);
     let time = || parse_duration(first).ok().map(|time| time.as_secs_f64());
     let size = || parse_size(first).ok().map(|size| size.0 as f64);
     first.parse().ok().filter(|n: &f64| n.is_finite()).or_else(time).or_else(size)

@@ -125,6 +125,9 @@ pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
     if let Some(path) = &args.report {
         report.build_html_layout().write_html(path)?;
     }
+    if args.format == StudyFormat::Csv {
+        result.warnings.iter().for_each(|warning| print_stderr(&format!("warning: {warning}\n")));
+    }
     print_stdout(&match args.format {
         StudyFormat::Human => report.render_text(ColourMode::for_stdout()),
         StudyFormat::Json => report.render_json(),

@@ -11,7 +11,8 @@
 //! (`price`) and benefit (`gain`) are relative to a baseline cell (`against`).
 //!
 //! All differences are paired by seed (`statistics`). The text states when a confidence interval
-//! contains 0, and when the recommended cell's mean meets a bound but its interval does not.
+//! contains 0, and when the recommended cell's mean meets a bound but its interval does not. A
+//! difference without an interval is reported only if it has the same sign in every seed.
 //!
 //! Not supported: correction for multiple comparisons. Each margin is that of a single comparison.
 
@@ -20,7 +21,10 @@ use std::collections::BTreeSet;
 use super::column::{choose_display_unit, format_significant};
 use super::definition::{Constraint, RecommendationRule, Study};
 use super::design::humanise_param_value;
-use super::statistics::{Estimate, SummaryStatistics, paired_mean_difference, percent_reduction};
+use super::statistics::{
+    Estimate, INTERVAL_SEEDS_MIN, SummaryStatistics, paired_mean_difference, percent_reduction,
+    unseen_percent_max,
+};
 use seed::check::MetricUnit;
 
 /// The measurements of one cell of a study.
@@ -122,6 +126,8 @@ pub(super) fn constraint_unit_error(
 pub(super) struct AdviceContext<'a> {
     /// For each cell, why it must not be recommended. Empty if all cells may be.
     pub exclusions: &'a [Option<String>],
+    /// For each cell, the columns that are only lower bounds. Empty if no cell has any.
+    pub lower_bounds: &'a [Vec<usize>],
     /// The failure that `recommend.prevents` names.
     pub failure: Option<&'a str>,
     /// The parameters that the text does not repeat.
@@ -131,6 +137,10 @@ pub(super) struct AdviceContext<'a> {
 impl AdviceContext<'_> {
     fn exclusion(&self, cell: usize) -> Option<&str> {
         self.exclusions.get(cell)?.as_deref()
+    }
+
+    fn is_lower_bound(&self, cell: usize, column: usize) -> bool {
+        self.lower_bounds.get(cell).is_some_and(|columns| columns.contains(&column))
     }
 }
 
@@ -267,17 +277,18 @@ impl StudyTable {
         let label = self.distinguishing_label(study, best, group, &recommend.by);
         let mut text = format!("{prefix}{label}.");
         if let Some(failure) = context.failure {
-            for sentence in self.describe_cost_and_residual_risk(study, recommend, failure, best) {
+            let price = recommend.price.filter(|price| !context.is_lower_bound(best, *price));
+            let rule = RecommendationRule { price, ..recommend.clone() };
+            for sentence in self.describe_cost_and_residual_risk(study, &rule, failure, best) {
                 text.push_str(&format!(" {sentence}"));
             }
         }
-        for caveat in self.marginal_constraint_notes(study, best) {
+        let described = recommend.gain.filter(|_| context.failure.is_some());
+        for caveat in self.marginal_constraint_notes(study, best, described) {
             text.push_str(&format!(" {caveat}"));
         }
         let others: Vec<usize> = ranked[1..].iter().map(|(_, cell)| *cell).collect();
-        let is_tied = |i: &usize| {
-            self.paired_difference(column, best, *i).is_some_and(|gap| gap.may_be_zero())
-        };
+        let is_tied = |i: &usize| self.may_be_equal(column, best, *i);
         let as_good: Vec<usize> = others.iter().copied().filter(is_tied).collect();
         if !as_good.is_empty() {
             text.push_str(&format!(
@@ -303,6 +314,15 @@ impl StudyTable {
         paired_mean_difference(&self.cells[from].paired_values(&self.cells[to], column))
     }
 
+    /// Whether the seeds fail to show that two cells differ in a column.
+    fn may_be_equal(&self, column: usize, from: usize, to: usize) -> bool {
+        let pairs = self.cells[from].paired_values(&self.cells[to], column);
+        match paired_mean_difference(&pairs) {
+            Some(gap) if gap.has_interval() => gap.may_be_zero(),
+            _ => !pairs.iter().all(|(a, b)| a < b) && !pairs.iter().all(|(a, b)| a > b),
+        }
+    }
+
     /// Describes the cells that do not differ significantly from the best, each with its difference
     /// unless that is zero.
     fn describe_ties(
@@ -317,7 +337,7 @@ impl StudyTable {
             let label = self.distinguishing_label(study, *cell, group, &recommend.by);
             match self
                 .paired_difference(column, best, *cell)
-                .filter(|gap| (gap.low, gap.high) != (0.0, 0.0))
+                .filter(|gap| gap.value != 0.0 || gap.has_interval())
             {
                 Some(gap) => {
                     format!(
@@ -362,17 +382,32 @@ impl StudyTable {
         "no cell meets the constraints".to_string()
     }
 
-    /// Describes each constraint that a cell's mean meets, but whose bound is inside the mean's
-    /// confidence interval.
-    fn marginal_constraint_notes(&self, study: &Study, cell: usize) -> Vec<String> {
+    /// Describes each constraint that a cell's mean meets, but that its confidence interval does not
+    /// confirm. The text already says how many runs meet the constraints on `described_column`.
+    fn marginal_constraint_notes(
+        &self,
+        study: &Study,
+        cell: usize,
+        described_column: Option<usize>,
+    ) -> Vec<String> {
         let caveat = |c: &Constraint| {
             let s = self.cells[cell].summaries[c.column].as_ref()?;
-            let [low, high] = s.ci;
-            if c.holds(low) && c.holds(high) {
-                return None;
+            let mut values = self.cells[cell].values[c.column].iter().flatten();
+            match s.interval() {
+                Some([low, high]) if c.holds(low) && c.holds(high) => return None,
+                None if values.all(|value| c.holds(*value)) => {
+                    return (described_column != Some(c.column)).then(|| {
+                        format!(
+                            "0 of its {} runs violate {}: a rate below {:.0}% (95% confidence).",
+                            s.seeds,
+                            c.text,
+                            unseen_percent_max(s.seeds)
+                        )
+                    });
+                }
+                _ => {}
             }
-            let mean = Estimate { value: s.mean, low, high, seeds: s.seeds };
-            let amount = self.format_estimate(study, c.column, mean, PlusSign::Omitted);
+            let amount = self.format_estimate(study, c.column, s.estimate(), PlusSign::Omitted);
             let name = study.columns[c.column].prose_name();
             Some(format!(
                 "There are too few seeds to confirm {}: the mean of {name} is {amount}.",
@@ -396,8 +431,13 @@ impl StudyTable {
         let Some(gap) = self.paired_difference(column, best, next) else {
             return format!("It cannot be compared with {label}, because no seed measured both.");
         };
-        let caveat =
-            if gap.has_interval() { "" } else { " (too few seeds for a confidence interval)" };
+        let caveat = if gap.has_interval() {
+            ""
+        } else if gap.seeds < INTERVAL_SEEDS_MIN {
+            " (too few seeds for a confidence interval)"
+        } else {
+            " in every seed"
+        };
         let gap = self.format_estimate(study, column, gap, PlusSign::Shown);
         format!("The next best, {label}, differs in {name} by {gap}{caveat}.")
     }
@@ -436,11 +476,20 @@ impl StudyTable {
             _ => self.format_params(study, best, &differ),
         };
         let mut parts = Vec::new();
-        if let Some(cost_column) = recommend.price {
-            parts.extend(self.describe_cost(study, cost_column, (from, best)));
+        let unknown_change = |column: usize| {
+            let name = study.columns[column].prose_name();
+            (context.is_lower_bound(from, column) || context.is_lower_bound(best, column))
+                .then(|| format!("has an unknown effect on {name}, which is only a lower bound"))
+        };
+        if let Some(price) = recommend.price {
+            parts.extend(
+                unknown_change(price).or_else(|| self.describe_cost(study, price, (from, best))),
+            );
         }
         if let Some(gain) = recommend.gain {
-            parts.extend(self.describe_benefit(study, gain, (from, best)));
+            parts.extend(
+                unknown_change(gain).or_else(|| self.describe_benefit(study, gain, (from, best))),
+            );
         }
         let broken = self.violated_constraints(study, from);
         let broken: Vec<&str> = broken.iter().map(|c| c.text.as_str()).collect();
@@ -462,9 +511,9 @@ impl StudyTable {
     ) -> Option<String> {
         let name = study.columns[column].prose_name();
         let gap = self.paired_difference(column, from, to)?;
-        Some(if gap.value == 0.0 && gap.may_be_zero() {
+        Some(if gap.value == 0.0 && !gap.has_interval() {
             format!("leaves {name} unchanged")
-        } else if gap.may_be_zero() {
+        } else if self.may_be_equal(column, from, to) {
             let change = self.format_estimate(study, column, gap, PlusSign::Shown);
             format!("does not change {name} significantly ({change})")
         } else if gap.value > 0.0 {
@@ -500,7 +549,7 @@ impl StudyTable {
             let [value, low, high] = [e.value, e.low, e.high].map(format_rounded_percent);
             if e.has_interval() { format!("{value}% [{low}, {high}]") } else { format!("{value}%") }
         };
-        Some(if reduction.may_be_zero() {
+        Some(if self.may_be_equal(column, from, to) {
             format!("does not change {name} significantly ({})", percent(reduction))
         } else if reduction.value > 0.0 {
             format!("reduces {name} by {}", percent(reduction))
@@ -516,7 +565,11 @@ impl StudyTable {
         e: Estimate,
         sign: PlusSign,
     ) -> String {
-        let greatest = [e.value, e.low, e.high].into_iter().map(f64::abs).fold(0.0, f64::max);
+        let greatest = [e.value, e.low, e.high]
+            .into_iter()
+            .filter(|v| v.is_finite())
+            .map(f64::abs)
+            .fold(0.0, f64::max);
         let (unit, scale) = choose_display_unit(&self.unit(study, column), greatest);
         let [value, low, high] = [e.value, e.low, e.high].map(|v| format_significant(v / scale));
         let plus = if sign == PlusSign::Shown && e.value > 0.0 { "+" } else { "" };

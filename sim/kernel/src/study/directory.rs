@@ -145,6 +145,8 @@ mod tests {
         let data = values.iter().map(|v| v.map(|(n, unit)| (n, MetricUnit::ALL[unit])));
         StudyRunRow {
             unfired_faults: Vec::new(),
+            late_faults: vec!["crash".to_string()],
+            cut_off_columns: vec![1],
             cell: "c0ffee".to_string(),
             seed,
             verdict: Verdict::Fail,

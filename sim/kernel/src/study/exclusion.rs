@@ -4,20 +4,68 @@
 //!
 //! A cell is excluded if one of its runs failed a check or ended early, or if more than a tenth of
 //! its runs were vacuous. It is also excluded if a kind of fault fired in none of its runs, or in
-//! noticeably fewer (a tenth of the seeds) than in another cell.
+//! noticeably fewer (a tenth of the seeds) than in another cell, or if noticeably more of its runs
+//! ended before a fault was due. Finally, it is excluded if a column that must be low is only a
+//! lower bound, even in a single run: nothing limits how much that run would add to the mean.
 
 use std::collections::BTreeSet;
 
 use seed::outcome::exit;
+use seed::scenario::Compare;
 
+use super::definition::Study;
 use super::row::StudyRunRow;
 
 /// Returns, for each cell's runs, why the cell is excluded, or `None` if it is not.
 pub(super) fn find_exclusions(runs_by_cell: &[Vec<&StudyRunRow>]) -> Vec<Option<String>> {
     let reason = |runs: &Vec<&StudyRunRow>| {
-        describe_failed_runs(runs).or_else(|| describe_unfired_fault(runs, runs_by_cell))
+        describe_failed_runs(runs)
+            .or_else(|| describe_unfired_fault(runs, runs_by_cell))
+            .or_else(|| describe_late_fault(runs, runs_by_cell))
     };
     runs_by_cell.iter().map(reason).collect()
+}
+
+/// Returns why a cell is excluded because of its columns that are lower bounds, if it is.
+pub(super) fn describe_deciding_lower_bound(study: &Study, columns: &[usize]) -> Option<String> {
+    let limits = study.constraints.iter().filter(|c| c.compare != Compare::AtLeast);
+    let objective = study.recommend.as_ref().map(|rule| rule.minimise);
+    let mut deciding = limits.map(|c| c.column).chain(objective).chain(study.minimise.clone());
+    let column = deciding.find(|column| columns.contains(column))?;
+    Some(format!("`{}` is only a lower bound", study.columns[column].name))
+}
+
+/// Returns a warning for each kind of fault that was due after the end of the load in some run.
+pub(super) fn warn_of_late_faults(runs_by_cell: &[Vec<&StudyRunRow>]) -> Vec<String> {
+    let runs: Vec<&StudyRunRow> = runs_by_cell.concat();
+    let kinds: BTreeSet<&String> = runs.iter().flat_map(|run| &run.late_faults).collect();
+    let warning = |kind: &String| {
+        format!(
+            "in {} of {} runs, a `{kind}` fault was due after the workload had ended, and did not \
+             fire; inject it earlier, or raise `duration` or the workload's `count`",
+            count_late(&runs, kind),
+            runs.len()
+        )
+    };
+    kinds.into_iter().map(warning).collect()
+}
+
+fn count_late(runs: &[&StudyRunRow], kind: &String) -> usize {
+    runs.iter().filter(|run| run.late_faults.contains(kind)).count()
+}
+
+/// Finds a late fault that [`describe_unfired_fault`] misses, because another of its kind fired.
+fn describe_late_fault(
+    runs: &[&StudyRunRow],
+    runs_by_cell: &[Vec<&StudyRunRow>],
+) -> Option<String> {
+    let kinds: BTreeSet<&String> = runs.iter().flat_map(|run| &run.late_faults).collect();
+    kinds.into_iter().find_map(|kind| {
+        let fewest = runs_by_cell.iter().map(|runs| count_late(runs, kind)).min()?;
+        (count_late(runs, kind) - fewest > runs.len() / 10).then(|| {
+            format!("the workload ended before a `{kind}` fault in more runs than in other cells")
+        })
+    })
 }
 
 fn describe_failed_runs(runs: &[&StudyRunRow]) -> Option<String> {
@@ -77,6 +125,13 @@ mod tests {
             exclusions(&[runs(2, vacuous), runs(3, vacuous), runs(1, stuck)]),
             ["", "runs were vacuous", "a run failed (liveness)"]
         );
+    }
+
+    #[test]
+    fn late_fault_excludes_only_the_cells_that_miss_it_more_often() {
+        let late = r#""verdict":"pass","class":"","late_faults":["crash"]"#;
+        let reasons = exclusions(&[8, 10, 11].map(|count| runs(count, late)));
+        assert_eq!(reasons.iter().map(String::is_empty).collect::<Vec<_>>(), [true, true, false]);
     }
 
     #[test]

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 use super::advice::{Advice, AdviceContext, StudyCell, StudyTable};
 use super::cells::LoadedStudy;
+use super::definition::Constraint;
 use super::directory::StudyStore;
-use super::exclusion::find_exclusions;
+use super::exclusion::{describe_deciding_lower_bound, find_exclusions, warn_of_late_faults};
+use super::interval::NO_INTERVAL;
 use super::row::StudyRunRow;
 use crate::error::worst_exit_code;
 
@@ -26,6 +29,13 @@ pub struct StudyResult {
     pub failures_by_kind: Vec<FailedRunGroup>,
     /// For each cell, why its runs cannot support a recommendation, or `None` if they can.
     pub exclusions: Vec<Option<String>>,
+    /// For each cell, the indices of the columns that the end of the load or of the run cut off in
+    /// some seed. Their statistics are lower bounds, and have no confidence interval.
+    pub lower_bounds: Vec<Vec<usize>>,
+    /// For each cell, the total virtual time of its runs' load phases.
+    pub load_time_per_cell: Vec<Duration>,
+    /// Reasons to doubt that the study measured what its author intended.
+    pub warnings: Vec<String>,
     /// The worst exit code of the runs that ended early, or 0.
     pub exit_code: i32,
     /// The name of this program, for commands that rerun a seed.
@@ -91,8 +101,26 @@ impl StudyResult {
         let runs_of = |key: &String| {
             seed_range.clone().filter_map(|seed| store.stored_result(key, seed)).collect()
         };
-        let exclusions = find_exclusions(&keys.iter().map(runs_of).collect::<Vec<_>>());
+        let runs_by_cell: Vec<Vec<&StudyRunRow>> = keys.iter().map(runs_of).collect();
+        let lower_bounds: Vec<_> = runs_by_cell.iter().map(|runs| cut_off_columns(runs)).collect();
+        let mut exclusions = find_exclusions(&runs_by_cell);
+        for (cell, columns) in lower_bounds.iter().enumerate() {
+            for column in columns {
+                if let Some(summary) = &mut table.cells[cell].summaries[*column] {
+                    summary.ci = NO_INTERVAL;
+                }
+            }
+            if exclusions[cell].is_none() {
+                exclusions[cell] = describe_deciding_lower_bound(&loaded_study.study, columns);
+            }
+        }
+        let load_time = |runs: &Vec<&StudyRunRow>| {
+            runs.iter().map(|run| Duration::from_nanos(run.load_ns)).sum()
+        };
         StudyResult {
+            lower_bounds,
+            load_time_per_cell: runs_by_cell.iter().map(load_time).collect(),
+            warnings: warn_of_late_faults(&runs_by_cell),
             loaded_study,
             exclusions,
             seed_range,
@@ -115,11 +143,49 @@ impl StudyResult {
         self.table.pareto_front_in(&self.loaded_study.study, &self.advice_context())
     }
 
+    /// Whether a cell's statistics for a column are only lower bounds.
+    pub fn is_lower_bound(&self, cell: usize, column: usize) -> bool {
+        self.lower_bounds[cell].contains(&column)
+    }
+
+    /// Like [`StudyTable::describe_where_bound_holds`], but omits the cells in which a lower bound
+    /// leaves open whether `bound` is met.
+    pub fn describe_where_bound_holds(&self, bound: &Constraint) -> String {
+        let mut table = self.table.clone();
+        let mut omitted = 0_usize;
+        for (index, cell) in table.cells.iter_mut().enumerate() {
+            let may_change =
+                |mean: f64| bound.holds(mean) != bound.holds(f64::INFINITY) || mean < bound.bound;
+            if self.is_lower_bound(index, bound.column)
+                && cell.mean(bound.column).is_none_or(may_change)
+            {
+                cell.summaries[bound.column] = None;
+                omitted += 1;
+            }
+        }
+        let text = table.describe_where_bound_holds(&self.loaded_study.study, bound);
+        if omitted == 0 {
+            return text;
+        }
+        format!(
+            "{text} It is unknown in {}, for which there is only a lower bound.",
+            host::human::count_with_noun(omitted, "cells")
+        )
+    }
+
     fn advice_context(&self) -> AdviceContext<'_> {
         AdviceContext {
             exclusions: &self.exclusions,
+            lower_bounds: &self.lower_bounds,
             failure: self.loaded_study.prevented_failure.as_deref(),
             fixed_inputs: self.loaded_study.fixed_inputs(),
         }
     }
+}
+
+/// Returns the columns that were cut off in any of the runs that count as measurements.
+fn cut_off_columns(runs: &[&StudyRunRow]) -> Vec<usize> {
+    let complete = runs.iter().filter(|run| run.ran_to_completion());
+    let columns: BTreeSet<usize> = complete.flat_map(|run| run.cut_off_columns.clone()).collect();
+    columns.into_iter().collect()
 }

@@ -7,7 +7,7 @@
 
 use super::advice::{PlusSign, StudyTable};
 use super::definition::{RecommendationRule, Study};
-use super::statistics::Estimate;
+use super::statistics::unseen_percent_max;
 
 impl StudyTable {
     /// If the failure occurs in no cell of `group`, returns the text that replaces the
@@ -61,7 +61,7 @@ impl StudyTable {
             match values().filter(|value| !limits().all(|c| c.holds(**value))).count() {
                 0 => format!(
                     "0 of its {runs} runs show {failure}: a rate below {:.0}% (95% confidence).",
-                    (100.0 * (1.0 - 0.05_f64.powf(1.0 / runs as f64))).ceil()
+                    unseen_percent_max(runs)
                 ),
                 count => format!("{count} of its {runs} runs still show {failure}."),
             }
@@ -71,8 +71,6 @@ impl StudyTable {
 
     fn format_mean(&self, study: &Study, cell: usize, column: usize) -> Option<String> {
         let summary = self.cells[cell].summaries[column].as_ref()?;
-        let [low, high] = summary.ci;
-        let mean = Estimate { value: summary.mean, low, high, seeds: summary.seeds };
-        Some(self.format_estimate(study, column, mean, PlusSign::Omitted))
+        Some(self.format_estimate(study, column, summary.estimate(), PlusSign::Omitted))
     }
 }

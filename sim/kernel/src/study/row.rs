@@ -3,10 +3,11 @@
 //! aggregates them after all runs have finished.
 
 use seed::check::MetricUnit;
-use seed::outcome::{FailureClass, Outcome, Verdict, exit};
+use seed::outcome::{FailureClass, NoEffectReason, Outcome, Verdict, exit};
 use serde::{Deserialize, Serialize};
 
 use super::column::{Column, RawMetric};
+use super::lower_bounds::is_lower_bound;
 
 /// The result of one run of a cell.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -23,6 +24,10 @@ pub struct StudyRunRow {
     pub data: Vec<Option<RawMetric>>,
     /// The kinds of fault that were planned but never fired.
     pub unfired_faults: Vec<String>,
+    /// The kind of each fault that was due after the load had ended.
+    pub late_faults: Vec<String>,
+    /// The indices of the columns that the end of the load or of the run cut off.
+    pub cut_off_columns: Vec<usize>,
 }
 
 /// A [`StudyRunRow`] in the format of the file.
@@ -38,6 +43,10 @@ struct StoredStudyRunRow {
     units: Vec<Option<String>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     unfired_faults: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    late_faults: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    cut_off_columns: Vec<usize>,
 }
 
 impl From<StudyRunRow> for StoredStudyRunRow {
@@ -52,6 +61,8 @@ impl From<StudyRunRow> for StoredStudyRunRow {
             units: data().map(|datum| Some(datum?.1.as_str().to_string())).collect(),
             cell: row.cell,
             unfired_faults: row.unfired_faults,
+            late_faults: row.late_faults,
+            cut_off_columns: row.cut_off_columns,
         }
     }
 }
@@ -61,6 +72,8 @@ impl StudyRunRow {
     pub fn of(cell: &str, outcome: &Outcome, columns: &[Column]) -> StudyRunRow {
         let datum = |column: &Column| outcome.measure(&column.word).map(|m| (m.value, m.unit));
         let unfired = outcome.faults.iter().filter(|tally| tally.drawn > 0 && tally.fired == 0);
+        let late = outcome.idle.iter().filter(|fault| fault.why == NoEffectReason::Late);
+        let is_cut_off = |index: &usize| is_lower_bound(outcome, &columns[*index].word);
         StudyRunRow {
             cell: cell.to_string(),
             seed: outcome.seed,
@@ -69,6 +82,8 @@ impl StudyRunRow {
             load_ns: outcome.load_ns,
             data: columns.iter().map(datum).collect(),
             unfired_faults: unfired.map(|tally| tally.kind.clone()).collect(),
+            late_faults: late.map(|fault| fault.kind.clone()).collect(),
+            cut_off_columns: (0..columns.len()).filter(is_cut_off).collect(),
         }
     }
 
@@ -82,6 +97,8 @@ impl StudyRunRow {
             load_ns: 0,
             data: Vec::new(),
             unfired_faults: Vec::new(),
+            late_faults: Vec::new(),
+            cut_off_columns: Vec::new(),
         }
     }
 
@@ -103,6 +120,8 @@ impl StudyRunRow {
             values,
             units,
             unfired_faults,
+            late_faults,
+            cut_off_columns,
         } = serde_json::from_str(text).ok()?;
         let class = FailureClass::ALL.iter().copied().find(|known| known.word() == class);
         let datum = |(value, unit): (Option<u64>, Option<String>)| {
@@ -110,7 +129,17 @@ impl StudyRunRow {
             Some((value?, MetricUnit::ALL.into_iter().find(|known| known.as_str() == unit)?))
         };
         let data = values.into_iter().zip(units).map(datum).collect();
-        Some(StudyRunRow { cell, seed, verdict, class, load_ns, data, unfired_faults })
+        Some(StudyRunRow {
+            cell,
+            seed,
+            verdict,
+            class,
+            load_ns,
+            data,
+            unfired_faults,
+            late_faults,
+            cut_off_columns,
+        })
     }
 
     /// The exit code of this run alone.

@@ -1,30 +1,20 @@
 //! Summary statistics over the seeds of a cell, and differences between two cells.
 //!
 //! Quantiles use the nearest-rank method: the p-quantile of n values is the value of rank ceil(p
-//! n). With 20 seeds, p99 and p999 are therefore the maximum. Confidence intervals are 95%
-//! percentile bootstrap intervals of the mean: the 25th and 975th smallest means of [`RESAMPLES`]
-//! resamples with replacement.
+//! n). With 20 seeds, p99 and p999 are therefore the maximum.
 //!
-//! All cells run the same seeds, and so see the same workload and jitter. Differences are therefore
-//! resampled in pairs: each sample is a seed with its values in both cells. The sampled indices
-//! depend only on the number of values and the number of the resample. An interval is thus a pure
-//! function of its values, and all cells are resampled identically.
+//! Means have 95% confidence intervals (`interval`). There is none for fewer than
+//! [`INTERVAL_SEEDS_MIN`] seeds, or if all seeds have the same value. The bounds are then infinite.
 //!
-//! Not supported: bias correction, and confidence intervals of quantiles. If all seeds have the
-//! same value, the bootstrap interval has zero width, however few seeds there are. Intervals of
-//! fewer than [`INTERVAL_SEEDS_MIN`] seeds are not shown.
+//! All cells run the same seeds, and so see the same workload and jitter. Cells are therefore
+//! compared by the differences between their values for each seed.
+//!
+//! Not supported: confidence intervals of quantiles.
 
 use host::statistics::quantile;
-use seed::draw::hash_pair;
 
-/// The minimum number of seeds for a confidence interval. With fewer, it would only be the range of
-/// the values.
-pub const INTERVAL_SEEDS_MIN: usize = 3;
-/// The number of bootstrap resamples per confidence interval.
-pub const RESAMPLES: u64 = 1_000;
-/// The maximum number of resamples in which a percentage may be undefined. With more, it gets no
-/// interval.
-const UNDEFINED_RESAMPLES_MAX: usize = 24;
+pub use super::interval::{INTERVAL_SEEDS_MIN, RESAMPLES};
+use super::interval::{NO_INTERVAL, bounded_interval, metric_interval, signed_interval};
 
 /// Summary statistics of a metric over the seeds of a cell, in the metric's unit.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,11 +35,11 @@ pub struct SummaryStatistics {
     pub p999: f64,
     /// The maximum.
     pub max: f64,
-    /// The 95% confidence interval of the mean.
+    /// The 95% confidence interval of the mean. Both bounds are infinite if there is none.
     pub ci: [f64; 2],
 }
 
-/// A point estimate and its 95% confidence interval.
+/// A point estimate and its 95% confidence interval. Both bounds are infinite if there is none.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {
     /// The point estimate, computed from all seeds.
@@ -68,9 +58,9 @@ impl Estimate {
         self.low <= 0.0 && self.high >= 0.0
     }
 
-    /// Returns whether there are enough seeds to show the confidence interval.
+    /// Returns whether there is a confidence interval.
     pub fn has_interval(&self) -> bool {
-        self.seeds >= INTERVAL_SEEDS_MIN
+        self.seeds >= INTERVAL_SEEDS_MIN && self.low.is_finite() && self.high.is_finite()
     }
 
     /// Returns the negated estimate.
@@ -88,17 +78,33 @@ impl Estimate {
 impl SummaryStatistics {
     /// Summarises `values`, one per seed. Returns `None` if there are none.
     pub fn of(values: &[f64]) -> Option<SummaryStatistics> {
+        SummaryStatistics::with_interval(values, metric_interval(values))
+    }
+
+    /// Summarises values that are known to lie between 0 and `limit` in every possible seed. Such a
+    /// mean always has a confidence interval, even if the values are few or all 0.
+    pub fn of_bounded(values: &[f64], limit: f64) -> Option<SummaryStatistics> {
+        SummaryStatistics::with_interval(values, bounded_interval(values, [0.0, limit]))
+    }
+
+    /// Returns the 95% confidence interval of the mean, if there is one.
+    pub fn interval(&self) -> Option<[f64; 2]> {
+        self.ci.iter().all(|bound| bound.is_finite()).then_some(self.ci)
+    }
+
+    /// Returns the mean with its confidence interval.
+    pub(super) fn estimate(&self) -> Estimate {
+        Estimate { value: self.mean, low: self.ci[0], high: self.ci[1], seeds: self.seeds }
+    }
+
+    fn with_interval(values: &[f64], ci: [f64; 2]) -> Option<SummaryStatistics> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let max = *sorted.last()?;
         let rank = |ppm| *quantile(&sorted, ppm).expect("values is not empty");
-        let means =
-            bootstrap(values.len(), |sampler| mean(values.len(), || values[sampler.next_index()]));
-        let ci = confidence_bounds(means);
-        let mut next = values.iter().copied();
         Some(SummaryStatistics {
             seeds: values.len(),
-            mean: mean(values.len(), || next.next().unwrap_or_default()),
+            mean: values.iter().sum::<f64>() / values.len() as f64,
             p10: rank(100_000),
             p50: rank(500_000),
             p90: rank(900_000),
@@ -113,80 +119,36 @@ impl SummaryStatistics {
 /// Estimates the mean paired difference, second minus first. Returns `None` if there are no pairs.
 pub fn paired_mean_difference(pairs: &[(f64, f64)]) -> Option<Estimate> {
     let differences: Vec<f64> = pairs.iter().map(|(a, b)| b - a).collect();
-    let SummaryStatistics { mean, ci: [low, high], seeds, .. } =
-        SummaryStatistics::of(&differences)?;
-    Some(Estimate { value: mean, low, high, seeds })
+    Some(SummaryStatistics::with_interval(&differences, signed_interval(&differences))?.estimate())
 }
 
 /// Estimates by how many percent the mean of the pairs' second values is below the mean of their
-/// first values. Returns `None` if the first values are all 0, or so rarely nonzero that too many
-/// resamples contain only zeros.
+/// first values. Returns `None` if the mean of the first values may be 0.
+///
+/// The interval covers every ratio between the interval of the paired difference and that of the
+/// first mean, so it is wider than necessary.
 pub fn percent_reduction(pairs: &[(f64, f64)]) -> Option<Estimate> {
-    let reduction = |a: f64, b: f64| (a > 0.0).then_some(100.0 * (1.0 - b / a));
-    let (a, b) = pairs.iter().fold((0.0, 0.0), |(a, b), pair| (a + pair.0, b + pair.1));
-    let value = reduction(a, b)?;
-    let n = pairs.len();
-    let reductions = bootstrap(n, |sampler| {
-        let mut a = 0.0;
-        let mut b = 0.0;
-        for _ in 0..n {
-            let pair = pairs[sampler.next_index()];
-            (a, b) = (a + pair.0, b + pair.1);
-        }
-        reduction(a, b)
-    });
-    let defined: Vec<f64> = reductions.into_iter().flatten().collect();
-    if defined.len() + UNDEFINED_RESAMPLES_MAX < RESAMPLES as usize {
+    let firsts: Vec<f64> = pairs.iter().map(|pair| pair.0).collect();
+    let baseline = SummaryStatistics::of(&firsts)?;
+    let [least, greatest] = baseline.interval().unwrap_or([baseline.mean; 2]);
+    if least <= 0.0 {
         return None;
     }
-    let [low, high] = confidence_bounds(defined);
-    Some(Estimate { value, low, high, seeds: n })
+    let fall = paired_mean_difference(pairs)?.negated();
+    let [low, high] = if fall.has_interval() {
+        let low = (fall.low / least).min(fall.low / greatest);
+        let high = (fall.high / least).max(fall.high / greatest);
+        [100.0 * low, 100.0 * high.min(1.0)]
+    } else {
+        NO_INTERVAL
+    };
+    Some(Estimate { value: 100.0 * (fall.value / baseline.mean), low, high, seeds: pairs.len() })
 }
 
-fn mean(n: usize, mut next: impl FnMut() -> f64) -> f64 {
-    let mut sum = 0.0;
-    for _ in 0..n {
-        sum += next();
-    }
-    sum / n as f64
-}
-
-/// Returns the 2.5th and 97.5th percentiles.
-fn confidence_bounds(mut resamples: Vec<f64>) -> [f64; 2] {
-    resamples.sort_by(f64::total_cmp);
-    [25_000, 975_000].map(|ppm| *quantile(&resamples, ppm).expect("resamples is not empty"))
-}
-
-/// Samples indices below `population_size` with replacement.
-struct IndexSampler {
-    rng_state: u64,
-    population_size: u64,
-}
-
-impl IndexSampler {
-    /// Returns the next index, using SplitMix64.
-    fn next_index(&mut self) -> usize {
-        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let bits = self.rng_state;
-        let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((u128::from(bits ^ (bits >> 31)) * u128::from(self.population_size)) >> 64) as usize
-    }
-}
-
-/// Computes a statistic for each resample of `n` values.
-fn bootstrap<T>(n: usize, mut statistic: impl FnMut(&mut IndexSampler) -> T) -> Vec<T> {
-    let n = n as u64;
-    let state = |number| hash_pair(hash_pair(0x626f_6f74, n), number);
-    (0..RESAMPLES)
-        .map(|number| statistic(&mut IndexSampler { rng_state: state(number), population_size: n }))
-        .collect()
-}
-
-/// Returns the indices of all resamples of `n` values, so that tests can recompute an interval.
-#[cfg(test)]
-pub fn resample_indices(n: usize) -> Vec<Vec<usize>> {
-    bootstrap(n, |sampler| (0..n).map(|_| sampler.next_index()).collect())
+/// Returns the 95% upper confidence bound on the percentage of runs with an event that occurred in
+/// none of `runs` runs.
+pub(super) fn unseen_percent_max(runs: usize) -> f64 {
+    (100.0 * (1.0 - 0.05_f64.powf(1.0 / runs as f64))).ceil()
 }
 
 // Released names.

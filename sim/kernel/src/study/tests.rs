@@ -1,6 +1,6 @@
 //! Tests of parsing, cell enumeration, aggregation and recommendations. Invalid files must be
 //! rejected with a location and the closest name. Statistics are compared with brute force over the
-//! same resamples, and confidence intervals are checked for coverage.
+//! same values. `sim/tests/study_intervals.rs` tests the coverage of confidence intervals.
 
 use proptest::prelude::*;
 
@@ -8,7 +8,7 @@ use super::Study;
 use super::advice::{StudyCell, StudyTable};
 use super::column::{Column, choose_display_unit, format_significant};
 use super::design::humanise_param_value;
-use super::statistics::{RESAMPLES, SummaryStatistics, paired_mean_difference, percent_reduction};
+use super::statistics::{SummaryStatistics, paired_mean_difference, percent_reduction};
 use seed::check::MetricUnit;
 use seed::doc::{Problem, TomlDoc};
 use seed::registry::Registry;
@@ -134,8 +134,8 @@ fn advice_reports_margin_cost_and_gain() {
     assert_eq!(
         advice[0].text,
         "payload 1 KB: wait 1-3 s. The next best, wait 150-300 ms, differs in needless by +9.50 /h \
-         [8.67, 10.3]. Going from wait 150-300 ms to 1-3 s changes outage by +160 ms [160, 160] \
-         and reduces needless by 95% [91, 98]."
+         [7.03, 12.0]. Going from wait 150-300 ms to 1-3 s changes outage by +160 ms \
+         and reduces needless by 95% [45, 100]."
     );
     assert_eq!(advice[1].cell, Some(2), "a constraint excludes the other");
     assert!(
@@ -230,7 +230,9 @@ fn advice_explains_why_no_cell_is_recommended() {
         advice_text(single_cell(Some(3_000.0), Some(1.0)))
             .ends_with(" no cell meets the constraints.")
     );
-    assert!(advice_text(single_cell(Some(1.0), Some(1.0))).ends_with(" the only cell."));
+    assert!(
+        advice_text(single_cell(Some(1.0), Some(1.0))).contains(" the only cell. 0 of its 1 runs")
+    );
 }
 
 #[test]
@@ -250,10 +252,10 @@ fn advice_warns_when_an_interval_crosses_a_bound() {
 }
 
 #[test]
-fn fewer_than_three_seeds_have_no_interval() {
+fn fewer_than_five_seeds_have_no_interval() {
     let study = parse_study(VALID_STUDY_TOML).unwrap();
     let values = [(100.0, 9.0), (160.0, 1.0), (100.0, 9.0), (160.0, 1.0)];
-    for seeds in [1, 2] {
+    for seeds in [1, 4] {
         let cells = study.cells(&[]).into_iter().zip(values);
         let cells = cells
             .map(|(p, (o, n))| StudyCell::of(p, vec![vec![Some(o); seeds], vec![Some(n); seeds]]));
@@ -311,23 +313,6 @@ fn brute_force_quantile(values: &[f64], ppm: usize) -> f64 {
     values.iter().filter(enough).copied().fold(f64::INFINITY, f64::min)
 }
 
-#[test]
-fn confidence_interval_has_about_95_percent_coverage() {
-    // For samples from a known population, about 95% of the intervals should contain the population
-    // mean.
-    let streams = seed::draw::RandomStreams::new(1);
-    let mut covered = 0;
-    for trial in 0..300 {
-        let mut rng = streams.stream("coverage", trial, 0);
-        let sample: Vec<f64> = (0..40).map(|_| rng.below(1_000) as f64).collect();
-        let [low, high] = SummaryStatistics::of(&sample).unwrap().ci;
-        covered += i32::from(low <= 499.5 && 499.5 <= high);
-    }
-    // The binomial standard deviation is 3.8, and percentile intervals of 40 values are slightly
-    // too narrow.
-    assert!((270..=294).contains(&covered), "{covered} of 300");
-}
-
 proptest! {
     #[test]
     fn summary_matches_brute_force(values in prop::collection::vec(0u32..50, 1..60)) {
@@ -341,26 +326,22 @@ proptest! {
         prop_assert_eq!(s.max, values.iter().copied().fold(0.0, f64::max));
         let [low, high] = s.ci;
         prop_assert!(low <= s.mean + 1e-9 && s.mean <= high + 1e-9);
-        // Recompute the interval naively from the same resamples.
-        let indices = super::statistics::resample_indices(values.len());
-        let sum = |r: &Vec<usize>| r.iter().map(|i| values[*i]).sum::<f64>();
-        let mut means: Vec<f64> = indices.iter().map(|r| sum(r) / values.len() as f64).collect();
-        prop_assert_eq!(means.len() as u64, RESAMPLES);
-        means.sort_by(f64::total_cmp);
-        prop_assert_eq!(s.ci, [means[24], means[974]]);
+        let reversed: Vec<f64> = values.iter().rev().copied().collect();
+        prop_assert_eq!(s.ci, SummaryStatistics::of(&reversed).unwrap().ci);
     }
 
     /// Noise that a seed adds to both cells does not widen the interval of their difference.
     #[test]
-    fn pairing_cancels_shared_noise(noise in prop::collection::vec(0u32..1_000, 2..40)) {
-        let pairs: Vec<(f64, f64)> =
-            noise.iter().map(|n| (f64::from(*n), f64::from(*n) + 7.0)).collect();
+    fn pairing_cancels_shared_noise(noise in prop::collection::vec(0u32..1_000, 6..40)) {
+        let pair = |(i, n): (u32, &u32)| (f64::from(*n), f64::from(n + 7 + i % 2));
+        let pairs: Vec<(f64, f64)> = (0..).zip(&noise).map(pair).collect();
         let gap = paired_mean_difference(&pairs).unwrap();
-        prop_assert_eq!((gap.value, gap.low, gap.high), (7.0, 7.0, 7.0));
+        prop_assert!(6.0 < gap.low && gap.high < 9.0, "{gap:?}");
         let half = |n: &u32| (f64::from(*n) + 1.0, (f64::from(*n) + 1.0) / 2.0);
         let halves: Vec<(f64, f64)> = noise.iter().map(half).collect();
-        let share = percent_reduction(&halves).unwrap();
-        prop_assert!([share.value, share.low, share.high].iter().all(|v| (v - 50.0).abs() < 1e-9));
+        if let Some(share) = percent_reduction(&halves) {
+            prop_assert!((share.value - 50.0).abs() < 1e-9 && share.low < 50.0 && share.high > 50.0);
+        }
     }
 
     #[test]

@@ -4,7 +4,6 @@ use kernel::study::HeatMapSpec;
 use kernel::study::advice::StudyCell;
 use kernel::study::column::format_significant;
 use kernel::study::design::humanise_param_value;
-use kernel::study::statistics::INTERVAL_SEEDS_MIN;
 
 use super::conclusions::StudyReport;
 use crate::chart::heat::{HeatMap, HeatMapPanel, HeatMapTile, TileHighlight};
@@ -27,11 +26,15 @@ impl StudyReport<'_> {
         let to_point = |(i, cell): (usize, &StudyCell)| {
             let [x, y] = [0, 1].map(|axis| {
                 let s = cell.summaries[columns[axis]].as_ref()?;
-                Some([s.mean, s.ci[0], s.ci[1]].map(|n| n / scales[axis].1))
+                let [low, high] = s.interval().unwrap_or([s.mean; 2]);
+                Some([s.mean, low, high].map(|n| n / scales[axis].1))
             });
             let labels = self.result.loaded_study.param_labels(&cell.params);
             let shown: Vec<&str> = self.table_params().iter().map(|p| &*labels[*p]).collect();
-            let label = shown.join(" ");
+            let mut label = shown.join(" ");
+            if columns.iter().any(|column| self.result.is_lower_bound(i, *column)) {
+                label.push_str(" (lower bound)");
+            }
             Some(PlotPoint { x_with_ci: x?, y_with_ci: y?, table_marks: self.cell_marks(i), label })
         };
         let points: Vec<PlotPoint> =
@@ -72,18 +75,17 @@ impl StudyReport<'_> {
                 self.violated_constraints[i].is_empty() && self.result.exclusions[i].is_none();
             let tile = HeatMapTile {
                 value_thousandths: summary.map(|s| (s.mean / scale * 1_000.0).round() as i64),
-                value_label: summary
-                    .map_or("-".to_string(), |s| format_significant(s.mean / scale)),
-                note: summary.filter(|s| s.seeds >= INTERVAL_SEEDS_MIN).map_or(
-                    String::new(),
-                    |s| {
-                        format!(
-                            "[{}, {}]",
-                            format_significant(s.ci[0] / scale),
-                            format_significant(s.ci[1] / scale)
-                        )
-                    },
-                ),
+                value_label: summary.map_or("-".to_string(), |s| {
+                    format!(
+                        "{}{}",
+                        self.bound_prefix(i, column),
+                        format_significant(s.mean / scale)
+                    )
+                }),
+                note: summary.and_then(|s| s.interval()).map_or(String::new(), |bounds| {
+                    let [low, high] = bounds.map(|bound| format_significant(bound / scale));
+                    format!("[{low}, {high}]")
+                }),
                 highlight: match (best, is_acceptable) {
                     (true, _) => TileHighlight::Best,
                     (_, false) => TileHighlight::ViolatesConstraint,

@@ -76,6 +76,11 @@ impl<'a> StudyReport<'a> {
         marks.iter().filter(|m| m.0).map(|m| m.1).collect()
     }
 
+    /// Returns the text that precedes a cell's statistics for a column.
+    pub(super) fn bound_prefix(&self, cell: usize, column: usize) -> &'static str {
+        if self.result.is_lower_bound(cell, column) { ">=" } else { "" }
+    }
+
     /// Returns a column's display unit, and the divisor that converts its values to that unit.
     pub(super) fn display_unit(&self, column: usize) -> (String, f64) {
         let greatest = self.table.cells.iter().filter_map(|c| c.mean(column)).fold(0.0, f64::max);

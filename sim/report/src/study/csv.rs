@@ -1,5 +1,5 @@
 //! A study as CSV, with one line per cell and column. The statistics are empty if the column was
-//! not measured. Times are in ms, sizes in bytes.
+//! not measured, and the bounds if there is no confidence interval. Times are in ms, sizes in bytes.
 
 use kernel::study::statistics::SummaryStatistics;
 
@@ -9,7 +9,7 @@ impl StudyReport<'_> {
     /// The report as CSV.
     pub fn render_csv(&self) -> String {
         let header = "seeds,measure,unit,mean,p10,p50,p90,p99,p999,max,ci_low,ci_high,\
-                     failed,broken,front,recommended";
+                     failed,broken,front,recommended,lower_bound,excluded";
         let params = self.study.params.iter().map(|p| quote_csv_field(&p.name));
         let mut text = params.chain([header.to_string()]).collect::<Vec<_>>().join(",") + "\n";
         for (at, cell) in self.table.cells.iter().enumerate() {
@@ -29,6 +29,8 @@ impl StudyReport<'_> {
                 line.extend([seeds.to_string(), quote_csv_field(&column.name), unit]);
                 line.extend(statistics_csv_fields(summary));
                 line.extend(cell_status.iter().cloned());
+                line.push(self.result.is_lower_bound(at, i).to_string());
+                line.push(quote_csv_field(self.result.exclusions[at].as_deref().unwrap_or("")));
                 text.push_str(&(line.join(",") + "\n"));
             }
         }
@@ -41,7 +43,7 @@ fn statistics_csv_fields(summary: Option<&SummaryStatistics>) -> Vec<String> {
     let Some(s) = summary else { return vec![String::new(); 9] };
     let [low, high] = s.ci;
     let numbers = [s.mean, s.p10, s.p50, s.p90, s.p99, s.p999, s.max, low, high];
-    numbers.iter().map(f64::to_string).collect()
+    numbers.iter().map(|n| if n.is_finite() { n.to_string() } else { String::new() }).collect()
 }
 
 /// Quotes a CSV field if necessary. Text that a spreadsheet would evaluate as a formula gets a

@@ -23,14 +23,14 @@ impl StudyReport<'_> {
         if let Some(inputs) = self.describe_fixed_inputs() {
             page.add_intro(&inputs);
         }
+        for warning in &self.result.warnings {
+            page.add_intro(&format!("Warning: {warning}."));
+        }
         let advice =
             self.recommendations.iter().map(|advice| SectionPart::Text(advice.text.clone()));
         page.add_section(const { checked_glossary_term("recommended") }, advice);
-        let turns = self
-            .study
-            .turns
-            .iter()
-            .map(|bound| self.table.describe_where_bound_holds(self.study, bound));
+        let turns =
+            self.study.turns.iter().map(|bound| self.result.describe_where_bound_holds(bound));
         page.add_section(
             const { checked_glossary_term("deciding parameters") },
             turns.map(SectionPart::Text),

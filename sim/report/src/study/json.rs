@@ -26,6 +26,9 @@ struct StudyJson<'a> {
     broken: &'a [Vec<&'a str>],
     /// Why each cell is excluded from the recommendation, or null.
     excluded: &'a [Option<String>],
+    /// The columns that are only lower bounds, by cell.
+    lower_bounds: Vec<Vec<&'a str>>,
+    warnings: &'a [String],
     /// Whether each cell is on the Pareto front.
     front: &'a [bool],
     recommended: Vec<AdviceJson<'a>>,
@@ -49,7 +52,7 @@ struct StatisticsJson {
     p99: f64,
     p999: f64,
     max: f64,
-    ci: [f64; 2],
+    ci: Option<[f64; 2]>,
 }
 
 #[derive(Serialize)]
@@ -65,6 +68,9 @@ impl<'a> StudyReport<'a> {
     pub fn render_json(&self) -> String {
         let StudyReport { result, study, table, .. } = *self;
         let columns = study.columns.iter().enumerate();
+        let column_names = |indices: &Vec<usize>| {
+            indices.iter().map(|i| study.columns[*i].name.as_str()).collect()
+        };
         kernel::json::to_json_line(&StudyJson {
             study: &study.name,
             scenario: &study.scenario,
@@ -75,9 +81,11 @@ impl<'a> StudyReport<'a> {
             failed: &result.failed_runs_per_cell,
             broken: &self.violated_constraints,
             excluded: &result.exclusions,
+            lower_bounds: result.lower_bounds.iter().map(column_names).collect(),
+            warnings: &result.warnings,
             front: &self.on_pareto_front,
             recommended: self.recommendations.iter().map(advice_json).collect(),
-            turns: study.turns.as_ref().map(|bound| table.describe_where_bound_holds(study, bound)),
+            turns: study.turns.as_ref().map(|bound| result.describe_where_bound_holds(bound)),
         })
     }
 
@@ -99,8 +107,8 @@ fn settings_json(pairs: &[(String, String)]) -> SettingsJson<'_> {
 }
 
 fn statistics_json(summary: &SummaryStatistics) -> StatisticsJson {
-    let SummaryStatistics { mean, p10, p50, p90, p99, p999, max, ci, .. } = *summary;
-    StatisticsJson { mean, p10, p50, p90, p99, p999, max, ci }
+    let SummaryStatistics { mean, p10, p50, p90, p99, p999, max, .. } = *summary;
+    StatisticsJson { mean, p10, p50, p90, p99, p999, max, ci: summary.interval() }
 }
 
 fn advice_json(advice: &Advice) -> AdviceJson<'_> {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use kernel::study::FailedRunGroup;
 use kernel::study::column::format_significant;
-use kernel::study::statistics::{INTERVAL_SEEDS_MIN, RESAMPLES, SummaryStatistics};
+use kernel::study::statistics::{INTERVAL_SEEDS_MIN, SummaryStatistics};
 
-use super::conclusions::{StudyReport, seed_count};
+use super::conclusions::StudyReport;
 use crate::glossary::{self, checked_glossary_term, require_defined_headings};
 use crate::table::{render_table, table_row, wrap_text};
 use crate::terminal::ColourMode;
@@ -16,6 +16,9 @@ use crate::terminal::ColourMode;
 const QUANTILE_ROWS_MAX: usize = 48;
 /// The minimum number of cells for which the Pareto front is plotted.
 const PARETO_PLOT_CELLS_MIN: usize = 8;
+const LOWER_BOUND_LEGEND: &str = ">= a lower bound: a run or its workload ended before an outage or \
+    operation did, or before it could show the effect of a fault. Inject faults earlier, or raise \
+    `duration`, `settle` or the workload's `count`.";
 
 impl StudyReport<'_> {
     /// The report for the terminal.
@@ -34,6 +37,9 @@ impl StudyReport<'_> {
         text.push_str(&format!("  {}{other}\n\n", self.study.title));
         if let Some(inputs) = self.describe_fixed_inputs() {
             text.push_str(&format!("{}\n", wrap_text(&inputs, 2, 100)));
+        }
+        for warning in &self.result.warnings {
+            text.push_str(&format!("{}\n", wrap_text(&format!("Warning: {warning}."), 2, 100)));
         }
         let label_columns = 1 + self.table_params().len();
         text.push_str(&render_table(self.means_table_rows(), 2, Some(label_columns)));
@@ -82,7 +88,9 @@ impl StudyReport<'_> {
         let name = format!("{} {unit}", self.study.columns[bound.column].name);
         let mut text = String::new();
         let steps = self.table.cumulative_param_effects(self.study, bound.column);
-        if !steps.is_empty() {
+        // A difference between lower bounds is not an effect.
+        let is_exact = self.result.lower_bounds.iter().all(|all| !all.contains(&bound.column));
+        if !steps.is_empty() && is_exact {
             let [parameter, from, to, afterwards] =
                 const { require_defined_headings(["parameter", "from", "to", "afterwards"]) };
             let mut rows = vec![table_row([parameter, from, to, name.trim_end(), afterwards])];
@@ -94,8 +102,7 @@ impl StudyReport<'_> {
             let title = colour.bold(const { checked_glossary_term("effect of each parameter") });
             text.push_str(&format!("\n  {title}\n{}", render_table(rows, 4, Some(3))));
         }
-        let paragraph =
-            wrap_text(&self.table.describe_where_bound_holds(self.study, bound), 4, 100);
+        let paragraph = wrap_text(&self.result.describe_where_bound_holds(bound), 4, 100);
         text + &format!(
             "\n  {}\n{paragraph}",
             colour.bold(const { checked_glossary_term("deciding parameters") })
@@ -116,11 +123,13 @@ impl StudyReport<'_> {
         for (i, cell) in self.table.cells.iter().enumerate() {
             let mut row = vec![self.cell_marks(i)];
             row.extend(params.iter().map(|p| cell.params[*p].clone()));
-            row.extend(
-                columns
-                    .clone()
-                    .map(|c| format_mean_with_interval(cell.summaries[c].as_ref(), scales[c].1)),
-            );
+            row.extend(columns.clone().map(|c| match &cell.summaries[c] {
+                None if self.result.is_lower_bound(i, c) => ">=0".to_string(),
+                summary => {
+                    self.bound_prefix(i, c).to_string()
+                        + &format_mean_with_interval(summary.as_ref(), scales[c].1)
+                }
+            }));
             row.push(self.result.failed_runs_per_cell[i].to_string());
             rows.push(row);
         }
@@ -128,17 +137,11 @@ impl StudyReport<'_> {
     }
 
     pub(super) fn render_legend(&self) -> String {
-        let several = self.table.cells.iter().any(|c| seed_count(c) >= INTERVAL_SEEDS_MIN);
-        let bootstrap = format!(
-            "Values are means, with 95% confidence intervals in brackets ({RESAMPLES} bootstrap \
-             resamples). Differences between cells are paired by seed."
+        let paragraph = format!(
+            "Values are means, with 95% confidence intervals in brackets. An interval needs at least \
+             {INTERVAL_SEEDS_MIN} seeds whose values differ. Differences between cells are paired by seed."
         );
-        let paragraph = if several {
-            bootstrap.as_str()
-        } else {
-            "Values are means. Confidence intervals need at least 3 seeds."
-        };
-        let mut text = format!("\n{}", wrap_text(paragraph, 2, 100));
+        let mut text = format!("\n{}", wrap_text(&paragraph, 2, 100));
         let mut add_line = |applies: bool, line: String| {
             if applies {
                 text.push_str(&format!("  {line}\n"));
@@ -157,6 +160,9 @@ impl StudyReport<'_> {
             self.result.exclusions.iter().flatten().map(String::as_str).collect();
         let reasons = Vec::from_iter(reasons).join("; ");
         add_line(!reasons.is_empty(), format!("? excluded from the recommendation: {reasons}"));
+        if self.result.lower_bounds.iter().any(|columns| !columns.is_empty()) {
+            text.push_str(&wrap_text(LOWER_BOUND_LEGEND, 2, 100));
+        }
         text
     }
 
@@ -170,13 +176,14 @@ impl StudyReport<'_> {
         let mut rows = vec![head.collect::<Vec<_>>()];
         for c in 0..self.study.columns.len() {
             let (unit, scale) = self.display_unit(c);
-            for cell in &self.table.cells {
+            for (i, cell) in self.table.cells.iter().enumerate() {
                 let Some(s) = &cell.summaries[c] else { continue };
                 let mut row: Vec<String> = params.iter().map(|p| cell.params[*p].clone()).collect();
                 row.push(format!("{} {unit}", self.study.columns[c].name).trim_end().to_string());
                 row.push(s.seeds.to_string());
                 let numbers = [s.p10, s.p50, s.p90, s.p99, s.p999, s.max];
-                row.extend(numbers.iter().map(|n| format_significant(n / scale)));
+                let prefix = self.bound_prefix(i, c);
+                row.extend(numbers.map(|n| format!("{prefix}{}", format_significant(n / scale))));
                 rows.push(row);
             }
         }
@@ -188,9 +195,5 @@ impl StudyReport<'_> {
 pub fn format_mean_with_interval(summary: Option<&SummaryStatistics>, scale: f64) -> String {
     let Some(s) = summary else { return "-".to_string() };
     let [mean, low, high] = [s.mean, s.ci[0], s.ci[1]].map(|n| format_significant(n / scale));
-    if low == high || s.seeds < INTERVAL_SEEDS_MIN {
-        mean
-    } else {
-        format!("{mean} [{low}, {high}]")
-    }
+    if low == high || s.interval().is_none() { mean } else { format!("{mean} [{low}, {high}]") }
 }

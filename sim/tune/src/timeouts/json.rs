@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::disruption::TolerableFault;
 use super::outcome::TimeoutTuningResult;
-use super::trial::TimingEvaluation;
+use super::trial::{Measurement, TimingEvaluation};
 
 #[derive(Serialize)]
 struct TuneJson<'a> {
@@ -36,7 +36,12 @@ struct EvaluationJson<'a> {
     keeps_up: bool,
     no_leader_ms: Option<SummaryStatisticsJson>,
     needless_per_month: SummaryStatisticsJson,
+    /// `calm_elections` extrapolated to a month. 0 only means that none was observed.
     needless_calm_per_month: f64,
+    calm_elections: u64,
+    calm_seconds: f64,
+    /// If `calm_elections` is 0, the 95% upper bound on monthly incidents without faults.
+    unseen_calm_per_month: Option<f64>,
     write_p99_ms: Option<SummaryStatisticsJson>,
     /// The seeds that had a needless election, by scenario.
     lost: BTreeMap<String, &'a [u64]>,
@@ -47,7 +52,8 @@ struct EvaluationJson<'a> {
 #[derive(Serialize)]
 struct SummaryStatisticsJson {
     mean: f64,
-    ci: [f64; 2],
+    ci: Option<[f64; 2]>,
+    lower_bound: bool,
     max: f64,
     seeds: usize,
 }
@@ -62,6 +68,8 @@ struct DisruptionJson {
 #[derive(Serialize)]
 struct SensitivityJson<'a> {
     change: &'a str,
+    /// The number of seeds in which the recommended settings are stable.
+    seeds: u64,
     recommended: Option<EvaluationJson<'a>>,
 }
 
@@ -78,6 +86,7 @@ impl TimeoutTuningResult {
         };
         let moves = round.sensitivity_checks.iter().map(|(change, evaluation)| SensitivityJson {
             change,
+            seeds: round.sensitivity_seed_count,
             recommended: evaluation.as_ref().map(to_json),
         });
         let differs = system
@@ -108,10 +117,17 @@ impl TimeoutTuningResult {
     fn evaluation_json<'a>(&self, evaluation: &'a TimingEvaluation) -> EvaluationJson<'a> {
         let summary = |s: &SummaryStatistics| SummaryStatisticsJson {
             mean: s.mean,
-            ci: s.ci,
+            ci: s.interval(),
+            lower_bound: false,
             max: s.max,
             seeds: s.seeds,
         };
+        let measurement = |m: &Measurement| SummaryStatisticsJson {
+            ci: m.interval(),
+            lower_bound: m.is_lower_bound,
+            ..summary(&m.summary)
+        };
+        let calm = evaluation.fault_free_elections;
         let tests = self.target.conditions_to_test().into_iter().zip(&evaluation.condition_results);
         let lost = tests.filter(|(_, result)| !result.unstable_seeds.is_empty());
         EvaluationJson {
@@ -120,10 +136,13 @@ impl TimeoutTuningResult {
             election_timeout: show_duration_range(evaluation.timing.election_timeout),
             holds: evaluation.is_stable(),
             keeps_up: evaluation.sustains_write_rate,
-            no_leader_ms: evaluation.no_leader_ms.as_ref().map(summary),
+            no_leader_ms: evaluation.no_leader_ms.as_ref().map(measurement),
             needless_per_month: summary(&evaluation.monthly_disruption_elections),
-            needless_calm_per_month: evaluation.monthly_fault_free_elections,
-            write_p99_ms: evaluation.write_p99_ms.as_ref().map(summary),
+            needless_calm_per_month: calm.per_month(),
+            calm_elections: calm.count,
+            calm_seconds: calm.observed_for.as_secs_f64(),
+            unseen_calm_per_month: (calm.count == 0).then(|| calm.undetectable_per_month()),
+            write_p99_ms: evaluation.write_p99_ms.as_ref().map(measurement),
             lost: lost
                 .map(|(test, result)| (test.scenario_name(), result.unstable_seeds.as_slice()))
                 .collect(),

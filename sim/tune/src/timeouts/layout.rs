@@ -13,12 +13,9 @@ use report::table::table_row;
 use super::case::TestCondition;
 use super::outcome::{MIN_RELIABLE_SEEDS, TimeoutTuningResult};
 use super::search::{SearchRoundResult, recovery_ms_with_bounds};
-use super::trial::{TestConditionResult, TimingEvaluation};
+use super::trial::{Measurement, TestConditionResult, TimingEvaluation};
 use crate::machine::ClusterAndWriteLoad;
 
-/// The minimum number of fault-free runs for a confidence interval. Fewer do not sample enough of
-/// the tail.
-const MIN_RUNS_FOR_INTERVAL: usize = 8;
 const NO_LEADER_AXIS_LABEL: &str = "time without a leader after a crash, s";
 const ELECTIONS_AXIS_LABEL: &str = "needless elections per month";
 
@@ -26,6 +23,67 @@ const ELECTIONS_AXIS_LABEL: &str = "needless elections per month";
 fn format_approximate(number: f64) -> String {
     format!("~{}", format!("{number:.0e}").parse().unwrap_or(number))
 }
+
+/// Formats a mean divided by `scale`, with its confidence interval or a mark that it has none.
+fn format_measurement(measurement: Option<&Measurement>, scale: f64) -> String {
+    match measurement {
+        None => "-".to_string(),
+        Some(m) if m.is_lower_bound => format!(">={}", format_significant(m.summary.mean / scale)),
+        Some(m) if m.interval().is_none() => {
+            let two_digits = format!("{:.1e}", m.summary.mean / scale);
+            format!("~{}", two_digits.parse().unwrap_or(m.summary.mean / scale))
+        }
+        Some(m) => format_mean_with_interval(Some(&m.summary), scale),
+    }
+}
+
+/// A column of a table of settings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MetricColumn {
+    Seeds,
+    NoLeader,
+    DisruptionElections,
+    FaultFreeElections,
+    WriteLatency,
+}
+
+impl MetricColumn {
+    fn heading(self) -> &'static str {
+        match self {
+            MetricColumn::Seeds => "seeds",
+            MetricColumn::NoLeader => "no leader s",
+            MetricColumn::DisruptionElections => "elections/month",
+            MetricColumn::FaultFreeElections => "without faults",
+            MetricColumn::WriteLatency => "write p99 ms",
+        }
+    }
+
+    fn format(self, evaluation: &TimingEvaluation) -> String {
+        match self {
+            MetricColumn::Seeds => evaluation.seed_count().to_string(),
+            MetricColumn::NoLeader => format_measurement(evaluation.no_leader_ms.as_ref(), 1e3),
+            MetricColumn::DisruptionElections => {
+                format_mean_with_interval(Some(&evaluation.monthly_disruption_elections), 1.0)
+            }
+            MetricColumn::FaultFreeElections => {
+                let elections = evaluation.fault_free_elections;
+                format!("{} in {:.0} s", elections.count, elections.observed_for.as_secs_f64())
+            }
+            MetricColumn::WriteLatency if !evaluation.sustains_write_rate => "falls behind".into(),
+            MetricColumn::WriteLatency => format_measurement(evaluation.write_p99_ms.as_ref(), 1.0),
+        }
+    }
+}
+
+/// The columns that describe a setting. The tables of settings that ran with different numbers of
+/// seeds also have the first.
+const METRIC_COLUMNS: [MetricColumn; 5] = [
+    MetricColumn::Seeds,
+    MetricColumn::NoLeader,
+    MetricColumn::DisruptionElections,
+    MetricColumn::FaultFreeElections,
+    MetricColumn::WriteLatency,
+];
 
 impl TimeoutTuningResult {
     /// Lays out the result for the terminal or an HTML report. `arguments` are the command-line
@@ -55,22 +113,23 @@ impl TimeoutTuningResult {
         let marks =
             "> recommended, t current, o stable, x unstable, * unstable but on the Pareto front"
                 .to_string();
+        let rough = format!(
+            "The plot shows only the elections that were observed, extrapolated to a month. Settings \
+             that are not in the tables above ran with as few as {} seeds.",
+            last_round.evaluations.iter().map(TimingEvaluation::seed_count).min().unwrap_or(0)
+        );
         layout.add_section(
             const { checked_glossary_term("Pareto front") },
-            [SectionPart::Scatter(self.trade_off_plot()), SectionPart::Legend(marks)],
+            [
+                SectionPart::Scatter(self.trade_off_plot()),
+                SectionPart::Legend(marks),
+                SectionPart::Text(rough),
+            ],
         );
-        let variants = last_round
-            .sensitivity_checks
-            .iter()
-            .map(|(change, evaluation)| (change.clone(), evaluation.as_ref()));
-        let mut variants = self.metrics_table_rows(variants);
-        // Drop the write latency column: a single fault-free run samples too little of the tail to
-        // compare two variants.
-        if target.system.write_latency_caveat.is_none() {
-            variants.iter_mut().for_each(|row| drop(row.pop()));
-        }
-        let variants = last_round.best().map(|_| SectionPart::Table(variants, 1));
-        layout.add_section(const { checked_glossary_term("what would change it") }, variants);
+        layout.add_section(
+            const { checked_glossary_term("what would change it") },
+            self.sensitivity_section(),
+        );
         layout.add_section(const { checked_glossary_term("advice") }, self.vendor_advice_section());
         layout.add_section(
             const { checked_glossary_term("model differences") },
@@ -83,7 +142,7 @@ impl TimeoutTuningResult {
         let marks = "> recommended, t current, * on the Pareto front, x unstable. To reproduce this \
              report:";
         let cells = [
-            SectionPart::Table(self.metrics_table_rows(all), 1),
+            SectionPart::Table(self.metrics_table_rows(all, &METRIC_COLUMNS), 1),
             SectionPart::Text(marks.to_string()),
             SectionPart::Code(format!("{} {arguments}", self.simulator_command)),
         ];
@@ -94,14 +153,39 @@ impl TimeoutTuningResult {
         layout
     }
 
+    fn sensitivity_section(&self) -> Vec<SectionPart> {
+        let round = &self.last_round;
+        if round.best().is_none() {
+            return Vec::new();
+        }
+        let variants = round
+            .sensitivity_checks
+            .iter()
+            .map(|(change, evaluation)| (change.clone(), evaluation.as_ref()));
+        let rows = self.metrics_table_rows(variants, &[MetricColumn::NoLeader]);
+        let evaluations = round.sensitivity_checks.iter().filter_map(|check| check.1.as_ref());
+        let measured_seeds = evaluations.map(TimingEvaluation::seed_count).max().unwrap_or(0);
+        let note = format!(
+            "Each row is the shortest timeout that is stable in {} seeds, where the recommendation \
+             had {}. Its figures come from {measured_seeds} seeds. More seeds may need a longer \
+             timeout, so run `tune` with the changed input before you use a row.",
+            round.sensitivity_seed_count,
+            round.seed_range.end - round.seed_range.start
+        );
+        vec![SectionPart::Table(rows, 1), SectionPart::Text(note)]
+    }
+
     fn recommendation_section(&self) -> Vec<SectionPart> {
         let system = self.target.system;
         let current = self.last_round.evaluation_of(self.last_round.current_timing);
         let Some(best) = self.last_round.best() else {
             let longest = self.last_round.evaluations.last().unwrap_or(current);
-            let mut parts = vec![SectionPart::Text(
-                "None of the timeouts that were tried is stable.".to_string(),
-            )];
+            let text = if self.last_round.evaluations.iter().any(TimingEvaluation::is_stable) {
+                "With every stable timeout, some run ended before it had recovered from the crash."
+            } else {
+                "None of the timeouts that were tried is stable."
+            };
+            let mut parts = vec![SectionPart::Text(text.to_string())];
             parts.extend(self.explain_instability("The longest timeout", longest));
             return parts;
         };
@@ -172,53 +256,32 @@ impl TimeoutTuningResult {
     fn metrics_table_rows<'p>(
         &self,
         all: impl Iterator<Item = (String, Option<&'p TimingEvaluation>)>,
+        columns: &[MetricColumn],
     ) -> Vec<Vec<String>> {
         let system = self.target.system;
-        let line = |name: String, knobs: Vec<String>, metrics: [String; 3]| {
-            let shown =
-                [system.no_leader_caveat.is_none(), true, system.write_latency_caveat.is_none()];
-            let metrics = metrics.into_iter().zip(shown).filter(|(_, shown)| *shown);
-            [name].into_iter().chain(knobs).chain(metrics.map(|(text, _)| text)).collect()
+        let columns = || {
+            columns.iter().filter(|column| match column {
+                MetricColumn::NoLeader => system.no_leader_caveat.is_none(),
+                MetricColumn::WriteLatency => system.write_latency_caveat.is_none(),
+                _ => true,
+            })
         };
-        let names = (system.setting_columns)(system.default_timing)
-            .into_iter()
-            .map(|(name, _)| name.to_string());
-        let header = line(
-            String::new(),
-            names.collect(),
-            ["no leader s", "needless elections/month", "write p99 ms"].map(String::from),
-        );
+        let settings = (system.setting_columns)(system.default_timing);
+        let mut header = vec![String::new()];
+        header.extend(settings.iter().map(|(name, _)| name.to_string()));
+        header.extend(columns().map(|column| column.heading().to_string()));
         let to_row = |(name, evaluation): (String, Option<&TimingEvaluation>)| {
-            let Some(evaluation) = evaluation else {
-                let none = (system.setting_columns)(system.default_timing)
-                    .iter()
-                    .map(|_| "none".to_string())
-                    .collect();
-                return line(name, none, ["-"; 3].map(String::from));
-            };
-            let writes = match &evaluation.write_p99_ms {
-                _ if !evaluation.sustains_write_rate => "falls behind".to_string(),
-                Some(few) if few.seeds < MIN_RUNS_FOR_INTERVAL => format_approximate(few.mean),
-                many => format_mean_with_interval(many.as_ref(), 1.0),
-            };
-            let needless = if evaluation.monthly_fault_free_elections > 0.0 {
-                format_approximate(evaluation.monthly_needless_elections()[0])
+            let mut row = vec![name];
+            if let Some(evaluation) = evaluation {
+                row.extend(
+                    (system.setting_columns)(evaluation.timing).into_iter().map(|(_, value)| value),
+                );
+                row.extend(columns().map(|column| column.format(evaluation)));
             } else {
-                format_mean_with_interval(Some(&evaluation.monthly_disruption_elections), 1.0)
-            };
-            let metrics = [
-                format_mean_with_interval(evaluation.no_leader_ms.as_ref(), 1e3),
-                needless,
-                writes,
-            ];
-            line(
-                name,
-                (system.setting_columns)(evaluation.timing)
-                    .into_iter()
-                    .map(|(_, value)| value)
-                    .collect(),
-                metrics,
-            )
+                row.extend(settings.iter().map(|_| "none".to_string()));
+                row.extend(columns().map(|_| "-".to_string()));
+            }
+            row
         };
         [header].into_iter().chain(all.map(to_row)).collect()
     }
@@ -251,18 +314,27 @@ impl TimeoutTuningResult {
             " Write latency is measured without faults, by clients one round trip away.",
             |_| "",
         );
+        let shown = self
+            .last_round
+            .best()
+            .unwrap_or(self.last_round.evaluation_of(self.last_round.current_timing));
+        let calm = shown.fault_free_elections;
         let note = format!(
-            "Values are means with 95% confidence intervals.{crash} Needless elections are \
-             estimated from the disruptions below; where none was observed, there may still be \
-             up to {} per month. A ~ marks a rough estimate from a few runs without \
-             faults.{writes}",
-            format_significant(self.undetected_elections_bound())
+            "Values are means with 95% confidence intervals; ~ marks one from too few runs for an \
+             interval, and >= a lower bound.{crash} Elections per month are those that the \
+             disruptions below cause. The runs without faults are too short for a monthly rate: no \
+             election in {:.0} s only shows fewer than {} incidents per month.{writes}",
+            calm.observed_for.as_secs_f64(),
+            format_approximate(calm.undetectable_per_month())
         );
         let caveats = [system.no_leader_caveat, system.write_latency_caveat].into_iter().flatten();
-        [SectionPart::Table(self.metrics_table_rows(named), 1), SectionPart::Text(note)]
-            .into_iter()
-            .chain(caveats.map(|why| SectionPart::Text(why.to_string())))
-            .collect()
+        [
+            SectionPart::Table(self.metrics_table_rows(named, &METRIC_COLUMNS[1..]), 1),
+            SectionPart::Text(note),
+        ]
+        .into_iter()
+        .chain(caveats.map(|why| SectionPart::Text(why.to_string())))
+        .collect()
     }
 
     fn disruptions_section(&self) -> Vec<SectionPart> {
@@ -286,8 +358,10 @@ impl TimeoutTuningResult {
                                      seed_count: seeds,
                                      longest_ack_gap_ms: no_ack,
                                  }: &TestConditionResult| {
-                let no_ack_secs =
-                    no_ack.as_ref().map_or("-".into(), |s| format!("{:.2}", s.mean / 1e3));
+                let no_ack_secs = no_ack.as_ref().map_or("-".into(), |gap| {
+                    let prefix = if gap.is_lower_bound { ">=" } else { "" };
+                    format!("{prefix}{:.2}", gap.summary.mean / 1e3)
+                });
                 format!("{}/{seeds} ({no_ack_secs} s)", lost.len())
             };
             line.extend(
@@ -316,7 +390,7 @@ impl TimeoutTuningResult {
     fn trade_off_plot(&self) -> ScatterPlot {
         let to_point = |evaluation: &TimingEvaluation| PlotPoint {
             x_with_ci: recovery_ms_with_bounds(evaluation).map(|ms| ms / 1e3),
-            y_with_ci: evaluation.monthly_needless_elections(),
+            y_with_ci: [evaluation.monthly_needless_elections(); 3],
             table_marks: self.plot_marker_chars(evaluation),
             label: (self.target.system.format_settings)(evaluation.timing),
         };
@@ -347,12 +421,14 @@ impl TimeoutTuningResult {
         };
         match best.no_leader_ms.as_ref().zip(advised.no_leader_ms.as_ref()) {
             Some((recommended_outage, advised_outage))
-                if best.timing.election_timeout.min < advised.timing.election_timeout.min =>
+                if best.timing.election_timeout.min < advised.timing.election_timeout.min
+                    && !advised_outage.is_lower_bound =>
             {
-                let more =
-                    format_significant((advised_outage.mean - recommended_outage.mean) / 1e3);
+                let more = format_significant(
+                    (advised_outage.summary.mean - recommended_outage.summary.mean) / 1e3,
+                );
                 parts.push(SectionPart::Text(format!(
-                    "That setting is stable. Its margin adds {more} s without a leader after \
+                    "That setting is stable. Its margin adds about {more} s without a leader after \
                      each crash, as in this run:"
                 )));
                 parts.push(SectionPart::Code(self.rerun_command(

@@ -30,7 +30,7 @@ pub struct TimeoutTuningResult {
 }
 
 impl TimeoutTuningResult {
-    /// Returns 0 if any setting is stable.
+    /// Returns 0 if a setting is recommended.
     pub fn exit_code(&self) -> i32 {
         if self.last_round.best().is_some() { exit::OK } else { exit::NOT_SHOWN }
     }
@@ -77,8 +77,8 @@ impl TimeoutTuningResult {
         )
     }
 
-    /// Returns the 95% upper confidence bound on needless elections per month, for settings that
-    /// had none in any seed.
+    /// Returns the 95% upper confidence bound on the monthly elections that disruptions cause, for
+    /// settings that had none in any seed.
     pub(super) fn undetected_elections_bound(&self) -> f64 {
         let fraction = 1.0
             - 0.05f64.powf(

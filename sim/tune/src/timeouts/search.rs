@@ -28,16 +28,20 @@ pub struct SearchRoundResult {
     pub current_timing: RaftTiming,
     /// The recommendation of the system's developers.
     pub vendor_advice: VendorAdvice,
+    /// The number of seeds in which the settings of a sensitivity check are stable.
+    pub sensitivity_seed_count: u64,
     /// The sensitivity checks: each variant's description, and its first stable settings, if any.
     pub sensitivity_checks: Vec<(String, Option<TimingEvaluation>)>,
 }
 
 impl SearchRoundResult {
     /// Returns the stable settings with the shortest time without a leader. If that time is not
-    /// estimated for the system, returns those with the shortest timeout.
+    /// estimated for the system, returns those with the shortest timeout. Settings whose time is
+    /// only a lower bound are never the best.
     pub fn best(&self) -> Option<&TimingEvaluation> {
         let stable = self.evaluations.iter().filter(|evaluation| evaluation.is_stable());
         stable
+            .filter(|evaluation| !evaluation.is_recovery_cut_off())
             .min_by(|a, b| recovery_ms_with_bounds(a)[0].total_cmp(&recovery_ms_with_bounds(b)[0]))
     }
 
@@ -51,8 +55,7 @@ impl SearchRoundResult {
         ];
         let seed_count = (self.seed_range.end - self.seed_range.start) as usize;
         self.evaluations.iter().position(|evaluation| {
-            named.contains(&Some(evaluation.timing))
-                && evaluation.monthly_disruption_elections.seeds < seed_count
+            named.contains(&Some(evaluation.timing)) && evaluation.seed_count() < seed_count
         })
     }
 
@@ -69,14 +72,16 @@ impl SearchRoundResult {
     /// other settings are at least as good in both, and better in one.
     pub fn is_on_pareto_front(&self, evaluation: &TimingEvaluation) -> bool {
         let objectives = |evaluation: &TimingEvaluation| {
-            [recovery_ms_with_bounds(evaluation)[0], evaluation.monthly_needless_elections()[0]]
+            [recovery_ms_with_bounds(evaluation)[0], evaluation.monthly_needless_elections()]
         };
         let own = objectives(evaluation);
-        !self
-            .evaluations
-            .iter()
-            .map(objectives)
-            .any(|other| other != own && other[0] <= own[0] && other[1] <= own[1])
+        !evaluation.is_recovery_cut_off()
+            && !self
+                .evaluations
+                .iter()
+                .filter(|other| !other.is_recovery_cut_off())
+                .map(objectives)
+                .any(|other| other != own && other[0] <= own[0] && other[1] <= own[1])
     }
 }
 
@@ -84,7 +89,11 @@ impl SearchRoundResult {
 /// without a leader, or the election timeout if that time is not estimated.
 pub fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
     let timeout = [evaluation.timing.election_timeout.min.as_secs_f64() * 1e3; 3];
-    evaluation.no_leader_ms.as_ref().map_or(timeout, |s| [s.mean, s.ci[0], s.ci[1]])
+    evaluation.no_leader_ms.as_ref().map_or(timeout, |outage| {
+        let mean = outage.summary.mean;
+        let [low, high] = outage.interval().unwrap_or([mean; 2]);
+        [mean, low, high]
+    })
 }
 
 /// Runs one round of the search.
@@ -116,7 +125,10 @@ pub fn run_search_round(
     tried.sort_by_key(|t| (t.election_timeout.min, t.heartbeat, t.election_timeout.max, t.tick));
     tried.dedup();
     let evaluations = runner.for_rough_estimate().evaluate(cluster, &tried)?;
+    let sensitivity_runner = runner.with_fewer_seeds(4);
     let mut result = SearchRoundResult {
+        sensitivity_seed_count: sensitivity_runner.seed_range.end
+            - sensitivity_runner.seed_range.start,
         seed_range: runner.seed_range.clone(),
         evaluations,
         current_timing,
@@ -137,7 +149,7 @@ pub fn run_search_round(
     for (suffix, change, cluster) in cluster.sensitivity_variants() {
         let runner = TimingEvaluator {
             dir: runner.dir.join(format!("other_{suffix}")),
-            ..runner.with_fewer_seeds(4)
+            ..sensitivity_runner.clone()
         };
         runner.write_input_files(&cluster)?;
         let evaluation = match first_stable_timing(&runner, &cluster, &candidates)? {

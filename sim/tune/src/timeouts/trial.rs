@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use kernel::outcome::exit;
 use kernel::run::Options;
@@ -19,7 +20,7 @@ use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::parallel::ShouldStopFn;
 use kernel::session::Session;
-use kernel::study::{StudyConfig, ValidatedStudy};
+use kernel::study::{StudyConfig, StudyResult, ValidatedStudy};
 
 /// The study's columns, in the order of `STUDY_METRICS_TOML`.
 #[derive(Clone, Copy)]
@@ -34,7 +35,7 @@ enum TimingStudyColumn {
 
 const STUDY_METRICS_TOML: &str = r#"
 [measures]
-reelections = "reelections / hour"
+reelections = "reelections"
 no_leader = "no_leader_max"
 no_ack = "no_ack_max"
 acks = "acks"
@@ -64,7 +65,48 @@ pub struct TestConditionResult {
     /// The number of seeds that were run.
     pub seed_count: usize,
     /// The longest time without an acknowledged write, in milliseconds.
-    pub longest_ack_gap_ms: Option<SummaryStatistics>,
+    pub longest_ack_gap_ms: Option<Measurement>,
+}
+
+/// The statistics of a metric over the seeds of a test.
+#[derive(Clone, Debug)]
+pub struct Measurement {
+    pub summary: SummaryStatistics,
+    /// Whether the end of some run cut the metric off.
+    pub is_lower_bound: bool,
+}
+
+impl Measurement {
+    /// Returns the confidence interval of the mean, if there is one.
+    pub fn interval(&self) -> Option<[f64; 2]> {
+        self.summary.interval().filter(|_| !self.is_lower_bound)
+    }
+}
+
+/// The elections in the runs without faults. These runs last seconds, so they can reveal a high
+/// monthly rate, but cannot confirm a low one.
+#[derive(Clone, Copy, Debug)]
+pub struct FaultFreeElections {
+    pub count: u64,
+    /// The total virtual time under load.
+    pub observed_for: Duration,
+}
+
+impl FaultFreeElections {
+    /// Extrapolates the count to a month.
+    pub fn per_month(self) -> f64 {
+        self.count as f64 * self.observations_per_month()
+    }
+
+    /// Returns the monthly rate of incidents, each with one or more elections, at which there would
+    /// be a 5% chance of observing none.
+    pub fn undetectable_per_month(self) -> f64 {
+        -(0.05_f64.ln()) * self.observations_per_month()
+    }
+
+    fn observations_per_month(self) -> f64 {
+        DAYS_PER_MONTH * 86_400.0 / self.observed_for.as_secs_f64().max(1e-3)
+    }
 }
 
 /// The results of all tests for one setting.
@@ -73,14 +115,13 @@ pub struct TimingEvaluation {
     /// The setting that was evaluated.
     pub timing: RaftTiming,
     /// The time without a leader after a crash, in milliseconds.
-    pub no_leader_ms: Option<SummaryStatistics>,
+    pub no_leader_ms: Option<Measurement>,
     /// The needless elections per month that disruptions cause.
     pub monthly_disruption_elections: SummaryStatistics,
-    /// The needless elections per month without faults. It is extrapolated from runs of a few
-    /// seconds, so it is only an order of magnitude.
-    pub monthly_fault_free_elections: f64,
+    /// The elections without faults.
+    pub fault_free_elections: FaultFreeElections,
     /// The p99 write latency without faults, in milliseconds.
-    pub write_p99_ms: Option<SummaryStatistics>,
+    pub write_p99_ms: Option<Measurement>,
     /// Whether the cluster sustained the requested write rate.
     pub sustains_write_rate: bool,
     /// The result of each test, in the order of [`ClusterToTune::conditions_to_test`]. The election
@@ -89,15 +130,20 @@ pub struct TimingEvaluation {
 }
 
 impl TimingEvaluation {
-    /// Returns the total needless elections per month as `[mean, lower bound, upper bound]`. The
-    /// interval reflects only the disruptions.
-    pub fn monthly_needless_elections(&self) -> [f64; 3] {
-        [
-            self.monthly_disruption_elections.mean,
-            self.monthly_disruption_elections.ci[0],
-            self.monthly_disruption_elections.ci[1],
-        ]
-        .map(|n| n + self.monthly_fault_free_elections)
+    /// Extrapolates all needless elections that were observed to a month. This orders settings, but
+    /// has no confidence interval; see [`FaultFreeElections`].
+    pub fn monthly_needless_elections(&self) -> f64 {
+        self.monthly_disruption_elections.mean + self.fault_free_elections.per_month()
+    }
+
+    /// The number of seeds of the crash and of each disruption.
+    pub fn seed_count(&self) -> usize {
+        self.monthly_disruption_elections.seeds
+    }
+
+    /// Whether some run ended before the cluster had recovered from the crash.
+    pub fn is_recovery_cut_off(&self) -> bool {
+        self.no_leader_ms.as_ref().is_some_and(|outage| outage.is_lower_bound)
     }
 
     /// Whether no seed of any test had a needless election.
@@ -206,7 +252,7 @@ impl TimingEvaluator<'_> {
         test: &TestCondition,
         timings: &[RaftTiming],
         seeds: Range<u64>,
-    ) -> Result<Vec<StudyCell>, TuningAbortReason> {
+    ) -> Result<StudyResult, TuningAbortReason> {
         let name = test.scenario_name();
         let mut text = format!(
             "title = \"Timeouts in {name}\"\nscenario = \"{name}.toml\"\nseeds = \
@@ -241,7 +287,7 @@ impl TimingEvaluator<'_> {
             let text = format!("some runs failed; to see which, run: {program} study {file}");
             return Err(Error::new(result.exit_code, text).into());
         }
-        Ok(result.table.cells)
+        Ok(result)
     }
 
     /// Returns whether `timing` is stable in the first `seeds` seeds. Tries the longest disruption
@@ -265,7 +311,9 @@ impl TimingEvaluator<'_> {
                 runner.seed_range.clone()
             };
             if !self
-                .unstable_leader_seeds(&self.run_study(cluster, test, &[timing], seeds)?[0])
+                .unstable_leader_seeds(
+                    &self.run_study(cluster, test, &[timing], seeds)?.table.cells[0],
+                )
                 .is_empty()
             {
                 return Ok(false);
@@ -298,49 +346,63 @@ impl TimingEvaluator<'_> {
     ) -> Result<Vec<TimingEvaluation>, TuningAbortReason> {
         let tests = cluster.conditions_to_test();
         let run = |test| self.run_study(cluster, test, timings, self.seeds_for_condition(test));
-        let tables = tests.iter().map(run).collect::<Result<Vec<_>, TuningAbortReason>>()?;
-        let summary =
-            |cell: &StudyCell, column: TimingStudyColumn| cell.summaries[column as usize].clone();
+        let studies = tests.iter().map(run).collect::<Result<Vec<_>, TuningAbortReason>>()?;
         let evaluation = |(index, timing): (usize, &RaftTiming)| {
-            let no_faults = &tables[0][index];
-            let crash = &tables[1][index];
-            let result = |(test, cells): (&TestCondition, &Vec<StudyCell>)| TestConditionResult {
+            let measurement = |study: &StudyResult, column: TimingStudyColumn| {
+                Some(Measurement {
+                    summary: study.table.cells[index].summaries[column as usize].clone()?,
+                    is_lower_bound: study.is_lower_bound(index, column as usize),
+                })
+            };
+            let result = |(test, study): (&TestCondition, &StudyResult)| TestConditionResult {
                 unstable_seeds: if matches!(test, TestCondition::LeaderCrash) {
                     Vec::new()
                 } else {
-                    self.unstable_leader_seeds(&cells[index])
+                    self.unstable_leader_seeds(&study.table.cells[index])
                 },
-                seed_count: cells[index].values[0].len(),
-                longest_ack_gap_ms: summary(&cells[index], TimingStudyColumn::LongestAckGap),
+                seed_count: study.table.cells[index].values[0].len(),
+                longest_ack_gap_ms: measurement(study, TimingStudyColumn::LongestAckGap),
             };
-            let result: Vec<TestConditionResult> = tests.iter().zip(&tables).map(result).collect();
-            let hourly = no_faults.mean(TimingStudyColumn::Reelections as usize).unwrap_or(0.0);
-            // Skip the runs that had no leader to kill, which measured nothing.
-            let outages = crash.values[TimingStudyColumn::LongestLeaderGap as usize]
-                .iter()
-                .flatten()
-                .filter(|ms| **ms > 0.0);
+            let results: Vec<TestConditionResult> =
+                tests.iter().zip(&studies).map(result).collect();
+            let no_faults = &studies[0].table.cells[index];
+            let elections = no_faults.values[TimingStudyColumn::Reelections as usize].iter();
             let interval_ms = cluster.client_pacing().write_interval.as_secs_f64() * 1e3;
             TimingEvaluation {
                 timing: *timing,
-                no_leader_ms: SummaryStatistics::of(&outages.copied().collect::<Vec<_>>())
+                no_leader_ms: time_without_leader(&studies[1], index)
                     .filter(|_| cluster.system.no_leader_caveat.is_none()),
-                monthly_fault_free_elections: hourly * 24.0 * DAYS_PER_MONTH,
+                fault_free_elections: FaultFreeElections {
+                    count: elections.flatten().sum::<f64>() as u64,
+                    observed_for: studies[0].load_time_per_cell[index],
+                },
                 monthly_disruption_elections: monthly_needless_elections(
                     &self.seed_range,
                     &cluster.all_disruptions(),
-                    &result[2..],
+                    &results[2..],
                 ),
-                write_p99_ms: summary(no_faults, TimingStudyColumn::WriteLatencyP99)
+                write_p99_ms: measurement(&studies[0], TimingStudyColumn::WriteLatencyP99)
                     .filter(|_| cluster.system.write_latency_caveat.is_none()),
                 sustains_write_rate: no_faults
                     .mean(TimingStudyColumn::WriteLatencyMean as usize)
                     .is_some_and(|ms| ms < 0.9 * interval_ms),
-                condition_results: result,
+                condition_results: results,
             }
         };
         Ok(timings.iter().enumerate().map(evaluation).collect())
     }
+}
+
+/// Summarises the outages in one cell of the crash study.
+fn time_without_leader(crash: &StudyResult, cell: usize) -> Option<Measurement> {
+    let column = TimingStudyColumn::LongestLeaderGap as usize;
+    // Skip the runs that had no leader to kill, which measured nothing.
+    let values = crash.table.cells[cell].values[column].iter().flatten();
+    let outages: Vec<f64> = values.copied().filter(|ms| *ms > 0.0).collect();
+    Some(Measurement {
+        summary: SummaryStatistics::of(&outages)?,
+        is_lower_bound: crash.is_lower_bound(cell, column),
+    })
 }
 
 /// Estimates the needless elections per month. Each seed contributes the monthly frequencies of the
@@ -357,7 +419,9 @@ fn monthly_needless_elections(
             .filter(|(_, results)| results.unstable_seeds.binary_search(&seed).is_ok());
         with_election.fold(0.0, |sum, (disruption, _)| sum + disruption.per_month)
     };
-    SummaryStatistics::of(&seeds.clone().map(of_seed).collect::<Vec<_>>()).expect("there is a seed")
+    let values: Vec<f64> = seeds.clone().map(of_seed).collect();
+    let limit = disruptions.iter().fold(0.0, |sum, disruption| sum + disruption.per_month);
+    SummaryStatistics::of_bounded(&values, limit).expect("there is a seed")
 }
 
 #[cfg(test)]
