@@ -4,12 +4,10 @@
 
 use std::fs;
 
-use serde_json::Value;
-
 use crate::pages;
 use crate::program::project_root;
 use crate::programs::tool_works;
-use crate::test_dir::{CommandOutput, TestDir};
+use crate::test_dir::TestDir;
 
 /// The interpreter in the shebang lines of these tests and of the manual, whatever is on `PATH`.
 const PYTHON: &str = "/usr/bin/python3";
@@ -153,6 +151,22 @@ fn transactions_are_checked_at_the_chosen_level() {
         .assert_exit_and_phrases(65, &["unknown model `sett`"]);
     dir.run_wavetank("run test.toml --model set")
         .assert_exit_and_phrases(6, &["cannot be checked"]);
+}
+
+#[test]
+fn kafka_client_may_poll_a_record_again_only_after_it_seeks() {
+    let dir = TestDir::new("seek");
+    dir.write_scenario(IDLE_COMMAND, "");
+    let send = ("send", r#"[["send", "k", 7]]"#, r#"[["send", "k", [0, 7]]]"#);
+    let poll = ("poll", r#"[["poll"]]"#, r#"[["poll", {"k": [[0, 7]]}]]"#);
+    for (assign, code, phrase) in
+        [(r#"["k"]"#, 1, "nonmonotonic-poll"), (r#"["k"], "seek-to-beginning?": true"#, 0, "PASS")]
+    {
+        let history = sequential_history(&[send, poll, ("assign", assign, r#"["k"]"#), poll]);
+        dir.write_client_script(&as_strs(&history), &[])
+            .run_wavetank("run test.toml")
+            .assert_exit_and_phrases(code, &[phrase]);
+    }
 }
 
 #[test]

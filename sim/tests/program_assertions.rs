@@ -47,7 +47,8 @@ fn a_sweep_fails_if_no_seed_satisfies_a_required_assertion() {
         (record("always", true, false, true), "always"),
     ] {
         let directory = server_that_writes("assertion_unreached", &(unreached + "\n"));
-        assert_output(&directory, "run s.toml", 0, &["0 assertions reached"]);
+        let unmet = if name == "always" { "" } else { "0 of 1 `sometimes` met" };
+        assert_output(&directory, "run s.toml", 0, &["0 assertions reached", unmet]);
         let expected = format!("{name} \"it adds up\" never: this fails the sweep");
         assert_output(&directory, sweep, 5, &[&expected]);
     }

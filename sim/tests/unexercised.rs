@@ -29,7 +29,7 @@ fn run_idle_cluster(registry: &'static Registry, check: &CheckDefinition) -> Out
         check.claim.word()
     );
     std::fs::write(&path, scenario).unwrap();
-    let scenario = Library::embedded(registry).load(path.to_str().unwrap(), &[]);
+    let scenario = Library::discover(registry).load(path.to_str().unwrap(), &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|why| panic!("{text}: {why:?}")));
     run_with_evidence(&scenario, registry, &Options::seed(0), RunObservers::default()).unwrap()
 }

@@ -89,7 +89,8 @@ impl Check for CommandSucceeds {
             return Ok(());
         }
         if let Some(ClientEvent::Invoked { kind: "run", key, .. }) = observed.get() {
-            let read_back = ReadBack { command: key.clone(), ..ReadBack::default() };
+            let command = key.chars().take(QUOTED_CHARS_MAX).collect();
+            let read_back = ReadBack { command, ..ReadBack::default() };
             self.read_backs.insert(observed.host, read_back);
         }
         let read_back = self.read_backs.get_mut(&observed.host);

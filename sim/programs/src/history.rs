@@ -20,12 +20,14 @@ pub struct Request {
     pub key: Option<Datum>,
     /// The argument.
     pub input: Datum,
+    /// Whether it is a Kafka `assign` that rewinds its partitions.
+    pub seeks_to_beginning: bool,
 }
 
 impl Request {
     /// A request by an unnamed process.
     pub fn new(f: &str, key: Option<Datum>, input: Datum) -> Request {
-        Request { process: String::new(), f: f.to_string(), key, input }
+        Request { process: String::new(), f: f.to_string(), key, input, seeks_to_beginning: false }
     }
 
     /// Whether the request only reads or consumes data.

@@ -150,6 +150,7 @@ impl ClientOutputRecorder {
             }
             let mut request = Request::new(&entry.f, entry.key, entry.value);
             request.process.clone_from(&process);
+            request.seeks_to_beginning = entry.seeks_to_beginning;
             self.last_op_id += 1;
             self.activity.on_invocation(&request);
             let pending = self.recorder.record_invocation(self.last_op_id, request);

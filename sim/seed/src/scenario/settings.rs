@@ -21,8 +21,8 @@ host::settings! {
         /// `cas-register`, `set` or `list-append`. By default it is inferred from the operations.
         model: Text = "";
         /// The consistency level to check: `linearizable`, `serializable`, `snapshot-isolation`,
-        /// `read-committed` or `eventual`. Setting it adds the check `consistent`, which replaces
-        /// `linearizable`.
+        /// `read-committed`, `eventual` or `stale-reads`. Setting it adds the check `consistent`,
+        /// which replaces `linearizable`.
         consistency: Text = "";
         /// The fault injected into all nodes simultaneously before clients read their data back:
         /// `power_loss`, `crash` or `none`.

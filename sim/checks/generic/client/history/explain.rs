@@ -125,7 +125,10 @@ impl ViolationExplainer<'_> {
             };
             violation.anomalies.iter().fold(line.trim().to_string(), rename)
         };
-        let lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
+        let mut lines: Vec<String> = violation.lines.iter().map(name_operation).collect();
+        if violation.more > 0 {
+            lines.push(format!("related operations that are not shown: {}", violation.more));
+        }
         let text = format!("{label}; {}: {}", self.describe_operation(blamed), lines.join("; "));
         let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
         // The lines from `judge` refer to operations by their `:index`.

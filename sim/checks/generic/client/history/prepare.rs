@@ -225,6 +225,7 @@ impl ClientHistory {
             let mut entry = JepsenEvent::new(kind, &request.f);
             entry.process = Some(processes[index].to_string());
             entry.key.clone_from(&request.key);
+            entry.seeks_to_beginning = request.seeks_to_beginning;
             let has_result = request.is_read() || operation.output != Datum::Absent;
             let value = if kind == JepsenEventType::Ok && has_result {
                 &operation.output
