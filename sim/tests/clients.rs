@@ -70,7 +70,10 @@ fn pass_reports_what_was_checked() {
         .assert_exit_and_phrases(0, &["3 seeds passed: 3 writes acknowledged, 3 read back"]);
     dir.write_client_script(&[], &[])
         .run_wavetank("run test.toml")
-        .assert_exit_and_phrases(0, &["0 operations printed by the clients"]);
+        .assert_exit_and_phrases(6, &["none of the checks compared anything"]);
+    dir.write_scenario(IDLE_COMMAND, "[check]\nalways = ['acked_durable', 'command_succeeds']")
+        .run_wavetank("run test.toml")
+        .assert_exit_and_phrases(0, &["0 operations printed by the clients", "1 check held"]);
     dir.write_client_script(&[WRITE_OP_JSON], &[])
         .write_scenario(IDLE_COMMAND, "[check]\nalways = []");
     dir.run_wavetank("run test.toml").assert_exit_and_phrases(0, &["no check is enabled"]);
@@ -89,7 +92,7 @@ fn client_mistakes_never_pass() {
             &[WRITE_OP_JSON],
             &[r#"{"f": "read", "key": "a", "out": ""}"#],
             1,
-            "the client must print null",
+            r#"initial 0.000 s 0.000 s write "a" = """#,
         ),
         (&[WRITE_OP_JSON], &[], 6, r#"never read back, first c1's write "a" = "paid""#),
         (&[WRITE_OP_JSON], &[r#"{"f": "read", "key": "A", "out": "paid"}"#], 6, "never read back"),
@@ -127,7 +130,7 @@ fn stale_read_fails_by_default_and_is_shown_with_client_values() {
     assert!(fs::read_to_string(dir.0.join("run.html")).unwrap().contains(r#""blamed":true"#));
     dir.run_wavetank("judge kept.edn").assert_exit_and_phrases(1, &["violated"]);
     dir.run_wavetank("run test.toml --allow-stale-reads")
-        .assert_exit_and_phrases(0, &["no check is enabled"]);
+        .assert_exit_and_phrases(0, &["1 read valid"]);
 }
 
 #[test]
@@ -248,7 +251,7 @@ fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
     );
     dir.write_file("test.toml", &text)
         .run_wavetank("run test.toml")
-        .assert_exit_and_phrases(1, &["reads still fail"]);
+        .assert_exit_and_phrases(2, &["the service is down", "More time does not help"]);
 }
 
 #[test]
@@ -292,7 +295,7 @@ fn read_back_time_is_not_capped() {
         .write_scenario(IDLE_COMMAND, "within = '60s'\n[check]\nalways = ['command_succeeds']");
     dir.run_wavetank("run test.toml").assert_exit_and_phrases(0, &[]);
     dir.run_wavetank("run test.toml --set within=10s")
-        .assert_exit_and_phrases(1, &["until `within` has passed"]);
+        .assert_exit_and_phrases(1, &["with `--set settle=120s` the seed passes"]);
 }
 
 #[test]

@@ -110,8 +110,8 @@ fn only_failures_missing_from_the_known_file_are_new() {
         .0,
         1
     );
-    // Different seeds with the same kind of failure.
-    let later = format!("{} {known}", restamp_bug_sweep_args(first + 4));
+    // Different seeds with the same kind of failure, which ends all of them early.
+    let later = format!("{} {known} --vacuous-max 100%", restamp_bug_sweep_args(first + 4));
     let (code, stdout, _) =
         run_with_state_dir(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
     assert!(code == 0 && stdout.contains("seen before") && !stdout.contains("FAIL"), "{stdout}");

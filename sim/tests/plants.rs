@@ -160,6 +160,8 @@ fn every_check_catches_some_injected_bug() {
     covered.insert("consistent");
     // Only a program has processes. See `program_clusters::the_crash_of_a_worker_fails_if_asked`.
     covered.insert("no_process_crash");
+    // These are for programs too. `recovery` and `clients` have the servers that fail them.
+    covered.extend(["service_recovers", "final_command_succeeds", "never_printed", "reads_valid"]);
     covered.remove("kernel");
     assert_eq!(covered, checks);
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use crate::program::{project_root, scratch_dir};
+use crate::programs::tool_works;
 use crate::test_dir::{CommandOutput, TestDir};
 
 static SERVICE: LazyLock<PathBuf> = LazyLock::new(|| {
@@ -257,6 +258,13 @@ fn a_final_command_and_a_log_pattern_can_fail() {
     .assert_exit_and_phrases(1, &["n1 printed: ERROR slow write"]);
     dir.storm(None, &format!("{CALM} --never-printed listen"), "healthy")
         .assert_exit_and_phrases(1, &["n1 printed: listening"]);
+    let never = check("never_printed = '^panic$'");
+    for options in ["", "--set fault.0.chance=0%"] {
+        dir.run_service("omits_newline", "short", &never, options)
+            .assert_exit_and_phrases(1, &["n1 printed: panic"]);
+    }
+    dir.run_service("omits_newline", "short", &check("never_printed = '^pan$'"), "")
+        .assert_exit_and_phrases(0, &[]);
     dir.storm(None, &format!("{CALM} --never-printed ("), "healthy")
         .assert_exit_and_phrases(65, &["not a regular expression"]);
 }
@@ -286,5 +294,71 @@ fn a_key_may_have_an_initial_value_but_not_return_to_it() {
         let options = format!("{CALM} {flag}");
         dir.storm(Some("stock"), &options, "invents")
             .assert_exit_and_phrases(1, &["-> 777", "which no client wrote"]);
+    }
+}
+
+#[test]
+fn only_a_value_that_is_there_without_faults_is_initial() {
+    let dir = project("junk");
+    let tables = format!("{CRASH}[check]\nalways = ['linearizable']\n");
+    dir.run_service("healthy", "fresh", &tables, "").assert_exit_and_phrases(0, &[]);
+    dir.run_service("junk_after_restart", "fresh", &tables, "")
+        .assert_exit_and_phrases(1, &["-> 777", "which no client wrote"]);
+}
+
+#[test]
+fn new_clients_do_not_mask_a_loss() {
+    let dir = project("masking");
+    let checks =
+        "[check]\nalways = ['acked_durable', 'command_succeeds']\nservice_recovers = true\n";
+    let tables = format!("{CRASH}{checks}");
+    for (style, phrase) in [("short", "writes lost"), ("imports", "a client failed")] {
+        dir.run_service("healthy", style, &tables, "--set think=5s")
+            .assert_exit_and_phrases(0, &[]);
+        dir.run_service("wipes_once", style, &tables, "--set think=5s")
+            .assert_exit_and_phrases(1, &[phrase, "which mask it"]);
+    }
+    dir.run_service("flushes_late", "writes_twice", checks, "--set count=2")
+        .assert_exit_and_phrases(1, &["writes lost", "which mask it"]);
+}
+
+#[test]
+fn a_failure_that_the_server_reports_is_not_service() {
+    let dir = project("errors");
+    let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
+    for (service, style) in [("runs_out_of_writes", "cas"), ("loses_table", "lock")] {
+        dir.run_service("healthy", style, &tables, "")
+            .assert_exit_and_phrases(0, &["1 new client"]);
+        dir.run_service(service, style, &tables, "").assert_exit_and_phrases(2, &["`HTTP 500`"]);
+    }
+    for (service, phrase) in [
+        ("busy_after_restart", "429"),
+        ("drops_writes", "does not return the new value"),
+        ("never_overwrites", "(writing \"c1-0\")"),
+    ] {
+        dir.storm(None, &format!("{CALM} --hosts 2 --set clients=1"), service)
+            .assert_exit_and_phrases(2, &[phrase]);
+    }
+    dir.storm(None, CALM, "writes_slowly 3").assert_exit_and_phrases(0, &[]);
+}
+
+#[test]
+fn consumers_and_clients_that_cannot_restart_pass_on_a_correct_server() {
+    if !tool_works(&["redis-server", "--version"]) {
+        return;
+    }
+    let dir = TestDir::new("recovery_redis");
+    dir.write_file("client", include_str!("recovery/redis_client.bash"));
+    for (style, clients, phrase) in [
+        ("blocks", 3, "6 new clients served"),
+        ("polls", 3, "6 new clients served"),
+        ("appends", 1, "read back"),
+    ] {
+        let options = format!("{CALM} --clients {clients} --set think=200ms settle=4s within=4s");
+        let server = "-- redis-server --protected-mode no --appendonly yes --appendfsync always";
+        let client = format!("./client {style}");
+        let mut arguments = vec!["storm", "--client", &client];
+        arguments.extend(options.split(' ').chain(server.split(' ')));
+        dir.run_with_arguments(&arguments).assert_exit_and_phrases(0, &[phrase]);
     }
 }

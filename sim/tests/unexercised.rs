@@ -21,10 +21,16 @@ fn run_idle_cluster(registry: &'static Registry, check: &CheckDefinition) -> Out
     let argument = argument.unwrap_or_else(|| panic!("{} needs another argument", check.word));
     let text = format!("{}{}", check.word, argument.map_or(String::new(), |it| format!("({it})")));
     let pattern = if check.word == "never_printed" { "never_printed = 'x'" } else { "" };
+    // The wait of `await_leader` is an operation, which this check times.
+    let workload = if check.word == "requests_succeed" {
+        "'wire_put'\ndelay = '1h'"
+    } else {
+        "'await_leader'"
+    };
     let path = scratch_dir(&format!("unexercised_{}", check.word)).join("idle.toml");
     let scenario = format!(
         "title = 'idle'\nprofile = 'ssd_lan'\nduration = '1s'\nrecovery = '4s'\nsettle = '2s'\n\
-         [cluster]\nhosts = 1\nprogram = 'sleep 1000'\n[[workload]]\nkind = 'await_leader'\n\
+         [cluster]\nhosts = 1\nprogram = 'sleep 1000'\n[[workload]]\nkind = {workload}\n\
          [check]\n{} = ['{text}']\n{pattern}\n",
         check.claim.word()
     );

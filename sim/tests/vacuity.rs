@@ -109,7 +109,7 @@ fn check_with_nothing_to_check_is_vacuous() {
         &["workload.0.idempotent=off"],
     );
     for (name, node, more) in [
-        ("goodput_back(50%)", STORE_TOML, ""),
+        ("goodput_back(50%)", STORE_TOML, CRASH_FAULT_TOML),
         (
             "group_settles",
             BROKER_TOML,

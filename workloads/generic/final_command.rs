@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::settings::Text;
-use host::unit::show_duration;
 use programs::internal::ServerContacts;
 use programs::{Launch, OutputLine, ProjectSettings, run_with_listener};
 use seed::internal::ServiceEvent;
@@ -97,7 +96,7 @@ impl FinalCommand {
             Some(Ok(code)) => format!("exits with {code}"),
             Some(Err(why)) => format!("cannot run: {why}"),
             None => {
-                format!("does not exit within {}", show_duration(client.last_attempt_timeout()))
+                format!("does not exit within {} s", client.last_attempt_timeout().as_secs())
             }
         };
         let last_lines = std::mem::take(&mut *lock(&output));

@@ -4,7 +4,7 @@
 //! operation, whose outcome is its exit code.
 //!
 //! Output lines that describe operations (see `line`) form the client's history (see `transcript`),
-//! which the checks verify. Other lines go to the timeline. `probe` starts the command anew, to test
+//! which the checks verify. Other lines go to the timeline. `probe` restarts the command, to test
 //! that the cluster has recovered.
 
 mod activity;

@@ -34,7 +34,7 @@ impl HistoryRecorder {
         HistoryRecorder { client: client.clone(), is_load: !is_final }
     }
 
-    /// Records that a client starts anew, to test whether the cluster serves it.
+    /// Records that a client restarts, to test whether the cluster serves it.
     pub(crate) fn start_probe(client: &Client, stage: ProbeStage) -> HistoryRecorder {
         let is_after_read_back = stage == ProbeStage::AfterReadBack;
         client.host.emit(HistoryEvent::ProbeStarted { is_after_read_back });

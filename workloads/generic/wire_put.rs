@@ -96,7 +96,7 @@ struct WirePutLoad {
 struct ClientState {
     /// The keys whose last put has had no response.
     interrupted_keys: BTreeSet<String>,
-    /// Whether the client was started anew before the final fault, and so has one more key.
+    /// Whether the client was restarted before the final fault, and so has one more key.
     has_probed: bool,
 }
 
@@ -185,7 +185,7 @@ impl WorkloadRun for WirePutLoad {
                     if outcome.is_success() || clock.now() >= deadline {
                         break outcome;
                     }
-                    if outcome.may_be_redirect() && hosts.len() > 1 {
+                    if outcome.may_be_from_replica() && hosts.len() > 1 {
                         redirects += 1;
                         connection = connect(redirects);
                     }
@@ -220,7 +220,9 @@ impl WorkloadRun for WirePutLoad {
             });
             // Without reads in the load phase, the host may not serve any.
             interrupted_keys.retain(|_| params.reads.0 > 0);
-            Probe { params, client: &client, stage, interrupted_keys }.run().await;
+            Probe { params, client: &client, stage, interrupted_keys, acknowledged_value: None }
+                .run()
+                .await;
         })
     }
 }

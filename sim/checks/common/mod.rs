@@ -1,10 +1,12 @@
 //! Building blocks for the checks of several subjects.
 
+pub(crate) mod availability;
 pub(crate) mod counter;
 pub(crate) mod cut_off;
 pub(crate) mod entry;
 #[cfg(feature = "raft")]
 pub(crate) mod evidence;
+pub(crate) mod masking;
 #[cfg(feature = "raft")]
 pub(crate) mod node;
 pub(crate) mod phase;

@@ -14,11 +14,12 @@ use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::ViolationKind;
-use seed::internal::ServiceEvent;
+use seed::internal::{ControlResult, ControlRun, ServiceEvent};
 use seed::registry::CheckDefinition;
 
-use super::availability::Availability;
+use crate::common::availability::Availability;
 use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::masking::{MASKED_REMARK, Masking};
 use crate::common::phase::starts_phase;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -48,10 +49,19 @@ struct CommandSucceeds {
     read_backs: BTreeMap<usize, ReadBack>,
     availability: Availability,
     kind: Option<ViolationKind>,
+    masking: Masking,
+    prints_operations: bool,
+    /// When each client's command last exited with 0 in the load phase.
+    last_load_successes: BTreeMap<usize, Time>,
+    is_past_load: bool,
+    /// The failure of the same seed without new clients.
+    masked_failure: Option<Failure>,
 }
 
+type Failure = (Finding, ViolationKind);
+
 impl CommandSucceeds {
-    fn judge(&self, view: &CheckView<'_>, host: usize) -> Option<(Finding, ViolationKind)> {
+    fn judge(&self, view: &CheckView<'_>, host: usize) -> Option<Failure> {
         let ReadBack { command, reason, last_line, has_read, ended } = &self.read_backs[&host];
         let (at_ns, _) = ended.filter(|(_, outcome)| *outcome == OpOutcome::Fail)?;
         let is_unserved = self.availability.is_served_after_read_back == Some(false);
@@ -67,7 +77,7 @@ impl CommandSucceeds {
             ),
             None => (
                 "a client failed after all faults were healed".to_string(),
-                ViolationKind::new("failed"),
+                ViolationKind::new("failed").after_retries(),
             ),
         };
         let mut text = format!("{problem}; `{command}` fails on {} {reason}", view.host_name(host));
@@ -76,16 +86,41 @@ impl CommandSucceeds {
         }
         Some((Finding::on_host(host, text), kind))
     }
+
+    fn failure(&self, view: &CheckView<'_>) -> Option<Failure> {
+        let failures = self.read_backs.keys().filter_map(|host| self.judge(view, *host));
+        // A loss is more serious than an outage.
+        failures.min_by_key(|(_, kind)| kind.timed_out_at_ns)
+    }
+
+    fn observe_load(&mut self, observed: &ObservedEvent<'_>) {
+        match observed.get() {
+            Some(HistoryEvent::Invoked { .. } | HistoryEvent::Reported { .. }) => {
+                self.prints_operations = true;
+            }
+            Some(HistoryEvent::ProbeStarted { .. }) => self.is_past_load = true,
+            Some(HistoryEvent::RunExited { code: 0 }) if !self.is_past_load => {
+                self.last_load_successes.insert(observed.host, observed.at);
+            }
+            _ => {}
+        }
+    }
 }
 
 impl Check for CommandSucceeds {
     hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent, ServiceEvent);
     compares!(|check| check.read_backs.values().filter(|it| it.ended.is_some()).count() as u64);
 
-    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
         self.availability.observe(observed);
+        self.masking.observe(observed, view);
         self.is_reading_back |= starts_phase(observed, "read_back_begins");
         if !self.is_reading_back {
+            self.observe_load(observed);
             return Ok(());
         }
         if let Some(ClientEvent::Invoked { kind: "run", key, .. }) = observed.get() {
@@ -120,13 +155,31 @@ impl Check for CommandSucceeds {
     }
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
-        let failures = self.read_backs.keys().filter_map(|host| self.judge(view, *host));
-        // A loss is more serious than an outage.
-        let Some((finding, kind)) = failures.min_by_key(|(_, kind)| kind.timed_out_at_ns) else {
+        let Some((finding, kind)) = self.failure(view).or(self.masked_failure.clone()) else {
             return Conclusion::Holds;
         };
         self.kind = Some(kind);
         Conclusion::Violated(finding)
+    }
+
+    /// Without printed operations, it is not known what a new client has overwritten.
+    fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
+        let may_have_lost =
+            self.last_load_successes.values().any(|at| *at < self.masking.last_risk_at);
+        let is_open = self.kind.is_none() && !self.prints_operations;
+        (is_open && may_have_lost && self.masking.is_possible())
+            .then_some(ControlRun::WithoutNewClients)
+    }
+
+    fn control_result(&self, view: &CheckView<'_>) -> Option<ControlResult> {
+        Some(Box::new(self.failure(view)?))
+    }
+
+    fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
+        if let Ok(mut failure) = result.downcast::<Failure>() {
+            failure.0.text.push_str(MASKED_REMARK);
+            self.masked_failure = Some(*failure);
+        }
     }
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {

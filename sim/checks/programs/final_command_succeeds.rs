@@ -7,7 +7,7 @@ use seed::evidence::{CheckEvidence, ViolationKind};
 use seed::internal::ServiceEvent;
 use seed::registry::CheckDefinition;
 
-use super::availability::Availability;
+use crate::common::availability::Availability;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::evidence::counted_evidence;
 
@@ -41,7 +41,7 @@ impl Check for FinalCommandSucceeds {
                 format!(", and {}", it.why),
                 ViolationKind::new("unanswered").timed_out_at(it.at_ns),
             ),
-            None => (String::new(), ViolationKind::new("failed")),
+            None => (String::new(), ViolationKind::new("failed").after_retries()),
         };
         let output =
             if output.is_empty() { ", without output".into() } else { format!(":\n{output}") };

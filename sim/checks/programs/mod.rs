@@ -1,8 +1,5 @@
 //! Checks of unmodified programs and of the commands that act as their clients.
 
-// Shared by the checks below.
-pub(crate) mod availability;
-
 cfg_if! {
     if #[cfg(all())] {
         mod assertion;

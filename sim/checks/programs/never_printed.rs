@@ -1,10 +1,13 @@
 //! No line of a server's output matches `check.never_printed`. Clients are exempt, because they
 //! print the errors that faults cause.
 
+use std::collections::BTreeMap;
+
 use host::LinePattern;
 use host::settings::Setting;
-use programs::ProgramEvent;
-use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
+use programs::{PartialLineEvent, ProgramEvent};
+use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
+use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, ViolationKind};
 use seed::registry::CheckDefinition;
 
@@ -22,10 +25,30 @@ struct NeverPrinted {
     pattern: LinePattern,
     line_count: u64,
     kind: Option<ViolationKind>,
+    /// The lines that have no newline yet, by host, process and whether they go to stdout.
+    partial_lines: BTreeMap<(usize, u64, bool), String>,
+}
+
+impl NeverPrinted {
+    fn check_line(&mut self, view: &CheckView<'_>, host: usize, line: &str) -> Result<(), Finding> {
+        self.line_count += 1;
+        if !self.pattern.matches(line) {
+            return Ok(());
+        }
+        self.kind = Some(ViolationKind::new("printed").with_message(line));
+        let line: String = line.chars().take(QUOTED_CHARS_MAX).collect();
+        Err(Finding::on_host(host, format!("{} printed: {line}", view.host_name(host))))
+    }
+
+    /// Checks the lines that `host` will never complete.
+    fn check_partial_lines(&mut self, view: &CheckView<'_>, host: usize) -> Result<(), Finding> {
+        let lines: Vec<_> = self.partial_lines.extract_if(.., |key, _| key.0 == host).collect();
+        lines.iter().try_for_each(|(_, line)| self.check_line(view, host, line.trim_end()))
+    }
 }
 
 impl Check for NeverPrinted {
-    hears!(ProgramEvent);
+    hears!(KernelEvent, ProgramEvent, PartialLineEvent);
     compares!(|check| check.line_count);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
@@ -41,15 +64,34 @@ impl Check for NeverPrinted {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        let line = observed.event.printed_line().filter(|_| observed.host < view.node_count());
-        self.line_count += u64::from(line.is_some());
-        let Some(line) = line.filter(|line| self.pattern.matches(line)) else { return Ok(()) };
-        self.kind = Some(ViolationKind::new("printed").with_message(line));
-        let line: String = line.chars().take(QUOTED_CHARS_MAX).collect();
-        Err(Finding::on_host(
-            observed.host,
-            format!("{} printed: {line}", view.host_name(observed.host)),
-        ))
+        let host = observed.host;
+        if host >= view.node_count() {
+            return Ok(());
+        }
+        if let Some(
+            KernelEvent::Crashed { .. }
+            | KernelEvent::PowerLost { .. }
+            | KernelEvent::Booted { .. },
+        ) = observed.get()
+        {
+            return self.check_partial_lines(view, host);
+        }
+        match observed.get() {
+            Some(PartialLineEvent::Extended { pid, is_stdout, text }) => {
+                self.partial_lines.entry((host, *pid, *is_stdout)).or_default().push_str(text);
+            }
+            Some(PartialLineEvent::Ended { pid, is_stdout }) => {
+                self.partial_lines.remove(&(host, *pid, *is_stdout));
+            }
+            None => {}
+        }
+        observed.event.printed_line().map_or(Ok(()), |line| self.check_line(view, host, line))
+    }
+
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        let checked =
+            (0..view.node_count()).try_for_each(|host| self.check_partial_lines(view, host));
+        checked.map_or_else(Conclusion::Violated, |()| Conclusion::Holds)
     }
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {

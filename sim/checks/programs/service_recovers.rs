@@ -1,10 +1,8 @@
-//! After all faults are healed, and again after the read-back, every client is started anew and must
+//! After all faults are healed, and again after the read-back, every client is restarted and must
 //! be served. The workloads define what that means for their clients, and how long they wait.
 //!
 //! A client that reports no error and no write may have nothing left to write, or may hide its
 //! errors. A run without faults tells the two apart.
-
-use std::collections::BTreeSet;
 
 use host::NoteKind;
 use programs::HistoryEvent;
@@ -32,8 +30,8 @@ struct Unserved {
     may_be_idle: bool,
 }
 
-/// The hosts of the clients that stop writing even without faults.
-type IdleClients = BTreeSet<usize>;
+/// The host of each new client that has nothing to do even without faults.
+type IdleClients = Vec<usize>;
 
 #[derive(Default)]
 struct ServiceRecovers {
@@ -48,7 +46,14 @@ struct ServiceRecovers {
 
 impl ServiceRecovers {
     fn first_failure(&self) -> Option<&Unserved> {
-        self.unserved.iter().find(|it| !(it.may_be_idle && self.idle_clients.contains(&it.host)))
+        self.unserved.iter().find(|it| !self.is_idle(it))
+    }
+
+    fn is_idle(&self, client: &Unserved) -> bool {
+        // If clients compete for work, others may be left without it in the control run.
+        let count = self.unserved.iter().filter(|it| it.may_be_idle).count();
+        client.may_be_idle
+            && (self.idle_clients.contains(&client.host) || count <= self.idle_clients.len())
     }
 }
 
@@ -113,16 +118,16 @@ impl Check for ServiceRecovers {
         Some(ViolationKind::new(code).timed_out_at(failure.at_ns))
     }
 
-    fn needed_control_run(&self) -> Option<ControlRun> {
+    fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
         self.unserved.iter().any(|it| it.may_be_idle).then_some(ControlRun::WithoutFaults)
     }
 
-    fn control_result(&self) -> Option<ControlResult> {
+    fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
         let idle = self.unserved.iter().filter(|it| it.may_be_idle);
         Some(Box::new(idle.map(|it| it.host).collect::<IdleClients>()))
     }
 
-    fn apply_control_result(&mut self, result: &ControlResult) {
+    fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
         self.idle_clients = result.downcast_ref().cloned().unwrap_or_default();
     }
 
@@ -138,9 +143,7 @@ impl Check for ServiceRecovers {
         if self.first_failure().is_none_or(|failure| failure.is_after_read_back) {
             evidence.notes.clone_from(&self.blocked_clients);
         }
-        if let Some(idle) =
-            self.unserved.iter().find(|it| it.may_be_idle && self.idle_clients.contains(&it.host))
-        {
+        if let Some(idle) = self.unserved.iter().find(|it| self.is_idle(it)) {
             let client = view.host_name(idle.host);
             let text = format!(
                 "whether writes work again: as a new client, {client} reports no error and no \

@@ -13,6 +13,7 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, TestMistakeKind};
+use seed::internal::ServiceEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
@@ -68,6 +69,7 @@ struct SetupMistakeDetector {
     is_reading_back_by_client: BTreeMap<usize, bool>,
     /// Whether the clients are those that test recovery. Their failures are not mistakes.
     is_probing: bool,
+    has_served_new_client: bool,
     write_attempts: AttemptCounts,
     read_attempts: AttemptCounts,
     read_back_op_count: u64,
@@ -227,7 +229,7 @@ impl SetupMistakeDetector {
         let has_ended = view.phase_times().load_ended.is_some();
         match decisive {
             Some(attempts) => attempts.succeeded == 0,
-            None if self.load_command_attempts.succeeded > 0 => false,
+            None if self.load_command_attempts.succeeded > 0 || self.has_served_new_client => false,
             None if self.operation_count() == 0
                 && self.read_back_command_attempts.succeeded > 0 =>
             {
@@ -327,7 +329,8 @@ impl Check for SetupMistakeDetector {
         HistoryEvent,
         SanitizerEvent,
         AssertionEvent,
-        ReadinessEvent
+        ReadinessEvent,
+        ServiceEvent
     );
 
     fn observes_whole_run(&self) -> bool {
@@ -345,6 +348,8 @@ impl Check for SetupMistakeDetector {
             || matches!(observed.get(), Some(AssertionEvent::Violated { .. }))
         {
             self.is_out_of_scope = true;
+        } else if let Some(ServiceEvent::Served) = observed.get() {
+            self.has_served_new_client = true;
         } else if let Some(ReadinessEvent::SetupFailed { why }) = observed.get() {
             self.setup_failure.get_or_insert((observed.host, why.clone()));
         } else if let Some(event) = observed.get() {

@@ -39,7 +39,7 @@ impl Unchecked {
         let advice = if self.has_client_commands {
             ""
         } else {
-            "; to use all hosts, pass --spread-clients to `storm`, or set `spread = true` for `wire_put`"
+            "; with --spread-clients for `storm`, or `spread = true` for `wire_put`, each client uses another host"
         };
         (1..view.node_count())
             .contains(&names.len())

@@ -90,7 +90,7 @@ pub fn replay_with_longer_settle(
     const SETTLE_MAX: Duration = Duration::from_secs(3600);
     let has_timed_out = |run: &OutcomeWithEvidence| {
         let kind = run.evidence.violation_kind.as_ref();
-        run.outcome.class.is_some() && kind.is_some_and(|kind| kind.timed_out_at_ns.is_some())
+        run.outcome.class.is_some() && kind.is_some_and(|kind| kind.was_retried)
     };
     if !has_timed_out(run) {
         return Ok(None);

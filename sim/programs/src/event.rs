@@ -171,3 +171,25 @@ impl Event for SanitizerEvent {
         true
     }
 }
+
+host::events! {
+    /// Output of a program that is not a line yet. A killed program never completes it.
+    pub enum PartialLineEvent: "output" {
+        /// A write did not end with a newline.
+        Extended = "line_extended" {
+            /// The process that began the line.
+            pid: u64,
+            /// Whether it goes to stdout rather than stderr.
+            is_stdout: bool,
+            /// The text after the write's last newline.
+            text: String = untold,
+        } => Fine, "prints a part of a line";
+        /// The line is complete.
+        Ended = "line_ended" {
+            /// The process that began the line.
+            pid: u64,
+            /// Whether it goes to stdout rather than stderr.
+            is_stdout: bool,
+        } => Fine, "completes a line";
+    }
+}

@@ -88,7 +88,7 @@ pub enum HistoryEvent {
         /// Whether it reads back after the final fault.
         is_final: bool,
     },
-    /// The client starts anew in the phase `load`, to test whether the cluster serves it.
+    /// The client restarts in the phase `load`, to test whether the cluster serves it.
     ProbeStarted {
         /// Whether the read-back is over, so that its writes are not read back.
         is_after_read_back: bool,

@@ -72,7 +72,7 @@ use host::Members;
 pub use assertions::{Assertion, AssertionEvent, AssertionKind};
 pub use boot::{run, run_with_listener};
 pub use debug::{DebugOptions, GdbOptions, GdbStop, GdbTarget, LogLine, LogSink, LogSource};
-pub use event::{ProgramEvent, SanitizerEvent};
+pub use event::{PartialLineEvent, ProgramEvent, SanitizerEvent};
 pub use fd::{Listener, OutputLine};
 pub use history::{HistoryEvent, Request};
 pub use inspect::{Gap, Report, inspect, replay_risks};

@@ -16,7 +16,7 @@ from typing import Any
 
 HOSTS = sys.argv[1].split(",")
 IS_FINAL = os.environ.get("WAVETANK_PHASE") == "after"
-# A client is started anew to test recovery. In the read-back, this is the number of earlier runs.
+# A client is restarted to test recovery. In the read-back, this is the number of earlier runs.
 RUN = int(os.environ.get("WAVETANK_RUN", "0"))
 
 unique_values = itertools.count(1 + RUN * 1_000_000)

@@ -607,20 +607,20 @@ pub trait Check: Send {
     }
 
     /// Called after `conclude`. If it returns a run, the check gets that run's `control_result`, and
-    /// concludes again.
+    /// concludes again. It may then ask for another run.
     #[doc(hidden)]
-    fn needed_control_run(&self) -> Option<ControlRun> {
+    fn needed_control_run(&self, _view: &CheckView<'_>) -> Option<ControlRun> {
         None
     }
 
     /// Called instead of `conclude` in a control run.
     #[doc(hidden)]
-    fn control_result(&self) -> Option<ControlResult> {
+    fn control_result(&self, _view: &CheckView<'_>) -> Option<ControlResult> {
         None
     }
 
     #[doc(hidden)]
-    fn apply_control_result(&mut self, _result: &ControlResult) {}
+    fn apply_control_result(&mut self, _control: ControlRun, _result: ControlResult) {}
 
     /// For `measures` checks: whether the check also receives events before the load phase and
     /// after the metrics close.

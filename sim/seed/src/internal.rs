@@ -19,13 +19,15 @@ pub struct OpenRequest {
     pub waited_ns: u64,
 }
 
-/// A variation of a seed that a check needs to tell a bug from a property of the test. It has no
-/// planned faults and no final fault.
+/// A variation of a seed that a check needs to tell a bug from a property of the test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ControlRun {
-    /// The clients only read back, and so see the initial state.
+    /// Without any fault. The clients only read back, and so see the initial state.
     WithoutLoad,
+    /// Without the planned faults and the final fault.
     WithoutFaults,
+    /// The same run up to the heal, which the final fault then follows directly.
+    WithoutNewClients,
 }
 
 /// What a check's instance in a [`ControlRun`] tells its instance in the seed's own run.

@@ -138,27 +138,36 @@ fn run_control(
     options: &Options,
     control: ControlRun,
 ) -> ControlResults {
-    let plan = options.plan.clone().unwrap_or_default();
-    let plan = Plan { drawn: Vec::new(), exact: Vec::new(), branch: None, ..plan };
-    let options = Options {
-        plan: Some(plan),
+    let mut variant = Options {
+        plan: options.plan.clone(),
+        branch: options.branch,
         plants: options.plants.clone(),
         mute: options.mute.clone(),
         weave: options.weave,
         ..Options::seed(options.seed)
     };
-    let configure = |config| {
-        let mut config = EngineConfig { final_fault: FinalFault::None, ..config };
-        if control == ControlRun::WithoutLoad {
-            config.skips_load = true;
-            config.probes_service = false;
-            config.read_back_check_name.get_or_insert_default();
+    if control != ControlRun::WithoutNewClients {
+        let plan = variant.plan.take().unwrap_or_default();
+        variant.plan = Some(Plan { drawn: Vec::new(), exact: Vec::new(), branch: None, ..plan });
+        variant.branch = None;
+    }
+    let configure = |mut config: EngineConfig| {
+        match control {
+            ControlRun::WithoutLoad => {
+                config.final_fault = FinalFault::None;
+                config.skips_load = true;
+                config.probes_service = false;
+                config.read_back_check_name.get_or_insert_default();
+            }
+            ControlRun::WithoutFaults => config.final_fault = FinalFault::None,
+            ControlRun::WithoutNewClients => config.probes_service = false,
         }
         config
     };
-    let finish =
-        |_: &Arc<Scenario>, _: &Options, run: FinishedRun| Ok(run.history.control_results());
-    simulate(scenario, registry, &options, configure, finish).unwrap_or_default()
+    let finish = |_: &Arc<Scenario>, _: &Options, run: FinishedRun| {
+        Ok(run.history.control_results(&run.world))
+    };
+    simulate(scenario, registry, &variant, configure, finish).unwrap_or_default()
 }
 
 /// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.

@@ -19,6 +19,9 @@ pub struct ViolationKind {
     /// one of liveness, whichever check reports it.
     #[serde(skip)]
     pub timed_out_at_ns: Option<Time>,
+    /// Whether something was retried until `settle` had passed, so that more time might help.
+    #[serde(skip)]
+    pub was_retried: bool,
 }
 
 impl ViolationKind {
@@ -46,7 +49,12 @@ impl ViolationKind {
 
     /// Marks the violation as a wait that was given up at `at_ns`.
     pub fn timed_out_at(self, at_ns: Time) -> ViolationKind {
-        ViolationKind { timed_out_at_ns: Some(at_ns), ..self }
+        ViolationKind { timed_out_at_ns: Some(at_ns), ..self.after_retries() }
+    }
+
+    /// Marks the violation as the last of several attempts.
+    pub fn after_retries(self) -> ViolationKind {
+        ViolationKind { was_retried: true, ..self }
     }
 
     /// The kind of a panic in the source file `path`.

@@ -107,7 +107,7 @@ pub trait WorkloadRun: Send + Sync {
     fn untested(&self) -> Option<String> {
         None
     }
-    /// Starts a client anew, and completes when it has been served or has given up.
+    /// Restarts a client, and completes when it has been served or has given up.
     #[doc(hidden)]
     fn probe_service(self: Arc<Self>, _client: Client, _stage: ProbeStage) -> ClientFuture {
         Box::pin(async {})
@@ -196,6 +196,20 @@ impl Client {
     #[doc(hidden)]
     pub fn last_attempt_timeout(&self) -> Duration {
         self.settle.max(self.load_duration)
+    }
+
+    /// Records whether this client is new and waits for service.
+    #[doc(hidden)]
+    pub fn set_waiting_for_service(&self, is_waiting: bool) {
+        let waiting = &mut self.run_handle.world().run_status.waiting_new_clients;
+        waiting.retain(|number| *number != self.number);
+        waiting.extend(is_waiting.then_some(self.number));
+    }
+
+    /// Whether any new client waits for service.
+    #[doc(hidden)]
+    pub fn is_any_waiting_for_service(&self) -> bool {
+        !self.run_handle.world().run_status.waiting_new_clients.is_empty()
     }
 
     /// Records which threads are blocked now, in case the run ends with a liveness failure.

@@ -148,8 +148,8 @@ fn address_sanitizer_reports_are_grouped_by_bug() {
     let kinds = summary["kinds"].as_array().unwrap();
     let places: Vec<&str> = kinds.iter().map(|kind| kind["place"].as_str().unwrap()).collect();
     let expected = [
-        "# AddressSanitizer: heap-buffer-overflow # in read_beyond",
-        "# AddressSanitizer: heap-use-after-free # in read_freed",
+        "AddressSanitizer: heap-buffer-overflow server.c in read_beyond",
+        "AddressSanitizer: heap-use-after-free server.c in read_freed",
     ];
     assert_eq!(places, expected, "{summary}");
     assert_eq!(summary["failed"], 10);

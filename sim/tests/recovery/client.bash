@@ -24,6 +24,27 @@ write_key() { request PUT "$1" "$2" && echo "{\"f\": \"write\", \"key\": \"$1\",
 
 case $WAVETANK_PHASE/$style in
     */exit_code) request PUT a 1 ;;
+    load/imports) request PUT a 1 ;;
+    after/imports) request GET a && [ "$status" = 200 ] ;;
+    load/fresh)
+        key=k$WAVETANK_RUN
+        event invoke read "$key" null; request GET "$key" || exit; event ok read "$key" "${body:-100}"
+        event invoke write "$key" 1; request PUT "$key" 1 || exit; event ok write "$key" 1
+        ;;
+    after/fresh) ;;
+    after/lock) ;;
+    load/lock)
+        event invoke acquire l null
+        request PUT l 1 || { event fail acquire l null; exit 1; }
+        event ok acquire l null; event invoke release l null; event ok release l null
+        ;;
+    load/cas)
+        read_key a || exit
+        event invoke cas a "[${body:-null}, $WAVETANK_RUN]"
+        old=${body:-null}
+        if request PUT a "$WAVETANK_RUN"; then result=ok; else result=fail; fi
+        event $result cas a "[$old, $WAVETANK_RUN]"
+        ;;
     after/stock) read_key a 100 ;;
     after/*) read_key a ;;
     load/short) write_key a "$WAVETANK_RUN" ;;

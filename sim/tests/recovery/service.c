@@ -16,7 +16,8 @@
 enum { PORT = 8080, BACKEND_PORT = 9000, SLOW_MS = 100 };
 
 static const char *mode;
-static int seconds, has_backend, has_crashed, has_restarted;
+static char host[100];
+static int seconds, write_count, has_backend, has_crashed, has_restarted;
 static long started_ms, last_wall_ms;
 static pthread_mutex_t store_lock = PTHREAD_MUTEX_INITIALIZER;
 static int free_connections = 1, is_fenced, is_breaker_open, backend = -1, has_lost_backend;
@@ -82,7 +83,12 @@ static void *echo(void *argument) {
 // Returns the status of a write.
 static int put(const char *name, const char *value, long length) {
     if (is("read_only_after_crash") && has_crashed) return 500;
+    if (is("runs_out_of_writes") && ++write_count > 5) return 500;
+    if (is("drops_writes") && has_restarted) return 200;
+    if (is("never_overwrites") && has_restarted && exists(name)) return 500;
+    if (is("writes_slowly") && has_restarted) sleep(seconds);
     pthread_mutex_lock(&store_lock);
+    if (is("flushes_late")) save("dirty", "", 0);
     long wall_ms = now_ms(CLOCK_REALTIME), began_ms = now_ms(CLOCK_MONOTONIC);
     is_fenced |= is("lease_on_wall_clock") && wall_ms < last_wall_ms;
     last_wall_ms = wall_ms;
@@ -104,6 +110,7 @@ static int get(const char *name, char *value, long *length) {
     if (has_restarted && is("forgets")) return 404;
     if (is("invents") && exists(name)) return *length = sprintf(value, "777"), 200;
     int file = open(name, O_RDONLY);
+    if (file < 0 && is("junk_after_restart") && has_restarted) return *length = sprintf(value, "777"), 200;
     if (file < 0) return 404;
     *length = read(file, value, 1000);
     close(file);
@@ -126,6 +133,7 @@ static void *serve(void *argument) {
     int is_warming = is("warms_up") && has_restarted && now_ms(CLOCK_MONOTONIC) < started_ms + seconds * 1000;
     int status = is_warming || exists("draining") ? 503 : 0;
     long value_length = 0;
+    if (is("busy_after_restart") && has_restarted && strstr(host, "n1")) status = 429;
     if (!status && is("loses_table") && has_restarted) status = 500;
     if (!status) status = request[0] == 'P' ? put(name, body, length) : get(name, value, &value_length);
     count = sprintf(reply, "HTTP/1.1 %d X\r\nContent-Length: %ld\r\nConnection: close\r\n\r\n%.*s", status,
@@ -134,6 +142,15 @@ static void *serve(void *argument) {
 done:
     close(connection);
     return NULL;
+}
+
+static void *flush(void *argument) {
+    for (;;) {
+        sleep(2);
+        unlink("dirty");
+        sync();
+    }
+    return argument;
 }
 
 static void stop(int signal) {
@@ -158,11 +175,19 @@ int main(int argc, char **argv) {
     if (is("stale_pid_file") && has_crashed) return 0;
     while (is("stale_lock_file") && exists("running")) sleep(1);
     if (is("never_rejoins") && is_backend && has_restarted) pause();
+    if (exists("dirty") || (is("wipes_once") && has_crashed && !exists("wiped"))) {
+        unlink("ka");
+        save("wiped", "", 0);
+    }
+    pthread_t flusher;
+    if (is("flushes_late")) pthread_create(&flusher, NULL, flush, NULL);
+    gethostname(host, sizeof host);
     save("running", "", 0);
     save("created", "", 0);
     if (is("restarts_slowly") && has_restarted) sleep(seconds);
     int listener = listen_on(is_backend ? BACKEND_PORT : PORT);
     puts("listening");
+    if (is("omits_newline")) fputs("pan", stderr), fputs("ic", stderr);
     for (;;) {
         long connection = accept(listener, NULL, NULL);
         pthread_t thread;

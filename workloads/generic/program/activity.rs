@@ -15,8 +15,10 @@ pub(super) struct Activity {
     pub has_attempted_write: bool,
     /// The `process` whose write was acknowledged first.
     pub first_writer: Option<String>,
-    /// Whether that process has invoked another write since.
+    /// Whether that process has invoked or reported another write since.
     pub has_moved_on: bool,
+    /// Whether it took from a queue, or tried to.
+    pub has_consumed: bool,
     /// Whether an `acquire` failed, as it does while a client that was killed holds the lock.
     pub was_refused_lock: bool,
     /// The last operation that timed out, or that failed although it has no condition.
@@ -27,6 +29,7 @@ impl Activity {
     pub fn on_invocation(&mut self, request: &Request) {
         self.prints_operations = true;
         self.prints_invocations = true;
+        self.has_consumed |= is_consuming(request);
         if !request.is_read() {
             self.has_attempted_write = true;
             self.has_moved_on |= self.first_writer.as_ref() == Some(&request.process);
@@ -35,7 +38,10 @@ impl Activity {
 
     pub fn on_completion(&mut self, request: &Request, outcome: JepsenEventType, output: &Datum) {
         self.prints_operations = true;
+        self.has_consumed |= is_consuming(request);
         self.has_attempted_write |= !request.is_read();
+        self.has_moved_on |=
+            !request.is_read() && self.first_writer.as_ref() == Some(&request.process);
         match (outcome, request.f.as_str()) {
             (JepsenEventType::Ok, f) => {
                 self.has_succeeded = true;
@@ -60,7 +66,12 @@ impl Activity {
         self.prints_operations |= run.prints_operations;
         self.prints_invocations |= run.prints_invocations;
         self.has_exited |= run.has_exited;
+        self.has_consumed |= run.has_consumed;
         self.has_succeeded |= run.has_succeeded;
         self.has_attempted_write |= run.has_attempted_write;
     }
+}
+
+fn is_consuming(request: &Request) -> bool {
+    matches!(request.f.as_str(), "dequeue" | "drain" | "poll")
 }

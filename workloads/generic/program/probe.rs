@@ -3,14 +3,15 @@
 //! that prints none, the exit code 0.
 //!
 //! The command is stopped after that write, so that it overwrites as little as possible and the
-//! final fault follows closely.
+//! final fault follows closely. While other new clients still wait, it runs again every second,
+//! because they may consume what it writes.
 
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use host::NoteKind;
 use host::unit::show_duration;
+use host::{Mono, NoteKind};
 use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
 
@@ -27,6 +28,9 @@ const SILENT_CLIENT_RUN_TIME: Duration = Duration::from_secs(1);
 /// pause, up to this many times as often as it took in the load phase to get one that wrote.
 const RUNS_PER_EXPECTED_WRITE: u64 = 15;
 const IMMEDIATE_RUNS_MAX: u64 = 1_000;
+/// The pause between the runs of a client that was served, while others wait.
+const SUPPLY_PAUSE: Duration = Duration::from_secs(1);
+const SUPPLY_POLL: Duration = Duration::from_millis(10);
 
 enum RunEnd {
     Served,
@@ -51,6 +55,32 @@ impl Probe<'_> {
         let clock = self.client.host.clock();
         let wait = self.load.recovery_timeout(self.client);
         let deadline = clock.now() + wait;
+        self.client.set_waiting_for_service(true);
+        let is_served = self.seek_service(wait, deadline).await;
+        self.client.set_waiting_for_service(false);
+        let mut next_run = clock.now() + SUPPLY_PAUSE;
+        let may_supply = self.habits.has_attempted_write || !self.habits.prints_operations;
+        while is_served
+            && may_supply
+            && self.client.is_any_waiting_for_service()
+            && next_run < deadline
+        {
+            clock.sleep(SUPPLY_POLL).await;
+            if clock.now() >= next_run && clock.now() < deadline {
+                self.run_command(deadline.since(clock.now()), &|| {}).await;
+                next_run = clock.now() + SUPPLY_PAUSE;
+            }
+        }
+    }
+
+    /// Runs the command until it is served, and returns whether it was.
+    async fn seek_service(&mut self, wait: Duration, deadline: Mono) -> bool {
+        let clock = self.client.host.clock();
+        let client = self.client;
+        let on_served = || {
+            client.host.emit(ServiceEvent::Served);
+            client.set_waiting_for_service(false);
+        };
         let mut immediate_runs =
             (self.runs_per_write * RUNS_PER_EXPECTED_WRITE).min(IMMEDIATE_RUNS_MAX);
         let mut pause = Duration::ZERO;
@@ -58,20 +88,17 @@ impl Probe<'_> {
         loop {
             let time_left = deadline.since(clock.now());
             let is_last = time_left.is_zero();
-            let (end, transcript) = self.run_command(time_left).await;
+            let (end, transcript) = self.run_command(time_left, &on_served).await;
             let error = match end {
-                RunEnd::Served => return,
+                RunEnd::Served => return true,
                 _ => describe_error(&end, &transcript),
             };
             let activity = lock(&transcript).activity.clone();
             has_attempted_write |= activity.has_attempted_write;
             self.habits.add(&activity);
             if is_last || matches!(end, RunEnd::Exited(None)) {
-                let only_reads = activity.prints_invocations && !has_attempted_write;
-                if error.is_none() && only_reads && activity.has_succeeded {
-                    return self.client.host.emit(ServiceEvent::Served);
-                }
-                return self.give_up(wait, error, &lock(&transcript).last_line);
+                self.give_up(wait, error, has_attempted_write, &transcript);
+                return false;
             }
             if error.is_none() && immediate_runs > 0 {
                 immediate_runs -= 1;
@@ -83,7 +110,11 @@ impl Probe<'_> {
     }
 
     /// Runs the command for up to `time_left`. If that is zero, it is the last run.
-    async fn run_command(&self, time_left: Duration) -> (RunEnd, SharedTranscript) {
+    async fn run_command(
+        &self,
+        time_left: Duration,
+        on_served: &(dyn Fn() + Sync),
+    ) -> (RunEnd, SharedTranscript) {
         let clock = self.client.host.clock();
         let limit =
             if time_left.is_zero() { self.client.last_attempt_timeout() } else { time_left };
@@ -121,7 +152,7 @@ impl Probe<'_> {
         {
             return (RunEnd::Exited(code), transcript.clone());
         }
-        self.client.host.emit(ServiceEvent::Served);
+        on_served();
         if exit.is_none() {
             let has_moved_on = || lock(&transcript).activity.has_moved_on;
             clock.timeout(FINISH_TIMEOUT, run_until(command, has_moved_on)).await;
@@ -136,7 +167,6 @@ impl Probe<'_> {
         let habits = &self.habits;
         let never_writes = !habits.has_attempted_write && !run.has_attempted_write;
         run.first_writer.is_some()
-            || (run.was_refused_lock && transcript.contacts.is_any_answering())
             || (run.has_succeeded && never_writes && habits.has_succeeded && !habits.has_exited)
     }
 
@@ -158,14 +188,41 @@ impl Probe<'_> {
             && !is_waiting
     }
 
-    fn give_up(&self, wait: Duration, error: Option<String>, last_line: &str) {
+    /// Reports why the last run was not served, unless it shows that the client had nothing to do.
+    fn give_up(
+        &self,
+        wait: Duration,
+        error: Option<String>,
+        has_attempted_write: bool,
+        transcript: &SharedTranscript,
+    ) {
+        let (run, contacts, last_line) = {
+            let it = lock(transcript);
+            (it.activity.clone(), it.contacts.clone(), it.last_line.clone())
+        };
+        let is_refused = contacts.is_any_refusing() || contacts.server_error().is_some();
+        let unchecked = |why: &str| {
+            let text = format!(
+                "whether writes work again: as a new client, {} {why}",
+                self.client.host.name()
+            );
+            self.client.host.note(NoteKind::Unchecked, &text);
+        };
+        if run.was_refused_lock && !is_refused && contacts.is_any_answering() {
+            return unchecked("is refused a lock, which a killed client may hold");
+        }
+        if error.is_none() && run.prints_invocations && run.has_succeeded && !has_attempted_write {
+            return unchecked("only reads");
+        }
         self.client.record_blocked_threads();
         let goal = match &self.habits {
             habits if habits.has_attempted_write => "had no write acknowledged",
             habits if habits.prints_operations => "had no successful operation",
             _ => "did not exit with 0",
         };
-        let may_be_idle = error.is_none();
+        // A consumer may be waiting for an empty queue.
+        let may_be_idle =
+            error.is_none() || (self.habits.has_consumed && !has_attempted_write && !is_refused);
         let mut why = format!("{goal} within {}", show_duration(wait));
         why.extend(error.map(|error| format!(": {error}")));
         if !last_line.is_empty() {
@@ -203,6 +260,7 @@ fn describe_error(end: &RunEnd, transcript: &SharedTranscript) -> Option<String>
     // A request may be in flight when a command that works is stopped.
     let is_stopped_at_work = symptom.is_none() && matches!(end, RunEnd::TimedOut);
     let unanswered = transcript.contacts.unanswered().filter(|_| !is_stopped_at_work);
+    let unanswered = unanswered.or_else(|| transcript.contacts.server_error());
     let parts: Vec<String> = unanswered.into_iter().chain(symptom).collect();
     (!parts.is_empty()).then(|| parts.join(", and "))
 }

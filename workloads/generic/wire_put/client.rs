@@ -36,12 +36,30 @@ impl SendOutcome {
         matches!(self, SendOutcome::Response(_))
     }
 
-    /// Whether a working host may have rejected the request because it is not the primary.
-    pub fn may_be_redirect(&self) -> bool {
-        const FAILURES: [&str; 7] =
-            ["LOADING", "MASTERDOWN", "CLUSTERDOWN", "BUSY", "MISCONF", "OOM", "SERVER_ERROR"];
+    /// Whether the host refers the client to another.
+    pub fn is_redirect(&self) -> bool {
+        self.is_rejected_with(&["30", "421", "MOVED", "ASK"])
+    }
+
+    /// Whether a working host may have rejected a write because it is not the primary.
+    pub fn may_be_from_replica(&self) -> bool {
+        const FAILURES: [&str; 9] = [
+            "LOADING",
+            "MASTERDOWN",
+            "CLUSTERDOWN",
+            "BUSY",
+            "MISCONF",
+            "OOM",
+            "SERVER_ERROR",
+            "408",
+            "429",
+        ];
+        self.is_rejected_with(&[""]) && !self.is_rejected_with(&FAILURES)
+    }
+
+    fn is_rejected_with(&self, prefixes: &[&str]) -> bool {
         let SendOutcome::Response(ServiceResponse::Rejected(why)) = self else { return false };
-        !FAILURES.iter().any(|failure| why.starts_with(failure))
+        prefixes.iter().any(|prefix| why.starts_with(prefix))
     }
 }
 
@@ -52,7 +70,7 @@ pub(super) struct WireClient {
     recorder: HistoryRecorder,
     server_addr: Addr,
     protocol: WireProtocol,
-    timeout: Duration,
+    pub timeout: Duration,
     connection: Option<ServiceConnection>,
     has_had_response: bool,
     reported_errors: BTreeSet<String>,

@@ -1,5 +1,5 @@
 //! Tests whether the cluster serves a newly started built-in client. It writes a fresh key, so that
-//! no earlier loss is overwritten.
+//! no earlier loss is overwritten. After the read-back, it also reads that key and writes an old one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,6 +28,8 @@ pub(super) struct Probe<'a> {
     /// The keys whose last put got no response. They are read first, because the server may still
     /// hold their locks.
     pub interrupted_keys: BTreeSet<String>,
+    /// The value of the fresh key, once it is written. A read of it may lag.
+    pub acknowledged_value: Option<String>,
 }
 
 impl Probe<'_> {
@@ -43,10 +45,13 @@ impl Probe<'_> {
             let Err(error) = self.attempt(&mut connection, &recorder, attempt).await else {
                 return self.client.host.emit(ServiceEvent::Served);
             };
-            if clock.now() >= deadline {
+            let last_timeout = self.params.within.max(self.client.settle_timeout());
+            if clock.now() >= deadline && connection.timeout < last_timeout {
+                // A slow write is service too.
+                connection.timeout = last_timeout;
+            } else if clock.now() >= deadline {
                 self.client.record_blocked_threads();
-                let why =
-                    format!("had no write acknowledged within {}: {error}", show_duration(wait));
+                let why = format!("was not served within {}: {error}", show_duration(wait));
                 return self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle: false });
             }
             clock.sleep(pause).await;
@@ -68,11 +73,48 @@ impl Probe<'_> {
             self.interrupted_keys.pop_first();
         }
         let key = client_key_name(self.client.number, probe_key_index(self.params, self.stage));
+        if let Some(value) = &self.acknowledged_value {
+            return self.use_keys(connection, attempt, &key, value).await;
+        }
         let value = format!("new{attempt}-{}", self.client.host.name());
         let outcome = connection.put(attempt, &key, &value).await;
-        let is_served = outcome.is_success()
-            || (outcome.may_be_redirect() && self.is_replica(connection, recorder).await);
-        if is_served { Ok(()) } else { Err(connection.describe(&outcome)) }
+        if outcome.is_success() {
+            self.acknowledged_value = Some(value.clone());
+            return match self.stage {
+                ProbeStage::AfterHeal => Ok(()),
+                ProbeStage::AfterReadBack => self.use_keys(connection, attempt, &key, &value).await,
+            };
+        }
+        let is_replica =
+            outcome.may_be_from_replica() && self.is_replica(connection, recorder).await;
+        if is_replica { Ok(()) } else { Err(connection.describe(&outcome)) }
+    }
+
+    /// Reads the fresh key, and writes an old one, which a store that never overwrites may refuse.
+    async fn use_keys(
+        &self,
+        connection: &mut WireClient,
+        attempt: u64,
+        key: &str,
+        value: &str,
+    ) -> Result<(), String> {
+        if self.params.reads.0 > 0 {
+            match connection.get(attempt, key).await {
+                SendOutcome::Response(ServiceResponse::Value(Some(found))) if found == value => {}
+                outcome if outcome.is_success() => {
+                    return Err(format!("a read of {key:?} does not return the new value"));
+                }
+                outcome => {
+                    return Err(format!("{} (reading {key:?})", connection.describe(&outcome)));
+                }
+            }
+        }
+        let old_key = client_key_name(self.client.number, 0);
+        let outcome = connection.put(attempt, &old_key, value).await;
+        if outcome.is_success() || outcome.may_be_from_replica() {
+            return Ok(());
+        }
+        Err(format!("{} (writing {old_key:?})", connection.describe(&outcome)))
     }
 
     /// Whether the client's host follows another host that accepts writes, as after a failover.
@@ -89,7 +131,7 @@ impl Probe<'_> {
                     SendOutcome::Response(ServiceResponse::Value(found)) => {
                         found.as_ref() == Some(value)
                     }
-                    outcome => outcome.may_be_redirect(),
+                    outcome => outcome.is_redirect(),
                 };
             }
         }

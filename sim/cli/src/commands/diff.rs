@@ -152,8 +152,8 @@ mod tests {
         assert!(unknown.contains("--json"), "{unknown}");
         let [a, b] = parse_both_sides(&split_on_spaces("a@1 --allow-stale-reads b@1")).unwrap();
         assert_eq!(
-            (a.changes.muted_checks.clone(), b.changes.muted_checks.len()),
-            (split_on_spaces("linearizable"), 0)
+            (a.changes.settings[0].0.as_str(), b.changes.settings.len()),
+            ("check.allow_stale_reads", 0)
         );
         assert!(parse_both_sides(&split_on_spaces("--interleaving 1 a@1 b@2")).is_err());
         assert!(

@@ -11,7 +11,7 @@ use host::Host;
 
 use crate::abi::Pid;
 use crate::debug::{Log, LogSource};
-use crate::event::ProgramEvent;
+use crate::event::{PartialLineEvent, ProgramEvent};
 use crate::process::Thread;
 
 /// A longer line is delivered in pieces.
@@ -50,6 +50,8 @@ struct PendingLine {
     writes: u64,
     /// The process and thread of the last write.
     writer: (Pid, Pid),
+    /// The process that began the line, if the line's start has been reported.
+    began_by: Option<u64>,
 }
 
 impl Output {
@@ -77,11 +79,19 @@ impl Output {
             pending.bytes.extend_from_slice(part);
             if part.ends_with(b"\n") || pending.bytes.len() >= LINE_BYTES_MAX {
                 self.deliver(&mut pending);
+            } else {
+                let pid = *pending.began_by.get_or_insert(thread.process.pid as u64);
+                let text = String::from_utf8_lossy(part).into_owned();
+                let is_stdout = self.is_stdout();
+                self.host.emit(PartialLineEvent::Extended { pid, is_stdout, text });
             }
         }
     }
 
     fn deliver(&self, pending: &mut PendingLine) {
+        if let Some(pid) = pending.began_by.take() {
+            self.host.emit(PartialLineEvent::Ended { pid, is_stdout: self.is_stdout() });
+        }
         let bytes = std::mem::take(&mut pending.bytes);
         let text = String::from_utf8_lossy(&bytes);
         let line = OutputLine {

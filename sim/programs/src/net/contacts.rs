@@ -13,6 +13,9 @@ use super::address::format_endpoint;
 /// messages that get no reply, such as PostgreSQL's `Terminate`, but then close immediately.
 const REPLY_WAIT_MIN_NS: u64 = 200_000_000;
 
+/// A status is within this many bytes from the start of a reply.
+const STATUS_BYTES_MAX: usize = 64;
+
 /// How a server responded last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Response {
@@ -20,6 +23,8 @@ enum Response {
     NoReply,
     /// It replied with this status that it is not available.
     Unavailable(String),
+    /// It replied that it failed. It may have lost data.
+    Error,
     Reply,
 }
 
@@ -36,6 +41,8 @@ struct Contacts {
     connections: BTreeMap<u64, Connection>,
     next_connection_id: u64,
     longest_wait: Option<ServerWait>,
+    /// The last reply that reported a failure of the server, with the server.
+    last_error: Option<(SocketAddr, String)>,
 }
 
 /// A time in which a client waited for a server.
@@ -64,9 +71,21 @@ impl ServerContacts {
                 Response::NoConnection => Some(format!("{server} accepts no connection")),
                 Response::NoReply => Some(format!("{server} does not reply")),
                 Response::Unavailable(status) => Some(format!("{server} replies `{status}`")),
-                Response::Reply => None,
+                Response::Reply | Response::Error => None,
             }
         })
+    }
+
+    /// Describes the last reply in which a server reported its own failure, if there was one.
+    pub fn server_error(&self) -> Option<String> {
+        let (server, status) = self.lock().last_error.clone()?;
+        Some(format!("{} replies `{status}`", format_endpoint(server)))
+    }
+
+    /// Whether a server refused the command's last request to it, as opposed to keeping it waiting.
+    pub fn is_any_refusing(&self) -> bool {
+        let is_refusal = |it: &Response| !matches!(it, Response::Reply | Response::NoReply);
+        self.lock().last_responses.values().any(is_refusal)
     }
 
     /// Whether any server answered the command's last request to it.
@@ -149,7 +168,14 @@ impl Contact {
         let is_first = !std::mem::replace(&mut connection.has_had_reply, true);
         // Only the start of a reply has its status.
         if was_waiting || is_first {
-            let response = unavailable_status(data).map_or(Response::Reply, Response::Unavailable);
+            let response = match (unavailable_status(data), error_status(data)) {
+                (Some(status), _) => Response::Unavailable(status),
+                (None, Some(status)) => {
+                    contacts.last_error = Some((self.server, status));
+                    Response::Error
+                }
+                (None, None) => Response::Reply,
+            };
             contacts.last_responses.insert(self.server, response);
         }
     }
@@ -169,7 +195,6 @@ impl Drop for Contact {
 /// Returns the status if `reply` starts with the standard way of HTTP, Redis or PostgreSQL to say
 /// that the service is not available.
 fn unavailable_status(reply: &[u8]) -> Option<String> {
-    const STATUS_BYTES_MAX: usize = 64;
     let start = String::from_utf8_lossy(&reply[..reply.len().min(STATUS_BYTES_MAX)]);
     let mut words = start.split_whitespace();
     match (words.next()?, words.next()) {
@@ -180,6 +205,20 @@ fn unavailable_status(reply: &[u8]) -> Option<String> {
         _ if start.starts_with('E') && start.contains("\0C57P03\0") => {
             Some("57P03 cannot_connect_now".into())
         }
+        _ => None,
+    }
+}
+
+/// Returns the status if `reply` starts with the standard way of HTTP or Redis to say that the
+/// server failed, rather than that the request was wrong.
+fn error_status(reply: &[u8]) -> Option<String> {
+    let start = String::from_utf8_lossy(&reply[..reply.len().min(STATUS_BYTES_MAX)]);
+    let mut words = start.split_whitespace();
+    match (words.next()?, words.next()) {
+        ("HTTP/1.0" | "HTTP/1.1", Some(code)) if code.starts_with('5') || code == "429" => {
+            Some(format!("HTTP {code}"))
+        }
+        (error @ ("-MISCONF" | "-OOM" | "-NOREPLICAS"), _) => Some(error.into()),
         _ => None,
     }
 }
@@ -204,7 +243,7 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_replies_are_answers(reply in prop::collection::vec(any::<u8>(), 0..100)) {
-            prop_assert_eq!(unavailable_status(&reply), None);
+            prop_assert_eq!(unavailable_status(&reply).or(error_status(&reply)), None);
         }
     }
 }

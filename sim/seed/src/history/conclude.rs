@@ -36,11 +36,11 @@ impl History {
         for active_check in self.active_checks.iter_mut().filter(|w| !w.has_failed) {
             let check = &mut active_check.check;
             let mut conclusion = check.conclude(&view);
-            if let Some(control) = check.needed_control_run()
+            while let Some(control) = check.needed_control_run(&view)
                 && let results = controls.entry(control).or_insert_with(|| run_control(control))
-                && let Some(result) = results.get(&active_check.word)
+                && let Some(result) = results.remove(&active_check.word)
             {
-                check.apply_control_result(result);
+                check.apply_control_result(control, result);
                 conclusion = check.conclude(&view);
             }
             match conclusion {
@@ -74,9 +74,10 @@ impl History {
         undecided
     }
 
-    pub(crate) fn control_results(&self) -> ControlResults {
+    pub(crate) fn control_results(&self, world: &World) -> ControlResults {
+        let view = CheckView { world, host_roles: &self.host_roles };
         let checks = self.active_checks.iter();
-        checks.filter_map(|it| Some((it.word.clone(), it.check.control_result()?))).collect()
+        checks.filter_map(|it| Some((it.word.clone(), it.check.control_result(&view)?))).collect()
     }
 
     /// Merges the evidence of all checks. A violation that a check found at the end of the run gets

@@ -11,6 +11,8 @@ pub(crate) struct RunStatus {
     phase_times: PhaseTimes,
     recovery_overdue: bool,
     unfinished_clients: usize,
+    /// The new clients that have neither been served nor given up.
+    pub waiting_new_clients: BTreeSet<u64>,
     declared_topics: BTreeSet<String>,
 }
 

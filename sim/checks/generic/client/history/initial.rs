@@ -1,6 +1,9 @@
 //! The initial state: data that clients read although none of them wrote it, because a setup command
 //! stored it or a missing key stands for a default. A control run in which the clients only read
 //! back shows that state. It enters the history as writes that precede all operations.
+//!
+//! A read-back may cover only the keys that its client has written. For other keys, a control run
+//! without faults shows which values a read before the first write may return.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +16,17 @@ use super::prepare::{is_register_read, observed_value, written_value};
 use super::record::{ClientHistory, HistoryPosition, RecordedOperation};
 
 /// A value or an element, with its key.
-type Item = (Option<Datum>, Datum);
+pub(super) type Item = (Option<Datum>, Datum);
 
 /// The reads of a control run that precede any write to their keys.
 pub(super) struct InitialReads(Vec<RecordedOperation>);
+
+/// What the control runs have read.
+#[derive(Default)]
+pub(super) struct InitialState {
+    pub without_load: Option<InitialReads>,
+    pub without_faults: Option<InitialReads>,
+}
 
 /// Splits a step of a transaction into its function, key and value.
 fn step_parts(step: &Datum) -> Option<(&Datum, &Datum, &Datum)> {
@@ -40,7 +50,7 @@ fn is_addition(request: &Request) -> bool {
 }
 
 /// The items that a request writes.
-fn written_items(request: &Request) -> Vec<Item> {
+pub(super) fn written_items(request: &Request) -> Vec<Item> {
     if request.f == "txn" {
         let steps = elements(&request.input).iter().filter_map(step_parts);
         let writes = steps.filter(|(f, ..)| !is_read_step(f));
@@ -99,7 +109,7 @@ impl ClientHistory {
     }
 
     /// Whether reads return collections.
-    fn has_elements(&self) -> bool {
+    pub(super) fn has_elements(&self) -> bool {
         self.first_addition().is_some()
             || self.write_step().is_some_and(|f| f.to_string().contains("append"))
     }
@@ -153,13 +163,21 @@ impl ClientHistory {
         InitialReads(self.operations.iter().filter(is_initial).cloned().collect())
     }
 
-    /// Adds the initial state that a control run has read.
-    pub(super) fn set_initial_state(&mut self, control: &InitialReads) {
+    /// Whether a value was found under a key that the control run without load did not read.
+    pub(super) fn has_key_missing_from(&self, control: &InitialReads) -> bool {
+        let keys: BTreeSet<_> = control.0.iter().map(|op| &op.request.key).collect();
+        !self.has_elements()
+            && self.unwritten_items().any(|(_, read)| !keys.contains(&read.request.key))
+    }
+
+    /// Adds the initial state that the control runs have read.
+    pub(super) fn set_initial_state(&mut self, state: &InitialState) {
+        let Some(control) = &state.without_load else { return };
         let has_elements = self.has_elements();
         let mut items: Vec<Item> =
             control.0.iter().flat_map(|op| found_items(op, has_elements)).collect();
         if !has_elements {
-            items = self.initial_values(control, items);
+            items = self.initial_values(control, items, state.without_faults.as_ref());
         }
         let mut seen = BTreeSet::new();
         items.retain(|item| seen.insert(item.clone()));
@@ -179,10 +197,18 @@ impl ClientHistory {
         self.initial_writes = writes.collect();
     }
 
-    /// The initial values of registers, as far as clients read them. A read-back may cover only the
-    /// keys that its client has written. For a key that `control` lacks, a read before the first write
-    /// therefore counts, unless it returns another key's value.
-    fn initial_values(&self, control: &InitialReads, control_items: Vec<Item>) -> Vec<Item> {
+    /// The initial values of registers, as far as clients read them. For a key that `control` lacks,
+    /// a read before the first write counts if such a read returns that value without faults too,
+    /// and it is not another key's value.
+    fn initial_values(
+        &self,
+        control: &InitialReads,
+        control_items: Vec<Item>,
+        without_faults: Option<&InitialReads>,
+    ) -> Vec<Item> {
+        let reads = without_faults.into_iter().flat_map(|reads| &reads.0);
+        let defaults: BTreeSet<Datum> =
+            reads.flat_map(|op| found_items(op, false)).map(|(_, value)| value).collect();
         let control_items: BTreeSet<Item> = control_items.into_iter().collect();
         let control_keys: BTreeSet<_> = control.0.iter().map(|op| &op.request.key).collect();
         let first_writes = self.first_write_by_key();
@@ -198,6 +224,7 @@ impl ClientHistory {
                 at.is_none_or(|at| Some(*at) > read.completion_position)
             };
             let is_untouched = !control_keys.contains(&read.request.key)
+                && defaults.contains(&item.1)
                 && is_before(first_writes.get(&read.request.key))
                 && is_before(first_write_by_value.get(&item.1));
             if is_untouched || control_items.contains(&item) {

@@ -74,7 +74,7 @@ impl RecordedOperation {
 }
 
 /// Everything that the clients reported.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct ClientHistory {
     event_count: u64,
     pub(super) command_runs: Vec<ClientCommandRun>,

@@ -10,6 +10,7 @@ use programs::{HistoryEvent, Request};
 use proptest::prelude::*;
 use seed::check::{Check, Conclusion};
 use seed::evidence::TestMistakeKind;
+use seed::internal::ControlRun;
 
 use super::check::HistoryCheck;
 use super::level::RequiredGuarantee;
@@ -86,9 +87,9 @@ impl HistoryScript {
     fn check(&self, level: RequiredGuarantee) -> (Conclusion, HistoryCheck) {
         let mut check = HistoryCheck::new(level);
         for (ms, (host, event)) in (1..).zip(&self.0) {
-            check.history.record(*host, ms * 1_000_000, event);
+            check.own.history.record(*host, ms * 1_000_000, event);
         }
-        (check.check_history(&|host| format!("c{host}"), false), check)
+        (check.check_histories(&|host| format!("c{host}"), false), check)
     }
 
     /// Returns "holds", the violation text, or the reason why the history is undecided.
@@ -116,7 +117,7 @@ fn lost_write_is_reported_with_key_value_host_and_time() {
         "acknowledged writes lost: 2 of 3; c1's write \"k\" = 3 at 0.004 s was acknowledged before \
          c1's read \"k\" -> 1 at 0.007 s"
     );
-    let operations = script.check(RequiredGuarantee::Durable).1.evidence.violation_operations;
+    let operations = script.check(RequiredGuarantee::Durable).1.own.evidence.violation_operations;
     let shown: Vec<_> = operations.iter().map(|op| (op.text.as_str(), op.blamed)).collect();
     let expected =
         [("write \"k\" = 1", false), ("write \"k\" = 3", false), ("read \"k\" -> 1", true)];
@@ -187,7 +188,7 @@ fn each_failed_run_excuses_one_unreported_value() {
         script.exit_client_run(2, 0);
         (
             script.verdict_text(RequiredGuarantee::Linearizable),
-            script.check(RequiredGuarantee::Linearizable).1.evidence.checked_counts.len(),
+            script.check(RequiredGuarantee::Linearizable).1.own.evidence.checked_counts.len(),
         )
     };
     assert!(verdict(0, &[7]).0.starts_with("a read returned an unwritten value"));
@@ -310,18 +311,18 @@ fn reads_of_unwritten_key_pass_vacuously() {
         .add_reported_read(1, Some(8))
         .exit_client_run(1, 0);
     let (conclusion, check) = script.check(RequiredGuarantee::Linearizable);
-    assert_eq!((conclusion, check.evidence.vacuity_reasons.len()), (Conclusion::Holds, 1));
+    assert_eq!((conclusion, check.own.evidence.vacuity_reasons.len()), (Conclusion::Holds, 1));
 }
 
 #[test]
 fn write_that_is_never_read_back_is_a_mistake() {
     let mut script = HistoryScript::default();
     script.start_client_run(1).add_reported_write(1, 1).exit_client_run(1, 0);
-    let mistake = script.check(RequiredGuarantee::Durable).1.evidence.test_mistake.unwrap();
+    let mistake = script.check(RequiredGuarantee::Durable).1.own.evidence.test_mistake.unwrap();
     assert_eq!(mistake.kind, TestMistakeKind::NoReadBack);
     assert!(mistake.text.contains("first c1's write \"k\" = 1"), "{}", mistake.text);
     assert_eq!(
-        script.read_back(Some(1)).check(RequiredGuarantee::Durable).1.evidence.test_mistake,
+        script.read_back(Some(1)).check(RequiredGuarantee::Durable).1.own.evidence.test_mistake,
         None
     );
 }
@@ -335,7 +336,7 @@ fn key_rewritten_before_read_back_does_not_count_as_read_back() {
         .exit_client_run(1, 0)
         .push_event(1, HistoryEvent::RunStarted { is_final: true });
     script.add_reported_write(1, 2).add_reported_read(1, Some(2));
-    let mistake = script.check(RequiredGuarantee::Durable).1.evidence.test_mistake;
+    let mistake = script.check(RequiredGuarantee::Durable).1.own.evidence.test_mistake;
     assert_eq!(mistake.map(|mistake| mistake.kind), Some(TestMistakeKind::NoReadBack));
 }
 
@@ -390,7 +391,7 @@ proptest! {
         prop_assert_eq!(script.verdict_text(RequiredGuarantee::Linearizable), "holds");
 
         let mut recording = Recording::new(Dialect::Edn);
-        for (_, line) in script.check(RequiredGuarantee::Linearizable).1.history.to_edn_lines() {
+        for (_, line) in script.check(RequiredGuarantee::Linearizable).1.history().to_edn_lines() {
             recording.line(&(line + "\n")).unwrap();
         }
         prop_assert_eq!(recording.judge(&Options::default()).unwrap().verdict, "linearizable");
@@ -437,14 +438,12 @@ fn every_model_may_have_an_initial_state() {
         let level = RequiredGuarantee::Linearizable;
         let (_, control) = sequential_script(true, &[initial]).check(level);
         for (last, holds) in [(right, true), (wrong, false)] {
-            let (conclusion, mut check) =
-                sequential_script(false, &[initial, write, last]).check(level);
-            assert!(
-                conclusion != Conclusion::Holds && check.needed_control_run().is_some(),
-                "{last:?}"
-            );
-            check.apply_control_result(&control.control_result().unwrap());
-            let conclusion = check.check_history(&|host| format!("c{host}"), false);
+            let (_, mut check) = sequential_script(false, &[initial, write, last]).check(level);
+            if let Some(run) = check.next_control_run() {
+                assert_eq!(run, ControlRun::WithoutLoad);
+                check.apply_control_result(run, Box::new(control.own.clone()));
+            }
+            let conclusion = check.check_histories(&|host| format!("c{host}"), false);
             assert_eq!(
                 matches!(conclusion, Conclusion::Violated(_)),
                 !holds,

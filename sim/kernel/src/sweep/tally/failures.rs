@@ -125,7 +125,9 @@ impl SweepTally {
     /// that were chosen because they failed before are expected to.
     pub fn too_many_hidden(&self) -> bool {
         let hidden = u128::from(self.hidden_by_known_count) * 1_000_000;
-        let limit = u128::from(self.hidden_ratio_max().0) * u128::from(self.seed_count);
+        // Vacuous seeds tested nothing either.
+        let active_count = self.seed_count - self.low_activity_seeds.count;
+        let limit = u128::from(self.hidden_ratio_max().0) * u128::from(active_count);
         self.fail_on_new_only && !self.is_biased_sample && hidden > limit
     }
 

@@ -34,7 +34,10 @@ impl SweepTally {
         }
         for kind in [NoteKind::Warning, NoteKind::Unchecked] {
             let mut seen = Vec::new();
-            for text in run.notes(kind) {
+            let is_unchecked = kind == NoteKind::Unchecked
+                && run.details.as_ref().is_some_and(|it| it.watched == 0);
+            let no_check = is_unchecked.then_some("anything, because no check is enabled");
+            for text in run.notes(kind).chain(no_check) {
                 let key = (kind, ViolationKind::default().with_message(text).place);
                 let is_full = self.recurring_notes.len() >= RECURRING_NOTES_MAX;
                 if seen.contains(&key) || (is_full && !self.recurring_notes.contains_key(&key)) {

@@ -190,3 +190,16 @@ fn known_failure_is_excused_unless_it_is_much_more_frequent_or_has_company() {
     assert_eq!(code(30, &usual), exit::SAFETY);
     assert_eq!(code(5, &["acked_durable", "service_recovers"]), exit::SAFETY);
 }
+
+#[test]
+fn vacuous_seeds_do_not_make_up_for_those_that_a_known_failure_ends_early() {
+    let mut tally = SweepTally { fail_on_new_only: true, ..SweepTally::default() };
+    (0..8).for_each(|seed| {
+        add_result_with_fields(&mut tally, &json!({"seed": seed, "verdict": "vacuous"}))
+    });
+    (8..10).for_each(|seed| add_result_with_fields(&mut tally, &json!({"seed": seed})));
+    tally.hidden_by_known_count = 1;
+    assert!(!tally.too_many_hidden());
+    tally.hidden_by_known_count = 2;
+    assert!(tally.too_many_hidden());
+}

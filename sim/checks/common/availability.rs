@@ -17,7 +17,7 @@ pub(crate) struct Unanswered {
 }
 
 /// Needs `HistoryEvent` and `ServiceEvent`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Availability {
     /// By the client's host.
     pub unanswered: BTreeMap<usize, Unanswered>,
