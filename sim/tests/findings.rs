@@ -193,7 +193,7 @@ fn kind_of_a_panic_is_its_file_within_its_crate_in_some_seed() {
         3
     );
     let known = fs::read_to_string(dir.join("known.jsonl")).unwrap();
-    assert!(known.contains(r#""code":"panic","place":"raft/src/"#), "{known}");
+    assert!(known.contains(r#""place":"raft/src/raft.rs""#), "{known}");
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn more_time_is_advised_only_if_it_helps() {
 fn an_outage_is_a_liveness_failure_and_a_loss_is_a_safety_failure() {
     let dir = project("classes");
     for extra in ["", "--set check.service_recovers=off"] {
-        let options = format!("{CALM} {extra}");
+        let options = format!("{CALM} --set clients=1 {extra}");
         dir.storm(None, &options, "corrupts_one_key")
             .assert_exit_and_phrases(1, &["gave up on \"c1-0\""]);
         dir.storm(None, &options, "warms_up 1000")

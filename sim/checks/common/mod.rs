@@ -4,7 +4,6 @@ pub(crate) mod availability;
 pub(crate) mod counter;
 pub(crate) mod cut_off;
 pub(crate) mod entry;
-#[cfg(feature = "raft")]
 pub(crate) mod evidence;
 pub(crate) mod masking;
 #[cfg(feature = "raft")]
