@@ -135,6 +135,15 @@ impl ViolationExplainer<'_> {
         self.build_explanation(text, kind, blamed, &around, !violation.anomalies.is_empty())
     }
 
+    /// Explains a transaction that read a value of `key` which nobody wrote.
+    pub(super) fn explain_unwritten_read(&self, read: usize, key: &Datum) -> ViolationExplanation {
+        let text = format!(
+            "a read returned an unwritten value; {}: no client wrote that value of the key {key}",
+            self.describe_operation(read)
+        );
+        self.build_explanation(text, ViolationKind::new("unwritten_value"), read, &[], false)
+    }
+
     /// If a single register read proves the violation, returns the kind of violation, its details
     /// and the writes involved.
     fn diagnose_register_read(&self, blamed: usize) -> Option<(ReadAnomaly, String, Vec<usize>)> {

@@ -90,6 +90,29 @@ fn found_items(operation: &RecordedOperation, has_elements: bool) -> Vec<Item> {
     items
 }
 
+/// The transactions on registers that read a value which none of `operations` wrote, each with the
+/// key. `judge` takes any such value for an initial one.
+pub(super) fn unwritten_register_reads(operations: &[RecordedOperation]) -> Vec<(usize, Datum)> {
+    // In the short form, a write may be unreported.
+    if operations.iter().any(|op| op.is_invoke_backdated) {
+        return Vec::new();
+    }
+    let steps = |op: &'_ RecordedOperation| {
+        let steps = elements(&op.request.input).iter().chain(elements(&op.output));
+        let writes = steps.filter_map(step_parts).filter(|(f, ..)| !is_read_step(f));
+        writes.map(|(_, key, value)| (key.clone(), value.clone())).collect::<Vec<_>>()
+    };
+    let written: BTreeSet<_> = operations.iter().flat_map(steps).collect();
+    let found = operations.iter().enumerate().flat_map(|(index, op)| {
+        let items = found_items(op, false).into_iter();
+        items.filter_map(move |(key, value)| Some((index, (key?, value))))
+    });
+    found
+        .filter(|(_, item)| !written.contains(item))
+        .map(|(index, (key, _))| (index, key))
+        .collect()
+}
+
 /// When the history first shows the operation. For one in the short form, that is its completion.
 fn printed_position(operation: &RecordedOperation) -> HistoryPosition {
     let completion = operation.completion_position.filter(|_| operation.is_invoke_backdated);
@@ -173,6 +196,9 @@ impl ClientHistory {
     /// Adds the initial state that the control runs have read.
     pub(super) fn set_initial_state(&mut self, state: &InitialState) {
         let Some(control) = &state.without_load else { return };
+        let transactions = control.0.iter().filter(|op| op.request.f == "txn");
+        let steps = transactions.flat_map(|op| elements(&op.output)).filter_map(step_parts);
+        self.initial_transaction_keys = steps.map(|(_, key, _)| key.clone()).collect();
         let has_elements = self.has_elements();
         let mut items: Vec<Item> =
             control.0.iter().flat_map(|op| found_items(op, has_elements)).collect();

@@ -1,6 +1,6 @@
 //! Records the operations that clients report through [`HistoryEvent`]s.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use judge::Datum;
@@ -89,6 +89,8 @@ pub(crate) struct ClientHistory {
     is_closed: bool,
     /// The writes that give the initial state, if it is known.
     pub(super) initial_writes: Vec<RecordedOperation>,
+    /// The keys of transactions whose initial state is known.
+    pub(super) initial_transaction_keys: BTreeSet<Datum>,
 }
 
 impl ClientHistory {

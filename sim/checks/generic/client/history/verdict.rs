@@ -11,6 +11,7 @@ use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::internal::format_seconds;
 
 use super::explain::{ViolationExplainer, ViolationExplanation, absent_value_hint};
+use super::initial::unwritten_register_reads;
 use super::level::RequiredGuarantee;
 use super::prepare::PreparedHistory;
 use super::record::ClientHistory;
@@ -164,7 +165,15 @@ impl HistoryVerdict {
         let counts = &mut report.counts;
         counts.writes_acknowledged = counts.writes_acknowledged.saturating_sub(initial_count);
         counts.writes_read_back = counts.writes_read_back.saturating_sub(initial_count);
-        self.is_doubtful = report.violation.is_some() || prepared.synthetic_write_count > 0;
+        let is_durability = self.required_level == RequiredGuarantee::Durable;
+        let unwritten = if report.model == Model::RwRegister && !is_durability {
+            unwritten_register_reads(&prepared.operations)
+        } else {
+            Vec::new()
+        };
+        self.is_doubtful = report.violation.is_some()
+            || prepared.synthetic_write_count > 0
+            || !unwritten.is_empty();
         self.compared_count = self.count_compared(&report, &prepared);
         let explainer =
             ViolationExplainer { history: &self.history, prepared_history: &prepared, host_name };
@@ -180,9 +189,13 @@ impl HistoryVerdict {
             Some(violation) if uncertain.is_none() => {
                 Some(explainer.explain(self.required_level, &report, violation))
             }
-            None if self.required_level == RequiredGuarantee::Durable && !is_overdue => {
+            None if is_durability && !is_overdue => {
                 self.explain_failed_read_back(host_name, unread.is_some())
             }
+            None => unwritten
+                .iter()
+                .find(|(_, key)| self.history.initial_transaction_keys.contains(key))
+                .map(|(read, key)| explainer.explain_unwritten_read(*read, key)),
             _ => None,
         };
         let conclusion = if let Some(ViolationExplanation { text, kind, hosts, operations }) =
