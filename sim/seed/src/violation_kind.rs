@@ -21,6 +21,7 @@ pub struct ViolationKind {
     pub timed_out_at_ns: Option<Time>,
     /// Whether something was retried until `settle` had passed, so that more time might help.
     #[serde(skip)]
+    #[doc(hidden)]
     pub was_retried: bool,
 }
 
@@ -53,6 +54,7 @@ impl ViolationKind {
     }
 
     /// Marks the violation as the last of several attempts.
+    #[doc(hidden)]
     pub fn after_retries(self) -> ViolationKind {
         ViolationKind { was_retried: true, ..self }
     }

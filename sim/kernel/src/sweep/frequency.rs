@@ -10,6 +10,7 @@ const ODDS_RATIO_MIN: f64 = 2.0;
 
 /// In how many seeds of a sweep a failure occurred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Frequency {
     /// The seeds that had the failure.
     pub failed: u64,
