@@ -57,7 +57,7 @@ impl Role {
 }
 
 /// Hashes what tells the storms of a test apart: where their closures were set, and their settings.
-/// Paths are left out, because that of a temporary directory differs in each execution.
+/// Paths are left out, because a temporary directory differs in each execution.
 pub(crate) fn fingerprint<'a>(
     closure_sites: &[&Location<'_>],
     settings: impl Iterator<Item = &'a str>,

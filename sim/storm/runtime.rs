@@ -23,7 +23,7 @@ impl Wake for Unparker {
     }
 }
 
-/// Runs the future that `start` returns to completion, with a tokio runtime of its own.
+/// Runs the future that `start` returns to completion, on a new tokio runtime.
 pub(crate) fn block_on<F: Future>(start: impl FnOnce() -> F) -> F::Output {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("failed to build a tokio runtime on the simulated host");

@@ -167,7 +167,7 @@ pub struct History {
     pub(crate) first_unexpected_violation: Option<usize>,
     /// The kinds of the violations that have one, by check and text.
     violation_kinds: BTreeMap<(String, String), ViolationKind>,
-    /// Whether a check concluded that the run waited for the cluster in vain.
+    /// Whether a check concluded that a wait for the cluster timed out.
     pub(crate) has_timed_out: bool,
     /// When a new client was last served.
     pub(crate) last_served_at: Option<Time>,

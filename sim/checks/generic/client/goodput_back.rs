@@ -127,7 +127,7 @@ impl GoodputRecovery {
         })
     }
 
-    /// Describes a recovery in whose second half clients tried in vain.
+    /// Describes a recovery whose second half had attempts but no acknowledgement.
     fn describe_outage(&self, instants: PhaseTimes) -> Option<String> {
         let ended = instants.load_ended?;
         let window_ns = (ended - instants.healed?) / 2;

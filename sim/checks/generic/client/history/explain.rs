@@ -135,7 +135,7 @@ impl ViolationExplainer<'_> {
         self.build_explanation(text, kind, blamed, &around, !violation.anomalies.is_empty())
     }
 
-    /// Explains a transaction that read a value of `key` which nobody wrote.
+    /// Explains a transaction that read a value of `key` that no client wrote.
     pub(super) fn explain_unwritten_read(&self, read: usize, key: &Datum) -> ViolationExplanation {
         let text = format!(
             "a read returned an unwritten value; {}: no client wrote that value of the key {key}",

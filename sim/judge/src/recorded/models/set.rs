@@ -5,7 +5,7 @@
 //! `unexpected` if it was never added, or all its adds failed. Earlier reads that miss it are
 //! stale. They are counted, but are violations only under linearizability, which also searches for
 //! a linearization. A read that returns an element twice is a `duplicate`. With stale reads
-//! allowed, a read may miss any element, because each may be stored under a key of its own.
+//! allowed, a read may miss any element, because each may be stored under a separate key.
 //!
 //! Not modelled: removal.
 

@@ -121,7 +121,7 @@ impl SweepTally {
         Ratio(HIDDEN_RATIO_MAX.0.max(self.tolerance.vacuous_ratio_max.0))
     }
 
-    /// Whether known failures ended so many seeds early that new ones may have gone unnoticed. Seeds
+    /// Whether known failures ended so many seeds early that they may have hidden new ones. Seeds
     /// that were chosen because they failed before are expected to.
     pub fn too_many_hidden(&self) -> bool {
         let hidden = u128::from(self.hidden_by_known_count) * 1_000_000;
