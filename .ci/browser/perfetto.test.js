@@ -47,7 +47,7 @@ test("the trace processor finds hosts, threads and flows, and no error", async (
 
 test("work on many threads is read without an error", async () => {
   const file = scratch("grid.json");
-  wavetank(0, "run sim/tests/grid.toml --no-cure --perfetto", file);
+  wavetank(0, "run sim/tests/scenarios/grid.toml --no-cure --perfetto", file);
   const query = await open(file);
   assert.deepEqual(await query(ERRORS), []);
   assert.ok((await query("select distinct track_id from slice where category = 'work' and dur > 0")).length > 5);

@@ -154,7 +154,7 @@ looks(report("long", 0, "run leader_crash"), async (page) => {
   assert.match(await page.textContent("#left-out"), /Omitted.* of [\d,]+ messages/);
 });
 looks(report("broker", 0, "run broker_crash_keeps_acked --no-cure"));
-looks(report("grid", 0, "run sim/tests/grid.toml --no-cure"));
+looks(report("grid", 0, "run sim/tests/scenarios/grid.toml --no-cure"));
 
 // A program that prints markup, in a scenario whose title contains markup.
 const [program, scenario] = [scratch("prints.py"), scratch("prints.toml")];

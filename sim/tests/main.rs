@@ -1,89 +1,21 @@
-//! Integration tests of the `wavetank` binary and of in-process clusters. They share one test
-//! binary, so that the dependencies are linked once and both cores stay busy until the last test
-//! finishes.
+//! Integration tests of the `wavetank` binary and of in-process clusters, grouped by subject. They
+//! share one test binary, so that the dependencies are linked once and both cores stay busy until
+//! the last test finishes.
 
-mod bench_table;
-mod branches;
-mod break_on;
-mod broken;
-mod broker_loads;
-mod bystander;
-mod claims;
-mod clients;
-mod compare;
-mod crash;
-mod cuts;
 mod debugging;
-mod elections;
-mod excerpt;
-mod explained;
-mod findings;
-mod fresh_host;
-mod grid;
-mod groups;
-mod hears;
-mod histories;
-mod incidents;
-mod interrupt;
-mod kept_plans;
-mod leases;
-mod library;
-mod lint;
-mod long_results;
-mod measured;
-mod operations;
-mod origins;
-mod pages;
-mod planted;
+mod input;
+mod nodes;
 mod plants;
-mod plants_broker;
-mod plants_disk;
-mod plants_grid;
-mod plants_host;
-mod plants_judge;
-mod plants_members;
-mod plants_net;
-mod plants_raft;
-mod probe;
-mod profiles;
-mod program;
-mod program_assertions;
-mod program_clusters;
-mod program_cost;
-mod program_files;
-mod program_project;
-mod program_replay;
-mod program_tcp;
-mod program_threads;
 mod programs;
-mod recorded;
-mod recovery;
-mod regressions;
-mod released;
-mod replay;
-mod retention;
-mod runner;
-mod saved;
-mod seeds;
-mod shrink;
-mod shrink_programs;
-mod stored;
-mod storm_api;
+mod project;
 mod structure;
-mod study;
-mod study_cut_off;
-mod study_intervals;
+mod studies;
+mod support;
+mod sweeps;
 #[allow(dead_code)]
 #[path = "../main.rs"]
 mod tank;
-mod test_dir;
-mod tidy;
-mod transcripts;
-mod traps;
-mod tune;
-mod tutorial;
 mod unexercised;
-mod update;
-mod vacuity;
 mod verdicts;
-mod verify;
+
+use support::{bystander, excerpt, pages, planted, program, seeds, test_dir, update};

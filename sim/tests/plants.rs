@@ -9,6 +9,15 @@
 //! Every injected bug must appear in a table. So must every check that a correct node never fails,
 //! except for those listed in the last test with a reason.
 
+mod broker;
+mod disk;
+mod grid;
+mod host;
+mod judge;
+mod members;
+mod net;
+mod raft;
+
 use std::collections::BTreeSet;
 
 use kernel::registry::Claim;
@@ -23,9 +32,9 @@ use crate::{
 };
 
 const SWARM_SCENARIO: &str = "swarm";
-const MIXED_SCENARIO: &str = "sim/tests/mixed.toml";
-const FORGOTTEN_VOTES_SCENARIO: &str = "sim/tests/forgotten_votes.toml";
-const LEADER_DISK_LAG_SCENARIO: &str = "sim/tests/leader_disk_lags.toml";
+const MIXED_SCENARIO: &str = "sim/tests/scenarios/mixed.toml";
+const FORGOTTEN_VOTES_SCENARIO: &str = "sim/tests/scenarios/forgotten_votes.toml";
+const LEADER_DISK_LAG_SCENARIO: &str = "sim/tests/scenarios/leader_disk_lags.toml";
 
 /// Bugs that send a message or act on data before it is durable.
 const FSYNC_BUGS: &[BugCase] = &[
@@ -64,9 +73,13 @@ const SESSION_BUGS: &[BugCase] = &[
 ];
 
 /// Bugs that acknowledge a batch before it is applied.
-const BATCH_BUGS: &[BugCase] =
-    &[bug_case("batch_acked_before_applied", "acked_durable", "sim/tests/stored.toml", 20)
-        .allow_failed_checks(DIVERGENCE_CHECKS)];
+const BATCH_BUGS: &[BugCase] = &[bug_case(
+    "batch_acked_before_applied",
+    "acked_durable",
+    "sim/tests/scenarios/stored.toml",
+    20,
+)
+.allow_failed_checks(DIVERGENCE_CHECKS)];
 
 /// Bugs in deciding when a leader may serve reads without a quorum.
 const LEASE_BUGS: &[BugCase] = &[
@@ -74,11 +87,21 @@ const LEASE_BUGS: &[BugCase] = &[
     bug_case("lease_survives_transfer", "lease_exclusive", MIXED_SCENARIO, 40),
     bug_case("lease_never_ends", "lease_exclusive", MIXED_SCENARIO, 40),
     bug_case("lease_on_wall_clock", "lease_exclusive", MIXED_SCENARIO, 100),
-    bug_case("lease_on_monotonic_clock", "lease_exclusive", "sim/tests/sleeping_leader.toml", 40),
+    bug_case(
+        "lease_on_monotonic_clock",
+        "lease_exclusive",
+        "sim/tests/scenarios/sleeping_leader.toml",
+        40,
+    ),
     bug_case("log_never_compacted", "wal_bounded", MIXED_SCENARIO, 10),
     bug_case("snapshots_never_removed", "snapshots_bounded", "swarm_settings", 10),
-    bug_case("vote_right_after_boot", "lease_exclusive", "sim/tests/restarting_voter.toml", 100),
-    bug_case("read_without_quorum", "read_fresh", "sim/tests/stale_leader.toml", 60),
+    bug_case(
+        "vote_right_after_boot",
+        "lease_exclusive",
+        "sim/tests/scenarios/restarting_voter.toml",
+        100,
+    ),
+    bug_case("read_without_quorum", "read_fresh", "sim/tests/scenarios/stale_leader.toml", 60),
     bug_case("read_confirmed_by_old_reply", "read_fresh", "swarm_settings", 100),
 ];
 
@@ -111,7 +134,7 @@ fn lease_bugs_are_caught() {
 /// not.
 #[test]
 fn lease_without_drift_allowance_is_caught() {
-    let args = "sim/tests/drifting_leader.toml --seeds 0..20";
+    let args = "sim/tests/scenarios/drifting_leader.toml --seeds 0..20";
     let failed_in = |line: &str| failed_checks_in_sweep("drifting_leader", line);
     assert!(failed_in(args).is_empty(), "no check should fail if `lease_drift` covers the drift");
     let too_small = failed_in(&format!("{args} --set lease_drift=0%"));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use crate::tidy::files_with_extension;
+use crate::project::tidy::files_with_extension;
 
 const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 

@@ -9,7 +9,7 @@ use super::notes::CRASHING_SERVER;
 use super::project::{Printed, Project};
 use crate::pages::code_blocks;
 use crate::program::project_root;
-use crate::programs::tool_works;
+use crate::programs::syscalls::tool_works;
 
 /// A run that is killed if a test fails, because it would wait for gdb forever.
 struct KillOnDrop(Child);

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::project::Project;
-use crate::programs::tool_works;
+use crate::programs::syscalls::tool_works;
 
 /// Crashes in `store`, at line 2, after one second.
 pub const CRASHING_SERVER: &str = "#include <unistd.h>

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use serde_json::Value;
 
 use crate::program::{parse_json_lines, scratch_dir, wavetank_command};
-use crate::programs::tool_works;
+use crate::programs::syscalls::tool_works;
 
 pub struct Project {
     pub directory: PathBuf,

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::project::{Printed, Project};
-use crate::programs::tool_works;
+use crate::programs::syscalls::tool_works;
 
 const STORM: &str = "storm --seed 0 --calm --duration 1s --format json";
 

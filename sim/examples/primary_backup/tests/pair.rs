@@ -15,13 +15,13 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-#[path = "../../../tests/excerpt.rs"]
+#[path = "../../../tests/support/excerpt.rs"]
 mod excerpt;
-#[path = "../../../tests/pages.rs"]
+#[path = "../../../tests/support/pages.rs"]
 mod pages;
-#[path = "../../../tests/seeds.rs"]
+#[path = "../../../tests/support/seeds.rs"]
 mod seeds;
-#[path = "../../../tests/update.rs"]
+#[path = "../../../tests/support/update.rs"]
 mod update;
 
 /// The command prefix that the manual and the program's output use.

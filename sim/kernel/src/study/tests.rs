@@ -1,6 +1,6 @@
 //! Tests of parsing, cell enumeration, aggregation and recommendations. Invalid files must be
 //! rejected with a location and the closest name. Statistics are compared with brute force over the
-//! same values. `sim/tests/study_intervals.rs` tests the coverage of confidence intervals.
+//! same values. `sim/tests/studies/intervals.rs` tests the coverage of confidence intervals.
 
 use proptest::prelude::*;
 

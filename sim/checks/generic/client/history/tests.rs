@@ -1,5 +1,5 @@
 //! Tests each level of the check on histories that are built event by event. Host numbers are
-//! client numbers, starting at `c1`. `sim/tests/clients.rs` tests the same rules end to end, with
+//! client numbers, starting at `c1`. `sim/tests/verdicts/clients.rs` tests the same rules end to end, with
 //! client programs.
 
 use std::sync::Arc;

@@ -1,0 +1,13 @@
+//! Tests of unmodified Linux programs on simulated hosts.
+
+mod assertions;
+pub mod clusters;
+mod cost;
+mod crash;
+mod files;
+mod project;
+mod replay;
+mod storm_api;
+pub mod syscalls;
+mod tcp;
+mod threads;

@@ -1,0 +1,438 @@
+//! Tests human-readable output: the failure report for an injected bug (a golden file), the
+//! transcripts in the manual, and the layout of the tour. It also extracts and runs every command
+//! printed in the manual, the help, the tour or a run's report. `sim/regenerate` rewrites the
+//! golden file, the transcripts and the quoted seeds.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+
+use crate::debugging::recorded;
+use crate::program::{self, project_root, run_json, scratch_dir, wavetank_command};
+use crate::project::tidy;
+use crate::{pages, seeds};
+
+fn run_wavetank(arguments: &[&str]) -> Output {
+    program::run_wavetank(arguments)
+}
+
+fn stdout_text(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The command prefix that the manual and the program's output use.
+const COMMAND_PREFIX: &str = "cargo wavetank ";
+/// The command that runs the tour. It takes no arguments.
+const TOUR_COMMAND: &str = "cargo run --release";
+
+fn run_failing_seed(seed: u64) -> Output {
+    run_wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
+}
+
+/// Finds the failing seed that the manual and other tests use. It needs a forgotten vote as its
+/// only violation, a timeline that shows the power loss, an undisturbed first term, and adjacent
+/// seeds that pass.
+#[test]
+fn vote_is_forgotten_in_some_seed() {
+    let run = |seed: u64| {
+        program::run_scenario(&format!("swarm --seed {seed} --plant vote_before_fsync"))
+    };
+    let seed = seeds::seed_with_property("forgotten_vote", 1..3000, |seed| {
+        let outcome = run(seed);
+        let violations = outcome["violations"].as_array().expect("a list");
+        let [violation] = &violations[..] else { return false };
+        violation["check"] == "one_vote_per_term"
+            && violation.to_string().contains("after its power loss")
+            && stdout_text(&run_failing_seed(seed)).contains("power lost")
+            && recorded::has_stable_start_and_lost_messages(seed)
+            && [seed - 1, seed + 1].iter().all(|other| run(*other)["verdict"] == "pass")
+    });
+    seeds::assert_docs_cite_seed("swarm --seed {} --plant vote_before_fsync", seed);
+    seeds::assert_docs_cite_seed("diff swarm@{} swarm@{} --plant vote_before_fsync", seed);
+}
+
+#[test]
+fn failure_report_of_an_injected_bug_is_golden() {
+    let output = run_failing_seed(seeds::recorded_seed("forgotten_vote"));
+    assert_eq!(output.status.code(), Some(1));
+    let mask = |line: &str| match line.split_once("; digest ") {
+        Some((before, _)) => format!("{before}; digest ............\n"),
+        None if line.starts_with("  origin ") => "  origin     ............\n".to_string(),
+        None => format!("{line}\n"),
+    };
+    let masked: String = stdout_text(&output).trim_end().lines().map(mask).collect();
+    program::assert_golden("vote_before_fsync.txt", &masked);
+}
+
+#[test]
+fn transcripts_in_the_manual_are_golden() {
+    let tour = pages::find_transcripts(project_root(), TOUR_COMMAND)
+        .into_iter()
+        .filter(|t| t.arguments.is_empty());
+    let all: Vec<_> =
+        pages::find_transcripts(project_root(), COMMAND_PREFIX).into_iter().chain(tour).collect();
+    assert!(all.len() >= 2);
+    for transcript in all {
+        let args: Vec<&str> = transcript.arguments.split_whitespace().collect();
+        let printed = match args[..] {
+            // A study takes half a minute, so use its stored output. `update-results --check`
+            // verifies that file.
+            ["study", name] => {
+                let result = format!("results/studies/{name}.txt");
+                fs::read_to_string(project_root().join(result)).unwrap()
+            }
+            _ if !is_program_available(&args) => continue,
+            _ => stdout_text(&run_wavetank(&args)),
+        };
+        transcript.assert_excerpt_of(&printed);
+    }
+}
+
+/// Writes the manual's first scenario to `mine.toml`, its name in the manual, in the scratch
+/// directory `dir`. Returns the path.
+fn write_starter_scenario(dir: &str) -> String {
+    let page = fs::read_to_string(project_root().join("sim/docs/scenarios.md")).unwrap();
+    let path = scratch_dir(dir).join("mine.toml").display().to_string();
+    fs::write(&path, pages::code_blocks(&page, "toml")[0]).unwrap();
+    path
+}
+
+/// The starter scenario injects two faults. If its load phase ends early, so do its faults, as the
+/// manual states.
+#[test]
+fn first_scenario_of_the_manual_injects_two_faults() {
+    let path = write_starter_scenario("manual");
+    let report = |sets: &[&str]| {
+        let output = run_wavetank(&[&["run", &path, "--no-cure"], sets].concat());
+        assert!(output.status.success(), "{output:?}");
+        stdout_text(&output)
+    };
+    let full = report(&[]);
+    let early = report(&["--set", "duration=10s"]);
+    assert!(full.contains("2 faults injected") && !full.contains("healed after"), "{full}");
+    assert!(early.contains("for 60000.000 ms   healed after "), "{early}");
+}
+
+/// Every complete scenario, study and plan in the manual is valid.
+#[test]
+fn files_in_the_manual_are_accepted() {
+    let path = scratch_dir("manual_files").join("mine.toml").display().to_string();
+    let out = scratch_dir("manual_study").display().to_string();
+    let mut file_count = 0;
+    for (name, page) in pages::read_doc_pages(project_root()) {
+        for block in pages::code_blocks(&page, "toml") {
+            let command: &[&str] = match block {
+                plan if plan.starts_with("[plan]") => &["run", "leader_crash", "--plan", &path],
+                part if !part.starts_with("title = ") => continue,
+                study if study.contains("\nscenario = ") => {
+                    &["study", &path, "--seeds", "0..1", "--out", &out]
+                }
+                _ => &["show", &path],
+            };
+            file_count += 1;
+            let program =
+                block.split("\nprogram = [\"").nth(1).and_then(|rest| rest.split('"').next());
+            if program
+                .is_some_and(|program| !is_installed(program, &format!("a scenario in {name}")))
+            {
+                continue;
+            }
+            fs::write(&path, block).unwrap();
+            let output = run_wavetank(command);
+            assert!(output.status.success(), "{name}: {output:?}\n{block}");
+        }
+    }
+    assert!(file_count >= 5, "{file_count} files");
+}
+
+/// `scenarios.md` documents every key except those of profiles, nodes, workloads and faults, which
+/// `explain` covers.
+#[test]
+fn manual_documents_every_scenario_key() {
+    let page = fs::read_to_string(project_root().join("sim/docs/scenarios.md")).unwrap();
+    let shown = stdout_text(&run_wavetank(&["show", "leader_crash"]));
+    // Continuation lines of a long value are indented further, and yield an empty key.
+    let keys = shown.lines().skip(3).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let keys = keys.filter(|key| !key.is_empty());
+    let elsewhere = ["profile.", "cluster.config.", "workload."];
+    for key in keys.filter(|key| !elsewhere.iter().any(|other| key.starts_with(other))) {
+        let key = key.strip_prefix("fault.0.").unwrap_or(key);
+        assert!(page.contains(&format!("`{key}`")), "sim/docs/scenarios.md lacks `{key}`");
+    }
+}
+
+/// `output.md` documents every field of a run and of a sweep's summary.
+#[test]
+fn manual_documents_every_output_field() {
+    let page = fs::read_to_string(project_root().join("sim/docs/output.md")).unwrap();
+    let out = scratch_dir("manual_sweep").display().to_string();
+    let lines = run_json(&format!("sweep leader_crash --seeds 0..1 --out {out}"));
+    let summary = lines.last().expect("a summary")["summary"].as_object().unwrap();
+    for field in lines[0].as_object().unwrap().keys().chain(summary.keys()) {
+        assert!(page.contains(&format!("`{field}`")), "sim/docs/output.md lacks `{field}`");
+    }
+}
+
+/// The links, directories and files that the manual mentions exist. So do the functions that
+/// `architecture.md` names when it follows a put through the layers.
+#[test]
+fn links_paths_and_functions_in_the_manual_exist() {
+    let read = |path: &PathBuf| fs::read_to_string(path).unwrap();
+    let sources: String = tidy::files_with_extension("rs").iter().map(read).collect();
+    let tops = ["sim/", "nodes/", "workloads/", "faults/", "results/", ".ci/"];
+    for (name, page) in pages::read_doc_pages(project_root()) {
+        let mut missing = Vec::new();
+        let links = page.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+        let links = links.filter(|link| !link.is_empty() && !link.starts_with("http"));
+        missing.extend(links.filter(|l| !Path::new(&name).with_file_name(l).exists()));
+        for code in page.split('`').skip(1).step_by(2) {
+            let example =
+                code.contains(['*', ' ', '\n']) || code.contains("NAME") || code.contains("mine");
+            let path = !example && tops.iter().any(|top| code.starts_with(top));
+            let function = code.split_once("::").filter(|_| name.ends_with("architecture.md"));
+            let unknown = |(_, name): (&str, &str)| {
+                !sources.contains(&format!("fn {name}("))
+                    && !sources.contains(&format!("mod {name};"))
+            };
+            if path && !project_root().join(code).exists() || function.is_some_and(unknown) {
+                missing.push(code);
+            }
+        }
+        assert!(missing.is_empty(), "{name} refers to items that do not exist: {missing:?}");
+    }
+}
+
+/// Returns whether the program that a command would simulate, if any, is available.
+fn is_program_available(words: &[&str]) -> bool {
+    let program = words.iter().position(|w| *w == "--").and_then(|at| words.get(at + 1));
+    let program = program.or(words.get(1).filter(|_| words[0] == "check-program"));
+    // A relative path stands for the reader's own program.
+    program.is_none_or(|name| {
+        !name.starts_with("./") && is_installed(name, &format!("`{}`", words.join(" ")))
+    })
+}
+
+/// Returns whether `program` is installed. If not, reports `subject` as skipped. CI installs every
+/// program that the manual uses.
+fn is_installed(program: &str, subject: &str) -> bool {
+    // Exit code 5 means that the program exists, but may make an unsupported system call.
+    let installed = matches!(run_wavetank(&["check-program", program]).status.code(), Some(0 | 5));
+    if !installed {
+        program::report_skipped(&format!("{subject}: {program} is not installed"));
+    }
+    installed
+}
+
+/// Extracts every `wavetank` command without placeholders from `text`. Skips transcripts, which
+/// another test compares.
+fn extract_commands(text: &str) -> Vec<Vec<String>> {
+    let mut found = Vec::new();
+    for (i, _) in text.match_indices(COMMAND_PREFIX).filter(|(i, _)| !text[..*i].ends_with("$ ")) {
+        let rest = &text[i + COMMAND_PREFIX.len()..];
+        let end = rest.find(['`', '\n', '#']).unwrap_or(rest.len());
+        let words: Vec<&str> = rest[..end].split_whitespace().collect();
+        let placeholder =
+            |w: &&str| w.chars().all(|c| c.is_ascii_uppercase()) || w.contains(['<', '[']);
+        if !words.is_empty() && !words.iter().any(placeholder) && is_program_available(&words) {
+            found.push(words.iter().map(|w| (*w).to_string()).collect());
+        }
+    }
+    found
+}
+
+/// Commands with these arguments are not run here, because they write to the work tree, need a file
+/// or take minutes. `.ci/run --full` runs `update-results --check`, which reproduces each report,
+/// and other tests cover the rest.
+const ARGS_TESTED_ELSEWHERE: [&str; 5] =
+    ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
+
+/// Studies for which even two seeds of every cell are too slow. `study.rs` runs a few cells of the
+/// last three.
+const LONG_STUDIES: [&str; 5] =
+    ["timeout_table", "metastorage_apart", "lost_leases", "snapshot_elections", "wal_bloat"];
+
+#[test]
+fn every_printed_command_runs() {
+    let run_report = stdout_text(&run_wavetank(&["run", "leader_crash", "--seed", "1"]));
+    let failing = fs::read_to_string(project_root().join("sim/tests/golden/vote_before_fsync.txt"));
+    let mut texts: Vec<String> =
+        pages::read_doc_pages(project_root()).into_iter().map(|(_, page)| page).collect();
+    let printed =
+        [stdout_text(&run_wavetank(&["--help"])), stdout_text(&run_wavetank(&[])), run_report];
+    texts.extend(printed.into_iter().chain(failing));
+    let all_commands: BTreeSet<Vec<String>> =
+        texts.iter().flat_map(|text| extract_commands(text)).collect();
+    assert!(all_commands.len() >= 20, "{all_commands:?}");
+    let scenario_path = write_starter_scenario("printed");
+    for mut words in all_commands {
+        if words.iter().any(|w| ARGS_TESTED_ELSEWHERE.contains(&w.as_str())) {
+            continue;
+        }
+        // Run slow commands as printed, with extra options that reduce the work. An invalid name or
+        // option is still rejected.
+        let limits: &[&str] = match words[0].as_str() {
+            "plants" => &["--seeds", "0..20", "--budget", "1ns"],
+            "calibrate" => &["--rounds", "3"],
+            "tune" => &["--seeds", "0..2"],
+            // The system's SQLite may have the shipped bugs, which are both in WAL mode.
+            "sweep" if words[1] == "sqlite" => &["--set", "journal_mode=delete"],
+            _ => &[],
+        };
+        words.extend(limits.iter().map(|word| (*word).to_string()));
+        if words[0] == "study" && LONG_STUDIES.contains(&&*words[1]) {
+            // `show` reads a study and its scenario as `study` does.
+            words[0] = "show".to_string();
+            words.truncate(2);
+        }
+        if ["sweep", "study"].contains(&words[0].as_str()) {
+            // The command line is what is tested here, not a thousand seeds.
+            match words.iter_mut().find(|w| w.contains("..") && !w.contains('=')) {
+                Some(range) => *range = "0..2".to_string(),
+                None => words.extend(["--seeds", "0..2"].map(str::to_string)),
+            }
+            let out = scratch_dir(&format!("printed-{}", words[1])).display().to_string();
+            words.extend(["--out".to_string(), out]);
+        }
+        let substituted =
+            words.iter().map(|word| if word == "mine.toml" { &scenario_path } else { word });
+        let arguments: Vec<&str> = substituted.map(String::as_str).collect();
+        let code = run_wavetank(&arguments).status.code();
+        // `diff` exits with 4 if the runs diverge, which is expected here.
+        let expected_code = match words[0].as_str() {
+            "diff" => Some(4),
+            // The 1 ns budget is too short to find any bug.
+            "plants" => Some(5),
+            // The manual's example fails in some seeds.
+            "storm" => Some(1),
+            "check-program" => code.filter(|code| [0, 5].contains(code)),
+            "calibrate" if cfg!(debug_assertions) => Some(64),
+            "run" if words.iter().any(|w| w == "--plant") => Some(1),
+            _ => Some(0),
+        };
+        assert_eq!(code, expected_code, "{COMMAND_PREFIX}{}", words.join(" "));
+    }
+}
+
+/// Returns the scenarios of the tour, as (position, scenario, fix).
+fn tour_scenarios() -> Vec<(u64, String, String)> {
+    let mut scenarios = Vec::new();
+    let entries = fs::read_dir(project_root().join("sim/scenarios")).unwrap();
+    for path in entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()) {
+        let text = fs::read_to_string(&path).unwrap();
+        let value = |key: &str| {
+            let line = text.lines().find_map(|l| l.strip_prefix(key)?.trim().strip_prefix('='));
+            line.map(|v| v.trim().trim_matches('"').to_string())
+        };
+        let name = path.file_stem().unwrap().to_string_lossy().into_owned();
+        if let Some(position) = value("tour") {
+            scenarios.push((
+                position.parse().unwrap(),
+                name,
+                value("cure").expect("every tour scenario has a fix"),
+            ));
+        }
+    }
+    scenarios.sort();
+    scenarios
+}
+
+#[test]
+fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
+    let output = run_wavetank(&[]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let text = stdout_text(&output);
+    let table = text.lines().skip_while(|l| !l.contains(" result ")).take_while(|l| !l.is_empty());
+    let rows: Vec<Vec<&str>> = table
+        .filter(|l| l.contains(" reproduced ") || l.contains(" fixed "))
+        .map(|l| l.split_whitespace().skip_while(|word| word.ends_with('.')).take(2).collect())
+        .collect();
+    let scenarios = tour_scenarios();
+    let pairs =
+        scenarios.iter().flat_map(|(_, failing, fix)| [(failing, "reproduced"), (fix, "fixed")]);
+    let expected: Vec<Vec<&str>> =
+        pairs.map(|(name, result)| vec![name.as_str(), result]).collect();
+    assert_eq!(rows, expected, "{text}");
+    for explanation in ["1. A slow snapshot", "2. Infrequent snapshots", "3. A stalled fsync"] {
+        assert!(text.contains(explanation), "{text}");
+    }
+    let is_timeline_row = |l: &&str| l.starts_with("    ") || l.starts_with("  ! ");
+    let timeline = text.lines().skip_while(|l| !l.starts_with("  timeline ")).skip(1);
+    assert_eq!(
+        timeline.take_while(is_timeline_row).count(),
+        15 + 1,
+        "expected 15 lines and a legend\n{text}"
+    );
+    assert_eq!(extract_commands(&text).len(), 3, "{text}");
+    assert!(text.lines().count() <= 48, "{text}");
+    assert!(text.lines().all(|l| l.chars().count() <= 110), "{text}");
+    let explicit = run_wavetank(&["tour"]);
+    assert_eq!(
+        text,
+        stdout_text(&explicit),
+        "`tour` should print the same as running without arguments"
+    );
+    let lines = run_json("tour");
+    let actual: Vec<(&str, &str)> = lines
+        .iter()
+        .map(|l| (l["scenario"].as_str().unwrap(), l["cure"]["scenario"].as_str().unwrap()))
+        .collect();
+    let expected: Vec<(&str, &str)> = scenarios.iter().map(|(_, i, c)| (&i[..], &c[..])).collect();
+    assert_eq!(actual, expected);
+}
+
+#[test]
+fn project_without_tour_scenarios_has_no_tour() {
+    let dir = scratch_dir("no_tour");
+    fs::create_dir_all(dir.join("sim/scenarios")).unwrap();
+    let scenario = project_root().join("sim/scenarios/leader_crash.toml");
+    fs::copy(scenario, dir.join("sim/scenarios/leader_crash.toml")).unwrap();
+    let output = wavetank_command::<&str>(&dir, &[]).output().unwrap();
+    assert_eq!(output.status.code(), Some(64));
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(text.contains("there is no tour") && text.contains("cargo wavetank list"), "{text}");
+}
+
+#[test]
+fn every_metric_of_a_run_is_explained() {
+    let run = program::run_scenario("swarm --seed 7");
+    for name in run["measures"].as_object().unwrap().keys() {
+        let output = run_wavetank(&["explain", name]);
+        assert_eq!(output.status.code(), Some(0), "sim/checks/glossary.rs lacks `{name}`");
+        let text = stdout_text(&output);
+        assert!(text.contains("   metric"), "{text}");
+    }
+}
+
+/// Returns the anchors that GitHub generates for the headings of a Markdown page.
+fn heading_anchors(page: &str) -> Vec<String> {
+    let headings = page.lines().filter_map(|line| {
+        line.trim_start_matches('#').strip_prefix(' ').filter(|_| line.starts_with('#'))
+    });
+    let is_kept = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
+    let anchor = |heading: &str| {
+        heading.to_lowercase().chars().filter(is_kept).collect::<String>().replace(' ', "-")
+    };
+    headings.map(anchor).collect()
+}
+
+/// Covers every Markdown file, including the index of `results/`.
+#[test]
+fn links_and_their_anchors_resolve() {
+    let mut broken = Vec::new();
+    for path in tidy::files_with_extension("md") {
+        let page = fs::read_to_string(&path).unwrap();
+        let links = page.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.starts_with("http")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
+            let has_anchor = || {
+                heading_anchors(&fs::read_to_string(&target).unwrap()).iter().any(|a| a == anchor)
+            };
+            if !target.exists() || !(anchor.is_empty() || has_anchor()) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}

@@ -1,0 +1,10 @@
+//! Helpers that the tests share.
+
+pub mod bystander;
+pub mod excerpt;
+pub mod pages;
+pub mod planted;
+pub mod program;
+pub mod seeds;
+pub mod test_dir;
+pub mod update;

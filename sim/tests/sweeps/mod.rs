@@ -1,0 +1,9 @@
+//! Tests of many runs: sweeps, their workers and reports, and determinism.
+
+mod findings;
+mod interrupt;
+mod library;
+mod origins;
+mod replay;
+mod runner;
+mod verify;

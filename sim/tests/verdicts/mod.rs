@@ -1,0 +1,9 @@
+//! Tests that a verdict is evidence: a pass has checked something, and a failure is real.
+
+mod accuracy;
+mod clients;
+mod hears;
+mod histories;
+mod incidents;
+mod recovery;
+mod vacuity;

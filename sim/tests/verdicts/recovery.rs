@@ -1,0 +1,364 @@
+//! A service must work again after its faults. `recovery/service.c` fails to in several ways, and
+//! `recovery/client.bash` reports in several styles.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::LazyLock;
+
+use crate::program::{project_root, scratch_dir};
+use crate::programs::syscalls::tool_works;
+use crate::test_dir::{CommandOutput, TestDir};
+
+static SERVICE: LazyLock<PathBuf> = LazyLock::new(|| {
+    let path = scratch_dir("recovery_service").join("service");
+    let source = project_root().join("sim/tests/verdicts/recovery/service.c");
+    let mut cc = Command::new("cc");
+    cc.args(["-O1", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
+    assert!(cc.status().unwrap().success());
+    path
+});
+
+const BUILT_IN: &str = "--speaks http --port 8080";
+const CRASH: &str = "[[fault]]\nkind = 'crash'\nwhen = '1s'\nlasts = '100ms'\n";
+
+/// A directory with `service` and `client`.
+fn project(name: &str) -> TestDir {
+    let dir = TestDir::new(&format!("recovery_{name}"));
+    dir.write_file("client", include_str!("recovery/client.bash"));
+    // A copy would be open for writing while another test forks, and could not be executed.
+    std::fs::hard_link(&*SERVICE, dir.0.join("service")).unwrap();
+    dir
+}
+
+impl TestDir {
+    /// Runs `storm` with the built-in clients, or with `client` in a style.
+    fn storm(&self, style: Option<&str>, options: &str, service: &str) -> CommandOutput {
+        let client = style.map(|style| format!("./client {style}"));
+        let mut arguments = vec!["storm", "--jobs", "1"];
+        match &client {
+            Some(client) => arguments.extend(["--client", client]),
+            None => arguments.extend(BUILT_IN.split(' ')),
+        }
+        arguments.extend(
+            options.split_whitespace().chain(["--", "./service"]).chain(service.split(' ')),
+        );
+        self.run_with_arguments(&arguments)
+    }
+
+    /// Writes a scenario with one client, and runs it with `options`.
+    fn run_service(
+        &self,
+        service: &str,
+        style: &str,
+        tables: &str,
+        options: &str,
+    ) -> CommandOutput {
+        let text = format!(
+            "title = 'test'\nprofile = 'ssd_lan'\nduration = '3s'\nsettle = '3s'\n{}\n[cluster]\nhosts = 1\n\
+             program = './service {service}'\n[[workload]]\nkind = 'program'\nrun = './client {style}'\n\
+             count = 1000\nthink = '200ms'\nwithin = '3s'\n{tables}",
+            if tables.contains("eventually") { "recovery = '6s'" } else { "" },
+        );
+        self.write_file("test.toml", &text).run_wavetank(format!("run test.toml {options}").trim())
+    }
+}
+
+const CALM: &str = "--calm --seed 0 --duration 1s";
+
+#[test]
+fn no_service_that_stays_broken_passes_a_storm() {
+    let dir = project("broken");
+    let one_host = [
+        ("leaked_pool", "replies with a server error"),
+        ("lock_not_released", "in futex() since"),
+        ("breaker_never_closes", "replies with a server error"),
+        ("lease_on_wall_clock", "replies with a server error"),
+        ("stale_lock_file", "in clock_nanosleep() since"),
+        ("stale_pid_file", "n1 has no process"),
+        ("read_only_after_crash", "replies with a server error"),
+        ("stays_draining", "replies with a server error"),
+    ];
+    let two_hosts = [
+        ("call_without_timeout", "in read(TCP peer n2:9000) since"),
+        ("never_reconnects", "replies with a server error"),
+        ("never_rejoins", "n2 service[100] in pause() since"),
+    ];
+    let one_host = one_host.map(|(mode, phrase)| (1, mode.to_string(), phrase));
+    let two_hosts = two_hosts.map(|(mode, phrase)| (2, format!("{mode} 0 {{peers}}"), phrase));
+    for (hosts, service, phrase) in one_host.into_iter().chain(two_hosts) {
+        // The seeds are swept in parts, to stop soon after the first failure.
+        let sweep = |first: u64| {
+            let options = format!("--hosts {hosts} --duration 2s --seeds {first}..{}", first + 3);
+            dir.storm(None, &options, &service)
+        };
+        let failure = (0..90).step_by(3).map(sweep).find(|output| output.exit_code != 0);
+        let failure = failure.unwrap_or_else(|| panic!("{service} passed"));
+        failure.assert_exit_and_phrases(2, &[phrase, "More time does not help"]);
+    }
+}
+
+#[test]
+fn healthy_and_slow_services_pass_a_storm() {
+    let dir = project("healthy");
+    dir.storm(None, "--duration 2s --seeds 0..6", "healthy")
+        .assert_exit_and_phrases(0, &["48 new clients served"]);
+    dir.storm(None, "--hosts 2 --duration 2s --seeds 0..6", "healthy 0 {peers}")
+        .assert_exit_and_phrases(0, &[]);
+    for service in ["restarts_slowly 25", "warms_up 25"] {
+        dir.storm(None, "--seeds 0..4 --vacuous-max 100%", service).assert_exit_and_phrases(0, &[]);
+    }
+    for style in ["short", "steady", "exit_code", "stock"] {
+        dir.storm(Some(style), "--duration 2s --seeds 0..3", "warms_up 1")
+            .assert_exit_and_phrases(0, &["6 new clients served"]);
+    }
+}
+
+#[test]
+fn more_time_is_advised_only_if_it_helps() {
+    let dir = project("advice");
+    for style in [None, Some("short")] {
+        let slow = dir.storm(style, CALM, "restarts_slowly 45");
+        slow.assert_exit_and_phrases(
+            2,
+            &["the service is down", "only slow: with `--set settle=120s` the seed passes"],
+        );
+        dir.storm(style, &format!("{CALM} --set settle=120s"), "restarts_slowly 45")
+            .assert_exit_and_phrases(0, &[]);
+        let stuck = dir.storm(style, CALM, "stale_lock_file");
+        stuck.assert_exit_and_phrases(
+            2,
+            &["n1:8080 accepts no connection", "More time does not help"],
+        );
+        assert!(!stuck.raw_text.contains("Raise"), "{}", stuck.raw_text);
+    }
+}
+
+#[test]
+fn an_outage_is_a_liveness_failure_and_a_loss_is_a_safety_failure() {
+    let dir = project("classes");
+    for extra in ["", "--set check.service_recovers=off"] {
+        let options = format!("{CALM} --set clients=1 {extra}");
+        dir.storm(None, &options, "corrupts_one_key")
+            .assert_exit_and_phrases(1, &["gave up on \"c1-0\""]);
+        dir.storm(None, &options, "warms_up 1000")
+            .assert_exit_and_phrases(2, &["the service is down"]);
+        for style in ["short", "exit_code"] {
+            dir.storm(Some(style), &options, "loses_table")
+                .assert_exit_and_phrases(1, &["a client failed"]);
+            dir.storm(Some(style), &options, "warms_up 1000")
+                .assert_exit_and_phrases(2, &["replies `HTTP 503`"]);
+        }
+    }
+}
+
+#[test]
+fn the_final_fault_follows_the_last_write_after_50_ms() {
+    let dir = project("timing");
+    for style in ["short", "steady"] {
+        let tables =
+            format!("{CRASH}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
+        let output =
+            dir.run_service("restarts_slowly 3", style, &tables, "--trace full --set settle=10s");
+        let seconds = |phrase: &str| {
+            let mut lines = output.raw_text.lines().rev().filter(|line| line.contains(phrase));
+            let line = if phrase == "blackout" { lines.next() } else { lines.nth(1) };
+            line.unwrap()
+                .trim_start_matches([' ', '!'])
+                .split(' ')
+                .next()
+                .unwrap()
+                .parse::<f64>()
+                .unwrap()
+        };
+        let delay = seconds("blackout") - seconds("c1 is served");
+        assert!((delay - 0.050).abs() < 0.0015, "{delay}\n{}", output.raw_text);
+    }
+}
+
+#[test]
+fn a_client_without_more_writes_differs_from_one_that_hides_errors() {
+    let dir = project("idle");
+    let tables = format!("{CRASH}[check]\nalways = ['linearizable']\nservice_recovers = true\n");
+    dir.run_service("healthy", "writes_twice", &tables, "")
+        .assert_exit_and_phrases(0, &["not checked: whether writes work again"]);
+    dir.run_service("read_only_after_crash", "hides_errors", &tables, "")
+        .assert_exit_and_phrases(2, &["had no write acknowledged within 3s"]);
+}
+
+#[test]
+fn a_scenario_without_checks_gets_a_warning() {
+    let dir = project("warning");
+    dir.run_service("read_only_after_crash", "steady", CRASH, "").assert_exit_and_phrases(
+        0,
+        &["warning: no write was acknowledged from", "service_recovers = true"],
+    );
+    dir.run_service("read_only_after_crash", "steady", CRASH, "--set check.service_recovers=true")
+        .assert_exit_and_phrases(2, &["no service after all faults were healed"]);
+}
+
+#[test]
+fn a_client_that_stays_blocked_is_a_warning_and_fails_requests_succeed() {
+    let dir = project("blocked");
+    // The server loses power between a request and its reply, so the client gets no reset.
+    let power_loss = "[[fault]]\nkind = 'power_loss'\non = 'there'\nlasts = '100ms'\n\
+                      when = { event = 'renamed', nth = 5 }\n[check]\nservice_recovers = true\n";
+    dir.run_service("healthy", "no_timeout", power_loss, "").assert_exit_and_phrases(
+        0,
+        &["warning: a client stays blocked", "in read(TCP peer n1:8080) since"],
+    );
+    let output = dir.run_service("healthy", "steady", power_loss, "");
+    assert!(output.exit_code == 0 && !output.raw_text.contains("warning"), "{}", output.raw_text);
+    let tables = format!("{power_loss}eventually = ['requests_succeed(1s)']\n");
+    dir.run_service("healthy", "no_timeout", &tables, "")
+        .assert_exit_and_phrases(2, &["took longer than 1s"]);
+    for style in ["steady", "short"] {
+        dir.run_service("healthy", style, &tables, "")
+            .assert_exit_and_phrases(0, &["served in time"]);
+    }
+}
+
+#[test]
+fn goodput_that_never_returns_fails_without_a_baseline() {
+    let dir = project("goodput");
+    let tables = format!("{CRASH}[check]\neventually = ['goodput_back(80%)']\n");
+    dir.run_service("stale_lock_file", "steady", &tables, "")
+        .assert_exit_and_phrases(2, &["had no acknowledgement"]);
+    dir.run_service("healthy", "steady", &tables, "")
+        .assert_exit_and_phrases(6, &["none of the checks compared anything: goodput_back"]);
+}
+
+#[test]
+fn a_final_command_and_a_log_pattern_can_fail() {
+    let dir = project("plain");
+    dir.write_file(
+        "audit",
+        "#!/bin/sh\necho order 7 was charged twice\necho order 9 was never charged\nexit $1\n",
+    );
+    let check = |key: &str| format!("{CRASH}[check]\n{key}\n");
+    dir.run_service("healthy", "short", &check("final_command = './audit 0'"), "")
+        .assert_exit_and_phrases(0, &["1 final command passed"]);
+    let failure = dir.run_service("healthy", "short", &check("final_command = './audit 3'"), "");
+    failure.assert_exit_and_phrases(
+        1,
+        &["exits with 3: order 7 was charged twice order 9 was never charged"],
+    );
+    dir.write_file("ping", "#!/bin/bash\nexec 3<> /dev/tcp/n1/8080\n");
+    dir.run_service("stale_lock_file", "short", &check("final_command = './ping'"), "")
+        .assert_exit_and_phrases(2, &["n1:8080 accepts no connection"]);
+
+    let never = check("never_printed = 'ERROR|panic'");
+    dir.run_service("healthy", "short", &never, "")
+        .assert_exit_and_phrases(0, &["2 lines of output"]);
+    dir.run_service(
+        "healthy",
+        "short",
+        &never,
+        "--set fault.0.kind=disk_stall fault.0.lasts=900ms",
+    )
+    .assert_exit_and_phrases(1, &["n1 printed: ERROR slow write"]);
+    dir.storm(None, &format!("{CALM} --never-printed listen"), "healthy")
+        .assert_exit_and_phrases(1, &["n1 printed: listening"]);
+    let never = check("never_printed = '^panic$'");
+    for options in ["", "--set fault.0.chance=0%"] {
+        dir.run_service("omits_newline", "short", &never, options)
+            .assert_exit_and_phrases(1, &["n1 printed: panic"]);
+    }
+    dir.run_service("omits_newline", "short", &check("never_printed = '^pan$'"), "")
+        .assert_exit_and_phrases(0, &[]);
+    dir.storm(None, &format!("{CALM} --never-printed ("), "healthy")
+        .assert_exit_and_phrases(65, &["not a regular expression"]);
+}
+
+#[test]
+fn hosts_that_do_not_replicate_are_named_and_fail_with_spread_clients() {
+    let dir = project("spread");
+    dir.storm(None, &format!("{CALM} --hosts 3"), "healthy")
+        .assert_exit_and_phrases(0, &["no client contacted n2, n3", "--spread-clients"]);
+    dir.storm(None, &format!("{CALM} --hosts 3 --spread-clients"), "healthy")
+        .assert_exit_and_phrases(1, &["stale read"]);
+    let output = dir.storm(
+        None,
+        &format!("{CALM} --hosts 3 --spread-clients --allow-stale-reads"),
+        "healthy",
+    );
+    assert!(output.exit_code == 0 && !output.raw_text.contains("contacted"), "{}", output.raw_text);
+}
+
+#[test]
+fn a_key_may_have_an_initial_value_but_not_return_to_it() {
+    let dir = project("initial");
+    dir.storm(Some("stock"), CALM, "healthy").assert_exit_and_phrases(0, &[]);
+    dir.storm(Some("stock"), CALM, "forgets")
+        .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
+    for flag in ["", "--allow-stale-reads"] {
+        let options = format!("{CALM} {flag}");
+        dir.storm(Some("stock"), &options, "invents")
+            .assert_exit_and_phrases(1, &["-> 777", "which no client wrote"]);
+    }
+}
+
+#[test]
+fn only_a_value_that_is_there_without_faults_is_initial() {
+    let dir = project("junk");
+    let tables = format!("{CRASH}[check]\nalways = ['linearizable']\n");
+    dir.run_service("healthy", "fresh", &tables, "").assert_exit_and_phrases(0, &[]);
+    dir.run_service("junk_after_restart", "fresh", &tables, "")
+        .assert_exit_and_phrases(1, &["-> 777", "which no client wrote"]);
+}
+
+#[test]
+fn new_clients_do_not_mask_a_loss() {
+    let dir = project("masking");
+    let checks =
+        "[check]\nalways = ['acked_durable', 'command_succeeds']\nservice_recovers = true\n";
+    let tables = format!("{CRASH}{checks}");
+    for (style, phrase) in [("short", "writes lost"), ("imports", "a client failed")] {
+        dir.run_service("healthy", style, &tables, "--set think=5s")
+            .assert_exit_and_phrases(0, &[]);
+        dir.run_service("wipes_once", style, &tables, "--set think=5s")
+            .assert_exit_and_phrases(1, &[phrase, "which mask it"]);
+    }
+    dir.run_service("flushes_late", "writes_twice", checks, "--set count=2")
+        .assert_exit_and_phrases(1, &["writes lost", "which mask it"]);
+}
+
+#[test]
+fn a_failure_that_the_server_reports_is_not_service() {
+    let dir = project("errors");
+    let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
+    for (service, style) in [("runs_out_of_writes", "cas"), ("loses_table", "lock")] {
+        dir.run_service("healthy", style, &tables, "")
+            .assert_exit_and_phrases(0, &["1 new client"]);
+        dir.run_service(service, style, &tables, "").assert_exit_and_phrases(2, &["`HTTP 500`"]);
+    }
+    for (service, phrase) in [
+        ("busy_after_restart", "429"),
+        ("drops_writes", "does not return the new value"),
+        ("never_overwrites", "(writing \"c1-0\")"),
+    ] {
+        dir.storm(None, &format!("{CALM} --hosts 2 --set clients=1"), service)
+            .assert_exit_and_phrases(2, &[phrase]);
+    }
+    dir.storm(None, CALM, "writes_slowly 3").assert_exit_and_phrases(0, &[]);
+}
+
+#[test]
+fn consumers_and_clients_that_cannot_restart_pass_on_a_correct_server() {
+    if !tool_works(&["redis-server", "--version"]) {
+        return;
+    }
+    let dir = TestDir::new("recovery_redis");
+    dir.write_file("client", include_str!("recovery/redis_client.bash"));
+    for (style, clients, phrase) in [
+        ("blocks", 3, "6 new clients served"),
+        ("polls", 3, "6 new clients served"),
+        ("appends", 1, "read back"),
+    ] {
+        let options = format!("{CALM} --clients {clients} --set think=200ms settle=4s within=4s");
+        let server = "-- redis-server --protected-mode no --appendonly yes --appendfsync always";
+        let client = format!("./client {style}");
+        let mut arguments = vec!["storm", "--client", &client];
+        arguments.extend(options.split(' ').chain(server.split(' ')));
+        dir.run_with_arguments(&arguments).assert_exit_and_phrases(0, &[phrase]);
+    }
+}
