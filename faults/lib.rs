@@ -20,6 +20,9 @@
 //! lasts = "500ms..2s"
 //! ```
 
+#[cfg(not(without_compat))]
+mod compat;
+
 use std::sync::Arc;
 
 use host::Rng;
@@ -393,11 +396,9 @@ impl FaultTargets for LinkSides {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CorruptionOnset as Shown;
-#[doc(hidden)]
-pub use self::LinkPeers as Others;
+pub use crate::compat::root::*;
 
 #[cfg(test)]
 mod tests {

@@ -23,6 +23,9 @@
 
 #[path = "storm/client.rs"]
 mod client;
+#[cfg(not(without_compat))]
+#[path = "storm/compat.rs"]
+mod compat;
 #[path = "storm/replay.rs"]
 mod replay;
 #[path = "storm/runtime.rs"]
@@ -69,12 +72,6 @@ impl Host {
     /// Returns a placeholder for the addresses of all hosts, including this one.
     pub fn all_addresses(&self, port: u16) -> String {
         format!("{{hosts:{port}}}")
-    }
-
-    /// The released name of [`Self::all_addresses`].
-    #[doc(hidden)]
-    pub fn hosts(&self, port: u16) -> String {
-        self.all_addresses(port)
     }
 }
 
@@ -355,6 +352,6 @@ fn simulator_binary() -> &'static Path {
     })
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ClientReturnValue as Outcome;
+pub use crate::compat::root::*;

@@ -26,6 +26,8 @@
 //! think = "10ms..30ms"
 //! ```
 
+#[cfg(not(without_compat))]
+mod compat;
 #[macro_use]
 mod macros;
 
@@ -60,6 +62,6 @@ pub fn definitions() -> Vec<Definition<Arc<dyn Workload>>> {
     words
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::definitions as words;
+pub use crate::compat::root::*;

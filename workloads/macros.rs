@@ -27,7 +27,7 @@ macro_rules! cfg_if {
 /// Applies one attribute of a `mod` line to the workload's registry entry.
 macro_rules! with_attribute {
     ($definition:ident, dated) => {
-        $definition.dated()
+        $definition.with_wall_clock_events()
     };
     ($definition:ident, events($($event:ty),+)) => {{
         let mut definition = $definition;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use kernel::library::{Library, LoadError};
 use kernel::outcome::Verdict;
-use kernel::registry::{Claim, Registry};
+use kernel::registry::{PropertyKind, Registry};
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 use rustix::time::{ClockId, clock_gettime};
@@ -189,7 +189,7 @@ fn registry_with_metric_copies(times: usize) -> Registry {
     let mut registry = program::builtin_registry();
     for _ in 1..times {
         let usual = program::builtin_registry().checks.into_iter();
-        registry.checks.extend(usual.filter(|check| check.claim == Claim::Measures));
+        registry.checks.extend(usual.filter(|check| check.claim == PropertyKind::Measures));
     }
     registry
 }

@@ -29,6 +29,8 @@
 //! min_acks = 500                                   # a run with fewer acks is vacuous
 //! ```
 
+#[cfg(not(without_compat))]
+mod compat;
 #[macro_use]
 mod macros;
 
@@ -76,11 +78,9 @@ pub fn metric_descriptions() -> Vec<(&'static str, &'static str)> {
     glossary::METRIC_DESCRIPTIONS.to_vec()
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::definitions as words;
-#[doc(hidden)]
-pub use self::metric_descriptions as measures;
+pub use crate::compat::root::*;
 
 #[cfg(test)]
 mod tests {

@@ -16,8 +16,8 @@ macro_rules! hears {
         }
     };
     ($($event:ty),*) => {
-        fn hears(&self) -> seed::check::Hears {
-            seed::check::Hears::Only(const { &[$(std::any::TypeId::of::<$event>()),*] })
+        fn hears(&self) -> seed::check::EventFilter {
+            seed::check::EventFilter::Only(const { &[$(std::any::TypeId::of::<$event>()),*] })
         }
     };
 }

@@ -40,12 +40,6 @@ impl Client {
         format!("{}:{port}", self.hosts[0])
     }
 
-    /// The released name of [`Self::first_host_address`].
-    #[doc(hidden)]
-    pub fn address(&self, port: u16) -> String {
-        self.first_host_address(port)
-    }
-
     /// Records the start of a write. Call it before sending the request.
     pub fn invoke_write(&self, key: &str, value: &str) -> Operation {
         Operation::invoke("write", key, json_string(value))
@@ -76,22 +70,10 @@ impl Client {
         );
     }
 
-    /// The released name of [`Self::record_acked_write`].
-    #[doc(hidden)]
-    pub fn wrote(&self, key: &str, value: &str) {
-        self.record_acked_write(key, value)
-    }
-
     /// Records a read after the service has responded. `value` is `None` if the key is missing.
     pub fn record_read(&self, key: &str, value: Option<&str>) {
         let value = json_string_or_null(value);
         println!("{{\"f\": \"read\", \"key\": {}, \"out\": {value}}}", json_string(key));
-    }
-
-    /// The released name of [`Self::record_read`].
-    #[doc(hidden)]
-    pub fn read(&self, key: &str, value: Option<&str>) {
-        self.record_read(key, value)
     }
 }
 

@@ -20,15 +20,11 @@ mod raft;
 
 use std::collections::BTreeSet;
 
-use kernel::registry::Claim;
+use kernel::registry::PropertyKind;
 
 use crate::planted::{
     BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case, failed_checks_in_sweep,
     singleton_check_set,
-};
-use crate::{
-    plants_broker, plants_disk, plants_grid, plants_host, plants_judge, plants_members, plants_net,
-    plants_raft,
 };
 
 const SWARM_SCENARIO: &str = "swarm";
@@ -144,23 +140,23 @@ fn lease_without_drift_allowance_is_caught() {
 /// Returns the test cases of all tables.
 fn all_bug_cases() -> impl Iterator<Item = &'static BugCase> {
     let own = [FSYNC_BUGS, LEADER_DISK_BUGS, SESSION_BUGS, BATCH_BUGS, LEASE_BUGS];
-    let raft = plants_raft::RAFT_BUG_TABLES;
+    let raft = raft::RAFT_BUG_TABLES;
     let others = [
-        plants_disk::DISK_BUGS,
-        plants_grid::GRID_BUGS,
-        plants_host::AVAILABILITY_BUGS,
-        plants_judge::LINEARIZABILITY_BUGS,
-        plants_members::MEMBERSHIP_BUGS,
-        plants_net::CORRUPTION_BUGS,
+        disk::DISK_BUGS,
+        grid::GRID_BUGS,
+        host::AVAILABILITY_BUGS,
+        judge::LINEARIZABILITY_BUGS,
+        members::MEMBERSHIP_BUGS,
+        net::CORRUPTION_BUGS,
     ];
-    let broker = plants_broker::ALL_BROKER_BUG_CASES;
+    let broker = broker::ALL_BROKER_BUG_CASES;
     let all = own.iter().chain(raft).chain(&others).chain(&broker);
     all.copied().flatten().collect::<Vec<_>>().into_iter()
 }
 
 #[test]
 fn every_injected_bug_has_a_test_case() {
-    let defined = store::INJECTED_BUGS.iter().chain(broker::PLANTS).chain(grid::INJECTED_BUGS);
+    let defined = store::INJECTED_BUGS.iter().chain(::broker::PLANTS).chain(::grid::INJECTED_BUGS);
     let defined = defined.map(|(name, _)| *name);
     let defined: BTreeSet<&str> = defined.filter(|name| !name.starts_with("neutral_")).collect();
     let tested: BTreeSet<&str> = all_bug_cases().map(|case| case.bug_name).collect();
@@ -169,7 +165,7 @@ fn every_injected_bug_has_a_test_case() {
 
 #[test]
 fn every_check_catches_some_injected_bug() {
-    let must_hold = |kind| matches!(kind, Claim::Always | Claim::Eventually);
+    let must_hold = |kind| matches!(kind, PropertyKind::Always | PropertyKind::Eventually);
     let checks = checks::definitions().into_iter().filter(|check| must_hold(check.claim));
     let checks: BTreeSet<&str> = checks.map(|check| check.word).collect();
     let mut covered: BTreeSet<&str> = all_bug_cases().map(|case| case.catching_check).collect();
@@ -181,7 +177,7 @@ fn every_check_catches_some_injected_bug() {
     // A server's lost update fails this check. See
     // `clients::transactions_are_checked_at_the_chosen_level`.
     covered.insert("consistent");
-    // Only a program has processes. See `program_clusters::the_crash_of_a_worker_fails_if_asked`.
+    // Only a program has processes. See `programs::clusters::the_crash_of_a_worker_fails_if_asked`.
     covered.insert("no_process_crash");
     // These are for programs too. `recovery` and `clients` have the servers that fail them.
     covered.extend(["service_recovers", "final_command_succeeds", "never_printed", "reads_valid"]);

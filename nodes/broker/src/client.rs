@@ -164,29 +164,9 @@ pub trait ProducerHooks: Send + Sync {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::BatchInfo as Batch;
-#[doc(hidden)]
-pub use self::BatchOutcome as Outcome;
-#[doc(hidden)]
-pub use self::BufferReservation as Room;
-#[doc(hidden)]
-pub use self::FetchOptions as Patience;
-#[doc(hidden)]
-pub use self::GroupMemberConfig as Membership;
-#[doc(hidden)]
-pub use self::PartitionReadError as Unread;
-#[doc(hidden)]
-pub use self::ProcessingTime as Takes;
-#[doc(hidden)]
-pub use self::ProducerHooks as Witness;
-#[doc(hidden)]
-pub use self::ProducerOptions as Options;
-#[doc(hidden)]
-pub use self::RetryOverrides as Urged;
-#[doc(hidden)]
-pub use self::StartPosition as Begin;
+pub use crate::compat::client::*;
 
 #[cfg(test)]
 mod tests {

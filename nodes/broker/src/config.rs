@@ -202,25 +202,9 @@ pub(crate) fn settings_with(changes: &[(&str, &str)]) -> BrokerSettings {
     own
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::AcksAllRule as Quorum;
-#[doc(hidden)]
-pub use self::BrokerSettings as Own;
-#[doc(hidden)]
-pub use self::FollowerFsyncMode as FollowerApply;
-#[doc(hidden)]
-pub use self::FullTextIndexMode as Index;
-#[doc(hidden)]
-pub use self::GroupCommitTrigger as WalCommit;
-#[doc(hidden)]
-pub use self::QueueLockPolicy as Backpressure;
-#[doc(hidden)]
-pub use self::UncleanStopPolicy as UncleanStop;
-#[doc(hidden)]
-pub use self::WaiterRegistrationOrder as Register;
-#[doc(hidden)]
-pub use self::WatermarkUpdateMode as WatermarkUpdate;
+pub use crate::compat::config::*;
 
 #[cfg(test)]
 mod tests {

@@ -29,6 +29,8 @@ mod calibrate;
 mod channel;
 pub mod client;
 mod coding;
+#[cfg(not(without_compat))]
+mod compat;
 pub mod config;
 mod connection;
 mod control;
@@ -65,10 +67,6 @@ pub const EVENT_NAMES: &[&[&str]] = &[
     event::GroupEvent::WORDS,
 ];
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::BrokerSettings as Own;
-#[doc(hidden)]
-pub use self::EVENT_NAMES as EVENTS;
-#[doc(hidden)]
-pub use self::PartitionId as Place;
+pub use crate::compat::root::*;

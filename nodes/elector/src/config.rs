@@ -53,11 +53,9 @@ impl ElectorSettings {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ElectorSettings as Own;
-#[doc(hidden)]
-pub use self::InitialLogs as Logs;
+pub use crate::compat::config::*;
 
 #[cfg(test)]
 mod tests {

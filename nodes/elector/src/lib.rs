@@ -32,6 +32,8 @@
 //! always = ["election_safety"]
 //! ```
 
+#[cfg(not(without_compat))]
+mod compat;
 pub mod config;
 pub mod event;
 mod node;
@@ -46,10 +48,6 @@ pub const INJECTED_BUGS: &[(&str, &str)] = raft_driver::PLANTS;
 pub const EVENT_NAMES: &[&[&str]] =
     &[raft_driver::event::RaftEvent::WORDS, event::ElectorEvent::WORDS];
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::EVENT_NAMES as EVENTS;
-#[doc(hidden)]
-pub use self::ElectorSettings as Own;
-#[doc(hidden)]
-pub use self::INJECTED_BUGS as PLANTS;
+pub use crate::compat::root::*;

@@ -82,24 +82,12 @@ impl Client {
         false
     }
 
-    /// The released name of [`Self::refresh_primaries`].
-    #[doc(hidden)]
-    pub async fn look(&self) -> bool {
-        self.refresh_primaries().await
-    }
-
     /// Waits until every partition has a primary, then returns the number of partitions.
     pub async fn wait_for_primaries(&self) -> u32 {
         while !self.refresh_primaries().await {
             self.host.clock().sleep(RETRY_DELAY).await;
         }
         self.primaries.lock().len() as u32
-    }
-
-    /// The released name of [`Self::wait_for_primaries`].
-    #[doc(hidden)]
-    pub async fn ready(&self) -> u32 {
-        self.wait_for_primaries().await
     }
 
     async fn send_with_retries(
@@ -150,12 +138,6 @@ impl Client {
         )
     }
 
-    /// The released name of [`Self::build_index`].
-    #[doc(hidden)]
-    pub async fn index(&self, partition: u32) -> RequestOutcome {
-        self.build_index(partition).await
-    }
-
     /// Returns all rows of a partition, or `None` if the scan failed.
     pub async fn scan(&self, partition: u32) -> Option<Vec<Rows>> {
         match self
@@ -169,8 +151,6 @@ impl Client {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ClientOptions as Ways;
-#[doc(hidden)]
-pub use self::RequestOutcome as Outcome;
+pub use crate::compat::client::*;

@@ -97,19 +97,11 @@ impl Config {
             )),
         }
     }
-
-    /// The released name of [`Self::validate_host_count`].
-    #[doc(hidden)]
-    pub fn fits(&self, hosts: u64) -> Result<(), String> {
-        self.validate_host_count(hosts)
-    }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::MetaLogDeviceMode as Device;
-#[doc(hidden)]
-pub use self::MetaLogThreadMode as Stripe;
+pub use crate::compat::config::*;
 
 #[cfg(test)]
 mod tests {

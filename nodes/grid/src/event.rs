@@ -203,6 +203,6 @@ impl GridEvent {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::logger_and_severity as logged;
+pub use crate::compat::event::*;

@@ -36,6 +36,8 @@
 mod call;
 mod checkpoint;
 pub mod client;
+#[cfg(not(without_compat))]
+mod compat;
 pub mod config;
 pub mod event;
 mod flush;
@@ -88,10 +90,6 @@ pub const EVENT_NAMES: &[&[&str]] =
 /// The page size in bytes.
 const PAGE_BYTES: u64 = 16 * 1024;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::EVENT_NAMES as EVENTS;
-#[doc(hidden)]
-pub use self::INJECTED_BUGS as PLANTS;
-#[doc(hidden)]
-pub use self::META_GROUP_ID as META;
+pub use crate::compat::root::*;

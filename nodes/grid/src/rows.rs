@@ -133,12 +133,6 @@ impl Rows {
         self.first_row_number..=self.last_row_number
     }
 
-    /// The released name of [`Self::row_number_range`].
-    #[doc(hidden)]
-    pub fn span(&self) -> RangeInclusive<u64> {
-        self.row_number_range()
-    }
-
     /// Iterates over the row numbers in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
         let mut row = self.first_row_number;
@@ -154,23 +148,11 @@ impl Rows {
         self.materialise_with_row_size(ROW_BYTES)
     }
 
-    /// The released name of [`Self::materialise`].
-    #[doc(hidden)]
-    pub fn written(&self) -> Bytes {
-        self.contents()
-    }
-
     /// Returns the rows' concatenated contents at `row_bytes` per row.
     pub fn materialise_with_row_size(&self, row_bytes: u64) -> Bytes {
         let mut out = BytesMut::with_capacity(self.count as usize * row_bytes as usize);
         self.iter().for_each(|row| out.put_slice(&row_contents_sized(row, row_bytes)));
         out.freeze()
-    }
-
-    /// The released name of [`Self::materialise_sized`].
-    #[doc(hidden)]
-    pub fn written_in(&self, row_bytes: u64) -> Bytes {
-        self.materialise_with_row_size(row_bytes)
     }
 
     /// Extracts the bytes of the rows in `subset` from `body`, the body of this batch.
@@ -189,12 +171,6 @@ impl Rows {
         out.freeze()
     }
 
-    /// The released name of [`Self::subset_body`].
-    #[doc(hidden)]
-    pub fn part(&self, subset: &Rows, body: &Bytes) -> Bytes {
-        self.subset_body(subset, body)
-    }
-
     /// Counts the rows whose bytes in `body` are corrupt. Returns 0 for a placeholder body.
     pub fn count_corrupt(&self, body: &[u8]) -> u64 {
         if is_placeholder(body) {
@@ -204,12 +180,6 @@ impl Rows {
         let stored = self.iter().zip(body.chunks(row_bytes));
         stored.filter(|(row, bytes)| row_contents_sized(*row, row_bytes as u64) != *bytes).count()
             as u64
-    }
-
-    /// The released name of [`Self::count_corrupt`].
-    #[doc(hidden)]
-    pub fn amiss(&self, body: &[u8]) -> u64 {
-        self.count_corrupt(body)
     }
 
     /// Appends the encoded row numbers to `out`.
@@ -317,25 +287,9 @@ impl RowsBuilder {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::RowsBuilder as Gathering;
-#[doc(hidden)]
-pub use self::indexed_column_value as column;
-#[doc(hidden)]
-pub use self::infer_row_size as size_of;
-#[doc(hidden)]
-pub use self::is_placeholder as is_derived;
-#[doc(hidden)]
-pub use self::placeholder_body as body;
-#[doc(hidden)]
-pub use self::placeholder_body_sized as body_of;
-#[doc(hidden)]
-pub use self::row_contents as written;
-#[doc(hidden)]
-pub use self::row_contents_sized as written_in;
-#[doc(hidden)]
-pub use self::version_tree_key as version;
+pub use crate::compat::rows::*;
 
 #[cfg(test)]
 mod tests {

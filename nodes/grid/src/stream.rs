@@ -75,6 +75,6 @@ host::events! {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::TableLoaderEvent as StreamEvent;
+pub use crate::compat::stream::*;

@@ -282,27 +282,9 @@ impl Config {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::AppSettings as Own;
-#[doc(hidden)]
-pub use self::CommitNoticeTiming as CommitNotice;
-#[doc(hidden)]
-pub use self::EmptyDiskVoting as EmptyVotes;
-#[doc(hidden)]
-pub use self::HeartbeatResponseTiming as HeartbeatAnswer;
-#[doc(hidden)]
-pub use self::ReadMode as Reads;
-#[doc(hidden)]
-pub use self::SnapshotBuffering as SnapshotForm;
-#[doc(hidden)]
-pub use self::SnapshotMode as SnapshotKind;
-#[doc(hidden)]
-pub use self::SnapshotStaggering as SnapshotPhase;
-#[doc(hidden)]
-pub use self::VoteRequestTiming as VoteRequest;
-#[doc(hidden)]
-pub use self::WalSyncScope as WalSync;
+pub use crate::compat::config::*;
 
 #[cfg(test)]
 mod tests {

@@ -37,6 +37,8 @@
 mod apply;
 mod boot;
 mod chain;
+#[cfg(not(without_compat))]
+mod compat;
 pub mod config;
 mod driver;
 pub mod event;
@@ -242,19 +244,6 @@ impl Raft {
         });
     }
 
-    /// The released name of [`Self::propose_with_callback`].
-    #[doc(hidden)]
-    pub fn propose_with(
-        &self,
-        group: u32,
-        context: &[u8],
-        data: Bytes,
-        data_crc: u32,
-        reply: impl FnOnce(Result<Applied, ProposeError>) + Send + 'static,
-    ) {
-        self.propose_with_callback(group, context, data, data_crc, reply)
-    }
-
     /// Waits until this node's state machine has applied every write that any node acknowledged
     /// before the call. Reading the state machine is then linearizable. Succeeds only on the
     /// leader.
@@ -274,16 +263,6 @@ impl Raft {
         reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
     ) {
         self.submit_request(group, reply, |reply| DriverInput::ReadBarrier { group, reply });
-    }
-
-    /// The released name of [`Self::read_with_callback`].
-    #[doc(hidden)]
-    pub fn read_with(
-        &self,
-        group: u32,
-        reply: impl FnOnce(Result<(), ProposeError>) + Send + 'static,
-    ) {
-        self.read_with_callback(group, reply)
     }
 
     /// Transfers leadership of the group to member `to`. Completes when this node learns of another
@@ -330,16 +309,6 @@ impl Raft {
         outcome
     }
 
-    /// The released name of [`Self::change_membership`].
-    #[doc(hidden)]
-    pub fn change(
-        &self,
-        group: u32,
-        target: TargetMembership,
-    ) -> impl Future<Output = Result<MembershipOutcome, ProposeError>> + Send + use<> {
-        self.change_membership(group, target)
-    }
-
     /// Like `change_membership`, but with a callback.
     pub fn change_membership_with(
         &self,
@@ -352,17 +321,6 @@ impl Raft {
             target,
             reply,
         });
-    }
-
-    /// The released name of [`Self::change_membership_with`].
-    #[doc(hidden)]
-    pub fn change_with(
-        &self,
-        group: u32,
-        target: TargetMembership,
-        reply: impl FnOnce(Result<MembershipOutcome, ProposeError>) + Send + 'static,
-    ) {
-        self.change_membership_with(group, target, reply)
     }
 
     /// Returns the group's membership as known to this node. It is empty if there is no such group.
@@ -405,16 +363,6 @@ impl Raft {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::AppSettings as Own;
-#[doc(hidden)]
-pub use self::EMPTY_LOG_HASH as GENESIS;
-#[doc(hidden)]
-pub use self::SnapshotImage as Image;
-#[doc(hidden)]
-pub use self::StateMachineFuture as Settling;
-#[doc(hidden)]
-pub use self::extend_chain_hash as chain;
-#[doc(hidden)]
-pub use self::unknown_format_error as foreign;
+pub use crate::compat::root::*;

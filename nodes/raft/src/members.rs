@@ -142,21 +142,9 @@ impl Membership {
         self.voters.contains(&id) || self.outgoing.contains(&id)
     }
 
-    /// The released name of [`Self::is_voter`].
-    #[doc(hidden)]
-    pub fn votes(&self, id: u64) -> bool {
-        self.is_voter(id)
-    }
-
     /// Whether node `id` is a voter or a learner, and so replicates the log.
     pub fn is_member(&self, id: u64) -> bool {
         self.is_voter(id) || self.learners.contains(&id)
-    }
-
-    /// The released name of [`Self::is_member`].
-    #[doc(hidden)]
-    pub fn belongs(&self, id: u64) -> bool {
-        self.is_member(id)
     }
 
     /// Whether this membership equals `target` and is not joint.
@@ -262,13 +250,9 @@ pub(crate) fn decode_conf_change(entry: &Entry) -> Option<ConfChangeV2> {
     (explicit != change.changes.is_empty()).then_some(change)
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::MembershipOutcome as Changed;
-#[doc(hidden)]
-pub use self::MembershipRefusal as Refusal;
-#[doc(hidden)]
-pub use self::TargetMembership as Target;
+pub use crate::compat::members::*;
 
 #[cfg(test)]
 mod tests {

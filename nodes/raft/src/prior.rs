@@ -87,9 +87,9 @@ async fn sync_and_rename_segment(disk: &Disk, new_segment: Option<(File, u64)>) 
     disk.sync_dir().await
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::write_prefilled_log as write;
+pub use crate::compat::prior::*;
 
 #[cfg(test)]
 mod tests {

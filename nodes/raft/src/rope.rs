@@ -72,12 +72,6 @@ impl<'a> RopeReader<'a> {
         Some(out)
     }
 
-    /// The released name of [`Self::take_rope`].
-    #[doc(hidden)]
-    pub fn rope(&mut self, n: u64) -> Option<Chunks> {
-        self.take_rope(n)
-    }
-
     /// Like `take`, but copies `N` bytes into an array. For short, temporary values.
     #[inline]
     pub fn take_array<const N: usize>(&mut self) -> Option<[u8; N]> {
@@ -87,12 +81,6 @@ impl<'a> RopeReader<'a> {
         }
         self.copy_to(&mut out);
         Some(out)
-    }
-
-    /// The released name of [`Self::take_array`].
-    #[doc(hidden)]
-    pub fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take_array()
     }
 
     #[inline]
@@ -152,11 +140,9 @@ impl<'a> LittleEndianReader<'a> {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::LittleEndianReader as Numbers;
-#[doc(hidden)]
-pub use self::RopeReader as Reader;
+pub use crate::compat::rope::*;
 
 #[cfg(test)]
 mod tests {

@@ -136,12 +136,6 @@ impl Client {
         self
     }
 
-    /// The released name of [`Self::with_retry_policy`].
-    #[doc(hidden)]
-    pub fn behaving(self, policy: impl Fn() -> RetryPolicy + Send + Sync + 'static) -> Client {
-        self.with_retry_policy(policy)
-    }
-
     /// The client's id.
     pub fn id(&self) -> u64 {
         self.id
@@ -281,16 +275,6 @@ impl Client {
         all.into_iter().map(read).collect()
     }
 
-    /// The released name of [`Self::fetch_addresses_from`].
-    #[doc(hidden)]
-    pub async fn addresses_at(
-        &mut self,
-        at: usize,
-        within: Duration,
-    ) -> io::Result<Vec<(u64, Addr)>> {
-        self.fetch_addresses_from(at, within).await
-    }
-
     /// Transfers leadership to the member `to`. Also succeeds if `to` is already the leader, or if
     /// a different member became leader meanwhile.
     pub async fn transfer_leadership(&mut self, to: u64, within: Duration) -> Outcome {
@@ -298,12 +282,6 @@ impl Client {
         command_outcome(
             self.requester.send_with_retries(&Request::TransferLeadership { to }, timeouts).await,
         )
-    }
-
-    /// The released name of [`Self::transfer_leadership`].
-    #[doc(hidden)]
-    pub async fn transfer(&mut self, to: u64, within: Duration) -> Outcome {
-        self.transfer_leadership(to, within).await
     }
 
     /// Fetches the cluster's membership from the leader.
@@ -331,12 +309,6 @@ impl Client {
         command_outcome(
             self.requester.send_with_retries(&Request::ChangeMembership(target), timeouts).await,
         )
-    }
-
-    /// The released name of [`Self::change_membership`].
-    #[doc(hidden)]
-    pub async fn change(&mut self, target: TargetMembership, within: Duration) -> Outcome {
-        self.change_membership(target, within).await
     }
 
     async fn send_command(
@@ -421,25 +393,9 @@ fn no_reply_reason(contact: LeaderReachability) -> &'static str {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::Backoff as Pauses;
-#[doc(hidden)]
-pub use self::DuplicateSendPlan as Twice;
-#[doc(hidden)]
-pub use self::GetResult as Found;
-#[doc(hidden)]
-pub use self::REASON_LEADER_NOT_LISTED as STRANGERS;
-#[doc(hidden)]
-pub use self::REASON_NO_LEADER as LATE;
-#[doc(hidden)]
-pub use self::REASON_NO_REPLY as NOBODY;
-#[doc(hidden)]
-pub use self::RangeResult as Listing;
-#[doc(hidden)]
-pub use self::RetryPolicy as Manners;
-#[doc(hidden)]
-pub use self::TargetMembership as Target;
+pub use crate::compat::client::*;
 
 #[cfg(test)]
 mod tests {

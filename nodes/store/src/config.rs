@@ -88,21 +88,9 @@ impl raft_driver::AppSettings for StoreSettings {}
 /// All settings of a store node.
 pub type Config = raft_driver::NodeConfig<StoreSettings>;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::BufferAllocation as Buffers;
-#[doc(hidden)]
-pub use self::ProposalMode as Writes;
-#[doc(hidden)]
-pub use self::StoreSettings as Own;
-#[doc(hidden)]
-pub use self::StringEncoding as Strings;
-#[doc(hidden)]
-pub use self::TableCloseTiming as Close;
-#[doc(hidden)]
-pub use self::TableStorage as Table;
-#[doc(hidden)]
-pub use self::ValueEncoding as Encoding;
+pub use crate::compat::config::*;
 
 #[cfg(test)]
 mod tests {

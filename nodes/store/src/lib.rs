@@ -35,6 +35,8 @@ mod batch;
 mod buffers;
 pub mod client;
 mod command;
+#[cfg(not(without_compat))]
+mod compat;
 pub mod config;
 mod connection;
 mod encoding;
@@ -63,10 +65,6 @@ pub const EVENT_NAMES: &[&[&str]] =
 
 pub use server::run;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::EVENT_NAMES as EVENTS;
-#[doc(hidden)]
-pub use self::INJECTED_BUGS as PLANTS;
-#[doc(hidden)]
-pub use self::StoreSettings as Own;
+pub use crate::compat::root::*;

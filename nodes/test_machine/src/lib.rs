@@ -148,21 +148,9 @@ impl TestMachine {
         Host::new(Arc::new(self.clone()))
     }
 
-    /// The released name of [`Self::boot`].
-    #[doc(hidden)]
-    pub fn host(&self) -> Host {
-        self.boot()
-    }
-
     /// Allows `budget` more disk operations, after which they block forever.
     pub fn with_disk_hang_after(&self, budget: u64) -> TestMachine {
         self.update_state(|state| state.disk_op_budget = budget)
-    }
-
-    /// The released name of [`Self::with_disk_hang_after`].
-    #[doc(hidden)]
-    pub fn with_budget(&self, budget: u64) -> TestMachine {
-        self.with_disk_hang_after(budget)
     }
 
     /// Sets the free disk space to `free` bytes. Each sleep frees another `freed_per_sleep` bytes.
@@ -173,21 +161,9 @@ impl TestMachine {
         })
     }
 
-    /// The released name of [`Self::with_free_space`].
-    #[doc(hidden)]
-    pub fn with_room(&self, free: u64, freed_per_sleep: u64) -> TestMachine {
-        self.with_free_space(free, freed_per_sleep)
-    }
-
     /// Lets `count` more fsyncs succeed. The next one then fails once with `StorageFull`.
     pub fn with_fsync_failure_after(&self, count: u64) -> TestMachine {
         self.update_state(|state| state.syncs_until_failure = count)
-    }
-
-    /// The released name of [`Self::with_fsync_failure_after`].
-    #[doc(hidden)]
-    pub fn with_good_syncs(&self, count: u64) -> TestMachine {
-        self.with_fsync_failure_after(count)
     }
 
     /// Makes memory reservations larger than `bytes` fail.
@@ -195,21 +171,9 @@ impl TestMachine {
         self.update_state(|state| state.max_allocation = bytes)
     }
 
-    /// The released name of [`Self::with_max_allocation`].
-    #[doc(hidden)]
-    pub fn with_largest(&self, bytes: u64) -> TestMachine {
-        self.with_max_allocation(bytes)
-    }
-
     /// Enables the injected bug `name`.
     pub fn with_injected_bug(&self, name: &'static str) -> TestMachine {
         self.update_state(|state| state.injected_bug = Some(name))
-    }
-
-    /// The released name of [`Self::with_injected_bug`].
-    #[doc(hidden)]
-    pub fn with_plant(&self, name: &'static str) -> TestMachine {
-        self.with_injected_bug(name)
     }
 
     /// While `hold` is true, fsyncs stay pending.
@@ -222,21 +186,9 @@ impl TestMachine {
         self.lock().0.incoming_messages.extend(frames.iter().map(|frame| (*frame).clone()));
     }
 
-    /// The released name of [`Self::queue_incoming`].
-    #[doc(hidden)]
-    pub fn receives(&self, frames: &[&Chunks]) {
-        self.queue_incoming(frames)
-    }
-
     /// Stops sleeps from advancing the clock, so that only `set_now` does.
     pub fn freeze_clock(&self) {
         self.lock().0.clock_frozen = true;
-    }
-
-    /// The released name of [`Self::freeze_clock`].
-    #[doc(hidden)]
-    pub fn stand_still(&self) {
-        self.freeze_clock()
     }
 
     /// Sets the monotonic clock, in nanoseconds.
@@ -248,12 +200,6 @@ impl TestMachine {
     /// all unsynced data.
     pub fn after_crash(&self, power_loss: bool) -> TestMachine {
         self.after_loss(power_loss.then_some(LOSE_ALL))
-    }
-
-    /// The released name of [`Self::after_crash`].
-    #[doc(hidden)]
-    pub fn after(&self, power_loss: bool) -> TestMachine {
-        self.after_crash(power_loss)
     }
 
     /// Returns the machine as it is after the power loss `loss`, or after a process crash if that
@@ -291,21 +237,9 @@ impl TestMachine {
         state.dir_undo_log.clear();
     }
 
-    /// The released name of [`Self::create_durable_file`].
-    #[doc(hidden)]
-    pub fn put(&self, name: &str, bytes: &[u8]) {
-        self.create_durable_file(name, bytes)
-    }
-
     /// Returns the names of the emitted events, plus `aborted` for each aborted connection.
     pub fn event_names(&self) -> Vec<String> {
         self.lock().0.events.iter().map(|(name, _)| name.clone()).collect()
-    }
-
-    /// The released name of [`Self::event_names`].
-    #[doc(hidden)]
-    pub fn words(&self) -> Vec<String> {
-        self.event_names()
     }
 
     /// Returns the texts of the emitted events.
@@ -313,21 +247,9 @@ impl TestMachine {
         self.lock().0.events.iter().map(|(_, text)| text.clone()).collect()
     }
 
-    /// The released name of [`Self::event_texts`].
-    #[doc(hidden)]
-    pub fn said(&self) -> Vec<String> {
-        self.event_texts()
-    }
-
     /// Returns the names of the fsynced files, in order.
     pub fn synced_files(&self) -> Vec<String> {
         self.lock().0.synced_file_names.clone()
-    }
-
-    /// The released name of [`Self::synced_files`].
-    #[doc(hidden)]
-    pub fn synced(&self) -> Vec<String> {
-        self.synced_files()
     }
 
     /// Returns how many durable bytes were overwritten in place.
@@ -338,12 +260,6 @@ impl TestMachine {
     /// Returns how often CPU work of this kind was charged, and its total bytes.
     pub fn cpu_work_count_and_bytes(&self, kind: &'static str) -> (u64, u64) {
         self.lock().0.cpu_work_by_kind.get(kind).copied().unwrap_or_default()
-    }
-
-    /// The released name of [`Self::cpu_work_count_and_bytes`].
-    #[doc(hidden)]
-    pub fn work(&self, kind: &'static str) -> (u64, u64) {
-        self.cpu_work_count_and_bytes(kind)
     }
 
     /// Returns the reserved bytes, their peak, and the number of garbage collections.
@@ -633,13 +549,9 @@ impl Backend for TestMachine {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::LOSE_ALL as ALL;
-#[doc(hidden)]
-pub use self::PowerLoss as Loss;
-#[doc(hidden)]
-pub use self::poll_once as at_once;
+pub use crate::compat::root::*;
 
 #[cfg(test)]
 mod tests {
@@ -656,3 +568,6 @@ mod tests {
         assert_eq!((reserved, peak), (20, 100));
     }
 }
+
+#[cfg(not(without_compat))]
+mod compat;

@@ -1,7 +1,4 @@
-//! Re-exports of released items that have moved to other crates.
+//! Names from earlier releases. They forward to today's, and are hidden from the docs. This workspace
+//! does not use them: CI also compiles it with `--cfg without_compat`, which removes this module.
 
-pub use host::text::shell_quote;
-
-// Released names.
-#[doc(hidden)]
-pub use self::shell_quote as quoted;
+pub use host::text::{shell_quote, shell_quote as quoted};

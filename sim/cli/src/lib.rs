@@ -29,10 +29,12 @@ compile_error!(
 
 mod args;
 mod commands;
+#[cfg(not(without_compat))]
 mod compat;
 mod dispatch;
 mod help;
 
+#[cfg(not(without_compat))]
 #[doc(hidden)]
 pub use compat::*;
 use kernel::outcome::exit;

@@ -486,16 +486,6 @@ macro_rules! impl_op_future {
 
 impl_op_future!(OpFuture, BackendRefOpFuture<'_>);
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CloseMode as Close;
-#[doc(hidden)]
-pub use self::DeliveryMode as Style;
-#[doc(hidden)]
-pub use self::IoClass as Class;
-#[doc(hidden)]
-pub use self::OpOutput as Done;
-#[doc(hidden)]
-pub use self::ReservationId as ClaimId;
-#[doc(hidden)]
-pub use self::RetainedState as Remains;
+pub use crate::compat::backend::*;

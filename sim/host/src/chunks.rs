@@ -56,12 +56,6 @@ impl Chunks {
         }
     }
 
-    /// The released name of [`Self::part_at_index`].
-    #[doc(hidden)]
-    pub fn part(&self, at: usize) -> Option<&Bytes> {
-        self.part_at_index(at)
-    }
-
     /// Length in bytes.
     #[inline]
     pub fn len(&self) -> u64 {

@@ -126,12 +126,6 @@ impl Clock {
         .await
     }
 
-    /// The released name of [`Self::timeout`].
-    #[doc(hidden)]
-    pub async fn within<T>(&self, span: Duration, work: impl Future<Output = T>) -> Option<T> {
-        self.timeout(span, work).await
-    }
-
     /// Creates an alarm that is not set.
     pub fn alarm(&self) -> Alarm {
         Alarm { backend: self.backend.clone(), deadline: Mono::NEVER, pending_sleep: None }
@@ -183,21 +177,9 @@ impl Alarm {
         }
     }
 
-    /// The released name of [`Self::poll_wait`].
-    #[doc(hidden)]
-    pub fn poll_ring(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.poll_wait(cx)
-    }
-
     /// Waits until the alarm fires, and clears it.
     pub async fn wait(&mut self) {
         std::future::poll_fn(|cx| self.poll_wait(cx)).await;
-    }
-
-    /// The released name of [`Self::wait`].
-    #[doc(hidden)]
-    pub async fn ring(&mut self) {
-        self.wait().await
     }
 }
 

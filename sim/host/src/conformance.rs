@@ -202,16 +202,6 @@ impl<T> PendingTaskResult<T> {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CaseResult as Outcome;
-#[doc(hidden)]
-pub use self::ConformanceCase as Case;
-#[doc(hidden)]
-pub use self::ConformanceEnv as Bench;
-#[doc(hidden)]
-pub use self::EXCLUSIVITY_TEST_WORK_COST as HOLD;
-#[doc(hidden)]
-pub use self::EXCLUSIVITY_TEST_WORK_KIND as HOLD_KIND;
-#[doc(hidden)]
-pub use self::PartitionableLink as Way;
+pub use crate::compat::conformance::*;

@@ -74,13 +74,9 @@ pub fn update_checksum(sum: &mut Hasher, bytes: &Bytes) {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::checksum as of;
-#[doc(hidden)]
-pub use self::enable_checksum_cache as remember;
-#[doc(hidden)]
-pub use self::update_checksum as add;
+pub use crate::compat::crc::*;
 
 #[cfg(test)]
 mod tests {

@@ -76,12 +76,6 @@ impl Disk {
     pub async fn free_bytes(&self) -> io::Result<u64> {
         expect_number_output(self.op_future(Op::Space).await?)
     }
-
-    /// The released name of [`Self::free_bytes`].
-    #[doc(hidden)]
-    pub async fn space(&self) -> io::Result<u64> {
-        self.free_bytes().await
-    }
 }
 
 struct FileHandle {

@@ -94,12 +94,6 @@ impl TomlDoc {
         self.table_locations.extend(table_locations.into_iter().map(|(key, at)| (moved(key), at)));
     }
 
-    /// The released name of [`Self::remove`].
-    #[doc(hidden)]
-    pub fn forget(&mut self, path: &str) {
-        self.remove(path)
-    }
-
     /// Uses `other` as a fallback: copies each of its tables that this document lacks. A table that
     /// both have is not merged. Keys directly in the table `top` are never copied.
     pub fn add_missing_tables(&mut self, other: TomlDoc, top: &str) {
@@ -111,12 +105,6 @@ impl TomlDoc {
         for (path, location) in other.table_locations {
             self.table_locations.entry(path).or_insert(location);
         }
-    }
-
-    /// The released name of [`Self::add_missing_tables`].
-    #[doc(hidden)]
-    pub fn underlay(&mut self, other: TomlDoc, top: &str) {
-        self.add_missing_tables(other, top)
     }
 
     /// Sets a key from the command line. A list is written `a,b`.
@@ -143,21 +131,9 @@ impl TomlDoc {
         }
     }
 
-    /// The released name of [`Self::replace_in_values`].
-    #[doc(hidden)]
-    pub fn fill(&mut self, word: &str, text: &str) {
-        self.replace_in_values(word, text)
-    }
-
     /// Sets `key` to a derived value, unless it is already set.
     pub fn set_if_absent(&mut self, key: &str, item: LocatedValue) {
         self.items.entry(key.to_string()).or_insert(item);
-    }
-
-    /// The released name of [`Self::set_if_absent`].
-    #[doc(hidden)]
-    pub fn derive(&mut self, key: &str, item: LocatedValue) {
-        self.set_if_absent(key, item)
     }
 
     /// Copies every key under `table` to the top level, so that `table.a.b` overrides `a.b`.
@@ -169,12 +145,6 @@ impl TomlDoc {
             .filter_map(|(key, item)| Some((key.strip_prefix(&prefix)?.to_string(), item.clone())));
         let overrides: Vec<_> = below.collect();
         self.items.extend(overrides);
-    }
-
-    /// The released name of [`Self::overlay_table_on_root`].
-    #[doc(hidden)]
-    pub fn raise(&mut self, table: &str) {
-        self.overlay_table_on_root(table)
     }
 
     /// The value of a key.
@@ -207,12 +177,6 @@ impl TomlDoc {
     /// Returns the number of `[[path]]` tables.
     pub fn count_tables(&self, path: &str) -> usize {
         (0..).take_while(|i| self.table_locations.contains_key(&format!("{path}.{i}"))).count()
-    }
-
-    /// The released name of [`Self::count_tables`].
-    #[doc(hidden)]
-    pub fn count(&self, path: &str) -> usize {
-        self.count_tables(path)
     }
 
     /// Returns the source location of `key`, or else of its nearest enclosing table.
@@ -389,24 +353,12 @@ impl<'a> SettingsReader<'a> {
         self.problems.push(Problem { place: location, key: key.to_string(), text: text.into() });
     }
 
-    /// The released name of [`Self::add_problem`].
-    #[doc(hidden)]
-    pub fn problem(&mut self, key: &str, text: impl Into<String>) {
-        self.add_problem(key, text)
-    }
-
     /// Declares `name` as a valid key in `section`, and returns its dotted key.
     pub fn declare_key(&mut self, section: &str, name: &str) -> String {
         self.valid_keys_by_section.entry(section.to_string()).or_default().push(name.to_string());
         let key = if section.is_empty() { name.to_string() } else { format!("{section}.{name}") };
         self.consumed_keys.insert(key.clone());
         key
-    }
-
-    /// The released name of [`Self::declare_key`].
-    #[doc(hidden)]
-    pub fn expect(&mut self, section: &str, name: &str) -> String {
-        self.declare_key(section, name)
     }
 
     /// Returns the number of `[[name]]` tables, and declares `name` as a valid top-level key, so
@@ -429,12 +381,6 @@ impl<'a> SettingsReader<'a> {
         }
     }
 
-    /// The released name of [`Self::read_scalar`].
-    #[doc(hidden)]
-    pub fn one(&mut self, section: &str, name: &str) -> Option<String> {
-        self.read_scalar(section, name)
-    }
-
     /// Reads a list. Returns an empty list if the key is not set.
     pub fn read_list(&mut self, section: &str, name: &str) -> Vec<String> {
         let key = self.declare_key(section, name);
@@ -449,12 +395,6 @@ impl<'a> SettingsReader<'a> {
         list
     }
 
-    /// The released name of [`Self::read_list`].
-    #[doc(hidden)]
-    pub fn many(&mut self, section: &str, name: &str) -> Vec<String> {
-        self.read_list(section, name)
-    }
-
     /// Reads a settings struct from `section`. `suffix` is appended to each key (`.value` in
     /// profiles).
     pub fn read_settings<S: Settings>(&mut self, section: &str, suffix: &str) -> S {
@@ -462,12 +402,6 @@ impl<'a> SettingsReader<'a> {
         let fields = S::fields();
         self.read_fields(section, suffix, &fields, &mut |name, text| out.set(name, text));
         out
-    }
-
-    /// The released name of [`Self::read_settings`].
-    #[doc(hidden)]
-    pub fn settings<S: Settings>(&mut self, section: &str, suffix: &str) -> S {
-        self.read_settings(section, suffix)
     }
 
     /// Reads `fields` from `section`, and calls `set` with the name and value of each field that is
@@ -510,18 +444,6 @@ impl<'a> SettingsReader<'a> {
         }
     }
 
-    /// The released name of [`Self::read_fields`].
-    #[doc(hidden)]
-    pub fn fields(
-        &mut self,
-        section: &str,
-        suffix: &str,
-        fields: &[SettingField],
-        set: &mut dyn FnMut(&str, &str) -> Result<(), String>,
-    ) {
-        self.read_fields(section, suffix, fields, set)
-    }
-
     /// Adds the value of `key`, if it is set, to the effective values.
     pub fn record_effective(&mut self, key: &str) {
         if let Some(LocatedValue { value: RawValue::One(value), place }) =
@@ -529,12 +451,6 @@ impl<'a> SettingsReader<'a> {
         {
             self.effective.push(EffectiveSetting { key: key.to_string(), value, origin: place });
         }
-    }
-
-    /// The released name of [`Self::record_effective`].
-    #[doc(hidden)]
-    pub fn note(&mut self, key: &str) {
-        self.record_effective(key)
     }
 
     /// Accepts every key under `path`, so that none is reported as unknown.
@@ -604,14 +520,6 @@ impl<'a> SettingsReader<'a> {
 #[path = "doc_tests.rs"]
 mod tests;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::EffectiveSetting as Effective;
-#[doc(hidden)]
-pub use self::LocatedValue as Item;
-#[doc(hidden)]
-pub use self::RawValue as Value;
-#[doc(hidden)]
-pub use self::SettingsReader as Reader;
-#[doc(hidden)]
-pub use self::TomlDoc as Doc;
+pub use crate::compat::doc::*;

@@ -85,12 +85,6 @@ impl<'a> DigestInputBuffer<'a> {
         self.0.extend_from_slice(s.as_bytes());
         self
     }
-
-    /// The released name of [`Self::text`].
-    #[doc(hidden)]
-    pub fn word(&mut self, s: &str) -> &mut Self {
-        self.text(s)
-    }
 }
 
 /// A type of event field that can be hashed into the digest.

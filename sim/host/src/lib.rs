@@ -33,16 +33,12 @@
 //! }
 //! ```
 
-/// The former name of [`backend`].
-#[doc(hidden)]
-pub mod arm {
-    pub use crate::backend::Backend as Arm;
-    pub use crate::backend::*;
-}
 pub mod backend;
 mod calibration;
 mod chunks;
 mod clock;
+#[cfg(not(without_compat))]
+mod compat;
 pub mod conformance;
 pub mod crc;
 mod disk;
@@ -81,8 +77,6 @@ pub use disk::{Disk, File, is_disk_full};
 pub use event::{DigestField, DigestInputBuffer, Event, EventWeight, Role};
 pub use lock::Mutex;
 pub use members::{Member, Members};
-#[doc(hidden)]
-pub use memory::Reservation as Claim;
 pub use memory::{Memory, Reservation};
 pub use net::{Addr, Conn, Listener, Net, Receiver, Sender};
 pub use note::NoteKind;
@@ -117,12 +111,6 @@ impl Host {
             backend: self.backend.clone(),
             dir_prefix: format!("{}{dir}", self.dir_prefix).into(),
         }
-    }
-
-    /// The released name of [`Self::with_subdir`].
-    #[doc(hidden)]
-    pub fn below(&self, dir: &str) -> Host {
-        self.with_subdir(dir)
     }
 
     /// The host's name, which peers use to connect to it (`n3`).
@@ -191,33 +179,15 @@ impl Host {
         self.backend.leave(Box::new(state));
     }
 
-    /// The released name of [`Self::retain_for_next_boot`].
-    #[doc(hidden)]
-    pub fn leave<T: Any + Send>(&self, state: T) {
-        self.retain_for_next_boot(state)
-    }
-
     /// Takes the value that the previous boot stored with [`Host::retain_for_next_boot`], unless
     /// the host has lost power since.
     pub fn take_retained<T: Any + Send>(&self) -> Option<T> {
         Some(*self.backend.inherit()?.downcast().ok()?)
     }
 
-    /// The released name of [`Self::take_retained`].
-    #[doc(hidden)]
-    pub fn inherit<T: Any + Send>(&self) -> Option<T> {
-        self.take_retained()
-    }
-
     /// Returns whether the injected bug `bug` is enabled. Always false outside simulation.
     pub fn is_bug_enabled(&self, bug: InjectedBug) -> bool {
         cfg!(madsim) && self.backend.planted(bug.0)
-    }
-
-    /// The released name of [`Self::is_bug_enabled`].
-    #[doc(hidden)]
-    pub fn planted(&self, bug: InjectedBug) -> bool {
-        self.is_bug_enabled(bug)
     }
 
     /// Returns the value that the caller of a simulated run attached to it, if it is a `T`.
@@ -264,26 +234,6 @@ impl Host {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::BenchmarkFn as Job;
-#[doc(hidden)]
-pub use self::CancelOnDrop as Until;
-#[doc(hidden)]
-pub use self::DeliveryMode as Style;
-#[doc(hidden)]
-pub use self::DigestField as Fact;
-#[doc(hidden)]
-pub use self::DigestInputBuffer as Facts;
-#[doc(hidden)]
-pub use self::EventWeight as Weight;
-#[doc(hidden)]
-pub use self::InjectedBug as Plant;
-#[doc(hidden)]
-pub use self::IoClass as Class;
-#[doc(hidden)]
-pub use self::Microbenchmark as Calibration;
-#[doc(hidden)]
-pub use self::concat_bug_lists as joined;
-#[doc(hidden)]
-pub use self::is_disk_full as is_full;
+pub use crate::compat::root::*;

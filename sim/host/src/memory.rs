@@ -36,24 +36,12 @@ impl Memory {
         Ok(Reservation { backend: self.backend.clone(), id, bytes })
     }
 
-    /// The released name of [`Self::reserve`].
-    #[doc(hidden)]
-    pub fn claim(&self, what: &'static str, bytes: u64) -> io::Result<Reservation> {
-        self.reserve(what, bytes)
-    }
-
     /// Accounts for a short-lived object of `bytes` bytes, which immediately becomes garbage.
     ///
     /// # Errors
     /// The same as for [`Memory::reserve`].
     pub fn allocate_transient(&self, what: &'static str, bytes: u64) -> io::Result<()> {
         self.backend.memory(MemoryOp::Allocate { what, bytes }).map(drop)
-    }
-
-    /// The released name of [`Self::allocate_transient`].
-    #[doc(hidden)]
-    pub fn allocate(&self, what: &'static str, bytes: u64) -> io::Result<()> {
-        self.allocate_transient(what, bytes)
     }
 
     /// Returns the process's memory usage in bytes: reservations plus uncollected garbage. In
@@ -67,12 +55,6 @@ impl Memory {
     /// once. Nodes cannot observe the difference.
     pub fn intern_bytes(&self, bytes: Bytes) -> Bytes {
         self.backend.share(bytes)
-    }
-
-    /// The released name of [`Self::intern_bytes`].
-    #[doc(hidden)]
-    pub fn share(&self, bytes: Bytes) -> Bytes {
-        self.intern_bytes(bytes)
     }
 
     /// Runs a full, compacting garbage collection, which pauses all threads of the host. Does
@@ -103,12 +85,6 @@ impl Reservation {
             self.bytes = bytes;
         }
         Ok(())
-    }
-
-    /// The released name of [`Self::resize`].
-    #[doc(hidden)]
-    pub fn set(&mut self, bytes: u64) -> io::Result<()> {
-        self.resize(bytes)
     }
 
     /// The reservation's size in bytes.

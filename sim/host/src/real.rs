@@ -148,11 +148,6 @@ impl Machine {
         self.backend.clone()
     }
 
-    #[doc(hidden)]
-    pub fn arm(&self) -> Arc<dyn Backend> {
-        self.backend()
-    }
-
     /// Requests a graceful shutdown, which completes `Host::stopping`.
     pub fn stop(&self) {
         self.backend.stop_requested_tx.send_replace(true);
@@ -162,12 +157,6 @@ impl Machine {
     /// fsynced.
     pub fn fsync_count(&self) -> u64 {
         self.backend.disk.as_ref().map_or(0, DiskBackend::fsync_count)
-    }
-
-    /// The released name of [`Self::fsync_count`].
-    #[doc(hidden)]
-    pub fn syncs(&self) -> u64 {
-        self.fsync_count()
     }
 
     /// Returns whether this machine has a listener on `addr`.
@@ -188,12 +177,6 @@ impl Machine {
         while self.backend.net.has_unsent_frames() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(2));
         }
-    }
-
-    /// The released name of [`Self::flush_sends`].
-    #[doc(hidden)]
-    pub fn settle(&self, within: Duration) {
-        self.flush_sends(within)
     }
 
     /// Ends this boot. Drops all tasks, closes all connections, and waits a limited time for file
@@ -516,8 +499,6 @@ fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ListenerLimits as Bounds;
-#[doc(hidden)]
-pub use self::MachineBuilder as Builder;
+pub use crate::compat::real::*;

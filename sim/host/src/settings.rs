@@ -405,17 +405,9 @@ macro_rules! settings {
     };
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::Keyword as Word;
-#[doc(hidden)]
-pub use self::SettingField as Field;
-#[doc(hidden)]
-pub use self::candidates_containing as longer;
-#[doc(hidden)]
-pub use self::parse_keyword as one_of;
-#[doc(hidden)]
-pub use self::suggest_spelling as nearest;
+pub use crate::compat::settings::*;
 
 #[cfg(test)]
 mod tests {

@@ -182,17 +182,9 @@ pub fn shell_quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ReadError as Unread;
-#[doc(hidden)]
-pub use self::read_text_file as read;
-#[doc(hidden)]
-pub use self::shell_quote as quoted;
-#[doc(hidden)]
-pub use self::strip_toml_extension as stem;
-#[doc(hidden)]
-pub use self::transcode_to_utf8 as decoded;
+pub use crate::compat::text::*;
 
 #[cfg(test)]
 mod tests {

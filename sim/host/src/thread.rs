@@ -55,12 +55,6 @@ impl Thread {
         job()
     }
 
-    /// The released name of [`Self::run_job`].
-    #[doc(hidden)]
-    pub async fn run<R>(&self, work: Work, job: impl FnOnce() -> R) -> R {
-        self.run_job(work, job).await
-    }
-
     /// Awaits `work` while blocking this thread, like a blocking syscall. No other task on the
     /// thread is polled until `work` completes. Call it from a task on this thread.
     ///
@@ -92,12 +86,6 @@ impl Thread {
             work.as_mut().poll(cx)
         })
         .await
-    }
-
-    /// The released name of [`Self::block_on`].
-    #[doc(hidden)]
-    pub async fn block<T>(&self, work: impl Future<Output = T>) -> T {
-        self.block_on(work).await
     }
 
     /// Yields to the other tasks on this thread.

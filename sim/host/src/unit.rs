@@ -77,12 +77,6 @@ impl Quantiles {
         self.at_ppm(p)
     }
 
-    /// The released name of [`Self::sample_ns`].
-    #[doc(hidden)]
-    pub fn at(&self, random_bits: u64) -> u64 {
-        self.sample_ns(random_bits)
-    }
-
     /// Applies `change` to every value, in nanoseconds. `change` must preserve their order.
     pub fn map(&self, change: impl Fn(u64) -> u64) -> Quantiles {
         Quantiles(self.0.iter().map(|(ppm, ns)| (*ppm, change(*ns))).collect())
@@ -341,21 +335,9 @@ pub fn show_millis(ns: u64) -> String {
     format!("{}.{:03}", ns / 1_000_000, ns / 1_000 % 1_000)
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::DurationRange as Span;
-#[doc(hidden)]
-pub use self::parse_duration_range as parse_span;
-#[doc(hidden)]
-pub use self::parse_duration_with_hint as parse_duration_for;
-#[doc(hidden)]
-pub use self::parse_size_with_hint as parse_size_for;
-#[doc(hidden)]
-pub use self::show_duration as show;
-#[doc(hidden)]
-pub use self::show_duration_range as show_span;
-#[doc(hidden)]
-pub use self::show_millis as millis;
+pub use crate::compat::unit::*;
 
 #[cfg(test)]
 mod tests {

@@ -60,12 +60,6 @@ impl Datum {
             (other, item) => Datum::List(vec![other.clone(), item.clone()]),
         }
     }
-
-    /// The released name of [`Self::appended`].
-    #[doc(hidden)]
-    pub fn with(&self, item: &Datum, lists: bool) -> Datum {
-        self.appended(item, lists)
-    }
 }
 
 impl std::fmt::Display for Datum {

@@ -33,12 +33,6 @@ impl Ruling {
             Ruling::Unknown => "unknown",
         }
     }
-
-    /// The released name of [`Self::as_str`].
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.as_str()
-    }
 }
 
 /// The first point at which a history is not linearizable.

@@ -59,12 +59,6 @@ impl Action {
             Action::Poll(records) => records.iter_mut().for_each(|(partition, ..)| name(partition)),
         }
     }
-
-    /// The released name of [`Self::prefix_with_topic`].
-    #[doc(hidden)]
-    pub fn within(&mut self, topic: &str) {
-        self.prefix_with_topic(topic)
-    }
 }
 
 /// One operation in a Kafka history.
@@ -387,6 +381,6 @@ pub fn anomaly_types(anomalies: &[Anomaly]) -> Vec<&'static str> {
     ANOMALIES.iter().filter(present).copied().collect()
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::anomaly_types as names;
+pub use crate::compat::kafka::*;

@@ -24,6 +24,8 @@
 //! ```
 
 mod account;
+#[cfg(not(without_compat))]
+mod compat;
 mod datum;
 mod history;
 mod judgement;
@@ -39,8 +41,6 @@ mod ways;
 pub use account::{ViolationDetails, explain_violation, explaining_ops};
 pub use datum::Datum;
 pub use history::{Action, Op, Status, Subhistory, prefix};
-#[doc(hidden)]
-pub use judgement::Ruling as Verdict;
 pub use judgement::{
     Decision, Failure, History, HistoryOps, Judgement, Ruling, decide, decide_all,
     find_linearization,
@@ -50,14 +50,6 @@ pub use line::parse;
 /// The default search budget, in steps. One step is one visit to the search's event list.
 pub const BUDGET: u64 = 1_000_000_000;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::HistoryOps as Content;
-#[doc(hidden)]
-pub use self::Subhistory as Part;
-#[doc(hidden)]
-pub use self::ViolationDetails as Account;
-#[doc(hidden)]
-pub use self::explain_violation as account;
-#[doc(hidden)]
-pub use self::find_linearization as explain;
+pub use crate::compat::root::*;

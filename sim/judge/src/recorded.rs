@@ -34,14 +34,6 @@ pub use picture::{Bar, anomaly_bars, escape_and_truncate, render_diagram};
 pub use recording::Recording;
 pub use report::{Report, Violation};
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::anomaly_bars as round;
-#[doc(hidden)]
-pub use self::escape_and_truncate as tame;
-#[doc(hidden)]
-pub use self::parse_line as line;
-#[doc(hidden)]
-pub use self::parse_value as value;
-#[doc(hidden)]
-pub use self::render_diagram as picture;
+pub use crate::compat::recorded::*;

@@ -13,10 +13,6 @@ pub use ladder::{
     wilson,
 };
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::BranchPoint as Rung;
-#[doc(hidden)]
-pub use self::FailureToExplain as Case;
-#[doc(hidden)]
-pub use self::measure_failure_rates as climb;
+pub use crate::compat::cause::*;

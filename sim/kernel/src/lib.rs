@@ -36,8 +36,9 @@ pub use seed::{
 
 /// The simulated world of a run, and the state that its components share.
 pub mod world {
+    #[cfg(not(without_compat))]
     #[doc(hidden)]
-    pub use seed::shared::{Plugin, Shared};
+    pub use crate::compat::world::*;
     pub use seed::world::*;
 }
 
@@ -45,6 +46,8 @@ pub mod branch;
 pub mod cause;
 pub mod changes;
 pub mod claims;
+#[cfg(not(without_compat))]
+mod compat;
 pub mod error;
 mod external_programs;
 pub mod library;

@@ -55,12 +55,6 @@ impl Library {
         Library { registry, root }
     }
 
-    /// The released name of [`Self::discover`].
-    #[doc(hidden)]
-    pub fn find(registry: &'static Registry) -> Library {
-        Self::discover(registry)
-    }
-
     /// Creates a library that has only the files compiled into the program.
     pub fn builtin(registry: &'static Registry) -> Library {
         Library { registry, root: None }
@@ -75,12 +69,6 @@ impl Library {
     /// one.
     pub fn results_dir(&self) -> Option<PathBuf> {
         self.root.as_ref().map(|root| root.join(self.registry.home).join("results"))
-    }
-
-    /// The released name of [`Self::results_dir`].
-    #[doc(hidden)]
-    pub fn results(&self) -> Option<PathBuf> {
-        self.results_dir()
     }
 
     /// Returns a subdirectory of the registry's home directory, if it exists.
@@ -131,12 +119,6 @@ impl Library {
         self.names_in(self.reports_dir_name(), &self.registry.documents)
     }
 
-    /// The released name of [`Self::published_report_names`].
-    #[doc(hidden)]
-    pub fn document_names(&self) -> Vec<String> {
-        self.published_report_names()
-    }
-
     /// Returns the file name and text of a report's layout.
     pub fn report_layout_text(&self, name: &str) -> Result<(String, String), LoadError> {
         self.read_named(
@@ -144,12 +126,6 @@ impl Library {
             &self.registry.documents,
             self.registry.lookup_published_report(name).0,
         )
-    }
-
-    /// The released name of [`Self::report_layout_text`].
-    #[doc(hidden)]
-    pub fn document(&self, name: &str) -> Result<(String, String), LoadError> {
-        self.report_layout_text(name)
     }
 
     /// The title of a report; `None` if its file cannot be read.
@@ -161,12 +137,6 @@ impl Library {
         )
     }
 
-    /// The released name of [`Self::report_title`].
-    #[doc(hidden)]
-    pub fn document_title(&self, name: &str) -> Option<String> {
-        self.report_title(name)
-    }
-
     /// The name of the reports directory, which may still be the legacy `documents`.
     fn reports_dir_name(&self) -> &'static str {
         if self.subdirectory("documents").is_some() { "documents" } else { "reports" }
@@ -175,12 +145,6 @@ impl Library {
     /// The title of a scenario; `None` if its file cannot be read.
     pub fn scenario_title(&self, name: &str) -> Option<String> {
         self.read_title("scenarios", &self.registry.scenarios, name)
-    }
-
-    /// The released name of [`Self::scenario_title`].
-    #[doc(hidden)]
-    pub fn title(&self, name: &str) -> Option<String> {
-        self.scenario_title(name)
     }
 
     /// Returns the names of all studies.
@@ -537,11 +501,9 @@ pub fn full_set_key(scenario: &Scenario, key: &str) -> Option<String> {
     resolve_set_key(key, &known).ok()
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::IncidentEntry as Told;
-#[doc(hidden)]
-pub use self::full_set_key as whole_key;
+pub use crate::compat::library::*;
 
 #[cfg(test)]
 mod tests {

@@ -16,14 +16,6 @@ pub use strategy::{
     FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, infer_event_trigger, shrink,
 };
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::FailingCase as Seen;
-#[doc(hidden)]
-pub use self::FailureIdentity as Failure;
-#[doc(hidden)]
-pub use self::ShrinkCase as Case;
-#[doc(hidden)]
-pub use self::ShrinkJudge as Judge;
-#[doc(hidden)]
-pub use self::infer_event_trigger as waited;
+pub use crate::compat::shrink::*;

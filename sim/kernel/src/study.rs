@@ -54,8 +54,6 @@ pub use outcome::{FailedRunGroup, StudyResult};
 pub use run::{StudyProgress, ValidatedStudy};
 pub use spec::StudySpec;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::HeatMapSpec as Map;
-#[doc(hidden)]
-pub use self::RecommendationRule as Recommend;
+pub use crate::compat::study::*;

@@ -14,12 +14,6 @@ pub use compare::{
 pub use run::{Divergence, RerunMismatch, VerifyResult, verify_determinism};
 pub use witness::run_as_perturbed_child;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::DivergencePoint as Parting;
-#[doc(hidden)]
-pub use self::HostDivergence as HostParting;
-#[doc(hidden)]
-pub use self::RunFingerprint as Print;
-#[doc(hidden)]
-pub use self::find_divergence as part;
+pub use crate::compat::verify::*;

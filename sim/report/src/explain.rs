@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use host::settings::{SettingField, candidates_containing, suggest_spelling};
 use host::text::is_toml;
-use kernel::claims::accept::Verdict;
+use kernel::claims::accept::ClaimAgreement;
 use kernel::claims::{ClaimRole, Provenance};
 use kernel::doc::{RawValue, TomlDoc};
 use kernel::error::Error;
@@ -46,7 +46,7 @@ static HOST_SELECTORS: [(&str, &str); 7] = [
 /// The labels of the claims in published reports, by category.
 static PUBLISHED_CLAIM_TERMS: [(&str, &[GlossaryEntry]); 3] = [
     ("role of a claim", &ClaimRole::KEYWORDS),
-    ("verdict of a claim", &Verdict::WORDS),
+    ("verdict of a claim", &ClaimAgreement::WORDS),
     ("provenance of a published value", &Provenance::KEYWORDS),
 ];
 

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filesystem::device::Device;
-use host::arm::{
-    Arm, Attachment, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput,
+use host::backend::{
+    Attachment, Backend, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput,
     RetainedState, TaskId, ThreadId, Ticket,
 };
 use host::program::{ProgramThread, ScenarioNames};
@@ -150,7 +150,7 @@ fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
     env.scheduler.open_completed_request(host, result)
 }
 
-impl Arm for SimBackend {
+impl Backend for SimBackend {
     fn name(&self) -> &str {
         &self.host_name
     }

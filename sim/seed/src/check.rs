@@ -52,21 +52,9 @@ impl CheckView<'_> {
         self.world.env.hosts.node_indices().len()
     }
 
-    /// The released name of [`Self::node_count`].
-    #[doc(hidden)]
-    pub fn nodes(&self) -> usize {
-        self.node_count()
-    }
-
     /// The number of hosts, including clients.
     pub fn host_count(&self) -> usize {
         self.world.env.hosts.len()
-    }
-
-    /// The released name of [`Self::host_count`].
-    #[doc(hidden)]
-    pub fn hosts(&self) -> usize {
-        self.host_count()
     }
 
     /// The times of the run's phase changes so far.
@@ -74,21 +62,9 @@ impl CheckView<'_> {
         self.world.run_status.phase_times()
     }
 
-    /// The released name of [`Self::phase_times`].
-    #[doc(hidden)]
-    pub fn instants(&self) -> PhaseTimes {
-        self.phase_times()
-    }
-
     /// The number of tasks in the host's process.
     pub fn task_count(&self, host: usize) -> usize {
         self.world.env.scheduler.live_tasks_of(host).len()
-    }
-
-    /// The released name of [`Self::task_count`].
-    #[doc(hidden)]
-    pub fn tasks(&self, host: usize) -> usize {
-        self.task_count(host)
     }
 
     /// The number of tasks that the host has spawned, over all its boots.
@@ -96,32 +72,14 @@ impl CheckView<'_> {
         self.world.env.scheduler.spawn_count(host)
     }
 
-    /// The released name of [`Self::spawned_task_count`].
-    #[doc(hidden)]
-    pub fn spawned(&self, host: usize) -> u64 {
-        self.spawned_task_count(host)
-    }
-
     /// A host's name.
     pub fn host_name(&self, host: usize) -> &str {
         self.world.env.hosts[host].name()
     }
 
-    /// The released name of [`Self::host_name`].
-    #[doc(hidden)]
-    pub fn name(&self, host: usize) -> &str {
-        self.host_name(host)
-    }
-
     /// Whether the host's process exists (it may be paused).
     pub fn is_live(&self, host: usize) -> bool {
         self.world.env.hosts[host].has_process()
-    }
-
-    /// The released name of [`Self::is_live`].
-    #[doc(hidden)]
-    pub fn live(&self, host: usize) -> bool {
-        self.is_live(host)
     }
 
     /// Whether the host got an injected error so recently that the error would excuse an exit.
@@ -132,12 +90,6 @@ impl CheckView<'_> {
     /// Whether the host's process is paused.
     pub fn is_paused(&self, host: usize) -> bool {
         self.world.env.hosts[host].is_paused()
-    }
-
-    /// The released name of [`Self::is_paused`].
-    #[doc(hidden)]
-    pub fn paused(&self, host: usize) -> bool {
-        self.is_paused(host)
     }
 
     /// Whether messages that `a` sends now can reach `b` without waiting for a fault to end.
@@ -152,21 +104,9 @@ impl CheckView<'_> {
             || self.world.network.any_node_is_unreachable(env)
     }
 
-    /// The released name of [`Self::is_any_node_unavailable`].
-    #[doc(hidden)]
-    pub fn disturbed(&self) -> bool {
-        self.is_any_node_unavailable()
-    }
-
     /// Whether a fault has destroyed or changed durable bytes on the host's disk.
     pub fn has_disk_damage(&self, host: usize) -> bool {
         self.world.storage.disk(host).losses().is_damaged()
-    }
-
-    /// The released name of [`Self::has_disk_damage`].
-    #[doc(hidden)]
-    pub fn damaged(&self, host: usize) -> bool {
-        self.has_disk_damage(host)
     }
 
     /// Whether the host has lost durable bytes or directory entries in a way that cannot be
@@ -175,34 +115,16 @@ impl CheckView<'_> {
         self.world.storage.disk(host).losses().has_silent_loss()
     }
 
-    /// The released name of [`Self::has_silent_data_loss`].
-    #[doc(hidden)]
-    pub fn forgot(&self, host: usize) -> bool {
-        self.has_silent_data_loss(host)
-    }
-
     /// Whether the host's node refused to serve because of disk damage or data loss. Such a node
     /// stays down.
     pub fn has_refused_to_serve(&self, host: usize) -> bool {
         self.world.env.hosts[host].has_refused_to_serve()
     }
 
-    /// The released name of [`Self::has_refused_to_serve`].
-    #[doc(hidden)]
-    pub fn refused(&self, host: usize) -> bool {
-        self.has_refused_to_serve(host)
-    }
-
     /// Whether the cluster had not yet recovered from the final fault when read-back began. In that
     /// case an unreadable key may still exist, but a key that reads as missing is still lost.
     pub fn is_recovery_overdue(&self) -> bool {
         self.world.run_status.is_recovery_overdue()
-    }
-
-    /// The released name of [`Self::is_recovery_overdue`].
-    #[doc(hidden)]
-    pub fn overdue(&self) -> bool {
-        self.is_recovery_overdue()
     }
 
     /// The length of the prefix of a file that would survive a power loss now.
@@ -216,21 +138,9 @@ impl CheckView<'_> {
         self.world.clocks[host].virtual_time_at(Mono(mono_ns))
     }
 
-    /// The released name of [`Self::virtual_time_at_mono`].
-    #[doc(hidden)]
-    pub fn true_time(&self, host: usize, mono_ns: u64) -> Time {
-        self.virtual_time_at_mono(host, mono_ns)
-    }
-
     /// The host's current boot number, counted from 1.
     pub fn boot_number(&self, host: usize) -> u32 {
         self.world.env.hosts[host].boot_number()
-    }
-
-    /// The released name of [`Self::boot_number`].
-    #[doc(hidden)]
-    pub fn boot(&self, host: usize) -> u32 {
-        self.boot_number(host)
     }
 
     /// Bytes that the host's node has written to files with the I/O class `class`, over all its
@@ -239,21 +149,9 @@ impl CheckView<'_> {
         self.world.storage.disk(host).bytes_written(class)
     }
 
-    /// The released name of [`Self::written_bytes`].
-    #[doc(hidden)]
-    pub fn written(&self, host: usize, class: &str) -> u64 {
-        self.written_bytes(host, class)
-    }
-
     /// Bytes in the host's files whose names start with `prefix`, durable or not.
     pub fn file_bytes_with_prefix(&self, host: usize, prefix: &str) -> u64 {
         self.world.storage.disk(host).file_bytes_with_prefix(prefix)
-    }
-
-    /// The released name of [`Self::file_bytes_with_prefix`].
-    #[doc(hidden)]
-    pub fn bytes_below(&self, host: usize, prefix: &str) -> u64 {
-        self.file_bytes_with_prefix(host, prefix)
     }
 
     /// The number of the host's files whose names start with `prefix`, durable or not.
@@ -266,32 +164,14 @@ impl CheckView<'_> {
         if self.is_live(host) { self.world.memory.heap(host).held() } else { 0 }
     }
 
-    /// The released name of [`Self::memory_bytes`].
-    #[doc(hidden)]
-    pub fn held(&self, host: usize) -> u64 {
-        self.memory_bytes(host)
-    }
-
     /// The host's peak memory use in bytes, over all its boots.
     pub fn peak_memory_bytes(&self, host: usize) -> u64 {
         self.world.memory.heap(host).peak()
     }
 
-    /// The released name of [`Self::peak_memory_bytes`].
-    #[doc(hidden)]
-    pub fn held_max(&self, host: usize) -> u64 {
-        self.peak_memory_bytes(host)
-    }
-
     /// The total bytes that the host has allocated, over all its boots.
     pub fn total_allocated_bytes(&self, host: usize) -> u64 {
         self.world.memory.heap(host).allocated()
-    }
-
-    /// The released name of [`Self::total_allocated_bytes`].
-    #[doc(hidden)]
-    pub fn allocated(&self, host: usize) -> u64 {
-        self.total_allocated_bytes(host)
     }
 
     /// Whether any fault of the plan has had an effect so far.
@@ -329,12 +209,6 @@ impl Finding {
     /// Creates a finding that involves one host.
     pub fn on_host(host: usize, text: impl Into<String>) -> Finding {
         Finding { hosts: vec![host], text: text.into() }
-    }
-
-    /// The released name of [`Self::on_host`].
-    #[doc(hidden)]
-    pub fn at(host: usize, text: impl Into<String>) -> Finding {
-        Self::on_host(host, text)
     }
 }
 
@@ -404,12 +278,6 @@ impl MetricUnit {
             MetricUnit::Count => "count",
             MetricUnit::Ratio => "ratio",
         }
-    }
-
-    /// The released name of [`Self::as_str`].
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.as_str()
     }
 }
 
@@ -640,20 +508,6 @@ pub trait Check: Send {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CheckView as View;
-#[doc(hidden)]
-pub use self::EventFilter as Hears;
-#[doc(hidden)]
-pub use self::ExcusedViolations as Excused;
-#[doc(hidden)]
-pub use self::LivenessStatus as Standing;
-#[doc(hidden)]
-pub use self::MetricUnit as Unit;
-#[doc(hidden)]
-pub use self::ObservedEvent as Fact;
-#[doc(hidden)]
-pub use self::PhaseTimes as Instants;
-#[doc(hidden)]
-pub use self::PropertyKind as Property;
+pub use crate::compat::check::*;

@@ -59,10 +59,6 @@ impl ClaimRole {
              The note gives the place.",
         ),
     ];
-
-    /// The released name of [`Self::KEYWORDS`].
-    #[doc(hidden)]
-    pub const WORDS: [(&'static str, &'static str); 5] = Self::KEYWORDS;
     const ALL: [ClaimRole; 5] = [
         ClaimRole::Predicted,
         ClaimRole::Fitted,
@@ -74,12 +70,6 @@ impl ClaimRole {
     /// The role's keyword in a scenario file.
     pub fn keyword(self) -> &'static str {
         ClaimRole::KEYWORDS[self as usize].0
-    }
-
-    /// The released name of [`Self::keyword`].
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.keyword()
     }
 }
 
@@ -101,21 +91,11 @@ impl Provenance {
         ("predicted", "The report predicts its figure."),
         ("derived", "The report calculated its figure from other figures."),
     ];
-
-    /// The released name of [`Self::KEYWORDS`].
-    #[doc(hidden)]
-    pub const WORDS: [(&'static str, &'static str); 3] = Self::KEYWORDS;
     const ALL: [Provenance; 3] = [Provenance::Measured, Provenance::Predicted, Provenance::Derived];
 
     /// The provenance's keyword in a scenario file.
     pub fn keyword(self) -> &'static str {
         Provenance::KEYWORDS[self as usize].0
-    }
-
-    /// The released name of [`Self::keyword`].
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.keyword()
     }
 }
 
@@ -379,10 +359,6 @@ fn read_claim_quantity(
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ClaimRole as Role;
-#[doc(hidden)]
-pub use self::ClaimRow as Row;
-#[doc(hidden)]
-pub use self::SimulatedQuantity as Simulated;
+pub use crate::compat::claims::*;

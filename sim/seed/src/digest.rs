@@ -60,12 +60,6 @@ impl Digest {
         self.recorded_range = window;
     }
 
-    /// The released name of [`Self::set_recorded_range`].
-    #[doc(hidden)]
-    pub fn keep(&mut self, window: Range<u64>) {
-        self.set_recorded_range(window)
-    }
-
     /// Adds one entry, whose bytes `fill` appends to the buffer. Returns whether the entry's text
     /// should be recorded.
     #[inline]
@@ -106,12 +100,6 @@ impl Digest {
         self.recorded_entries.push(DigestEntry { number, at, host, text, state: self.state() });
     }
 
-    /// The released name of [`Self::set_last_entry_text`].
-    #[doc(hidden)]
-    pub fn tell(&mut self, at: Time, host: &str, text: String) {
-        self.set_last_entry_text(at, host, text)
-    }
-
     /// Removes and returns the entries whose text was recorded.
     pub fn take_entries(&mut self) -> Vec<DigestEntry> {
         std::mem::take(&mut self.recorded_entries)
@@ -120,12 +108,6 @@ impl Digest {
     /// The number of entries added so far.
     pub fn entry_count(&self) -> u64 {
         self.entry_count
-    }
-
-    /// The released name of [`Self::entry_count`].
-    #[doc(hidden)]
-    pub fn entries(&self) -> u64 {
-        self.entry_count()
     }
 
     /// The digest as 32 hexadecimal digits.
@@ -146,11 +128,9 @@ pub fn first_difference(a: &[u128], b: &[u128]) -> (u64, u64) {
     (same * DIGEST_CHECKPOINT_INTERVAL, (same + 1) * DIGEST_CHECKPOINT_INTERVAL)
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::DIGEST_CHECKPOINT_INTERVAL as STRIDE;
-#[doc(hidden)]
-pub use self::DigestEntry as Entry;
+pub use crate::compat::digest::*;
 
 #[cfg(test)]
 mod tests {

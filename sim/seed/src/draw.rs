@@ -101,21 +101,11 @@ impl JitterStream {
         }
         self.rng.next_u64()
     }
-
-    /// The released name of [`Self::sample`].
-    #[doc(hidden)]
-    pub fn draw(&mut self, streams: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
-        self.sample(streams, stream, key, now_ns)
-    }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::JitterStream as Weather;
-#[doc(hidden)]
-pub use self::RandomStreams as Draws;
-#[doc(hidden)]
-pub use self::hash_pair as mix;
+pub use crate::compat::draw::*;
 
 #[cfg(test)]
 mod tests {

@@ -334,7 +334,7 @@ impl Engine {
         }
     }
 
-    fn spawn_root_task(&mut self, host: usize, root: host::arm::BoxFuture) -> u64 {
+    fn spawn_root_task(&mut self, host: usize, root: host::backend::BoxFuture) -> u64 {
         let mut world = self.run_handle.world();
         let thread = world.cpus.get_or_create_thread(host, "main");
         spawn_task(self.run_handle, &mut world, host, thread, "main", root)

@@ -353,8 +353,6 @@ impl Event for ClientEvent {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::OpOutcome as OpEnd;
-#[doc(hidden)]
-pub use self::PhaseTimes as Instants;
+pub use crate::compat::event::*;

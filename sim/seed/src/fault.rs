@@ -29,14 +29,6 @@ pub trait Fault: Send + Sync {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CorruptionSpec as Damage;
-#[doc(hidden)]
-pub use self::DamageOnset as Shows;
-#[doc(hidden)]
-pub use self::FaultControl as Control;
-#[doc(hidden)]
-pub use self::IoFaultKind as Trouble;
-#[doc(hidden)]
-pub use self::NodeSettingOverrides as Changes;
+pub use crate::compat::fault::*;

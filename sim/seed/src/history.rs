@@ -441,12 +441,6 @@ impl History {
         all
     }
 
-    /// The released name of [`Self::take_violations`].
-    #[doc(hidden)]
-    pub fn violations(&mut self) -> Vec<Violation> {
-        self.take_violations()
-    }
-
     /// Returns the cases that checks tolerated because of faults.
     pub fn excused_cases(&self) -> Vec<Excuse> {
         let excuse_of = |active_check: &ActiveCheck| {
@@ -457,22 +451,10 @@ impl History {
         self.active_checks.iter().filter_map(excuse_of).collect()
     }
 
-    /// The released name of [`Self::excused_cases`].
-    #[doc(hidden)]
-    pub fn excused(&self) -> Vec<Excuse> {
-        self.excused_cases()
-    }
-
     /// The number of checks that could have failed the run: the `always` and `eventually` ones.
     pub fn failable_check_count(&self) -> u64 {
         let can_fail = [PropertyKind::Always, PropertyKind::Eventually];
         self.active_checks.iter().filter(|w| can_fail.contains(&w.claim)).count() as u64
-    }
-
-    /// The released name of [`Self::failable_check_count`].
-    #[doc(hidden)]
-    pub fn claims(&self) -> u64 {
-        self.failable_check_count()
     }
 
     /// Fires the planned faults whose metric condition holds now. Returns whether any others are
@@ -563,9 +545,9 @@ fn compact_trace(trace: &mut Vec<RunTraceLine>) {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ActiveCheck as Watch;
+pub use crate::compat::history::*;
 
 #[cfg(test)]
 mod tests {

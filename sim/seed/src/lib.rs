@@ -43,6 +43,8 @@ mod blocked;
 pub mod branch;
 pub mod check;
 pub mod claims;
+#[cfg(not(without_compat))]
+mod compat;
 mod condition;
 pub mod digest;
 pub mod draw;

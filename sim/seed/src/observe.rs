@@ -105,14 +105,6 @@ pub enum ObservedActivity<'a> {
     SkippableOp { client: u64, op: u64 },
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::BusyReason as Busy;
-#[doc(hidden)]
-pub use self::DeliveryStep as Step;
-#[doc(hidden)]
-pub use self::ObservedActivity as Seen;
-#[doc(hidden)]
-pub use self::RunObservers as Audience;
-#[doc(hidden)]
-pub use self::TaskCause as Cause;
+pub use crate::compat::observe::*;

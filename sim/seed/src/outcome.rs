@@ -192,14 +192,6 @@ pub struct OutcomeWithEvidence {
     pub evidence: CheckEvidence,
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::FailureClass as Class;
-#[doc(hidden)]
-pub use self::IneffectiveFault as Idle;
-#[doc(hidden)]
-pub use self::NoEffectReason as Why;
-#[doc(hidden)]
-pub use self::RunTraceLine as Line;
-#[doc(hidden)]
-pub use self::SymptomResult as SymptomSeen;
+pub use crate::compat::outcome::*;

@@ -452,34 +452,8 @@ impl Plan {
     pub fn runs_full_workload(&self) -> bool {
         self.load.is_none() && self.mask == SkippedOps::default()
     }
-
-    /// The released name of [`Self::runs_full_workload`].
-    #[doc(hidden)]
-    pub fn is_whole(&self) -> bool {
-        self.runs_full_workload()
-    }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ClientOpId as Op;
-#[doc(hidden)]
-pub use self::EACH_OCCURRENCE as EACH;
-#[doc(hidden)]
-pub use self::ExpectedOutcome as Expect;
-#[doc(hidden)]
-pub use self::FaultDurationSpec as Lasts;
-#[doc(hidden)]
-pub use self::FaultRecurrence as Each;
-#[doc(hidden)]
-pub use self::FiredFault as Fired;
-#[doc(hidden)]
-pub use self::HostGroups as Between;
-#[doc(hidden)]
-pub use self::LatencyJitterMode as Sky;
-#[doc(hidden)]
-pub use self::PlannedFault as Drawn;
-#[doc(hidden)]
-pub use self::SkippedOps as Mask;
-#[doc(hidden)]
-pub use self::shrink_candidates as simpler;
+pub use crate::compat::plan::*;

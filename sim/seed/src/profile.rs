@@ -145,12 +145,6 @@ impl Hardware {
             *distribution = Quantiles::constant(Duration::from_nanos(distribution.at_ppm(500_000)));
         }
     }
-
-    /// The released name of [`Self::remove_jitter`].
-    #[doc(hidden)]
-    pub fn calm(&mut self) {
-        self.remove_jitter()
-    }
 }
 
 /// The CPU cost of a kind of work: `base + bytes * per_mb / 1 MB`.
@@ -179,12 +173,6 @@ impl Constant {
     /// The kind of work that this constant is a cost of, if it is under `cost`.
     pub fn work_kind(&self) -> Option<&str> {
         self.name.strip_prefix("cost.")?.rsplit_once('.').map(|(kind, _)| kind)
-    }
-
-    /// The released name of [`Self::work_kind`].
-    #[doc(hidden)]
-    pub fn price_of(&self) -> Option<&str> {
-        self.work_kind()
     }
 }
 
@@ -299,11 +287,9 @@ fn read_profile_constant(reader: &mut SettingsReader<'_>, path: &str) -> Constan
     Constant { name, value, fitted_on, place: location }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CpuCost as Price;
-#[doc(hidden)]
-pub use self::DeviceSharing as Devices;
+pub use crate::compat::profile::*;
 
 #[cfg(test)]
 mod tests {

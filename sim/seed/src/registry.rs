@@ -14,8 +14,6 @@ use host::{Host, Members, Microbenchmark};
 
 use crate::check::Check;
 pub use crate::check::PropertyKind;
-#[doc(hidden)]
-pub use crate::check::PropertyKind as Claim;
 use crate::event::{ClientEvent, KernelEvent};
 use crate::fault::Fault;
 use crate::readiness::ReadinessCondition;
@@ -122,21 +120,9 @@ impl<T> Definition<T> {
         }
     }
 
-    /// The released name of [`Self::validate_param`].
-    #[doc(hidden)]
-    pub fn takes(&self, name: &str, text: &str) -> Result<(), String> {
-        self.validate_param(name, text)
-    }
-
     /// Validates the parameters for a cluster of `hosts` hosts.
     pub fn validate_host_count(&self, params: &Params, hosts: u64) -> Result<(), String> {
         self.host_count_validator.as_ref().map_or(Ok(()), |fits| fits(params, hosts))
-    }
-
-    /// The released name of [`Self::validate_host_count`].
-    #[doc(hidden)]
-    pub fn fits(&self, params: &Params, hosts: u64) -> Result<(), String> {
-        self.validate_host_count(params, hosts)
     }
 
     /// Adds a function that validates the settings against the number of hosts.
@@ -151,34 +137,16 @@ impl<T> Definition<T> {
         Definition { host_count_validator: Some(Box::new(fits)), ..self }
     }
 
-    /// The released name of [`Self::with_host_count_validator`].
-    #[doc(hidden)]
-    pub fn fitting<C: Settings>(self, fits: fn(&C, u64) -> Result<(), String>) -> Definition<T> {
-        self.with_host_count_validator(fits)
-    }
-
     /// Marks a node or workload whose events contain wall-clock time. Its runs are identical only
     /// if they use the same simulated date.
     pub fn with_wall_clock_events(self) -> Definition<T> {
         Definition { dated: true, ..self }
     }
 
-    /// The released name of [`Self::with_wall_clock_events`].
-    #[doc(hidden)]
-    pub fn dated(self) -> Definition<T> {
-        self.with_wall_clock_events()
-    }
-
     /// Sets the node's default checks: `always` and `eventually` checks, written as in `[check]`.
     /// They apply to a scenario that sets neither list.
     pub fn with_default_checks(self, promises: &'static [&'static str]) -> Definition<T> {
         Definition { promises, ..self }
-    }
-
-    /// The released name of [`Self::with_default_checks`].
-    #[doc(hidden)]
-    pub fn promising(self, promises: &'static [&'static str]) -> Definition<T> {
-        self.with_default_checks(promises)
     }
 
     /// Makes the load phase wait for the hosts whose settings give them a readiness condition.
@@ -346,12 +314,6 @@ impl Registry {
         if self.program.is_empty() { "cargo wavetank" } else { self.program }
     }
 
-    /// The released name of [`Self::launch_command`].
-    #[doc(hidden)]
-    pub fn program(&self) -> &'static str {
-        self.launch_command()
-    }
-
     /// Looks up a published report by name or number and returns (name, number). The name stands in
     /// for a missing number, and an unknown `id` is returned as both.
     pub fn lookup_published_report<'a>(&'a self, id: &'a str) -> (&'a str, &'a str) {
@@ -362,12 +324,6 @@ impl Registry {
         let mut numbered = self.documents.iter().map(|(name, text)| (*name, number(text)));
         let found = numbered.find(|(name, number)| *name == id || *number == Some(id));
         found.map_or((id, id), |(name, number)| (name, number.unwrap_or(name)))
-    }
-
-    /// The released name of [`Self::lookup_published_report`].
-    #[doc(hidden)]
-    pub fn report<'a>(&'a self, id: &'a str) -> (&'a str, &'a str) {
-        self.lookup_published_report(id)
     }
 
     /// Looks up a node by name.
@@ -397,24 +353,6 @@ impl Registry {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::BootFn as Boot;
-#[doc(hidden)]
-pub use self::CheckDefinition as CheckWord;
-#[doc(hidden)]
-pub use self::Definition as Word;
-#[doc(hidden)]
-pub use self::EmbeddedFile as Builtin;
-#[doc(hidden)]
-pub use self::PropertyKind as Property;
-#[doc(hidden)]
-pub use self::define_fault as fault;
-#[doc(hidden)]
-pub use self::define_node as node;
-#[doc(hidden)]
-pub use self::define_workload as workload;
-#[doc(hidden)]
-pub use self::did_you_mean as near;
-#[doc(hidden)]
-pub use self::unknown_name_error as unknown;
+pub use crate::compat::registry::*;

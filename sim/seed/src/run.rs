@@ -409,18 +409,6 @@ pub fn leak(registry: Registry) -> &'static Registry {
     Box::leak(Box::new(registry))
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::POLL_OVERHEAD_MAX_PPM as TAX_MAX_PPM;
-#[doc(hidden)]
-pub use self::POLL_OVERHEAD_WARN_PPM as TAX_WARN_PPM;
-#[doc(hidden)]
-pub use self::SIMULATOR_PANIC_PREFIX as PANICKED;
-#[doc(hidden)]
-pub use self::THREAD_SPAWN_ERROR_PREFIX as NO_THREAD;
-#[doc(hidden)]
-pub use self::format_metric as show;
-#[doc(hidden)]
-pub use self::poll_overhead_ppm as tax;
-#[doc(hidden)]
-pub use self::run_observed as run_before;
+pub use crate::compat::run::*;

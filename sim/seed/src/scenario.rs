@@ -375,12 +375,6 @@ impl Scenario {
             .make(&self.config_of_seed(streams))
             .map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
     }
-
-    /// The released name of [`Self::node_boot_fn`].
-    #[doc(hidden)]
-    pub fn boot(&self, registry: &Registry, streams: &RandomStreams) -> Result<BootFn, String> {
-        self.node_boot_fn(registry, streams)
-    }
 }
 
 /// A cluster that reports when it is ready needs no fixed time to boot.
@@ -524,20 +518,6 @@ fn read_shows_table(
     Some(ExpectedSymptoms { symptoms, cure: fix, share: head.share, tour: head.tour })
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CheckTable as CheckHead;
-#[doc(hidden)]
-pub use self::CiBudget as Budget;
-#[doc(hidden)]
-pub use self::ExpectedSymptoms as Shows;
-#[doc(hidden)]
-pub use self::FULL_SCALE_TABLE as FULL;
-#[doc(hidden)]
-pub use self::PublishedIncident as Incident;
-#[doc(hidden)]
-pub use self::ShowsSection as ShowsHead;
-#[doc(hidden)]
-pub use self::TopLevelKeys as Head;
-#[doc(hidden)]
-pub use self::translate_legacy_key as today;
+pub use crate::compat::scenario::*;

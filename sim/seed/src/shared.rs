@@ -178,8 +178,6 @@ impl Simulator for MadsimPlugin {
     fn reset_node(&self, _: NodeId) {}
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::MadsimPlugin as Plugin;
-#[doc(hidden)]
-pub use self::RunHandle as Shared;
+pub use crate::compat::shared::*;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use host::arm::BoxFuture;
+use host::backend::BoxFuture;
 
 use crate::panics::catch_node_panic;
 use crate::ready::{CURRENT_RUN_QUEUE, wake_task_from_waker};

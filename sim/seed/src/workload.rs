@@ -224,24 +224,12 @@ impl Client {
         self.skipped_ops.skips(self.number, op)
     }
 
-    /// The released name of [`Self::skips_op`].
-    #[doc(hidden)]
-    pub fn skips(&self, op: u64) -> bool {
-        self.skips_op(op)
-    }
-
     /// Returns the retry behaviour that active faults currently request from this client. The
     /// caller is expected to apply it, so the call counts as an effect of the most recent of these
     /// faults.
     pub fn read_retry_overrides(&self) -> RetryOverrides {
         let Some(mut world) = self.run_handle.try_world() else { return RetryOverrides::default() };
         world.env.faults.observe_retry_hints(self.host_index)
-    }
-
-    /// The released name of [`Self::read_retry_overrides`].
-    #[doc(hidden)]
-    pub fn urges(&self) -> RetryOverrides {
-        self.read_retry_overrides()
     }
 
     /// Returns a handle for use in [`WorkloadRun::untested`]. A client's behaviour must not depend
@@ -268,34 +256,16 @@ impl Client {
         std::future::poll_fn(move |cx| shared.history().event_waiters.poll(slot, cx))
     }
 
-    /// The released name of [`Self::wait_for_event`].
-    #[doc(hidden)]
-    pub fn event(&self, names: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
-        self.wait_for_event(names)
-    }
-
     /// Records the start of an operation.
     pub fn record_invocation(&self, op: u64, kind: &'static str, key: &str, value: u64) {
         let key = key.to_string();
         self.host.emit(ClientEvent::Invoked { client: self.number, op, kind, key, value });
     }
 
-    /// The released name of [`Self::record_invocation`].
-    #[doc(hidden)]
-    pub fn invoked(&self, op: u64, kind: &'static str, key: &str, value: u64) {
-        self.record_invocation(op, kind, key, value)
-    }
-
     /// Records the version that an operation expects its key to have. Call it right after
     /// [`Client::record_invocation`].
     pub fn record_expected_version(&self, op: u64, version: u64) {
         self.host.emit(ClientEvent::Expects { client: self.number, op, version });
-    }
-
-    /// The released name of [`Self::record_expected_version`].
-    #[doc(hidden)]
-    pub fn expects(&self, op: u64, version: u64) {
-        self.record_expected_version(op, version)
     }
 
     /// Records the result of an operation.
@@ -309,23 +279,11 @@ impl Client {
         });
     }
 
-    /// The released name of [`Self::record_return`].
-    #[doc(hidden)]
-    pub fn returned(&self, op: u64, outcome: OpOutcome, version: u64, value: u64) {
-        self.record_return(op, outcome, version, value)
-    }
-
     /// Records the (version, value) that an operation read from a key. Call it before
     /// [`Client::record_return`].
     pub fn record_read(&self, op: u64, key: &str, found: Option<(u64, u64)>) {
         let key = key.to_string();
         self.host.emit(ClientEvent::Read { client: self.number, op, key, found });
-    }
-
-    /// The released name of [`Self::record_read`].
-    #[doc(hidden)]
-    pub fn read(&self, op: u64, key: &str, found: Option<(u64, u64)>) {
-        self.record_read(op, key, found)
     }
 
     /// Records the (version, value) read from a key after the final fault.
@@ -334,31 +292,13 @@ impl Client {
         self.host.emit(ClientEvent::ReadBack { client: self.number, key, found });
     }
 
-    /// The released name of [`Self::record_read_back`].
-    #[doc(hidden)]
-    pub fn read_back(&self, key: &str, found: Option<(u64, u64)>) {
-        self.record_read_back(key, found)
-    }
-
     /// Records that a key could not be read after the final fault.
     pub fn record_failed_read_back(&self, key: &str) {
         let key = key.to_string();
         self.host.emit(ClientEvent::ReadBackFailed { client: self.number, key });
     }
-
-    /// The released name of [`Self::record_failed_read_back`].
-    #[doc(hidden)]
-    pub fn read_back_failed(&self, key: &str) {
-        self.record_failed_read_back(key)
-    }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::NodeHostSetting as Named;
-#[doc(hidden)]
-pub use self::RetryOverride as Urge;
-#[doc(hidden)]
-pub use self::RetryOverrides as Urges;
-#[doc(hidden)]
-pub use self::WorkloadRun as Load;
+pub use crate::compat::workload::*;

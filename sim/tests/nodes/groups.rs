@@ -19,7 +19,7 @@ use host::{Chunks, Host, Members};
 use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckDefinition, Claim, Registry, define_node};
+use kernel::registry::{CheckDefinition, PropertyKind, Registry, define_node};
 use kernel::run::{Options, leak, run};
 use raft_driver::event::RaftEvent;
 use raft_driver::{Config, Raft, SnapshotImage, StateMachine};
@@ -171,7 +171,7 @@ fn registry() -> Registry {
     let coverage = CheckDefinition {
         word: "seen",
         about: "Measures what the run exercised.",
-        claim: Claim::Measures,
+        claim: PropertyKind::Measures,
         make: |_| Ok(Box::new(NonVacuityCheck::default())),
     };
     let mut checks = checks::definitions();

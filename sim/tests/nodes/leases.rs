@@ -15,7 +15,7 @@ use host::{Chunks, DigestInputBuffer, Event, Host, Members};
 use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckDefinition, Claim, Registry, define_node};
+use kernel::registry::{CheckDefinition, PropertyKind, Registry, define_node};
 use kernel::run::{Options, leak, run};
 use kernel::scenario::Scenario;
 use raft_driver::event::RaftEvent;
@@ -171,7 +171,7 @@ fn registry() -> Registry {
     let exclusive = CheckDefinition {
         word: "exclusive",
         about: "Lease reads happen before the next leader is elected.",
-        claim: Claim::Always,
+        claim: PropertyKind::Always,
         make: |_| Ok(Box::new(ExclusiveLeaseCheck::default())),
     };
     let mut checks = checks::definitions();

@@ -5,7 +5,7 @@ Usage: generate.py JSON_DIRECTORY OUTPUT_DIRECTORY [INTERNAL_CRATE...]
 `.ci/api --regenerate` runs it.
 
 Each line of the output is one item that compiles only while the API that it names is compatible
-with the release. Items hidden from the docs are included: they are names from an earlier release.
+with the release. Items hidden from the docs are included if the JSON has them.
 An item of an internal crate is included only where another crate re-exports it.
 
 Not checked: types that have no public path, enum discriminants and the values of constants.

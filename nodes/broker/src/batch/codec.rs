@@ -67,12 +67,6 @@ impl Codec {
         }
     }
 
-    /// The released name of [`Self::cpu_work_kind`].
-    #[doc(hidden)]
-    pub fn work(self) -> Option<&'static str> {
-        self.cpu_work_kind()
-    }
-
     /// Extracts the codec from a batch's attributes.
     pub(super) fn from_attributes(attributes: i16) -> Result<Codec, BatchError> {
         let number = (attributes & 7) as usize;

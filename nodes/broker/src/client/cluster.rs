@@ -112,12 +112,6 @@ impl Cluster {
         self.0.cache.lock().leaders.get(topic).map(|all| all.len() as u32)
     }
 
-    /// The released name of [`Self::partition_count`].
-    #[doc(hidden)]
-    pub fn partitions(&self, topic: &str) -> Option<u32> {
-        self.partition_count(topic)
-    }
-
     /// Starts tracking a topic, waits for its metadata and returns its partition count.
     pub async fn wait_for_partition_count(&self, topic: &str) -> u32 {
         let refreshed = Arc::new(Notify::new());
@@ -131,12 +125,6 @@ impl Cluster {
         };
         self.remove_refresh_listener(&refreshed);
         partitions
-    }
-
-    /// The released name of [`Self::wait_for_partition_count`].
-    #[doc(hidden)]
-    pub async fn topic(&self, topic: &str) -> u32 {
-        self.wait_for_partition_count(topic).await
     }
 
     /// Creates a topic unless it exists. The error is Kafka's error code, or 0 if no broker
@@ -171,18 +159,6 @@ impl Cluster {
             }
             self.0.back_off(until.since(clock.now())).await;
         }
-    }
-
-    /// The released name of [`Self::create_topic`].
-    #[doc(hidden)]
-    pub async fn create(
-        &self,
-        topic: &str,
-        partitions: u32,
-        replicas: i16,
-        within: Duration,
-    ) -> Result<(), i16> {
-        self.create_topic(topic, partitions, replicas, within).await
     }
 
     /// Requests a producer id and epoch. Errors are as for `create_topic`.

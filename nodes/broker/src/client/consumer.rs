@@ -154,16 +154,6 @@ impl Consumer {
         }
     }
 
-    /// The released name of [`Self::consume_continuously`].
-    #[doc(hidden)]
-    pub async fn follow(
-        self,
-        partitions: Vec<(PartitionId, StartPosition)>,
-        sink: impl Fn(Fetched<'_>) + Send + Sync + 'static,
-    ) {
-        self.consume_continuously(partitions, sink).await
-    }
-
     /// Reads a partition from its first record to its current end, and returns the start and end
     /// offsets. Fails after `idle_timeout` without progress.
     pub async fn read_all(

@@ -149,16 +149,6 @@ impl Member {
         }
     }
 
-    /// The released name of [`Self::consume_until`].
-    #[doc(hidden)]
-    pub async fn take_part(
-        &mut self,
-        until: Mono,
-        process: impl Fn(&Fetched<'_>) -> ProcessingTime,
-    ) {
-        self.consume_until(until, process).await
-    }
-
     /// Emits `Left` and drops the assignment and the uncommitted offsets.
     fn reset_membership(&mut self) {
         self.host.emit(Event::Left { group: self.config.group.clone() });

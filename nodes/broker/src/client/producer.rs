@@ -87,12 +87,6 @@ impl Producer {
         lane
     }
 
-    /// The released name of [`Self::partition_index`].
-    #[doc(hidden)]
-    pub fn lane(&self, partition_id: &PartitionId) -> usize {
-        self.partition_index(partition_id)
-    }
-
     /// Waits for `bytes` bytes of buffer space and reserves them.
     pub async fn reserve_buffer(&self, bytes: u64) -> BufferReservation {
         let capacity = usize::try_from(self.0.options.buffer_memory).unwrap_or(usize::MAX);
@@ -102,12 +96,6 @@ impl Producer {
             permit.forget();
         }
         BufferReservation(bytes)
-    }
-
-    /// The released name of [`Self::reserve_buffer`].
-    #[doc(hidden)]
-    pub async fn room(&self, bytes: u64) -> BufferReservation {
-        self.reserve_buffer(bytes).await
     }
 
     /// Submits a record with the timestamp `time_ms`, in ms since the Unix epoch. `value` builds
@@ -141,18 +129,6 @@ impl Producer {
             Some(tx),
         );
         rx
-    }
-
-    /// The released name of [`Self::put_with_receiver`].
-    #[doc(hidden)]
-    pub fn put_and_wait<'a>(
-        &self,
-        lane: usize,
-        reservation: BufferReservation,
-        timestamp_ms: i64,
-        value: impl Fn(u64) -> ([u8; VALUE_PREFIX_LEN], &'a [u8]) + 'a,
-    ) -> oneshot::Receiver<BatchOutcome> {
-        self.put_with_receiver(lane, reservation, timestamp_ms, value)
     }
 
     /// Sends all batches without lingering and waits until every submitted record has completed.

@@ -56,12 +56,6 @@ impl SnapshotImage {
         self.data.push(part);
     }
 
-    /// The released name of [`Self::push_with_crc`].
-    #[doc(hidden)]
-    pub fn push_summed(&mut self, part: Bytes, crc: u32) {
-        self.push_with_crc(part, crc)
-    }
-
     /// The contents of the image.
     pub fn data(&self) -> &Chunks {
         &self.data

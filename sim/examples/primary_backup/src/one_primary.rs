@@ -5,7 +5,7 @@
 //! Not checked: reads from a stale primary.
 
 use kernel::check::{Check, CheckView, Finding, ObservedEvent};
-use kernel::registry::{CheckDefinition, Claim};
+use kernel::registry::{CheckDefinition, PropertyKind};
 
 use crate::node::PairEvent;
 
@@ -14,7 +14,7 @@ pub fn registry_entry() -> CheckDefinition {
     CheckDefinition {
         word: "one_primary",
         about: "once a put is acknowledged in a view, no put is acknowledged in an earlier view",
-        claim: Claim::Always,
+        claim: PropertyKind::Always,
         make: |argument| match argument {
             None => Ok(Box::new(OnePrimaryCheck::default())),
             Some(_) => Err("`one_primary` takes no argument".into()),

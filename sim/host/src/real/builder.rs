@@ -73,22 +73,10 @@ impl MachineBuilder {
         self
     }
 
-    /// The released name of [`Self::frame_timeout`].
-    #[doc(hidden)]
-    pub fn frame_within(self, time: Duration) -> MachineBuilder {
-        self.frame_timeout(time)
-    }
-
     /// Sets stricter limits for incoming connections on `addr`.
     pub fn listener_limits(mut self, addr: &Addr, bounds: ListenerLimits) -> MachineBuilder {
         self.listener_limits.push((addr.clone(), bounds));
         self
-    }
-
-    /// The released name of [`Self::listener_limits`].
-    #[doc(hidden)]
-    pub fn bounds(self, addr: &Addr, bounds: ListenerLimits) -> MachineBuilder {
-        self.listener_limits(addr, bounds)
     }
 
     /// Sets the number of bytes that a connection queues before `send` waits. The default is 4 MiB.
@@ -115,22 +103,10 @@ impl MachineBuilder {
         self
     }
 
-    /// The released name of [`Self::on_event`].
-    #[doc(hidden)]
-    pub fn hears(self, listener: fn(&dyn Event)) -> MachineBuilder {
-        self.on_event(listener)
-    }
-
     /// Adds the delay `by` to every fsync. The delay blocks the thread that performs the fsync.
     pub fn fsync_delay(mut self, by: Duration) -> MachineBuilder {
         self.fsync_delay = by;
         self
-    }
-
-    /// The released name of [`Self::fsync_delay`].
-    #[doc(hidden)]
-    pub fn slower_syncs(self, by: Duration) -> MachineBuilder {
-        self.fsync_delay(by)
     }
 
     /// Boots the machine. Creates its data directory if necessary, and locks it until shutdown.

@@ -55,12 +55,6 @@ impl Sniffer {
         None
     }
 
-    /// The released name of [`Self::feed_line`].
-    #[doc(hidden)]
-    pub fn line(&mut self, line: &str) -> Option<Dialect> {
-        self.feed_line(line)
-    }
-
     /// Distinguishes JSON events from whole histories by the keys of the first object.
     fn classify_json_line(&mut self, line: &str) -> Option<Dialect> {
         if has_top_level_key(line, &["ops", "model"]) {

@@ -55,12 +55,6 @@ impl Model {
     pub fn as_str(self) -> &'static str {
         variant_name(Model::ALL, self)
     }
-
-    /// The released name of [`Self::as_str`].
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.as_str()
-    }
 }
 
 /// The consistency level to check.
@@ -101,12 +95,6 @@ impl Consistency {
     /// The level's name.
     pub fn as_str(self) -> &'static str {
         variant_name(Consistency::ALL, self)
-    }
-
-    /// The released name of [`Self::as_str`].
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.as_str()
     }
 }
 

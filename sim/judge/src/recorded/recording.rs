@@ -149,33 +149,15 @@ impl Recording {
         self.op_and_line_by_event.len()
     }
 
-    /// The released name of [`Self::event_count`].
-    #[doc(hidden)]
-    pub fn events(&self) -> usize {
-        self.event_count()
-    }
-
     /// Whether the input so far is complete, with no unfinished form.
     pub fn has_no_open_form(&self) -> bool {
         self.dialect == Dialect::Log
             || self.edn_parser.is_complete() && self.json_splitter.is_complete()
     }
 
-    /// The released name of [`Self::has_no_open_form`].
-    #[doc(hidden)]
-    pub fn whole(&self) -> bool {
-        self.has_no_open_form()
-    }
-
     /// Whether the operations are enclosed in a list that has been closed.
     pub fn is_outer_list_closed(&self) -> bool {
         self.edn_parser.outer_list_closed || self.json_splitter.outer_array_closed
-    }
-
-    /// The released name of [`Self::is_outer_list_closed`].
-    #[doc(hidden)]
-    pub fn closed(&self) -> bool {
-        self.is_outer_list_closed()
     }
 
     fn record_event_map(&mut self, map: Datum) -> Result<(), String> {

@@ -104,12 +104,6 @@ impl Recording {
         2 * self.event_count() > 3 * self.events_at_last_watch
     }
 
-    /// The released name of [`Self::is_incremental_check_due`].
-    #[doc(hidden)]
-    pub fn due(&self) -> bool {
-        self.is_incremental_check_due()
-    }
-
     /// Returns a report if the history has a violation that no later event can undo.
     ///
     /// # Errors

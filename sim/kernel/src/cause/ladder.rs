@@ -62,12 +62,6 @@ impl BranchPoint {
         let (low, high) = wilson(self.failed, self.runs);
         (self.failed as f64 / self.runs.max(1) as f64, low, high)
     }
-
-    /// The released name of [`Self::failure_rate`].
-    #[doc(hidden)]
-    pub fn share(&self) -> (f64, f64, f64) {
-        self.failure_rate()
-    }
 }
 
 /// Returns the 95% Wilson score interval for `hits` successes in `total` trials.

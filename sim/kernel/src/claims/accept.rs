@@ -135,20 +135,11 @@ impl ClaimAgreement {
         ClaimAgreement::WORDS[self as usize].0
     }
 
-    /// The released name of [`Self::keyword`].
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.keyword()
-    }
-
     /// Whether the simulation confirms the report.
     pub fn is_good(self) -> bool {
         matches!(self, ClaimAgreement::Inside | ClaimAgreement::OrderHolds)
     }
 }
-
-#[doc(hidden)]
-pub use ClaimAgreement as Verdict;
 
 /// Compares the range of a published value with the interval that the seeds predict.
 pub fn compare_range_with_spread((low, high): (f64, f64), spread: &Spread) -> ClaimAgreement {
@@ -231,17 +222,9 @@ pub fn scale_constant(text: &str, percent: u64) -> Option<(String, f64)> {
     (new != text.trim() && factor > 0.0).then_some((new, factor))
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ClaimAgreement as Standing;
-#[doc(hidden)]
-pub use self::compare_ordering as in_order;
-#[doc(hidden)]
-pub use self::compare_range_with_spread as meets;
-#[doc(hidden)]
-pub use self::compare_with_published as judged;
-#[doc(hidden)]
-pub use self::scale_constant as scaled;
+pub use crate::compat::claims_accept::*;
 
 #[cfg(test)]
 mod tests {

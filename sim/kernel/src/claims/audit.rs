@@ -201,12 +201,6 @@ pub fn uncertain_constants<'a>(scenario: &'a Scenario, charged: &[String]) -> Ve
     scenario.profile.constants.iter().filter(uses).collect()
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ScenarioPair as Siblings;
-#[doc(hidden)]
-pub use self::constants_affecting_claim as rests_on;
-#[doc(hidden)]
-pub use self::sibling_scenario_pairs as siblings;
-#[doc(hidden)]
-pub use self::uncertain_constants as uncertain;
+pub use crate::compat::claims_audit::*;

@@ -89,12 +89,6 @@ impl ReportLayout {
         let reasons = self.explanations.iter().flat_map(|e| [&e.of, &e.document, &e.holds]);
         texts.chain(reasons).flat_map(|text| placeholder_names(text)).collect()
     }
-
-    /// The released name of [`Self::placeholder_rows`].
-    #[doc(hidden)]
-    pub fn rows(&self) -> Vec<&str> {
-        self.placeholder_rows()
-    }
 }
 
 fn read_report_table(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]) -> ReportTable {
@@ -160,15 +154,9 @@ pub fn fill_placeholders(text: &str, show: impl Fn(&str) -> String) -> String {
     out
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ReportLayout as Layout;
-#[doc(hidden)]
-pub use self::ReportTable as Table;
-#[doc(hidden)]
-pub use self::fill_placeholders as filled;
-#[doc(hidden)]
-pub use self::placeholder_names as named;
+pub use crate::compat::claims_layout::*;
 
 #[cfg(test)]
 mod tests {

@@ -14,10 +14,6 @@ pub mod layout;
 
 pub use seed::claims::{ClaimRole, ClaimRow, Claims, Provenance, SimulatedQuantity, figure};
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ClaimRole as Role;
-#[doc(hidden)]
-pub use self::ClaimRow as Row;
-#[doc(hidden)]
-pub use self::SimulatedQuantity as Simulated;
+pub use crate::compat::claims::*;

@@ -144,9 +144,9 @@ fn error_at_key(doc: &TomlDoc, key: &str, text: String) -> LoadError {
     LoadError::Data(vec![Problem { place: location, key: key.to_string(), text }])
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::MEASURED_COSTS_FILE_PREFIX as MEASURED;
+pub use crate::compat::library_machine::*;
 
 #[cfg(test)]
 mod tests {

@@ -421,6 +421,6 @@ impl ShrinkState<'_> {
 #[cfg(test)]
 mod tests;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ShrinkJudge as Judge;
+pub use crate::compat::shrink_strategy::*;

@@ -89,12 +89,6 @@ impl Advice {
     pub fn recommends(&self, cell: usize) -> bool {
         self.cell == Some(cell) || self.as_good.contains(&cell)
     }
-
-    /// The released name of [`Self::recommends`].
-    #[doc(hidden)]
-    pub fn names(&self, cell: usize) -> bool {
-        self.recommends(cell)
-    }
 }
 
 /// Returns an error message for the first constraint whose bound does not have the unit that
@@ -156,23 +150,11 @@ impl StudyTable {
         constraint_unit_error(study, |column| self.units[column])
     }
 
-    /// The released name of [`Self::constraint_unit_error`].
-    #[doc(hidden)]
-    pub fn mismatch(&self, study: &Study) -> Option<String> {
-        self.constraint_unit_error(study)
-    }
-
     /// Returns the constraints that a cell violates. A constraint on an unmeasured column is
     /// neither violated nor met.
     pub fn violated_constraints<'a>(&self, study: &'a Study, cell: usize) -> Vec<&'a Constraint> {
         let breaks = |c: &&Constraint| self.cells[cell].mean(c.column).is_some_and(|m| !c.holds(m));
         study.constraints.iter().filter(breaks).collect()
-    }
-
-    /// The released name of [`Self::violated_constraints`].
-    #[doc(hidden)]
-    pub fn broken<'a>(&self, study: &'a Study, cell: usize) -> Vec<&'a Constraint> {
-        self.violated_constraints(study, cell)
     }
 
     /// Whether a cell has measurements that meet every constraint.
@@ -205,12 +187,6 @@ impl StudyTable {
             is_candidate && !(0..self.cells.len()).any(|a| dominates(a, b))
         };
         (0..self.cells.len()).map(on_front).collect()
-    }
-
-    /// The released name of [`Self::pareto_front`].
-    #[doc(hidden)]
-    pub fn front(&self, study: &Study) -> Vec<bool> {
-        self.pareto_front(study)
     }
 
     fn cells_share_params(&self, a: usize, b: usize, by: &[usize]) -> bool {
@@ -621,8 +597,6 @@ pub(super) enum PlusSign {
     Omitted,
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::StudyCell as Cell;
-#[doc(hidden)]
-pub use self::StudyTable as Table;
+pub use crate::compat::study_advice::*;

@@ -64,12 +64,6 @@ impl Column {
         }
     }
 
-    /// The released name of [`Self::convert_raw_value`].
-    #[doc(hidden)]
-    pub fn number(&self, (value, unit): RawMetric, load: Time) -> Option<f64> {
-        self.convert_raw_value((value, unit), load)
-    }
-
     /// The name of the column's unit in JSON output, such as `ms` or `1/h`.
     pub fn unit(&self, unit: MetricUnit) -> String {
         let per = match self.per {
@@ -84,12 +78,6 @@ impl Column {
     /// The column's name with spaces instead of underscores, for use in a sentence.
     pub fn prose_name(&self) -> String {
         self.name.replace('_', " ")
-    }
-
-    /// The released name of [`Self::prose_name`].
-    #[doc(hidden)]
-    pub fn spoken(&self) -> String {
-        self.prose_name()
     }
 }
 
@@ -122,12 +110,6 @@ pub fn choose_display_unit(unit: &str, greatest: f64) -> (String, f64) {
     (format!("{symbol}{rest}"), scale)
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::RateUnit as Per;
-#[doc(hidden)]
-pub use self::RawMetric as Datum;
-#[doc(hidden)]
-pub use self::choose_display_unit as shown_in;
-#[doc(hidden)]
-pub use self::format_significant as figure;
+pub use crate::compat::study_column::*;

@@ -110,12 +110,6 @@ impl Study {
         self.params.iter().position(|p| p.name == name)
     }
 
-    /// The released name of [`Self::param_index`].
-    #[doc(hidden)]
-    pub fn param(&self, name: &str) -> Option<usize> {
-        self.param_index(name)
-    }
-
     /// Returns the parameter values of each cell. `fixed` pins parameters, given by index, to a
     /// single value.
     pub fn cells(&self, fixed: &[(usize, String)]) -> Vec<Vec<String>> {
@@ -129,11 +123,5 @@ impl Study {
         let cell_sets =
             cell_sets.flat_map(|(p, value)| p.keys.iter().map(|k| (k.clone(), value.clone())));
         self.sets.iter().cloned().chain(cell_sets).collect()
-    }
-
-    /// The released name of [`Self::cell_overrides`].
-    #[doc(hidden)]
-    pub fn sets_of(&self, cell: &[String]) -> Vec<(String, String)> {
-        self.cell_overrides(cell)
     }
 }

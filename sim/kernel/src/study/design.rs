@@ -92,8 +92,6 @@ pub fn humanise_param_value(value: &str) -> String {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::StudyDesign as Design;
-#[doc(hidden)]
-pub use self::humanise_param_value as spoken;
+pub use crate::compat::study_design::*;

@@ -67,12 +67,6 @@ impl Estimate {
     pub fn negated(self) -> Estimate {
         Estimate { value: -self.value, low: -self.high, high: -self.low, ..self }
     }
-
-    /// The released name of [`Self::negated`].
-    #[doc(hidden)]
-    pub fn reversed(self) -> Estimate {
-        self.negated()
-    }
 }
 
 impl SummaryStatistics {
@@ -151,12 +145,6 @@ pub(super) fn unseen_percent_max(runs: usize) -> f64 {
     (100.0 * (1.0 - 0.05_f64.powf(1.0 / runs as f64))).ceil()
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::INTERVAL_SEEDS_MIN as INTERVAL_SEEDS;
-#[doc(hidden)]
-pub use self::SummaryStatistics as Summary;
-#[doc(hidden)]
-pub use self::paired_mean_difference as difference;
-#[doc(hidden)]
-pub use self::percent_reduction as removed;
+pub use crate::compat::study_statistics::*;

@@ -40,12 +40,6 @@ impl StudyTable {
         )
     }
 
-    /// The released name of [`Self::describe_where_bound_holds`].
-    #[doc(hidden)]
-    pub fn turns(&self, study: &Study, bound: &Constraint) -> String {
-        self.describe_where_bound_holds(study, bound)
-    }
-
     fn cell_meets_bound(&self, bound: &Constraint, cell: usize) -> bool {
         self.cells[cell].mean(bound.column).is_some_and(|mean| bound.holds(mean))
     }
@@ -130,14 +124,8 @@ impl StudyTable {
         }
         steps
     }
-
-    /// The released name of [`Self::cumulative_param_effects`].
-    #[doc(hidden)]
-    pub fn ladder(&self, study: &Study, column: usize) -> Vec<ParamEffect> {
-        self.cumulative_param_effects(study, column)
-    }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ParamEffect as Step;
+pub use crate::compat::study_turns::*;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::accept::{Spread, Verdict, compare_ordering, compare_with_published};
+use kernel::claims::accept::{ClaimAgreement, Spread, compare_ordering, compare_with_published};
 use kernel::claims::audit::constants_affecting_claim;
 use kernel::claims::figure::{PrintedFigure, PublishedValue};
 use kernel::claims::{ClaimRow, SimulatedQuantity};
@@ -44,7 +44,7 @@ pub(crate) struct ScoredRow {
     pub scenario: Arc<Scenario>,
     pub row: ClaimRow,
     pub simulated: SimulatedValue,
-    pub verdict: Verdict,
+    pub verdict: ClaimAgreement,
     /// The profile constants on which the row depends.
     pub profile_constants: Vec<String>,
 }
@@ -62,7 +62,7 @@ impl ScoredRow {
             .get(&scenario.name)
             .is_some_and(|runs| max_poll_overhead_ppm(runs) > POLL_OVERHEAD_MAX_PPM)
         {
-            verdict = Verdict::Nothing;
+            verdict = ClaimAgreement::Nothing;
         }
         let charged =
             batch.get(&scenario.name).map(|runs| runs.charged_work_kinds()).unwrap_or_default();
@@ -123,7 +123,7 @@ fn score_row(
     row: &ClaimRow,
     batch: &RunsByScenario,
     seeds: &Range<u64>,
-) -> Result<(SimulatedValue, Verdict), Error> {
+) -> Result<(SimulatedValue, ClaimAgreement), Error> {
     let measured = |source: &str, name: &str, figure: &PrintedFigure| {
         let runs = batch.get(source).cloned().unwrap_or_default();
         let measured = runs.metric_values(name, seeds);
@@ -143,13 +143,14 @@ fn score_row(
     match &row.simulated {
         SimulatedQuantity::Setting(key) => {
             let value = scenario.effective.iter().find(|e| e.key == *key).map(|e| e.value.clone());
-            Ok((SimulatedValue::SettingValue(value.unwrap_or_default()), Verdict::Nothing))
+            Ok((SimulatedValue::SettingValue(value.unwrap_or_default()), ClaimAgreement::Nothing))
         }
         SimulatedQuantity::Measure(name, printed) => {
             match measured(&scenario.name, name, printed.figure_for_formatting())? {
-                MetricValues::Partial(present, total) => {
-                    Ok((SimulatedValue::MissingInSomeSeeds(present, total), Verdict::Nothing))
-                }
+                MetricValues::Partial(present, total) => Ok((
+                    SimulatedValue::MissingInSomeSeeds(present, total),
+                    ClaimAgreement::Nothing,
+                )),
                 MetricValues::Complete(spread, unit) => {
                     let scale = if row.sized { scenario.head.scale as f64 } else { 1.0 };
                     let spread = spread.times(scale);
@@ -169,7 +170,7 @@ fn score_row(
                     MetricValues::Partial(present, total) => {
                         return Ok((
                             SimulatedValue::MissingInSomeSeeds(present, total),
-                            Verdict::Nothing,
+                            ClaimAgreement::Nothing,
                         ));
                     }
                     MetricValues::Complete(spread, unit) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kernel::claims::ClaimRole;
-use kernel::claims::accept::Verdict;
+use kernel::claims::accept::ClaimAgreement;
 use kernel::claims::audit::ScenarioPair;
 use kernel::claims::layout::{ReportLayout, fill_placeholders};
 use kernel::run::POLL_OVERHEAD_MAX_PPM;
@@ -20,11 +20,13 @@ use super::score::{RunsByScenario, ScoredRow, max_poll_overhead_ppm};
 pub(crate) fn format_verdict_totals(rows: &[&ScoredRow]) -> String {
     let with_role = |role: ClaimRole| rows.iter().filter(move |r| r.row.role == role);
     let good = |role: ClaimRole| with_role(role).filter(|r| r.verdict.is_good()).count();
-    let close =
-        |role: ClaimRole| match with_role(role).filter(|r| r.verdict == Verdict::Close).count() {
-            0 => String::new(),
-            count => format!(", {count} close"),
-        };
+    let close = |role: ClaimRole| match with_role(role)
+        .filter(|r| r.verdict == ClaimAgreement::Close)
+        .count()
+    {
+        0 => String::new(),
+        count => format!(", {count} close"),
+    };
     // Constants of different profiles are distinct, even if they have the same name.
     let mut fitted = BTreeSet::new();
     for scored in with_role(ClaimRole::Fitted) {
@@ -32,7 +34,7 @@ pub(crate) fn format_verdict_totals(rows: &[&ScoredRow]) -> String {
             .extend(scored.profile_constants.iter().map(|c| (&scored.scenario.head.profile.0, c)));
     }
     let orders =
-        with_role(ClaimRole::Predicted).filter(|r| r.verdict == Verdict::OrderHolds).count();
+        with_role(ClaimRole::Predicted).filter(|r| r.verdict == ClaimAgreement::OrderHolds).count();
     let orderings = if orders == 1 { "an ordering" } else { "orderings" };
     let mut text = format!(
         "{}, {} fitted on {}, {} predicted, {} inside ({orders} of them {orderings}){}\n",
@@ -134,7 +136,7 @@ fn format_comparison(scored: &ScoredRow) -> String {
     let (simulated, _) = scored.format_value_and_interval();
     let label = match (scored.row.role, scored.verdict) {
         (ClaimRole::Predicted, verdict) => verdict.keyword().to_string(),
-        (role, Verdict::Nothing) => role.keyword().to_string(),
+        (role, ClaimAgreement::Nothing) => role.keyword().to_string(),
         (role, verdict) => format!("{}, {}", role.keyword(), verdict.keyword()),
     };
     let published = &scored.row.value;

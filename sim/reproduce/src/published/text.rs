@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use host::text::shell_quote;
-use kernel::claims::accept::Verdict;
+use kernel::claims::accept::ClaimAgreement;
 use kernel::claims::layout::ReportLayout;
 use kernel::claims::{ClaimRole, ClaimRow};
 use report::glossary::require_defined_headings;
@@ -114,9 +114,9 @@ fn render_row_table(rows: &[&ScoredRow], colour: ColourMode) -> String {
         let (simulated, interval) = scored.format_value_and_interval();
         let label = scored.verdict.keyword();
         let verdict = match (scored.row.role, scored.verdict) {
-            (_, Verdict::Nothing) => label.to_string(),
+            (_, ClaimAgreement::Nothing) => label.to_string(),
             (_, good) if good.is_good() => colour.good(label),
-            (ClaimRole::Contradicted, _) | (_, Verdict::Close) => colour.warn(label),
+            (ClaimRole::Contradicted, _) | (_, ClaimAgreement::Close) => colour.warn(label),
             _ => colour.bad(label),
         };
         let ClaimRow { row: name, value, role, .. } = &scored.row;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use filesystem::device::{Device, SharedFileSystem};
 use filesystem::{CrashModel, InodeNumber, SyncScope, Tree};
-use host::arm::{OpFuture, Ticket};
+use host::backend::{OpFuture, Ticket};
 
 use super::{NEVER_COMPLETING_TICKET, SimBackend};
 use crate::world::{DiskEvent, World};

@@ -33,12 +33,6 @@ impl Dimension {
             Dimension::Number => !matches!(unit, "ms" | "bytes"),
         }
     }
-
-    /// The released name of [`Self::matches_unit`].
-    #[doc(hidden)]
-    pub fn fits(self, unit: &str) -> bool {
-        self.matches_unit(unit)
-    }
 }
 
 /// The grades, in order of their values 1, 2 and 3.
@@ -162,12 +156,6 @@ impl PrintedFigure {
         let decimals = (printed + 1).max(2 - leading).clamp(0, 6) as usize;
         format!("{value:.decimals$}{}", self.unit)
     }
-
-    /// The released name of [`Self::format_in_same_unit`].
-    #[doc(hidden)]
-    pub fn show(&self, value: f64) -> String {
-        self.format_in_same_unit(value)
-    }
 }
 
 /// A published value: a single figure, a range, a bound or an ordering.
@@ -232,12 +220,6 @@ impl PublishedValue {
         }
     }
 
-    /// The released name of [`Self::figure_for_formatting`].
-    #[doc(hidden)]
-    pub fn model(&self) -> &PrintedFigure {
-        self.figure_for_formatting()
-    }
-
     /// The interval that contains the published value, or `None` for a bound or an ordering.
     pub fn interval(&self) -> Option<(f64, f64)> {
         match self {
@@ -269,13 +251,9 @@ pub fn is_same_quantity(published: &str, effective: &str) -> bool {
         })
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::PrintedFigure as Figure;
-#[doc(hidden)]
-pub use self::PublishedValue as Printed;
-#[doc(hidden)]
-pub use self::is_same_quantity as same;
+pub use crate::compat::claims_figure::*;
 
 #[cfg(test)]
 mod tests {

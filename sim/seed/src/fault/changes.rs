@@ -38,23 +38,11 @@ impl NodeSettingOverrides {
     pub fn timeline_suffix(&self) -> String {
         if self.0.is_empty() { String::new() } else { format!(", then with {}", self.show()) }
     }
-
-    /// The released name of [`Self::timeline_suffix`].
-    #[doc(hidden)]
-    pub fn told(&self) -> String {
-        self.timeline_suffix()
-    }
 }
 
 impl FaultControl<'_> {
     /// Applies the changed settings to the host's node from its next boot on.
     pub fn override_settings(&mut self, host: usize, changes: &NodeSettingOverrides) {
         self.world.env.hosts[host].override_settings(changes.0.clone());
-    }
-
-    /// The released name of [`Self::override_settings`].
-    #[doc(hidden)]
-    pub fn change(&mut self, host: usize, changes: &NodeSettingOverrides) {
-        self.override_settings(host, changes)
     }
 }

@@ -15,21 +15,9 @@ impl FaultControl<'_> {
         clients.filter(|_| self.action_rng.chance(probability.0)).collect()
     }
 
-    /// The released name of [`Self::sample_clients`].
-    #[doc(hidden)]
-    pub fn some_clients(&mut self, probability: Ratio) -> Vec<usize> {
-        self.sample_clients(probability)
-    }
-
     /// Requests the behaviour `retry_override` from the client on `host`, from now on.
     pub fn set_retry_override(&mut self, host: usize, retry_override: RetryOverride) {
         self.world.env.faults.add_retry_hint(host, self.plan_entry_index, retry_override);
-    }
-
-    /// The released name of [`Self::set_retry_override`].
-    #[doc(hidden)]
-    pub fn urge(&mut self, host: usize, retry_override: RetryOverride) {
-        self.set_retry_override(host, retry_override)
     }
 
     /// Withdraws this fault's `set_retry_override` requests from all clients.
@@ -37,11 +25,5 @@ impl FaultControl<'_> {
         for host in self.world.env.hosts.client_indices() {
             self.world.env.faults.remove_retry_hint(host, self.plan_entry_index);
         }
-    }
-
-    /// The released name of [`Self::clear_retry_overrides`].
-    #[doc(hidden)]
-    pub fn calm(&mut self) {
-        self.clear_retry_overrides()
     }
 }

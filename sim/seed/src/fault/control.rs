@@ -65,21 +65,9 @@ impl FaultControl<'_> {
         self.follow_ups.push((after_ns, number));
     }
 
-    /// The released name of [`Self::schedule_follow_up`].
-    #[doc(hidden)]
-    pub fn again(&mut self, after_ns: Time, number: u64) {
-        self.schedule_follow_up(after_ns, number)
-    }
-
     /// The number of hosts that run the node under test. They come before the clients.
     pub fn node_count(&self) -> usize {
         self.world.env.hosts.node_indices().len()
-    }
-
-    /// The released name of [`Self::node_count`].
-    #[doc(hidden)]
-    pub fn nodes(&self) -> usize {
-        self.node_count()
     }
 
     /// The number of hosts, including clients.
@@ -87,21 +75,9 @@ impl FaultControl<'_> {
         self.world.env.hosts.len()
     }
 
-    /// The released name of [`Self::host_count`].
-    #[doc(hidden)]
-    pub fn hosts(&self) -> usize {
-        self.host_count()
-    }
-
     /// A host's name.
     pub fn host_name(&self, host: usize) -> String {
         self.world.env.hosts[host].name().to_string()
-    }
-
-    /// The released name of [`Self::host_name`].
-    #[doc(hidden)]
-    pub fn name(&self, host: usize) -> String {
-        self.host_name(host)
     }
 
     /// The random generator for this action.
@@ -116,12 +92,6 @@ impl FaultControl<'_> {
         start_streams.unwrap_or(self.world.env.rng_streams).stream(name, self.stream_key, 0)
     }
 
-    /// The released name of [`Self::repeatable_rng`].
-    #[doc(hidden)]
-    pub fn choice(&self, name: &str) -> Rng {
-        self.repeatable_rng(name)
-    }
-
     /// Emits a timeline event that a fault of this kind has ended on `hosts`. Use it if no other
     /// event shows the end.
     pub fn emit_fault_ended(&mut self, kind: &'static str, hosts: &[usize]) {
@@ -130,21 +100,9 @@ impl FaultControl<'_> {
         }
     }
 
-    /// The released name of [`Self::emit_fault_ended`].
-    #[doc(hidden)]
-    pub fn over(&mut self, kind: &'static str, hosts: &[usize]) {
-        self.emit_fault_ended(kind, hosts)
-    }
-
     /// Adds `count` to the number of effects that this fault has had.
     pub fn add_effects(&mut self, count: u64) {
         self.world.env.faults.add_effects(self.plan_entry_index, count);
-    }
-
-    /// The released name of [`Self::add_effects`].
-    #[doc(hidden)]
-    pub fn effect(&mut self, count: u64) {
-        self.add_effects(count)
     }
 
     /// The current virtual time.

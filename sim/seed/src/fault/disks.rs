@@ -69,21 +69,9 @@ impl FaultControl<'_> {
         true
     }
 
-    /// The released name of [`Self::inject_io_fault`].
-    #[doc(hidden)]
-    pub fn io(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool {
-        self.inject_io_fault(host, prefix, io_fault)
-    }
-
     /// Undoes this fault's `inject_io_fault`.
     pub fn clear_io_fault(&mut self, host: usize) {
         self.world.storage.disk_mut(host).end_io_fault(self.plan_entry_index);
-    }
-
-    /// The released name of [`Self::clear_io_fault`].
-    #[doc(hidden)]
-    pub fn no_io(&mut self, host: usize) {
-        self.clear_io_fault(host)
     }
 
     /// Corrupts durable bytes at `location_count` locations in the host's files whose names start with
@@ -119,18 +107,6 @@ impl FaultControl<'_> {
         location_count
     }
 
-    /// The released name of [`Self::corrupt_files`].
-    #[doc(hidden)]
-    pub fn damage(
-        &mut self,
-        host: usize,
-        prefix: &str,
-        location_count: u64,
-        spec: CorruptionSpec,
-    ) -> u64 {
-        self.corrupt_files(host, prefix, location_count, spec)
-    }
-
     /// Cuts the host's power and replaces its disk with an empty one. Returns false if
     /// `[tolerates]` spares the host. End the fault with [`Self::boot_after_wipe`].
     pub fn wipe_disk(&mut self, host: usize) -> bool {
@@ -153,12 +129,6 @@ impl FaultControl<'_> {
         }
     }
 
-    /// The released name of [`Self::boot_after_wipe`].
-    #[doc(hidden)]
-    pub fn unwipe(&mut self, host: usize) {
-        self.boot_after_wipe(host)
-    }
-
     /// Saves a copy of the durable contents of the host's disk. Returns false if `[tolerates]`
     /// spares the host.
     pub fn snapshot_disk(&mut self, host: usize) -> bool {
@@ -167,12 +137,6 @@ impl FaultControl<'_> {
             self.world.storage.disk_mut(host).save_pre_fault_copy(self.plan_entry_index);
         }
         admitted
-    }
-
-    /// The released name of [`Self::snapshot_disk`].
-    #[doc(hidden)]
-    pub fn copy_disk(&mut self, host: usize) -> bool {
-        self.snapshot_disk(host)
     }
 
     /// Cuts the host's power and reboots it with the disk that this fault saved with
@@ -187,12 +151,6 @@ impl FaultControl<'_> {
                 self.world.boot_host(host);
             }
         }
-    }
-
-    /// The released name of [`Self::restore_disk_snapshot`].
-    #[doc(hidden)]
-    pub fn restore_disk(&mut self, host: usize) {
-        self.restore_disk_snapshot(host)
     }
 
     /// Admits the host to a `[tolerates]` budget, or returns false if the budget is used up. A

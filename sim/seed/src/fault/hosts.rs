@@ -202,12 +202,6 @@ impl FaultControl<'_> {
         self.world.env.scheduler.cancel_injected_panics(host, self.plan_entry_index);
     }
 
-    /// The released name of [`Self::cancel_task_panics`].
-    #[doc(hidden)]
-    pub fn spare_tasks(&mut self, host: usize) {
-        self.cancel_task_panics(host)
-    }
-
     /// Takes away the fraction `share` of the host's CPU time (steal time), in quanta of
     /// `quantum_ns`.
     pub fn steal_cores(&mut self, host: usize, share: Ratio, quantum_ns: Time) {

@@ -35,21 +35,9 @@ impl FaultControl<'_> {
         self.world.network.begin_blackhole(&mut self.world.env, (from, to), self.plan_entry_index);
     }
 
-    /// The released name of [`Self::blackhole_connections`].
-    #[doc(hidden)]
-    pub fn forget_connections(&mut self, from: usize, to: usize) {
-        self.blackhole_connections(from, to)
-    }
-
     /// Undoes this fault's `blackhole_connections`.
     pub fn unblackhole_connections(&mut self, from: usize, to: usize) {
         self.world.network.end_blackhole(&mut self.world.env, (from, to), self.plan_entry_index);
-    }
-
-    /// The released name of [`Self::unblackhole_connections`].
-    #[doc(hidden)]
-    pub fn know_connections(&mut self, from: usize, to: usize) {
-        self.unblackhole_connections(from, to)
     }
 
     /// Undoes this fault's `slow_link`.
@@ -60,12 +48,6 @@ impl FaultControl<'_> {
     /// Undoes this fault's `lose_frames`.
     pub fn undo_lose_frames(&mut self, from: usize, to: usize) {
         self.world.network.end_loss((from, to), self.plan_entry_index);
-    }
-
-    /// The released name of [`Self::undo_lose_frames`].
-    #[doc(hidden)]
-    pub fn keep_frames(&mut self, from: usize, to: usize) {
-        self.undo_lose_frames(from, to)
     }
 
     /// Resets the fraction `share` of the stream connections that `from` opened to `to`. Both ends

@@ -30,12 +30,6 @@ impl FaultControl<'_> {
         self.world.network.end_message_fault((from, to), self.plan_entry_index);
     }
 
-    /// The released name of [`Self::end_message_fault`].
-    #[doc(hidden)]
-    pub fn spare_frames(&mut self, from: usize, to: usize) {
-        self.end_message_fault(from, to)
-    }
-
     fn begin_message_fault(&mut self, from: usize, to: usize, kind: MessageFaultKind) {
         let fault =
             MessageFault { plan_entry: self.plan_entry_index, rng_key: self.stream_key, kind };

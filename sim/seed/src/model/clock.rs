@@ -114,22 +114,10 @@ impl HostClock {
         }
     }
 
-    /// The released name of [`Self::unstop`].
-    #[doc(hidden)]
-    pub fn go_on(&mut self, now: Time) {
-        self.unstop(now)
-    }
-
     /// Suspends the host. Timer deadlines must be recomputed.
     pub fn suspend(&mut self, now: Time) {
         let mono = self.mono_with_fraction(now).0;
         self.suspend_start_mono.get_or_insert(mono);
-    }
-
-    /// The released name of [`Self::suspend`].
-    #[doc(hidden)]
-    pub fn fall_asleep(&mut self, now: Time) {
-        self.suspend(now)
     }
 
     /// Resumes the host from a suspend. Timer deadlines must be recomputed.
@@ -138,33 +126,15 @@ impl HostClock {
         self.suspend_start_mono = None;
     }
 
-    /// The released name of [`Self::resume_from_suspend`].
-    #[doc(hidden)]
-    pub fn wake(&mut self, now: Time) {
-        self.resume_from_suspend(now)
-    }
-
     /// The total monotonic time that the host has spent suspended, in nanoseconds.
     pub fn total_suspended_ns(&self, now: Time) -> u64 {
         self.suspended_ns
             + self.suspend_start_mono.map_or(0, |since| self.mono_with_fraction(now).0 - since)
     }
 
-    /// The released name of [`Self::total_suspended_ns`].
-    #[doc(hidden)]
-    pub fn slept(&self, now: Time) -> u64 {
-        self.total_suspended_ns(now)
-    }
-
     /// Whether the host is suspended.
     pub fn is_suspended(&self) -> bool {
         self.suspend_start_mono.is_some()
-    }
-
-    /// The released name of [`Self::is_suspended`].
-    #[doc(hidden)]
-    pub fn is_asleep(&self) -> bool {
-        self.is_suspended()
     }
 
     /// Steps the wall clock by `delta` nanoseconds.

@@ -127,12 +127,6 @@ impl DirtyPageTracker {
         bytes
     }
 
-    /// The released name of [`Self::start_writeback`].
-    #[doc(hidden)]
-    pub fn take(&mut self, file: FileNo) -> u64 {
-        self.start_writeback(file)
-    }
-
     /// Records that `bytes` in-flight bytes have reached the device. A larger number than is in
     /// flight is clamped.
     pub fn finish_writeback(&mut self, file: FileNo, bytes: u64) {
@@ -144,12 +138,6 @@ impl DirtyPageTracker {
         if state.in_flight_bytes == 0 && state.dirty_bytes == 0 {
             self.files.remove(&file);
         }
-    }
-
-    /// The released name of [`Self::finish_writeback`].
-    #[doc(hidden)]
-    pub fn landed(&mut self, file: FileNo, bytes: u64) {
-        self.finish_writeback(file, bytes)
     }
 
     /// Discards the dirty bytes of a file that no longer exists.
@@ -179,12 +167,6 @@ impl DirtyPageTracker {
         self.files.get(&file).map_or(0, |state| state.in_flight_bytes)
     }
 
-    /// The released name of [`Self::in_flight_bytes`].
-    #[doc(hidden)]
-    pub fn flying(&self, file: FileNo) -> u64 {
-        self.in_flight_bytes(file)
-    }
-
     /// All bytes that are not on the device yet, including those in flight.
     pub fn total(&self) -> u64 {
         self.dirty_and_in_flight_bytes
@@ -195,21 +177,9 @@ impl DirtyPageTracker {
         self.files_by_dirty_age.first().map(|age| age.0)
     }
 
-    /// The released name of [`Self::oldest_dirty_time`].
-    #[doc(hidden)]
-    pub fn oldest(&self) -> Option<Time> {
-        self.oldest_dirty_time()
-    }
-
     /// The number of bytes over the dirty limit, or `None` if writers need not block.
     pub fn bytes_over_limit(&self) -> Option<u64> {
         self.dirty_and_in_flight_bytes.checked_sub(self.dirty_limit_bytes).filter(|over| *over > 0)
-    }
-
-    /// The released name of [`Self::bytes_over_limit`].
-    #[doc(hidden)]
-    pub fn throttle(&self) -> Option<u64> {
-        self.bytes_over_limit()
     }
 
     /// Returns the file to write back now: the one with the oldest dirty byte, if that byte has
@@ -218,12 +188,6 @@ impl DirtyPageTracker {
         let (oldest, file) = *self.files_by_dirty_age.first()?;
         let old = oldest.saturating_add(self.writeback_after_ns) <= now;
         (old || self.is_over_background_limit()).then_some(file)
-    }
-
-    /// The released name of [`Self::file_due_for_writeback`].
-    #[doc(hidden)]
-    pub fn writeback_due(&self, now: Time) -> Option<FileNo> {
-        self.file_due_for_writeback(now)
     }
 
     /// When `file_due_for_writeback` will next return a file, assuming no further writes.
@@ -236,20 +200,12 @@ impl DirtyPageTracker {
         })
     }
 
-    /// The released name of [`Self::next_writeback_time`].
-    #[doc(hidden)]
-    pub fn writeback_next(&self, now: Time) -> Option<Time> {
-        self.next_writeback_time(now)
-    }
-
     /// Whether the dirty bytes that are not in flight exceed half of the limit.
     fn is_over_background_limit(&self) -> bool {
         self.dirty_and_in_flight_bytes - self.in_flight_bytes > self.dirty_limit_bytes / 2
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::DirtyPageTracker as Cache;
-#[doc(hidden)]
-pub use self::DiskParams as DiskLaw;
+pub use crate::compat::model_disk::*;

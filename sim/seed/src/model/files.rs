@@ -229,12 +229,6 @@ impl Files {
         self.inodes.get(&file).map_or(0, Inode::dirty_bytes)
     }
 
-    /// The released name of [`Self::dirty_bytes`].
-    #[doc(hidden)]
-    pub fn dirty(&self, file: FileNo) -> u64 {
-        self.dirty_bytes(file)
-    }
-
     /// The current name of a file.
     pub fn name(&self, file: FileNo) -> Option<&str> {
         self.dir_entries.iter().find(|(_, f)| **f == file).map(|(name, _)| name.as_str())
@@ -249,12 +243,6 @@ impl Files {
     /// restore.
     pub fn memory_bytes(&self) -> u64 {
         self.inodes.values().map(Inode::memory_bytes).sum()
-    }
-
-    /// The released name of [`Self::memory_bytes`].
-    #[doc(hidden)]
-    pub fn bytes(&self) -> u64 {
-        self.memory_bytes()
     }
 
     /// Free bytes.
@@ -288,12 +276,6 @@ impl Files {
         self.close_all();
         self.reveal_damage(DamageOnset::Restart);
         self.delete_unreachable();
-    }
-
-    /// The released name of [`Self::process_crash`].
-    #[doc(hidden)]
-    pub fn crash(&mut self) {
-        self.process_crash()
     }
 
     fn close_all(&mut self) {
@@ -473,10 +455,6 @@ fn not_found_message(path: &str) -> String {
     format!("no file `{path}`")
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::DamageReport as Toll;
-#[doc(hidden)]
-pub use self::SectorOutcome as Sector;
-#[doc(hidden)]
-pub use self::SectorOutcomeFn as Fates;
+pub use crate::compat::model_files::*;

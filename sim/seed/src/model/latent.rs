@@ -5,10 +5,6 @@ pub(crate) use filesystem::latent::{
     DeviceContents, LatentDamage, LatentDamageRange, clip_extents,
 };
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::DamageCause as Cause;
-#[doc(hidden)]
-pub use self::DamageKind as Counts;
-#[doc(hidden)]
-pub use self::DamageOnset as Shows;
+pub use crate::compat::model_latent::*;

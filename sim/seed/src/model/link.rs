@@ -65,10 +65,6 @@ pub enum TransmitOutcome {
     Held,
 }
 
-/// The former name of `TransmitOutcome`.
-#[doc(hidden)]
-pub use TransmitOutcome as Verdict;
-
 /// One direction between two hosts.
 #[derive(Clone, Debug, Default)]
 pub struct Link {
@@ -143,12 +139,6 @@ impl Link {
         self.total_retransmit_delay(self.consecutive_losses(now, loss_sample))
     }
 
-    /// The released name of [`Self::loss_delay_ns`].
-    #[doc(hidden)]
-    pub fn lost_for(&self, now: Time, loss_sample: u64) -> u64 {
-        self.loss_delay_ns(now, loss_sample)
-    }
-
     /// Returns when the reader receives a stream message. `arrives` is its arrival time in
     /// isolation, `late` an extra delay in transit, and `last` the delivery time of the previous
     /// message. Delays overlap instead of accumulating: the stream as a whole is late by `late`.
@@ -215,8 +205,6 @@ impl Link {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::LinkParams as LinkLaw;
-#[doc(hidden)]
-pub use self::TransmitOutcome as Fate;
+pub use crate::compat::model_link::*;

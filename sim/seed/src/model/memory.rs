@@ -85,10 +85,6 @@ impl MemoryParams {
         pause_per_large_mb_ns: 0,
     };
 
-    /// The released name of [`Self::UNLIMITED`].
-    #[doc(hidden)]
-    pub const FREE: MemoryParams = Self::UNLIMITED;
-
     /// How long a full collection stops the world.
     pub fn full_pause(&self, live: u64, large: u64) -> Time {
         let cost = |bytes: u64, per_mb: u64| u128::from(bytes) * u128::from(per_mb);
@@ -121,12 +117,6 @@ impl Collection {
             garbage: self.garbage.saturating_add(next.garbage),
             ns: self.ns.saturating_add(next.ns),
         }
-    }
-
-    /// The released name of [`Self::merge_with_next`].
-    #[doc(hidden)]
-    pub fn then(self, next: Collection) -> Collection {
-        self.merge_with_next(next)
     }
 }
 
@@ -235,12 +225,6 @@ impl Heap {
         Ok(())
     }
 
-    /// The released name of [`Self::resize_claim`].
-    #[doc(hidden)]
-    pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> {
-        self.resize_claim(id, bytes)
-    }
-
     /// Releases a claim and drops all of its objects.
     pub fn release(&mut self, id: u64) {
         let Some(Some(usage)) = self.claims.get(id as usize) else { return };
@@ -261,12 +245,6 @@ impl Heap {
             _ => self.young_garbage_bytes += bytes,
         }
         Ok(())
-    }
-
-    /// The released name of [`Self::allocate_garbage`].
-    #[doc(hidden)]
-    pub fn allocate(&mut self, bytes: u64) -> Result<(), AllocError> {
-        self.allocate_garbage(bytes)
     }
 
     /// Runs a full collection, if there is a collector.
@@ -323,12 +301,6 @@ impl Heap {
             *count += 1;
         }
         by_name
-    }
-
-    /// The released name of [`Self::claim_totals_by_name`].
-    #[doc(hidden)]
-    pub fn claimed(&self) -> BTreeMap<&'static str, (u64, u64)> {
-        self.claim_totals_by_name()
     }
 
     /// Accounts for one more object, collecting first if necessary. Fails if it does not fit.
@@ -436,8 +408,6 @@ impl Heap {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::AllocError as Lack;
-#[doc(hidden)]
-pub use self::MemoryParams as MemoryLaw;
+pub use crate::compat::model_memory::*;

@@ -38,12 +38,6 @@ mod tests_power;
 #[cfg(test)]
 mod tests_share;
 
-/// The former name of `tolerance`.
-#[doc(hidden)]
-pub mod atlas {
-    pub use super::tolerance::{Budget, CorruptionBudgets as Atlas};
-}
-
 /// A point of virtual time, in nanoseconds since the start of the run.
 pub type Time = u64;
 
@@ -63,3 +57,7 @@ pub(crate) fn transfer_ns(bytes: u64, rate: host::unit::Rate) -> u64 {
     let ns = (u128::from(bytes) * 1_000_000_000).div_ceil(u128::from(rate.0));
     u64::try_from(ns).unwrap_or(u64::MAX)
 }
+
+#[cfg(not(without_compat))]
+#[doc(hidden)]
+pub use crate::compat::model::*;

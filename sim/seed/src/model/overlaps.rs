@@ -46,12 +46,6 @@ impl<T: Copy> ActiveFaultValues<T> {
         self.0.last().map(|(plan_entry, _)| *plan_entry)
     }
 
-    /// The released name of [`Self::latest_plan_entry`].
-    #[doc(hidden)]
-    pub fn latest(&self) -> Option<usize> {
-        self.latest_plan_entry()
-    }
-
     /// The plan entry that most recently added this value.
     pub fn latest_plan_entry_with(&self, value: T) -> Option<usize>
     where
@@ -60,21 +54,12 @@ impl<T: Copy> ActiveFaultValues<T> {
         self.0.iter().rfind(|(_, stored)| *stored == value).map(|(plan_entry, _)| *plan_entry)
     }
 
-    /// The released name of [`Self::latest_plan_entry_with`].
-    #[doc(hidden)]
-    pub fn latest_with(&self, value: T) -> Option<usize>
-    where
-        T: PartialEq,
-    {
-        self.latest_plan_entry_with(value)
-    }
-
     /// Iterates over all values.
     pub fn all(&self) -> impl Iterator<Item = T> + '_ {
         self.0.iter().map(|(_, value)| *value)
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::ActiveFaultValues as Overlaps;
+pub use crate::compat::model_overlaps::*;

@@ -115,12 +115,6 @@ impl<K: Ord + Copy> RoundRobin<K> {
         self.next_event().map(|event| event.0)
     }
 
-    /// The released name of [`Self::next_event_time`].
-    #[doc(hidden)]
-    pub fn next(&self) -> Option<Time> {
-        self.next_event_time()
-    }
-
     /// Processes all events up to `now`, and appends the completed jobs to `done` in order of
     /// completion.
     pub fn advance(&mut self, now: Time, done: &mut Vec<u64>) {
@@ -259,12 +253,6 @@ impl<K: Ord + Copy> RoundRobin<K> {
         }
     }
 
-    /// The released name of [`Self::clear_key`].
-    #[doc(hidden)]
-    pub fn clear(&mut self, now: Time, key: K) {
-        self.clear_key(now, key)
-    }
-
     /// The number of unfinished jobs of a key, including the running one.
     pub fn queued(&self, key: K) -> usize {
         self.queues.get(&key).map_or(0, |queue| queue.jobs.len())
@@ -273,12 +261,6 @@ impl<K: Ord + Copy> RoundRobin<K> {
     /// The number of servers that have a job.
     pub fn busy_server_count(&self) -> u32 {
         self.servers.iter().flatten().count() as u32
-    }
-
-    /// The released name of [`Self::busy_server_count`].
-    #[doc(hidden)]
-    pub fn busy(&self) -> u32 {
-        self.busy_server_count()
     }
 
     fn next_event(&self) -> Option<(Time, SliceEvent, usize)> {
@@ -420,6 +402,6 @@ impl<K: Ord + Copy> RoundRobin<K> {
     }
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::RoundRobin as Share;
+pub use crate::compat::model_share::*;

@@ -53,34 +53,16 @@ impl CorruptionBudgets {
         nodes.saturating_sub(1) / 2
     }
 
-    /// The released name of [`Self::largest_minority`].
-    #[doc(hidden)]
-    pub fn minority(nodes: usize) -> usize {
-        Self::largest_minority(nodes)
-    }
-
     /// Returns whether this host's durable data may be corrupted detectably, and charges the host
     /// to the budget if so.
     pub fn try_admit_damage(&mut self, host: usize) -> bool {
         try_admit_host(&mut self.damaged_hosts, self.max_damaged_hosts, host)
     }
 
-    /// The released name of [`Self::try_admit_damage`].
-    #[doc(hidden)]
-    pub fn admits_damage(&mut self, host: usize) -> bool {
-        self.try_admit_damage(host)
-    }
-
     /// Returns whether this host may lose durable data undetectably, and charges the host to the
     /// budget if so.
     pub fn try_admit_silent_loss(&mut self, host: usize) -> bool {
         try_admit_host(&mut self.silent_loss_hosts, self.max_silent_loss_hosts, host)
-    }
-
-    /// The released name of [`Self::try_admit_silent_loss`].
-    #[doc(hidden)]
-    pub fn admits_forgetting(&mut self, host: usize) -> bool {
-        self.try_admit_silent_loss(host)
     }
 
     /// Formats a budget as it is written in a scenario, such as `damages = 2`.
@@ -100,9 +82,9 @@ fn try_admit_host(admitted: &mut BTreeSet<usize>, budget: usize, host: usize) ->
     true
 }
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::CorruptionBudgets as Tolerance;
+pub use crate::compat::model_tolerance::*;
 
 #[cfg(test)]
 mod tests {

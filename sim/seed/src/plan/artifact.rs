@@ -97,12 +97,6 @@ impl Plan {
         }
         out + &self.mask.to_skip_or_keep_toml()
     }
-
-    /// The released name of [`Self::to_toml`].
-    #[doc(hidden)]
-    pub fn artifact(&self) -> String {
-        self.to_toml()
-    }
 }
 
 impl ExpectedOutcome {

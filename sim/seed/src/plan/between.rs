@@ -58,12 +58,6 @@ impl HostGroups {
         self.0.iter().map(take).collect()
     }
 
-    /// The released name of [`Self::split_hosts`].
-    #[doc(hidden)]
-    pub fn groups<'a>(&self, hosts: &'a [usize]) -> Vec<&'a [usize]> {
-        self.split_hosts(hosts)
-    }
-
     /// Reads the key `name` of a `[[fault]]`, written as a string, a list or a list of lists.
     pub(super) fn read(
         r: &mut SettingsReader<'_>,

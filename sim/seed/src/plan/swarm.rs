@@ -38,12 +38,6 @@ impl Swarm {
     pub fn disables_fault(&self, streams: &RandomStreams, kind: &str) -> bool {
         streams.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
     }
-
-    /// The released name of [`Self::disables_fault`].
-    #[doc(hidden)]
-    pub fn is_off(&self, streams: &RandomStreams, kind: &str) -> bool {
-        self.disables_fault(streams, kind)
-    }
 }
 
 /// The `lasts` key of a fault: alternative durations, one of which is chosen at random.

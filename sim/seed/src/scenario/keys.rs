@@ -230,8 +230,6 @@ const CLAIM_KEY_DOCS: KeyDocs = &[
     ),
 ];
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::TableSchema as Table;
-#[doc(hidden)]
-pub use self::table_schemas as tables;
+pub use crate::compat::scenario_keys::*;

@@ -9,7 +9,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
 use host::{Mono, Wall};
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut, Range};
 
-use host::arm::{OpOutput, RetainedState, Ticket};
+use host::backend::{OpOutput, RetainedState, Ticket};
 use host::{Addr, Member, Members};
 
 use super::error_grace::ErrorGrace;

@@ -7,7 +7,7 @@
 use std::io;
 
 use host::Rng;
-use host::arm::MemoryOp;
+use host::backend::MemoryOp;
 use host::unit::nanos;
 
 use super::World;

@@ -10,7 +10,7 @@
 //! immediately.
 
 use bytes::Bytes;
-use host::arm::{MemoryOp, OpOutput, Ticket};
+use host::backend::{MemoryOp, OpOutput, Ticket};
 
 use super::cpus::Cpus;
 use super::dedup::BufferInterner;

@@ -42,7 +42,7 @@ mod storage;
 use std::io;
 use std::task::{Poll, Waker, ready};
 
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 
 use crate::Time;
 
@@ -203,18 +203,6 @@ impl World {
 
 pub(crate) use status::NodeFailure;
 
-// Released names.
+#[cfg(not(without_compat))]
 #[doc(hidden)]
-pub use self::EACH_OCCURRENCE as EACH;
-#[doc(hidden)]
-pub use self::FaultRecurrence as Each;
-#[doc(hidden)]
-pub use self::HostStateSnapshot as HostSight;
-#[doc(hidden)]
-pub use self::IoFaultKind as Trouble;
-#[doc(hidden)]
-pub use self::RetryOverride as Urge;
-#[doc(hidden)]
-pub use self::RetryOverrides as Urges;
-#[doc(hidden)]
-pub use self::WorldSnapshot as Sight;
+pub use crate::compat::world::*;

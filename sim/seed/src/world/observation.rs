@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
 use host::IoClass;
-use host::arm::{BoxFuture, Op, OpOutput, Ticket};
+use host::backend::{BoxFuture, Op, OpOutput, Ticket};
 
 use crate::Time;
 use crate::observe::{Actor, BusyReason, DeliveryStep, ObservedActivity, Observer, TaskCause};

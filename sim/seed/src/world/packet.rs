@@ -1,6 +1,6 @@
 //! The packets that travel over a link.
 
-use host::arm::Ticket;
+use host::backend::Ticket;
 use host::{Chunks, DeliveryMode, IoClass};
 
 /// A port. Datagram ports are numbered after the 65,536 stream ports.

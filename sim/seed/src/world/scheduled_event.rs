@@ -1,6 +1,6 @@
 //! The events that the scheduler holds until they are due.
 
-use host::arm::Ticket;
+use host::backend::Ticket;
 
 use super::packet::{Packet, Syn};
 

@@ -21,12 +21,6 @@ impl Files {
         std::mem::take(&mut self.pending_damage_report)
     }
 
-    /// The released name of [`Self::take_damage_report`].
-    #[doc(hidden)]
-    pub fn take_toll(&mut self) -> DamageReport {
-        self.take_damage_report()
-    }
-
     pub(super) fn reveal_damage(&mut self, onset: DamageOnset) {
         for inode in self.inodes.values_mut() {
             self.pending_damage_report.add(inode.reveal_damage(onset));
@@ -51,21 +45,9 @@ impl Files {
         }
     }
 
-    /// The released name of [`Self::ack_lying_fsync`].
-    #[doc(hidden)]
-    pub fn sync_lies(&mut self, mark: SyncMark, at: Time) {
-        self.ack_lying_fsync(mark, at)
-    }
-
     /// Makes the data of lying file fsyncs durable if their time has come.
     pub fn persist_due_lying_fsyncs(&mut self, now: Time) {
         self.inodes.values_mut().for_each(|inode| inode.complete_lying_fsyncs(now));
-    }
-
-    /// The released name of [`Self::persist_due_lying_fsyncs`].
-    #[doc(hidden)]
-    pub fn settle(&mut self, now: Time) {
-        self.persist_due_lying_fsyncs(now)
     }
 
     /// Makes the operations covered by lying directory fsyncs durable.
@@ -73,23 +55,11 @@ impl Files {
         self.sync_end(SyncMark { file: None, log_position: self.falsely_acked_seq });
     }
 
-    /// The released name of [`Self::complete_lying_dir_fsyncs`].
-    #[doc(hidden)]
-    pub fn settle_dir(&mut self) {
-        self.complete_lying_dir_fsyncs()
-    }
-
     /// The number of directory operations that were acknowledged as durable but are not.
     pub fn falsely_acked_dir_ops(&self) -> u64 {
         self.falsely_acked_seq
             .saturating_sub(self.journal_first_seq)
             .min(self.dir_journal.len() as u64)
-    }
-
-    /// The released name of [`Self::falsely_acked_dir_ops`].
-    #[doc(hidden)]
-    pub fn believed_names(&self) -> u64 {
-        self.falsely_acked_dir_ops()
     }
 
     /// Fails an fsync of a file. The changes that it covered count as clean, but never reach the
@@ -104,23 +74,11 @@ impl Files {
         self.update_has_bad_ranges();
     }
 
-    /// The released name of [`Self::fail_sync`].
-    #[doc(hidden)]
-    pub fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) {
-        self.fail_sync(mark, cause)
-    }
-
     /// Drops the file's last `count` changes on their way to the device (lost writes).
     pub fn lose_last_writes(&mut self, file: FileNo, count: usize, cause: DamageCause) {
         if let Some(inode) = self.inodes.get_mut(&file) {
             inode.lose_last_changes(count, cause);
         }
-    }
-
-    /// The released name of [`Self::lose_last_writes`].
-    #[doc(hidden)]
-    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) {
-        self.lose_last_writes(file, count, cause)
     }
 
     /// The offset and length of the file's last write.
@@ -148,12 +106,6 @@ impl Files {
         len
     }
 
-    /// The released name of [`Self::overwrite_on_device`].
-    #[doc(hidden)]
-    pub fn overlay(&mut self, file: FileNo, at: u64, chunks: &Chunks, cause: DamageCause) -> u64 {
-        self.overwrite_on_device(file, at, chunks, cause)
-    }
-
     /// Flips bits of this range on the device.
     pub fn flip_bits(
         &mut self,
@@ -168,23 +120,11 @@ impl Files {
         self.reveal_immediate_damage(file, cause);
     }
 
-    /// The released name of [`Self::flip_bits`].
-    #[doc(hidden)]
-    pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: DamageCause) {
-        self.flip_bits(file, (at, len), seed, cause)
-    }
-
     /// Makes this range unreadable.
     pub fn make_unreadable(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
         let Some(inode) = self.inodes.get_mut(&file) else { return };
         inode.add_latent_damage(at, len, DeviceContents::Unreadable, cause);
         self.reveal_immediate_damage(file, cause);
-    }
-
-    /// The released name of [`Self::make_unreadable`].
-    #[doc(hidden)]
-    pub fn spoil(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
-        self.make_unreadable(file, (at, len), cause)
     }
 
     fn reveal_immediate_damage(&mut self, file: FileNo, cause: DamageCause) {
@@ -206,12 +146,6 @@ impl Files {
         self.inodes.get(&file)?.fault_making_unreadable(at, at.saturating_add(len))
     }
 
-    /// The released name of [`Self::unreadable_cause`].
-    #[doc(hidden)]
-    pub fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
-        self.unreadable_cause(file, at, len)
-    }
-
     /// Reads past the page cache: where an fsync failed, the device still has the old contents.
     pub(crate) fn read_direct(&mut self, file: FileNo, at: u64, len: u64) -> Chunks {
         self.inodes.get_mut(&file).map_or_else(Chunks::new, |inode| inode.read_direct(at, len))
@@ -223,12 +157,6 @@ impl Files {
         self.has_bad_ranges && self.inodes.get(&file).is_some_and(find)
     }
 
-    /// The released name of [`Self::overlaps_corruption`].
-    #[doc(hidden)]
-    pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
-        self.overlaps_corruption(file, at, len)
-    }
-
     /// The length of the prefix of a file in which corruption is detectable by checksums. This is
     /// all durable data or, with `spare_end`, only data that was followed by several later fsyncs
     /// of the file.
@@ -236,12 +164,6 @@ impl Files {
         let durable = self.durable_len(path);
         let inode = self.dir_entries.get(path).map(|file| &self.inodes[file]);
         inode.map_or(0, |inode| inode.detectable_prefix_len(spare_end).min(durable))
-    }
-
-    /// The released name of [`Self::corruptible_len`].
-    #[doc(hidden)]
-    pub fn sound_len(&self, path: &str, spare_end: bool) -> u64 {
-        self.corruptible_len(path, spare_end)
     }
 
     /// Returns a copy of the disk as it would be after a power loss that drops all unsynced data.
@@ -252,22 +174,10 @@ impl Files {
         copy
     }
 
-    /// The released name of [`Self::durable_copy`].
-    #[doc(hidden)]
-    pub fn copy(&self) -> Files {
-        self.durable_copy()
-    }
-
     /// Replaces this disk with `with`. File numbers keep counting up, so that none is reused.
     pub fn replace_all_files(&mut self, with: Files) {
         let next_file_no = self.next_file_no.max(with.next_file_no);
         *self = Files { next_file_no, fault_limit_bytes: self.fault_limit_bytes, ..with };
-    }
-
-    /// The released name of [`Self::replace_all_files`].
-    #[doc(hidden)]
-    pub fn replace(&mut self, with: Files) {
-        self.replace_all_files(with)
     }
 
     /// Erases the disk.

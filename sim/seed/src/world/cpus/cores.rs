@@ -4,7 +4,7 @@
 //! A stopped process leaves its dedicated cores idle, and frees shared cores for other hosts.
 //! Limitation: a fault that steals CPU time from one host slows all hosts that share its cores.
 
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
 
 use crate::Time;

@@ -16,7 +16,7 @@ mod holds;
 mod thread;
 
 use host::Work;
-use host::arm::Ticket;
+use host::backend::Ticket;
 use host::unit::Ratio;
 use xxhash_rust::xxh3::xxh3_64;
 

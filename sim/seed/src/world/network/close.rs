@@ -12,7 +12,7 @@
 use std::io::ErrorKind;
 
 use host::DeliveryMode;
-use host::arm::CloseMode;
+use host::backend::CloseMode;
 
 use super::Network;
 use super::endpoint::report_delivery_step;

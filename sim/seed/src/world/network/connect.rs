@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
 use std::time::Duration;
 
-use host::arm::{CloseMode, OpOutput, Ticket};
+use host::backend::{CloseMode, OpOutput, Ticket};
 use host::unit::nanos;
 use host::{Addr, DeliveryMode};
 

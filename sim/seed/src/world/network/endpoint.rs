@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 
-use host::arm::Ticket;
+use host::backend::Ticket;
 use host::unit::nanos;
 use host::{Chunks, DeliveryMode, IoClass};
 

@@ -26,7 +26,7 @@ mod tcp;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, ErrorKind};
 
-use host::arm::Ticket;
+use host::backend::Ticket;
 use host::unit::{Ratio, nanos};
 
 use super::env::Env;

@@ -7,7 +7,7 @@
 //!
 //! Not modelled: a receive buffer; the window is the only bound on the inbox.
 
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 use host::unit::Rate;
 use host::{Chunks, DigestInputBuffer};
 

@@ -13,7 +13,7 @@
 //! section 6.3, RFC 8446 section 8.
 
 use host::DeliveryMode;
-use host::arm::CloseMode;
+use host::backend::CloseMode;
 
 use super::Network;
 use super::endpoint::ConnectionReplay;

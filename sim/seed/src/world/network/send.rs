@@ -1,6 +1,6 @@
 //! The sending side of connections: from a node's message through the window onto the link.
 
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 use host::{Chunks, DeliveryMode, IoClass, TrySendError};
 
 use super::Network;

@@ -3,7 +3,7 @@
 //!
 //! Not modelled: congestion control, Nagle's algorithm and delayed acknowledgements.
 
-use host::arm::Ticket;
+use host::backend::Ticket;
 use host::tcp::TcpSetting;
 use host::unit::nanos;
 

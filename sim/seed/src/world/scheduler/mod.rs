@@ -11,7 +11,7 @@ use std::io;
 use std::task::{Poll, Waker};
 
 use host::Mono;
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 
 use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;

@@ -6,7 +6,7 @@ use std::io;
 use std::task::{Poll, Waker};
 
 use host::Mono;
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 
 use crate::ready::wake_task;
 

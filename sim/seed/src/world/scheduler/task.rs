@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use host::arm::{BoxFuture, Ticket};
+use host::backend::{BoxFuture, Ticket};
 
 use crate::Time;
 use crate::world::observation::TracingWaker;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use filesystem::SyncRequest;
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 
 use crate::Time;
 use crate::event::KernelEvent;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 
 use filesystem::{FileSystem, SECTOR_BYTES};
-use host::arm::OpOutput;
+use host::backend::OpOutput;
 use host::unit::Size;
 use host::{Chunks, IoClass, OpenMode};
 

@@ -7,7 +7,7 @@ use std::ops::Range;
 use filesystem::device::SharedFileSystem;
 use filesystem::{CrashModel, FileSystem, InodeNumber, PAGE_BYTES, SyncRequest, SyncScope, Tree};
 use host::IoClass;
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
 
 use super::io_faults::eio_error;

@@ -20,7 +20,7 @@ mod volumes;
 
 use std::io::Result;
 
-use host::arm::{OpOutput, Ticket};
+use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
 use host::{Chunks, DigestInputBuffer, IoClass, OpenMode, Rng};
 

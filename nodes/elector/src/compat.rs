@@ -1,0 +1,10 @@
+//! Names from earlier releases. They forward to today's, and are hidden from the docs. This workspace
+//! does not use them: CI also compiles it with `--cfg without_compat`, which removes this module.
+
+pub mod root {
+    pub use crate::{EVENT_NAMES as EVENTS, ElectorSettings as Own, INJECTED_BUGS as PLANTS};
+}
+
+pub mod config {
+    pub use crate::config::{ElectorSettings as Own, InitialLogs as Logs};
+}
