@@ -57,16 +57,31 @@ impl Contents {
         self.data.stored_bytes()
     }
 
+    /// The end of the last data below `offset`.
+    pub(crate) fn end_of_data_before(&self, offset: u64) -> u64 {
+        self.data.end_of_data_before(offset)
+    }
+
+    pub(crate) fn stored_bytes_in(&self, range: &Range<u64>) -> u64 {
+        self.data.stored_bytes_in(range.start, range.end)
+    }
+
     /// Writes `data`, and extends the file if necessary.
     pub fn write(&mut self, offset: u64, data: Bytes) {
         if data.is_empty() {
             return;
         }
         let range = offset..offset + data.len() as u64;
-        self.data.remove_range(range.start, range.end);
+        if offset < self.size {
+            self.data.remove_range(range.start, range.end);
+        }
         self.data.insert(offset, data);
-        self.written.insert(round_out(&range, PAGE_BYTES));
-        self.allocate(&range);
+        let pages = round_out(&range, PAGE_BYTES);
+        // A written page is allocated, and most appends stay inside the last one.
+        if !self.written.covers(pages.clone()) {
+            self.written.insert(pages.clone());
+            self.allocated.insert(pages);
+        }
         self.size = self.size.max(range.end);
         self.hash.take();
     }

@@ -1,7 +1,7 @@
 //! A file's contents as extents: shared slices keyed by offset, with holes between them.
 //!
 //! Written slices are stored as they are, without copying. An overwrite trims its neighbours by
-//! slicing and returns the replaced parts, which a caller can keep in an undo log. An append is one
+//! slicing and returns the replaced parts. An append is one
 //! insert at the end. Holes read as zeroes from one static block.
 
 use std::collections::BTreeMap;
@@ -41,21 +41,6 @@ impl Extents {
         }
     }
 
-    /// Inserts extents, such as those that `remove_range` returned. Their ranges must be empty.
-    pub fn insert_all(&mut self, extents: ExtentList) {
-        for (at, part) in extents {
-            self.insert(at, part);
-        }
-    }
-
-    /// Inserts all slices of a rope, starting at `at`. The range must be empty.
-    pub fn insert_chunks(&mut self, mut at: u64, chunks: &Chunks) {
-        for part in chunks.parts() {
-            self.insert(at, part.clone());
-            at += part.len() as u64;
-        }
-    }
-
     /// Removes and returns everything in `from..to`.
     pub fn remove_range(&mut self, from: u64, to: u64) -> ExtentList {
         if from >= to
@@ -76,6 +61,12 @@ impl Extents {
     /// The number of stored bytes in `from..to`.
     pub fn stored_bytes_in(&self, from: u64, to: u64) -> u64 {
         self.slices_in_range(from, to).map(|(_, piece)| piece.len() as u64).sum()
+    }
+
+    /// The end of the last stored byte below `offset`, or 0.
+    pub fn end_of_data_before(&self, offset: u64) -> u64 {
+        let last = self.by_offset.range(..offset).next_back();
+        last.map_or(0, |(at, part)| extent_end(*at, part).min(offset))
     }
 
     /// The slices that overlap `from..to`, trimmed to that range.
@@ -122,4 +113,13 @@ fn push_zeroes(out: &mut Chunks, mut count: u64) {
 /// The total number of bytes in a list of extents.
 pub fn total_extent_bytes(extents: &ExtentList) -> u64 {
     extents.iter().map(|(_, part)| part.len() as u64).sum()
+}
+
+/// The non-empty slices of a rope that starts at `offset`.
+pub fn extents_of(mut offset: u64, chunks: &Chunks) -> ExtentList {
+    let place = |part: &Bytes| {
+        offset += part.len() as u64;
+        (offset - part.len() as u64, part.clone())
+    };
+    chunks.parts().map(place).collect()
 }

@@ -203,6 +203,10 @@ impl Inode {
         }
     }
 
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.contents().map_or(0, Contents::stored_bytes)
+    }
+
     /// The disk space that a regular file occupies.
     pub fn allocated_bytes(&self) -> u64 {
         self.contents().map_or(0, |contents| contents.allocated().len())

@@ -61,7 +61,7 @@ pub enum DeviceContents {
 
 /// A range of a file where the device's contents differ from the page cache.
 #[derive(Clone, Debug)]
-pub struct LatentDamageRange {
+pub(crate) struct LatentDamageRange {
     /// The first byte.
     pub offset: u64,
     /// The number of bytes.
@@ -108,15 +108,9 @@ pub fn clip_extents(extents: &ExtentList, from: u64, to: u64) -> ExtentList {
 
 /// All latent damage of one file.
 #[derive(Clone, Debug, Default)]
-pub struct LatentDamage(Vec<LatentDamageRange>);
+pub(crate) struct LatentDamage(Vec<LatentDamageRange>);
 
 impl LatentDamage {
-    /// Whether there is no damage.
-    #[inline]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Adds a damaged range, replacing any damage that it overlaps.
     pub fn insert(&mut self, latent: LatentDamageRange) {
         self.clear_range(latent.offset, latent.end());
@@ -132,26 +126,6 @@ impl LatentDamage {
         }
         let split_around = |l: LatentDamageRange| [l.intersect(0, from), l.intersect(to, u64::MAX)];
         self.0 = std::mem::take(&mut self.0).into_iter().flat_map(split_around).flatten().collect();
-    }
-
-    /// The offset of the first byte whose fsync failed, or `u64::MAX` if there is none.
-    pub fn first_failed_fsync_offset(&self) -> u64 {
-        let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
-        unwritten.map(|l| l.offset).min().unwrap_or(u64::MAX)
-    }
-
-    /// The parts of `from..to` that a failed fsync left unwritten.
-    pub fn failed_fsync_ranges(&self, from: u64, to: u64) -> Vec<LatentDamageRange> {
-        let unwritten = self.0.iter().filter(|l| l.cause.counts == DamageKind::Told);
-        unwritten.filter_map(|l| l.intersect(from, to)).collect()
-    }
-
-    /// Removes the parts of `from..to` that a failed fsync left unwritten, and keeps all other
-    /// damage.
-    pub fn clear_failed_fsync_ranges(&mut self, from: u64, to: u64) {
-        for part in self.failed_fsync_ranges(from, to) {
-            self.clear_range(part.offset, part.end());
-        }
     }
 
     /// Removes and returns the damage that becomes visible by `onset`.

@@ -1,10 +1,10 @@
-//! A model of a Linux file system, and of the states that a power loss can leave it in. It is pure:
-//! times and random numbers are arguments, and nothing blocks.
+//! A model of a file system, and of the states that a power loss can leave it in. Programs and Rust
+//! nodes share it. It is pure: times and random numbers are arguments, and nothing blocks.
 //!
 //! A [`FileSystem`] has two [`Tree`]s of inodes. Programs read the *cached* tree. The *durable* tree
 //! is what every power loss leaves. Each change is applied to the cached tree, and stays *pending*
 //! until an fsync, write-back or a journal commit applies it to the durable tree. A power loss keeps
-//! the durable tree, and any subset of the pending operations that the [`CrashModel`] allows.
+//! the durable tree, and any subset of the pending operations that the [`PersistenceModel`] allows.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -13,6 +13,7 @@
 //! | `ordering` | the rules of the crash models |
 //! | `persistence`, `loss` | the pending operations: which a sync covers, and which a power loss drops |
 //! | `file_system` | the operations of the syscalls, with their errors |
+//! | [`flat`] | the operations of `host::Disk` |
 //! | `recording`, [`crash`] | a history of operations; enumerating its crash states, and explaining one |
 //! | [`device`] | the interface through which a simulated host adds time and faults |
 //!
@@ -50,6 +51,7 @@ mod loss;
 mod operation;
 mod ordering;
 mod pending_metadata;
+mod pending_writes;
 mod persistence;
 mod ranges;
 mod recording;
@@ -59,11 +61,11 @@ mod tests;
 mod tree;
 
 pub use contents::{Contents, PAGE_BYTES, SECTOR_BYTES};
-pub use file_system::{ErrorCursor, FILE_BYTES_MAX, FileSystem, RenameMode};
+pub use file_system::{ErrorCursor, FILE_BYTES_MAX, FileSystem, RenameMode, flat};
 pub use inode::{Attributes, Dentry, FileType, Inode, InodeNumber, ROOT, Timestamp, USER_ID};
 pub use loss::Loss;
 pub use operation::OperationId;
-pub use ordering::CrashModel;
+pub use ordering::{CrashModel, PersistenceModel};
 pub use persistence::{Persistence, SyncRequest, SyncScope};
 pub use ranges::RangeSet;
 pub use sampling::{LossSummary, SectorFate, Share};

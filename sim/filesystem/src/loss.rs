@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use host::model_bug;
+
 use crate::inode::InodeNumber;
 use crate::latent::clip_extents;
 use crate::operation::{Change, Operation, OperationId, Write, WriteKind};
-use crate::ordering::{CrashModel, groups_of};
+use crate::ordering::{PersistenceModel, groups_of};
 use crate::persistence::Persistence;
 use crate::ranges::{RangeSet, round_out};
 use crate::tree::Tree;
@@ -86,6 +88,14 @@ impl Persistence {
         complete
     }
 
+    /// The directory entries that `loss` leaves. The files have only their durable data.
+    pub fn names_after(&self, loss: &Loss) -> Tree {
+        let mut tree = self.durable.clone();
+        let kept = self.metadata.iter().filter(|it| !loss.0.contains_key(&it.id));
+        kept.filter(|it| !it.entry_updates().is_empty()).for_each(|it| tree.apply(it));
+        tree
+    }
+
     /// The state that `loss` leaves.
     pub fn state_after(&self, loss: &Loss) -> Tree {
         let mut tree = self.durable.clone();
@@ -106,7 +116,7 @@ impl Persistence {
 /// Reduces what remains of a write to what `model` allows, and adds the rest to `lost`. `None`
 /// stands for the whole write.
 fn tear(
-    model: CrashModel,
+    model: PersistenceModel,
     write: &Write,
     remains: Option<Remains>,
     lost: &mut LostBytes,
@@ -122,10 +132,10 @@ fn tear(
     for range in written.iter() {
         missing_units.extend(kept.gaps(range).iter().map(|part| round_out(&part, unit)));
     }
-    if write.kind != WriteKind::Append || model.appends_keep_a_prefix() {
+    if write.kind != WriteKind::Append || model.keeps_a_prefix(write.kind) {
         size = None;
     }
-    if write.kind == WriteKind::Append && model.appends_keep_a_prefix() {
+    if model.keeps_a_prefix(write.kind) {
         let first_missing = missing_units.iter().next();
         missing_units.extend(first_missing.map(|first| first.start..span.end));
     }
@@ -147,6 +157,10 @@ fn apply_torn(tree: &mut Tree, operation: &Operation, write: &Write, remains: &R
     let data = remains.kept.iter().flat_map(|kept| clip_extents(&write.data, kept.start, kept.end));
     let change = Change::Write(Write { kind: write.kind, data: data.collect() });
     tree.apply(&Operation { change, ..*operation });
+    if model_bug!("tear_zeroes_its_whole_page") {
+        let change = Change::PunchHole(round_out(&write.span(), crate::PAGE_BYTES));
+        tree.apply(&Operation { change, ..*operation });
+    }
     let from = tree.get(operation.inode).map_or(0, |file| file.size());
     if let Some(to) = remains.size.filter(|size| *size > from) {
         tree.apply(&Operation { change: Change::Resize { from, to }, ..*operation });

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::extents::ExtentList;
+use crate::extents::{ExtentList, total_extent_bytes};
 use crate::inode::{Attributes, Dentry, InodeNumber, Timestamp};
 use crate::ranges::RangeSet;
 
@@ -31,6 +31,10 @@ pub(crate) struct Write {
 impl Write {
     pub fn ranges(&self) -> RangeSet {
         self.data.iter().map(|(offset, data)| *offset..offset + data.len() as u64).collect()
+    }
+
+    pub fn len(&self) -> u64 {
+        total_extent_bytes(&self.data)
     }
 
     /// From the first byte to the last.
@@ -69,6 +73,24 @@ pub(crate) enum Change {
         to: Dentry,
         other: InodeNumber,
     },
+    RenamePrefix(Box<PrefixRename>),
+}
+
+/// The rename of a directory in a [flat](crate::flat) namespace, which moves many names atomically.
+#[derive(Clone, Debug)]
+pub(crate) struct PrefixRename {
+    pub from: Dentry,
+    pub to: Dentry,
+    /// The file whose whole name was `to`.
+    pub replaced: Option<InodeNumber>,
+    pub moves: Vec<MovedName>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct MovedName {
+    pub inode: InodeNumber,
+    pub from: Dentry,
+    pub to: Dentry,
 }
 
 #[derive(Clone, Debug)]
@@ -92,6 +114,11 @@ impl Operation {
             Change::Unlink(dentry) => vec![(dentry, None)],
             Change::Rename { from, to, .. } => vec![(from, None), (to, inode)],
             Change::Exchange { from, to, other } => vec![(from, Some(*other)), (to, inode)],
+            Change::RenamePrefix(rename) => {
+                let moves = rename.moves.iter();
+                let moves = moves.flat_map(|it| [(&it.from, None), (&it.to, Some(it.inode))]);
+                rename.replaced.map(|_| (&rename.to, None)).into_iter().chain(moves).collect()
+            }
             _ => Vec::new(),
         }
     }
@@ -101,14 +128,27 @@ impl Operation {
         match self.change {
             Change::Rename { replaced, .. } => replaced,
             Change::Exchange { other, .. } => Some(other),
+            Change::RenamePrefix(ref rename) => rename.replaced,
             _ => None,
         }
     }
 
     /// All inodes that the operation changes.
     pub fn inodes(&self) -> impl Iterator<Item = InodeNumber> {
-        let directories = self.entry_updates().into_iter().map(|(dentry, _)| dentry.directory);
-        directories.chain(self.displaced_inode()).chain([self.inode])
+        let updates = self.entry_updates().into_iter();
+        let named =
+            updates.flat_map(|(dentry, target)| target.into_iter().chain([dentry.directory]));
+        named.chain(self.displaced_inode()).chain([self.inode])
+    }
+
+    /// The length of the file's prefix that the operation leaves unchanged.
+    pub fn untouched_len(&self) -> u64 {
+        match &self.change {
+            Change::Write(write) => write.span().start,
+            Change::Resize { from, to } => *from.min(to),
+            Change::PunchHole(range) => range.start,
+            _ => u64::MAX,
+        }
     }
 
     /// The range whose data the operation removes from a file.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::contents::{PAGE_BYTES, SECTOR_BYTES};
-use crate::inode::{Dentry, InodeNumber};
+use crate::inode::{Dentry, InodeNumber, ROOT};
 use crate::operation::{Change, Operation, WriteKind};
 use crate::tree::Tree;
 
@@ -20,6 +20,29 @@ host::settings! {
         Btrfs = "btrfs",
         /// Only what a sync has covered is certain.
         Posix = "posix",
+    }
+
+    /// The rules that a file system follows. Unlike the released [`CrashModel`], it can grow.
+    pub enum PersistenceModel {
+        /// The default of Rust nodes. Only an fsync makes anything durable. Of the rest, a prefix of
+        /// each file's changes and a prefix of the directory operations survive.
+        Strict = "strict",
+        /// See [`CrashModel::Ext4`].
+        Ext4 = "ext4",
+        /// See [`CrashModel::Btrfs`].
+        Btrfs = "btrfs",
+        /// See [`CrashModel::Posix`].
+        Posix = "posix",
+    }
+}
+
+impl From<CrashModel> for PersistenceModel {
+    fn from(model: CrashModel) -> PersistenceModel {
+        match model {
+            CrashModel::Ext4 => PersistenceModel::Ext4,
+            CrashModel::Btrfs => PersistenceModel::Btrfs,
+            CrashModel::Posix => PersistenceModel::Posix,
+        }
     }
 }
 
@@ -47,6 +70,9 @@ pub(crate) enum Group {
     EntriesKeptIn(InodeNumber),
     /// The renames of directories. Out of order, they could form a cycle.
     DirectoryMoves,
+    /// The renames of a prefix of flat names. No later operation on a name persists without them,
+    /// because in a real file system that name would be inside the renamed directory.
+    PrefixRenames,
 }
 
 /// The groups that `operation` belongs to. `tree` has its inodes.
@@ -76,6 +102,10 @@ pub(crate) fn groups_of(operation: &Operation, tree: &Tree) -> Vec<Group> {
                 );
             }
             groups.extend(moves_directory(operation, tree).then_some(Group::DirectoryMoves));
+            if let Change::RenamePrefix(rename) = &operation.change {
+                groups.push(Group::PrefixRenames);
+                groups.extend(rename.moves.iter().map(|it| Group::NamesOf(it.inode)));
+            }
         }
     }
     groups
@@ -98,31 +128,60 @@ fn moves_directory(operation: &Operation, tree: &Tree) -> bool {
 impl CrashModel {
     /// How long metadata stays pending without a sync.
     pub fn commit_interval(self) -> Duration {
-        Duration::from_secs(if self == CrashModel::Ext4 { 5 } else { 30 })
+        PersistenceModel::from(self).commit_interval().expect("a Linux file system has a journal")
+    }
+}
+
+impl PersistenceModel {
+    /// Whether this is [`PersistenceModel::Strict`].
+    pub fn is_strict(self) -> bool {
+        self == PersistenceModel::Strict
+    }
+
+    /// How long metadata stays pending without a sync, unless it stays so forever.
+    pub fn commit_interval(self) -> Option<Duration> {
+        match self {
+            PersistenceModel::Strict => None,
+            PersistenceModel::Ext4 => Some(Duration::from_secs(5)),
+            PersistenceModel::Btrfs | PersistenceModel::Posix => Some(Duration::from_secs(30)),
+        }
+    }
+
+    /// Whether the fsync of a new file also persists its path.
+    pub fn fsync_persists_names(self) -> bool {
+        matches!(self, PersistenceModel::Ext4 | PersistenceModel::Btrfs)
     }
 
     /// The unit in which a power loss can tear a write.
     pub(crate) fn tear_bytes(self, kind: WriteKind) -> u64 {
         match (self, kind) {
-            (CrashModel::Posix, _) | (CrashModel::Ext4, WriteKind::Overwrite) => SECTOR_BYTES,
+            (PersistenceModel::Strict | PersistenceModel::Posix, _)
+            | (PersistenceModel::Ext4, WriteKind::Overwrite) => SECTOR_BYTES,
             // New blocks become part of the file only after they have been written.
             _ => PAGE_BYTES,
         }
     }
 
-    /// Whether a file grows only by data that has persisted.
-    pub(crate) fn appends_keep_a_prefix(self) -> bool {
-        self != CrashModel::Posix
+    /// Whether only the start of a torn write can persist. A file then grows only by data that has
+    /// persisted.
+    pub(crate) fn keeps_a_prefix(self, kind: WriteKind) -> bool {
+        self.is_strict() || (kind == WriteKind::Append && self != PersistenceModel::Posix)
     }
 
     /// The groups whose earlier operations must persist if `operation` does. `tree` has its inodes.
     pub(crate) fn requirements(self, operation: &Operation, tree: &Tree) -> Vec<Group> {
+        if self.is_strict() {
+            return match operation.entry_updates().first() {
+                Some((dentry, _)) => vec![Group::EntriesIn(dentry.directory)],
+                None => vec![Group::Data(operation.inode), Group::Layout(operation.inode)],
+            };
+        }
         let mut required = consistency_requirements(operation, tree);
-        if self == CrashModel::Posix {
+        if self == PersistenceModel::Posix {
             return required;
         }
         let inode = operation.inode;
-        let is_ext4 = self == CrashModel::Ext4;
+        let is_ext4 = self == PersistenceModel::Ext4;
         match &operation.change {
             Change::Write(write) => match write.kind {
                 WriteKind::Overwrite => return vec![Group::Discards(inode)],
@@ -146,6 +205,7 @@ fn consistency_requirements(operation: &Operation, tree: &Tree) -> Vec<Group> {
     let inode = operation.inode;
     let updates = operation.entry_updates().into_iter();
     let mut required: Vec<Group> = updates.map(|(name, _)| Group::Entry(name.clone())).collect();
+    required.extend((!required.is_empty()).then_some(Group::PrefixRenames));
     required.extend(moves_directory(operation, tree).then_some(Group::DirectoryMoves));
     match operation.change {
         Change::Resize { .. } | Change::Allocate(_) | Change::PunchHole(_) => {
@@ -155,6 +215,7 @@ fn consistency_requirements(operation: &Operation, tree: &Tree) -> Vec<Group> {
         // A directory is removed only when it is empty.
         Change::Unlink(_) => required.push(Group::EntriesIn(inode)),
         Change::Rename { replaced, .. } => required.extend(replaced.map(Group::EntriesIn)),
+        Change::RenamePrefix(_) => required.push(Group::EntriesIn(ROOT)),
         _ => {}
     }
     required

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::contents::PAGE_BYTES;
-use crate::extents::ExtentList;
 use crate::inode::InodeNumber;
-use crate::latent::clip_extents;
-use crate::operation::{Change, Operation, OperationId, Write, WriteKind};
-use crate::ordering::{CrashModel, Group};
+use crate::operation::{Change, Operation, OperationId, WriteKind};
+use crate::ordering::{Group, PersistenceModel};
 use crate::pending_metadata::PendingMetadata;
+use crate::pending_writes::PendingWrites;
 use crate::ranges::{RangeSet, round_out};
 use crate::tree::Tree;
 
@@ -68,6 +67,11 @@ pub struct SyncRequest {
 }
 
 impl SyncRequest {
+    /// The same sync, if it had begun when `end` was the next operation.
+    pub fn begun_before(self, end: OperationId) -> SyncRequest {
+        SyncRequest { end, ..self }
+    }
+
     /// The same sync on a faulty disk that leaves directory operations pending.
     pub fn without_names(&self) -> SyncRequest {
         SyncRequest { omits_names: true, ..self.clone() }
@@ -77,29 +81,29 @@ impl SyncRequest {
 /// The durable state of a file system, and the operations that are pending.
 #[derive(Clone, Debug)]
 pub struct Persistence {
-    pub(crate) model: CrashModel,
+    pub(crate) model: PersistenceModel,
     /// It also has the inodes that only pending operations name.
     pub(crate) durable: Tree,
-    writes: BTreeMap<(InodeNumber, OperationId), Operation>,
-    metadata: PendingMetadata,
+    pub(crate) writes: PendingWrites,
+    pub(crate) metadata: PendingMetadata,
     /// The inodes that programs can no longer reach, but that a power loss might bring back.
     deleted: BTreeSet<InodeNumber>,
 }
 
 impl Persistence {
-    pub(crate) fn new(durable: Tree, model: CrashModel) -> Persistence {
+    pub(crate) fn new(durable: Tree, model: PersistenceModel) -> Persistence {
         let deleted = BTreeSet::new();
         Persistence {
             model,
             durable,
-            writes: BTreeMap::new(),
+            writes: PendingWrites::default(),
             metadata: PendingMetadata::default(),
             deleted,
         }
     }
 
     /// The crash model.
-    pub fn model(&self) -> CrashModel {
+    pub fn model(&self) -> PersistenceModel {
         self.model
     }
 
@@ -110,13 +114,26 @@ impl Persistence {
 
     /// The files that have pending writes.
     pub fn dirty_files(&self) -> BTreeSet<InodeNumber> {
-        self.writes.keys().map(|(inode, _)| *inode).collect()
+        self.writes.files().collect()
     }
 
     /// The bytes of a file that have pending writes.
     pub fn dirty_ranges(&self, inode: InodeNumber) -> RangeSet {
-        let writes = self.writes_to(inode, OperationId::MAX).filter_map(Operation::as_write);
+        let writes = self.writes.to(inode, OperationId::MAX).filter_map(Operation::as_write);
         writes.flat_map(|write| &write.data).map(|(at, data)| *at..at + data.len() as u64).collect()
+    }
+
+    /// The ranges of the pending writes to a file, oldest first.
+    pub fn pending_writes_to(&self, inode: InodeNumber) -> Vec<Range<u64>> {
+        let writes = self.writes.to(inode, OperationId::MAX).filter_map(Operation::as_write);
+        writes.map(|write| write.span()).collect()
+    }
+
+    /// The oldest pending change to the data or the size of a file.
+    pub(crate) fn first_pending_change(&self, inode: InodeNumber) -> Option<OperationId> {
+        let write = self.writes.to(inode, OperationId::MAX).next();
+        let layout = self.metadata.members(&Group::Layout(inode), 0..OperationId::MAX).next();
+        write.into_iter().chain(layout).map(|operation| operation.id).min()
     }
 
     pub(crate) fn pending_count(&self) -> usize {
@@ -125,18 +142,14 @@ impl Persistence {
 
     /// The pending operations, oldest first.
     pub(crate) fn pending(&self) -> Vec<&Operation> {
-        let mut all: Vec<&Operation> = self.writes.values().chain(self.metadata.iter()).collect();
+        let mut all: Vec<&Operation> = self.writes.iter().chain(self.metadata.iter()).collect();
         all.sort_by_key(|operation| operation.id);
         all
     }
 
-    fn writes_to(&self, inode: InodeNumber, end: OperationId) -> impl Iterator<Item = &Operation> {
-        self.writes.range((inode, 0)..(inode, end)).map(|(_, operation)| operation)
-    }
-
     pub(crate) fn push(&mut self, operation: Operation) {
         if operation.as_write().is_some() {
-            self.writes.insert((operation.inode, operation.id), operation);
+            self.writes.push(operation);
         } else {
             self.metadata.insert(operation, &self.durable);
         }
@@ -144,19 +157,26 @@ impl Persistence {
 
     /// Makes durable what `request` covers, and what that requires.
     pub(crate) fn sync(&mut self, request: &SyncRequest) {
+        // The fsync of a log, which is by far the most frequent case.
+        if let SyncScope::Data { inode, range: Range { start: 0, end: u64::MAX }, .. } =
+            request.scope
+            && self.metadata.is_empty()
+        {
+            return self.writes.drain(inode, request.end, |write| self.durable.store(write));
+        }
         let (mut batch, mut files) = self.take_covered(request);
         let affected: BTreeSet<InodeNumber> = batch.iter().flat_map(Operation::inodes).collect();
         if let SyncScope::Data { inode, range, .. } = &request.scope {
             // Btrfs ignores the range. Source: `btrfs_sync_file` in fs/btrfs/file.c.
-            let is_btrfs = self.model == CrashModel::Btrfs;
+            let is_btrfs = self.model == PersistenceModel::Btrfs;
             let pages = if is_btrfs { 0..u64::MAX } else { round_out(range, PAGE_BYTES) };
-            batch.extend(self.take_writes(*inode, pages, request.end));
+            batch.extend(self.writes.take(*inode, pages, request.end));
         }
         if request.scope == SyncScope::Everything {
             files = self.dirty_files().into_iter().map(|inode| (inode, request.end)).collect();
         }
         for (inode, end) in files {
-            batch.extend(self.take_writes(inode, 0..u64::MAX, end));
+            batch.extend(self.writes.take(inode, 0..u64::MAX, end));
         }
         batch.sort_by_key(|operation| operation.id);
         batch.into_iter().for_each(|operation| self.make_durable(operation));
@@ -197,7 +217,7 @@ impl Persistence {
             SyncScope::Metadata | SyncScope::Everything => return [Group::Metadata].into(),
             SyncScope::Directory(inode) => {
                 // POSIX promises nothing about the new name, and a rename persists as a whole.
-                let is_posix = self.model == CrashModel::Posix;
+                let is_posix = self.model == PersistenceModel::Posix;
                 let entries =
                     if is_posix { Group::EntriesKeptIn(inode) } else { Group::EntriesIn(inode) };
                 (inode, BTreeSet::from([entries, Group::Attributes(inode)]))
@@ -208,14 +228,14 @@ impl Persistence {
             }
         };
         match self.model {
-            CrashModel::Ext4 if self.commits_journal(request, inode) => {
+            PersistenceModel::Ext4 if self.commits_journal(request, inode) => {
                 groups.insert(Group::Metadata);
             }
-            CrashModel::Btrfs => {
+            PersistenceModel::Btrfs => {
                 groups
                     .extend(request.ancestors.iter().chain([&inode]).copied().map(Group::NamesOf));
             }
-            CrashModel::Ext4 | CrashModel::Posix => {}
+            PersistenceModel::Strict | PersistenceModel::Ext4 | PersistenceModel::Posix => {}
         }
         groups
     }
@@ -241,48 +261,33 @@ impl Persistence {
         };
         let metadata = self.metadata.changes_to(inode, request.end);
         self.has_pending_metadata()
-            && self.writes_to(inode, request.end).chain(metadata).any(needs_commit)
+            && self.writes.to(inode, request.end).chain(metadata).any(needs_commit)
     }
 
-    /// Removes the parts inside `range` from the writes to a file before `end`, and returns them.
-    pub(crate) fn take_writes(
+    /// Drops the writes to a file that a failed sync covers, and returns their ranges.
+    pub(crate) fn fail_sync(
         &mut self,
         inode: InodeNumber,
-        range: Range<u64>,
+        pages: Range<u64>,
         end: OperationId,
-    ) -> Vec<Operation> {
-        let mut taken = Vec::new();
-        let emptied = self.writes.extract_if((inode, 0)..(inode, end), |_, operation| {
-            let Change::Write(write) = &mut operation.change else { return false };
-            let inside = clip_extents(&write.data, range.start, range.end);
-            if inside.is_empty() {
-                return false;
-            }
-            let outside = [0..range.start, range.end..u64::MAX];
-            write.data = outside
-                .iter()
-                .flat_map(|rest| clip_extents(&write.data, rest.start, rest.end))
-                .collect();
-            let is_emptied = write.data.is_empty();
-            let change = Change::Write(Write { kind: write.kind, data: inside });
-            taken.push(Operation { change, ..*operation });
-            is_emptied
-        });
-        emptied.for_each(drop);
-        taken
-    }
-
-    /// Replaces the data of each pending write to a file.
-    pub(crate) fn rewrite_pending(
-        &mut self,
-        inode: InodeNumber,
-        mut rewrite: impl FnMut(&ExtentList) -> ExtentList,
-    ) {
-        for (_, operation) in self.writes.range_mut((inode, 0)..(inode, OperationId::MAX)) {
-            if let Change::Write(write) = &mut operation.change {
-                write.data = rewrite(&write.data);
+    ) -> RangeSet {
+        let mut failed = self.writes.take(inode, pages, end);
+        let ranges = failed.iter().filter_map(Operation::as_write).map(|it| it.span()).collect();
+        if self.model.is_strict() {
+            // The size persists without the data, so the file has zeros or old data in its place.
+            let resizes = self.metadata.members(&Group::Layout(inode), 0..end);
+            let resizes: Vec<OperationId> = resizes.map(|operation| operation.id).collect();
+            failed.extend(resizes.into_iter().map(|id| self.metadata.remove(id)));
+            failed.sort_by_key(|operation| operation.id);
+            for mut operation in failed {
+                let from = self.durable.get(inode).map_or(0, |file| file.size());
+                if let Some(write) = operation.as_write() {
+                    operation.change = Change::Resize { from, to: from.max(write.span().end) };
+                }
+                self.durable.apply(&operation);
             }
         }
+        ranges
     }
 
     /// Applies an operation to the durable tree, and adapts the earlier writes that it overtakes.
@@ -294,25 +299,22 @@ impl Persistence {
         }
         // An append inside a later hole still extends the file.
         if let Change::PunchHole(range) = &operation.change {
-            let overtaken = self.take_writes(inode, range.clone(), id);
+            let overtaken = self.writes.take(inode, range.clone(), id);
             overtaken.into_iter().for_each(|write| self.make_durable(write));
         }
         let size_of = |tree: &Tree| tree.get(inode).map_or(0, |file| file.size());
         let old_size = size_of(&self.durable);
         self.durable.apply(&operation);
         if let Some(range) = operation.discarded_range() {
-            self.take_writes(inode, range, id);
+            self.writes.take(inode, range, id);
         }
         let size = size_of(&self.durable);
         if size <= old_size {
             return;
         }
-        for (_, earlier) in self.writes.range_mut((inode, 0)..=(inode, id)) {
-            if let Change::Write(write @ Write { kind: WriteKind::Append, .. }) =
-                &mut earlier.change
-                && write.span().start < size
-            {
-                write.kind = WriteKind::Fill;
+        for earlier in self.writes.to_mut(inode, id) {
+            if earlier.kind == WriteKind::Append && earlier.span().start < size {
+                earlier.kind = WriteKind::Fill;
             }
         }
     }
@@ -325,6 +327,9 @@ impl Persistence {
 
     /// Frees a deleted inode if no power loss can bring it back.
     fn purge_if_unreachable(&mut self, inode: InodeNumber) {
+        if !self.deleted.contains(&inode) {
+            return;
+        }
         let is_needed = self.durable.get(inode).is_some_and(|inode| !inode.links.is_empty())
             || self.metadata.changes_to(inode, OperationId::MAX).next().is_some()
             || self
@@ -334,13 +339,7 @@ impl Persistence {
                 .is_some();
         if !is_needed && self.deleted.remove(&inode) {
             self.durable.delete(inode);
-            self.take_writes(inode, 0..u64::MAX, OperationId::MAX);
+            self.writes.take(inode, 0..u64::MAX, OperationId::MAX);
         }
-    }
-
-    /// The bytes of the pending writes.
-    pub(crate) fn pending_bytes(&self) -> u64 {
-        let writes = self.writes.values().filter_map(Operation::as_write);
-        writes.flat_map(|write| &write.data).map(|(_, data)| data.len() as u64).sum()
     }
 }

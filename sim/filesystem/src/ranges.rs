@@ -60,7 +60,11 @@ impl RangeSet {
 
     /// Whether every offset of `range` is in the set.
     pub fn covers(&self, range: Range<u64>) -> bool {
-        range.is_empty() || self.within(range.clone()).next() == Some(range)
+        let candidate = match self.end_by_start.last_key_value() {
+            Some((start, end)) if *start <= range.start => Some(end),
+            _ => self.end_by_start.range(..=range.start).next_back().map(|(_, end)| end),
+        };
+        range.is_empty() || candidate.is_some_and(|end| *end >= range.end)
     }
 
     /// Adds the offsets of `range`.

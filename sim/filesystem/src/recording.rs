@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::inode::{Dentry, FileType, Inode, InodeNumber};
 use crate::operation::{Change, Operation, OperationId};
-use crate::ordering::CrashModel;
+use crate::ordering::PersistenceModel;
 use crate::persistence::{Persistence, SyncRequest};
 use crate::tree::Tree;
 
@@ -45,10 +45,13 @@ impl Label {
             Change::Link(_) => ("link", None),
             Change::Unlink(_) if file_type == FileType::Directory => ("rmdir", None),
             Change::Unlink(_) => ("unlink", None),
-            Change::Rename { .. } => ("rename", None),
+            Change::Rename { .. } | Change::RenamePrefix(_) => ("rename", None),
             Change::Exchange { .. } => ("rename", Some("RENAME_EXCHANGE".into())),
         };
-        let dentries: Vec<&Dentry> = operation.entry_updates().into_iter().map(|it| it.0).collect();
+        let dentries: Vec<&Dentry> = match &operation.change {
+            Change::RenamePrefix(rename) => vec![&rename.from, &rename.to],
+            _ => operation.entry_updates().into_iter().map(|it| it.0).collect(),
+        };
         let names_inode = dentries.is_empty() || matches!(operation.change, Change::Link(_));
         let entry_paths =
             dentries.iter().map(|dentry| path_of(dentry.directory).join(&dentry.name));
@@ -156,8 +159,12 @@ impl Recording {
     }
 
     /// What is durable and what is pending at `point`.
-    pub(crate) fn replay(&self, model: CrashModel, point: CrashPoint) -> Persistence {
-        let mut persistence = Persistence::new(self.base.clone(), model);
+    pub(crate) fn replay(
+        &self,
+        model: impl Into<PersistenceModel>,
+        point: CrashPoint,
+    ) -> Persistence {
+        let mut persistence = Persistence::new(self.base.clone(), model.into());
         self.steps[..point].iter().for_each(|step| step.replay(&mut persistence));
         persistence
     }
@@ -175,7 +182,7 @@ impl Step {
             Step::Operation(operation, _) => persistence.push(operation.clone()),
             Step::Synced(request) => persistence.sync(request),
             Step::SyncFailed { inode, pages, end } => {
-                persistence.take_writes(*inode, pages.clone(), *end);
+                persistence.fail_sync(*inode, pages.clone(), *end);
             }
             Step::Printed { .. } | Step::Exited(_) => {}
         }

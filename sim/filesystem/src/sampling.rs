@@ -39,7 +39,7 @@ pub enum SectorFate {
 /// The file that an operation is counted for, and the number of bytes.
 fn counted_bytes(operation: &Operation) -> Option<(InodeNumber, u64)> {
     match &operation.change {
-        Change::Write(write) => Some((operation.inode, write.ranges().len())),
+        Change::Write(write) => Some((operation.inode, write.len())),
         Change::Resize { .. } | Change::Allocate(_) | Change::PunchHole(_) => {
             Some((operation.inode, 1))
         }
@@ -124,7 +124,7 @@ impl Persistence {
         self.complete(&loss)
     }
 
-    /// Tears the writes that `loss` keeps, as a faulty device would and regardless of the crash
+    /// Tears what `loss` keeps of the writes, as a faulty device would and regardless of the crash
     /// model. `fate` is called for each of their sectors, with the file and the written bytes.
     pub fn with_torn_sectors(
         &self,
@@ -133,13 +133,21 @@ impl Persistence {
         mut fate: impl FnMut(InodeNumber, Range<u64>) -> SectorFate,
     ) -> Loss {
         let mut torn = loss.clone();
-        for operation in self.pending().into_iter().filter(|it| !loss.0.contains_key(&it.id)) {
+        for operation in self.pending() {
             let Some(write) = operation.as_write() else { continue };
+            let Remains { kept, size } = loss
+                .0
+                .get(&operation.id)
+                .cloned()
+                .unwrap_or_else(|| Remains::of(write.ranges().iter()));
+            let sectors = units_of(write, sector_bytes).flat_map(|sector| kept.within(sector));
             let written =
                 |sector: &Range<u64>| fate(operation.inode, sector.clone()) == SectorFate::Written;
-            let mut remains = Remains::of(units_of(write, sector_bytes).filter(written));
-            if !remains.kept.covers(write.span()) {
-                remains.size = (write.kind == WriteKind::Append).then_some(write.span().end);
+            let mut remains = Remains::of(sectors.filter(written));
+            if remains.kept != kept {
+                let end = kept.iter().next_back().map(|last| last.end);
+                let extends = write.kind == WriteKind::Append || self.model.is_strict();
+                remains.size = size.or(end).filter(|_| extends);
                 torn.0.insert(operation.id, remains);
             }
         }
@@ -159,6 +167,25 @@ impl Persistence {
             share.kept += loss.0.get(&operation.id).map_or(amount, |remains| remains.kept.len());
         }
         summary
+    }
+
+    /// The loss that keeps a prefix of the directory operations, and then of the changes to each
+    /// file that still has a name, in the order of those names. `kept` gets that name, which is
+    /// empty for the directory, and the amount that is pending. It returns the amount to keep.
+    pub fn loss_keeping_prefixes(&self, mut kept: impl FnMut(&str, u64) -> u64) -> Loss {
+        let mut summary = self.summarise(&Loss::default());
+        if summary.names.pending > 0 {
+            summary.names.kept = kept("", summary.names.pending);
+        }
+        let lost_names = self.metadata.iter().filter(|it| !it.entry_updates().is_empty());
+        let lost_names = lost_names.skip(summary.names.kept as usize).map(|it| it.id);
+        let names = self.names_after(&Loss::of(lost_names));
+        for inode in names.files_with_prefix("") {
+            if let Some(share) = summary.files.get_mut(&inode) {
+                share.kept = kept(&names.name_of(inode).unwrap_or_default(), share.pending);
+            }
+        }
+        self.loss_keeping(summary)
     }
 
     /// The loss that keeps the oldest operations, up to the numbers in `summary`.

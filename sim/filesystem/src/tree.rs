@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::ops::Index;
+use std::ops::{Bound, Index};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use host::model_bug;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::inode::{Attributes, Body, Dentry, FileType, Inode, InodeNumber, ROOT, Timestamp};
@@ -20,6 +21,7 @@ const FIRST_INSTALLED_NUMBER: InodeNumber = 1 << 40;
 pub struct Tree {
     inodes: BTreeMap<InodeNumber, Arc<Inode>>,
     allocated_bytes: u64,
+    stored_bytes: u64,
 }
 
 impl Index<InodeNumber> for Tree {
@@ -34,7 +36,11 @@ impl Tree {
     /// A tree with an empty root directory.
     pub fn new(now: Timestamp) -> Tree {
         let root = Inode::new(FileType::Directory, 0o755, now);
-        Tree { inodes: BTreeMap::from([(ROOT, Arc::new(root))]), allocated_bytes: 0 }
+        Tree {
+            inodes: BTreeMap::from([(ROOT, Arc::new(root))]),
+            allocated_bytes: 0,
+            stored_bytes: 0,
+        }
     }
 
     /// Returns an inode, unless it has been deleted.
@@ -72,6 +78,56 @@ impl Tree {
         (top == ROOT).then(|| std::iter::once(OsStr::new("/")).chain(names).collect())
     }
 
+    /// The name by which faults, checks and saved plans know a file: its path without the leading
+    /// `/`, or its [flat](crate::flat) name.
+    pub fn name_of(&self, number: InodeNumber) -> Option<String> {
+        let mut ancestry: Vec<&Dentry> = self.ancestry(number).collect();
+        ancestry.reverse();
+        let names: Vec<_> = ancestry.iter().map(|dentry| dentry.name.to_string_lossy()).collect();
+        (ancestry.first()?.directory == ROOT).then(|| names.join("/"))
+    }
+
+    /// The inverse of [`Tree::name_of`]. A path may have its leading `/`.
+    pub fn find_by_name(&self, name: &str) -> Option<InodeNumber> {
+        self.child(ROOT, name.as_ref()).or_else(|| self.find(name.as_ref()))
+    }
+
+    /// The regular files whose [names](Tree::name_of) start with `prefix`, in order. The prefix may
+    /// have a leading `/`.
+    pub fn files_with_prefix(&self, prefix: &str) -> Vec<InodeNumber> {
+        let mut files = Vec::new();
+        self.collect_files(ROOT, prefix.strip_prefix('/').unwrap_or(prefix), &mut files);
+        files
+    }
+
+    fn collect_files(&self, directory: InodeNumber, prefix: &str, files: &mut Vec<InodeNumber>) {
+        if let Some((first, rest)) = prefix.split_once('/')
+            && let Some(child) = self.child(directory, first.as_ref())
+        {
+            self.collect_files(child, rest, files);
+        }
+        for (_, number) in self.entries_with_prefix(directory, prefix) {
+            match self[number].contents() {
+                Some(_) => files.push(number),
+                None => self.collect_files(number, "", files),
+            }
+        }
+    }
+
+    /// The entries of `directory` that start with `prefix`, in order.
+    pub(crate) fn entries_with_prefix(
+        &self,
+        directory: InodeNumber,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&OsStr, InodeNumber)> {
+        let from = (Bound::Included(OsStr::new(prefix)), Bound::Unbounded);
+        let entries = self[directory].directory().into_iter();
+        entries
+            .flat_map(move |directory| directory.entries.range::<OsStr, _>(from))
+            .take_while(|(name, _)| name.as_encoded_bytes().starts_with(prefix.as_bytes()))
+            .map(|(name, number)| (name.as_os_str(), *number))
+    }
+
     /// `st_nlink`. That of a directory includes its `.`, and the `..` of its subdirectories.
     pub fn link_count(&self, number: InodeNumber) -> u32 {
         let inode = &self[number];
@@ -99,9 +155,13 @@ impl Tree {
         self.allocated_bytes
     }
 
-    pub(crate) fn stored_bytes(&self) -> u64 {
-        let contents = self.inodes.values().filter_map(|inode| inode.contents());
-        contents.map(|contents| contents.stored_bytes()).sum()
+    /// The bytes of data in the files, without holes.
+    pub fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
+    }
+
+    pub(crate) fn inodes(&self) -> impl Iterator<Item = (InodeNumber, &Inode)> {
+        self.inodes.iter().map(|(number, inode)| (*number, inode.as_ref()))
     }
 
     /// A hash of the paths, types, permissions, contents, and the mtimes that programs have set.
@@ -166,6 +226,7 @@ impl Tree {
     /// Adds an inode that has no name.
     pub(crate) fn insert(&mut self, number: InodeNumber, inode: Inode) {
         self.allocated_bytes += inode.allocated_bytes();
+        self.stored_bytes += inode.stored_bytes();
         self.inodes.insert(number, Arc::new(inode));
     }
 
@@ -177,8 +238,11 @@ impl Tree {
 
     /// Deletes an inode that has no name.
     pub(crate) fn delete(&mut self, number: InodeNumber) {
-        let deleted = self.inodes.remove(&number);
-        self.allocated_bytes -= deleted.map_or(0, |inode| inode.allocated_bytes());
+        let Some(deleted) = self.inodes.remove(&number) else { return };
+        if !model_bug!("delete_keeps_blocks") {
+            self.allocated_bytes -= deleted.allocated_bytes();
+        }
+        self.stored_bytes -= deleted.stored_bytes();
     }
 
     /// Deletes the inodes that no path leads to, as a mount does after a power loss.
@@ -202,8 +266,23 @@ impl Tree {
     pub fn modify(&mut self, number: InodeNumber, change: impl FnOnce(&mut Inode)) {
         let Some(inode) = self.inodes.get_mut(&number).map(Arc::make_mut) else { return };
         self.allocated_bytes -= inode.allocated_bytes();
+        self.stored_bytes -= inode.stored_bytes();
         change(inode);
         self.allocated_bytes += inode.allocated_bytes();
+        self.stored_bytes += inode.stored_bytes();
+    }
+
+    /// Applies a write wherever it goes, also beyond the end of the file. It saves [`Tree::apply`]'s
+    /// copy of the data.
+    pub(crate) fn store(&mut self, mut operation: Operation) {
+        let Change::Write(write) = &mut operation.change else { return };
+        let data = std::mem::take(&mut write.data);
+        self.modify(operation.inode, |inode| {
+            if let Some(contents) = inode.contents_mut() {
+                data.into_iter().for_each(|(offset, part)| contents.write(offset, part));
+            }
+            stamp(inode, &operation, true);
+        });
     }
 
     fn set_entry(&mut self, dentry: &Dentry, target: Option<InodeNumber>) {
@@ -218,7 +297,7 @@ impl Tree {
                 None => directory.entries.remove(&dentry.name),
             };
         });
-        if let Some(previous) = previous {
+        if let Some(previous) = previous.filter(|_| !model_bug!("rename_keeps_old_link")) {
             self.modify(previous, |inode| _ = inode.links.remove(dentry));
         }
         if let Some(target) = target {

@@ -341,7 +341,7 @@ pub trait Backend: Send + Sync + 'static {
     }
     /// See [`crate::Host::set_thread_inspector`].
     #[doc(hidden)]
-    fn set_thread_inspector(&self, inspector: crate::program::ThreadInspector) {
+    fn set_thread_inspector(&self, inspector: crate::internal::ThreadInspector) {
         drop(inspector);
     }
     /// The virtual time of the run, if one is in progress.

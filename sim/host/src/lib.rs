@@ -46,6 +46,8 @@ pub mod doc;
 mod event;
 #[doc(hidden)]
 pub mod human;
+#[doc(hidden)]
+pub mod internal;
 mod lock;
 mod members;
 mod memory;
@@ -219,7 +221,7 @@ impl Host {
 
     /// Lets the simulator list this host's blocked threads when it reports a liveness failure.
     #[doc(hidden)]
-    pub fn set_thread_inspector(&self, inspector: program::ThreadInspector) {
+    pub fn set_thread_inspector(&self, inspector: internal::ThreadInspector) {
         self.backend.set_thread_inspector(inspector);
     }
 

@@ -1,7 +1,6 @@
 //! What the simulator and the kernel of its Linux programs tell each other, apart from I/O.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The names that a scenario defines for the commands and templates of its programs.
 #[derive(Clone, Debug, Default)]
@@ -32,45 +31,6 @@ impl ProgramThread<'_> {
         ProgramThread { tid, name, call_site }
     }
 }
-
-/// A thread of a program that is waiting in a syscall.
-#[doc(hidden)]
-#[derive(Clone, Debug)]
-pub struct BlockedThread {
-    /// The virtual time at which the syscall began.
-    pub since_ns: u64,
-    pub tid: u32,
-    /// The thread's name, as `PR_SET_NAME` sets it.
-    pub name: String,
-    /// The syscall and what it waits for, such as `read(TCP to n2:7000)`.
-    pub syscall: String,
-}
-
-/// Lists the blocked threads of a host without changing them.
-#[doc(hidden)]
-pub type ThreadInspector = Arc<dyn Fn() -> Vec<BlockedThread> + Send + Sync>;
-
-/// The error of a node whose program exited without being asked to.
-#[doc(hidden)]
-#[derive(Clone, Debug)]
-pub struct ProgramExit {
-    /// The command that exited, as the subject of a sentence.
-    pub subject: String,
-    /// The exit code, followed by the signal if there was one: `139/SIGSEGV`.
-    pub status: String,
-    pub last_line: String,
-    /// Whether the program chose to exit, so that its last line probably says why.
-    pub is_deliberate: bool,
-}
-
-impl std::fmt::Display for ProgramExit {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let colon = if self.last_line.is_empty() { "" } else { ": " };
-        write!(formatter, "{} exited with {}{colon}{}", self.subject, self.status, self.last_line)
-    }
-}
-
-impl std::error::Error for ProgramExit {}
 
 crate::events! {
     /// The progress of a cluster towards the start of the load phase.

@@ -101,17 +101,15 @@ impl SimBackend {
 fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
     let World { env, network, storage, cpus, clocks, memory, .. } = world;
     let result = match op {
-        Op::Open { path, mode } => storage.open(host, &path, mode),
+        Op::Open { path, mode } => storage.open(env, host, &path, mode),
         Op::Rename { from, to } => storage.rename(env, host, &from, &to),
-        Op::Remove { path } => storage.disk_mut(host).remove(&path).map(|()| OpOutput::Unit),
-        Op::List { prefix } => Ok(OpOutput::Names(storage.disk(host).files().list(&prefix))),
-        Op::Truncate { file, len } => {
-            storage.disk_mut(host).truncate(file, len).map(|()| OpOutput::Unit)
-        }
-        Op::Len { file } => storage.disk(host).file_len(file).map(OpOutput::Number),
+        Op::Remove { path } => storage.remove(env, host, &path),
+        Op::List { prefix } => Ok(storage.list(host, &prefix)),
+        Op::Truncate { file, len } => storage.truncate(env, host, file, len),
+        Op::Len { file } => storage.file_len(host, file).map(OpOutput::Number),
         Op::Space => {
             storage.disk(host).count_space_query(env);
-            Ok(OpOutput::Number(storage.disk(host).files().space_left()))
+            Ok(OpOutput::Number(storage.disk(host).files().free_bytes()))
         }
         Op::Listen { addr } => network.listen(env, host, &addr),
         // The remaining operations may complete asynchronously.
@@ -120,7 +118,7 @@ fn submit_to_subsystem(world: &mut World, host: usize, op: Op) -> Ticket {
             return storage.submit_append(env, host, file, data, class);
         }
         Op::WriteAt { file, extents, class } => {
-            return storage.submit_write(env, host, file, &extents, class);
+            return storage.submit_write(env, host, file, &extents, class, OpOutput::Unit);
         }
         Op::ReadAt { file, offset, len } => {
             return storage.submit_read(env, host, file, (offset, len), false);
@@ -375,7 +373,7 @@ impl Backend for SimBackend {
         self.with_world_in_any_boot(|world| world.env.scenario_names.clone()).unwrap_or_default()
     }
 
-    fn set_thread_inspector(&self, inspector: host::program::ThreadInspector) {
+    fn set_thread_inspector(&self, inspector: host::internal::ThreadInspector) {
         self.with_world(|world| world.env.thread_inspectors.insert(self.host_index, inspector));
     }
 

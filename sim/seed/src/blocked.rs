@@ -1,7 +1,7 @@
 //! Describes the threads of programs that are waiting in a syscall, for a liveness failure.
 
 use host::NoteKind;
-use host::program::BlockedThread;
+use host::internal::BlockedThread;
 
 use crate::evidence::RunNote;
 use crate::internal::format_seconds;

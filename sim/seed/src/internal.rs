@@ -1,7 +1,9 @@
-//! What Wavetank's own workloads and checks need from the engine to test that a service recovers.
-//! It may change in any version.
+//! What Wavetank's own crates need from the engine. It is not part of the supported API, and may
+//! change in any version.
 
 use std::any::Any;
+
+pub use crate::world::{AfterFailedFsync, IoEffect};
 
 /// When a new client must be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

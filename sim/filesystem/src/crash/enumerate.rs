@@ -10,7 +10,7 @@ use super::state::{CrashState, StateKey};
 use crate::contents::PAGE_BYTES;
 use crate::loss::{Loss, Remains};
 use crate::operation::{Change, WriteKind};
-use crate::ordering::CrashModel;
+use crate::ordering::{CrashModel, PersistenceModel};
 use crate::persistence::Persistence;
 use crate::recording::{CrashPoint, Recording, Step};
 use crate::sampling::units_of;
@@ -58,7 +58,7 @@ impl<'a> CrashStates<'a> {
         for (step, point) in recording.steps.iter().zip(1..) {
             step.replay(&mut persistence);
             if has_candidates(recording, point) {
-                basic += 2 + tears(step, model).len() as u64;
+                basic += 2 + tears(step, model.into()).len() as u64;
                 omissions += persistence.pending_count() as u64;
             }
         }
@@ -163,7 +163,7 @@ fn has_candidates(recording: &Recording, point: CrashPoint) -> bool {
 
 /// The ways in which the write of `step`, if it is one, is torn: near both ends and at page
 /// boundaries in between, keeping the part before or the part after, or losing the part between two.
-fn tears(step: &Step, model: CrashModel) -> Vec<Loss> {
+fn tears(step: &Step, model: PersistenceModel) -> Vec<Loss> {
     let Step::Operation(operation, _) = step else { return Vec::new() };
     let Some(write) = operation.as_write() else { return Vec::new() };
     let span = write.span();
@@ -178,14 +178,14 @@ fn tears(step: &Step, model: CrashModel) -> Vec<Loss> {
         cuts = (0..TEARS_PER_WRITE_MAX).map(spread).collect();
     }
     let is_append = write.kind == WriteKind::Append;
-    let persists_in_any_order = !is_append || !model.appends_keep_a_prefix();
+    let persists_in_any_order = !model.keeps_a_prefix(write.kind);
     let mut all = Vec::new();
     for &cut in &cuts {
         all.push(Remains::of(std::iter::once(span.start..cut)));
         if persists_in_any_order {
             all.push(Remains::of(std::iter::once(cut..span.end)));
         }
-        if is_append && !model.appends_keep_a_prefix() {
+        if is_append && persists_in_any_order {
             all.push(Remains {
                 size: Some(span.end),
                 ..Remains::of(std::iter::once(span.start..cut))
@@ -195,7 +195,7 @@ fn tears(step: &Step, model: CrashModel) -> Vec<Loss> {
     for pair in cuts.windows(2).filter(|_| persists_in_any_order) {
         all.push(Remains::of([span.start..pair[0], pair[1]..span.end]));
     }
-    if is_append && !model.appends_keep_a_prefix() {
+    if is_append && persists_in_any_order {
         all.push(Remains { size: Some(span.end), ..Remains::default() });
     }
     all.into_iter().map(|remains| Loss([(operation.id, remains)].into())).collect()

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::loss::Remains;
 use crate::operation::OperationId;
-use crate::ordering::CrashModel;
+use crate::ordering::{CrashModel, PersistenceModel};
 use crate::recording::{Label, relative_path};
 
 /// An operation of the program.
@@ -239,7 +239,11 @@ impl Cause {
 impl Explanation {
     /// One sentence with the models, the cause and the fix.
     pub fn sentence(&self) -> String {
-        let models = self.models.iter().map(|model| format!("`{}`", model.word())).collect();
+        let mut models: Vec<_> = self.models.iter().map(|it| format!("`{}`", it.word())).collect();
+        if models.is_empty() {
+            // An explanation lists only Linux models, and some model has produced the state.
+            models.push(format!("`{}`", PersistenceModel::Strict.word()));
+        }
         format!(
             "under {}, {}; {}",
             join_with_and(models),

@@ -1,4 +1,4 @@
-//! Lets the caller of a simulated run observe the file systems of its programs, and decide the
+//! Lets the caller of a simulated run observe the file systems of its hosts, and decide the
 //! outcome of their power losses. Attach it with `run_with_attachment`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crate::device::SharedFileSystem;
 use crate::loss::Loss;
 use crate::operation::OperationId;
-use crate::ordering::CrashModel;
+use crate::ordering::PersistenceModel;
 use crate::recording::Recording;
 use crate::tree::Tree;
 
@@ -19,7 +19,7 @@ pub struct RecordedPowerLoss {
     /// The virtual time, in nanoseconds.
     pub at_ns: u64,
     /// The host's crash model.
-    pub model: CrashModel,
+    pub model: PersistenceModel,
     /// The history of the file system.
     pub recording: Recording,
     /// What was lost.

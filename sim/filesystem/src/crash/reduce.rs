@@ -8,7 +8,7 @@ use super::explanation::{Call, Cause, Explanation, Milestone, describe_part};
 use super::state::CrashState;
 use crate::loss::{Loss, Remains};
 use crate::operation::{Change, Operation, OperationId};
-use crate::ordering::CrashModel;
+use crate::ordering::{CrashModel, PersistenceModel};
 use crate::recording::{CrashPoint, Label, Recording, Step};
 
 /// The most characters of a printed line that an explanation quotes.
@@ -17,7 +17,7 @@ const QUOTED_CHARS_MAX: usize = 80;
 /// Explains the failing crash states of one recording.
 pub struct Reducer<'a> {
     recording: &'a Recording,
-    model: CrashModel,
+    model: PersistenceModel,
     /// Paths are shown relative to this directory.
     base: &'a Path,
     operations: BTreeMap<OperationId, (CrashPoint, &'a Operation, &'a Label)>,
@@ -25,7 +25,7 @@ pub struct Reducer<'a> {
 
 impl<'a> Reducer<'a> {
     /// Paths below `base` are shown relative to it.
-    pub fn new(recording: &'a Recording, model: CrashModel, base: &'a Path) -> Reducer<'a> {
+    pub fn new(recording: &'a Recording, model: PersistenceModel, base: &'a Path) -> Reducer<'a> {
         let operations = recording.operations().map(|entry| (entry.1.id, entry)).collect();
         Reducer { recording, model, base, operations }
     }
@@ -180,15 +180,15 @@ impl<'a> Reducer<'a> {
         self.recording.state_with(persistence.state_after(&persistence.complete(loss)), point)
     }
 
-    /// The models under which a power loss at `point` can leave the same files as `loss` does.
+    /// The Linux models under which a power loss at `point` can leave the same files as `loss` does.
     fn models_producing(&self, point: CrashPoint, loss: &Loss) -> Vec<CrashModel> {
         let loss = self.recording.replay(self.model, point).complete(loss);
-        let files_under = |model| {
+        let files_under = |model: PersistenceModel| {
             let persistence = self.recording.replay(model, point);
             persistence.state_after(&persistence.complete(&loss)).fingerprint()
         };
         let files = files_under(self.model);
-        CrashModel::ALL.into_iter().filter(|model| files_under(*model) == files).collect()
+        CrashModel::ALL.into_iter().filter(|model| files_under((*model).into()) == files).collect()
     }
 
     fn call(&self, id: OperationId) -> Call {

@@ -7,13 +7,15 @@ use std::ops::Range;
 use host::Chunks;
 
 use super::FileSystem;
-use crate::contents::PAGE_BYTES;
+use crate::contents::{Contents, PAGE_BYTES};
 use crate::extents::ExtentList;
 use crate::inode::{InodeNumber, Timestamp};
 use crate::latent::{
-    DamageCause, DamageOnset, DeviceContents, LatentDamage, LatentDamageRange, clip_extents,
+    DamageCause, DamageKind, DamageOnset, DeviceContents, LatentDamage, LatentDamageRange,
+    clip_extents, flip_bits,
 };
-use crate::operation::WriteKind;
+use crate::operation::{Operation, OperationId, Write, WriteKind};
+use crate::ordering::Group;
 use crate::persistence::{SyncRequest, SyncScope};
 use crate::ranges::{RangeSet, round_out};
 use crate::recording::Step;
@@ -29,8 +31,11 @@ pub(super) struct FileDamage {
     unreadable: Vec<(RangeSet, usize)>,
     /// The ranges in which reads return something other than what was written.
     corrupt: RangeSet,
-    /// The pages that count as clean although a failed fsync did not write them.
-    unwritten: RangeSet,
+    /// The corrupt ranges that were replaced, each with the operation that did it. Until that is
+    /// durable, a power loss may bring the corruption back.
+    repairs: Vec<(OperationId, RangeSet)>,
+    /// The bytes that count as clean although a failed fsync did not write them.
+    pub(super) unwritten: RangeSet,
     /// The ranges that faults have changed in the cache, until [`FileSystem::take_replaced`].
     replaced: RangeSet,
     error_count: u64,
@@ -39,31 +44,51 @@ pub(super) struct FileDamage {
 }
 
 impl FileDamage {
-    pub(super) fn after_power_loss(&self) -> FileDamage {
-        let FileDamage { latent, unreadable, corrupt, .. } = self.clone();
+    /// `first_pending` is the file's oldest change that was not durable.
+    pub(super) fn after_power_loss(&self, first_pending: Option<OperationId>) -> FileDamage {
+        let mut damage = self.clone();
+        damage.undo_repairs_from(first_pending);
+        let FileDamage { latent, unreadable, corrupt, .. } = damage;
         FileDamage { latent, unreadable, corrupt, ..FileDamage::default() }
+    }
+
+    fn undo_repairs_from(&mut self, first: Option<OperationId>) {
+        for (id, ranges) in self.repairs.drain(..) {
+            self.corrupt.extend(ranges.iter().filter(|_| first.is_some_and(|first| first <= id)));
+        }
+    }
+
+    /// Whether a sync of the file has ever failed.
+    pub(super) fn has_had_errors(&self) -> bool {
+        self.error_count > 0
     }
 }
 
 /// Failed fsyncs.
 impl FileSystem {
     /// Completes a sync of a file with an error. Its pages count as clean, but are not on the
-    /// disk. With `reverts`, the cache also loses them.
-    pub fn fail_sync(&mut self, request: &SyncRequest, reverts: bool) {
-        let SyncScope::Data { inode, range, .. } = &request.scope else { return };
+    /// disk. With `reverts`, the cache also loses them. Returns the bytes that were not written.
+    pub fn fail_sync(&mut self, request: &SyncRequest, reverts: bool) -> RangeSet {
+        let SyncScope::Data { inode, range, .. } = &request.scope else {
+            return RangeSet::default();
+        };
         let pages = round_out(range, PAGE_BYTES);
         self.record(|_| Step::SyncFailed { inode: *inode, pages: pages.clone(), end: request.end });
         self.add_write_error(*inode);
-        let Some(persistence) = &mut self.persistence else { return };
-        let failed = persistence.take_writes(*inode, pages, request.end);
-        let failed = failed.iter().filter_map(|operation| operation.as_write());
-        let mut failed: RangeSet = failed.map(|write| write.span()).collect();
-        if !reverts {
-            let unwritten = &mut self.damage.entry(*inode).or_default().unwritten;
-            return unwritten.extend(failed.iter().map(|range| round_out(&range, PAGE_BYTES)));
-        }
+        let Some(persistence) = &mut self.persistence else { return RangeSet::default() };
+        let damage = self.damage.entry(*inode).or_default();
+        damage.undo_repairs_from(persistence.first_pending_change(*inode));
+        let mut failed = persistence.fail_sync(*inode, pages, request.end);
+        // Later changes have replaced some of those bytes.
         persistence.dirty_ranges(*inode).iter().for_each(|rewritten| failed.remove(rewritten));
-        self.damage.entry(*inode).or_default().replaced.extend(failed.iter());
+        let layout = persistence.metadata.members(&Group::Layout(*inode), request.end..u64::MAX);
+        layout.filter_map(|it| it.discarded_range()).for_each(|range| failed.remove(range));
+        failed.remove(self.cached.get(*inode).map_or(0, |file| file.size())..u64::MAX);
+        if !reverts {
+            damage.unwritten.extend(failed.iter());
+            return failed;
+        }
+        damage.replaced.extend(failed.iter());
         for range in failed.iter() {
             let old = self.durable_extents(*inode, range.clone());
             self.cached.modify(*inode, |file| {
@@ -72,6 +97,7 @@ impl FileSystem {
                     .for_each(|it| it.replace(range.clone(), old.clone()));
             });
         }
+        failed
     }
 
     /// Records an error that every open description of the file reports once.
@@ -128,11 +154,55 @@ impl FileSystem {
         self.damage.entry(inode).or_default().latent.insert(latent);
     }
 
+    /// Keeps the last write to `range` from reaching the disk. Earlier writes still do.
+    pub fn lose_write(&mut self, inode: InodeNumber, range: Range<u64>, cause: DamageCause) {
+        let Some(persistence) = &self.persistence else { return };
+        let mut earlier: Vec<&Operation> = persistence.writes.to(inode, OperationId::MAX).collect();
+        let mut uncovered = RangeSet::from_iter([range.clone()]);
+        while let Some(write) =
+            earlier.pop_if(|_| !uncovered.is_empty()).and_then(Operation::as_write)
+        {
+            uncovered.remove(write.span());
+        }
+        earlier.extend(persistence.metadata.members(&Group::Discards(inode), 0..OperationId::MAX));
+        earlier.sort_by_key(|operation| operation.id);
+        let mut old = Contents::default();
+        self.durable_extents(inode, range.clone())
+            .into_iter()
+            .for_each(|(at, data)| old.write(at, data));
+        for operation in earlier {
+            operation.discarded_range().iter().for_each(|discarded| old.punch_hole(discarded));
+            let data =
+                operation.as_write().map(|it| clip_extents(&it.data, range.start, range.end));
+            data.into_iter().flatten().for_each(|(at, data)| old.write(at, data));
+        }
+        let old = DeviceContents::Bytes(old.extents(range.clone()).collect());
+        self.add_damage(inode, range, old, cause);
+    }
+
+    /// Flips the bits of `range` that `flip_seed` selects, or without it makes the range unreadable.
+    pub fn corrupt(
+        &mut self,
+        inode: InodeNumber,
+        range: Range<u64>,
+        flip_seed: Option<u64>,
+        cause: DamageCause,
+    ) {
+        let contents = flip_seed.map_or(DeviceContents::Unreadable, |seed| {
+            let flipped = flip_bits(&self.contents(inode).read(range.clone()).to_bytes(), seed);
+            DeviceContents::Bytes(vec![(range.start, flipped)])
+        });
+        self.add_damage(inode, range, contents, cause);
+    }
+
     /// Drops the cached pages whose damage becomes visible by `onset`. Returns a cause for each
     /// range.
     pub fn reveal_damage(&mut self, onset: DamageOnset) -> Vec<DamageCause> {
         let mut revealed = Vec::new();
-        for (inode, damage) in &mut self.damage {
+        // A deleted file keeps its damage, because a power loss may bring it back.
+        let existing =
+            self.damage.iter_mut().filter(|(inode, _)| self.cached.get(**inode).is_some());
+        for (inode, damage) in existing {
             revealed.extend(damage.latent.take_visible(onset).into_iter().map(|it| (*inode, it)));
         }
         let mut causes = Vec::new();
@@ -143,7 +213,7 @@ impl FileSystem {
                 continue;
             }
             let damage = self.damage.entry(inode).or_default();
-            damage.corrupt.insert(range.clone());
+            damage.corrupt.extend((cause.counts != DamageKind::Told).then(|| range.clone()));
             match contents {
                 DeviceContents::Unreadable => {
                     damage.unreadable.push((RangeSet::from_iter([range]), cause.line));
@@ -169,13 +239,14 @@ impl FileSystem {
         }
         let contents = self.cached.get(inode).and_then(|file| file.contents());
         let Some((persistence, contents)) = self.persistence.as_mut().zip(contents) else { return };
-        persistence.rewrite_pending(inode, |pending| {
+        for Write { data: pending, .. } in persistence.writes.to_mut(inode, OperationId::MAX) {
             let inside = clip_extents(pending, range.start, range.end).into_iter();
             let inside =
                 inside.map(|(at, old)| (at, contents.read(at..at + old.len() as u64).to_bytes()));
             let before = clip_extents(pending, 0, range.start).into_iter();
-            before.chain(inside).chain(clip_extents(pending, range.end, u64::MAX)).collect()
-        });
+            *pending =
+                before.chain(inside).chain(clip_extents(pending, range.end, u64::MAX)).collect();
+        }
     }
 
     /// The ranges of a file that faults have changed in the cache since the last call.
@@ -189,30 +260,41 @@ impl FileSystem {
         unreadable.find(|(bad, _)| bad.overlaps(range.clone())).map(|(_, plan_entry)| *plan_entry)
     }
 
-    /// Whether a fault has corrupted a part of `range`. An overwrite does not change the answer,
-    /// because a power loss may undo it.
+    /// Whether a fault has corrupted a part of `range`. Only under the strict model does an
+    /// overwrite change the answer, because a program may write back what it has read unchecked.
     pub fn was_corrupted(&self, inode: InodeNumber, range: Range<u64>) -> bool {
         self.damage.get(&inode).is_some_and(|damage| damage.corrupt.overlaps(range))
     }
 
-    /// Forgets the damage in a range that is being replaced.
+    /// Forgets the damage in a range that the next operation replaces.
     pub(super) fn forget_damage(&mut self, inode: InodeNumber, range: Range<u64>) {
+        let is_strict = self.model().is_strict();
         let Some(damage) = self.damage.get_mut(&inode) else { return };
         damage.latent.clear_range(range.start, range.end);
         damage.unreadable.iter_mut().for_each(|(bad, _)| bad.remove(range.clone()));
+        damage.unwritten.remove(range.clone());
+        if is_strict && damage.corrupt.overlaps(range.clone()) {
+            damage
+                .repairs
+                .push((self.next_operation, damage.corrupt.within(range.clone()).collect()));
+            damage.corrupt.remove(range);
+        }
     }
 
-    /// Prepares for a write to `range`. It dirties whole pages, so it also brings back the data of
-    /// a failed fsync that shares a page with it.
+    /// Prepares for a write to `range`. On Linux it dirties whole pages, so it also brings back the
+    /// data of a failed fsync that shares a page with it.
     pub(super) fn repair(&mut self, inode: InodeNumber, range: &Range<u64>, now: Timestamp) {
-        self.forget_damage(inode, range.clone());
+        let is_strict = self.model().is_strict();
         let Some(damage) = self.damage.get_mut(&inode) else { return };
-        let pages = round_out(range, PAGE_BYTES);
-        let dirtied: Vec<Range<u64>> = damage.unwritten.within(pages.clone()).collect();
-        damage.unwritten.remove(pages);
-        for pages in dirtied {
-            let data = self.contents(inode).read(pages.clone()).to_bytes();
-            self.perform_write(inode, WriteKind::Fill, pages.start, data, now);
+        if !is_strict {
+            let pages = round_out(range, PAGE_BYTES);
+            let dirtied: Vec<Range<u64>> = damage.unwritten.within(pages.clone()).collect();
+            damage.unwritten.remove(pages);
+            for part in dirtied {
+                let data = vec![(part.start, self.contents(inode).read(part).to_bytes())];
+                self.perform_write(inode, Write { kind: WriteKind::Fill, data }, now);
+            }
         }
+        self.forget_damage(inode, range.clone());
     }
 }

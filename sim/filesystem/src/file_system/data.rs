@@ -7,7 +7,9 @@ use rustix::io::Errno;
 
 use super::{FileSystem, Result};
 use crate::contents::{Contents, PAGE_BYTES};
+use crate::extents::ExtentList;
 use crate::inode::{InodeNumber, Timestamp};
+use crate::latent::clip_extents;
 use crate::operation::{Change, Write, WriteKind};
 use crate::ranges::round_out;
 
@@ -60,28 +62,36 @@ impl FileSystem {
     }
 
     /// Writes `data` whether or not there is space, as a store to a mapping does.
-    pub fn store(&mut self, inode: InodeNumber, offset: u64, mut data: Bytes, now: Timestamp) {
-        let range = offset..offset + data.len() as u64;
-        self.repair(inode, &range, now);
-        let contents = self.contents(inode);
-        let end_inside = contents.size().clamp(range.start, range.end);
-        let is_overwrite = contents.written().covers(offset..end_inside);
-        let appended = data.split_off((end_inside - offset) as usize);
-        let kind = if is_overwrite { WriteKind::Overwrite } else { WriteKind::Fill };
-        self.perform_write(inode, kind, offset, data, now);
-        self.perform_write(inode, WriteKind::Append, end_inside, appended, now);
+    pub fn store(&mut self, inode: InodeNumber, offset: u64, data: Bytes, now: Timestamp) {
+        self.store_extents(inode, vec![(offset, data)], now);
     }
 
-    pub(super) fn perform_write(
-        &mut self,
-        inode: InodeNumber,
-        kind: WriteKind,
-        offset: u64,
-        data: Bytes,
-        now: Timestamp,
-    ) {
-        if !data.is_empty() {
-            self.perform(inode, Change::Write(Write { kind, data: vec![(offset, data)] }), now);
+    /// Like [`FileSystem::store`], for adjacent slices.
+    pub(super) fn store_extents(&mut self, inode: InodeNumber, data: ExtentList, now: Timestamp) {
+        let mut last = Write { kind: WriteKind::Append, data };
+        let range = last.span();
+        if range.is_empty() {
+            return;
+        }
+        self.repair(inode, &range, now);
+        let contents = self.contents(inode);
+        if range.start < contents.size() && self.model().is_strict() {
+            // It tears like one write, even where it crosses the end of the file.
+            last.kind = WriteKind::Fill;
+        } else if range.start < contents.size() {
+            let end_inside = contents.size().min(range.end);
+            let is_overwrite = contents.written().covers(range.start..end_inside);
+            let kind = if is_overwrite { WriteKind::Overwrite } else { WriteKind::Fill };
+            let data = clip_extents(&last.data, range.start, end_inside);
+            self.perform_write(inode, Write { kind, data }, now);
+            last.data = clip_extents(&last.data, end_inside, range.end);
+        }
+        self.perform_write(inode, last, now);
+    }
+
+    pub(super) fn perform_write(&mut self, inode: InodeNumber, write: Write, now: Timestamp) {
+        if !write.span().is_empty() {
+            self.perform(inode, Change::Write(write), now);
         }
     }
 
@@ -90,8 +100,11 @@ impl FileSystem {
         if size > FILE_BYTES_MAX {
             return Err(Errno::FBIG);
         }
-        if size == 0 {
+        if size == 0 && !self.model().is_strict() {
             self.truncated.insert(inode);
+        }
+        if let Some(sizes) = self.synced_sizes.get_mut(&inode) {
+            *sizes = sizes.limited_to(size);
         }
         self.forget_damage(inode, size..u64::MAX);
         self.perform(inode, Change::Resize { from: self.contents(inode).size(), to: size }, now);

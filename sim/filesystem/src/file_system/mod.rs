@@ -3,6 +3,9 @@
 
 mod damage;
 mod data;
+mod durability;
+pub mod flat;
+mod invariants;
 mod names;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,11 +19,12 @@ pub use names::RenameMode;
 use crate::inode::{Attributes, Dentry, Inode, InodeNumber, ROOT, Timestamp};
 use crate::loss::Loss;
 use crate::operation::{Change, Operation, OperationId};
-use crate::ordering::CrashModel;
+use crate::ordering::PersistenceModel;
 use crate::persistence::{Persistence, SyncRequest, SyncScope};
 use crate::recording::{Label, Recording, Step};
 use crate::tree::Tree;
 use damage::FileDamage;
+use durability::{FakedSync, SyncedSizes};
 
 type Result<T = ()> = std::result::Result<T, Errno>;
 
@@ -43,13 +47,19 @@ pub struct FileSystem {
     /// The files that have never had a name, and may get one.
     linkable: BTreeSet<InodeNumber>,
     damage: BTreeMap<InodeNumber, FileDamage>,
+    faked_syncs: Vec<FakedSync>,
+    synced_sizes: BTreeMap<InodeNumber, SyncedSizes>,
     recording: Option<Recording>,
 }
 
 impl FileSystem {
     /// Mounts a disk on which all of `tree` is durable.
-    pub fn on_disk(tree: Tree, model: CrashModel, capacity_bytes: u64) -> FileSystem {
-        let persistence = Some(Persistence::new(tree.clone(), model));
+    pub fn on_disk(
+        tree: Tree,
+        model: impl Into<PersistenceModel>,
+        capacity_bytes: u64,
+    ) -> FileSystem {
+        let persistence = Some(Persistence::new(tree.clone(), model.into()));
         FileSystem { persistence, ..FileSystem::in_memory(tree, capacity_bytes) }
     }
 
@@ -65,6 +75,8 @@ impl FileSystem {
             truncated: BTreeSet::new(),
             linkable: BTreeSet::new(),
             damage: BTreeMap::new(),
+            faked_syncs: Vec::new(),
+            synced_sizes: BTreeMap::new(),
             recording: None,
         }
     }
@@ -84,6 +96,16 @@ impl FileSystem {
         self.persistence.as_ref()
     }
 
+    /// The rules of the disk. A tmpfs counts as `posix`.
+    pub fn model(&self) -> PersistenceModel {
+        self.persistence.as_ref().map_or(PersistenceModel::Posix, |it| it.model)
+    }
+
+    /// Makes new files get numbers that `other` has not used either.
+    pub fn skip_inode_numbers_of(&mut self, other: &FileSystem) {
+        self.next_inode = self.next_inode.max(other.next_inode);
+    }
+
     /// The id that the next operation will get.
     pub fn next_operation(&self) -> OperationId {
         self.next_operation
@@ -99,14 +121,23 @@ impl FileSystem {
         self.capacity_bytes = bytes;
     }
 
+    /// The space that the data takes: whole pages, except under the strict model.
+    pub fn used_bytes(&self) -> u64 {
+        if self.model().is_strict() {
+            self.cached.stored_bytes()
+        } else {
+            self.cached.allocated_bytes()
+        }
+    }
+
     /// The space that is left for data.
     pub fn free_bytes(&self) -> u64 {
-        self.capacity_bytes.saturating_sub(self.cached.allocated_bytes())
+        self.capacity_bytes.saturating_sub(self.used_bytes())
     }
 
     /// An estimate of the memory that the data takes. Most pending data is also in the cache.
     pub fn memory_bytes(&self) -> u64 {
-        let pending = self.persistence.as_ref().map_or(0, Persistence::pending_bytes);
+        let pending = self.persistence.as_ref().map_or(0, |it| it.writes.bytes());
         self.cached.stored_bytes().max(self.durable().stored_bytes() + pending)
     }
 
@@ -125,6 +156,13 @@ impl FileSystem {
         }
     }
 
+    /// Releases every inode, as the end of the only process does.
+    pub fn release_all(&mut self) {
+        for inode in std::mem::take(&mut self.reference_counts).into_keys() {
+            self.delete_if_unused(inode);
+        }
+    }
+
     fn delete_if_unused(&mut self, inode: InodeNumber) {
         let has_name = inode == ROOT || !self.cached[inode].links().is_empty();
         if has_name || self.reference_counts.contains_key(&inode) {
@@ -133,6 +171,7 @@ impl FileSystem {
         self.cached.delete(inode);
         self.truncated.remove(&inode);
         self.linkable.remove(&inode);
+        self.synced_sizes.remove(&inode);
         if let Some(persistence) = &mut self.persistence {
             persistence.on_deleted(inode);
         }
@@ -192,7 +231,10 @@ impl FileSystem {
 
     /// Begins a sync.
     pub fn begin_sync(&self, scope: SyncScope) -> SyncRequest {
-        let ancestry = scope.inode().into_iter().flat_map(|inode| self.cached.ancestry(inode));
+        // A recording can be replayed under any model.
+        let needs_path = self.model() == PersistenceModel::Btrfs || self.recording.is_some();
+        let inode = scope.inode().filter(|_| needs_path);
+        let ancestry = inode.into_iter().flat_map(|inode| self.cached.ancestry(inode));
         let ancestors = ancestry.map(|dentry| dentry.directory).collect();
         SyncRequest { scope, end: self.next_operation, ancestors, omits_names: false }
     }
@@ -211,13 +253,26 @@ impl FileSystem {
         let persistence = self.persistence.as_ref().expect("a tmpfs does not survive");
         let tree = persistence.state_after(loss);
         let surviving = self.damage.iter().filter(|(inode, _)| tree.get(**inode).is_some());
-        let damage = surviving.map(|(inode, damage)| (*inode, damage.after_power_loss())).collect();
-        FileSystem {
+        let damage = surviving.map(|(inode, damage)| {
+            (*inode, damage.after_power_loss(persistence.first_pending_change(*inode)))
+        });
+        let synced_sizes = self.synced_sizes.iter().filter_map(|(inode, sizes)| {
+            Some((*inode, sizes.limited_to(tree.get(*inode)?.size())))
+        });
+        let after = FileSystem {
             next_inode: self.next_inode,
             next_operation: self.next_operation,
-            damage,
+            damage: damage.collect(),
+            synced_sizes: synced_sizes.collect(),
             ..FileSystem::on_disk(tree, persistence.model, self.capacity_bytes)
-        }
+        };
+        self.check_power_loss(&after.cached);
+        after
+    }
+
+    /// The file system as a power loss that drops everything pending would leave it.
+    pub fn durable_copy(&self) -> FileSystem {
+        self.after_power_loss(&self.persistence().map(Persistence::total_loss).unwrap_or_default())
     }
 
     /// Records everything from now on. Nothing may be pending.

@@ -11,9 +11,11 @@ fn explain(model: CrashModel, script: &str, accepts: fn(&CrashState) -> bool) ->
     let states = CrashStates::new(recording, model, u64::MAX, &mut rng(0));
     let failing: Vec<_> =
         states.filter(|(_, state)| !accepts(state)).map(|(candidate, _)| candidate).collect();
-    let explained =
-        Reducer::new(recording, model, "/".as_ref())
-            .explain_candidates(&failing, 8, |state| !accepts(state));
+    let explained = Reducer::new(recording, model.into(), "/".as_ref()).explain_candidates(
+        &failing,
+        8,
+        |state| !accepts(state),
+    );
     assert!(explained.iter().all(|(_, state)| !accepts(state)));
     explained.iter().map(|(explanation, _)| explanation.sentence()).collect()
 }

@@ -1,6 +1,7 @@
 //! The tests describe file operations as scripts, such as `create a; write a 0 100; fsync a`.
 
 mod explanations;
+mod invariants;
 mod litmus;
 mod properties;
 
@@ -10,8 +11,8 @@ use host::Rng;
 use rustix::io::Errno;
 
 use crate::{
-    CrashModel, Dentry, FileSystem, FileType, Inode, InodeNumber, RenameMode, SyncScope, Timestamp,
-    Tree,
+    Dentry, FileSystem, FileType, Inode, InodeNumber, PersistenceModel, RenameMode, SyncScope,
+    Timestamp, Tree,
 };
 
 /// The byte that fills the files of a `before` script.
@@ -34,7 +35,7 @@ fn read_inode(tree: &Tree, inode: InodeNumber) -> Option<Vec<u8>> {
 }
 
 /// Runs `before` and makes it durable, then records `script`.
-fn run_script(model: CrashModel, before: &str, script: &str) -> FileSystem {
+fn run_script(model: impl Into<PersistenceModel>, before: &str, script: &str) -> FileSystem {
     let mut files = FileSystem::on_disk(Tree::new(Timestamp::default()), model, 1 << 20);
     let mut run = |script: &str, byte, starts_recording| {
         for command in script.split(';').map(str::trim).filter(|command| !command.is_empty()) {
@@ -75,7 +76,7 @@ fn run_command(files: &mut FileSystem, command: &str, byte: u8) -> Result<(), Er
         "msync" => sync(SyncScope::Data { inode: file()?, range: range(), with_attributes: false }),
         "commit" => sync(SyncScope::Metadata),
         "sync" => sync(SyncScope::Everything),
-        "failed_fsync" => files.fail_sync(&files.begin_sync(SyncScope::fsync(file()?)), false),
+        "failed_fsync" => _ = files.fail_sync(&files.begin_sync(SyncScope::fsync(file()?)), false),
         "create" => {
             _ = files.create(&dentry(1)?, Inode::new(FileType::Regular, 0o644, now), now)?
         }

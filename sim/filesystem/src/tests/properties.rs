@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use host::internal::invariants::SelfCheck;
 use proptest::prelude::*;
 
 use super::{read_inode, rng, run_command, run_script};
@@ -150,6 +151,17 @@ proptest! {
                 prop_assert_eq!(count, if state[inode].is_directory() { 1 } else { state.link_count(inode) });
             }
         }
+    }
+
+    #[test]
+    fn every_power_loss_keeps_the_invariants(model in models(), mut commands in commands(), fails_at in 0..80usize, seed: u8) {
+        if fails_at < commands.len() {
+            commands.insert(fails_at, "failed_fsync d/a".into());
+        }
+        let mut rng = rng(seed);
+        SelfCheck::THOROUGH.apply(|| run(model, &commands, |files, _| {
+            files.after_power_loss(&files.persistence().unwrap().sample_loss(&mut rng));
+        }));
     }
 
     #[test]

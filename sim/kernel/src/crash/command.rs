@@ -315,7 +315,7 @@ impl CommandTest {
         failing: &[Candidate],
         checker: &Checker<'_>,
     ) -> Result<Vec<Finding>, Error> {
-        let reducer = Reducer::new(recording, self.model, WORKING_DIRECTORY.as_ref());
+        let reducer = Reducer::new(recording, self.model.into(), WORKING_DIRECTORY.as_ref());
         let fails = |state: &CrashState| checker.run(state).is_ok_and(|check| !check.succeeded());
         let explained = reducer.explain_candidates(failing, FINDINGS_MAX, fails).into_iter();
         explained

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use filesystem::device::Device;
-use host::program::ProgramExit;
+use host::internal::ProgramExit;
 use host::{Host, Members, NoteKind};
 
 pub use output::RoleEvent;

@@ -20,7 +20,7 @@ impl SimBackend {
     /// Calls `act` if the host has not lost power or its disk. The process may have ended.
     fn with_disk(&self, files: &SharedFileSystem, act: impl FnOnce(&mut World)) {
         self.with_world_in_any_boot(|world| {
-            let current = world.storage.linux_file_system(self.host_index);
+            let current = world.storage.disk(self.host_index).linux_file_system();
             current.filter(|current| current.is(files)).map(|_| act(world))
         });
     }
@@ -28,16 +28,16 @@ impl SimBackend {
 
 impl Device for SimBackend {
     fn mount(&self) -> Option<SharedFileSystem> {
-        self.with_world(|world| world.storage.linux_file_system(self.host_index))?
+        self.with_world(|world| world.storage.disk(self.host_index).linux_file_system())?
     }
 
     fn format(&self, tree: Tree, model: CrashModel) -> SharedFileSystem {
-        self.with_world(|w| w.storage.format(&w.env, self.host_index, tree, model))
-            .expect("only a running host formats its disk")
+        self.with_world(|w| w.storage.disk_mut(self.host_index).format(&w.env, tree, model));
+        self.mount().expect("only a running host formats its disk")
     }
 
     fn admit_write(&self, inode: InodeNumber) -> io::Result<()> {
-        self.with_world(|w| w.storage.admit_inode_write(&mut w.env, self.host_index, inode))
+        self.with_world(|w| w.storage.disk_mut(self.host_index).admit_write(&mut w.env, inode))
             .unwrap_or(Ok(()))
     }
 

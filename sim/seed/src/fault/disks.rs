@@ -1,12 +1,13 @@
 //! Fault actions on disks and their underlying devices. Each action is recorded under its plan
 //! entry, and ending a fault undoes only that entry's actions. The models are `model::disk`,
-//! `model::files` and `model::share`.
+//! `model::share` and the crate `filesystem`.
 
 use host::unit::Size;
 
 use super::control::FaultControl;
 use crate::model::latent::{DamageCause, DamageKind};
 use crate::model::tolerance::Budget;
+use crate::world::IoEffect;
 
 pub use crate::model::latent::DamageOnset;
 pub use crate::world::IoFaultKind;
@@ -56,6 +57,12 @@ impl FaultControl<'_> {
     /// fault that silently loses durable data needs room in the `[tolerates]` budget. Returns false
     /// if that budget spares the host.
     pub fn inject_io_fault(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool {
+        self.inject_io_effect(host, prefix, io_fault.into())
+    }
+
+    /// Like [`Self::inject_io_fault`], for the kinds that only Wavetank's own faults can use.
+    #[doc(hidden)]
+    pub fn inject_io_effect(&mut self, host: usize, prefix: &str, io_fault: IoEffect) -> bool {
         if io_fault.loses_data_silently() && !self.try_admit_to_budget(host, Budget::Forgets) {
             return false;
         }
@@ -114,7 +121,7 @@ impl FaultControl<'_> {
             return false;
         }
         self.world.env.hosts[host].keep_down(self.plan_entry_index);
-        let has_files = self.world.storage.disk(host).used_bytes() > 0;
+        let has_files = self.world.storage.disk(host).files().used_bytes() > 0;
         let had_effect = self.world.env.hosts[host].has_process() || has_files;
         self.world.replace_disk(host, None);
         self.world.storage.disk_mut(host).mark_wipe_active(self.plan_entry_index);

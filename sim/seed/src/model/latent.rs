@@ -1,9 +1,6 @@
-//! Latent damage, which the built-in nodes' disks share with those of programs.
+//! Latent damage: what a fault has done to a disk, but the page cache still hides.
 
 pub use filesystem::latent::{DamageCause, DamageKind, DamageOnset};
-pub(crate) use filesystem::latent::{
-    DeviceContents, LatentDamage, LatentDamageRange, clip_extents,
-};
 
 #[cfg(not(without_compat))]
 #[doc(hidden)]

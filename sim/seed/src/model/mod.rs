@@ -1,5 +1,5 @@
 //! The hardware models, one resource per file: scheduling of cores and devices, message arrival
-//! times, the cost of writes, disk contents after a power loss, clock readings, and process memory.
+//! times, the cost of writes, the record of a power loss, clock readings, and process memory.
 //!
 //! Every model is a pure value that receives the time and its random samples as arguments. None
 //! blocks, calls a random generator or depends on the executor. Each can therefore be covered by
@@ -7,13 +7,12 @@
 //!
 //! All arithmetic uses integers (nanoseconds, bytes, parts per million), because floating point
 //! differs between machines. Timing and contents are modelled separately: `disk` computes how long
-//! an fsync takes, and `files` tracks what it made durable.
+//! an fsync takes, and the crate `filesystem` tracks what it made durable.
 
 pub(crate) mod bursts;
 pub mod clock;
 pub mod disk;
 pub mod files;
-mod inode;
 pub mod latent;
 pub mod link;
 pub mod memory;
@@ -24,17 +23,11 @@ pub mod tolerance;
 #[cfg(test)]
 mod tests_clock;
 #[cfg(test)]
-mod tests_damage;
-#[cfg(test)]
 mod tests_disk;
-#[cfg(test)]
-mod tests_files;
 #[cfg(test)]
 mod tests_link;
 #[cfg(test)]
 mod tests_memory;
-#[cfg(test)]
-mod tests_power;
 #[cfg(test)]
 mod tests_share;
 

@@ -114,7 +114,7 @@ fn capture_affected_state(world: &mut World) -> FaultAffectedState {
         ),
         reads_slowly: network.reads_slowly(0),
         disk_speed: storage.first_device_mut(0).speed_ppm(),
-        free_space: storage.disk(0).files().space_left(),
+        free_space: storage.disk(0).files().free_bytes(),
         clock_drift_ppm: clock.drift_ppm(),
         wall_minus_mono: clock.wall(now).0 - clock.mono(now).0,
         peer_clock_runs: other.mono(now + 1_000_000) > other.mono(now),

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use filesystem::PersistenceModel;
 use host::backend::Attachment;
+use host::internal::ThreadInspector;
 use host::program::ScenarioNames;
-use host::program::ThreadInspector;
 use host::{DigestInputBuffer, NoteKind};
 
 use super::faults::{DiskEvent, Faults};
@@ -40,6 +41,8 @@ pub(crate) struct Env {
     pub observer: OptionalObserver,
     pub attachment: Option<Attachment>,
     pub scenario_names: ScenarioNames,
+    /// The rules of a disk until a program formats it.
+    pub disk_model: PersistenceModel,
     pub notes: Vec<RunNote>,
     /// By host. Only hosts that run programs have one.
     pub thread_inspectors: BTreeMap<usize, ThreadInspector>,
@@ -71,6 +74,7 @@ impl Env {
             observer: OptionalObserver::default(),
             attachment: None,
             scenario_names: ScenarioNames::default(),
+            disk_model: PersistenceModel::Strict,
             notes: Vec::new(),
             thread_inspectors: BTreeMap::new(),
             blocked_threads: None,

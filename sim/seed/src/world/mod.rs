@@ -64,6 +64,8 @@ pub(crate) use snapshot_types::LastEventByKind;
 pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
 use storage::Storage;
+#[doc(hidden)]
+pub use storage::{AfterFailedFsync, IoEffect};
 pub(crate) use storage::{DiskImage, TornWriteParams};
 
 /// All hosts of a run, with their resources and the scheduled events.

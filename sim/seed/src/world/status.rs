@@ -13,7 +13,7 @@ pub(crate) struct NodeFailure {
 impl NodeFailure {
     pub fn of_error(error: &std::io::Error) -> NodeFailure {
         let text = error.to_string();
-        let exit = error.get_ref().and_then(|it| it.downcast_ref::<host::program::ProgramExit>());
+        let exit = error.get_ref().and_then(|it| it.downcast_ref::<host::internal::ProgramExit>());
         let kind = match exit {
             Some(exit) => {
                 let reason = if exit.is_deliberate { exit.last_line.as_str() } else { "" };

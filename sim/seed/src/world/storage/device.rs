@@ -2,6 +2,7 @@
 //! largest applies.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use filesystem::SyncRequest;
 use host::backend::{OpOutput, Ticket};
@@ -9,7 +10,7 @@ use host::backend::{OpOutput, Ticket};
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::model::PPM_SCALE;
-use crate::model::files::{FileNo, SyncMark};
+use crate::model::files::FileNo;
 use crate::model::overlaps::ActiveFaultValues;
 use crate::model::share::RoundRobin;
 use crate::world::env::Env;
@@ -29,39 +30,16 @@ pub(super) struct DeviceJob {
 }
 
 pub(super) enum DeviceJobKind {
-    Fsync {
-        ticket: Ticket,
-        boot_number: u32,
-        sync_mark: SyncMark,
-    },
-    DirFsync {
-        ticket: Ticket,
-        boot_number: u32,
-        sync_mark: SyncMark,
-    },
-    Read {
-        ticket: Ticket,
-        offset: u64,
-        len: u64,
-        direct: bool,
-    },
+    /// A sync that a node or a program waits for.
+    Sync { ticket: Ticket, request: SyncRequest, returns_error: bool },
+    /// A read of a Rust node.
+    Read { ticket: Ticket, range: Range<u64>, is_direct: bool },
     /// A job that only takes time, such as a write while the page cache is over its dirty limit.
-    Wait {
-        ticket: Ticket,
-        outcome: OpOutput,
-    },
-    /// Background writeback, which no task waits for.
-    Writeback,
-    /// A sync that a Linux program waits for.
-    LinuxSync {
-        ticket: Ticket,
-        request: SyncRequest,
-    },
-    /// Write-back or a journal commit of a Linux file system. A throttled writer may wait for it.
-    LinuxWriteback {
-        waiter: Option<Ticket>,
-        request: SyncRequest,
-    },
+    Wait { ticket: Ticket, outcome: OpOutput },
+    /// Write-back that makes nothing durable, as under the strict model.
+    CleanPages,
+    /// Write-back or a journal commit. A throttled writer may wait for it.
+    BackgroundSync { request: SyncRequest, writer: Option<(Ticket, OpOutput)> },
 }
 
 /// A block device.

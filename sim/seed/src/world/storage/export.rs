@@ -4,17 +4,19 @@ use std::path::Path;
 
 use filesystem::crash::HostFiles;
 use filesystem::device::SharedFileSystem;
-use filesystem::{FileSystem, Inode, Timestamp, Tree};
+use filesystem::{FileSystem, Inode, Timestamp, Tree, flat};
 
-use super::{Storage, linux};
-use crate::model::files::Files;
+use super::Storage;
+use super::disk::probe;
+use crate::model::latent::DamageOnset;
 use crate::world::env::Env;
 
-fn tree_of(files: &Files) -> Tree {
+/// Turns the flat names of a Rust node into paths.
+fn with_directories(files: &FileSystem) -> Tree {
     let mut tree = Tree::new(Timestamp::default());
-    for (path, file) in files.list("").iter().filter_map(|path| Some((path, files.find(path)?))) {
-        let data = files.read_at(file, 0, u64::MAX).to_bytes();
-        tree.install(&Path::new("/").join(path), Inode::file(data, 0o644, Timestamp::default()));
+    for (name, file) in flat::list(files, "") {
+        let data = flat::read(files, file, 0..u64::MAX).to_bytes();
+        tree.install(&Path::new("/").join(name), Inode::file(data, 0o644, Timestamp::default()));
     }
     tree
 }
@@ -22,16 +24,18 @@ fn tree_of(files: &Files) -> Tree {
 impl Storage {
     /// Does nothing unless the run has a probe.
     pub(crate) fn export_to_probe(&self, env: &Env) {
-        let Some(probe) = linux::probe(env) else { return };
+        let Some(probe) = probe(env) else { return };
         for (host, disk) in self.disks.iter().enumerate() {
-            let files = match &disk.linux {
-                Some(linux) => HostFiles {
-                    cached: linux.shared().clone(),
-                    durable: linux.durable_copy().tree().clone(),
-                },
+            let mut durable = disk.files().durable_copy();
+            durable.reveal_damage(DamageOnset::PowerLoss);
+            let files = match disk.linux_file_system() {
+                Some(cached) => HostFiles { cached, durable: durable.tree().clone() },
                 None => HostFiles {
-                    cached: SharedFileSystem::new(FileSystem::in_memory(tree_of(disk.files()), 0)),
-                    durable: tree_of(&disk.files().durable_copy()),
+                    cached: SharedFileSystem::new(FileSystem::in_memory(
+                        with_directories(&disk.files()),
+                        0,
+                    )),
+                    durable: with_directories(&durable),
                 },
             };
             probe.observed().host_files.insert(env.hosts[host].name().to_string(), files);

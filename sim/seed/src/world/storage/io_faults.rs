@@ -16,64 +16,12 @@ use std::io::{Error, Result};
 use host::Rng;
 use host::unit::Ratio;
 
+use super::io_effect::{AfterFailedFsync, IoEffect};
 use crate::Time;
 use crate::draw::hash_pair;
 use crate::model::files::FileNo;
-use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
+use crate::model::latent::{DamageCause, DamageKind};
 use crate::world::env::Env;
-
-/// A kind of fault on individual file operations. Each `Ratio` is the fraction of operations
-/// affected.
-///
-/// This enum is released and exhaustive, so a new kind of fault needs a separate method on
-/// `FaultControl`.
-#[derive(Clone, Copy, Debug)]
-pub enum IoFaultKind {
-    /// Reads fail.
-    ReadError(Ratio),
-    /// Writes fail without writing anything.
-    WriteError(Ratio),
-    /// Fsyncs fail. The pages are marked clean although they never reached the device.
-    SyncErrorClean(Ratio),
-    /// Fsyncs fail, and the file reverts to its contents before the writes.
-    SyncErrorReverts(Ratio),
-    /// Fsyncs fail, and so does every later fsync of that file until the next boot.
-    SyncErrorStays(Ratio),
-    /// Fsyncs report success, but the data becomes durable only after this delay (ns), or when the
-    /// fault ends.
-    SyncLies(Option<Time>),
-    /// The next power loss undoes the most recent directory operations.
-    NamesLost {
-        /// If true, directory fsyncs falsely report success, so fsynced operations can be lost too.
-        synced: bool,
-    },
-    /// Writes never reach the device.
-    LoseWrite(Ratio, DamageOnset),
-    /// Writes go to the wrong location.
-    Misdirect(Ratio, DamageOnset),
-    /// The device alternates between slow and normal periods. Each period lasts between a tenth of
-    /// its maximum duration and the maximum.
-    Episodes {
-        /// The minimum and maximum slowdown factor.
-        factor: (u64, u64),
-        /// The maximum duration of a slow period.
-        slow_ns: Time,
-        /// The maximum duration of a normal period.
-        well_ns: Time,
-    },
-}
-
-impl IoFaultKind {
-    /// Whether this fault can make the host lose durable data without a trace.
-    pub(crate) fn loses_data_silently(self) -> bool {
-        use IoFaultKind::{LoseWrite, Misdirect, NamesLost, SyncLies};
-        matches!(self, SyncLies(_) | NamesLost { synced: true } | LoseWrite(..) | Misdirect(..))
-    }
-
-    fn fakes_dir_fsync(self) -> bool {
-        matches!(self, IoFaultKind::SyncLies(_) | IoFaultKind::NamesLost { synced: true })
-    }
-}
 
 /// One planned fault on operations on paths that begin with `path_prefix`.
 struct IoFault {
@@ -84,8 +32,8 @@ struct IoFault {
     /// survive a power loss.
     rng: Rng,
     path_prefix: String,
-    kind: IoFaultKind,
-    /// For `Episodes`: when the current period ends, and its slowdown factor.
+    kind: IoEffect,
+    /// For `SlowEpisodes`: when the current period ends, and its slowdown factor.
     episode_end_and_factor: (Time, u64),
 }
 
@@ -93,11 +41,11 @@ impl IoFault {
     /// Returns the slowdown factor of a job that begins now. The factor depends only on the time,
     /// not on the workload.
     fn slowdown_at(&mut self, now: Time) -> u64 {
-        let IoFaultKind::Episodes { factor, slow_ns, well_ns } = self.kind else { return 1 };
+        let IoEffect::SlowEpisodes { factor, slow_ns, normal_ns } = self.kind else { return 1 };
         while self.episode_end_and_factor.0 <= now {
             let slow = self.episode_end_and_factor.1 == 1;
             let slowdown = if slow { self.rng.between(factor.0, factor.1) } else { 1 };
-            let max_ns = if slow { slow_ns } else { well_ns };
+            let max_ns = if slow { slow_ns } else { normal_ns };
             self.episode_end_and_factor = (
                 self.episode_end_and_factor.0 + self.rng.between(max_ns / 10, max_ns).max(1),
                 slowdown,
@@ -112,9 +60,9 @@ pub(super) fn eio_error() -> Error {
     Error::other("input/output error")
 }
 
-/// Whether a fault's `prefix` selects `path`. The leading `/` of a program's path is optional.
-pub(super) fn has_prefix(path: &str, prefix: &str) -> bool {
-    path.starts_with(prefix) || path.strip_prefix('/').is_some_and(|path| path.starts_with(prefix))
+/// Whether a fault's `prefix` selects the file called `name`. The prefix may have a leading `/`.
+fn has_prefix(name: &str, prefix: &str) -> bool {
+    name.starts_with(prefix.strip_prefix('/').unwrap_or(prefix))
 }
 
 /// The outcome of an fsync.
@@ -127,7 +75,6 @@ pub(super) enum FsyncFate {
     },
     /// It fails, and its pages count as clean. With `reverts`, the cache loses them too.
     Fails {
-        plan_entry: usize,
         reverts: bool,
     },
     /// It fails, and its pages stay dirty.
@@ -184,10 +131,10 @@ impl IoFaults {
         plan_entry: usize,
         rng_key: u64,
         prefix: &str,
-        kind: IoFaultKind,
+        kind: IoEffect,
     ) {
         let rng = env.rng_streams.stream("astray", rng_key, env.hosts.rng_key(self.host));
-        // A normal period ends now, so `Episodes` begins with a slow one.
+        // A normal period ends now, so `SlowEpisodes` begins with a slow one.
         let episode_end_and_factor = (env.now(), 1);
         self.faults.push(IoFault {
             plan_entry,
@@ -206,7 +153,7 @@ impl IoFaults {
     }
 
     pub fn fakes_file_fsyncs(&self) -> bool {
-        self.faults.iter().any(|fault| matches!(fault.kind, IoFaultKind::SyncLies(_)))
+        self.faults.iter().any(|fault| matches!(fault.kind, IoEffect::FsyncLies(_)))
     }
 
     /// The plan entry that makes directory fsyncs report success without an effect.
@@ -221,8 +168,8 @@ impl IoFaults {
         &mut self,
         env: &Env,
         path: impl FnOnce() -> String,
-        fraction: impl Fn(IoFaultKind) -> Option<Ratio>,
-    ) -> Option<(usize, IoFaultKind, Rng)> {
+        fraction: impl Fn(IoEffect) -> Option<Ratio>,
+    ) -> Option<(usize, IoEffect, Rng)> {
         if self.faults.is_empty() && self.failing_fsync_files.is_empty() {
             return None;
         }
@@ -259,7 +206,7 @@ impl IoFaults {
         path: impl FnOnce() -> String,
     ) -> Result<()> {
         let fraction =
-            |kind| if let IoFaultKind::ReadError(fraction) = kind { Some(fraction) } else { None };
+            |kind| if let IoEffect::ReadError(fraction) = kind { Some(fraction) } else { None };
         match self.sample_fault_for_op(env, path, fraction) {
             Some((plan_entry, ..)) => Err(self.count_error(env, plan_entry, "read_error", file)),
             None => Ok(()),
@@ -273,7 +220,7 @@ impl IoFaults {
         path: impl FnOnce() -> String,
     ) -> Result<()> {
         let fraction =
-            |kind| if let IoFaultKind::WriteError(fraction) = kind { Some(fraction) } else { None };
+            |kind| if let IoEffect::WriteError(fraction) = kind { Some(fraction) } else { None };
         match self.sample_fault_for_op(env, path, fraction) {
             Some((plan_entry, ..)) => Err(self.count_error(env, plan_entry, "write_error", file)),
             None => Ok(()),
@@ -287,22 +234,15 @@ impl IoFaults {
         file: FileNo,
         path: impl FnOnce() -> String,
     ) -> Option<StrayWrite> {
-        let fraction = |kind| match kind {
-            IoFaultKind::LoseWrite(fraction, _) | IoFaultKind::Misdirect(fraction, _) => {
-                Some(fraction)
-            }
-            _ => None,
-        };
+        let fraction =
+            |kind| if let IoEffect::StrayWrite { share, .. } = kind { Some(share) } else { None };
         let (plan_entry, kind, rng) = self.sample_fault_for_op(env, path, fraction)?;
-        let (IoFaultKind::LoseWrite(_, onset) | IoFaultKind::Misdirect(_, onset)) = kind else {
-            return None;
-        };
+        let IoEffect::StrayWrite { onset, is_misdirected, .. } = kind else { return None };
         env.add_to_digest("astray", env.hosts.rng_key(self.host), file);
         let fault = self.faults.iter().find(|fault| fault.plan_entry == plan_entry)?;
         Some(StrayWrite {
             cause: DamageCause { line: plan_entry, shows: onset, counts: DamageKind::Forgot },
-            misdirected_below: matches!(kind, IoFaultKind::Misdirect(..))
-                .then(|| fault.path_prefix.clone()),
+            misdirected_below: is_misdirected.then(|| fault.path_prefix.clone()),
             rng,
         })
     }
@@ -322,32 +262,32 @@ impl IoFaults {
             return FsyncFate::KeepsFailing;
         }
         let fraction = |kind| match kind {
-            IoFaultKind::SyncErrorClean(fraction)
-            | IoFaultKind::SyncErrorReverts(fraction)
-            | IoFaultKind::SyncErrorStays(fraction) => Some(fraction),
-            IoFaultKind::SyncLies(_) => Some(Ratio(1_000_000)),
+            IoEffect::FsyncError(fraction, _) => Some(fraction),
+            IoEffect::FsyncLies(_) => Some(Ratio(1_000_000)),
             _ => None,
         };
         let Some((plan_entry, kind, _)) = self.sample_fault_for_op(env, path, fraction) else {
             return FsyncFate::Durable;
         };
-        if let IoFaultKind::SyncLies(delay) = kind {
+        if let IoEffect::FsyncLies(delay) = kind {
             env.faults.add_effects(plan_entry, 1);
             env.add_to_digest("sync_lies", env.hosts.rng_key(self.host), file);
             return FsyncFate::lie(env, delay);
         }
         self.count_error(env, plan_entry, "sync_error", file);
-        if let IoFaultKind::SyncErrorStays(_) = kind {
+        if let IoEffect::FsyncError(_, AfterFailedFsync::KeepsFailing) = kind {
             self.failing_fsync_files.insert(file, (boot, plan_entry));
             return FsyncFate::KeepsFailing;
         }
-        FsyncFate::Fails { plan_entry, reverts: matches!(kind, IoFaultKind::SyncErrorReverts(_)) }
+        FsyncFate::Fails {
+            reverts: matches!(kind, IoEffect::FsyncError(_, AfterFailedFsync::Reverted)),
+        }
     }
 
-    /// The outcome of any other sync of a Linux file system. It cannot fail, but it can be faked.
+    /// The outcome of any other sync. It cannot fail, but it can be faked.
     pub fn background_sync_fate(&self, env: &Env, path: impl Fn() -> String) -> FsyncFate {
         let lie = |fault: &IoFault| match fault.kind {
-            IoFaultKind::SyncLies(delay) if has_prefix(&path(), &fault.path_prefix) => {
+            IoEffect::FsyncLies(delay) if has_prefix(&path(), &fault.path_prefix) => {
                 Some(FsyncFate::lie(env, delay))
             }
             _ => None,
@@ -356,16 +296,16 @@ impl IoFaults {
     }
 
     fn dir_ops_fault(&mut self) -> Option<&mut IoFault> {
-        self.faults.iter_mut().find(|fault| matches!(fault.kind, IoFaultKind::NamesLost { .. }))
+        self.faults.iter_mut().find(|fault| matches!(fault.kind, IoEffect::DirOpsLost { .. }))
     }
 
     /// Returns how many of `n` directory operations survive a power loss, or `None` if no
-    /// `NamesLost` fault is active.
+    /// `DirOpsLost` fault is active.
     pub fn sample_dir_ops_kept(&mut self, n: u64) -> Option<u64> {
         Some(self.dir_ops_fault()?.rng.below(n.max(1)))
     }
 
-    /// Counts the directory operations that a power loss has undone as effects of the `NamesLost`
+    /// Counts the directory operations that a power loss has undone as effects of the `DirOpsLost`
     /// fault.
     pub fn count_lost_dir_ops(&mut self, env: &mut Env, count: u64) {
         if let Some(fault) = self.dir_ops_fault() {

@@ -4,12 +4,13 @@
 //! An artifact does not record the outcome for each sector. The samples are keyed by the plan
 //! entry, the host, the file and the sector, so a replay gets the same outcomes.
 
+use filesystem::PersistenceModel;
 use host::Rng;
 use host::unit::Ratio;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::draw::{RandomStreams, hash_pair};
-use crate::model::files::SectorOutcome;
+use crate::model::files::{FileNo, SectorInFlight, SectorOutcome};
 
 /// The parameters for tearing the writes that were in progress at a power loss.
 #[derive(Clone, Copy, Debug)]
@@ -25,33 +26,24 @@ pub(crate) struct TornWriteParams {
 }
 
 impl TornWriteParams {
-    /// Returns a function that samples the outcome of each sector. Call it file by file, in
-    /// ascending sector order.
+    /// Returns a function that samples the outcome of each sector.
     pub(super) fn sector_sampler(
         self,
         streams: RandomStreams,
         host: u64,
-        torn: &mut u64,
-    ) -> impl FnMut(&str, u64) -> SectorOutcome {
-        let mut current: Option<(String, Rng)> = None;
-        move |path, _| {
-            let rng = match &mut current {
-                Some((last, rng)) if last == path => rng,
-                _ => {
-                    let key = hash_pair(host, xxh3_64(path.as_bytes()));
-                    let rng = streams.stream("torn", self.rng_key, key);
-                    &mut current.insert((path.to_string(), rng)).1
-                }
-            };
-            let outcome = self.sample_from(rng);
-            *torn += u64::from(outcome != SectorOutcome::There);
-            outcome
+        model: PersistenceModel,
+    ) -> impl FnMut(SectorInFlight<'_>) -> SectorOutcome {
+        let stream = move |key| streams.stream("torn", self.rng_key, hash_pair(host, key));
+        let mut current: Option<(FileNo, Rng)> = None;
+        // Saved plans depend on both keys: a stream for each sector, or one for each name.
+        move |SectorInFlight { name, inode, number }| {
+            if !model.is_strict() {
+                return self.sample_from(&mut stream(hash_pair(inode, number)));
+            }
+            current.take_if(|(file, _)| *file != inode);
+            let (_, rng) = current.get_or_insert_with(|| (inode, stream(xxh3_64(name.as_bytes()))));
+            self.sample_from(rng)
         }
-    }
-
-    /// Samples the outcome of the sector that `key` identifies.
-    pub(super) fn sample_sector(self, streams: RandomStreams, key: u64) -> SectorOutcome {
-        self.sample_from(&mut streams.stream("torn", self.rng_key, key))
     }
 
     fn sample_from(self, rng: &mut Rng) -> SectorOutcome {

@@ -1,21 +1,34 @@
-//! Begins and ends the faults on a disk. `plan_entry` is the index of the planned fault.
+//! The faults on a disk: when they begin and end, and what they do to reads, writes and syncs.
+//! `io_faults` decides which operations they hit. `plan_entry` is the index of the planned fault.
 
-use filesystem::SECTOR_BYTES;
+use std::io::Result;
+use std::ops::Range;
+
+use filesystem::device::SharedFileSystem;
+use filesystem::extents::extents_of;
+use filesystem::latent::DeviceContents;
+use filesystem::{SECTOR_BYTES, SyncRequest, SyncScope};
 use host::Rng;
 use host::unit::Size;
 
-use super::{DiskImage, HostFileSystem};
+use super::{DiskImage, HostDisk};
 use crate::Time;
-use crate::model::files::FileNo;
+use crate::model::files::{FileNo, persistence};
 use crate::model::latent::{DamageCause, DamageOnset};
 use crate::world::env::Env;
-use crate::world::storage::io_faults::{IoFaultKind, sample_sector};
-use crate::world::storage::linux::{LinuxDisk, inode_of};
+use crate::world::storage::io_effect::IoEffect;
+use crate::world::storage::io_faults::{FsyncFate, StrayWrite, eio_error, sample_sector};
 
-impl HostFileSystem {
+fn name_of(files: &SharedFileSystem, file: FileNo) -> String {
+    files.borrow().tree().name_of(file).unwrap_or_default()
+}
+
+/// Beginning and ending faults.
+impl HostDisk {
     /// Leaves room for only `room` more bytes.
     pub fn limit_free_space(&mut self, plan_entry: usize, room: Size) {
-        self.capacity_limits.put(plan_entry, self.used_bytes().saturating_add(room.0));
+        let used_bytes = self.files().used_bytes();
+        self.capacity_limits.put(plan_entry, used_bytes.saturating_add(room.0));
         self.apply_capacity_limits();
     }
 
@@ -25,10 +38,7 @@ impl HostFileSystem {
     }
 
     pub(super) fn apply_capacity_limits(&mut self) {
-        self.files.set_limit(self.capacity_limits.all().min());
-        if let Some(linux) = &self.linux {
-            linux.files().set_capacity(self.capacity_bytes());
-        }
+        self.files().set_capacity(self.capacity_bytes());
     }
 
     /// Injects `kind` into operations on paths that begin with `prefix`. `key` is the key of the
@@ -39,7 +49,7 @@ impl HostFileSystem {
         plan_entry: usize,
         key: u64,
         prefix: &str,
-        kind: IoFaultKind,
+        kind: IoEffect,
     ) {
         self.io_faults.begin(env, plan_entry, key, prefix, kind);
     }
@@ -50,12 +60,10 @@ impl HostFileSystem {
         if !self.io_faults.end(plan_entry) {
             return;
         }
-        if !self.io_faults.fakes_file_fsyncs() {
-            self.files.persist_due_lying_fsyncs(Time::MAX);
-        }
         if self.io_faults.fault_faking_dir_fsyncs().is_none() {
-            self.files.complete_lying_dir_fsyncs();
-            self.linux.iter_mut().for_each(|linux| linux.complete_faked_syncs(Time::MAX));
+            self.files().complete_faked_syncs(Time::MAX);
+        } else if !self.io_faults.fakes_file_fsyncs() {
+            self.files().complete_faked_syncs_without_names();
         }
     }
 
@@ -69,9 +77,10 @@ impl HostFileSystem {
     }
 
     pub fn save_pre_fault_copy(&mut self, plan_entry: usize) {
-        let linux = self.linux.as_ref().map(LinuxDisk::durable_copy);
-        self.pre_fault_copies
-            .push((plan_entry, DiskImage { files: self.files.durable_copy(), linux }));
+        let mut files = self.files().durable_copy();
+        files.reveal_damage(DamageOnset::PowerLoss);
+        let image = DiskImage { files, has_linux_tree: self.has_linux_tree };
+        self.pre_fault_copies.push((plan_entry, image));
     }
 
     pub fn take_pre_fault_copy(&mut self, plan_entry: usize) -> Option<DiskImage> {
@@ -82,15 +91,13 @@ impl HostFileSystem {
     /// Returns the files under `prefix` that have corruptible sectors, each with the number of such
     /// sectors.
     pub fn corruptible_files(&self, prefix: &str, exclude_tail: bool) -> Vec<(FileNo, u64)> {
-        let sectors = |path: String| {
-            let sectors = self.files.corruptible_len(&path, exclude_tail) / SECTOR_BYTES;
-            Some((self.files.find(&path).filter(|_| sectors > 0)?, sectors))
-        };
-        let linux = self.linux.iter().flat_map(|it| it.corruptible_files(prefix, exclude_tail));
-        self.files.list(prefix).into_iter().filter_map(sectors).chain(linux).collect()
+        let files = self.files();
+        let sectors = |file| (file, files.corruptible_len(file, exclude_tail) / SECTOR_BYTES);
+        let all = files.tree().files_with_prefix(prefix).into_iter().map(sectors);
+        all.filter(|(_, sectors)| *sectors > 0).collect()
     }
 
-    /// Picks `count` random sectors from the result of [`HostFileSystem::corruptible_files`], and
+    /// Picks `count` random sectors from the result of [`HostDisk::corruptible_files`], and
     /// makes them unreadable or flips bits in them.
     pub fn corrupt_random_sectors(
         &mut self,
@@ -105,17 +112,120 @@ impl HostFileSystem {
             let (file, sector) =
                 sample_sector(candidates, rng).expect("the candidates have sectors");
             let seed = rng.bits();
-            let range = (sector * SECTOR_BYTES, SECTOR_BYTES);
-            match self.linux.as_ref().zip(inode_of(file)) {
-                Some((linux, inode)) => {
-                    linux.corrupt_sector(inode, sector, (!unreadable).then_some(seed), cause)
-                }
-                None if unreadable => self.files.make_unreadable(file, range, cause),
-                None => self.files.flip_bits(file, range, seed, cause),
-            }
+            let range = sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES;
+            self.files().corrupt(file, range, (!unreadable).then_some(seed), cause);
             env.add_to_digest("damage", file, sector);
         }
-        self.losses.add_damage(env, self.host, self.files.take_damage_report());
-        self.reveal_linux_damage(env, DamageOnset::Now);
+        self.reveal_damage(env, DamageOnset::Now);
+    }
+}
+
+/// The effects on operations.
+impl HostDisk {
+    /// Fails if a fault rejects a read of this range.
+    pub(in crate::world::storage) fn admit_read(
+        &mut self,
+        env: &mut Env,
+        file: FileNo,
+        range: Range<u64>,
+    ) -> Result<()> {
+        self.note_read(file, range.clone());
+        if let Some(plan_entry) = self.files().unreadable_cause(file, range) {
+            env.faults.add_effects(plan_entry, 1);
+            env.add_to_digest("bad_sector", env.hosts.rng_key(self.host), file);
+            return Err(eio_error());
+        }
+        self.io_faults.check_read(env, file, || name_of(&self.shared, file))
+    }
+
+    /// Records whether the current boot has read corrupt data.
+    pub(in crate::world::storage) fn note_read(&mut self, file: FileNo, range: Range<u64>) {
+        if self.shared.borrow().was_corrupted(file, range) {
+            self.losses.note_corrupt_read();
+        }
+    }
+
+    /// Fails if a fault rejects a write to the file.
+    pub fn admit_write(&mut self, env: &mut Env, file: FileNo) -> Result<()> {
+        self.io_faults.check_write(env, file, || name_of(&self.shared, file))
+    }
+
+    /// May keep the write that was just made to `ranges` from reaching its place on the device, and
+    /// put its last range somewhere else.
+    pub(in crate::world::storage) fn maybe_lose_or_misdirect(
+        &mut self,
+        env: &mut Env,
+        file: FileNo,
+        ranges: impl Iterator<Item = Range<u64>> + Clone,
+    ) {
+        let Some(last) = ranges.clone().filter(|range| !range.is_empty()).last() else { return };
+        let Some(StrayWrite { cause, misdirected_below, mut rng }) =
+            self.io_faults.sample_stray_write(env, file, || name_of(&self.shared, file))
+        else {
+            return;
+        };
+        let mut files = self.files();
+        ranges.for_each(|range| files.lose_write(file, range, cause));
+        let Some(prefix) = misdirected_below else { return };
+        let sectors = |file: FileNo| (file, files.tree()[file].size().div_ceil(SECTOR_BYTES));
+        let targets: Vec<_> =
+            files.tree().files_with_prefix(&prefix).into_iter().map(sectors).collect();
+        if let Some((target, sector)) = sample_sector(&targets, &mut rng) {
+            let data = files.contents(file).read(last);
+            let offset = sector * SECTOR_BYTES;
+            let end = files.tree()[target].size().min(offset + data.len());
+            files.add_damage(
+                target,
+                offset..end,
+                DeviceContents::Bytes(extents_of(offset, &data)),
+                cause,
+            );
+        }
+    }
+
+    /// Completes a sync that the device has finished, and returns whether it reports success. Only a
+    /// sync of data that a caller waits for (`is_awaited`) can fail.
+    pub(in crate::world::storage) fn finish_sync(
+        &mut self,
+        env: &mut Env,
+        request: SyncRequest,
+        is_awaited: bool,
+    ) -> bool {
+        let name = || request.scope.inode().map(|it| name_of(&self.shared, it)).unwrap_or_default();
+        let fsynced_file = match request.scope {
+            SyncScope::Data { inode, .. } if is_awaited => Some(inode),
+            _ => None,
+        };
+        let fate = match fsynced_file {
+            Some(file) => self.io_faults.sample_fsync_fate(env, file, name),
+            None => self.io_faults.background_sync_fate(env, name),
+        };
+        let mut files = self.shared.borrow();
+        let covers_names =
+            !files.model().is_strict() || !matches!(request.scope, SyncScope::Data { .. });
+        match fate {
+            FsyncFate::Fails { reverts } => _ = files.fail_sync(&request, reverts),
+            FsyncFate::KeepsFailing => {
+                fsynced_file.into_iter().for_each(|it| files.add_write_error(it))
+            }
+            FsyncFate::Lies { durable_at } => files.fake_sync(request, durable_at, is_awaited),
+            FsyncFate::Durable => {
+                match self.io_faults.fault_faking_dir_fsyncs().filter(|_| covers_names) {
+                    Some(plan_entry) => {
+                        files.complete_sync(&request.without_names());
+                        let has_effect = is_awaited && persistence(&files).has_pending_metadata();
+                        env.faults.add_effects(plan_entry, u64::from(has_effect));
+                        files.fake_sync(request, Time::MAX, is_awaited);
+                    }
+                    None => files.complete_sync(&request),
+                }
+            }
+        }
+        if !persistence(&files).has_pending_metadata() {
+            self.commit_due = None;
+        }
+        let has_succeeded = matches!(fate, FsyncFate::Durable | FsyncFate::Lies { .. });
+        fsynced_file.into_iter().filter(|_| has_succeeded).for_each(|file| files.note_fsync(file));
+        has_succeeded
     }
 }

@@ -1,13 +1,15 @@
 //! What boots, crashes and power losses do to a disk.
 
+use filesystem::crash::RecordedPowerLoss;
+use filesystem::{CrashModel, FileSystem, Loss, Tree, flat};
 use host::Rng;
 
-use super::{DiskImage, HostFileSystem};
+use super::{DiskImage, HostDisk, mount, probe};
+use crate::draw::hash_pair;
 use crate::event::KernelEvent;
-use crate::model::files::Survivor;
+use crate::model::files::{self, Survivor, Tearing, persistence};
 use crate::model::latent::DamageOnset;
 use crate::world::env::Env;
-use crate::world::storage::linux::LinuxDisk;
 use crate::world::storage::tearing::TornWriteParams;
 
 /// The result of a power loss on one disk.
@@ -17,99 +19,146 @@ pub(crate) struct PowerLossOutcome {
     pub torn_sectors: u64,
 }
 
-impl HostFileSystem {
+impl HostDisk {
+    /// Puts a program's directories on the disk. The files of a Rust node that starts the program
+    /// stay, and become durable.
+    pub fn format(&mut self, env: &Env, mut tree: Tree, model: CrashModel) {
+        let old = self.shared.clone();
+        let old = old.borrow();
+        let numbers = flat::copy_into(&old, &mut tree);
+        let mut files = FileSystem::on_disk(tree, model, self.capacity_bytes());
+        self.open_files.retain(|_, file| numbers.contains_key(file));
+        for file in self.open_files.values_mut() {
+            *file = numbers[file];
+            files.acquire(*file);
+        }
+        self.shared = mount(env, files);
+        self.has_linux_tree = true;
+    }
+
     pub(in crate::world) fn on_process_start(&mut self) {
         self.losses.clear_corrupt_read();
     }
 
     pub(in crate::world::storage) fn close_all_files(&mut self) {
-        self.open_files.clear();
+        for file in std::mem::take(&mut self.open_files).into_values() {
+            self.files().release(file);
+        }
     }
 
     /// Handles a process crash. The page cache survives.
     pub(in crate::world) fn handle_process_crash(&mut self, env: &mut Env) {
-        self.files.process_crash();
-        self.losses.add_damage(env, self.host, self.files.take_damage_report());
-        self.reveal_linux_damage(env, DamageOnset::Restart);
+        self.reveal_damage(env, DamageOnset::Restart);
     }
 
-    pub(super) fn reveal_linux_damage(&mut self, env: &mut Env, onset: DamageOnset) {
-        if let Some(linux) = &self.linux {
-            self.losses.add_damage(env, self.host, linux.reveal_damage(onset));
-        }
+    pub(super) fn reveal_damage(&mut self, env: &mut Env, onset: DamageOnset) {
+        let damage = files::reveal_damage(&mut self.files(), onset);
+        self.losses.add_damage(env, self.host, damage);
     }
 
     /// Discards the page cache, which exposes any latent damage. The surviving part of the data
-    /// that was not fsynced is given by `exact` if set, and sampled from `rng` otherwise.
+    /// that was not fsynced is given by `exact` if set, and sampled otherwise.
     pub(in crate::world) fn lose_power(
         &mut self,
         env: &mut Env,
         rng: &mut Rng,
         exact: Option<&[Survivor]>,
-        params: Option<TornWriteParams>,
+        tearing: Option<TornWriteParams>,
     ) -> PowerLossOutcome {
         self.dirty_pages.clear();
         self.cached_files.clear();
-        let (mut survivors, mut torn_sectors) = self.lose_flat_files(env, rng, exact, params);
-        if let Some(linux) = &mut self.linux {
-            let loss = linux.lose_power(env, self.host, &mut self.io_faults, exact, params);
-            survivors.extend(loss.survivors);
-            torn_sectors += loss.torn_sectors;
-            self.losses.add_damage(env, self.host, loss.damage);
+        self.commit_due = None;
+        let shared = self.shared.clone();
+        let mut before = shared.borrow();
+        before.complete_faked_syncs(env.now());
+        let loss = if before.model().is_strict() {
+            self.choose_strict_loss(&before, rng, exact, tearing.is_some())
+        } else {
+            self.choose_linux_loss(env, &before, exact, tearing.is_some())
+        };
+        let probe = probe(env);
+        let forced = probe.as_ref().and_then(|probe| probe.next_forced_loss());
+        let tearing = tearing.filter(|_| forced.is_none());
+        let loss = forced.map_or(loss, |forced| persistence(&before).complete(&forced));
+        let survivors = files::survivors(&before, &loss);
+
+        let model = before.model();
+        let identity = env.hosts.rng_key(self.host);
+        let mut sampler = tearing
+            .map(|it| (it.sector_bytes, it.sector_sampler(env.rng_streams, identity, model)));
+        let tearing = sampler
+            .as_mut()
+            .map(|(bytes, outcome_of)| Tearing { sector_bytes: *bytes, outcome_of });
+        let after = files::lose_power(&before, loss, tearing);
+        if let Some((probe, recording)) = probe.zip(before.recording_mut().cloned()) {
+            let host = env.hosts[self.host].name().to_string();
+            let loss = after.loss;
+            let recorded = RecordedPowerLoss { host, at_ns: env.now(), model, recording, loss };
+            probe.observed().power_losses.push(recorded);
         }
+        self.shared = mount(env, after.files);
+
         // The survivor without a path counts directory operations instead of bytes.
         let directory = survivors.iter().filter(|s| s.path.is_empty());
         let lost_dir_ops = directory.map(|s| s.dirty_bytes - s.kept_bytes).sum();
         self.io_faults.count_lost_dir_ops(env, lost_dir_ops);
-        self.losses.add_damage(env, self.host, self.files.take_damage_report());
+        self.losses.add_damage(env, self.host, after.damage);
         let files = || survivors.iter().filter(|s| !s.path.is_empty());
         let unsynced: u64 = files().map(|s| s.dirty_bytes).sum();
         let lost = unsynced - files().map(|s| s.kept_bytes).sum::<u64>();
         env.event_outbox
             .push(self.host, KernelEvent::PowerLost { unsynced, lost, names: lost_dir_ops });
-        PowerLossOutcome { survivors, lost_bytes: lost, torn_sectors }
+        PowerLossOutcome { survivors, lost_bytes: lost, torn_sectors: after.torn_sectors }
     }
 
-    /// Applies a power loss to the flat files. Returns what survived, and the number of torn sectors.
-    fn lose_flat_files(
+    fn choose_strict_loss(
         &mut self,
-        env: &Env,
+        files: &FileSystem,
         rng: &mut Rng,
         exact: Option<&[Survivor]>,
-        params: Option<TornWriteParams>,
-    ) -> (Vec<Survivor>, u64) {
-        self.files.persist_due_lying_fsyncs(env.now());
-        let identity = env.hosts.rng_key(self.host);
-        let streams = env.rng_streams;
-        let mut torn_sectors = 0;
-        let mut outcomes = params
-            .map(|t| (t.sector_bytes, t.sector_sampler(streams, identity, &mut torn_sectors)));
-        let tear = outcomes.as_mut().map(|(sector, outcomes)| (*sector, outcomes as _));
-        let io_faults = &mut self.io_faults;
-        let survivors = match exact {
-            Some(record) => self.files.power_loss_exact(record, tear),
-            // Keeping nothing and keeping everything each find more bugs than keeping a uniformly
-            // random fraction.
-            None => self.files.power_loss(
-                &mut |path, n| {
-                    let kept = match rng.below(4) {
-                        // Only surviving data can be torn.
-                        0 | 1 if params.is_some() => n,
-                        0 | 1 => 0,
-                        2 => n,
-                        _ => rng.between(0, n),
-                    };
-                    if path.is_empty() {
-                        io_faults.sample_dir_ops_kept(n).unwrap_or(kept)
-                    } else {
-                        kept
-                    }
-                },
-                tear,
-            ),
-        };
-        drop(outcomes);
-        (survivors, torn_sectors)
+        will_be_torn: bool,
+    ) -> Loss {
+        if let Some(record) = exact {
+            return files::recorded_loss(files, record);
+        }
+        // Keeping nothing and keeping everything each find more bugs than keeping a uniformly
+        // random fraction.
+        persistence(files).loss_keeping_prefixes(|name, pending| {
+            let kept = match rng.below(4) {
+                // Only surviving data can be torn.
+                0 | 1 if will_be_torn => pending,
+                0 | 1 => 0,
+                2 => pending,
+                _ => rng.between(0, pending),
+            };
+            let by_fault = name.is_empty().then(|| self.io_faults.sample_dir_ops_kept(pending));
+            by_fault.flatten().unwrap_or(kept)
+        })
+    }
+
+    /// A plan does not record which parts of a file survived. The loss is therefore sampled from a
+    /// stream whose key is what was pending, so that a replay samples it again. If the numbers in
+    /// the plan differ from the sample's, the oldest operations survive up to those numbers.
+    fn choose_linux_loss(
+        &mut self,
+        env: &Env,
+        files: &FileSystem,
+        exact: Option<&[Survivor]>,
+        will_be_torn: bool,
+    ) -> Loss {
+        let pending = persistence(files).summarise(&Loss::default());
+        let sizes = pending.files.iter().map(|(inode, share)| hash_pair(*inode, share.pending));
+        let key = sizes.fold(hash_pair(files.next_operation(), pending.names.pending), hash_pair);
+        let mut rng = env.rng_streams.stream("power_loss", env.hosts.rng_key(self.host), key);
+        // Only surviving data can be torn.
+        let keeps_all = will_be_torn && rng.below(4) != 0;
+        let mut loss =
+            if keeps_all { Loss::default() } else { persistence(files).sample_loss(&mut rng) };
+        if let Some(kept) = self.io_faults.sample_dir_ops_kept(pending.names.pending) {
+            loss = persistence(files).with_names_kept(&loss, kept);
+        }
+        let differing = exact.filter(|record| *record != files::survivors(files, &loss));
+        differing.map_or(loss, |record| files::recorded_loss(files, record))
     }
 
     /// Replaces all files with `image`, or wipes the disk if it is `None`.
@@ -119,15 +168,12 @@ impl HostFileSystem {
         image: Option<DiskImage>,
     ) {
         self.losses.note_disk_replaced();
-        self.linux = None;
-        match image {
-            Some(DiskImage { files, linux }) => {
-                self.files.replace_all_files(files);
-                self.linux = linux.map(|file_system| LinuxDisk::new(env, file_system));
-                self.apply_capacity_limits();
-            }
-            None => self.files.wipe(),
-        }
-        env.add_to_digest("disk_changed", env.hosts.rng_key(self.host), self.used_bytes());
+        let empty = || DiskImage { files: flat::format(env.disk_model, 0), has_linux_tree: false };
+        let DiskImage { mut files, has_linux_tree } = image.unwrap_or_else(empty);
+        files.skip_inode_numbers_of(&self.files());
+        env.add_to_digest("disk_changed", env.hosts.rng_key(self.host), files.used_bytes());
+        self.shared = mount(env, files);
+        self.has_linux_tree = has_linux_tree;
+        self.apply_capacity_limits();
     }
 }

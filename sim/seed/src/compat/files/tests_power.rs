@@ -7,8 +7,8 @@ use host::unit::Size;
 use host::{Chunks, OpenMode};
 use proptest::prelude::*;
 
-use super::files::{Files, Survivor};
 use super::tests_files::{FilesModelHarness, file_op_strategy};
+use crate::model::files::{Files, Survivor};
 
 fn read_all_files(files: &Files) -> Vec<(String, Vec<u8>)> {
     let read = |name: String| {

@@ -6,8 +6,8 @@ use host::OpenMode;
 use host::unit::Size;
 use proptest::prelude::*;
 
-use super::files::{DamageReport, Files, SectorOutcome};
-use super::latent::{DamageCause, DamageKind, DamageOnset};
+use crate::model::files::{DamageReport, Files, SectorOutcome};
+use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
 
 fn test_damage_cause(onset: DamageOnset, kind: DamageKind) -> DamageCause {
     DamageCause { line: 3, shows: onset, counts: kind }
@@ -253,10 +253,14 @@ fn disk_copy_has_only_durable_data_and_file_numbers_are_not_reused() {
     files.append(file, vec![2; 500].into()).unwrap();
     let copy = files.durable_copy();
     assert_eq!(files.len(file), 1_500, "copying must not change the original");
-    files.open("later", OpenMode::Fresh).unwrap();
+    let later = files.open("later", OpenMode::Fresh).unwrap();
     files.replace_all_files(copy);
     assert_eq!((files.list(""), files.len(file)), (vec!["f".to_string()], 1_000));
-    assert_eq!(files.open("new", OpenMode::Fresh).unwrap(), 3, "file numbers are not reused");
+    assert_eq!(
+        files.open("new", OpenMode::Fresh).unwrap(),
+        later + 1,
+        "file numbers are not reused"
+    );
     files.wipe();
     assert_eq!((files.list(""), files.used(), files.memory_bytes()), (vec![], 0, 0));
 }

@@ -1,13 +1,15 @@
 //! Names from earlier releases. They forward to today's, and are hidden from the docs. This workspace
 //! does not use them: CI also compiles it with `--cfg without_compat`, which removes this module.
 
+mod files;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Range;
 
+use host::Rng;
 use host::settings::Settings;
 use host::unit::Ratio;
-use host::{Chunks, Rng};
 
 use crate::Time;
 use crate::check::{CheckView, Finding, MetricUnit};
@@ -22,9 +24,7 @@ use crate::fault::NodeSettingOverrides;
 use crate::history::History;
 use crate::model::clock::HostClock;
 use crate::model::disk::DirtyPageTracker;
-use crate::model::files::DamageReport;
-use crate::model::files::{FileNo, Files, SyncMark};
-use crate::model::latent::DamageCause;
+use crate::model::files::FileNo;
 use crate::model::link::Link;
 use crate::model::memory::{AllocError, Collection, Heap, MemoryParams};
 use crate::model::overlaps::ActiveFaultValues;
@@ -86,9 +86,8 @@ pub mod model_disk {
 }
 
 pub mod model_files {
-    pub use crate::model::files::{
-        DamageReport as Toll, SectorOutcome as Sector, SectorOutcomeFn as Fates,
-    };
+    pub use super::files::{Files, SectorOutcomeFn, SectorOutcomeFn as Fates, SyncMark};
+    pub use crate::model::files::{DamageReport as Toll, SectorOutcome as Sector};
 }
 
 pub mod model_latent {
@@ -584,98 +583,6 @@ impl DirtyPageTracker {
     #[doc(hidden)]
     pub fn writeback_next(&self, now: Time) -> Option<Time> {
         self.next_writeback_time(now)
-    }
-}
-
-impl Files {
-    #[doc(hidden)]
-    pub fn dirty(&self, file: FileNo) -> u64 {
-        self.dirty_bytes(file)
-    }
-
-    #[doc(hidden)]
-    pub fn bytes(&self) -> u64 {
-        self.memory_bytes()
-    }
-
-    #[doc(hidden)]
-    pub fn crash(&mut self) {
-        self.process_crash()
-    }
-
-    #[doc(hidden)]
-    pub fn take_toll(&mut self) -> DamageReport {
-        self.take_damage_report()
-    }
-
-    #[doc(hidden)]
-    pub fn sync_lies(&mut self, mark: SyncMark, at: Time) {
-        self.ack_lying_fsync(mark, at)
-    }
-
-    #[doc(hidden)]
-    pub fn settle(&mut self, now: Time) {
-        self.persist_due_lying_fsyncs(now)
-    }
-
-    #[doc(hidden)]
-    pub fn settle_dir(&mut self) {
-        self.complete_lying_dir_fsyncs()
-    }
-
-    #[doc(hidden)]
-    pub fn believed_names(&self) -> u64 {
-        self.falsely_acked_dir_ops()
-    }
-
-    #[doc(hidden)]
-    pub fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) {
-        self.fail_sync(mark, cause)
-    }
-
-    #[doc(hidden)]
-    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) {
-        self.lose_last_writes(file, count, cause)
-    }
-
-    #[doc(hidden)]
-    pub fn overlay(&mut self, file: FileNo, at: u64, chunks: &Chunks, cause: DamageCause) -> u64 {
-        self.overwrite_on_device(file, at, chunks, cause)
-    }
-
-    #[doc(hidden)]
-    pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: DamageCause) {
-        self.flip_bits(file, (at, len), seed, cause)
-    }
-
-    #[doc(hidden)]
-    pub fn spoil(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
-        self.make_unreadable(file, (at, len), cause)
-    }
-
-    #[doc(hidden)]
-    pub fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
-        self.unreadable_cause(file, at, len)
-    }
-
-    #[doc(hidden)]
-    pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
-        self.overlaps_corruption(file, at, len)
-    }
-
-    #[doc(hidden)]
-    pub fn sound_len(&self, path: &str, spare_end: bool) -> u64 {
-        self.corruptible_len(path, spare_end)
-    }
-
-    #[doc(hidden)]
-    pub fn copy(&self) -> Files {
-        self.durable_copy()
-    }
-
-    #[doc(hidden)]
-    pub fn replace(&mut self, with: Files) {
-        self.replace_all_files(with)
     }
 }
 

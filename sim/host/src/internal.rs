@@ -1,0 +1,44 @@
+//! What Wavetank's own crates need from each other. It is not part of the supported API, and may
+//! change in any version.
+
+pub mod invariants;
+
+use std::sync::Arc;
+
+/// A thread of a program that is waiting in a syscall.
+#[derive(Clone, Debug)]
+pub struct BlockedThread {
+    /// The virtual time at which the syscall began.
+    pub since_ns: u64,
+    /// The thread id.
+    pub tid: u32,
+    /// The thread's name, as `PR_SET_NAME` sets it.
+    pub name: String,
+    /// The syscall and what it waits for, such as `read(TCP to n2:7000)`.
+    pub syscall: String,
+}
+
+/// Lists the blocked threads of a host without changing them.
+pub type ThreadInspector = Arc<dyn Fn() -> Vec<BlockedThread> + Send + Sync>;
+
+/// The error of a node whose program exited without being asked to.
+#[derive(Clone, Debug)]
+pub struct ProgramExit {
+    /// The command that exited, as the subject of a sentence.
+    pub subject: String,
+    /// The exit code, followed by the signal if there was one: `139/SIGSEGV`.
+    pub status: String,
+    /// The last line that it printed.
+    pub last_line: String,
+    /// Whether the program chose to exit, so that its last line probably says why.
+    pub is_deliberate: bool,
+}
+
+impl std::fmt::Display for ProgramExit {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let colon = if self.last_line.is_empty() { "" } else { ": " };
+        write!(formatter, "{} exited with {}{colon}{}", self.subject, self.status, self.last_line)
+    }
+}
+
+impl std::error::Error for ProgramExit {}

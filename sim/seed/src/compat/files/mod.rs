@@ -1,0 +1,435 @@
+//! `Files`, the released model of a Rust node's disk. It is a view of the strict `filesystem` model,
+//! which the engine uses directly.
+
+#![allow(missing_docs)]
+
+#[cfg(test)]
+mod tests_damage;
+#[cfg(test)]
+mod tests_files;
+#[cfg(test)]
+mod tests_power;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+
+use filesystem::extents::extents_of;
+use filesystem::latent::DeviceContents;
+use filesystem::{FileSystem, Loss, PersistenceModel, ROOT, SyncScope, flat};
+use host::unit::Size;
+use host::{Chunks, OpenMode};
+
+use crate::Time;
+use crate::model::files::{
+    self, DamageReport, FileNo, SectorInFlight, SectorOutcome, Survivor, Tearing, persistence,
+};
+use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
+
+/// An fsync in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SyncMark {
+    /// The file, or `None` for the directory.
+    file: Option<FileNo>,
+    /// The first operation that it does not cover.
+    end: u64,
+}
+
+/// Decides the outcome of a sector, given its file's name and its number.
+pub type SectorOutcomeFn<'a> = dyn FnMut(&str, u64) -> SectorOutcome + 'a;
+
+/// The files of one host.
+#[derive(Clone, Debug)]
+pub struct Files {
+    files: FileSystem,
+    capacity_bytes: u64,
+    open_counts: BTreeMap<FileNo, u32>,
+    /// The damage that has become visible since the last `take_damage_report`.
+    report: DamageReport,
+    /// The operation up to which directory fsyncs have falsely reported success.
+    falsely_acked_dir_end: u64,
+}
+
+impl Default for Files {
+    fn default() -> Files {
+        Files::new(Size(0))
+    }
+}
+
+fn range((at, len): (u64, u64)) -> Range<u64> {
+    at..at.saturating_add(len)
+}
+
+impl Files {
+    pub fn new(capacity: Size) -> Files {
+        Files {
+            files: flat::format(PersistenceModel::Strict, capacity.0),
+            capacity_bytes: capacity.0,
+            open_counts: BTreeMap::new(),
+            report: DamageReport::default(),
+            falsely_acked_dir_end: 0,
+        }
+    }
+
+    fn existing(&self, file: FileNo) -> io::Result<FileNo> {
+        let contents = self.files.tree().get(file).and_then(|inode| inode.contents());
+        let missing =
+            || io::Error::new(io::ErrorKind::NotFound, format!("file {file} does not exist"));
+        contents.map(|_| file).ok_or_else(missing)
+    }
+
+    pub fn open(&mut self, path: &str, mode: OpenMode) -> io::Result<FileNo> {
+        let file = flat::open(&mut self.files, path, mode)?;
+        *self.open_counts.entry(file).or_default() += 1;
+        Ok(file)
+    }
+
+    pub fn close(&mut self, file: FileNo) {
+        if let Some(count) = self.open_counts.get_mut(&file).filter(|count| **count > 0) {
+            *count -= 1;
+            self.files.release(file);
+        }
+    }
+
+    pub fn append(&mut self, file: FileNo, data: Chunks) -> io::Result<u64> {
+        let at = self.len(file);
+        self.write_at(file, &[(at, data)]).map(|()| at)
+    }
+
+    pub fn write_at(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
+        self.existing(file)?;
+        flat::write(&mut self.files, file, extents)
+    }
+
+    pub fn read_at(&self, file: FileNo, offset: u64, len: u64) -> Chunks {
+        flat::read(&self.files, file, range((offset, len)))
+    }
+
+    pub fn len(&self, file: FileNo) -> u64 {
+        self.existing(file).map_or(0, |file| self.files.contents(file).size())
+    }
+
+    pub fn truncate(&mut self, file: FileNo, len: u64) -> io::Result<()> {
+        self.existing(file)?;
+        flat::truncate(&mut self.files, file, len)
+    }
+
+    pub fn remove(&mut self, path: &str) -> io::Result<()> {
+        flat::remove(&mut self.files, path)
+    }
+
+    pub fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
+        flat::rename(&mut self.files, from, to)
+    }
+
+    pub fn list(&self, prefix: &str) -> Vec<String> {
+        flat::list(&self.files, prefix).map(|(name, _)| name.to_string()).collect()
+    }
+
+    pub fn name(&self, file: FileNo) -> Option<&str> {
+        self.files.tree().get(file)?.links().first()?.name.to_str()
+    }
+
+    pub fn find(&self, path: &str) -> Option<FileNo> {
+        flat::find(&self.files, path)
+    }
+
+    pub fn sync_begin(&self, file: FileNo) -> SyncMark {
+        SyncMark { file: Some(file), end: self.files.next_operation() }
+    }
+
+    pub fn sync_dir_begin(&self) -> SyncMark {
+        SyncMark { file: None, end: self.files.next_operation() }
+    }
+
+    fn request(&self, mark: SyncMark) -> filesystem::SyncRequest {
+        let scope = mark.file.map_or(SyncScope::Directory(ROOT), SyncScope::fsync);
+        self.files.begin_sync(scope).begun_before(mark.end)
+    }
+
+    pub fn sync_end(&mut self, mark: SyncMark) {
+        self.files.complete_sync(&self.request(mark));
+        mark.file.into_iter().for_each(|file| self.files.note_fsync(file));
+    }
+
+    pub fn sync_dir(&mut self) {
+        self.sync_end(self.sync_dir_begin());
+    }
+
+    pub fn durable_len(&self, path: &str) -> u64 {
+        self.find(path).map_or(0, |file| self.files.acknowledged_len(file))
+    }
+
+    pub fn dirty_bytes(&self, file: FileNo) -> u64 {
+        let pending = persistence(&self.files).summarise(&Loss::default());
+        pending.files.get(&file).map_or(0, |share| share.pending)
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        self.files.memory_bytes()
+    }
+
+    pub fn space_left(&self) -> u64 {
+        self.files.free_bytes()
+    }
+
+    pub fn used(&self) -> u64 {
+        self.files.used_bytes()
+    }
+
+    pub fn set_limit(&mut self, limit: Option<u64>) {
+        self.files.set_capacity(self.capacity_bytes.min(limit.unwrap_or(u64::MAX)));
+    }
+
+    pub fn process_crash(&mut self) {
+        self.open_counts.clear();
+        self.files.release_all();
+        self.reveal(DamageOnset::Restart);
+    }
+
+    pub fn power_loss(
+        &mut self,
+        sample: &mut impl FnMut(&str, u64) -> u64,
+        tear: Option<(u64, &mut SectorOutcomeFn<'_>)>,
+    ) -> Vec<Survivor> {
+        let loss = persistence(&self.files).loss_keeping_prefixes(sample);
+        let survivors = files::survivors(&self.files, &loss);
+        let mut tear =
+            tear.map(|(bytes, of)| (bytes, move |it: SectorInFlight<'_>| of(it.name, it.number)));
+        let tearing =
+            tear.as_mut().map(|(bytes, outcome_of)| Tearing { sector_bytes: *bytes, outcome_of });
+        let after = files::lose_power(&self.files, loss, tearing);
+        self.files = after.files;
+        self.open_counts.clear();
+        self.add_to_report(after.damage);
+        survivors
+    }
+
+    pub fn power_loss_exact(
+        &mut self,
+        record: &[Survivor],
+        tear: Option<(u64, &mut SectorOutcomeFn<'_>)>,
+    ) -> Vec<Survivor> {
+        let kept =
+            |path: &str| record.iter().rfind(|it| it.path == path).map_or(0, |it| it.kept_bytes);
+        self.power_loss(&mut |path, _| kept(path), tear)
+    }
+
+    fn reveal(&mut self, onset: DamageOnset) {
+        let damage = files::reveal_damage(&mut self.files, onset);
+        self.add_to_report(damage);
+    }
+
+    fn add_to_report(&mut self, damage: DamageReport) {
+        self.report.damaged |= damage.damaged;
+        self.report.forgot |= damage.forgot;
+        self.report.gone |= damage.gone;
+        self.report.lines.extend(damage.lines);
+    }
+
+    pub fn take_damage_report(&mut self) -> DamageReport {
+        std::mem::take(&mut self.report)
+    }
+
+    pub fn ack_lying_fsync(&mut self, mark: SyncMark, at: Time) {
+        if mark.file.is_none() {
+            self.falsely_acked_dir_end = self.falsely_acked_dir_end.max(mark.end);
+        }
+        // Only `complete_lying_dir_fsyncs` completes that of the directory.
+        let at = mark.file.map_or(Time::MAX, |_| at.min(Time::MAX - 1));
+        self.files.fake_sync(self.request(mark), at, true);
+    }
+
+    pub fn persist_due_lying_fsyncs(&mut self, now: Time) {
+        self.files.complete_faked_syncs(now.min(Time::MAX - 1));
+    }
+
+    pub fn complete_lying_dir_fsyncs(&mut self) {
+        self.sync_end(SyncMark { file: None, end: self.falsely_acked_dir_end });
+    }
+
+    pub fn falsely_acked_dir_ops(&self) -> u64 {
+        let pending = |it: &Files| persistence(&it.files).summarise(&Loss::default()).names.pending;
+        let mut honest = self.clone();
+        honest.complete_lying_dir_fsyncs();
+        pending(self) - pending(&honest)
+    }
+
+    pub fn fail_sync(&mut self, mark: SyncMark, cause: DamageCause) {
+        let Some(file) = mark.file else { return };
+        let failed = self.files.fail_sync(&self.request(mark), cause.shows == DamageOnset::Now);
+        if cause.counts != DamageKind::Told || cause.shows == DamageOnset::Restart {
+            for range in failed.iter() {
+                let old = DeviceContents::Bytes(self.files.durable_extents(file, range.clone()));
+                self.files.add_damage(file, range, old, cause);
+            }
+            self.reveal(DamageOnset::Now);
+        }
+    }
+
+    pub fn lose_last_writes(&mut self, file: FileNo, count: usize, cause: DamageCause) {
+        let writes = persistence(&self.files).pending_writes_to(file);
+        for range in writes.into_iter().rev().take(count).rev() {
+            self.files.lose_write(file, range, cause);
+        }
+    }
+
+    pub fn last_write(&self, file: FileNo) -> Option<(u64, u64)> {
+        let last = persistence(&self.files).pending_writes_to(file).pop()?;
+        Some((last.start, last.end - last.start))
+    }
+
+    pub fn overwrite_on_device(
+        &mut self,
+        file: FileNo,
+        at: u64,
+        chunks: &Chunks,
+        cause: DamageCause,
+    ) -> u64 {
+        let len = chunks.len().min(self.len(file).saturating_sub(at));
+        self.files.add_damage(
+            file,
+            at..at + len,
+            DeviceContents::Bytes(extents_of(at, chunks)),
+            cause,
+        );
+        len
+    }
+
+    pub fn flip_bits(&mut self, file: FileNo, place: (u64, u64), seed: u64, cause: DamageCause) {
+        self.corrupt(file, range(place), Some(seed), cause);
+    }
+
+    pub fn make_unreadable(&mut self, file: FileNo, place: (u64, u64), cause: DamageCause) {
+        self.corrupt(file, range(place), None, cause);
+    }
+
+    fn corrupt(&mut self, file: FileNo, range: Range<u64>, seed: Option<u64>, cause: DamageCause) {
+        if self.existing(file).is_ok() {
+            self.files.corrupt(file, range, seed, cause);
+            self.reveal(DamageOnset::Now);
+        }
+    }
+
+    pub fn unreadable_cause(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
+        self.files.unreadable_cause(file, range((at, len)))
+    }
+
+    pub fn overlaps_corruption(&self, file: FileNo, at: u64, len: u64) -> bool {
+        self.files.was_corrupted(file, range((at, len)))
+    }
+
+    pub fn corruptible_len(&self, path: &str, spare_end: bool) -> u64 {
+        self.find(path).map_or(0, |file| self.files.corruptible_len(file, spare_end))
+    }
+
+    pub fn durable_copy(&self) -> Files {
+        let mut copy = self.clone();
+        copy.power_loss(&mut |_, _| 0, None);
+        copy.report = DamageReport::default();
+        copy
+    }
+
+    pub fn replace_all_files(&mut self, mut with: Files) {
+        with.files.skip_inode_numbers_of(&self.files);
+        let capacity = self.files.capacity_bytes();
+        with.set_limit(Some(capacity).filter(|limit| *limit < self.capacity_bytes));
+        *self = with;
+    }
+
+    pub fn wipe(&mut self) {
+        self.replace_all_files(Files::new(Size(self.capacity_bytes)));
+    }
+}
+
+impl Files {
+    #[doc(hidden)]
+    pub fn dirty(&self, file: FileNo) -> u64 {
+        self.dirty_bytes(file)
+    }
+
+    #[doc(hidden)]
+    pub fn bytes(&self) -> u64 {
+        self.memory_bytes()
+    }
+
+    #[doc(hidden)]
+    pub fn crash(&mut self) {
+        self.process_crash()
+    }
+
+    #[doc(hidden)]
+    pub fn take_toll(&mut self) -> DamageReport {
+        self.take_damage_report()
+    }
+
+    #[doc(hidden)]
+    pub fn sync_lies(&mut self, mark: SyncMark, at: Time) {
+        self.ack_lying_fsync(mark, at)
+    }
+
+    #[doc(hidden)]
+    pub fn settle(&mut self, now: Time) {
+        self.persist_due_lying_fsyncs(now)
+    }
+
+    #[doc(hidden)]
+    pub fn settle_dir(&mut self) {
+        self.complete_lying_dir_fsyncs()
+    }
+
+    #[doc(hidden)]
+    pub fn believed_names(&self) -> u64 {
+        self.falsely_acked_dir_ops()
+    }
+
+    #[doc(hidden)]
+    pub fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) {
+        self.fail_sync(mark, cause)
+    }
+
+    #[doc(hidden)]
+    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) {
+        self.lose_last_writes(file, count, cause)
+    }
+
+    #[doc(hidden)]
+    pub fn overlay(&mut self, file: FileNo, at: u64, chunks: &Chunks, cause: DamageCause) -> u64 {
+        self.overwrite_on_device(file, at, chunks, cause)
+    }
+
+    #[doc(hidden)]
+    pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: DamageCause) {
+        self.flip_bits(file, (at, len), seed, cause)
+    }
+
+    #[doc(hidden)]
+    pub fn spoil(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
+        self.make_unreadable(file, (at, len), cause)
+    }
+
+    #[doc(hidden)]
+    pub fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
+        self.unreadable_cause(file, at, len)
+    }
+
+    #[doc(hidden)]
+    pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
+        self.overlaps_corruption(file, at, len)
+    }
+
+    #[doc(hidden)]
+    pub fn sound_len(&self, path: &str, spare_end: bool) -> u64 {
+        self.corruptible_len(path, spare_end)
+    }
+
+    #[doc(hidden)]
+    pub fn copy(&self) -> Files {
+        self.durable_copy()
+    }
+
+    #[doc(hidden)]
+    pub fn replace(&mut self, with: Files) {
+        self.replace_all_files(with)
+    }
+}
