@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use host::{Host, OpenMode};
-use kernel::shrink::infer_event_trigger;
+use kernel::shrink::last_occurrence;
 use seed::Time;
 use seed::history::Trace;
 use seed::outcome::Outcome;
@@ -57,7 +57,8 @@ fn event_trigger_reproduces_a_timed_fault() {
         let traced = replay(original.plan(), Trace::Full);
         assert_eq!(traced.digest, original.digest, "tracing must not change the run");
         let line = &traced.fired[0];
-        let when = infer_event_trigger(&traced, line, LOAD_START_NS)
+        let source = scenario.trigger_of(line).expect("the fault has a trigger");
+        let when = last_occurrence(&traced, &source, line, LOAD_START_NS)
             .expect("a disk event precedes the fault");
         let with = |when: When| {
             let mut plan = original.plan();

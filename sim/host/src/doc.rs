@@ -453,6 +453,18 @@ impl<'a> SettingsReader<'a> {
         }
     }
 
+    /// If the document does not set `key`, which has been read, gives it another default and returns
+    /// true.
+    #[doc(hidden)]
+    pub fn replace_default(&mut self, key: &str, value: &str, origin: &str) -> bool {
+        let is_unset = self.doc.get(key).is_none();
+        if let Some(setting) = self.effective.iter_mut().rfind(|it| is_unset && it.key == key) {
+            setting.value = value.to_string();
+            setting.origin = origin.to_string();
+        }
+        is_unset
+    }
+
     /// Accepts every key under `path`, so that none is reported as unknown.
     pub fn accept_below(&mut self, path: &str) {
         let prefix = format!("{path}.");

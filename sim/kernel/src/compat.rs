@@ -58,6 +58,19 @@ pub mod library_machine {
 }
 
 pub mod shrink {
+    use seed::Time;
+    use seed::internal::TriggerSource;
+    use seed::outcome::Outcome;
+    use seed::plan::{FiredFault, When};
+
+    /// Takes the trigger from the description of `fault`, because the caller has no scenario.
+    pub fn infer_event_trigger(outcome: &Outcome, fault: &FiredFault, from: Time) -> Option<When> {
+        let (name, _) = fault.trigger.rsplit_once(" #")?;
+        let source = seed::printed::pattern(name)
+            .map_or(TriggerSource::Event(name.into()), TriggerSource::Printed);
+        crate::shrink::last_occurrence(outcome, &source, fault, from)
+    }
+
     pub use crate::shrink::{
         FailingCase as Seen, FailureIdentity as Failure, ShrinkCase as Case, ShrinkJudge as Judge,
         infer_event_trigger as waited,

@@ -25,7 +25,7 @@ use host::text::{self, ReadError, is_toml, shell_quote};
 pub use incidents::IncidentEntry;
 use seed::doc::{LocatedValue, Problem, RawValue, TomlDoc};
 use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
-use seed::scenario::{FULL_SCALE_TABLE, OPTIONAL_KEYS, Scenario, translate_legacy_key};
+use seed::scenario::{FULL_SCALE_TABLE, Scenario, translate_legacy_key};
 use suites::SUITES_DIR;
 
 /// Why a scenario could not be loaded.
@@ -468,9 +468,10 @@ fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
     }
     let table = format!("{key}.");
     let children: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
-    let optional = OPTIONAL_KEYS.iter().find(|k| **k == key || k.ends_with(&suffixes[0]));
+    let optional =
+        seed::internal::optional_key_names().find(|k| k == key || k.ends_with(&suffixes[0]));
     match matching.as_slice() {
-        [] if let Some(optional) = optional => Ok((*optional).to_string()),
+        [] if let Some(optional) = optional => Ok(optional),
         [one] => Ok((**one).to_string()),
         [] if (1..=LISTED_KEYS_MAX).contains(&children.len()) => Err(LoadError::Usage(format!(
             "--set: `{key}` is a table, not a value; set one of its keys: {}",

@@ -12,9 +12,9 @@ pub use clients::ClientActivity;
 pub use search::{
     FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrink_and_count,
 };
-pub use strategy::{
-    FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, infer_event_trigger, shrink,
-};
+#[doc(hidden)]
+pub use strategy::last_occurrence;
+pub use strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 
 #[cfg(not(without_compat))]
 #[doc(hidden)]

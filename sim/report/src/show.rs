@@ -3,6 +3,7 @@
 
 use kernel::draw::RandomStreams;
 use kernel::plan::{Plan, PlannedFault};
+use kernel::registry::Params;
 use kernel::scenario::Scenario;
 use kernel::study::Study;
 
@@ -57,13 +58,14 @@ pub fn render_study_definition(study: &Study) -> String {
 fn render_sampled_values(scenario: &Scenario, seed: u64) -> String {
     let streams = RandomStreams::new(seed);
     let mut text = format!("\nsampled for seed {seed}\n");
-    let config = scenario.drawn_config(&streams);
-    let choice = |(key, value): (&String, &String)| {
-        // A variable has its full key.
-        let table = if key.contains('.') { "" } else { "cluster.config." };
-        table_row([&format!("{table}{key}"), value])
+    let tables = [
+        ("cluster.config", scenario.drawn_node_settings(&streams)),
+        ("vars", scenario.drawn_variables(&streams)),
+    ];
+    let rows_of = |(table, values): &(&str, Params)| -> Vec<Vec<String>> {
+        values.iter().map(|(key, value)| table_row([&format!("{table}.{key}"), value])).collect()
     };
-    let rows: Vec<Vec<String>> = config.iter().map(choice).collect();
+    let rows: Vec<Vec<String>> = tables.iter().flat_map(rows_of).collect();
     if !rows.is_empty() {
         text.push_str(&render_table(rows, 2, None));
     }

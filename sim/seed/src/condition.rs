@@ -20,36 +20,38 @@ const COMPARISON_OPERATORS: [(&str, &[Ordering]); 5] = [
 ];
 
 /// A parsed `METRIC OPERATOR VALUE` expression.
-pub(crate) struct MetricCondition<'a> {
-    pub metric: &'a str,
+#[derive(Clone, Debug)]
+pub struct MetricCondition {
+    /// The expression as written.
+    pub(crate) text: String,
+    pub(crate) metric: String,
     accepted_orderings: &'static [Ordering],
-    threshold: &'a str,
+    /// The value as written. Its unit is known only once the metric has been reported.
+    threshold: String,
 }
 
-impl MetricCondition<'_> {
+impl MetricCondition {
     /// Parses a condition. Returns `None` if the text contains no comparison operator.
-    pub fn parse(text: &str) -> Option<MetricCondition<'_>> {
-        if crate::printed::pattern_text(text).is_some() {
-            return None;
-        }
+    pub(crate) fn parse(text: &str) -> Option<MetricCondition> {
         COMPARISON_OPERATORS.into_iter().find_map(|(operator, accepted_orderings)| {
             let (metric, value) = text.split_once(operator)?;
             Some(MetricCondition {
-                metric: metric.trim(),
+                text: text.trim().to_string(),
+                metric: metric.trim().to_string(),
                 accepted_orderings,
-                threshold: value.trim(),
+                threshold: value.trim().to_string(),
             })
         })
     }
 
     /// Evaluates the condition. It is false if the metric has no value yet. Fails if the units do
     /// not match.
-    pub fn holds(&self, metrics: &[Measure]) -> Result<bool, String> {
+    pub(crate) fn holds(&self, metrics: &[Measure]) -> Result<bool, String> {
         let Some(metric) = metrics.iter().find(|m| m.name == self.metric) else {
             return Ok(false);
         };
-        let Some(value) = parse_quantity(self.threshold, metric.unit) else {
-            let value = self.threshold;
+        let Some(value) = parse_quantity(&self.threshold, metric.unit) else {
+            let value = &self.threshold;
             let unit = metric.unit.as_str();
             return Err(format!(
                 "`{value}` is not a valid value in {unit}; times and sizes need a unit suffix"
@@ -59,8 +61,8 @@ impl MetricCondition<'_> {
     }
 
     /// Rejects a value that is not valid for any metric.
-    pub fn validate(&self) -> Result<(), String> {
-        validate_quantity(self.threshold)
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        validate_quantity(&self.threshold)
     }
 }
 

@@ -29,7 +29,7 @@ use crate::internal::ProbeStage;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, Violation};
 use crate::panics::catch_node_panic;
-use crate::plan::{FiredFault, PlannedFault, SkippedOps};
+use crate::plan::{DrawnFault, FiredFault, SkippedOps, Timing};
 use crate::readiness::{Readiness, ReadinessCondition};
 use crate::registry::{BootFn, Params};
 use crate::shared::RunHandle;
@@ -52,9 +52,31 @@ const FINAL_FAULT_DOWNTIME_NS: Time = 500_000_000;
 const EVENTS_PER_MEMORY_CHECK: u64 = 256;
 
 /// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
+#[derive(Clone)]
 pub(crate) enum FaultPlanEntry {
-    Sampled(PlannedFault),
-    Replayed(FiredFault),
+    Sampled(DrawnFault),
+    /// Without a timing, the fault fires at its recorded time.
+    Replayed(FiredFault, Option<Timing>),
+}
+
+impl FaultPlanEntry {
+    pub fn kind_and_params(&self) -> (&String, &Params) {
+        match self {
+            FaultPlanEntry::Sampled(fault) => (&fault.kind, &fault.params),
+            FaultPlanEntry::Replayed(fault, _) => (&fault.kind, &fault.params),
+        }
+    }
+
+    pub fn timing(&self) -> Option<&Timing> {
+        match self {
+            FaultPlanEntry::Sampled(fault) => Some(&fault.timing),
+            FaultPlanEntry::Replayed(_, timing) => timing.as_ref(),
+        }
+    }
+
+    pub fn as_sampled(&self) -> Option<&DrawnFault> {
+        if let FaultPlanEntry::Sampled(fault) = self { Some(fault) } else { None }
+    }
 }
 
 /// Builds the node again with some of its settings overridden.

@@ -9,23 +9,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Poll, Waker};
 
 use host::program::ReadinessEvent;
-use host::{DigestInputBuffer, Event, EventWeight, LinePattern, Role};
+use host::{DigestInputBuffer, Event, EventWeight, Role};
 
 use crate::Time;
 use crate::check::{
     Check, CheckView, ExcusedViolations, Finding, Measure, ObservedEvent, PropertyKind,
 };
-use crate::condition::MetricCondition;
 use crate::event::{ClientEvent, KernelEvent, OpOutcome};
 use crate::evidence::ViolationKind;
 use crate::internal::ServiceEvent;
 use crate::mask::ClientOpId;
 use crate::observe::ObservedActivity;
-use crate::printed;
 use crate::readiness::Readiness;
+use crate::trigger::TriggerSource;
 use crate::verdict::{Excuse, RunTraceLine, Violation};
-pub use crate::world::Trigger;
-use crate::world::{EngineEvent, LastEventByKind, World};
+use crate::world::{Countdown, EngineEvent, LastEventByKind, World};
 pub(crate) use conclude::ControlResults;
 
 /// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
@@ -149,9 +147,7 @@ pub struct History {
     pub(crate) active_checks: Vec<ActiveCheck>,
     /// The subscriber lists, with the most frequent events first.
     subscribers: Vec<EventSubscribers>,
-    pub(crate) triggers: Vec<Trigger>,
-    /// The patterns of the triggers that wait for a line of output, by plan entry.
-    trigger_patterns: BTreeMap<usize, LinePattern>,
+    pub(crate) triggers: Vec<(TriggerSource, Countdown)>,
     pub(crate) readiness: Readiness,
     pub(crate) event_waiters: EventWaiters,
     /// The triggers whose event has occurred, as (plan entry, host, delay).
@@ -240,7 +236,7 @@ impl History {
             self.had_leader |= role.word == "leader";
         }
         self.track_builtin_event(world, host, event);
-        self.fire_matching_triggers(world, host, event);
+        self.fire_matching_triggers(world, host, event, event_name);
         self.event_waiters.notify(event_name);
         self.write_trace_line(world, host, now, event);
         world.env.notify_observer(|| ObservedActivity::Event {
@@ -334,26 +330,20 @@ impl History {
         }
     }
 
-    pub(crate) fn add_trigger(&mut self, trigger: Trigger) {
-        self.trigger_patterns.extend(printed::pattern(&trigger.word).map(|it| (trigger.line, it)));
-        self.triggers.push(trigger);
-    }
-
-    fn fire_matching_triggers(&mut self, world: &World, host: usize, event: &dyn Event) {
+    fn fire_matching_triggers(
+        &mut self,
+        world: &World,
+        host: usize,
+        event: &dyn Event,
+        name: &str,
+    ) {
         if !self.triggers_armed {
             return;
         }
-        for trigger in &mut self.triggers {
-            let fires = match self.trigger_patterns.get(&trigger.line) {
-                Some(pattern) => {
-                    world.env.hosts.is_node(host)
-                        && event.printed_line().is_some_and(|line| pattern.matches(line))
-                        && trigger.count_occurrence(host)
-                }
-                None => trigger.on_event(host, event.word()),
-            };
-            if fires {
-                self.due_triggers.push((trigger.line, host, trigger.after));
+        let is_from_node = world.env.hosts.is_node(host);
+        for (source, countdown) in &mut self.triggers {
+            if source.matches(event, name, is_from_node) && countdown.count_occurrence(host) {
+                self.due_triggers.push((countdown.plan_entry, host, countdown.after));
             }
         }
     }
@@ -460,26 +450,30 @@ impl History {
     /// Fires the planned faults whose metric condition holds now. Returns whether any others are
     /// still waiting for their condition.
     pub(crate) fn fire_conditional_faults(&mut self, world: &mut World) -> Result<bool, String> {
-        let is_waiting = |t: &Trigger| t.left > 0 && MetricCondition::parse(&t.word).is_some();
-        if !self.triggers_armed || !self.triggers.iter().any(is_waiting) {
+        let conditions = self.triggers.iter_mut().filter_map(|(source, countdown)| match source {
+            TriggerSource::Metric(condition) if countdown.left > 0 => Some((condition, countdown)),
+            _ => None,
+        });
+        let mut waiting = conditions.peekable();
+        if !self.triggers_armed || waiting.peek().is_none() {
             return Ok(false);
         }
         let view = CheckView { world, host_roles: &self.host_roles };
         let metrics: Vec<_> =
             self.active_checks.iter().flat_map(|w| w.check.measures(&view)).collect();
-        for trigger in self.triggers.iter_mut().filter(|t| is_waiting(t)) {
-            let holds =
-                MetricCondition::parse(&trigger.word).map_or(Ok(false), |c| c.holds(&metrics));
-            if holds.map_err(|why| format!("when = \"{}\": {why}", trigger.word))? {
-                trigger.left = 0;
-                let at = world.now() + trigger.after;
-                world.env.scheduler.schedule(
-                    at,
-                    EngineEvent::FaultBegin { plan_entry: trigger.line, trigger_host: None },
-                );
+        let mut is_any_left = false;
+        for (condition, Countdown { plan_entry, left, after, .. }) in waiting {
+            if condition
+                .holds(&metrics)
+                .map_err(|why| format!("when = \"{}\": {why}", condition.text))?
+            {
+                *left = 0;
+                let begin = EngineEvent::FaultBegin { plan_entry: *plan_entry, trigger_host: None };
+                world.env.scheduler.schedule_in(*after, begin);
             }
+            is_any_left |= *left > 0;
         }
-        Ok(self.triggers.iter().any(is_waiting))
+        Ok(is_any_left)
     }
 
     /// Finalises the metrics. Later events, such as those of the final fault, do not affect them.

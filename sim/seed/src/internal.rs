@@ -3,6 +3,9 @@
 
 use std::any::Any;
 
+pub use crate::plan::printed_pattern_in;
+pub use crate::scenario::optional_key_names;
+pub use crate::trigger::TriggerSource;
 pub use crate::world::{AfterFailedFsync, IoEffect};
 
 /// When a new client must be served.

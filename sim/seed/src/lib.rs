@@ -63,8 +63,6 @@ pub mod observe;
 pub mod outcome;
 mod panics;
 pub mod plan;
-#[doc(hidden)]
-pub mod printed;
 pub mod profile;
 pub mod readiness;
 mod ready;
@@ -76,8 +74,13 @@ pub mod shared;
 mod task;
 #[cfg(test)]
 mod tests;
+mod trigger;
 mod unsupported;
 mod verdict;
 mod violation_kind;
 pub mod workload;
 pub mod world;
+
+#[cfg(not(without_compat))]
+#[doc(hidden)]
+pub use crate::compat::printed;

@@ -353,6 +353,22 @@ impl Registry {
     }
 }
 
+/// Returns a hint to append to an error about an unknown name: `; did you mean ...?` for a close
+/// match, otherwise a list of the names that contain it, if any.
+pub(crate) fn unknown_name_hint<'a>(
+    name: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> String {
+    let candidates: Vec<&str> = candidates.into_iter().collect();
+    match (
+        did_you_mean(name, candidates.iter().copied()),
+        &host::settings::candidates_containing(name, candidates)[..],
+    ) {
+        (near, containing) if !near.is_empty() || containing.is_empty() => near,
+        (_, containing) => format!("; possible matches: {}", containing.join(", ")),
+    }
+}
+
 #[cfg(not(without_compat))]
 #[doc(hidden)]
 pub use crate::compat::registry::*;

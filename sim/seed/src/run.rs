@@ -33,10 +33,9 @@ use crate::internal::ControlRun;
 use crate::observe::RunObservers;
 use crate::outcome::{Outcome, OutcomeWithEvidence, Verdict};
 use crate::panics::{catch_node_panic, install_panic_hook};
-use crate::plan::Plan;
+use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean, unknown_name_error};
-use crate::scenario::names::readiness_conditions;
-use crate::scenario::{Scenario, Symptom};
+use crate::scenario::{Details, Scenario, Symptom};
 use crate::shared::MadsimPlugin;
 use crate::unsupported;
 pub use metrics::{
@@ -180,17 +179,9 @@ fn simulate<T: Send + 'static>(
 ) -> Result<T, String> {
     let streams = RandomStreams::new(options.seed);
     let boot = scenario.node_boot_fn(registry, &streams)?;
-    let mut plan = match &options.plan {
-        Some(plan) => plan.clone(),
-        None => Plan::draw(&scenario.faults, &scenario.swarm, &streams),
-    };
-    let fork_from = plan.drawn.len() + plan.exact.len();
-    if let Some(branch) = options.branch
-        && options.plan.is_none()
-    {
-        let streams = streams.branch(branch.number);
-        plan.drawn.extend(Plan::draw(&scenario.faults, &scenario.swarm, &streams).drawn);
-    }
+    let details = scenario.details();
+    let plan = options.plan.clone().unwrap_or_default();
+    let (faults, first_branch_entry) = plan_faults(scenario, &details, options, &streams);
     for bug in &options.plants {
         let node = registry
             .node(&scenario.cluster.node.0)
@@ -201,8 +192,8 @@ fn simulate<T: Send + 'static>(
         }
     }
     let active_checks = build_active_checks(scenario, registry, &options.mute)?;
-    let setup = build_run_setup(scenario, registry, boot, (&plan, fork_from), options)?;
-    let setup = configure(setup);
+    let setup = build_run_setup(scenario, &details, registry, boot, &faults, &plan, options)?;
+    let setup = configure(EngineConfig { first_branch_entry, ..setup });
     install_panic_hook();
     let scenario = scenario.clone();
     let options = options.clone();
@@ -221,6 +212,31 @@ fn simulate<T: Send + 'static>(
             format!("{SIMULATOR_PANIC_PREFIX}: {text}")
         })
     })?
+}
+
+/// Returns the faults of the run, and the index of the first one that belongs to its branch.
+fn plan_faults(
+    scenario: &Scenario,
+    details: &Details,
+    options: &Options,
+    streams: &RandomStreams,
+) -> (Vec<FaultPlanEntry>, usize) {
+    let entries = &details.faults;
+    let Some(plan) = &options.plan else {
+        let mut drawn = draw_faults(entries, &scenario.swarm, streams);
+        let first_branch_entry = drawn.len();
+        if let Some(branch) = options.branch {
+            drawn.extend(draw_faults(entries, &scenario.swarm, &streams.branch(branch.number)));
+        }
+        return (drawn.into_iter().map(FaultPlanEntry::Sampled).collect(), first_branch_entry);
+    };
+    let drawn =
+        plan.drawn.iter().map(|it| FaultPlanEntry::Sampled(DrawnFault::from_released(it, entries)));
+    let exact = plan.exact.iter().map(|fired| {
+        let timing = fired.when.as_ref().map(|when| Timing::from_released(when, entries));
+        FaultPlanEntry::Replayed(fired.clone(), timing)
+    });
+    (drawn.chain(exact).collect(), plan.drawn.len() + plan.exact.len())
 }
 
 fn build_active_checks(
@@ -258,20 +274,15 @@ fn build_active_checks(
 
 fn build_run_setup(
     scenario: &Scenario,
+    details: &Details,
     registry: &'static Registry,
     boot_node: crate::registry::BootFn,
-    (plan, first_branch_entry): (&Plan, usize),
+    faults: &[FaultPlanEntry],
+    plan: &Plan,
     options: &Options,
 ) -> Result<EngineConfig, String> {
-    let mut faults = Vec::new();
-    for sampled in &plan.drawn {
-        let fault = make_fault(registry, &sampled.kind, &sampled.params)?;
-        faults.push((FaultPlanEntry::Sampled(sampled.clone()), fault));
-    }
-    for fired in &plan.exact {
-        let fault = make_fault(registry, &fired.kind, &fired.params)?;
-        faults.push((FaultPlanEntry::Replayed(fired.clone()), fault));
-    }
+    let with_action = |entry: &FaultPlanEntry| Ok((entry.clone(), make_fault(registry, entry)?));
+    let fault_plan = faults.iter().map(with_action).collect::<Result<_, String>>()?;
     let mut loads = Vec::new();
     let mut prepare_rounds = Vec::new();
     let mut preload_clients = Vec::new();
@@ -291,14 +302,19 @@ fn build_run_setup(
         registry.node(&scenario.cluster.node.0).expect("the node was validated with the scenario");
     let config = scenario.config_of_seed(&RandomStreams::new(options.seed));
     Ok(EngineConfig {
-        readiness_conditions: readiness_conditions(node, &config, scenario.cluster.hosts),
+        readiness_conditions: details.names.readiness_conditions(
+            node,
+            &config,
+            scenario.cluster.hosts,
+        ),
         boot_node,
         boot_fn_for_settings: Box::new(move |changes| node.make_with_overrides(&config, changes)),
         client_workloads: loads,
         prepare_rounds,
-        fault_plan: faults,
+        fault_plan,
         boot_phase_ns: nanos(scenario.head.boot),
-        load_phase_ns: load_phase_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
+        load_phase_ns: load_phase_ns(scenario, details, options.seed)
+            .min(plan.load.unwrap_or(Time::MAX)),
         recovery_phase_ns: nanos(scenario.head.recovery),
         settle_phase_ns: nanos(scenario.head.settle),
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
@@ -310,7 +326,7 @@ fn build_run_setup(
         memory_bytes_max: scenario.limits.memory.0,
         stop_at: options.until,
         branch: options.branch,
-        first_branch_entry,
+        first_branch_entry: faults.len(),
         world_snapshot_at: options.look_at,
         observers: RunObservers::default(),
         attachment: None,
@@ -319,9 +335,10 @@ fn build_run_setup(
 
 /// Returns the maximum duration of the load phase for this seed: `duration`, lengthened by
 /// `duration_jitter`.
-fn load_phase_ns(scenario: &Scenario, seed: u64) -> Time {
+fn load_phase_ns(scenario: &Scenario, details: &Details, seed: u64) -> Time {
     let duration_ns = nanos(scenario.head.duration);
-    let max_jitter_ns = duration_ns / 1_000_000 * u64::from(scenario.duration_jitter().0);
+    let max_jitter_ns =
+        duration_ns / 1_000_000 * u64::from(details.keys.top_level.duration_jitter.0);
     duration_ns + RandomStreams::new(seed).stream("duration jitter", 0, 0).between(0, max_jitter_ns)
 }
 
@@ -344,9 +361,9 @@ fn find_check(
 
 fn make_fault(
     registry: &Registry,
-    kind: &str,
-    params: &crate::registry::Params,
+    entry: &FaultPlanEntry,
 ) -> Result<Arc<dyn crate::fault::Fault>, String> {
+    let (kind, params) = entry.kind_and_params();
     let definition = registry.fault(kind).ok_or_else(|| format!("unknown fault `{kind}`"))?;
     definition.make(params).map_err(|(key, why)| format!("{kind}.{key}: {why}"))
 }
@@ -359,6 +376,7 @@ fn run_on_this_thread(
     active_checks: Vec<ActiveCheck>,
     plan: Plan,
 ) -> Result<FinishedRun, String> {
+    let faults = setup.fault_plan.iter().map(|(entry, _)| entry.clone()).collect();
     if options.perturbed {
         // Make the thread take its hash keys from the OS before the runtime can seed them.
         let _ = RandomState::new();
@@ -394,8 +412,8 @@ fn run_on_this_thread(
     if tokio_runtime.metrics().num_alive_tasks() > 0 {
         return Err(unsupported::TOKIO_SPAWN_UNSUPPORTED.to_string());
     }
-    let plan = fault_effects::with_repeated_faults(plan, &world);
-    Ok(FinishedRun { plan, world, history, report, canary })
+    let faults = fault_effects::with_repeated_faults(faults, &world);
+    Ok(FinishedRun { plan, faults, world, history, report, canary })
 }
 
 /// Returns a fingerprint of this thread's hash keys. It depends only on the seed and on the number

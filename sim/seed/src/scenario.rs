@@ -4,25 +4,28 @@
 //! with its location.
 
 mod checks;
+mod details;
 mod fault_limits;
+mod faults;
 mod incident;
 pub mod keys;
-pub(crate) mod names;
+mod names;
 mod settings;
 pub mod sibling;
-mod triggers;
 mod workloads;
 
 pub use checks::CheckUse;
+pub(crate) use details::Details;
 pub use fault_limits::translate_legacy_key;
 pub use incident::PublishedIncident;
-pub use settings::OPTIONAL_KEYS;
+#[doc(hidden)]
+pub use settings::optional_key_names;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::settings::{Setting, SettingField, Text};
+use host::settings::{SettingField, Text};
 use host::unit::{Ratio, Size};
 
 use crate::check::{CheckSettings, Measure};
@@ -30,14 +33,16 @@ use crate::claims::Claims;
 use crate::condition::{parse_quantity, validate_quantity};
 use crate::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
 use crate::draw::RandomStreams;
-use crate::fault::NodeSettingOverrides;
 use crate::model::tolerance::CorruptionBudgets;
-use crate::plan::{FaultSpec, Swarm};
+use crate::plan::{FaultEntry, FaultSpec, FiredFault, Swarm};
 use crate::profile::Profile;
 use crate::registry::{
     BootFn, CheckDefinition, Params, PropertyKind, Registry, did_you_mean, unknown_name_error,
 };
+use crate::trigger::TriggerSource;
 use crate::workload::Workload;
+use names::Names;
+use settings::OptionalKeys;
 
 host::settings! {
     /// The top-level keys of a scenario.
@@ -205,7 +210,7 @@ pub struct Scenario {
     pub profile: Profile,
     /// The system under test.
     pub cluster: Cluster,
-    /// The node's configuration as written. Keys with a dot are variables and groups of hosts.
+    /// The node's configuration as written.
     pub config: Params,
     /// The node settings in `[cluster.draw]`, with the values from which each seed picks one.
     pub choices: BTreeMap<String, Vec<String>>,
@@ -241,7 +246,7 @@ pub struct Scenario {
 impl Scenario {
     /// Returns the settings that configure the checks.
     pub fn settings_for_checks(&self) -> CheckSettings {
-        settings::parse_check_settings(&self.effective)
+        self.details().keys.check_settings(&self.head)
     }
 
     /// Whether the scenario runs programs and lists no checks. Its clients then need not print
@@ -249,11 +254,6 @@ impl Scenario {
     #[doc(hidden)]
     pub fn has_only_optional_checks(&self) -> bool {
         self.cluster.node.0 == "program" && self.settings_for_checks().uses_default_checks
-    }
-
-    /// The maximum fraction by which a seed may lengthen the load phase.
-    pub(crate) fn duration_jitter(&self) -> host::unit::Ratio {
-        settings::duration_jitter(&self.effective)
     }
 
     /// Parses and validates a document that has the scenario's keys and, under `profile`, the
@@ -282,19 +282,24 @@ impl Scenario {
         r.read_list("", "without");
         r.read_list("cluster", "program");
         let cluster: Cluster = r.read_settings("cluster", "");
-        let (mut config, mut choices) = read_node_config(r, registry, &cluster);
-        names::read_variables(r, &mut config, &mut choices);
-        if let Some(node) = registry.node(&cluster.node.0) {
-            names::read_groups(r, node, cluster.hosts, &mut config);
-            if names::readiness_conditions(node, &config, cluster.hosts).iter().any(Option::is_some)
+        let node = registry.node(&cluster.node.0);
+        let (config, choices) = read_node_config(r, registry, &cluster);
+        let mut names = Names::default();
+        names::read_variables(r, &mut names);
+        if let Some(node) = node {
+            names::read_groups(r, node, cluster.hosts, &config, &mut names);
+            // A cluster that reports when it is ready needs no fixed time to boot.
+            let conditions = names.readiness_conditions(node, &config, cluster.hosts);
+            let zero = host::unit::show_duration(Duration::ZERO);
+            if conditions.iter().any(Option::is_some)
+                && r.replace_default("boot", &zero, "default with `ready`")
             {
-                drop_default_boot_time(r, &mut head.boot);
+                head.boot = Duration::ZERO;
             }
         }
         let (mut workloads, has_dated_workload) =
             workloads::read_workloads(r, registry, cluster.hosts);
-        let dated =
-            has_dated_workload || registry.node(&cluster.node.0).is_some_and(|node| node.dated);
+        let dated = has_dated_workload || node.is_some_and(|node| node.dated);
         let swarm = fault_limits::read_swarm_table(r);
         if doc.has_table("fault") {
             r.add_problem(
@@ -302,9 +307,15 @@ impl Scenario {
                 "write [[fault]] instead of [fault]: a scenario has a list of faults",
             );
         }
-        let faults = read_faults(r, registry, (&cluster, &config), &swarm);
-        let mut checks = checks::read_checks(r, registry, &cluster.node.0);
-        workloads.extend(workloads::read_final_command(r, registry, &config));
+        let faults = faults::read_faults(r, registry, &cluster, &config, &swarm);
+        let mut keys = OptionalKeys::read(r, node);
+        let mut checks = checks::read_checks(r, registry, &cluster.node.0, &mut keys, &head);
+        workloads.extend(workloads::read_final_command(
+            r,
+            registry,
+            &keys.check.final_command.0,
+            &config,
+        ));
         for name in workloads.iter().filter_map(|workload| workload.required_check()) {
             checks::add_check(r, registry, &mut checks, "workload", name);
         }
@@ -325,7 +336,7 @@ impl Scenario {
         if !reader.problems.is_empty() {
             return Err(reader.problems);
         }
-        Ok(Scenario {
+        let scenario = Scenario {
             name: name.to_string(),
             head,
             profile,
@@ -334,7 +345,7 @@ impl Scenario {
             choices,
             workloads,
             dated,
-            faults,
+            faults: faults.iter().map(FaultEntry::to_released).collect(),
             swarm,
             checks,
             min_acks: check.min_acks,
@@ -345,22 +356,50 @@ impl Scenario {
             limits,
             claims,
             effective: reader.effective,
-        })
+        };
+        Ok(scenario.with_details(Details { keys, names, faults }))
     }
 
     /// Returns the values that this seed picks from `[cluster.draw]` and, under their full keys,
     /// from `[vars]`.
     pub fn drawn_config(&self, streams: &RandomStreams) -> Params {
+        let variables = self.drawn_variables(streams).into_iter();
+        let variables = variables.map(|(name, value)| (format!("vars.{name}"), value));
+        self.drawn_node_settings(streams).into_iter().chain(variables).collect()
+    }
+
+    /// The values that this seed picks from `[cluster.draw]`.
+    #[doc(hidden)]
+    pub fn drawn_node_settings(&self, streams: &RandomStreams) -> Params {
         let pick = |(key, values): (&String, &Vec<String>)| {
-            let mut rng = streams.stream(&format!("config {key}"), 0, 0);
-            (key.clone(), values[rng.below(values.len() as u64) as usize].clone())
+            (key.clone(), names::pick_value(streams, key, values).clone())
         };
         self.choices.iter().map(pick).collect()
     }
 
+    /// The values that this seed picks from `[vars]`.
+    #[doc(hidden)]
+    pub fn drawn_variables(&self, streams: &RandomStreams) -> Params {
+        let details = self.details();
+        let drawn = details.names.drawn_variables(streams);
+        drawn.map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+
+    /// The trigger of the `[[fault]]` entry that `fault` was drawn from.
+    #[doc(hidden)]
+    pub fn trigger_of(&self, fault: &FiredFault) -> Option<TriggerSource> {
+        let (index, repetition) = fault.origin;
+        let details = self.details();
+        let entry = details
+            .faults
+            .get(index as usize)
+            .filter(|it| it.kind == fault.kind && repetition > 0)?;
+        entry.timing.source().cloned()
+    }
+
     /// The node's configuration, with this seed's choices.
     pub(crate) fn config_of_seed(&self, streams: &RandomStreams) -> Params {
-        self.config.clone().into_iter().chain(self.drawn_config(streams)).collect()
+        self.config.clone().into_iter().chain(self.drawn_node_settings(streams)).collect()
     }
 
     /// Returns the function that boots the node with this seed's configuration.
@@ -374,15 +413,6 @@ impl Scenario {
         definition
             .make(&self.config_of_seed(streams))
             .map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
-    }
-}
-
-/// A cluster that reports when it is ready needs no fixed time to boot.
-fn drop_default_boot_time(r: &mut SettingsReader<'_>, boot: &mut Duration) {
-    if let Some(value) = r.effective.iter_mut().find(|e| e.key == "boot" && e.origin == "default") {
-        *boot = Duration::ZERO;
-        value.value = host::unit::show_duration(*boot);
-        value.origin = "default with `ready`".to_string();
     }
 }
 
@@ -443,39 +473,6 @@ fn read_node_config(
         r.add_problem("cluster.config", why);
     }
     (config, choices)
-}
-
-/// Reads the faults, and checks that the node accepts any settings that they change.
-fn read_faults(
-    r: &mut SettingsReader<'_>,
-    registry: &Registry,
-    (cluster, config): (&Cluster, &Params),
-    swarm: &Swarm,
-) -> Vec<FaultSpec> {
-    let node = registry.node(&cluster.node.0).filter(|_| r.problems.is_empty());
-    let count = r.declare_and_count_tables("fault");
-    let read = |i| {
-        let spec = FaultSpec::read(r, registry, i, cluster.hosts, swarm)?;
-        triggers::validate_trigger_event(r, registry, &cluster.node.0, i, &spec.when);
-        let fields = registry
-            .fault(&spec.kind)?
-            .fields
-            .iter()
-            .filter(|f| f.kind == NodeSettingOverrides::KIND);
-        for (name, text) in fields.filter_map(|f| spec.params.get_key_value(f.name)) {
-            for changes in
-                text.split('|').filter_map(|one| NodeSettingOverrides::parse(one, "").ok())
-            {
-                if let Some(Err(why)) =
-                    node.map(|node| node.make_with_overrides(config, &changes.0))
-                {
-                    r.add_problem(&format!("fault.{i}.{name}"), why);
-                }
-            }
-        }
-        Some(spec)
-    };
-    (0..count).filter_map(read).collect()
 }
 
 fn read_shows_table(

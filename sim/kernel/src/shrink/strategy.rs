@@ -26,6 +26,7 @@ use std::collections::BTreeSet;
 
 use programs::ProgramEvent;
 use seed::Time;
+use seed::internal::TriggerSource;
 use seed::outcome::RunTraceLine;
 use seed::outcome::{FailureClass, Outcome};
 use seed::plan::{ClientOpId, FiredFault, LatencyJitterMode, Plan, SkippedOps, When};
@@ -77,17 +78,22 @@ impl FailureIdentity {
     }
 }
 
-/// If `fault` was triggered by an event, returns a trigger for the last such event on one of the
-/// fault's own hosts before it fired. `outcome` must have a full trace, and `from` is the start of
-/// the load phase.
-pub fn infer_event_trigger(outcome: &Outcome, fault: &FiredFault, from: Time) -> Option<When> {
-    let (word, _) = fault.trigger.rsplit_once(" #")?;
-    let pattern = seed::printed::pattern(word);
-    let is_awaited = |line: &RunTraceLine| match &pattern {
-        Some(pattern) => {
+/// Returns a trigger for the last occurrence of `source` on one of the hosts of `fault` before it
+/// fired. `outcome` must have a full trace, and `from` is the start of the load phase.
+pub fn last_occurrence(
+    outcome: &Outcome,
+    source: &TriggerSource,
+    fault: &FiredFault,
+    from: Time,
+) -> Option<When> {
+    let word = source.to_string();
+    let is_awaited = |line: &RunTraceLine| match source {
+        TriggerSource::Event(name) => line.word == name,
+        TriggerSource::Printed(pattern) => {
             ProgramEvent::printed_line_in(&line.text).is_some_and(|it| pattern.matches(it))
         }
-        None => line.word == word,
+        // The fault then keeps its fixed time, unless `moments` has its disk event.
+        _ => false,
     };
     let last_event = |host: &String| {
         let events = outcome.trace.iter().filter(|l| l.host == *host && is_awaited(l));
@@ -97,7 +103,7 @@ pub fn infer_event_trigger(outcome: &Outcome, fault: &FiredFault, from: Time) ->
         all.last().map(|at| (*at, all.len() as u64, host.clone()))
     };
     let (at, nth, on) = fault.hosts.iter().filter_map(last_event).max()?;
-    Some(When::Event { word: word.to_string(), on: Some(on), nth, after: fault.at - at })
+    Some(When::Event { word, on: Some(on), nth, after: fault.at - at })
 }
 
 /// A plan and the interleaving under which it runs.

@@ -14,7 +14,7 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::clients::{ClientActivity, ClientObserver};
-use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, infer_event_trigger};
+use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, last_occurrence};
 use crate::parallel::lock_ignoring_poison;
 use crate::signature::violation_signature;
 
@@ -133,7 +133,9 @@ impl CandidateRunner {
         let boot = nanos(self.scenario.head.boot);
         let lines = case.plan.exact.iter().enumerate().filter(|(_, line)| line.when.is_none());
         lines
-            .filter_map(|(i, line)| Some((i, infer_event_trigger(&outcome, line, boot)?)))
+            .filter_map(|(i, line)| {
+                Some((i, last_occurrence(&outcome, &self.scenario.trigger_of(line)?, line, boot)?))
+            })
             .collect()
     }
 }

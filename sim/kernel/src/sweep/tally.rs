@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use host::statistics::quantile;
 use host::unit::Ratio;
 use seed::evidence::{NoteKind, ViolationKind};
+use seed::internal::printed_pattern_in;
 use seed::outcome::{FailureClass, Verdict, exit};
-use seed::printed;
 use seed::scenario::Scenario;
 
 use super::coverage::StateFaultCoverage;
@@ -378,7 +378,7 @@ impl SweepTally {
             .iter()
             .filter(|(_, r)| r.times_reached == 0)
             .map(|(name, _)| name.as_str())
-            .filter(|name| printed::pattern_text(name).is_none())
+            .filter(|name| printed_pattern_in(name).is_none())
             .collect()
     }
 
@@ -386,7 +386,7 @@ impl SweepTally {
     /// rare line may need thousands of seeds.
     pub fn unmatched_patterns(&self) -> impl Iterator<Item = &str> {
         let unreached = self.sometimes_counts.iter().filter(|(_, r)| r.times_reached == 0);
-        unreached.filter_map(|(name, _)| printed::pattern_text(name))
+        unreached.filter_map(|(name, _)| printed_pattern_in(name))
     }
 
     /// Returns whether faults were planned but none had an effect in any seed. False for a fix, and

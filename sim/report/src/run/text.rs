@@ -401,13 +401,13 @@ impl<'a> RunReport<'a> {
 
     /// The variables and settings that the seed picked for a program. Built-in nodes have too many.
     fn render_sampled_program_settings(&self) -> String {
-        let sampled = self.scenario.drawn_config(&RandomStreams::new(self.outcome.seed));
+        let streams = RandomStreams::new(self.outcome.seed);
+        let settings = self.scenario.drawn_node_settings(&streams).into_iter();
+        let sampled: Vec<_> = settings.chain(self.scenario.drawn_variables(&streams)).collect();
         if sampled.is_empty() || self.scenario.cluster.node.0 != "program" {
             return String::new();
         }
-        let setting = |(key, value): (&String, &String)| {
-            format!("{}={}", key.trim_start_matches("vars."), shell_quote(value))
-        };
+        let setting = |(key, value): &(String, String)| format!("{key}={}", shell_quote(value));
         format_labelled("this seed has", &sampled.iter().map(setting).collect::<Vec<_>>().join(" "))
     }
 

@@ -77,7 +77,35 @@ pub mod fault {
     };
 }
 
+#[allow(missing_docs)]
+pub mod printed {
+    use host::LinePattern;
+    use host::settings::Setting;
+
+    pub use crate::plan::printed_pattern_in as pattern_text;
+    pub use crate::trigger::PRINTED_EVENT as EVENT;
+
+    pub fn event_name(pattern: &str) -> Result<String, String> {
+        crate::trigger::TriggerSource::printed(pattern).map(|source| source.to_string())
+    }
+
+    pub fn pattern(event_name: &str) -> Option<LinePattern> {
+        LinePattern::parse(pattern_text(event_name)?, "").ok()
+    }
+}
+
+#[allow(missing_docs)]
+#[derive(Debug)]
+pub struct Trigger {
+    pub line: usize,
+    pub word: String,
+    pub on: Option<usize>,
+    pub left: u64,
+    pub after: Time,
+}
+
 pub mod history {
+    pub use super::Trigger;
     pub use crate::history::ActiveCheck as Watch;
 }
 
@@ -162,6 +190,15 @@ pub mod run {
 }
 
 pub mod scenario {
+    /// The optional keys of fc6327ef.
+    pub const OPTIONAL_KEYS: &[&str] = &[
+        "duration_jitter",
+        "check.model",
+        "check.consistency",
+        "check.final_fault",
+        "check.steady_from",
+    ];
+
     pub use crate::scenario::{
         CheckTable as CheckHead, CiBudget as Budget, ExpectedSymptoms as Shows,
         FULL_SCALE_TABLE as FULL, PublishedIncident as Incident, ShowsSection as ShowsHead,
@@ -185,6 +222,7 @@ pub mod workload {
 }
 
 pub mod world {
+    pub use super::Trigger;
     pub use crate::world::{
         EACH_OCCURRENCE as EACH, FaultRecurrence as Each, HostStateSnapshot as HostSight,
         IoFaultKind as Trouble, RetryOverride as Urge, RetryOverrides as Urges,

@@ -9,7 +9,7 @@ use crate::Time;
 use crate::event::KernelEvent;
 use crate::fault::FaultControl;
 use crate::model::files::Survivor;
-use crate::plan::{FiredFault, Selector, When};
+use crate::plan::{FiredFault, Selector, Timing};
 use crate::world::{EngineEvent, World};
 
 impl Engine {
@@ -25,11 +25,11 @@ impl Engine {
         let mut control =
             FaultControl::new(&mut world, plan_entry, fault_stream_key(plan), RNG_STEP_FAULT_BEGIN);
         let (hosts, mut fired) = match plan {
-            FaultPlanEntry::Replayed(fired) => {
+            FaultPlanEntry::Replayed(fired, timing) => {
                 control.replayed_power_losses = Some(fired.survivors.clone());
                 let all = &control.world.env.hosts;
                 let hosts = fired.hosts.iter().filter_map(|name| all.index_of(name)).collect();
-                let at = if fired.when.is_some() { at } else { fired.at };
+                let at = if timing.is_some() { at } else { fired.at };
                 (hosts, FiredFault { survivors: Vec::new(), at, ..fired.clone() })
             }
             FaultPlanEntry::Sampled(sampled) => {
@@ -37,11 +37,11 @@ impl Engine {
                 let kind = sampled.kind.clone();
                 let params = sampled.params.clone();
                 let names = hosts.iter().map(|h| control.host_name(*h)).collect();
-                let trigger = match (&sampled.when, event_host) {
-                    (When::Event { .. }, Some(host)) => {
-                        format!("{} (on {})", sampled.when.show(), control.host_name(host))
+                let trigger = match (&sampled.timing, event_host) {
+                    (timing @ Timing::Triggered { .. }, Some(host)) => {
+                        format!("{timing} (on {})", control.host_name(host))
                     }
-                    _ => sampled.when.show(),
+                    (timing, _) => timing.to_string(),
                 };
                 let lasts = sampled.lasts;
                 let origin = sampled.origin;
@@ -127,7 +127,7 @@ impl Engine {
             fault_stream_key(plan),
             RNG_STEP_FAULT_FOLLOW_UP + number,
         );
-        if let FaultPlanEntry::Replayed(fired) = plan {
+        if let FaultPlanEntry::Replayed(fired, _) = plan {
             control.replayed_power_losses = Some(fired.survivors.clone());
         }
         fault.again(&mut control, hosts, number);
@@ -182,7 +182,7 @@ fn survivors_by_host_name(
 fn fault_stream_key(plan: &FaultPlanEntry) -> u64 {
     let (spec, n) = match plan {
         FaultPlanEntry::Sampled(sampled) => sampled.origin,
-        FaultPlanEntry::Replayed(fired) => fired.origin,
+        FaultPlanEntry::Replayed(fired, _) => fired.origin,
     };
     spec << 32 | n
 }

@@ -21,13 +21,14 @@ use crate::blocked::record_blocked_threads;
 use crate::check::{CheckView, FinalFault, LivenessStatus, PropertyKind};
 use crate::event::KernelEvent;
 use crate::evidence::ViolationKind;
-use crate::history::{History, Trigger};
+use crate::history::History;
 use crate::internal::ProbeStage;
 use crate::outcome::{FailureClass, Violation};
-use crate::plan::{PlannedFault, When};
+use crate::plan::{DrawnFault, Timing};
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
+use crate::trigger::TriggerSource;
 use crate::workload::{Client, ClientFuture, WorkloadRun};
-use crate::world::{DiskEvent, EngineEvent, World};
+use crate::world::{Countdown, EngineEvent, World};
 
 /// A branch discards `1 + number % BRANCH_RNG_DISCARDS_MAX` values from the executor's generators,
 /// so that tasks interleave differently in each branch.
@@ -151,43 +152,31 @@ impl Engine {
     /// due before the branch point are skipped.
     fn arm_plan_entries(&self, world: &mut World, history: &mut History, now: Time) {
         for plan_entry in self.armed_plan_entries.clone() {
-            let (when, at) = match &self.config.fault_plan[plan_entry].0 {
-                FaultPlanEntry::Replayed(fired) => (fired.when.as_ref(), fired.at.max(now)),
-                FaultPlanEntry::Sampled(sampled) => (Some(&sampled.when), now),
-            };
-            if let FaultPlanEntry::Sampled(PlannedFault {
-                each: Some(recurrence), origin, ..
-            }) = &self.config.fault_plan[plan_entry].0
+            let entry = &self.config.fault_plan[plan_entry].0;
+            if let Some(DrawnFault { recurrence: Some(recurrence), origin, .. }) =
+                entry.as_sampled()
             {
                 world.env.faults.add_repeating(plan_entry, origin.0, *recurrence);
             }
-            match when {
-                Some(When::Event { word: event_name, on, nth, after }) => {
-                    let event_name = event_name.clone();
-                    let remaining = *nth;
-                    let after = *after;
-                    let on = on.as_ref().and_then(|n| world.env.hosts.index_of(n));
-                    let trigger =
-                        Trigger { line: plan_entry, word: event_name, on, left: remaining, after };
-                    if DiskEvent::NAMES.contains(&trigger.word.as_str()) {
-                        world.env.faults.add_disk_trigger(trigger);
-                    } else {
-                        history.add_trigger(trigger);
+            let at = match (entry.timing(), entry) {
+                (Some(Timing::Triggered { source, on, nth, after }), _) => {
+                    let on = on.as_ref().and_then(|name| world.env.hosts.index_of(name));
+                    let countdown = Countdown { plan_entry, on, left: *nth, after: *after };
+                    match source {
+                        TriggerSource::Disk(event) => {
+                            world.env.faults.add_disk_trigger(*event, countdown)
+                        }
+                        _ => history.triggers.push((source.clone(), countdown)),
                     }
+                    continue;
                 }
-                Some(When::At(after)) => {
-                    let at = self.load_started_at + after;
-                    if at >= now {
-                        world.env.scheduler.schedule(
-                            at,
-                            EngineEvent::FaultBegin { plan_entry, trigger_host: None },
-                        );
-                    }
-                }
-                None => world
-                    .env
-                    .scheduler
-                    .schedule(at, EngineEvent::FaultBegin { plan_entry, trigger_host: None }),
+                (Some(Timing::At(after)), _) => self.load_started_at + after,
+                (None, FaultPlanEntry::Replayed(fired, _)) => fired.at.max(now),
+                (None, FaultPlanEntry::Sampled(_)) => unreachable!("a drawn fault has a timing"),
+            };
+            if at >= now {
+                let begin = EngineEvent::FaultBegin { plan_entry, trigger_host: None };
+                world.env.scheduler.schedule(at, begin);
             }
         }
     }
@@ -228,7 +217,7 @@ impl Engine {
         self.config
             .fault_plan
             .iter()
-            .any(|(plan_entry, _)| matches!(plan_entry, FaultPlanEntry::Replayed(_)))
+            .any(|(plan_entry, _)| matches!(plan_entry, FaultPlanEntry::Replayed(..)))
     }
 
     pub(super) fn start_clients(

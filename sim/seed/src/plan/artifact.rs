@@ -19,15 +19,13 @@ use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration, show_duration};
 
 use super::expect::ExpectedOutcome;
-use super::{
-    EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, WhenSpec, is_node_name,
-    params,
-};
+use super::released::printed_pattern_in;
+use super::timing::{Timing, TimingRanges};
+use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_node_name};
 use crate::Time;
 use crate::branch::Branch;
 use crate::doc::{Problem, SettingsReader, TomlDoc};
 use crate::model::files::Survivor;
-use crate::printed;
 use crate::registry::{Params, Registry};
 use crate::verdict::FailureClass;
 
@@ -132,7 +130,7 @@ impl FiredFault {
                 let on = on
                     .as_ref()
                     .map_or(String::new(), |on| format!("on = {}, ", quote_toml_string(on)));
-                let awaited = match printed::pattern_text(word) {
+                let awaited = match printed_pattern_in(word) {
                     Some(pattern) => format!("printed = {}", quote_toml_string(pattern)),
                     None => format!("event = {}", quote_toml_string(word)),
                 };
@@ -242,7 +240,8 @@ fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome>
         );
     }
     if !FailureClass::ALL.iter().any(|c| c.word() == class) {
-        let hint = params::unknown_name_hint(&class, FailureClass::ALL.iter().map(|c| c.word()));
+        let hint =
+            crate::registry::unknown_name_hint(&class, FailureClass::ALL.iter().map(|c| c.word()));
         reader.add_problem("expect.class", format!("unknown failure class `{class}`{hint}"));
     }
     let interleaving = interleaving.map_or(Some(0), |text| text.parse().ok());
@@ -305,7 +304,10 @@ fn read_fired_fault(
         reader.add_problem(&format!("{section}.hosts"), text);
     }
     let Some(definition) = registry.fault(&head.kind.0) else {
-        let hint = params::unknown_name_hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
+        let hint = crate::registry::unknown_name_hint(
+            &head.kind.0,
+            registry.faults.iter().map(|w| w.word),
+        );
         reader.add_problem(
             &format!("{section}.kind"),
             format!("unknown fault `{}`{hint}", head.kind.0),
@@ -375,12 +377,12 @@ fn read_fired_trigger(
         }
         return None;
     }
-    match WhenSpec::read(reader, registry, section, nodes)? {
-        WhenSpec::Event { word, on, nth, after }
+    match TimingRanges::read(reader, registry, section, nodes)? {
+        Timing::Triggered { source, on, nth, after }
             if nth.0 == nth.1 && nth.0 != EACH_OCCURRENCE && after.min == after.max =>
         {
             let after = nanos(after.min);
-            Some(When::Event { word, on, nth: nth.0, after })
+            Some(Timing::Triggered { source, on, nth: nth.0, after }.to_released())
         }
         _ => {
             let text =

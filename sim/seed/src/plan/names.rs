@@ -1,7 +1,28 @@
-//! Host names in a plan.
+//! Host names and counts in a plan.
 
 /// Returns whether `name` is one of `n1` to `n<nodes>`.
 pub(crate) fn is_node_name(name: &str, nodes: u64) -> bool {
     let number = name.strip_prefix('n').and_then(|n| n.parse::<u64>().ok());
     number.is_some_and(|n| n >= 1 && n <= nodes)
+}
+
+/// Parses a count, or a range of counts, within `low..=high`.
+pub(super) fn parse_count_range(text: &str, low: u64, high: u64) -> Result<(u64, u64), String> {
+    let parse_count = |s: &str| {
+        let n: u64 =
+            s.trim().parse().map_err(|_| format!("`{}` is not a whole number", s.trim()))?;
+        if n < low || n > high {
+            return Err(format!("`{}` is out of range; allowed: {low} to {high}", s.trim()));
+        }
+        Ok(n)
+    };
+    let (a, b) = match text.split_once("..") {
+        Some((a, b)) => (parse_count(a)?, parse_count(b)?),
+        None => (parse_count(text)?, parse_count(text)?),
+    };
+    if a > b {
+        Err(format!("range `{text}` starts after it ends; write LOW..HIGH"))
+    } else {
+        Ok((a, b))
+    }
 }

@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use host::Rng;
-use host::settings::{Setting, candidates_containing};
+use host::settings::Setting;
 use host::unit::{Ratio, Size, nanos, parse_duration, parse_ratio, parse_size, show_duration};
 use host::unit::{show_ratio, show_size};
 
 use crate::fault::NodeSettingOverrides;
-use crate::registry::{Definition, did_you_mean};
+use crate::registry::Definition;
 
 type RangeBoundParser = fn(&str) -> Option<u64>;
 type RangeBoundFormatter = fn(u64) -> String;
@@ -92,22 +92,6 @@ pub fn shrink_candidates(text: &str) -> Vec<String> {
     values.into_iter().map(show).collect()
 }
 
-/// Returns a hint to append to an error about an unknown name: `; did you mean ...?` for a close
-/// match, otherwise a list of the names that contain it, if any.
-pub(super) fn unknown_name_hint<'a>(
-    name: &str,
-    candidates: impl IntoIterator<Item = &'a str>,
-) -> String {
-    let candidates: Vec<&str> = candidates.into_iter().collect();
-    match (
-        did_you_mean(name, candidates.iter().copied()),
-        &candidates_containing(name, candidates)[..],
-    ) {
-        (near, containing) if !near.is_empty() || containing.is_empty() => near,
-        (_, containing) => format!("; possible matches: {}", containing.join(", ")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -115,7 +99,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::registry::define_node;
+    use crate::registry::{define_node, unknown_name_hint};
 
     host::settings! {
         /// One setting of each type.

@@ -5,7 +5,7 @@ use crate::draw::RandomStreams;
 use crate::engine::EngineConfig;
 use crate::history::Trace;
 use crate::plan::LatencyJitterMode;
-use crate::scenario::{Scenario, names};
+use crate::scenario::Scenario;
 use crate::world::{Env, Faults, OptionalObserver, World};
 
 /// The initial wall-clock time: 2026-01-01T00:00:00Z.
@@ -32,10 +32,11 @@ pub(super) fn build_world(
     }
     let mut env = Env::new(profile, streams, nodes, clients, faults);
     env.attachment.clone_from(&setup.attachment);
-    let config = scenario.config_of_seed(&streams);
-    env.scenario_names = names::scenario_names(&config);
+    let details = scenario.details();
+    env.scenario_names = details.names.for_programs(&streams);
+    env.disk_model = details.keys.node.crash_model;
     for host in env.hosts.node_indices() {
-        let settings = names::group_settings(&config, env.hosts[host].name());
+        let settings = details.names.group_settings(env.hosts[host].name());
         env.hosts[host].override_settings(settings);
     }
     env.digest.set_recorded_range(options.window.clone());

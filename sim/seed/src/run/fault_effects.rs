@@ -7,16 +7,19 @@
 
 use std::collections::BTreeMap;
 
-use crate::condition::MetricCondition;
-use crate::engine::EngineReport;
-use crate::history::{History, Trigger};
+use crate::engine::{EngineReport, FaultPlanEntry};
+use crate::history::History;
 use crate::outcome::{FaultTally, IneffectiveFault, NoEffectReason};
-use crate::plan::{FiredFault, Plan, When};
-use crate::printed;
+use crate::plan::{FiredFault, Timing};
+use crate::trigger::TriggerSource;
 use crate::world::{FaultFiring, World};
 
 /// Returns the counters for each kind of fault.
-pub(super) fn tally_faults(plan: &Plan, report: &EngineReport, world: &World) -> Vec<FaultTally> {
+pub(super) fn tally_faults(
+    plan: &[FaultPlanEntry],
+    report: &EngineReport,
+    world: &World,
+) -> Vec<FaultTally> {
     let mut out: Vec<FaultTally> = Vec::new();
     for (index, kind) in planned_fault_kinds(plan, world) {
         let i = out.iter().position(|t| t.kind == *kind).unwrap_or_else(|| {
@@ -34,43 +37,49 @@ pub(super) fn tally_faults(plan: &Plan, report: &EngineReport, world: &World) ->
 
 /// Returns each pattern that a planned fault waits for, with the number of faults that it fired.
 /// Counts by kind would hide a mistyped pattern behind other faults of that kind.
-pub(super) fn tally_patterns(plan: &Plan, report: &EngineReport) -> BTreeMap<String, u64> {
+pub(super) fn tally_patterns(
+    plan: &[FaultPlanEntry],
+    report: &EngineReport,
+) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
-    for (index, fault) in plan.drawn.iter().enumerate() {
-        if let When::Event { word, .. } = &fault.when
-            && printed::pattern_text(word).is_some()
-        {
+    for (index, entry) in plan.iter().enumerate() {
+        let source = entry.as_sampled().and_then(|fault| fault.timing.source());
+        if let Some(source @ TriggerSource::Printed(_)) = source {
             let has_fired = report.fired_faults.iter().any(|(fired, _)| *fired == index);
-            *counts.entry(word.clone()).or_default() += u64::from(has_fired);
+            *counts.entry(source.to_string()).or_default() += u64::from(has_fired);
         }
     }
     counts
 }
 
-/// Appends a planned fault for each occurrence that triggered an `nth = "each"` fault. Only faults
-/// in `drawn` can repeat, and a plan never has both `drawn` and `exact` faults, so no index shifts.
-pub(super) fn with_repeated_faults(mut plan: Plan, world: &World) -> Plan {
-    let expand =
-        |s: &FaultFiring| plan.drawn[s.parent_plan_entry].at_occurrence(s.occurrence, s.delay_ns);
-    let repeats: Vec<_> = world.env.faults.firing_log().iter().map(expand).collect();
-    plan.drawn.extend(repeats);
+/// Appends a planned fault for each occurrence that triggered an `nth = "each"` fault.
+pub(super) fn with_repeated_faults(
+    mut plan: Vec<FaultPlanEntry>,
+    world: &World,
+) -> Vec<FaultPlanEntry> {
+    let expand = |firing: &FaultFiring| {
+        let parent = plan[firing.parent_plan_entry].as_sampled()?;
+        Some(FaultPlanEntry::Sampled(parent.at_occurrence(firing.occurrence, firing.delay_ns)))
+    };
+    let repeats: Vec<_> = world.env.faults.firing_log().iter().filter_map(expand).collect();
+    plan.extend(repeats);
     plan
 }
 
 /// Returns the index and kind of each planned fault, except for `nth = "each"` faults that were
 /// replaced by their repeats.
 fn planned_fault_kinds<'a>(
-    plan: &'a Plan,
+    plan: &'a [FaultPlanEntry],
     world: &World,
 ) -> impl Iterator<Item = (usize, &'a String)> {
-    let kinds = plan.drawn.iter().map(|d| &d.kind).chain(plan.exact.iter().map(|f| &f.kind));
+    let kinds = plan.iter().map(|entry| entry.kind_and_params().0);
     kinds.enumerate().filter(|(index, _)| !world.env.faults.has_repeating_fault_fired(*index))
 }
 
 /// Returns the planned faults that had no effect. `branched` is true if the run branched from its
 /// seed.
 pub(super) fn ineffective_faults(
-    plan: &Plan,
+    plan: &[FaultPlanEntry],
     branched: bool,
     (world, history, report): (&World, &History, &EngineReport),
 ) -> Vec<IneffectiveFault> {
@@ -80,23 +89,16 @@ pub(super) fn ineffective_faults(
         let fired = report.fired_faults.iter().position(|(l, _)| *l == index);
         let (hosts, (reason, text)) = match fired.map(|at| &report.fired_faults[at].1) {
             Some(fired) => {
-                let on = plan.drawn.get(index).map(|sampled| sampled.on.show());
+                let on = plan[index].as_sampled().map(|sampled| sampled.on.show());
                 (fired.hosts.clone(), explain_no_effect(index, fired, on, world, report))
             }
             None => {
-                let waiting =
-                    history.triggers.iter().chain(world.env.faults.unfired_disk_triggers());
-                let waiting = waiting.filter(|trigger: &&Trigger| trigger.left > 0);
-                let remaining = waiting.into_iter().find(|t| t.line == index).map(|t| t.left);
-                (
-                    Vec::new(),
-                    explain_not_fired(
-                        remaining
-                            .and_then(|remaining| describe_missing_trigger(plan, index, remaining)),
-                        branched,
-                        world,
-                    ),
-                )
+                let of_events = history.triggers.iter().map(|(_, countdown)| countdown);
+                let mut waiting = of_events.chain(world.env.faults.unfired_disk_triggers());
+                let countdown = waiting.find(|it| it.plan_entry == index && it.left > 0);
+                let missing =
+                    countdown.and_then(|it| describe_missing_trigger(&plan[index], it.left));
+                (Vec::new(), explain_not_fired(missing, branched, world))
             }
         };
         IneffectiveFault { kind: kind.clone(), hosts, why: reason, text, fired }
@@ -134,20 +136,13 @@ fn explain_no_effect(
 
 /// Describes the event or condition that a fault was still waiting for. `remaining` is the number
 /// of occurrences still needed.
-fn describe_missing_trigger(plan: &Plan, index: usize, remaining: u64) -> Option<String> {
-    let exact = || plan.exact.get(index - plan.drawn.len()).and_then(|fired| fired.when.as_ref());
-    match plan.drawn.get(index).map_or_else(exact, |sampled| Some(&sampled.when))? {
-        When::Event { word, .. } if MetricCondition::parse(word).is_some() => {
-            Some(format!("{word} was never true"))
-        }
-        When::Event { word, nth, .. } if remaining == *nth => {
-            Some(format!("no {word} event occurred"))
-        }
-        When::Event { word, nth, .. } => {
-            Some(format!("{word} #{nth} never occurred (only {} seen)", nth - remaining))
-        }
-        When::At(_) => None,
-    }
+fn describe_missing_trigger(entry: &FaultPlanEntry, remaining: u64) -> Option<String> {
+    let Timing::Triggered { source, nth, .. } = entry.timing()? else { return None };
+    Some(match source {
+        TriggerSource::Metric(_) => format!("{source} was never true"),
+        _ if remaining == *nth => format!("no {source} event occurred"),
+        _ => format!("{source} #{nth} never occurred (only {} seen)", nth - remaining),
+    })
 }
 
 /// Explains why a fault never fired.

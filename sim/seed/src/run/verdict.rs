@@ -6,19 +6,21 @@ use super::fault_effects;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
-use crate::engine::EngineReport;
+use crate::engine::{EngineReport, FaultPlanEntry};
 use crate::evidence::{CheckEvidence, TestMistakeKind};
 use crate::history::{ControlResults, History};
 use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
-use crate::plan::{Plan, Selector};
+use crate::plan::{DrawnFault, Plan, Selector};
 use crate::registry::unknown_name_error;
 use crate::scenario::{Scenario, Symptom};
 use crate::world::World;
 
 /// The state at the end of a run.
 pub(super) struct FinishedRun {
+    /// The restrictions on the workload. Its faults are in `faults`.
     pub plan: Plan,
+    pub faults: Vec<FaultPlanEntry>,
     pub world: World,
     pub history: History,
     pub report: EngineReport,
@@ -30,7 +32,7 @@ pub(super) struct FinishedRun {
 pub(super) fn build_outcome(
     scenario: &Scenario,
     options: &Options,
-    FinishedRun { plan, mut world, mut history, report, canary }: FinishedRun,
+    FinishedRun { plan, faults, mut world, mut history, report, canary }: FinishedRun,
     run_control: impl FnMut(ControlRun) -> ControlResults,
 ) -> Result<OutcomeWithEvidence, String> {
     let virtual_ns = world.now();
@@ -73,7 +75,7 @@ pub(super) fn build_outcome(
     let sometimes = history.active_checks.iter().filter(|w| w.claim == PropertyKind::Sometimes);
     let sometimes = sometimes.map(|w| (w.word.clone(), w.check.count()));
     let declared = history.active_checks.iter().flat_map(|w| w.check.declared_conditions());
-    let patterns = fault_effects::tally_patterns(&plan, &report);
+    let patterns = fault_effects::tally_patterns(&faults, &report);
     let sometimes = sometimes.chain(declared).chain(patterns).collect();
     let polls = world.env.stats.totals().polls;
     let outcome = Outcome {
@@ -92,12 +94,16 @@ pub(super) fn build_outcome(
         poll_tax_ppm: poll_overhead_ppm(polls, virtual_ns),
         measures: metrics,
         sometimes,
-        faults: fault_effects::tally_faults(&plan, &report, &world),
-        idle: fault_effects::ineffective_faults(&plan, branched, (&world, &history, &report)),
+        faults: fault_effects::tally_faults(&faults, &report, &world),
+        idle: fault_effects::ineffective_faults(&faults, branched, (&world, &history, &report)),
         watched: history.failable_check_count(),
         excused: history.excused_cases(),
         shown,
-        drawn: plan.drawn,
+        drawn: faults
+            .iter()
+            .filter_map(FaultPlanEntry::as_sampled)
+            .map(DrawnFault::to_released)
+            .collect(),
         fired: report.fired_faults.into_iter().map(|(_, fired)| fired).collect(),
         violations,
         asked: history.invoked_op_ids,

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use host::unit::{parse_duration, show_duration};
 
-use super::settings;
+use super::TopLevelKeys;
+use super::settings::OptionalKeys;
 use crate::check::CheckSettings;
 use crate::doc::{EffectiveSetting, SettingsReader};
 use crate::registry::{PropertyKind, Registry, unknown_name_error};
@@ -31,13 +32,13 @@ pub(super) fn read_checks(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
     node: &str,
+    keys: &mut OptionalKeys,
+    head: &TopLevelKeys,
 ) -> Vec<CheckUse> {
-    let settings = settings::read_optional_keys(
-        r,
-        node,
-        registry.node(node).and_then(|node| node.default_duration_jitter),
-    );
-    let mut checks = read_check_lists(r, registry, node);
+    let defaults = default_checks(r, registry, node);
+    keys.has_default_checks = defaults.contains_key(PropertyKind::Always.word());
+    let settings = keys.check_settings(head);
+    let mut checks = read_check_lists(r, registry, node, defaults);
     if settings.consistency.is_some() {
         checks.retain(|check| check.word != "linearizable" && check.word != "consistent");
         add_check(r, registry, &mut checks, "check.consistency", "consistent");
@@ -70,11 +71,8 @@ pub(super) fn extend_default_settle(
     let deadlines = checks.iter().filter(|check| check.word == "leader_within");
     let longest = deadlines.filter_map(|check| parse_duration(check.argument.as_ref()?).ok()).max();
     let Some(deadline) = longest.filter(|deadline| deadline > settle) else { return };
-    if let Some(value) = r.effective.iter_mut().find(|e| e.key == "settle" && e.origin == "default")
-    {
+    if r.replace_default("settle", &show_duration(deadline), "deadline of leader_within") {
         *settle = deadline;
-        value.value = show_duration(deadline);
-        value.origin = "deadline of leader_within".to_string();
     }
 }
 
@@ -110,9 +108,13 @@ fn validate_check_settings(
 }
 
 /// Returns the checks in the lists of `[check]`, or the node's default checks.
-fn read_check_lists(r: &mut SettingsReader<'_>, registry: &Registry, node: &str) -> Vec<CheckUse> {
+fn read_check_lists(
+    r: &mut SettingsReader<'_>,
+    registry: &Registry,
+    node: &str,
+    mut defaults: BTreeMap<&str, Vec<&str>>,
+) -> Vec<CheckUse> {
     let mut out: Vec<CheckUse> = Vec::new();
-    let mut defaults = default_checks(r, registry, node);
     for property in [PropertyKind::Always, PropertyKind::Eventually, PropertyKind::Sometimes] {
         let key = format!("check.{}", property.word());
         let mut texts = r.read_list("check", property.word());

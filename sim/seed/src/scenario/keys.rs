@@ -7,10 +7,10 @@
 use host::settings::{SettingField, Settings};
 
 use super::fault_limits::{SwarmTable, ToleratesTable};
-use super::{
-    CheckTable, CiBudget, Cluster, Limits, PublishedIncident, ShowsSection, TopLevelKeys, settings,
-};
+use super::settings::{OptionalCheckKeys, OptionalNodeKeys, OptionalTopLevelKeys};
+use super::{CheckTable, CiBudget, Cluster, Limits, PublishedIncident, ShowsSection, TopLevelKeys};
 use crate::plan::FaultHead;
+use crate::trigger::SOURCE_KEYS;
 
 /// A table's name and its keys.
 pub type TableSchema = (&'static str, Vec<SettingField>);
@@ -33,20 +33,27 @@ pub fn table_schemas() -> Vec<TableSchema> {
         (
             "",
             with_extra_keys(
-                [TopLevelKeys::fields(), settings::optional_top_level_fields()].concat(),
+                [TopLevelKeys::fields(), OptionalTopLevelKeys::fields()].concat(),
                 TOP_LEVEL_KEY_DOCS,
             ),
         ),
         ("cluster", with_extra_keys(Cluster::fields(), CLUSTER_KEY_DOCS)),
+        ("cluster.config", OptionalNodeKeys::fields()),
         ("workload", with_extra_keys(Vec::new(), WORKLOAD_KEY_DOCS)),
         ("swarm", with_extra_keys(SwarmTable::fields(), SWARM_KEY_DOCS)),
         ("tolerates", ToleratesTable::fields()),
         ("fault", with_extra_keys(FaultHead::fields(), FAULT_KEY_DOCS)),
-        ("when", with_extra_keys(Vec::new(), WHEN_KEY_DOCS)),
+        (
+            "when",
+            with_extra_keys(
+                SOURCE_KEYS.iter().map(|key| key.field.clone()).collect(),
+                WHEN_KEY_DOCS,
+            ),
+        ),
         (
             "check",
             with_extra_keys(
-                [CheckTable::fields(), settings::check_table_fields()].concat(),
+                [CheckTable::fields(), OptionalCheckKeys::fields()].concat(),
                 CHECK_KEY_DOCS,
             ),
         ),
@@ -147,13 +154,6 @@ const FAULT_KEY_DOCS: KeyDocs = &[(
      if that is set.",
 )];
 const WHEN_KEY_DOCS: KeyDocs = &[
-    ("event", "name", "The event that triggers the fault. `list` shows all events."),
-    (
-        "printed",
-        "pattern",
-        "Instead of `event`: a regular expression. Each line of a server's output that it matches \
-         is an occurrence.",
-    ),
     ("on", "host", "Counts only events on this host. By default, events on any host count."),
     (
         "nth",

@@ -3,9 +3,6 @@
 //!
 //! `{NAME}` is replaced in all values of the scenario before they are read, unless the variable has
 //! several values. Each seed then picks one, and only programs expand it.
-//!
-//! `Scenario` is frozen, so both are stored with the node's settings. Their keys contain a dot,
-//! which no setting does: `vars.NAME` and `group.NAME.KEY`.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +10,41 @@ use host::program::ScenarioNames;
 use host::settings::SettingField;
 
 use crate::doc::{EffectiveSetting, RawValue, SettingsReader, TomlDoc};
+use crate::draw::RandomStreams;
 use crate::plan::is_node_name;
 use crate::readiness::ReadinessCondition;
 use crate::registry::{BootFn, Definition, Params};
 
 const VARIABLES_TABLE: &str = "vars";
 const GROUPS_TABLE: &str = "cluster.group";
-const VARIABLE_PREFIX: &str = "vars.";
-const GROUP_PREFIX: &str = "group.";
 /// The key of a group that lists its hosts.
 const HOSTS_KEY: &str = "hosts";
 const BUILT_IN_NAMES: [&str; 5] = ["here", "host", "hosts", "id", "peers"];
+
+/// The variables and groups of a scenario.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Names {
+    /// Each variable has one value, or several from which each seed picks one.
+    variables: BTreeMap<String, Vec<String>>,
+    groups: BTreeMap<String, HostGroup>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct HostGroup {
+    hosts: Vec<String>,
+    /// The node settings in which these hosts differ.
+    settings: Params,
+}
+
+/// Picks this seed's value of the scenario key `key`.
+pub(super) fn pick_value<'a>(
+    streams: &RandomStreams,
+    key: &str,
+    values: &'a [String],
+) -> &'a String {
+    let mut rng = streams.stream(&format!("config {key}"), 0, 0);
+    &values[rng.below(values.len() as u64) as usize]
+}
 
 fn values_of(doc: &TomlDoc, key: &str) -> Vec<String> {
     match doc.get(key).map(|item| &item.value) {
@@ -43,7 +64,7 @@ fn hosts_of_group(doc: &TomlDoc, name: &str) -> Vec<String> {
 pub(super) fn expand_constant_names(doc: &mut TomlDoc) {
     let is_allowed = |name: &String| !BUILT_IN_NAMES.contains(&name.as_str());
     for name in doc.children(VARIABLES_TABLE).into_iter().filter(is_allowed) {
-        if let [value] = &values_of(doc, &format!("{VARIABLE_PREFIX}{name}"))[..] {
+        if let [value] = &values_of(doc, &format!("{VARIABLES_TABLE}.{name}"))[..] {
             doc.replace_in_values(&format!("{{{name}}}"), value);
         }
     }
@@ -62,12 +83,7 @@ fn validate_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Adds each variable to `config`, or to `choices` if it has several values.
-pub(super) fn read_variables(
-    r: &mut SettingsReader<'_>,
-    config: &mut Params,
-    choices: &mut BTreeMap<String, Vec<String>>,
-) {
+pub(super) fn read_variables(r: &mut SettingsReader<'_>, names: &mut Names) {
     r.declare_key("", VARIABLES_TABLE);
     if r.doc.get(VARIABLES_TABLE).is_some() {
         r.add_problem(VARIABLES_TABLE, "expected a table: write [vars], then NAME = VALUE");
@@ -80,20 +96,20 @@ pub(super) fn read_variables(
         }
         let origin = r.doc.get(&key).map(|item| item.place.clone()).unwrap_or_default();
         r.effective.push(EffectiveSetting { key: key.clone(), value: values.join(" | "), origin });
-        match &values[..] {
-            [] => r.add_problem(&key, "expected a value, or a list from which each seed picks one"),
-            [value] => drop(config.insert(key, value.clone())),
-            _ => drop(choices.insert(key, values)),
+        if values.is_empty() {
+            r.add_problem(&key, "expected a value, or a list from which each seed picks one");
         }
+        names.variables.insert(name, values);
     }
 }
 
-/// Adds the hosts and the settings of each group to `config`.
+/// `config` has the node's settings for the whole cluster.
 pub(super) fn read_groups(
     r: &mut SettingsReader<'_>,
     node: &Definition<BootFn>,
     host_count: u64,
-    config: &mut Params,
+    config: &Params,
+    names: &mut Names,
 ) {
     if r.doc.count_tables(GROUPS_TABLE) > 0 {
         r.accept_below(GROUPS_TABLE);
@@ -106,7 +122,7 @@ pub(super) fn read_groups(
         let section = format!("{GROUPS_TABLE}.{name}");
         if let Err(why) = validate_name(&name) {
             r.add_problem(&section, why);
-        } else if r.doc.get(&format!("{VARIABLE_PREFIX}{name}")).is_some() {
+        } else if r.doc.get(&format!("{VARIABLES_TABLE}.{name}")).is_some() {
             r.add_problem(&section, format!("`{name}` is also a variable"));
         }
         let hosts = read_group_hosts(r, &name, host_count, &mut group_of_host);
@@ -123,9 +139,7 @@ pub(super) fn read_groups(
         {
             r.add_problem(&section, why);
         }
-        settings.insert(HOSTS_KEY.to_string(), hosts.join(","));
-        let stored = |(key, value)| (format!("{GROUP_PREFIX}{name}.{key}"), value);
-        config.extend(settings.into_iter().map(stored));
+        names.groups.insert(name, HostGroup { hosts, settings });
     }
 }
 
@@ -155,50 +169,64 @@ fn read_group_hosts(
     hosts
 }
 
-/// The stored entries of all groups, as (group, key, value).
-fn group_entries(config: &Params) -> impl Iterator<Item = (&str, &str, &str)> {
-    config.iter().filter_map(|(key, value)| {
-        let (group, key) = key.strip_prefix(GROUP_PREFIX)?.split_once('.')?;
-        Some((group, key, value.as_str()))
-    })
-}
-
-/// Extracts the names from a seed's node settings.
-pub(crate) fn scenario_names(config: &Params) -> ScenarioNames {
-    let mut names = ScenarioNames::default();
-    for (key, value) in config {
-        if let Some(name) = key.strip_prefix(VARIABLE_PREFIX) {
-            names.variables.insert(name.to_string(), value.clone());
+impl Names {
+    /// Sets a variable or a key of a group by its full name, as `show` prints it. Other keys are
+    /// ignored.
+    pub(super) fn set(&mut self, key: &str, value: &str) {
+        let Some((table, name)) = key.rsplit_once('.') else { return };
+        if table == VARIABLES_TABLE {
+            self.variables.insert(name.into(), value.split(" | ").map(String::from).collect());
+        } else if let Some((GROUPS_TABLE, group)) = table.rsplit_once('.') {
+            let group = self.groups.entry(group.into()).or_default();
+            match name {
+                HOSTS_KEY => group.hosts = value.split(',').map(|it| it.trim().into()).collect(),
+                _ => _ = group.settings.insert(name.into(), value.into()),
+            }
         }
     }
-    for (group, _, hosts) in group_entries(config).filter(|(_, key, _)| *key == HOSTS_KEY) {
-        names.groups.insert(group.to_string(), hosts.split(',').map(String::from).collect());
+
+    /// This seed's value of each variable that has several.
+    pub fn drawn_variables(
+        &self,
+        streams: &RandomStreams,
+    ) -> impl Iterator<Item = (&String, &String)> {
+        self.of_seed(streams).filter(|(name, _)| self.variables[*name].len() > 1)
     }
-    names
-}
 
-/// The settings that the group of `host` overrides.
-pub(crate) fn group_settings(config: &Params, host: &str) -> Params {
-    let lists_host = |(_, key, hosts): &(&str, &str, &str)| {
-        *key == HOSTS_KEY && hosts.split(',').any(|other| other == host)
-    };
-    let Some((group, ..)) = group_entries(config).find(lists_host) else { return Params::new() };
-    group_entries(config)
-        .filter(|(other, key, _)| *other == group && *key != HOSTS_KEY)
-        .map(|(_, key, value)| (key.to_string(), value.to_string()))
-        .collect()
-}
+    fn of_seed(&self, streams: &RandomStreams) -> impl Iterator<Item = (&String, &String)> {
+        self.variables.iter().map(|(name, values)| {
+            (name, pick_value(streams, &format!("{VARIABLES_TABLE}.{name}"), values))
+        })
+    }
 
-/// The readiness condition of each host that runs the node.
-pub(crate) fn readiness_conditions(
-    node: &Definition<BootFn>,
-    config: &Params,
-    host_count: u64,
-) -> Vec<Option<ReadinessCondition>> {
-    let Some(condition_of) = &node.readiness else { return Vec::new() };
-    let of_host = |number| {
-        let overrides = group_settings(config, &format!("n{number}"));
-        condition_of(&config.clone().into_iter().chain(overrides).collect())
-    };
-    (1..=host_count).map(of_host).collect()
+    /// The names as the programs of this seed see them.
+    pub fn for_programs(&self, streams: &RandomStreams) -> ScenarioNames {
+        let mut names = ScenarioNames::default();
+        names
+            .variables
+            .extend(self.of_seed(streams).map(|(name, value)| (name.clone(), value.clone())));
+        names.groups.extend(self.groups.iter().map(|(name, it)| (name.clone(), it.hosts.clone())));
+        names
+    }
+
+    /// The settings that the group of `host` overrides.
+    pub fn group_settings(&self, host: &str) -> Params {
+        let group = self.groups.values().find(|group| group.hosts.iter().any(|it| it == host));
+        group.map(|group| group.settings.clone()).unwrap_or_default()
+    }
+
+    /// The readiness condition of each host that runs the node.
+    pub fn readiness_conditions(
+        &self,
+        node: &Definition<BootFn>,
+        config: &Params,
+        host_count: u64,
+    ) -> Vec<Option<ReadinessCondition>> {
+        let Some(condition_of) = &node.readiness else { return Vec::new() };
+        let of_host = |number| {
+            let overrides = self.group_settings(&format!("n{number}"));
+            condition_of(&config.clone().into_iter().chain(overrides).collect())
+        };
+        (1..=host_count).map(of_host).collect()
+    }
 }

@@ -1,15 +1,20 @@
-//! Scenario keys that are stored only in `Scenario::effective`: `duration_jitter`, and most keys of
-//! `[check]`. An omitted key is not listed among the effective values, so it does not change the
-//! hash of a scenario.
+//! The scenario keys that the released tables have no field for. A new key is a field of one of the
+//! structs here, and needs nothing else to be read, validated, shown, explained and `--set`.
+//!
+//! An omitted key is not listed among the effective values, so it does not change the hash of a
+//! scenario.
 
 use std::time::Duration;
 
+use filesystem::PersistenceModel;
 use host::LinePattern;
-use host::settings::{Setting, SettingField, Settings, Text};
+use host::settings::{SettingField, Settings, Text};
 use host::unit::Ratio;
 
+use super::TopLevelKeys;
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
 use crate::doc::{EffectiveSetting, SettingsReader};
+use crate::registry::{BootFn, Definition};
 
 host::settings! {
     /// The fault injected into all nodes simultaneously before clients read their data back.
@@ -50,99 +55,118 @@ host::settings! {
         /// programs is 25%.
         duration_jitter: Ratio = "0%";
     }
-}
 
-/// The full names of the keys, which `--set` accepts even if a scenario omits them.
-pub const OPTIONAL_KEYS: &[&str] = &[
-    DURATION_JITTER_KEY,
-    "check.model",
-    "check.consistency",
-    "check.final_fault",
-    "check.steady_from",
-    "check.service_recovers",
-    "check.allow_stale_reads",
-    "check.never_printed",
-    "check.final_command",
-];
-
-const DURATION_JITTER_KEY: &str = "duration_jitter";
-
-pub(super) fn parse_check_settings(values: &[EffectiveSetting]) -> CheckSettings {
-    let final_fault = match parse_setting(values, "check.final_fault").unwrap_or_default() {
-        FinalFaultSetting::PowerLoss => FinalFault::PowerLoss,
-        FinalFaultSetting::Crash => FinalFault::Crash,
-        FinalFaultSetting::Nothing => FinalFault::None,
-    };
-    let text = |key| parse_setting(values, key).map(|Text(text)| text).filter(|t| !t.is_empty());
-    let model_name = text("check.model");
-    let consistency = text("check.consistency");
-    let is_node_default = |value: &EffectiveSetting| {
-        value.key == "check.always" && value.origin.starts_with("default")
-    };
-    let uses_default_checks = consistency.is_none() && values.iter().any(is_node_default);
-    CheckSettings {
-        model_name,
-        consistency,
-        final_fault,
-        never_printed: text("check.never_printed"),
-        final_command: text("check.final_command"),
-        service_recovers: parse_setting(values, "check.service_recovers"),
-        allows_stale_reads: parse_setting(values, "check.allow_stale_reads").unwrap_or(false),
-        uses_default_checks,
-        steady_state: steady_state(values),
+    /// The keys in `[cluster.config]` that every node has, unless it defines them itself.
+    pub struct OptionalNodeKeys {
+        /// What a power loss can do to a Rust node's unsynced operations: `strict`, or one of the
+        /// models of Linux, `ext4`, `btrfs` and `posix`.
+        crash_model: PersistenceModel = "strict";
     }
 }
 
-fn steady_state(values: &[EffectiveSetting]) -> Option<SteadyPeriod> {
-    let duration = |key| parse_setting(values, key).unwrap_or(Duration::ZERO);
-    let from = duration("check.steady_from");
+const NODE_TABLE: &str = "cluster.config";
+
+/// The values of the optional keys.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OptionalKeys {
+    pub top_level: OptionalTopLevelKeys,
+    pub check: OptionalCheckKeys,
+    pub node: OptionalNodeKeys,
+    /// Whether `check.service_recovers` is set. It then overrides the lists of checks.
+    pub sets_service_recovers: bool,
+    /// Whether the node's default checks apply, because the scenario lists none.
+    pub has_default_checks: bool,
+}
+
+/// The full names of the optional keys, which `--set` accepts even if a scenario omits them.
+pub fn optional_key_names() -> impl Iterator<Item = String> {
+    let tables = [
+        (String::new(), OptionalTopLevelKeys::fields()),
+        ("check.".to_string(), OptionalCheckKeys::fields()),
+        (format!("{NODE_TABLE}."), OptionalNodeKeys::fields()),
+    ];
+    tables
+        .into_iter()
+        .flat_map(|(table, fields)| fields.into_iter().map(move |it| format!("{table}{}", it.name)))
+}
+
+impl OptionalKeys {
+    /// Validates the keys, and adds those that are set to the effective values.
+    pub(super) fn read(
+        r: &mut SettingsReader<'_>,
+        node: Option<&Definition<BootFn>>,
+    ) -> OptionalKeys {
+        let mut keys = OptionalKeys {
+            top_level: read_present_keys(r, "", &[]),
+            check: read_present_keys(r, "check", &[]),
+            node: read_present_keys(r, NODE_TABLE, node.map_or(&[], |node| &node.fields)),
+            sets_service_recovers: r.doc.get("check.service_recovers").is_some(),
+            has_default_checks: false,
+        };
+        let key = "duration_jitter";
+        if let Some(node) = node.filter(|_| r.doc.get(key).is_none())
+            && let Some(jitter) = node.default_duration_jitter
+        {
+            if let Err(why) = keys.top_level.set(key, jitter) {
+                r.add_problem(key, why);
+            }
+            let origin = format!("default of {}", node.word);
+            r.effective.push(EffectiveSetting { key: key.into(), value: jitter.into(), origin });
+        }
+        keys
+    }
+
+    /// Sets a key by its full name. Other keys and invalid values are ignored.
+    pub(super) fn set(&mut self, key: &str, value: &str) {
+        self.sets_service_recovers |= key == "check.service_recovers";
+        _ = match key.rsplit_once('.') {
+            None => self.top_level.set(key, value),
+            Some(("check", name)) => self.check.set(name, value),
+            Some((NODE_TABLE, name)) => self.node.set(name, value),
+            Some(_) => Ok(()),
+        };
+    }
+
+    pub(super) fn check_settings(&self, head: &TopLevelKeys) -> CheckSettings {
+        let keys = &self.check;
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+        CheckSettings {
+            model_name: non_empty(keys.model.0.clone()),
+            consistency: non_empty(keys.consistency.0.clone()),
+            final_fault: match keys.final_fault {
+                FinalFaultSetting::PowerLoss => FinalFault::PowerLoss,
+                FinalFaultSetting::Crash => FinalFault::Crash,
+                FinalFaultSetting::Nothing => FinalFault::None,
+            },
+            never_printed: non_empty(host::settings::Setting::show(&keys.never_printed)),
+            final_command: non_empty(keys.final_command.0.clone()),
+            service_recovers: self.sets_service_recovers.then_some(keys.service_recovers),
+            allows_stale_reads: keys.allow_stale_reads,
+            uses_default_checks: self.has_default_checks && keys.consistency.0.is_empty(),
+            steady_state: steady_state(keys.steady_from, head),
+        }
+    }
+}
+
+fn steady_state(from: Duration, head: &TopLevelKeys) -> Option<SteadyPeriod> {
     if !from.is_zero() {
-        let length = duration("duration").saturating_sub(from);
+        let length = head.duration.saturating_sub(from);
         return Some(SteadyPeriod { is_under_faults: true, delay: from, length });
     }
-    let half = duration("recovery") / 2;
+    let half = head.recovery / 2;
     (!half.is_zero()).then_some(SteadyPeriod { is_under_faults: false, delay: half, length: half })
 }
 
-/// The maximum fraction by which a seed may lengthen the load phase.
-pub(super) fn duration_jitter(values: &[EffectiveSetting]) -> Ratio {
-    parse_setting(values, DURATION_JITTER_KEY).unwrap_or(Ratio(0))
-}
-
-fn parse_setting<S: Setting>(values: &[EffectiveSetting], key: &str) -> Option<S> {
-    let value = values.iter().find(|value| value.key == key)?;
-    S::parse(&value.value, "").ok()
-}
-
-/// Validates the keys and adds those that are set to the effective values. `node_jitter` is the
-/// node's default `duration_jitter`, if it has one.
-pub(super) fn read_optional_keys(
+/// Reads the keys of `S` that `section` sets, except those that `others` already define.
+fn read_present_keys<S: Settings>(
     r: &mut SettingsReader<'_>,
-    node: &str,
-    node_jitter: Option<&str>,
-) -> CheckSettings {
-    read_present_keys::<OptionalTopLevelKeys>(r, "");
-    read_present_keys::<OptionalCheckKeys>(r, "check");
-    if let Some(jitter) = node_jitter.filter(|_| r.doc.get(DURATION_JITTER_KEY).is_none()) {
-        let key = DURATION_JITTER_KEY.to_string();
-        let origin = format!("default of {node}");
-        r.effective.push(EffectiveSetting { key, value: jitter.to_string(), origin });
-    }
-    parse_check_settings(&r.effective)
-}
-
-fn read_present_keys<S: Settings>(r: &mut SettingsReader<'_>, section: &str) {
-    let without_default = |field| SettingField { default: "", ..field };
-    let fields: Vec<SettingField> = S::fields().into_iter().map(without_default).collect();
-    r.read_fields(section, "", &fields, &mut |name, text| S::default().set(name, text));
-}
-
-/// The keys at the top level, for `explain`.
-pub(super) fn optional_top_level_fields() -> Vec<SettingField> {
-    OptionalTopLevelKeys::fields()
-}
-
-/// The keys in `[check]`, for `explain`.
-pub(super) fn check_table_fields() -> Vec<SettingField> {
-    OptionalCheckKeys::fields()
+    section: &str,
+    others: &[SettingField],
+) -> S {
+    let mut fields = S::fields();
+    fields.retain(|field| others.iter().all(|other| other.name != field.name));
+    fields.iter_mut().for_each(|field| field.default = "");
+    let mut settings = S::default();
+    r.read_fields(section, "", &fields, &mut |name, text| settings.set(name, text));
+    settings
 }

@@ -75,10 +75,13 @@ pub(super) fn read_workloads(
 pub(super) fn read_final_command(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
+    command: &str,
     node_config: &Params,
 ) -> Option<Arc<dyn Workload>> {
-    let command = super::settings::parse_check_settings(&r.effective).final_command?;
-    let mut params = Params::from([("run".to_string(), command)]);
+    if command.is_empty() {
+        return None;
+    }
+    let mut params = Params::from([("run".to_string(), command.to_string())]);
     let inherited = ["project", "copy_project", "path"].map(|key| node_config.get_key_value(key));
     params.extend(inherited.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())));
     let workload = match registry.workload("final_command") {

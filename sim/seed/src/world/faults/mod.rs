@@ -21,9 +21,10 @@ pub(crate) use repeating::FaultFiring;
 pub use repeating::FaultRecurrence;
 use repeating::RepeatingFaults;
 pub use retry_hints::{RetryOverride, RetryOverrides};
+pub(crate) use triggers::Countdown;
 pub(crate) use triggers::DiskEvent;
 use triggers::DiskTriggers;
-pub use triggers::{EACH_OCCURRENCE, Trigger};
+pub use triggers::EACH_OCCURRENCE;
 
 /// The state of the planned faults.
 #[derive(Default)]
@@ -183,8 +184,8 @@ impl Faults {
     }
 
     /// Adds a trigger that waits for a [`DiskEvent`].
-    pub fn add_disk_trigger(&mut self, trigger: Trigger) {
-        self.disk_triggers.add(trigger);
+    pub fn add_disk_trigger(&mut self, event: DiskEvent, countdown: Countdown) {
+        self.disk_triggers.add(event, countdown);
     }
 
     /// Prevents all pending disk triggers from firing.
@@ -193,7 +194,7 @@ impl Faults {
     }
 
     /// The disk triggers whose event has not occurred.
-    pub fn unfired_disk_triggers(&self) -> impl Iterator<Item = &Trigger> {
+    pub fn unfired_disk_triggers(&self) -> impl Iterator<Item = &Countdown> {
         self.disk_triggers.unfired()
     }
 

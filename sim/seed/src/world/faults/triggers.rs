@@ -15,32 +15,25 @@
 
 use crate::Time;
 
-/// Fires a planned fault when an event occurs.
+/// Counts the occurrences that a planned fault waits for.
 #[derive(Debug)]
-pub struct Trigger {
+pub(crate) struct Countdown {
     /// The index of the fault in the plan.
-    pub line: usize,
-    /// The name of the event.
-    pub word: String,
-    /// The host on which the event must occur, or `None` for any host.
+    pub plan_entry: usize,
+    /// The host on which they must occur, or `None` for any host.
     pub on: Option<usize>,
     /// The number of occurrences left until the fault fires. `EACH_OCCURRENCE` is never
     /// decremented.
     pub left: u64,
-    /// The delay between the event and the fault.
+    /// The delay between the occurrence and the fault.
     pub after: Time,
 }
 
 /// The occurrence count that means "fire at every occurrence".
 pub const EACH_OCCURRENCE: u64 = u64::MAX;
 
-impl Trigger {
-    /// Counts an event if it matches this trigger. Returns whether the fault fires now.
-    pub(crate) fn on_event(&mut self, host: usize, name: &str) -> bool {
-        self.word == name && self.count_occurrence(host)
-    }
-
-    /// Counts an occurrence of this trigger's event. Returns whether the fault fires now.
+impl Countdown {
+    /// Counts an occurrence. Returns whether the fault fires now.
     pub(crate) fn count_occurrence(&mut self, host: usize) -> bool {
         if self.left == 0 || self.on.is_some_and(|on| on != host) {
             return false;
@@ -54,7 +47,7 @@ impl Trigger {
 
 /// A disk operation that has just completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DiskEvent {
+pub enum DiskEvent {
     /// An fsync of a file.
     FileSynced,
     /// An fsync of the directory.
@@ -72,7 +65,14 @@ impl DiskEvent {
         u64::from(self == DiskEvent::Renamed)
     }
 
-    fn name(self) -> &'static str {
+    /// The event with this name.
+    pub fn named(name: &str) -> Option<DiskEvent> {
+        let all = [DiskEvent::FileSynced, DiskEvent::DirSynced, DiskEvent::Renamed];
+        all.into_iter().find(|event| event.name() == name)
+    }
+
+    /// The name that a trigger waits for.
+    pub fn name(self) -> &'static str {
         DiskEvent::NAMES[self as usize]
     }
 }
@@ -81,9 +81,9 @@ impl DiskEvent {
 /// records the disk events if the run has a full trace.
 #[derive(Debug, Default)]
 pub(super) struct DiskTriggers {
-    active: Vec<Trigger>,
+    active: Vec<(DiskEvent, Countdown)>,
     /// Triggers that were disabled before they fired.
-    disabled: Vec<Trigger>,
+    disabled: Vec<(DiskEvent, Countdown)>,
     /// The recorded events, as (start time of trigger delays, host, event).
     recorded_events: Option<Vec<(Time, usize, DiskEvent)>>,
 }
@@ -107,8 +107,8 @@ impl DiskTriggers {
     }
 
     /// Adds a trigger that waits for a disk event.
-    pub fn add(&mut self, trigger: Trigger) {
-        self.active.push(trigger);
+    pub fn add(&mut self, event: DiskEvent, countdown: Countdown) {
+        self.active.push((event, countdown));
     }
 
     /// Disables all active triggers.
@@ -117,19 +117,19 @@ impl DiskTriggers {
     }
 
     /// The triggers whose event has not occurred.
-    pub fn unfired(&self) -> impl Iterator<Item = &Trigger> {
-        self.disabled.iter().chain(&self.active)
+    pub fn unfired(&self) -> impl Iterator<Item = &Countdown> {
+        self.disabled.iter().chain(&self.active).map(|(_, countdown)| countdown)
     }
 
     /// Returns the (plan entry, delay) of each trigger that fires on this event, and removes the
     /// triggers that have no occurrences left.
     pub fn fire_matching(&mut self, event: DiskEvent, host: usize) -> Vec<(usize, Time)> {
         let mut fired = Vec::new();
-        self.active.retain_mut(|trigger| {
-            if trigger.on_event(host, event.name()) {
-                fired.push((trigger.line, trigger.after));
+        self.active.retain_mut(|(awaited, countdown)| {
+            if *awaited == event && countdown.count_occurrence(host) {
+                fired.push((countdown.plan_entry, countdown.after));
             }
-            trigger.left > 0
+            countdown.left > 0
         });
         fired
     }
@@ -139,22 +139,21 @@ impl DiskTriggers {
 mod tests {
     use super::*;
 
-    fn make_trigger(plan_entry: usize, name: &str, on: Option<usize>, left: u64) -> Trigger {
-        Trigger { line: plan_entry, word: name.into(), on, left, after: 7 }
-    }
-
-    #[test]
-    fn names_match_their_events() {
-        let all = [DiskEvent::FileSynced, DiskEvent::DirSynced, DiskEvent::Renamed];
-        assert_eq!(all.map(DiskEvent::name), *DiskEvent::NAMES);
-    }
-
     #[test]
     fn trigger_counts_matching_events_and_fires_once() {
         let mut triggers = DiskTriggers::default();
-        triggers.add(make_trigger(0, "synced", None, 2));
-        triggers.add(make_trigger(1, "synced", Some(1), 1));
-        triggers.add(make_trigger(2, "renamed", None, 1));
+        triggers.add(
+            DiskEvent::named("synced").unwrap(),
+            Countdown { plan_entry: 0, on: None, left: 2, after: 7 },
+        );
+        triggers.add(
+            DiskEvent::named("synced").unwrap(),
+            Countdown { plan_entry: 1, on: Some(1), left: 1, after: 7 },
+        );
+        triggers.add(
+            DiskEvent::named("renamed").unwrap(),
+            Countdown { plan_entry: 2, on: None, left: 1, after: 7 },
+        );
         assert_eq!(triggers.fire_matching(DiskEvent::DirSynced, 0), []);
         assert_eq!(triggers.fire_matching(DiskEvent::FileSynced, 0), []);
         assert_eq!(triggers.fire_matching(DiskEvent::FileSynced, 1), [(0, 7), (1, 7)]);

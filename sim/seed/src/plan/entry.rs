@@ -1,0 +1,189 @@
+//! The `[[fault]]` entries of a scenario, and the faults that a seed draws from them.
+
+use host::settings::{Setting, SettingField, Text};
+use host::unit::{Ratio, nanos};
+
+use super::between::HostGroups;
+use super::names::parse_count_range;
+use super::params;
+use super::selector::Selector;
+use super::swarm::{FaultDurationSpec, Swarm};
+use super::timing::{Timing, TimingRanges};
+use crate::Time;
+use crate::doc::SettingsReader;
+use crate::draw::RandomStreams;
+use crate::registry::{Params, Registry, unknown_name_hint};
+use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
+
+host::settings! {
+    /// The keys common to every `[[fault]]`.
+    pub struct FaultHead {
+        /// The name of the fault to inject.
+        kind: Text = "";
+        /// The hosts to target: leader, follower, one (a random host), minority, majority, each,
+        /// there (the host of the triggering event), or names such as n1,n3.
+        on: Text = "one";
+        /// How long the fault lasts: a duration, a range, `around` (near one of the timeouts in
+        /// `swarm.around`), or alternatives separated by `|`. The default, zero, lasts until the
+        /// heal phase.
+        lasts: Text = "0ns";
+        /// The probability that a seed includes this fault.
+        chance: Ratio = "100%";
+        /// How many times the fault fires: a number, or a range to sample from. With `nth = "each"`
+        /// it is an upper limit, and there is no limit by default.
+        times: Text = "1";
+    }
+}
+
+/// A `[[fault]]` entry. [`super::FaultSpec`] documents the fields.
+#[derive(Clone, Debug)]
+pub(crate) struct FaultEntry {
+    pub kind: String,
+    pub params: Params,
+    pub on: Selector,
+    pub timing: TimingRanges,
+    pub lasts: FaultDurationSpec,
+    pub chance: Ratio,
+    pub times: (u64, u64),
+}
+
+/// A fault whose ranges have been sampled. [`super::PlannedFault`] documents the fields.
+#[derive(Clone, Debug)]
+pub(crate) struct DrawnFault {
+    pub kind: String,
+    pub params: Params,
+    pub on: Selector,
+    pub timing: Timing,
+    pub lasts: Time,
+    pub origin: (u64, u64),
+    pub recurrence: Option<FaultRecurrence>,
+}
+
+impl FaultEntry {
+    /// Reads the `[[fault]]` entry at index `i`. Reports errors to `reader` and returns `None` if
+    /// it is invalid.
+    pub fn read(
+        reader: &mut SettingsReader<'_>,
+        registry: &Registry,
+        i: usize,
+        nodes: u64,
+        swarm: &Swarm,
+    ) -> Option<Self> {
+        let section = format!("fault.{i}");
+        let problems_before = reader.problems.len();
+        let mut head: FaultHead = reader.read_settings(&section, "");
+        let Some(definition) = registry.fault(&head.kind.0) else {
+            let hint = unknown_name_hint(&head.kind.0, registry.faults.iter().map(|w| w.word));
+            reader.add_problem(
+                &format!("{section}.kind"),
+                format!("unknown fault `{}`{hint}", head.kind.0),
+            );
+            reader.accept_below(&section);
+            return None;
+        };
+        let default_target =
+            definition.make(&Params::new()).ok().and_then(|fault| fault.usually_on());
+        if let Some(target) = default_target
+            && reader.replace_default(&format!("{section}.on"), target, "default")
+        {
+            head.on.0 = target.to_string();
+        }
+        let mut on = Selector::parse(&head.on.0, nodes)
+            .map_err(|why| reader.add_problem(&format!("{section}.on"), why));
+        let times = parse_count_range(&head.times.0, 1, 1000)
+            .map_err(|why| reader.add_problem(&format!("{section}.times"), why));
+        let duration = FaultDurationSpec::parse(&head.lasts.0, swarm)
+            .map_err(|why| reader.add_problem(&format!("{section}.lasts"), why));
+        let timing = TimingRanges::read(reader, registry, &section, nodes);
+        let mut given = Params::new();
+        let (group_fields, plain_fields): (Vec<SettingField>, Vec<SettingField>) =
+            definition.fields.iter().cloned().partition(|field| field.kind == HostGroups::KIND);
+        reader.read_fields(&section, "", &plain_fields, &mut |name, text| {
+            given.insert(name.to_string(), text.to_string());
+            params::validate_param_spec(definition, name, text)
+        });
+        for field in group_fields {
+            if let Some(groups) = HostGroups::read(reader, &section, field.name, nodes) {
+                given.insert(field.name.to_string(), groups.show());
+                on = Ok(Selector::Named(groups.0.concat()));
+            }
+        }
+        if reader.problems.len() > problems_before {
+            return None;
+        }
+        let timing = timing?;
+        let mut times = times.ok()?;
+        // A fault with `nth = "each"` has no limit unless `times` is set.
+        if timing.fires_every_occurrence()
+            && reader.replace_default(&format!("{section}.times"), "each", "default")
+        {
+            times = (EACH_OCCURRENCE, EACH_OCCURRENCE);
+        }
+        Some(FaultEntry {
+            kind: head.kind.0,
+            params: given,
+            on: on.ok()?,
+            timing,
+            lasts: duration.ok()?,
+            chance: head.chance,
+            times,
+        })
+    }
+
+    /// Samples the faults of this entry and appends them to `out`. `index` is the entry's position
+    /// in the scenario.
+    fn draw(&self, streams: &RandomStreams, swarm: &Swarm, index: u64, out: &mut Vec<DrawnFault>) {
+        let mut rng = streams.stream("plan", index, 0);
+        if swarm.disables_fault(streams, &self.kind) || !rng.chance(self.chance.0) {
+            return;
+        }
+        let times = rng.between(self.times.0, self.times.1);
+        let recurrence = match &self.timing {
+            Timing::Triggered { nth: (EACH_OCCURRENCE, _), after, .. } => {
+                Some(FaultRecurrence { times, after: (nanos(after.min), nanos(after.max)) })
+            }
+            _ => None,
+        };
+        for n in 1..=recurrence.map_or(times, |_| 1) {
+            let mut rng = streams.stream("plan", index, n);
+            let sample = |(key, text): (&String, &String)| {
+                (key.clone(), params::sample_param_value(&mut rng, text))
+            };
+            // The order of the fields is the order of the samples.
+            out.push(DrawnFault {
+                kind: self.kind.clone(),
+                params: self.params.iter().map(sample).collect(),
+                on: self.on.clone(),
+                timing: self.timing.sample(&mut rng),
+                lasts: self.lasts.draw(&mut rng, swarm),
+                origin: (index, n),
+                recurrence,
+            });
+        }
+    }
+}
+
+/// Samples the faults of a seed.
+pub(crate) fn draw_faults(
+    entries: &[FaultEntry],
+    swarm: &Swarm,
+    streams: &RandomStreams,
+) -> Vec<DrawnFault> {
+    let mut drawn = Vec::new();
+    for (entry, index) in entries.iter().zip(0..) {
+        entry.draw(streams, swarm, index, &mut drawn);
+    }
+    drawn
+}
+
+impl DrawnFault {
+    /// Returns the single fault for occurrence `n` of an `nth = "each"` trigger.
+    pub fn at_occurrence(&self, n: u64, delay: Time) -> DrawnFault {
+        let mut fault = DrawnFault { origin: (self.origin.0, n), recurrence: None, ..self.clone() };
+        if let Timing::Triggered { nth, after, .. } = &mut fault.timing {
+            *nth = n;
+            *after = delay;
+        }
+        fault
+    }
+}

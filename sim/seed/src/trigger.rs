@@ -1,0 +1,128 @@
+//! What a fault can wait for. A new kind is a variant of [`TriggerSource`]; the compiler then lists
+//! the places in this file that need it.
+
+use std::fmt;
+
+use host::settings::{Setting, SettingField};
+use host::{Event, LinePattern};
+
+use crate::condition::MetricCondition;
+use crate::registry::{Registry, unknown_name_error, unknown_name_hint};
+use crate::world::DiskEvent;
+
+/// The event that reports any line of output.
+pub const PRINTED_EVENT: &str = "printed";
+
+/// The kind of occurrence that fires a fault.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum TriggerSource {
+    /// An event of the history, by name.
+    Event(String),
+    /// A completed disk operation. These are not in the history.
+    Disk(DiskEvent),
+    /// A line of a server's output.
+    Printed(LinePattern),
+    /// A condition on a metric. It is polled, and occurs once.
+    Metric(MetricCondition),
+}
+
+/// A key of the table `when` that selects a source.
+pub(crate) struct SourceKey {
+    pub field: SettingField,
+    pub parse: fn(&str, &Registry) -> Result<TriggerSource, String>,
+}
+
+const fn field(name: &'static str, kind: &'static str, about: &'static str) -> SettingField {
+    SettingField { name, kind, about, default: "", allowed: "" }
+}
+
+/// A table `when` has exactly one of these.
+pub(crate) const SOURCE_KEYS: &[SourceKey] = &[
+    SourceKey {
+        field: field(
+            "event",
+            "name",
+            "The event that triggers the fault. `list` shows all events.",
+        ),
+        parse: parse_event,
+    },
+    SourceKey {
+        field: field(
+            "printed",
+            "pattern",
+            "Instead of `event`: a regular expression. Each line of a server's output that it \
+             matches is an occurrence.",
+        ),
+        parse: |text, _| TriggerSource::printed(text),
+    },
+];
+
+fn parse_event(name: &str, registry: &Registry) -> Result<TriggerSource, String> {
+    if !registry.event_words().contains(&name) {
+        let hint = unknown_name_hint(name, registry.event_words());
+        return Err(format!("unknown event `{name}`{hint}"));
+    }
+    Ok(TriggerSource::event(name))
+}
+
+impl TriggerSource {
+    pub(crate) fn event(name: &str) -> TriggerSource {
+        DiskEvent::named(name)
+            .map_or_else(|| TriggerSource::Event(name.into()), TriggerSource::Disk)
+    }
+
+    pub(crate) fn printed(pattern: &str) -> Result<TriggerSource, String> {
+        let pattern = LinePattern::parse(pattern, "")?;
+        if pattern.is_empty() {
+            return Err("the pattern is empty".into());
+        }
+        Ok(TriggerSource::Printed(pattern))
+    }
+
+    pub(crate) fn metric(
+        condition: MetricCondition,
+        registry: &Registry,
+    ) -> Result<TriggerSource, String> {
+        let metrics = || registry.measures.iter().map(|(name, _)| *name);
+        if !metrics().any(|name| name == condition.metric) {
+            return Err(unknown_name_error("metric", &condition.metric, metrics()));
+        }
+        condition.validate()?;
+        Ok(TriggerSource::Metric(condition))
+    }
+
+    /// The event that the scenario's node, its workloads or the simulator must be able to record.
+    pub(crate) fn required_event(&self) -> Option<&str> {
+        match self {
+            TriggerSource::Event(name) => Some(name),
+            TriggerSource::Printed(_) => Some(PRINTED_EVENT),
+            TriggerSource::Disk(_) | TriggerSource::Metric(_) => None,
+        }
+    }
+
+    /// Whether an event of the history is an occurrence.
+    #[inline]
+    pub(crate) fn matches(&self, event: &dyn Event, event_name: &str, is_from_node: bool) -> bool {
+        match self {
+            TriggerSource::Event(name) => name == event_name,
+            TriggerSource::Printed(pattern) => {
+                is_from_node && event.printed_line().is_some_and(|line| pattern.matches(line))
+            }
+            TriggerSource::Disk(_) | TriggerSource::Metric(_) => false,
+        }
+    }
+}
+
+/// How reports name the source. Released types and stored sweeps have this text in place of an
+/// event's name, so it must not change.
+impl fmt::Display for TriggerSource {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TriggerSource::Event(name) => formatter.write_str(name),
+            TriggerSource::Disk(event) => formatter.write_str(event.name()),
+            TriggerSource::Printed(pattern) => write!(formatter, "printed /{}/", pattern.show()),
+            TriggerSource::Metric(condition) => formatter.write_str(&condition.text),
+        }
+    }
+}
