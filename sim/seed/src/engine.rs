@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use host::Host;
+use host::internal::invariants::SelfCheck;
 
 use crate::Time;
 use crate::backend::SimBackend;
@@ -196,6 +197,10 @@ pub(crate) struct Engine {
     client_task_ids: Vec<u64>,
     report: EngineReport,
     events_since_memory_check: u64,
+    /// The phase in which the world's invariants were last checked.
+    audited_phase: RunPhase,
+    /// In a thorough run, the number of events until they are checked again.
+    events_until_audit: Option<u64>,
     /// The earliest time of the next evaluation of metric conditions. No timer is set for it,
     /// because a replay has no conditions.
     next_condition_check_at: Time,
@@ -240,6 +245,8 @@ impl Engine {
             client_task_ids: Vec::new(),
             report: EngineReport::default(),
             events_since_memory_check: 0,
+            audited_phase: RunPhase::Boot,
+            events_until_audit: SelfCheck::current().is_thorough.then_some(0),
             next_condition_check_at: Time::MAX,
         }
     }
@@ -376,6 +383,20 @@ impl Engine {
             || self.events_since_memory_check >= EVENTS_PER_MEMORY_CHECK
     }
 
+    /// Checks the world's invariants at each change of phase. A thorough run also checks them in
+    /// between, as often as keeps their cost in proportion to the run's.
+    fn audit_if_due(&mut self) {
+        if self.events_since_memory_check >= EVENTS_PER_MEMORY_CHECK {
+            let left = self.events_until_audit;
+            self.events_until_audit = left.map(|left| left.saturating_sub(EVENTS_PER_MEMORY_CHECK));
+        }
+        if self.phase != self.audited_phase || self.events_until_audit == Some(0) {
+            self.audited_phase = self.phase;
+            let size = self.run_handle.world().check_invariants() as u64;
+            self.events_until_audit = self.events_until_audit.map(|_| 1 + size / 16);
+        }
+    }
+
     /// Detects livelocks, stray panics and exceeded limits, none of which would end the run by
     /// themselves.
     fn run_watchdog(&mut self) {
@@ -450,6 +471,7 @@ impl Engine {
                 self.poll_conditional_faults(at);
             }
             self.flush_events_and_drop_tasks();
+            self.audit_if_due();
             self.run_watchdog();
             if self.phase == RunPhase::Finished {
                 if self.config.world_snapshot_at == Some(Time::MAX) {

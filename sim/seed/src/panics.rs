@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
 use std::sync::Once;
 
+use host::internal::invariants::{SelfCheck, take_violation};
 use madsim::task::NodeId;
 
 use crate::evidence::ViolationKind;
@@ -104,4 +105,19 @@ pub(crate) fn run_as_simulator_code(work: impl FnOnce()) {
     let before = EXECUTION_CONTEXT.replace(ExecutionContext::Simulator);
     work();
     EXECUTION_CONTEXT.set(before);
+}
+
+/// Calls `run`, and panics if a model invariant was violated meanwhile. That holds even if node code
+/// or [`catch_node_panic`] has caught the violation, so it never counts as a failure of the node.
+pub(crate) fn with_self_check<T>(self_check: SelfCheck, run: impl FnOnce() -> T) -> T {
+    // The crate's own tests check everything.
+    let self_check = SelfCheck { is_thorough: self_check.is_thorough || cfg!(test), ..self_check };
+    let result = self_check.apply(|| catch_unwind(AssertUnwindSafe(run)));
+    if let Some(text) = take_violation() {
+        resume_unwind(Box::new(format!(
+            "{text}. This violates an invariant of a model, so it is a bug in Wavetank, and not in \
+             the code under test"
+        )));
+    }
+    result.unwrap_or_else(|panic| resume_unwind(panic))
 }

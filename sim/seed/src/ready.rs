@@ -7,6 +7,8 @@
 use std::cell::RefCell;
 use std::task::Waker;
 
+use host::{invariant, model_bug};
+
 use crate::Time;
 use crate::draw::SplitMix64;
 
@@ -103,6 +105,14 @@ impl RunQueue {
         self.waker_calls
     }
 
+    /// Checks that every woken task is going to be polled. Returns the number of tasks.
+    pub fn check_invariants(&self) -> usize {
+        let woken = self.poll_states.iter().filter(|state| **state == PollState::Ready).count();
+        let queued = self.ready_tasks.len();
+        invariant!(woken == queued, "{woken} tasks are woken, but {queued} are in the run queue");
+        self.poll_states.len()
+    }
+
     /// Registers a new task and queues it.
     pub fn add_task(&mut self, task: u64) {
         assert_eq!(task as usize, self.poll_states.len(), "task ids must be consecutive");
@@ -116,7 +126,9 @@ impl RunQueue {
         match *state {
             PollState::Waiting => {
                 *state = PollState::Ready;
-                self.ready_tasks.push(task);
+                if !(model_bug!("wake_is_dropped") && task > 0) {
+                    self.ready_tasks.push(task);
+                }
                 self.wake_executor();
             }
             PollState::Running => *state = PollState::RunningAndWoken,

@@ -19,6 +19,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use host::backend::Attachment;
+use host::internal::invariants::SelfCheck;
 use host::unit::nanos;
 use madsim::runtime::Runtime;
 
@@ -32,7 +33,7 @@ use crate::history::{ActiveCheck, ControlResults, History};
 use crate::internal::ControlRun;
 use crate::observe::RunObservers;
 use crate::outcome::{Outcome, OutcomeWithEvidence, Verdict};
-use crate::panics::{catch_node_panic, install_panic_hook};
+use crate::panics::{catch_node_panic, install_panic_hook, with_self_check};
 use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean, unknown_name_error};
 use crate::scenario::{Details, Scenario, Symptom};
@@ -197,12 +198,16 @@ fn simulate<T: Send + 'static>(
     install_panic_hook();
     let scenario = scenario.clone();
     let options = options.clone();
+    let self_check = SelfCheck::current();
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
         .stack_size(8 << 20)
         .spawn(move || {
-            let run = run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan)?;
-            finish(&scenario, &options, run)
+            with_self_check(self_check, || {
+                let run =
+                    run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan)?;
+                finish(&scenario, &options, run)
+            })
         })
         .map_err(|e| format!("{THREAD_SPAWN_ERROR_PREFIX}: {e}"))?;
     thread.join().map_err(|panic| {

@@ -8,6 +8,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use host::internal::invariants::SelfCheck;
 use seed::history::Trace;
 use seed::outcome::exit;
 use seed::run::{Options, run};
@@ -69,7 +70,8 @@ pub struct Divergence {
 }
 
 /// Verifies that a seed of `scenario` is deterministic. The scenario must have been loaded from
-/// `name_or_path` with these `overrides`.
+/// `name_or_path` with these `overrides`. The first run also checks the costly invariants of the
+/// simulator's models.
 ///
 /// The child process is this executable, started with the arguments
 /// `witness NAME_OR_PATH --seed N`. It must print the result of [`super::run_as_perturbed_child`],
@@ -88,7 +90,7 @@ pub fn verify_determinism(
         run(scenario, session.registry, &options).map_err(Error::invalid_data)
     };
     let child = PerturbedChild::spawn(name_or_path, seed, overrides, &(0..0))?;
-    let first = run_here(&(0..0))?;
+    let first = SelfCheck::THOROUGH.apply(|| run_here(&(0..0)))?;
     let second = run_here(&(0..0))?;
     let perturbed = child.wait()?;
     let mismatch = if first.canary != second.canary {

@@ -9,6 +9,8 @@ use std::task::Poll;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 
+use host::model_bug;
+
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
@@ -89,6 +91,9 @@ async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeEx
         if !madsim.step_towards(&mut now, next_event_at) {
             madsim.wait_until(next_event_at).await;
             now = now.max(madsim.now);
+        }
+        if model_bug!("idle_uses_stale_time") {
+            shared.world().env.scheduler.advance_to(madsim.now);
         }
         shared.world().env.scheduler.advance_to(now);
         needs_engine = next_event_at <= now;

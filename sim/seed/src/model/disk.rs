@@ -17,6 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::unit::{Quantiles, Rate, Size};
+use host::{invariant, model_bug};
 
 use super::files::FileNo;
 use super::{Time, transfer_ns};
@@ -145,7 +146,26 @@ impl DirtyPageTracker {
         let Some(state) = self.files.remove(&file) else { return };
         self.files_by_dirty_age.remove(&(state.dirty_since, file));
         self.in_flight_bytes -= state.in_flight_bytes;
-        self.dirty_and_in_flight_bytes -= state.dirty_bytes + state.in_flight_bytes;
+        if !model_bug!("unlink_keeps_dirty_pages") {
+            self.dirty_and_in_flight_bytes -= state.dirty_bytes + state.in_flight_bytes;
+        }
+    }
+
+    /// Checks that the totals add up.
+    pub(crate) fn check_invariants(&self) {
+        let dirty: u64 = self.files.values().map(|file| file.dirty_bytes).sum();
+        let in_flight: u64 = self.files.values().map(|file| file.in_flight_bytes).sum();
+        invariant!(
+            in_flight == self.in_flight_bytes
+                && dirty + in_flight == self.dirty_and_in_flight_bytes,
+            "files have {dirty} dirty bytes and {in_flight} in flight, but the cache counts {} in all",
+            self.dirty_and_in_flight_bytes
+        );
+        let dirty_files = self.files.values().filter(|file| file.dirty_bytes > 0).count();
+        invariant!(
+            dirty_files == self.files_by_dirty_age.len(),
+            "write-back would miss a dirty file"
+        );
     }
 
     /// Discards all dirty bytes, as a power loss does.

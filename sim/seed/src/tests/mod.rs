@@ -4,6 +4,7 @@
 mod conformance;
 mod cores;
 mod durability;
+mod invariants;
 mod madsim_code;
 mod overlapping_faults;
 mod plans;

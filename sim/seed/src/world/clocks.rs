@@ -7,11 +7,13 @@
 //! So a node that sleeps until a deadline reads at least that deadline when it wakes. The clock
 //! never goes backwards.
 
+use std::cell::Cell;
 use std::ops::{Index, IndexMut};
 
 use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
 use host::{Mono, Wall};
+use host::{invariant, model_bug};
 
 use super::env::Env;
 use super::observation::with_timer_cause;
@@ -87,6 +89,7 @@ pub(crate) struct Clock {
     resolutions_ns: ActiveFaultValues<u64>,
     /// The monotonic clock's reading when it became coarse. Later readings are never lower.
     mono_floor: Mono,
+    last_reading: Cell<Mono>,
     /// Upper bounds of the delay that faults add to timers.
     max_timer_delays_ns: ActiveFaultValues<u64>,
     fault_delay_jitter: JitterStream,
@@ -122,7 +125,10 @@ impl Clock {
     pub fn read_mono(&self, env: &mut Env) -> Mono {
         self.count_rate_fault_effect(env);
         env.faults.count_effect(self.resolutions_ns.latest_plan_entry());
-        self.round_down(self.full_resolution.mono(env.now()))
+        let mono = self.round_down(self.full_resolution.mono(env.now()));
+        let before = self.last_reading.replace(mono);
+        invariant!(mono >= before, "a monotonic clock goes back from {before:?} to {mono:?}");
+        mono
     }
 
     /// The monotonic clock as the node reads it, excluding the time that the host was suspended.
@@ -184,7 +190,8 @@ impl Clock {
         if self.resolutions_ns.is_empty() {
             return mono;
         }
-        Mono(mono.0 / self.resolution_ns() * self.resolution_ns()).max(self.mono_floor)
+        let floor = if model_bug!("coarse_clock_has_no_floor") { Mono(0) } else { self.mono_floor };
+        Mono(mono.0 / self.resolution_ns() * self.resolution_ns()).max(floor)
     }
 
     /// Returns the full-resolution monotonic time at which the node first reads `until` or more.

@@ -45,6 +45,7 @@ use std::task::{Poll, Waker, ready};
 use host::backend::{OpOutput, Ticket};
 
 use crate::Time;
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 
 use clocks::Clocks;
 use cpus::Cpus;
@@ -108,6 +109,14 @@ impl World {
         self.network.buffered_bytes()
             + self.env.stats.trace_bytes()
             + self.storage.simulator_memory_bytes()
+    }
+
+    /// Checks the invariants that take a pass over all tasks and connections. Returns their number.
+    pub(crate) fn check_invariants(&self) -> usize {
+        self.cpus.check_invariants(&self.env);
+        self.storage.check_invariants();
+        let tasks = CURRENT_RUN_QUEUE.with_borrow(RunQueue::check_invariants);
+        tasks + self.network.check_invariants(&self.env)
     }
 
     /// Whether an event is due, or the last poll has left something for the engine to process.

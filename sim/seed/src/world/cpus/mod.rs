@@ -18,6 +18,7 @@ mod thread;
 use host::Work;
 use host::backend::Ticket;
 use host::unit::Ratio;
+use host::{invariant, model_bug};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::env::Env;
@@ -231,7 +232,7 @@ impl Cpus {
     /// Wakes the tasks that could not run, unless the process is still stopped.
     pub(super) fn continue_process(&mut self, env: &mut Env, host: usize) {
         env.hosts.request_madsim_sync();
-        if env.hosts[host].is_paused_or_in_gc() {
+        if env.hosts[host].is_paused_or_in_gc() || model_bug!("resume_wakes_no_task") {
             return;
         }
         for thread in &mut self.threads_by_host[host].threads {
@@ -298,6 +299,23 @@ impl Cpus {
     pub fn unstall_thread(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
         self.threads_by_host[host].stalled_name_hashes.take(plan_entry);
         self.continue_process(env, host);
+    }
+
+    /// Checks that a woken task waits for its thread only while something holds that thread back.
+    pub(super) fn check_invariants(&self, env: &Env) {
+        for (host, state) in self.threads_by_host.iter().enumerate() {
+            let may_be_delayed = env.hosts[host].is_paused_or_in_gc()
+                || !state.stalled_name_hashes.is_empty()
+                || !state.cpu_steal_faults.is_empty();
+            for thread in state.threads.iter().filter(|_| !may_be_delayed) {
+                invariant!(
+                    !thread.has_forgotten_task(env),
+                    "a woken task of {} waits for its thread `{}`, which is free",
+                    env.hosts[host].name(),
+                    thread.name()
+                );
+            }
+        }
     }
 
     /// The speed of the host's cores, in parts per million.

@@ -47,6 +47,15 @@ impl Thread {
         self.holder.is_some_and(|(holder, _)| holder != task)
     }
 
+    /// Whether a task is queued although no task holds the thread and no wake-up is under way.
+    pub fn has_forgotten_task(&self, env: &Env) -> bool {
+        // The event that ends a wake-up may be due, but not yet handled.
+        let is_waking = self.last_active_at >= env.now()
+            || (!env.profile.hardware.thread_wake.is_zero() && env.scheduler.has_due_event());
+        let is_live = |task: &u64| !env.scheduler.task(*task).is_done();
+        self.holder.is_none() && !is_waking && self.waiting_tasks.iter().any(is_live)
+    }
+
     pub fn hold_for_task(&mut self, task: u64) {
         self.holder = Some((task, self.holder.map_or(0, |(_, holds)| holds) + 1));
     }

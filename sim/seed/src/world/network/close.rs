@@ -13,6 +13,7 @@ use std::io::ErrorKind;
 
 use host::DeliveryMode;
 use host::backend::CloseMode;
+use host::model_bug;
 
 use super::Network;
 use super::endpoint::report_delivery_step;
@@ -49,6 +50,11 @@ impl Network {
             let fin =
                 NetworkEvent::PacketArrival { endpoint: e.peer_endpoint, packet: Packet::Fin };
             return self.send_control_packet(env, end, fin);
+        }
+        if model_bug!("fin_overtakes_data") {
+            let fin =
+                NetworkEvent::PacketArrival { endpoint: e.peer_endpoint, packet: Packet::Fin };
+            return env.scheduler.schedule_in(0, fin);
         }
         e.send_queue.push_back((None, Packet::Fin));
         self.flush_send_queue(env, end);
@@ -112,7 +118,9 @@ impl Network {
             self.buffered_bytes -= packet.payload_len();
         }
         env.observer.report_unread_lost(env.now(), end, e.inbox.len());
-        self.buffered_bytes -= e.inbox.drain(..).map(|body| body.len()).sum::<u64>();
+        if !model_bug!("reset_keeps_inbox") {
+            self.buffered_bytes -= e.inbox.drain(..).map(|body| body.len()).sum::<u64>();
+        }
         let receivers = e.pending_recv.take().into_iter().chain(e.failure_waiter.take());
         for ticket in receivers.chain(senders.into_iter().flatten()) {
             env.scheduler.complete_request(ticket, Err(kind.into()));

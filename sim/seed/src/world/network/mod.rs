@@ -11,6 +11,7 @@
 mod close;
 mod connect;
 mod endpoint;
+mod invariants;
 mod keepalive;
 mod link;
 mod link_faults;

@@ -10,6 +10,7 @@
 use host::backend::{OpOutput, Ticket};
 use host::unit::Rate;
 use host::{Chunks, DigestInputBuffer};
+use host::{DeliveryMode, invariant, model_bug};
 
 use super::Network;
 use super::endpoint::report_delivery_step;
@@ -64,7 +65,8 @@ impl Network {
         match packet {
             Packet::Fin => {
                 e.eof = true;
-                if let Some(ticket) = e.pending_recv.take_if(|_| e.inbox.is_empty()) {
+                let has_read_all = e.inbox.is_empty() && !model_bug!("fin_wakes_no_reader");
+                if let Some(ticket) = e.pending_recv.take_if(|_| has_read_all) {
                     env.scheduler.complete_request(ticket, Ok(OpOutput::Frame(None)));
                 }
             }
@@ -76,6 +78,8 @@ impl Network {
     #[inline]
     fn on_message_arrival(&mut self, env: &mut Env, end: usize, body: Chunks, bytes: u64) {
         let e = &mut self.endpoints[end];
+        let is_stream = e.delivery_mode == DeliveryMode::Stream;
+        invariant!(!(is_stream && e.eof), "a stream delivers data after its FIN");
         // A connection that gets a response is not replayed.
         e.saved_for_replay.take_if(|replay| !replay.scheduled);
         if e.read_closed {

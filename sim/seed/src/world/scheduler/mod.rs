@@ -12,6 +12,7 @@ use std::task::{Poll, Waker};
 
 use host::Mono;
 use host::backend::{OpOutput, Ticket};
+use host::invariant;
 
 use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;
@@ -98,6 +99,7 @@ impl Scheduler {
     /// Advances the time. The time never changes during an executor step.
     #[inline]
     pub fn advance_to(&mut self, now: Time) {
+        invariant!(now >= self.now, "time goes back from {} ns to {now} ns", self.now);
         self.now = now;
     }
 

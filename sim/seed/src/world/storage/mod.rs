@@ -99,6 +99,11 @@ impl Storage {
         self.disks.iter().map(|disk| disk.files().memory_bytes()).sum()
     }
 
+    /// The file systems check themselves at each power loss.
+    pub(super) fn check_invariants(&self) {
+        self.disks.iter().for_each(|disk| disk.dirty_pages.check_invariants());
+    }
+
     fn next_handle_or_job_id(&mut self) -> u64 {
         self.last_handle_or_job_id += 1;
         self.last_handle_or_job_id

@@ -1,0 +1,110 @@
+//! Each bug that is injected into a model violates an invariant, and the run reports that as a bug in
+//! Wavetank. The file system's bugs are in the tests of its crate.
+
+use std::io::Result;
+use std::time::Duration;
+
+use host::internal::invariants::SelfCheck;
+use host::{Addr, DeliveryMode, Host, IoClass, OpenMode};
+
+use super::{
+    idle_scenario_text, parse_scenario, registry_with_node, with_world,
+};
+use crate::outcome::{Outcome, Verdict};
+use crate::run::{Options, leak, run};
+
+const CLASS: IoClass = IoClass("test");
+
+async fn sleep_ms(host: &Host, ms: u64) {
+    host.clock().sleep(Duration::from_millis(ms)).await;
+}
+
+fn address() -> Addr {
+    Addr("n1:7000".into())
+}
+
+/// Reads the first connection to its end, and ignores the second.
+async fn serve(host: Host) -> Result<()> {
+    let listener = host.net().listen(&address()).await?;
+    let (_tx, mut rx) = listener.accept().await?.split();
+    host.thread("main").spawn("accept", async move {
+        let _unread = listener.accept().await;
+        std::future::pending::<()>().await
+    });
+    while rx.recv().await?.is_some() {}
+    // This timer expires while the host is paused.
+    sleep_ms(&host, 100).await;
+    std::future::pending().await
+}
+
+/// Uses every model that has an injected bug.
+async fn exercise(host: Host) -> Result<()> {
+    let dial =
+        async || host.net().dial(&address(), Duration::from_secs(1), DeliveryMode::Stream).await;
+    sleep_ms(&host, 10).await;
+    let (mut closed, _rx) = dial().await?.split();
+    let (mut aborted, _rx) = dial().await?.split();
+    aborted.send(CLASS, vec![1; 10].into()).await?;
+    sleep_ms(&host, 10).await;
+    aborted.abort();
+    closed.send(CLASS, vec![1; 10].into()).await?;
+    drop(closed);
+
+    let file = host.disk().open("file", OpenMode::Fresh).await?;
+    file.append(CLASS, vec![1; 10].into()).await?;
+    host.disk().remove("file").await?;
+
+    host.clock().now();
+    with_world(|world| world.clocks[1].coarsen(&mut world.env, 0, 999_999_937));
+    host.clock().now();
+    with_world(|world| world.clocks[1].uncoarsen(&mut world.env, 0));
+
+    sleep_ms(&host, 10).await;
+    with_world(|world| world.pause_process(0, 0));
+    sleep_ms(&host, 200).await;
+    with_world(|world| world.resume_process(0));
+    sleep_ms(&host, 60_000).await;
+    Ok(())
+}
+
+fn run_with(injected_bug: Option<&'static str>) -> std::result::Result<Outcome, String> {
+    let node = |host: Host, _| async move {
+        if host.name() == "n1" { serve(host).await } else { exercise(host).await }
+    };
+    let registry = leak(registry_with_node(node));
+    let scenario = parse_scenario(registry, &idle_scenario_text("5s", 2));
+    SelfCheck { is_thorough: false, injected_bug }
+        .apply(|| run(&scenario, registry, &Options::seed(1)))
+}
+
+#[test]
+fn each_injected_model_bug_violates_its_invariant() {
+    let correct = run_with(None).unwrap();
+    assert_eq!(correct.verdict, Verdict::Pass, "{:?}", correct.violations);
+    for (bug, symptom) in [
+        ("idle_uses_stale_time", "time goes back"),
+        ("coarse_clock_has_no_floor", "a monotonic clock goes back"),
+        ("wake_is_dropped", "are in the run queue"),
+        ("resume_wakes_no_task", "which is free"),
+        ("fin_overtakes_data", "a stream delivers data after its FIN"),
+        ("fin_wakes_no_reader", "its reader still waits"),
+        ("reset_keeps_inbox", "has failed, but still has data"),
+        ("unlink_keeps_dirty_pages", "but the cache counts"),
+    ] {
+        let error = run_with(Some(bug)).map(|outcome| outcome.verdict).expect_err(bug);
+        assert!(error.contains(symptom) && error.contains("a bug in Wavetank"), "{bug}: {error}");
+    }
+}
+
+#[test]
+fn a_node_cannot_hide_a_violation() {
+    let node = |host: Host, _| async move {
+        let _ = std::panic::catch_unwind(|| host::invariant!(false, "the model is wrong"));
+        sleep_ms(&host, 10_000).await;
+        Ok(())
+    };
+    let registry = leak(registry_with_node(node));
+    let scenario = parse_scenario(registry, &idle_scenario_text("1s", 1));
+    let error = run(&scenario, registry, &Options::seed(1)).map(|it| it.verdict).unwrap_err();
+    assert!(error.contains("the model is wrong") && error.contains("a bug in Wavetank"), "{error}");
+}
