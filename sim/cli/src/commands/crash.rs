@@ -148,13 +148,6 @@ fn test_scenario(
             "--check needs a command after `--`, as in `-- {name}`; a scenario has its own checks"
         )));
     }
-    if args.crash_model.is_some()
-        && !kernel::program_hosts(&*session.load_scenario(name, &args.sets)?).contains(&"n1".into())
-    {
-        return Err(Error::usage(format!(
-            "--crash-model applies to programs, but `{name}` runs Rust nodes"
-        )));
-    }
     let model =
         args.crash_model.map(|model| ("cluster.config.crash_model".into(), model.word().into()));
     let overrides = RunOverrides::from_settings(args.sets.iter().cloned().chain(model).collect());

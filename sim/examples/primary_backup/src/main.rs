@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         nodes: vec![define_node(
             "primary_backup",
             about,
-            &[],
+            &[node::NO_FSYNC],
             &[node::PairEvent::WORDS],
             node::PairNodeConfig::validate,
             node::run_node,

@@ -19,10 +19,14 @@ use std::time::Duration;
 
 use host::settings::Keyword;
 use host::{
-    Addr, Chunks, Conn, DeliveryMode, DigestInputBuffer, Event, EventWeight, File, Host, IoClass,
-    Listener, Members, Mono, OpenMode, Receiver, Role, Sender,
+    Addr, Chunks, Conn, DeliveryMode, DigestInputBuffer, Event, EventWeight, File, Host,
+    InjectedBug, IoClass, Listener, Members, Mono, OpenMode, Receiver, Role, Sender,
 };
 use tokio::sync::Mutex;
+
+/// An injected bug, which `--plant no_fsync` enables.
+pub const NO_FSYNC: (&str, &str) =
+    ("no_fsync", "a put is acknowledged without an fsync of the log");
 
 host::settings! {
     /// The settings of a node.
@@ -375,7 +379,9 @@ impl PairNode {
     ) -> io::Result<()> {
         if !entries.is_empty() {
             state.log_file.append(LOG_IO_CLASS, encode_records(entries)).await?;
-            state.log_file.sync(LOG_IO_CLASS).await?;
+            if !self.host.is_bug_enabled(InjectedBug(NO_FSYNC.0)) {
+                state.log_file.sync(LOG_IO_CLASS).await?;
+            }
             state.log.extend(entries);
         }
         Ok(())

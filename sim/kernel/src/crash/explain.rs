@@ -1,4 +1,4 @@
-//! Explains a failed run of programs by what one of its power losses dropped.
+//! Explains a failed run by what one of its power losses dropped.
 //!
 //! The seed is replayed with power losses that drop nothing, from the last one backwards, until the
 //! failure disappears. The loss at that point is then reduced by further replays.
@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filesystem::Loss;
-use filesystem::crash::{Explanation, Probe, Reducer};
+use filesystem::crash::{Explanation, Probe, RecordedPowerLoss, Reducer};
+use seed::branch::Branch;
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
 use seed::observe::RunObservers;
@@ -22,6 +23,9 @@ use crate::session::Session;
 /// No replay starts after this much wall-clock time. The explanation may then name more operations
 /// than it needs.
 pub const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// The number of other continuations that must confirm a Rust node's loss as the cause.
+const CONFIRMING_BRANCHES: u64 = 3;
 
 /// Looks up the callers of the operations in `explanations`. `replay` runs with a probe.
 pub(super) fn add_callers(
@@ -50,26 +54,39 @@ pub fn add_power_loss_note(
     run: &mut OutcomeWithEvidence,
 ) -> Result<(), Error> {
     let Some(violation) = run.outcome.violations.first() else { return Ok(()) };
-    if crate::program_hosts(scenario).first().is_none_or(|host| host != "n1") {
+    let runs_programs = crate::program_hosts(scenario).first().is_some_and(|host| host == "n1");
+    // A scenario of Rust nodes that expects the violation does not ask for its cause.
+    if !runs_programs && run.outcome.class.is_none() {
         return Ok(());
     }
     let deadline = Instant::now() + REDUCTION_TIME_MAX;
     let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
-    let replay = |probe: Arc<Probe>| -> Result<Outcome, Error> {
-        let run = run_with_attachment(
-            scenario,
-            session.registry,
-            &options,
-            RunObservers::default(),
-            Some(probe),
-        );
+    let replay_as = |options: &Options, probe: Arc<Probe>| -> Result<Outcome, Error> {
+        let observers = RunObservers::default();
+        let run = run_with_attachment(scenario, session.registry, options, observers, Some(probe));
         Ok(run.map_err(Error::invalid_data)?.outcome)
     };
-    let replay_with = |number: usize, loss: &Loss| {
-        replay(Arc::new(Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() }))
+    let replay = |probe| replay_as(&options, probe);
+    let forcing = |number: usize, loss: &Loss| {
+        Arc::new(Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() })
     };
+    let replay_with = |number: usize, loss: &Loss| replay(forcing(number, loss));
     let fails =
         |outcome: Outcome| outcome.violations.first().is_some_and(|it| it.check == violation.check);
+    // Any change to a power loss shifts the rest of the run, so an unrelated failure can disappear
+    // by chance. The loss is the cause only if it also decides other continuations of the run.
+    // Replays of programs are too slow for that.
+    let decides_other_runs = |number: usize, power_loss: &RecordedPowerLoss| {
+        let fails_in_branch = |branch_number, loss: &Loss| {
+            let branch = Some(Branch { at: power_loss.at_ns + 1, number: branch_number });
+            let options = Options { branch, ..options.clone() };
+            replay_as(&options, forcing(number, loss)).is_ok_and(fails)
+        };
+        let branches = || 1..=CONFIRMING_BRANCHES;
+        let failed = branches().filter(|it| fails_in_branch(*it, &power_loss.loss)).count() as u64;
+        2 * failed > CONFIRMING_BRANCHES
+            && !branches().any(|it| fails_in_branch(it, &Loss::default()))
+    };
 
     let probe = Arc::new(Probe { records: true, ..Probe::default() });
     if replay(probe.clone())?.digest != run.outcome.digest {
@@ -85,7 +102,12 @@ pub fn add_power_loss_note(
         if fails(replay_with(number, &Loss::default())?) {
             continue;
         }
+        // A run that has a branch already cannot get another.
+        if !runs_programs && (options.branch.is_some() || !decides_other_runs(number, power_loss)) {
+            break;
+        }
         let directory = scenario.config.get("folder").map_or("/data", String::as_str);
+        let directory = if runs_programs { directory } else { "/" };
         let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
         let mut is_complete = true;
         let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {
@@ -93,7 +115,11 @@ pub fn add_power_loss_note(
             is_complete.then(|| replay_with(number, loss).is_ok_and(fails))
         });
         let Some(mut explanation) = explanation else { break };
-        add_callers(&power_loss.host, &mut [&mut explanation], |probe| replay(probe).map(drop))?;
+        if runs_programs {
+            add_callers(&power_loss.host, &mut [&mut explanation], |probe| {
+                replay(probe).map(drop)
+            })?;
+        }
         let mut text =
             format!("this part of it suffices to fail the check: {}", explanation.sentence());
         if !is_complete {
