@@ -8,10 +8,11 @@ use host::internal::invariants::SelfCheck;
 use host::{Addr, DeliveryMode, Host, IoClass, OpenMode};
 
 use super::{
-    idle_scenario_text, parse_scenario, registry_with_node, with_world,
+    idle_scenario_text, parse_scenario, registry_with_node, run_and_collect_reports, with_world,
 };
 use crate::outcome::{Outcome, Verdict};
 use crate::run::{Options, leak, run};
+use crate::world::Faults;
 
 const CLASS: IoClass = IoClass("test");
 
@@ -107,4 +108,23 @@ fn a_node_cannot_hide_a_violation() {
     let scenario = parse_scenario(registry, &idle_scenario_text("1s", 1));
     let error = run(&scenario, registry, &Options::seed(1)).map(|it| it.verdict).unwrap_err();
     assert!(error.contains("the model is wrong") && error.contains("a bug in Wavetank"), "{error}");
+}
+
+#[test]
+fn the_end_of_one_of_two_coarse_clock_faults_does_not_turn_the_clock_back() {
+    let readings = run_and_collect_reports(("1s", 1, 1, ""), |host: Host, reports| async move {
+        with_world(|world| {
+            world.env.faults = Faults::new(2, 2, Default::default(), Vec::new());
+            world.clocks[0].coarsen(&mut world.env, 0, 2_000_000);
+        });
+        for _ in 0..20 {
+            with_world(|world| world.clocks[0].coarsen(&mut world.env, 1, 3_000_000));
+            sleep_ms(&host, 7).await;
+            reports.lock().unwrap().push(host.clock().now());
+            with_world(|world| world.clocks[0].uncoarsen(&mut world.env, 1));
+            reports.lock().unwrap().push(host.clock().now());
+        }
+        std::future::pending().await
+    });
+    assert!(readings.len() == 40 && readings.is_sorted(), "{readings:?}");
 }

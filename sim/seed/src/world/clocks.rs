@@ -87,7 +87,7 @@ pub(crate) struct Clock {
     /// Faults that suspend the host. Its timers stop while its clocks keep running.
     suspend_faults: ActiveFaultValues<()>,
     resolutions_ns: ActiveFaultValues<u64>,
-    /// The monotonic clock's reading when it became coarse. Later readings are never lower.
+    /// The monotonic clock's reading when its resolution last changed. Later readings are never lower.
     mono_floor: Mono,
     last_reading: Cell<Mono>,
     /// Upper bounds of the delay that faults add to timers.
@@ -326,6 +326,8 @@ impl Clock {
     }
 
     pub fn uncoarsen(&mut self, env: &mut Env, plan_entry: usize) {
+        // Another fault's resolution may round down further, although it is finer.
+        self.mono_floor = self.round_down(self.full_resolution.mono(env.now()));
         self.resolutions_ns.take(plan_entry);
         self.reschedule_sleeps(env);
     }
