@@ -38,6 +38,13 @@ mod search;
 mod tried;
 mod ways;
 
+/// What only Wavetank's own crates need. It may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::recorded::error::JudgeError;
+    pub use crate::recorded::report::judge_recording;
+}
+
 pub use account::{ViolationDetails, explain_violation, explaining_ops};
 pub use datum::Datum;
 pub use history::{Action, Op, Status, Subhistory, prefix};

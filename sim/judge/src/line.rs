@@ -71,8 +71,39 @@ impl JsonlModel {
 /// # Errors
 /// Returns a one-sentence message if the line is not a valid history.
 pub fn parse(line: &str) -> Result<History, String> {
+    parse_history(line).map_err(|error| error.describe(&MODELS_BY_NAME.map(|(name, _)| name)))
+}
+
+/// Why a line is not a history of `parse`.
+pub(crate) enum LineError {
+    MissingModel,
+    UnknownModel(String),
+    Invalid(String),
+}
+
+impl From<String> for LineError {
+    fn from(why: String) -> LineError {
+        LineError::Invalid(why)
+    }
+}
+
+impl LineError {
+    /// Returns a one-sentence message. `models` names the models that the caller supports.
+    pub(crate) fn describe(self, models: &[&str]) -> String {
+        let all = models.join(", ");
+        match self {
+            LineError::MissingModel => format!("`model` is missing; expected one of {all}"),
+            LineError::UnknownModel(name) => {
+                format!("unknown model `{name}`; expected one of {all}")
+            }
+            LineError::Invalid(why) => why,
+        }
+    }
+}
+
+pub(crate) fn parse_history(line: &str) -> Result<History, LineError> {
     let value: Value = serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
-    let Value::Object(line) = value else { return Err("not a JSON object".to_string()) };
+    let Value::Object(line) = value else { return Err("not a JSON object".to_string().into()) };
     check_version_and_fields(&line)?;
     let id = parse_history_id(&line)?;
     let data_model = parse_model(&line)?;
@@ -93,7 +124,8 @@ pub fn parse(line: &str) -> Result<History, String> {
         return Err(format!(
             "op {}: `key` is missing, but this model or the other operations use keys",
             at + 1
-        ));
+        )
+        .into());
     }
     events.sort_unstable();
     let init = line.get("init").unwrap_or(&Value::Null);
@@ -153,15 +185,14 @@ fn reject_unknown_fields(object: &Map<String, Value>, fields: &[&str]) -> Result
     }
 }
 
-fn parse_model(line: &Map<String, Value>) -> Result<JsonlModel, String> {
-    let all = MODELS_BY_NAME.map(|(word, _)| word).join(", ");
+fn parse_model(line: &Map<String, Value>) -> Result<JsonlModel, LineError> {
     match line.get("model") {
         Some(Value::String(text)) => {
             let known = MODELS_BY_NAME.iter().find(|(word, _)| word == text);
-            known.map(|m| m.1).ok_or(format!("unknown model `{text}`; expected one of {all}"))
+            known.map(|m| m.1).ok_or_else(|| LineError::UnknownModel(text.clone()))
         }
-        Some(_) => Err("`model` is not a string".to_string()),
-        None => Err(format!("`model` is missing; expected one of {all}")),
+        Some(_) => Err("`model` is not a string".to_string().into()),
+        None => Err(LineError::MissingModel),
     }
 }
 

@@ -11,6 +11,7 @@ mod cycle;
 mod dialect;
 mod edn;
 mod entry;
+pub(crate) mod error;
 mod infer;
 mod json;
 mod jsonl;
@@ -21,7 +22,7 @@ mod picture;
 mod precedence;
 mod print;
 mod recording;
-mod report;
+pub(crate) mod report;
 mod view;
 
 pub use counts::CheckedOpCounts;

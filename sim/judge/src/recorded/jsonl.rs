@@ -17,7 +17,8 @@ use crate::history::{Action, Op, Status};
 use crate::judgement::{History, HistoryOps};
 use crate::kafka::{self, KafkaOp};
 use crate::line::{
-    check_version_and_fields, get_ops_array, parse_history_id, parse_nil_is_absent, parse_raw_op,
+    check_version_and_fields, get_ops_array, parse_history, parse_history_id, parse_nil_is_absent,
+    parse_raw_op,
 };
 
 /// A parsed JSONL line.
@@ -36,9 +37,9 @@ pub enum Line {
 /// # Errors
 /// Returns a one-sentence message if the line is not a valid history.
 pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
-    let why = match crate::parse(text) {
+    let why = match parse_history(text) {
         Ok(history) => return classify_history(text, history, options),
-        Err(why) => why,
+        Err(error) => error.describe(&Model::ALL.iter().map(|(name, _)| *name).collect::<Vec<_>>()),
     };
     let Ok(Value::Object(line)) = serde_json::from_str(text) else { return Err(why) };
     let named = Model::ALL.iter().find(|(word, _)| line.get("model").is_some_and(|m| m == word));
@@ -53,11 +54,6 @@ pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
             return Err(why);
         }
         Some(model) => model,
-        None if why.ends_with("log, kafka") => {
-            return Err(
-                why + ", multi-register, set, counter, queue, mutex, list-append, rw-register"
-            );
-        }
         None => return Err(why),
     };
     check_version_and_fields(&line)?;

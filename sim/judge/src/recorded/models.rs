@@ -19,6 +19,7 @@ mod written;
 
 pub(crate) use self::proof::prove_violation;
 use super::edn::abbreviated_edn;
+use super::error::JudgeError;
 use super::options::{Consistency, Model};
 use super::view::{ConsistencyOutcome, OpView, ResolvedHistory};
 use crate::datum::Datum;
@@ -79,7 +80,7 @@ fn check_object(
 /// Returns whether linearizability is checked, and a description of what is and is not checked.
 pub(crate) fn describe_check_scope(
     history: &ResolvedHistory<'_>,
-) -> Result<(bool, String), String> {
+) -> Result<(bool, String), JudgeError> {
     use Consistency::{Durable, Eventual, Linearizable, StaleReads};
     let model = history.model;
     let level = history.options.consistency;
@@ -90,10 +91,10 @@ pub(crate) fn describe_check_scope(
         Model::Set | Model::Queue | Model::Mutex | Model::Kafka | Model::ListAppend
     );
     if has_init && empty && history.default_value != Datum::List(Vec::new()) {
-        return Err(format!(
+        return Err(JudgeError::Invalid(format!(
             "the {} model takes no initial value; it always starts empty",
             model.as_str()
-        ));
+        )));
     }
     let description = match (model, level) {
         (Model::Mutex, Some(Durable)) => {
@@ -133,13 +134,7 @@ pub(crate) fn describe_check_scope(
             };
             return Ok((true, format!("linearizability{from}")));
         }
-        (_, level) => {
-            let level = level.map_or("", Consistency::as_str);
-            return Err(format!(
-                "the {} model does not support the consistency level {level}",
-                model.as_str()
-            ));
-        }
+        (_, level) => return Err(JudgeError::UnsupportedLevel(model, level)),
     };
     Ok((false, description.to_string()))
 }

@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::counts::{self, CheckedOpCounts};
 use super::edn::abbreviated_edn;
+use super::error::JudgeError;
 use super::options::{Model, Options};
 use super::picture::{Bar, escape_and_truncate};
 use super::recording::{RecordedOp, Recording};
@@ -89,13 +90,21 @@ pub struct Violation {
     pub lines: Vec<String>,
 }
 
+/// Like [`Recording::judge`], with a typed error.
+///
+/// # Errors
+/// Fails if an operation or option is invalid for the model.
+pub fn judge_recording(recording: &Recording, options: &Options) -> Result<Report, JudgeError> {
+    recording.resolve_history(options)?.build_report(true)
+}
+
 impl Recording {
     /// Checks the recording as a complete history.
     ///
     /// # Errors
     /// Returns a one-sentence message if an operation or option is invalid for the model.
     pub fn judge(&self, options: &Options) -> Result<Report, String> {
-        self.resolve_history(options)?.build_report(true)
+        judge_recording(self, options).map_err(|error| error.to_string())
     }
 
     /// Whether the history has grown enough to call `watch` again. This bounds the total cost at
@@ -120,11 +129,12 @@ impl Recording {
         if options.model.is_none() && self.ops.iter().all(plain) {
             return Ok(None);
         }
-        match self.resolve_history(options).and_then(|history| history.build_report(false)) {
+        let history = self.resolve_history(options).map_err(JudgeError::Invalid);
+        match history.and_then(|history| history.build_report(false)) {
             Ok(report) => Ok(report.violation.is_some().then_some(report)),
             // Later operations may still imply a different model.
             Err(_) if options.model.is_none() && self.event_count() < 1_000 => Ok(None),
-            Err(why) => Err(why),
+            Err(error) => Err(error.to_string()),
         }
     }
 
@@ -153,7 +163,7 @@ impl Recording {
 }
 
 impl ResolvedHistory<'_> {
-    fn build_report(&self, ended: bool) -> Result<Report, String> {
+    fn build_report(&self, ended: bool) -> Result<Report, JudgeError> {
         let events = self.recording.event_count();
         let (linearizable, note) = models::describe_check_scope(self)?;
         let mut outcome = models::check_history_prefix(self, events as i64)?;

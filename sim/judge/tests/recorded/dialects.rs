@@ -157,7 +157,8 @@ fn jsonl_supports_the_additional_models() {
         "valid"
     );
     assert_eq!(verdict("multi-register", r#"{"7": [1]}"#, [read, read]), "linearizable");
-    assert!(verdict("heap", "null", [add, add]).contains("kafka, multi-register"));
+    let error = verdict("heap", "null", [add, add]);
+    assert!(error.contains("kafka") && error.contains("multi-register"), "{error}");
 }
 
 fn arb_edn_form() -> impl Strategy<Value = String> {

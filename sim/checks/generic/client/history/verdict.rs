@@ -2,6 +2,7 @@
 //! report to a conclusion and evidence.
 
 use judge::Ruling;
+use judge::internal::{JudgeError, judge_recording};
 use judge::recorded::{Consistency, Dialect, JepsenEventType, Model, Options, Recording, Report};
 use programs::HistoryEvent;
 use seed::Time;
@@ -75,6 +76,7 @@ impl HistoryVerdict {
         // Checking an empty history reveals whether the model supports this consistency level.
         self.model
             .map_or(Ok(()), |_| self.run_judge(&self.history.prepare_for_judge(false)).map(drop))
+            .map_err(|error| error.to_string())
     }
 
     pub(super) fn observe(&mut self, observed: &ObservedEvent<'_>) {
@@ -114,22 +116,23 @@ impl HistoryVerdict {
         evidence
     }
 
-    fn run_judge(&self, prepared: &PreparedHistory) -> Result<Report, String> {
+    fn run_judge(&self, prepared: &PreparedHistory) -> Result<Report, JudgeError> {
         let mut recording = Recording::new(Dialect::Edn);
         prepared.events.iter().try_for_each(|(_, entry)| recording.push_event(entry.clone()))?;
         let mut options = Options::default();
         options.model = self.model;
         options.consistency = self.required_level.consistency();
         options.budget = SEARCH_STEPS_MAX;
-        recording.judge(&options).or_else(|why| {
+        match judge_recording(&recording, &options) {
             // The Kafka model checks its own anomalies instead of linearizability.
-            options.consistency = None;
-            let fallback = recording
-                .judge(&options)
-                .ok()
-                .filter(|_| self.required_level == RequiredGuarantee::Linearizable);
-            fallback.filter(|report| report.model == Model::Kafka).ok_or(why)
-        })
+            Err(JudgeError::UnsupportedLevel(Model::Kafka, _))
+                if self.required_level == RequiredGuarantee::Linearizable =>
+            {
+                options.consistency = None;
+                judge_recording(&recording, &options)
+            }
+            result => result,
+        }
     }
 
     /// Checks the history and fills in the evidence. `is_overdue` means that the cluster never
@@ -148,12 +151,11 @@ impl HistoryVerdict {
         let mut report = match self.run_judge(&prepared) {
             Ok(report) => report,
             Err(why) => {
-                let advice =
-                    "; for a system that does not promise fresh reads, use --allow-stale-reads";
-                let advice = if why.contains("does not support the consistency level") {
-                    advice
-                } else {
-                    ""
+                let advice = match why {
+                    JudgeError::UnsupportedLevel(..) => {
+                        "; for a system that does not promise fresh reads, use --allow-stale-reads"
+                    }
+                    JudgeError::Invalid(_) => "",
                 };
                 let text = format!("the clients' history cannot be checked: {why}{advice}");
                 self.evidence =
