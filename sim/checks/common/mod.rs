@@ -8,6 +8,7 @@ pub(crate) mod evidence;
 pub(crate) mod masking;
 #[cfg(feature = "raft")]
 pub(crate) mod node;
+pub(crate) mod operation;
 pub(crate) mod phase;
 pub(crate) mod rule;
 pub(crate) mod statistics;

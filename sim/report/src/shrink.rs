@@ -117,8 +117,8 @@ fn describe_client(client: &ClientActivity) -> String {
 /// Counts a client's operations by kind and names their keys. Returns `None` if there are none.
 fn describe_operations(client: &ClientActivity) -> Option<String> {
     let count_kind = |(kind, count): (&&str, &usize)| match *kind {
-        "put" => count_with_noun(count, "writes"),
-        "get" => count_with_noun(count, "reads"),
+        "put" | "write" => count_with_noun(count, "writes"),
+        "get" | "read" => count_with_noun(count, "reads"),
         _ => format!("{} `{kind}`", format_thousands(*count as u64)),
     };
     // In reverse alphabetical order, writes come before reads.

@@ -256,7 +256,9 @@ impl Client {
         std::future::poll_fn(move |cx| shared.history().event_waiters.poll(slot, cx))
     }
 
-    /// Records the start of an operation.
+    /// Records the start of an operation. The checks understand these values of `kind`: `put`,
+    /// `write`, `cas`, `delete`, `get`, `read`, `range` and `scan`. `value` identifies what a write
+    /// stores.
     pub fn record_invocation(&self, op: u64, kind: &'static str, key: &str, value: u64) {
         let key = key.to_string();
         self.host.emit(ClientEvent::Invoked { client: self.number, op, kind, key, value });
@@ -268,7 +270,8 @@ impl Client {
         self.host.emit(ClientEvent::Expects { client: self.number, op, version });
     }
 
-    /// Records the result of an operation.
+    /// Records the result of an operation. `version` is the version that a write gave its key, which
+    /// must grow with each write to that key. A store without versions passes 0, here and in reads.
     pub fn record_return(&self, op: u64, outcome: OpOutcome, version: u64, value: u64) {
         self.host.emit(ClientEvent::Returned {
             client: self.number,

@@ -5,5 +5,6 @@ mod clients;
 mod hears;
 mod histories;
 mod incidents;
+mod own_node;
 mod recovery;
 mod vacuity;

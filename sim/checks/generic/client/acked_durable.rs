@@ -1,10 +1,11 @@
-//! Every acknowledged write can be read back after all hosts lose power simultaneously. The check
-//! remembers the newest acknowledged write (put, compare-and-set or delete) of each key. A read
-//! after the final fault must return that write, or a later one whose outcome is unknown. So a key
-//! may be missing only if no write to it was acknowledged, if the last acknowledged write was a
-//! delete, or if a delete with unknown outcome may have followed. A value must come from a
-//! requested write that was not reported as failed, and must have the acknowledged version, if
-//! there is one. A reader reports corrupt bytes as the value `u64::MAX`.
+//! Every acknowledged write can be read back after all hosts lose power simultaneously. A read after
+//! the final fault must return the value of a write that did not fail, and that no acknowledged
+//! write came after. A delete is a write of no value. `judge` decides this, as `Durable`.
+//!
+//! A Rust node's clients may also report versions, which order concurrent writes too. Then no two
+//! writes to a key may be acknowledged with one version, and a read-back must not have an older
+//! version than the newest acknowledged write. A reader reports corrupt bytes as the value
+//! `u64::MAX`.
 //!
 //! Naming this check adds the final fault to a scenario: metrics stop, all hosts lose power, the
 //! cluster restarts and settles, and clients read back everything they wrote. An unreadable key
@@ -16,23 +17,20 @@
 //! outcome can no longer take effect once the next command of its session is acknowledged. The
 //! check assumes that such a write may always have been the last. Source: Jepsen's lost-write
 //! checks, etcd's robustness tests.
-//!
-//! This file covers the clients of built-in nodes. For the clients of unmodified programs, see
-//! `history`.
-
-use std::collections::{BTreeMap, BTreeSet};
 
 use seed::Time;
-use seed::check::Conclusion;
-use seed::check::{Check, CheckView, ExcusedViolations, Finding, ObservedEvent};
-use seed::event::{ClientEvent, OpOutcome};
-use seed::evidence::ViolationKind;
-use seed::evidence::{CheckEvidence, TestMistakeKind};
+use seed::check::{Check, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent};
+use seed::event::{ClientEvent, KernelEvent};
+use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
+use crate::common::operation::OperationKind;
 use crate::common::rule::BrokenRule;
-use crate::generic::client::history::{ClientKindDispatch, RequiredGuarantee};
+use crate::generic::client::history::{
+    ClientKindDispatch, HostName, KeyAction, KeyHistory, KeyOp, KeyOpId, NodeVerdict,
+    RequiredGuarantee,
+};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every acknowledged write can be read back after the final fault (by default, all hosts lose \
@@ -40,279 +38,250 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     |argument| ClientKindDispatch::<AckedDurable>::make_check(argument, RequiredGuarantee::Durable),
 );
 
-/// Identifies an operation: (client's host, operation number).
-type OpId = (usize, u64);
-
-/// The effect of a write on its key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum WriteEffect {
-    Put(u64),
-    Delete,
-}
-
-impl WriteEffect {
-    fn describe(self) -> String {
-        match self {
-            WriteEffect::Put(value) => describe_value(value),
-            WriteEffect::Delete => "a delete".into(),
-        }
-    }
-}
-
-/// An acknowledged write.
+/// The acknowledged write of a key that has the highest version.
 #[derive(Clone, Copy)]
-struct AckedWrite {
+struct NewestWrite {
     version: u64,
-    effect: WriteEffect,
+    /// `None` for a delete.
+    value: Option<u64>,
 }
 
-#[derive(Default)]
-struct KeyWrites {
-    /// The newest acknowledged write.
-    newest_acked: Option<AckedWrite>,
-    /// The values that the key may hold, each with the version at which it was acknowledged. The
-    /// version is 0 if the write was not acknowledged or the response had none.
-    possible_values: BTreeMap<u64, u64>,
-    /// The number of deletes that are in flight or have an unknown outcome.
-    possible_deletes: u64,
-    /// The number of acknowledged writes.
+#[derive(Clone, Copy, Default)]
+struct KeyState {
+    newest: Option<NewestWrite>,
     ack_count: u64,
     /// Whether a client read the key back, or tried to.
     was_read_back_attempted: bool,
+    /// Whether the key was unreadable because the cluster had not recovered.
+    is_excused: bool,
 }
 
-/// Tracks the acknowledged and possible writes of every key.
 #[derive(Default)]
 struct AckedDurable {
-    keys: BTreeMap<String, KeyWrites>,
-    /// The writes in flight, with their keys.
-    writes_in_flight: BTreeMap<OpId, (String, WriteEffect)>,
-    /// Keys with an acknowledged write that were unreadable because the cluster had not recovered.
-    excused_unreadable_keys: BTreeSet<String>,
-    read_back_count: u64,
-    broken_rule: &'static str,
-    /// The first key that could not be read, with the time and the client's host. Unless another key
-    /// can be read, the cluster is down, which does not show a loss.
-    first_unreadable: Option<(Time, usize, BrokenRule)>,
+    verdict: NodeVerdict,
+    /// By the index of the key in the history.
+    keys: Vec<KeyState>,
+    has_read_back: bool,
+    /// The first key that could not be read, with the time. Unless another key can be read, the
+    /// cluster is down, which does not show a loss.
+    first_unreadable: Option<(Time, Finding)>,
 }
 
-impl KeyWrites {
-    fn acknowledge(&mut self, name: &str, write: AckedWrite) -> Result<(), BrokenRule> {
-        self.ack_count += 1;
-        match write.effect {
-            WriteEffect::Put(value) => {
-                self.possible_values.insert(value, write.version);
-            }
-            WriteEffect::Delete => self.possible_deletes -= 1,
+fn describe_write(value: Option<u64>) -> String {
+    value.map_or("a delete".to_string(), |value| format!("the value {value}"))
+}
+
+fn describe_ack(name: &str, newest: Option<NewestWrite>) -> String {
+    match newest {
+        Some(newest) => format!("{name}, acknowledged as version {}", newest.version),
+        None => format!("{name}, acknowledged without a version"),
+    }
+}
+
+/// Compares a read-back that found `found` in `version` with the acknowledged versions.
+fn check_versions(
+    key: &KeyHistory,
+    newest: NewestWrite,
+    found: Option<u64>,
+    version: u64,
+) -> Result<(), BrokenRule> {
+    let name = &key.name;
+    let sources = || key.ops.iter().filter(|op| op.may_have_written(found));
+    if found.is_none() {
+        // A delete without a version may have been the last write.
+        if newest.value.is_none() || sources().any(|delete| delete.version == 0) {
+            return Ok(());
         }
-        match &self.newest_acked {
-            Some(newest) if write.version > 0 && newest.version == write.version => {
-                let one = newest.effect.describe();
-                let other = write.effect.describe();
-                let version = write.version;
-                Err(broken_rule!(
-                    "version_reused",
-                    "{one} and {other} were both acknowledged as version {version} of {name}"
-                ))
-            }
-            Some(newest) if newest.version > write.version => Ok(()),
-            _ => {
-                self.newest_acked = Some(write);
-                Ok(())
-            }
+        return Err(broken_rule!("lost_write", "{}, is missing", describe_ack(name, Some(newest))));
+    }
+    // `judge` explains a read without a version, and a value without a write.
+    let Some(source) = sources().next_back().filter(|_| version > 0) else { return Ok(()) };
+    if version < newest.version {
+        let how = if newest.value.is_none() { "deleted in " } else { "" };
+        return Err(broken_rule!(
+            "lost_write",
+            "{name}, acknowledged as {how}version {}, reads as version {version}",
+            newest.version
+        ));
+    }
+    if version == newest.version && found != newest.value {
+        return Err(broken_rule!(
+            "wrong_value",
+            "{name} reads as {} in version {version}, in which {} was acknowledged",
+            describe_write(found),
+            describe_write(newest.value)
+        ));
+    }
+    if sources().all(|write| write.version > 0 && write.version != version) {
+        return Err(broken_rule!(
+            "wrong_version",
+            "{name} reads as {} in version {version}, but that value was acknowledged as version {}",
+            describe_write(found),
+            source.version
+        ));
+    }
+    Ok(())
+}
+
+/// Names a read-back that `judge` rejected. `--known` files store these codes and sentences.
+fn headline(key: &KeyHistory, newest: Option<NewestWrite>, found: Option<u64>) -> BrokenRule {
+    let name = &key.name;
+    let value = describe_write(found);
+    match found {
+        None => broken_rule!("lost_write", "{}, is missing", describe_ack(name, newest)),
+        _ if key.ops.iter().any(|op| op.may_have_written(found)) => {
+            broken_rule!("lost_write", "{name} reads as {value}, which had been overwritten")
         }
+        Some(u64::MAX) => {
+            broken_rule!("unwritten_value", "{name} reads as something that no client wrote")
+        }
+        Some(_) => broken_rule!(
+            "failed_write_applied",
+            "{name} reads as {value}, but that write had failed or was never requested"
+        ),
+    }
+}
+
+impl AckedDurable {
+    fn key_state(&mut self, key: usize) -> &mut KeyState {
+        self.keys.resize(self.verdict.history.keys.len(), KeyState::default());
+        &mut self.keys[key]
     }
 
-    fn check_may_be_missing(&self, name: &str) -> Result<(), BrokenRule> {
-        match self.newest_acked {
-            Some(AckedWrite { version, effect: WriteEffect::Put(_) })
-                if self.possible_deletes == 0 =>
-            {
-                Err(broken_rule!(
-                    "lost_write",
-                    "{name}, acknowledged as version {version}, is missing"
-                ))
+    fn check_event(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        host_name: HostName<'_>,
+    ) -> Result<(), Finding> {
+        let Some(id) = self.verdict.history.record(observed) else { return Ok(()) };
+        let op = self.verdict.history.op(id);
+        let KeyOp { action, version, is_read_back, .. } = *op;
+        match action {
+            KeyAction::Write(value) if op.is_acked_write() => {
+                self.acknowledge(id, NewestWrite { version, value }, host_name)
+            }
+            KeyAction::Read(found) if is_read_back => {
+                self.check_read_back(id, found, version, host_name)
             }
             _ => Ok(()),
         }
     }
 
-    fn check_value(&self, name: &str, (version, value): (u64, u64)) -> Result<(), BrokenRule> {
-        let description = describe_value(value);
-        let Some(acked_version) = self.possible_values.get(&value).copied() else {
-            return Err(match value {
-                u64::MAX => broken_rule!(
-                    "unwritten_value",
-                    "{name} reads as something that no client wrote"
-                ),
-                _ => broken_rule!(
-                    "failed_write_applied",
-                    "{name} reads as {description}, but that write had failed or was never requested"
-                ),
-            });
-        };
-        if let Some(AckedWrite { version: newest_version, effect }) = self.newest_acked {
-            if version < newest_version {
-                let how = if effect == WriteEffect::Delete { "deleted in " } else { "" };
-                return Err(broken_rule!(
-                    "lost_write",
-                    "{name}, acknowledged as {how}version {newest_version}, reads as version {version}"
-                ));
-            }
-            if version == newest_version && effect != WriteEffect::Put(value) {
-                let effect = effect.describe();
-                return Err(broken_rule!(
-                    "wrong_value",
-                    "{name} reads as {description} in version {version}, in which {effect} was acknowledged"
-                ));
-            }
+    fn acknowledge(
+        &mut self,
+        id: KeyOpId,
+        write: NewestWrite,
+        host_name: HostName<'_>,
+    ) -> Result<(), Finding> {
+        let state = self.key_state(id.key);
+        state.ack_count += 1;
+        if write.version > state.newest.map_or(0, |newest| newest.version) {
+            state.newest = Some(write);
+        } else if let Some(newest) = state.newest.filter(|it| it.version == write.version) {
+            let rule = broken_rule!(
+                "version_reused",
+                "{} and {} were both acknowledged as version {} of {}",
+                describe_write(newest.value),
+                describe_write(write.value),
+                write.version,
+                self.verdict.history.keys[id.key].name
+            );
+            return self.verdict.report_versions(rule, id, &[write.version], host_name);
         }
-        if acked_version > 0 && acked_version != version {
-            return Err(broken_rule!(
-                "wrong_version",
-                "{name} reads as {description} in version {version}, but that value was acknowledged as \
-                 version {acked_version}"
-            ));
+        Ok(())
+    }
+
+    fn check_read_back(
+        &mut self,
+        read: KeyOpId,
+        found: Option<u64>,
+        version: u64,
+        host_name: HostName<'_>,
+    ) -> Result<(), Finding> {
+        self.has_read_back = true;
+        let state = self.key_state(read.key);
+        state.was_read_back_attempted = true;
+        let newest = state.newest;
+        let key = &self.verdict.history.keys[read.key];
+        if let Some(newest) = newest
+            && let Err(rule) = check_versions(key, newest, found, version)
+        {
+            return self.verdict.report_versions(rule, read, &[version, newest.version], host_name);
         }
+        self.verdict.check_read_back(read, |key| headline(key, newest, found), host_name)
+    }
+
+    fn check_unreadable(
+        &mut self,
+        name: &str,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let key = self.verdict.history.key_index(name);
+        let state = self.key_state(key);
+        state.was_read_back_attempted = true;
+        state.is_excused |= state.ack_count > 0 && view.is_recovery_overdue();
+        if state.ack_count == 0 || view.is_recovery_overdue() {
+            return Ok(());
+        }
+        let text = format!("{}, cannot be read", describe_ack(name, state.newest));
+        let finding = Finding::on_host(observed.host, text);
+        if self.has_read_back {
+            return Err(finding);
+        }
+        self.first_unreadable.get_or_insert((observed.at, finding));
         Ok(())
     }
 }
 
-impl AckedDurable {
-    fn on_invoke(&mut self, op: OpId, name: &str, effect: WriteEffect) {
-        self.writes_in_flight.insert(op, (name.to_string(), effect));
-        let key = self.keys.entry(name.to_string()).or_default();
-        match effect {
-            WriteEffect::Put(value) => {
-                key.possible_values.insert(value, 0);
-            }
-            WriteEffect::Delete => key.possible_deletes += 1,
-        }
-    }
-
-    fn on_return(&mut self, op: OpId, outcome: OpOutcome, version: u64) -> Result<(), BrokenRule> {
-        let Some((name, effect)) = self.writes_in_flight.remove(&op) else { return Ok(()) };
-        let key = self.keys.get_mut(&name).expect("the key was added when the write was invoked");
-        match (outcome, effect) {
-            (OpOutcome::Unknown, _) => Ok(()),
-            (OpOutcome::Fail, WriteEffect::Put(value)) => {
-                key.possible_values.remove(&value);
-                Ok(())
-            }
-            (OpOutcome::Fail, WriteEffect::Delete) => {
-                key.possible_deletes -= 1;
-                Ok(())
-            }
-            (OpOutcome::Ok, _) => key.acknowledge(&name, AckedWrite { version, effect }),
-        }
-    }
-
-    fn check_read(&self, name: &str, found: Option<(u64, u64)>) -> Result<(), BrokenRule> {
-        let empty = KeyWrites::default();
-        let key = self.keys.get(name).unwrap_or(&empty);
-        match found {
-            Some(found) => key.check_value(name, found),
-            None => key.check_may_be_missing(name),
-        }
-    }
-
-    fn check_may_be_unreadable(&self, name: &str) -> Result<(), BrokenRule> {
-        match self.keys.get(name).and_then(|k| k.newest_acked) {
-            Some(AckedWrite { version, .. }) => Err(broken_rule!(
-                "unreadable",
-                "{name}, acknowledged as version {version}, cannot be read"
-            )),
-            None => Ok(()),
-        }
-    }
-}
-
-/// Describes a value by the client and operation that wrote it.
-fn describe_value(value: u64) -> String {
-    if value == u64::MAX {
-        return "a damaged value".into();
-    }
-    format!("the value of client {}, op {}", value >> 32, value & 0xffff_ffff)
-}
-
 impl Check for AckedDurable {
-    hears!(ClientEvent);
-    compares!(|check| check.read_back_count);
+    hears!(KernelEvent, ClientEvent);
+    compares!(|check| check.verdict.history.count_ops(|op| op.is_read_back));
 
     fn observe(
         &mut self,
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        let Some(event) = observed.get::<ClientEvent>() else { return Ok(()) };
-        if let ClientEvent::ReadBack { key, .. } | ClientEvent::ReadBackFailed { key, .. } = event
-            && let Some(key) = self.keys.get_mut(key)
-        {
-            key.was_read_back_attempted = true;
-        }
-        let result = match event {
-            ClientEvent::Invoked { op, kind, key, value, .. } => {
-                match *kind {
-                    "put" | "cas" => {
-                        self.on_invoke((observed.host, *op), key, WriteEffect::Put(*value))
-                    }
-                    "delete" => self.on_invoke((observed.host, *op), key, WriteEffect::Delete),
-                    _ => {}
-                }
+        match observed.get() {
+            Some(ClientEvent::ReadBackFailed { key, .. }) => {
+                self.check_unreadable(key, observed, view)
+            }
+            // Reads of the load phase are not checked, so they need not be stored.
+            Some(ClientEvent::Read { .. }) => Ok(()),
+            Some(ClientEvent::Invoked { kind, .. })
+                if OperationKind::from_name(kind).is_some_and(OperationKind::is_read) =>
+            {
                 Ok(())
             }
-            ClientEvent::Read { .. } | ClientEvent::Expects { .. } => Ok(()),
-            ClientEvent::Returned { op, end, version, .. } => {
-                self.on_return((observed.host, *op), *end, *version)
-            }
-            ClientEvent::ReadBack { key, found, .. } => {
-                self.read_back_count += 1;
-                self.check_read(key, *found)
-            }
-            ClientEvent::ReadBackFailed { key, .. } => match self.check_may_be_unreadable(key) {
-                Err(_) if view.is_recovery_overdue() => {
-                    self.excused_unreadable_keys.insert(key.clone());
-                    Ok(())
-                }
-                Err(why) if self.read_back_count == 0 => {
-                    self.first_unreadable.get_or_insert((observed.at, observed.host, why));
-                    Ok(())
-                }
-                result => result,
-            },
-        };
-        result.map_err(|why| Finding::on_host(observed.host, why.record(&mut self.broken_rule)))
+            _ => self.check_event(observed, &|host| view.host_name(host).to_string()),
+        }
     }
 
     fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
-        let Some((_, host, why)) = self.first_unreadable.clone() else { return Conclusion::Holds };
-        Conclusion::Violated(Finding::on_host(host, why.record(&mut self.broken_rule)))
+        let unreadable = self.first_unreadable.clone();
+        unreadable.map_or(Conclusion::Holds, |(_, finding)| Conclusion::Violated(finding))
     }
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        Some(match self.first_unreadable {
-            Some((at, ..)) if self.read_back_count == 0 && self.broken_rule == "unreadable" => {
+        self.verdict.kind.clone().or(Some(match self.first_unreadable {
+            Some((at, _)) if !self.has_read_back => {
                 ViolationKind::new("unanswered").timed_out_at(at)
             }
-            _ => ViolationKind::new(self.broken_rule),
-        })
+            _ => ViolationKind::new("unreadable"),
+        }))
     }
 
-    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        let acknowledged = self.keys.values().map(|key| key.ack_count).sum();
-        let read = self.keys.iter().filter(|(name, key)| {
-            key.was_read_back_attempted && !self.excused_unreadable_keys.contains(*name)
-        });
-        let evidence = CheckEvidence::default()
-            .with_count(acknowledged, "writes acknowledged")
-            .with_count(read.map(|(_, key)| key.ack_count).sum(), "read back");
-        let Some((name, _)) = self
-            .keys
-            .iter()
-            .find(|(_, key)| key.newest_acked.is_some() && !key.was_read_back_attempted)
-        else {
-            return evidence;
-        };
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let read = self.keys.iter().filter(|key| key.was_read_back_attempted && !key.is_excused);
+        let evidence = self
+            .verdict
+            .evidence("acked_durable", view)
+            .with_count(self.keys.iter().map(|key| key.ack_count).sum(), "writes acknowledged")
+            .with_count(read.map(|key| key.ack_count).sum(), "read back");
+        let keys = self.keys.iter().zip(&self.verdict.history.keys);
+        let unread = keys.filter(|(key, _)| key.ack_count > 0 && !key.was_read_back_attempted);
+        let Some(name) = unread.map(|(_, key)| &key.name).min() else { return evidence };
         let text = format!(
             "a write to {name:?} was acknowledged and the key was never read back; \
              `WorkloadRun::read_back` must call `Client::record_read_back` or \
@@ -324,7 +293,7 @@ impl Check for AckedDurable {
     fn excused(&self) -> Option<ExcusedViolations> {
         let text = "acknowledged keys were unreadable, but are excused because the cluster had not \
              recovered";
-        let count = self.excused_unreadable_keys.len() as u64;
+        let count = self.keys.iter().filter(|key| key.is_excused).count() as u64;
         Some(ExcusedViolations { name: "keys_excused", count, text: format!("{count} {text}") })
     }
 
@@ -335,123 +304,96 @@ impl Check for AckedDurable {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use seed::event::OpOutcome;
+
     use super::*;
+    use crate::generic::client::history::node_tests::{NodeScript, host_name, store_runs};
 
-    /// Key `k` with op 1 acknowledged as version 5, op 2 unknown, op 3 failed.
-    fn fixture_with_three_writes() -> AckedDurable {
+    /// Returns the code and the first clause of the script's violation, or an empty string.
+    fn violation(script: &NodeScript) -> String {
         let mut check = AckedDurable::default();
-        for op in 1..=3 {
-            check.on_invoke((9, op), "k", WriteEffect::Put(op));
+        let result = script.events().try_for_each(|event| check.check_event(&event, &host_name));
+        let Err(finding) = result else { return String::new() };
+        format!("{}: {}", check.verdict.kind.unwrap().code, finding.text.split(';').next().unwrap())
+    }
+
+    /// The value 1 is acknowledged as version 5, 2 is unknown, and 3 has failed.
+    fn three_writes() -> NodeScript {
+        NodeScript::default().op("put", 1, OpOutcome::Ok, 5).op("put", 2, OpOutcome::Unknown, 0).op(
+            "put",
+            3,
+            OpOutcome::Fail,
+            0,
+        )
+    }
+
+    #[test]
+    fn read_back_is_compared_with_versions_and_values() {
+        for (found, expected) in [
+            (Some((5, 1)), ""),
+            (Some((6, 2)), ""),
+            (Some((0, 1)), ""),
+            (None, "lost_write: k, acknowledged as version 5, is missing"),
+            (Some((4, 1)), "lost_write: k, acknowledged as version 5, reads as version 4"),
+            (
+                Some((5, 2)),
+                "wrong_value: k reads as the value 2 in version 5, in which the value 1 was acknowledged",
+            ),
+            (
+                Some((9, 1)),
+                "wrong_version: k reads as the value 1 in version 9, but that value was acknowledged as version 5",
+            ),
+            (
+                Some((6, 3)),
+                "failed_write_applied: k reads as the value 3, but that write had failed or was never requested",
+            ),
+            (Some((6, u64::MAX)), "unwritten_value: k reads as something that no client wrote"),
+        ] {
+            assert_eq!(violation(&three_writes().read_back(found)), expected);
         }
-        check.on_return((9, 1), OpOutcome::Ok, 5).unwrap();
-        check.on_return((9, 2), OpOutcome::Unknown, 0).unwrap();
-        check.on_return((9, 3), OpOutcome::Fail, 0).unwrap();
-        check
-    }
-
-    fn record_delete(check: &mut AckedDurable, op: u64, outcome: OpOutcome, version: u64) {
-        check.on_invoke((9, op), "k", WriteEffect::Delete);
-        check.on_return((9, op), outcome, version).unwrap();
-    }
-
-    #[test]
-    fn acked_or_newer_version_may_be_read() {
-        let check = fixture_with_three_writes();
-        check.check_read("k", Some((5, 1))).unwrap();
-        check.check_read("k", Some((6, 2))).unwrap();
-        check.check_read("other", None).unwrap();
-        check.check_may_be_unreadable("other").unwrap();
-    }
-
-    #[test]
-    fn newest_version_counts_regardless_of_ack_order() {
-        let mut check = fixture_with_three_writes();
-        check.on_invoke((8, 1), "k", WriteEffect::Put(1 << 32 | 1));
-        check.on_return((8, 1), OpOutcome::Ok, 4).unwrap();
-        assert!(check.check_read("k", Some((4, 1 << 32 | 1))).is_err());
-        check.check_read("k", Some((5, 1))).unwrap();
-    }
-
-    #[test]
-    fn every_form_of_loss_is_detected() {
-        let check = fixture_with_three_writes();
-        let missing = check.check_read("k", None).unwrap_err().text;
-        assert_eq!(missing, "k, acknowledged as version 5, is missing");
-        let older = check.check_read("k", Some((4, 1))).unwrap_err().text;
-        assert_eq!(older, "k, acknowledged as version 5, reads as version 4");
-        let other = check.check_read("k", Some((5, 2))).unwrap_err().text;
-        assert!(other.contains("in version 5, in which the value of client 0, op 1"), "{other}");
-        assert!(check.check_may_be_unreadable("k").is_err());
-    }
-
-    #[test]
-    fn unwritten_and_failed_values_are_violations() {
-        let check = fixture_with_three_writes();
-        assert!(check.check_read("k", Some((6, 3))).unwrap_err().text.contains("client 0, op 3"));
-        assert!(check.check_read("k", Some((6, 77))).is_err());
-        assert!(check.check_read("other", Some((1, 1))).is_err());
     }
 
     #[test]
     fn two_writes_with_one_version_are_a_violation() {
-        let mut check = fixture_with_three_writes();
-        check.on_invoke((8, 1), "k", WriteEffect::Put(1 << 32 | 1));
-        assert!(check.on_return((8, 1), OpOutcome::Ok, 5).is_err());
-        let mut check = fixture_with_three_writes();
-        check.on_invoke((8, 1), "k", WriteEffect::Delete);
-        let text = check.on_return((8, 1), OpOutcome::Ok, 5).unwrap_err().text;
-        assert!(text.ends_with("and a delete were both acknowledged as version 5 of k"), "{text}");
-    }
-
-    #[test]
-    fn value_with_unexpected_version_is_a_violation() {
-        let text = fixture_with_three_writes().check_read("k", Some((9, 1))).unwrap_err().text;
         assert_eq!(
-            text,
-            "k reads as the value of client 0, op 1 in version 9, but that value was \
-             acknowledged as version 5"
+            violation(&three_writes().op("delete", 0, OpOutcome::Ok, 5)),
+            "version_reused: the value 1 and a delete were both acknowledged as version 5 of k"
         );
     }
 
     #[test]
     fn deleted_key_may_be_missing_but_must_not_reappear() {
-        let mut check = fixture_with_three_writes();
-        record_delete(&mut check, 4, OpOutcome::Ok, 7);
-        check.check_read("k", None).unwrap();
-        check.check_read("k", Some((8, 2))).expect("op 2 may have taken effect after the delete");
-        let reappeared = check.check_read("k", Some((5, 1))).unwrap_err().text;
-        assert_eq!(reappeared, "k, acknowledged as deleted in version 7, reads as version 5");
-        assert!(
-            check
-                .check_read("k", Some((7, 2)))
-                .unwrap_err()
-                .text
-                .contains("a delete was acknowledged")
+        let deleted = || three_writes().op("delete", 0, OpOutcome::Ok, 7);
+        assert_eq!(violation(&deleted().read_back(None)), "");
+        assert_eq!(violation(&deleted().read_back(Some((8, 2)))), "");
+        assert_eq!(
+            violation(&deleted().read_back(Some((5, 1)))),
+            "lost_write: k, acknowledged as deleted in version 7, reads as version 5"
         );
-        assert!(check.check_may_be_unreadable("k").is_err());
+        assert_ne!(violation(&deleted().op("put", 5, OpOutcome::Ok, 8).read_back(None)), "");
     }
 
     #[test]
     fn delete_with_unknown_outcome_excuses_missing_key() {
-        for outcome in [OpOutcome::Unknown, OpOutcome::Ok, OpOutcome::Fail] {
-            let mut check = fixture_with_three_writes();
-            record_delete(&mut check, 4, outcome, if outcome == OpOutcome::Ok { 4 } else { 0 });
-            check.check_read("k", Some((5, 1))).unwrap();
-            let missing = check.check_read("k", None);
-            assert_eq!(missing.is_ok(), outcome == OpOutcome::Unknown, "{outcome:?}");
-        }
-        let mut check = fixture_with_three_writes();
-        check.on_invoke((9, 4), "k", WriteEffect::Delete);
-        check.check_read("k", None).expect("the delete is in flight");
+        let missing_after =
+            |outcome| violation(&three_writes().op("delete", 0, outcome, 0).read_back(None));
+        assert_eq!(missing_after(OpOutcome::Unknown), "");
+        assert_ne!(missing_after(OpOutcome::Fail), "");
     }
 
-    #[test]
-    fn write_after_delete_must_be_durable() {
-        let mut check = fixture_with_three_writes();
-        record_delete(&mut check, 4, OpOutcome::Ok, 7);
-        check.on_invoke((9, 5), "k", WriteEffect::Put(5));
-        check.on_return((9, 5), OpOutcome::Ok, 8).unwrap();
-        check.check_read("k", Some((8, 5))).unwrap();
-        assert!(check.check_read("k", None).is_err());
+    proptest! {
+        /// The rules about versions find every loss that `judge` finds, and only real losses.
+        #[test]
+        fn versions_agree_with_judge(run in store_runs()) {
+            let text = violation(&run.script);
+            let is_found_by_versions = text.contains("version");
+            if run.script.is_violation(RequiredGuarantee::Durable) {
+                prop_assert!(text.starts_with("lost_write"), "{text}");
+                prop_assert!(is_found_by_versions || !run.has_versions, "{text}");
+            } else if !text.is_empty() {
+                prop_assert!(run.has_versions && run.has_lost_state, "{text}");
+            }
+        }
     }
 }

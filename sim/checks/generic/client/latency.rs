@@ -28,6 +28,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{FinishedWaits, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::operation::OperationKind;
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 use crate::optional::producer::{self, ProducerBacklogEvent};
@@ -54,10 +55,11 @@ enum TimedOpKind {
 
 impl TimedOpKind {
     fn from_name(name: &str) -> Option<TimedOpKind> {
-        match name {
-            "put" | "delete" | "cas" | "produce" | "upsert" => Some(TimedOpKind::Write),
-            "get" | "range" | "consume" => Some(TimedOpKind::Read),
-            _ => None,
+        match OperationKind::from_name(name) {
+            Some(OperationKind::Write | OperationKind::Delete) => Some(TimedOpKind::Write),
+            Some(OperationKind::Read | OperationKind::RangeRead) => Some(TimedOpKind::Read),
+            None if matches!(name, "produce" | "upsert") => Some(TimedOpKind::Write),
+            None => (name == "consume").then_some(TimedOpKind::Read),
         }
     }
 }

@@ -14,19 +14,20 @@
 //! command is acknowledged, but this check does not track sessions. Source: Herlihy and Wing,
 //! Linearizability (1990). This is the part of it that is cheap to check for a versioned register.
 //!
-//! Clients of unmodified programs have no versions, so their history is checked for linearizability
+//! A key without versions, such as any key of an unmodified program, is checked for linearizability
 //! instead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::evidence::CheckEvidence;
+use seed::evidence::{CheckEvidence, ViolationKind};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
+use crate::common::operation::OperationKind;
 use crate::common::phase::ends_load;
-use crate::generic::client::history::{ClientKindDispatch, RequiredGuarantee};
+use crate::generic::client::history::{ClientKindDispatch, KeyOp, NodeVerdict, RequiredGuarantee};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no read returns an older version than one that was acknowledged, or returned by another \
@@ -99,10 +100,17 @@ impl KeyVersions {
     }
 }
 
+/// A read that returned less than its lower bound.
+#[derive(Debug)]
+struct StaleRead {
+    text: String,
+    floor_version: u64,
+}
+
 /// The state of each key, and the operations in flight.
 #[derive(Default)]
 struct ReadFresh {
-    reads_checked: u64,
+    verdict: NodeVerdict,
     keys: BTreeMap<String, KeyVersions>,
     /// The key of each write in flight, and whether the write is a delete.
     writes_in_flight: BTreeMap<OpId, (String, bool)>,
@@ -163,9 +171,8 @@ impl ReadFresh {
         self.keys.get_mut(name).expect("inserted above")
     }
 
-    /// Checks the version that a read returned (`None` if the key was missing). The error describes
-    /// the violation.
-    fn check_read(&mut self, op: OpId, name: &str, found: Option<u64>) -> Result<(), String> {
+    /// Checks the version that a read returned (`None` if the key was missing).
+    fn check_read(&mut self, op: OpId, name: &str, found: Option<u64>) -> Result<(), StaleRead> {
         let Some(started_at) = self.reads_in_flight.get(&op) else { return Ok(()) };
         let key = self.keys.get(name);
         let floor = key.and_then(|key| key.floor_at(*started_at)).copied();
@@ -194,7 +201,10 @@ impl ReadFresh {
                 VersionObservation::ReadMissing => "seen as deleted by a read",
             };
             let version = floor.version;
-            format!("found {what}, though version {version} had been {how} before the read began")
+            let text = format!(
+                "found {what}, though version {version} had been {how} before the read began"
+            );
+            StaleRead { text, floor_version: version }
         })
     }
 
@@ -207,8 +217,7 @@ impl ReadFresh {
 
 impl Check for ReadFresh {
     hears!(KernelEvent, ClientEvent);
-    compares!(|check| check.reads_checked);
-    violation_code!("stale_read");
+    compares!(|check| check.verdict.read_count());
 
     fn observe(
         &mut self,
@@ -218,35 +227,60 @@ impl Check for ReadFresh {
         if ends_load(observed, view) {
             self.forget_reads_in_flight();
         }
+        // The read-back is left to `acked_durable`.
+        if let Some(ClientEvent::ReadBack { .. }) = observed.get() {
+            return Ok(());
+        }
+        let recorded = self.verdict.history.record(observed);
         match observed.get() {
-            Some(ClientEvent::Invoked { op, kind, key, .. }) => match *kind {
-                "put" | "cas" => self.begin_write((observed.host, *op), key, false),
-                "delete" => self.begin_write((observed.host, *op), key, true),
-                "get" | "range" => self.begin_read((observed.host, *op)),
-                _ => {}
-            },
+            Some(ClientEvent::Invoked { op, kind, key, .. }) => {
+                let op = (observed.host, *op);
+                match OperationKind::from_name(kind) {
+                    Some(OperationKind::Write) => self.begin_write(op, key, false),
+                    Some(OperationKind::Delete) => self.begin_write(op, key, true),
+                    Some(OperationKind::Read | OperationKind::RangeRead) | None => {
+                        self.begin_read(op)
+                    }
+                }
+            }
             Some(ClientEvent::Returned { op, end, version, .. }) => {
                 self.complete_operation((observed.host, *op), *end, *version);
             }
             Some(ClientEvent::Read { op, key, found, .. }) => {
-                self.reads_checked += 1;
-                let result =
-                    self.check_read((observed.host, *op), key, found.map(|(version, _)| version));
-                return result.map_err(|text| {
-                    let text = format!(
-                        "op {op} of {} read {key} and {text}",
-                        view.host_name(observed.host)
-                    );
-                    Finding::on_host(observed.host, text)
-                });
+                let version = found.map(|(version, _)| version);
+                if version != Some(0)
+                    && let Err(stale) = self.check_read((observed.host, *op), key, version)
+                    && let Some(read) = recorded
+                {
+                    let host_name = |host| view.host_name(host).to_string();
+                    let client = host_name(observed.host);
+                    let StaleRead { text, floor_version } = stale;
+                    let rule =
+                        broken_rule!("stale_read", "op {op} of {client} read {key} and {text}");
+                    let versions = [version.unwrap_or(0), floor_version];
+                    return self.verdict.report_versions(rule, read, &versions, &host_name);
+                }
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        CheckEvidence::default().with_count(self.reads_checked, "reads fresh")
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        self.verdict.check_keys(
+            RequiredGuarantee::Linearizable,
+            |key| key.ops.iter().any(KeyOp::lacks_version),
+            &|host| view.host_name(host).to_string(),
+        )
+    }
+
+    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
+        self.verdict.kind.clone()
+    }
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let evidence = self.verdict.evidence("read_fresh", view);
+        evidence.with_count(self.verdict.read_count(), "reads fresh")
     }
 }
 
@@ -284,12 +318,13 @@ mod tests {
 
     #[test]
     fn older_version_or_missing_key_fails() {
-        let text = fixture_with_pending_read().check_read(READ_OP_ID, "k", Some(4)).unwrap_err();
+        let text =
+            fixture_with_pending_read().check_read(READ_OP_ID, "k", Some(4)).unwrap_err().text;
         assert_eq!(
             text,
             "found version 4, though version 5 had been acknowledged before the read began"
         );
-        let text = fixture_with_pending_read().check_read(READ_OP_ID, "k", None).unwrap_err();
+        let text = fixture_with_pending_read().check_read(READ_OP_ID, "k", None).unwrap_err().text;
         assert!(text.starts_with("found nothing, though version 5"), "{text}");
     }
 
@@ -353,6 +388,7 @@ mod tests {
             check
                 .check_read(READ_OP_ID, "k", Some(5))
                 .unwrap_err()
+                .text
                 .contains("acknowledged as deleted")
         );
     }
@@ -367,7 +403,9 @@ mod tests {
             .check_read(READ_OP_ID, "k", Some(5))
             .expect("a concurrent read may have executed earlier");
         check.begin_read((7, 1));
-        assert!(check.check_read((7, 1), "k", Some(5)).unwrap_err().contains("found by a read"));
+        assert!(
+            check.check_read((7, 1), "k", Some(5)).unwrap_err().text.contains("found by a read")
+        );
     }
 
     #[test]
@@ -381,7 +419,7 @@ mod tests {
         check.begin_read((7, 1));
         check.check_read((7, 1), "k", None).expect("the key is still deleted");
         check.check_read((7, 1), "k", Some(6)).expect("a later write");
-        let text = check.check_read((7, 1), "k", Some(5)).unwrap_err();
+        let text = check.check_read((7, 1), "k", Some(5)).unwrap_err().text;
         assert!(text.contains("version 5 had been seen as deleted by a read"), "{text}");
     }
 

@@ -82,6 +82,11 @@ const REWORDED_VIOLATIONS: &[(&str, &str, &str)] = &[
     ("", "a timer", "its alarm"),
     ("acked_durable", "{} reads as {} in version {}, but that value was acknowledged as version {}", "{} reads as {} in version {}, and it was acknowledged as version {}"),
     ("acked_durable", "{} reads as {}, but that write had failed or was never requested", "{} reads as {}, which had failed or was never asked for"),
+    ("acked_durable", "the value {} and {} were both acknowledged", "the value of client 0, op {} and {} were both acknowledged"),
+    ("acked_durable", "and the value {} were both acknowledged", "and the value of client 0, op {} were both acknowledged"),
+    ("acked_durable", "acknowledged without a version", "acknowledged as version 0"),
+    ("acked_durable", "reads as the value {}", "reads as the value of client 0, op {}"),
+    ("acked_durable", "in which the value {}", "in which the value of client 0, op {}"),
     ("acked_never_lost", "record {} of client {} was read back, but had been reported as failed", "record {} of client {} is there, and it was told that it failed"),
     ("acked_never_lost", "record {} of client {} was read back, but was never sent", "record {} of client {} is there, and nobody sent it"),
     ("command_succeeds", "a client failed after all faults were healed; `{}` fails on {} {}", "a client fails though all is healed; `{}` fails on {} {}"),
@@ -199,6 +204,16 @@ mod tests {
                 "kernel",
                 "worker died (signal 6: SIGABRT): out of memory (--memory), twice",
                 "worker died (signal 6: SIGABRT): more memory than the sweep's --memory, twice",
+            ),
+            (
+                "acked_durable",
+                "k reads as the value 2 in version 5, in which the value 1 was acknowledged",
+                "k reads as the value of client 0, op 2 in version 5, in which the value of client 0, op 1 was acknowledged",
+            ),
+            (
+                "acked_durable",
+                "the value 1 and the value 2 were both acknowledged as version 5 of k",
+                "the value of client 0, op 1 and the value of client 0, op 2 were both acknowledged as version 5 of k",
             ),
             (
                 "group_settles",

@@ -90,7 +90,11 @@ pub fn select_operation_events(
     let find_event = |operation: &ViolationOperation, at: u64, word: &str| {
         let is_match = |line: &RunTraceLine| {
             let text = line.text.split_once(' ').map_or("", |(_, text)| text);
-            line.host == operation.host && line.word == word && operation.text.contains(text)
+            // The events of a Rust node's client do not spell out the operation.
+            let is_node_result = word == "client_completed"
+                && matches!(line.word, "op_ok" | "op_read" | "read_back");
+            line.host == operation.host
+                && (is_node_result || line.word == word && operation.text.contains(text))
         };
         let first = trace.partition_point(|line| line.at < at);
         (first..trace.len()).take_while(|i| trace[*i].at == at).find(|i| is_match(&trace[*i]))
@@ -105,7 +109,10 @@ pub fn select_operation_events(
                 .filter(|_| operation.blamed),
         );
     }
-    let end = marked.last().map_or(trace.len(), |last| *last);
+    let last_ns = operations.iter().filter_map(|operation| operation.completed_ns).max();
+    let end =
+        last_ns.map_or(trace.len(), |last_ns| trace.partition_point(|line| line.at < last_ns));
+    let end = marked.last().map_or(end, |last| end.max(*last));
     let start = marked.first().copied().unwrap_or_default();
     // Prefer events between the operations to earlier ones, and within each group prefer faults.
     let mut context: Vec<usize> =

@@ -12,11 +12,10 @@ use super::check::HistoryCheck;
 use super::level::RequiredGuarantee;
 use crate::common::entry::reject_argument;
 
-/// One check for two kinds of clients. Clients of built-in nodes know the version of each value,
-/// and `versioned_check` checks them during the run. The history of all other clients is passed to
-/// `judge`.
+/// One check for two kinds of clients. Those of a Rust node report `ClientEvent`s, which go to
+/// `node_check`. Those of a program report `HistoryEvent`s.
 pub(crate) struct ClientKindDispatch<V> {
-    versioned_check: V,
+    node_check: V,
     history_check: HistoryCheck,
 }
 
@@ -28,7 +27,7 @@ impl<V: Check + Default + 'static> ClientKindDispatch<V> {
     ) -> Result<Box<dyn Check>, String> {
         reject_argument(argument)?;
         Ok(Box::new(ClientKindDispatch {
-            versioned_check: V::default(),
+            node_check: V::default(),
             history_check: HistoryCheck::new(level),
         }))
     }
@@ -52,12 +51,12 @@ impl<V: Check> Check for ClientKindDispatch<V> {
             self.history_check.observe(observed, view)
         } else {
             self.history_check.masking.observe(observed, view);
-            self.versioned_check.observe(observed, view)
+            self.node_check.observe(observed, view)
         }
     }
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
-        match (self.history_check.conclude(view), self.versioned_check.conclude(view)) {
+        match (self.history_check.conclude(view), self.node_check.conclude(view)) {
             (violated @ Conclusion::Violated(_), _) | (_, violated @ Conclusion::Violated(_)) => {
                 violated
             }
@@ -67,19 +66,17 @@ impl<V: Check> Check for ClientKindDispatch<V> {
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
         if self.history_check.history().command_runs.is_empty() {
-            return self.versioned_check.evidence(view);
+            return self.node_check.evidence(view);
         }
         self.history_check.evidence(view)
     }
 
     fn compared(&self, view: &CheckView<'_>) -> Option<u64> {
-        Some(self.history_check.compared(view)? + self.versioned_check.compared(view)?)
+        Some(self.history_check.compared(view)? + self.node_check.compared(view)?)
     }
 
     fn violation_kind(&self, view: &CheckView<'_>) -> Option<ViolationKind> {
-        self.history_check
-            .violation_kind(view)
-            .or_else(|| self.versioned_check.violation_kind(view))
+        self.history_check.violation_kind(view).or_else(|| self.node_check.violation_kind(view))
     }
 
     fn needed_control_run(&self, view: &CheckView<'_>) -> Option<ControlRun> {
@@ -95,10 +92,10 @@ impl<V: Check> Check for ClientKindDispatch<V> {
     }
 
     fn reads_back(&self) -> bool {
-        self.versioned_check.reads_back()
+        self.node_check.reads_back()
     }
 
     fn excused(&self) -> Option<ExcusedViolations> {
-        self.versioned_check.excused()
+        self.node_check.excused()
     }
 }

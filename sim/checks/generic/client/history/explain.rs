@@ -173,14 +173,21 @@ impl ViolationExplainer<'_> {
             let failed = writes().find(|(_, op)| wrote_it(op) && !may_have_written(op));
             let related = newer.iter().chain(&failed).map(|(index, _)| *index).collect();
             if let Some((write, _)) = failed {
+                let advice = if self.history.is_of_rust_node {
+                    "record `OpOutcome::Unknown`, not `Fail`"
+                } else {
+                    "print \"info\", not \"fail\""
+                };
                 let details = format!(
-                    "{read_phrase} returned the value of {} (after a timeout a client must print \"info\", \
-                     not \"fail\")",
+                    "{read_phrase} returned the value of {} (after a timeout a client must {advice})",
                     self.describe_operation(write)
                 );
                 return Some((ReadAnomaly::FailedWrite, details, related));
             }
             let why = match writes().find(|(_, op)| wrote_it(op)) {
+                Some(_) if self.history.is_of_rust_node => {
+                    "before any client invoked a write of it"
+                }
                 Some(_) => {
                     "before any client invoked a write of it (print \"invoke\" before the request)"
                 }

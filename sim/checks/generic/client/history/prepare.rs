@@ -88,16 +88,20 @@ impl ClientHistory {
             .collect()
     }
 
-    /// Builds the history for `judge`. With `for_durability`, it also omits final reads that follow
-    /// a final write, because they do not show what survived the final fault.
-    pub(super) fn prepare_for_judge(&self, for_durability: bool) -> PreparedHistory {
-        let operations = [&self.initial_writes[..], &self.operations[..]].concat();
-        let mut prepared = PreparedHistory {
-            operations,
+    /// Returns all operations, without events.
+    pub(super) fn unprepared(&self) -> PreparedHistory {
+        PreparedHistory {
+            operations: [&self.initial_writes[..], &self.operations[..]].concat(),
             events: Vec::new(),
             synthetic_write_count: 0,
             first_unexplained_read: None,
-        };
+        }
+    }
+
+    /// Builds the history for `judge`. With `for_durability`, it also omits final reads that follow
+    /// a final write, because they do not show what survived the final fault.
+    pub(super) fn prepare_for_judge(&self, for_durability: bool) -> PreparedHistory {
+        let mut prepared = self.unprepared();
         if are_all_register_ops(&self.operations) {
             let writes = self.operations.iter().filter(|op| written_value(&op.request).is_some());
             let keys: BTreeSet<_> = writes.map(|op| &op.request.key).collect();

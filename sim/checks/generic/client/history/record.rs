@@ -77,6 +77,8 @@ impl RecordedOperation {
 #[derive(Clone, Default)]
 pub(crate) struct ClientHistory {
     event_count: u64,
+    /// Whether the clients called `Client`'s methods, instead of printing their operations.
+    pub(super) is_of_rust_node: bool,
     pub(super) command_runs: Vec<ClientCommandRun>,
     /// The index of each host's latest client run.
     last_client_run_by_host: BTreeMap<usize, usize>,

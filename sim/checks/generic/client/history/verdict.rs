@@ -33,6 +33,8 @@ pub(super) struct HistoryVerdict {
     pub(super) evidence: CheckEvidence,
     pub(super) compared_count: u64,
     pub(super) kind: Option<ViolationKind>,
+    /// The index of the prepared operation that `judge` blamed, if it found a violation.
+    pub(super) blamed_operation: usize,
     /// Whether the last conclusion may be wrong if the system has an initial state.
     pub(super) is_doubtful: bool,
 }
@@ -57,6 +59,7 @@ impl HistoryVerdict {
             evidence: CheckEvidence::default(),
             compared_count: 0,
             kind: None,
+            blamed_operation: 0,
             is_doubtful: false,
         }
     }
@@ -185,6 +188,7 @@ impl HistoryVerdict {
         let unread = unread.filter(|write| !prepared.operations[*write].is_initial());
         let blamed =
             report.violation.as_ref().map(|violation| explainer.blamed_operation(violation));
+        self.blamed_operation = blamed.unwrap_or_default();
         let uncertain = blamed
             .filter(|op| self.history.may_reflect_unreported_write(&prepared.operations[*op]));
         let explanation = match &report.violation {

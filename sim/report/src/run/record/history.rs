@@ -114,7 +114,9 @@ impl JepsenHistory {
             }
             ClientEvent::Returned { client, op, end, version, .. } => {
                 let Some((op, reads)) = self.pending_ops.remove(&(*client, *op)) else { return };
-                if let (OpOutcome::Ok, "put" | "cas", Some(value)) = (end, op.kind, op.value) {
+                if let (OpOutcome::Ok, "put" | "write" | "cas", Some(value)) =
+                    (end, op.kind, op.value)
+                {
                     self.values_by_version.insert((op.key.clone(), *version), value);
                 }
                 let ops = if is_write(&op) { vec![op] } else { reads };
@@ -218,5 +220,5 @@ impl JepsenHistory {
 }
 
 fn is_write(op: &KeyOperation) -> bool {
-    matches!(op.kind, "put" | "cas" | "delete")
+    matches!(op.kind, "put" | "write" | "cas" | "delete")
 }
