@@ -4,7 +4,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use seed::outcome::Outcome;
 use seed::run::{Options, run};
@@ -28,6 +29,26 @@ pub fn jobs_or_cpu_count(requested: Option<u16>) -> usize {
     requested.map_or_else(cores, usize::from)
 }
 
+/// Calls `worker` once on each of `threads` threads, with the thread's index, and passes what they
+/// send to `on_message` on the calling thread. Returns when all workers have returned.
+pub(crate) fn run_workers<M: Send>(
+    threads: usize,
+    worker: impl Fn(usize, Sender<M>) + Sync,
+    on_message: impl FnMut(M),
+) {
+    let (sender, receiver) = mpsc::channel();
+    std::thread::scope(|scope| {
+        for index in 0..threads {
+            let sender = sender.clone();
+            let worker = &worker;
+            scope.spawn(move || worker(index, sender));
+        }
+        // The receiver ends when the last sender is gone.
+        drop(sender);
+        receiver.into_iter().for_each(on_message);
+    });
+}
+
 /// Calls `work` for each index in `0..count` on up to `threads` threads, and passes each result to
 /// `on_result` on the calling thread. No item starts once `stop` returns true.
 pub fn parallel_for_each<T: Send>(
@@ -38,24 +59,29 @@ pub fn parallel_for_each<T: Send>(
     mut on_result: impl FnMut(usize, T),
 ) {
     let next = AtomicUsize::new(0);
-    let (sender, receiver) = mpsc::channel();
-    std::thread::scope(|scope| {
-        for _ in 0..threads.min(count) {
-            let sender = sender.clone();
-            let next = &next;
-            let work = &work;
-            scope.spawn(move || {
-                while !stop() {
-                    let index = next.fetch_add(1, Ordering::Relaxed);
-                    if index >= count || sender.send((index, work(index))).is_err() {
-                        return;
-                    }
-                }
-            });
+    let worker = |_, results: Sender<(usize, T)>| {
+        while !stop() {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            if index >= count || results.send((index, work(index))).is_err() {
+                return;
+            }
         }
-        drop(sender);
-        receiver.into_iter().for_each(|(index, result)| on_result(index, result));
+    };
+    run_workers(threads.min(count), worker, |(index, result)| on_result(index, result));
+}
+
+/// Calls `work` for each index in `0..count` on up to `threads` threads, but at least one. Returns
+/// the results in the order of the indices.
+pub fn parallel_map<T: Send>(
+    count: usize,
+    threads: usize,
+    work: impl Fn(usize) -> T + Sync,
+) -> Vec<T> {
+    let mut results = BTreeMap::new();
+    parallel_for_each(count, threads.max(1), &|| false, work, |index, result| {
+        results.insert(index, result);
     });
+    results.into_values().collect()
 }
 
 /// Runs scenarios on all cores and returns their outcomes by index. Runs that `stop` cancelled are
@@ -81,6 +107,20 @@ pub fn run_scenarios_parallel(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn map_returns_results_in_index_order_whichever_finishes_first() {
+        // Item 2 can only start on the thread that has sent the result of item 1.
+        let third_has_started = std::sync::Barrier::new(2);
+        let work = |index| {
+            if index != 1 {
+                third_has_started.wait();
+            }
+            index
+        };
+        assert_eq!(parallel_map(3, 2, work), [0, 1, 2]);
+        assert_eq!(parallel_map(2, 0, |index| index), [0, 1]);
+    }
 
     #[test]
     fn each_item_runs_once_and_none_starts_after_stop() {

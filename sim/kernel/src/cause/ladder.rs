@@ -16,9 +16,10 @@
 //! Sources: statistical fault localisation; Antithesis' bug likelihood.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::branch::Branch;
+use crate::parallel::parallel_map;
 use crate::shrink::FailureIdentity;
 use seed::Time;
 use seed::registry::Registry;
@@ -164,35 +165,17 @@ pub fn search_for_knee(
 }
 
 fn run_branches_at(failure: &FailureToExplain, at: Time) -> Result<BranchPoint, String> {
-    let next = AtomicUsize::new(1);
-    let failed = AtomicUsize::new(0);
-    let error = std::sync::Mutex::new(None);
-    std::thread::scope(|scope| {
-        for _ in 0..failure.jobs.max(1) {
-            scope.spawn(|| {
-                loop {
-                    let number = next.fetch_add(1, Ordering::Relaxed) as u64;
-                    if number > failure.branches {
-                        return;
-                    }
-                    let branch = Some(Branch { at, number });
-                    let options = Options { branch, ..failure.options.clone() };
-                    match run(&failure.scenario, failure.registry, &options) {
-                        Ok(outcome) => {
-                            let kind = FailureIdentity::of(&outcome, &failure.scenario);
-                            let same = kind.as_ref() == Some(&failure.kind);
-                            failed.fetch_add(usize::from(same), Ordering::Relaxed);
-                        }
-                        Err(why) => *error.lock().expect("the mutex is not poisoned") = Some(why),
-                    }
-                }
-            });
-        }
-    });
-    match error.into_inner().expect("the mutex is not poisoned") {
-        Some(why) => Err(why),
-        None => Ok(BranchPoint { at, failed: failed.into_inner() as u64, runs: failure.branches }),
+    let fails_alike = |index: usize| -> Result<bool, String> {
+        let branch = Some(Branch { at, number: index as u64 + 1 });
+        let options = Options { branch, ..failure.options.clone() };
+        let outcome = run(&failure.scenario, failure.registry, &options)?;
+        Ok(FailureIdentity::of(&outcome, &failure.scenario).as_ref() == Some(&failure.kind))
+    };
+    let mut failed = 0;
+    for has_failed in parallel_map(failure.branches as usize, failure.jobs, fails_alike) {
+        failed += u64::from(has_failed?);
     }
+    Ok(BranchPoint { at, failed, runs: failure.branches })
 }
 
 #[cfg(test)]

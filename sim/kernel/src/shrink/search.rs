@@ -13,7 +13,7 @@ use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shr
 use super::trial::{CandidateRunner, program_failure};
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
-use crate::parallel::ShouldStopFn;
+use crate::parallel::{ShouldStopFn, parallel_map};
 use crate::session::Session;
 
 /// How much later than the original a candidate may fail.
@@ -231,16 +231,7 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
         self.budget.runs_max -= count;
         self.result_so_far.runs += count;
         let runner = &self.runner;
-        if let [case] = cases {
-            return Some(vec![runner.reproduce_failure(case)]);
-        }
-        Some(std::thread::scope(|scope| {
-            let runs: Vec<_> = cases
-                .iter()
-                .map(|case| scope.spawn(move || runner.reproduce_failure(case)))
-                .collect();
-            runs.into_iter().map(|run| run.join().unwrap_or_default()).collect()
-        }))
+        Some(parallel_map(cases.len(), cases.len(), |i| runner.reproduce_failure(&cases[i])))
     }
 
     fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {

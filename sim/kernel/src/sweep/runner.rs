@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use host::unit::Size;
@@ -18,7 +18,7 @@ use super::spec::LoadedRunSpec;
 use super::worker::{self, SeedRequest};
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
-use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
+use crate::parallel::{ShouldStopFn, lock_ignoring_poison, run_workers};
 use crate::result::SeedResult;
 use crate::seeds::SeedSet;
 use crate::session::Session;
@@ -166,27 +166,17 @@ impl<'a> SeedRunner<'a> {
         stop: ShouldStopFn<'_>,
         receive: &mut dyn FnMut(WorkerMessage<SeedResult>),
     ) {
-        let (messages, received) = channel();
-        std::thread::scope(|scope| {
-            for number in 0..jobs.max(1) as u64 {
-                let messages = messages.clone();
-                scope.spawn(move || {
-                    while !stop()
-                        && let Some(task) = self.next_task(Some(number))
-                    {
-                        let SeedRequest { seed, is_rerun: again } = request_for_task(&task);
-                        self.report_or_rerun(
-                            &task,
-                            self.loaded_spec.run_seed(self.session, seed, again),
-                            number,
-                            &messages,
-                        );
-                    }
-                });
+        let worker = |index, messages| {
+            let number = index as u64;
+            while !stop()
+                && let Some(task) = self.next_task(Some(number))
+            {
+                let SeedRequest { seed, is_rerun } = request_for_task(&task);
+                let run = self.loaded_spec.run_seed(self.session, seed, is_rerun);
+                self.report_or_rerun(&task, run, number, &messages);
             }
-            drop(messages);
-            received.into_iter().for_each(receive);
-        });
+        };
+        run_workers(jobs.max(1), worker, receive);
     }
 
     fn next_task(&self, worker: Option<u64>) -> Option<SeedTask> {

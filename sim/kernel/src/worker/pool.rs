@@ -10,14 +10,14 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use seed::outcome::FailureClass;
 
 use super::process::{NoResponseReason, WorkerLaunchConfig, WorkerProcess};
 use crate::error::Error;
-use crate::parallel::ShouldStopFn;
+use crate::parallel::{ShouldStopFn, run_workers};
 
 /// A message from the worker threads to the caller.
 pub enum WorkerMessage<R> {
@@ -94,26 +94,19 @@ impl WorkerPool<'_> {
         on_message: &mut dyn FnMut(WorkerMessage<T::Result>),
     ) {
         let next_worker_id = &AtomicU64::new(0);
-        let (messages, received) = channel();
-        std::thread::scope(|scope| {
-            for _ in 0..self.jobs.max(1) {
-                let message_sender = messages.clone();
-                scope.spawn(move || {
-                    let mut driver = WorkerDriver {
-                        pool: self,
-                        task_source,
-                        next_worker_id,
-                        message_sender,
-                        worker: None,
-                    };
-                    if let Err(failure) = driver.run() {
-                        let _ = driver.message_sender.send(WorkerMessage::Fatal(failure));
-                    }
-                });
+        let drive = |_, message_sender| {
+            let mut driver = WorkerDriver {
+                pool: self,
+                task_source,
+                next_worker_id,
+                message_sender,
+                worker: None,
+            };
+            if let Err(failure) = driver.run() {
+                let _ = driver.message_sender.send(WorkerMessage::Fatal(failure));
             }
-            drop(messages);
-            received.into_iter().for_each(on_message);
-        });
+        };
+        run_workers(self.jobs.max(1), drive, on_message);
     }
 }
 

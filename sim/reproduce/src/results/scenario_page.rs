@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kernel::error::Error;
 use kernel::history::Trace;
 use kernel::outcome::OutcomeWithEvidence;
+use kernel::parallel::parallel_map;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
@@ -38,19 +39,19 @@ pub(super) fn generate_scenario_page(
     workers: usize,
     interrupt: &InterruptHandler,
 ) -> Result<Option<ScenarioPage>, Error> {
-    let run = |scenario: &Arc<Scenario>, trace: Trace| {
+    let fix = session.load_fix_scenario(scenario)?;
+    let mut requests = vec![(scenario, Trace::Short)];
+    requests.extend(fix.iter().map(|fix| (fix, Trace::Off)));
+    let run = |index: usize| {
+        let (scenario, trace) = requests[index];
         let options = Options { trace, ..Options::seed(EXAMPLE_SEED) };
         kernel::run::run_with_evidence(scenario, session.registry, &options, Default::default())
             .map_err(Error::invalid_data)
     };
-    let fix = session.load_fix_scenario(scenario)?;
-    let (outcome, fix) = std::thread::scope(|scope| {
-        let fix = fix.map(|fix| scope.spawn(move || run(&fix, Trace::Off)));
-        let outcome = run(scenario, Trace::Short);
-        (outcome, fix.map(|fix| fix.join().expect("a run catches its own panics")))
-    });
-    let OutcomeWithEvidence { outcome, evidence, .. } = outcome?;
-    let fix = fix.transpose()?.map(|fix| fix.outcome);
+    let mut examples = parallel_map(requests.len(), requests.len(), run).into_iter();
+    let OutcomeWithEvidence { outcome, evidence, .. } =
+        examples.next().expect("the scenario has run")?;
+    let fix = examples.next().transpose()?.map(|fix| fix.outcome);
     session.check_metric_columns(scenario, &outcome)?;
     let report = RunReport {
         evidence: &evidence,
