@@ -4,11 +4,13 @@
 use std::path::PathBuf;
 
 use seed::Time;
+use seed::outcome::exit;
 use seed::registry::Registry;
 
 use crate::cause::BranchPoint;
 use crate::claims::accept::ClaimAgreement;
 use crate::claims::layout::ReportLayout;
+use crate::error::Error;
 use crate::library::{Library, LoadError};
 use crate::study::advice::{Advice, StudyTable};
 use crate::study::column::{Column, RawMetric};
@@ -136,6 +138,15 @@ impl ReportLayout {
     #[doc(hidden)]
     pub fn rows(&self) -> Vec<&str> {
         self.placeholder_rows()
+    }
+}
+
+impl Error {
+    #[doc(hidden)]
+    pub fn no_outcome(context: &str, why: String) -> Error {
+        let is_internal = why.starts_with(seed::run::SIMULATOR_PANIC_PREFIX)
+            || why.starts_with(seed::run::THREAD_SPAWN_ERROR_PREFIX);
+        Error::new(if is_internal { exit::IO } else { exit::DATA }, format!("{context}: {why}"))
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use host::text::ReadError;
 use seed::doc::Problem;
+use seed::internal::RunError;
 use seed::outcome::exit;
 
 use crate::library::LoadError;
@@ -37,11 +38,8 @@ impl Error {
 
     /// An error for a run that produced no outcome, because its input is invalid or the simulator
     /// itself failed.
-    pub fn no_outcome(context: &str, why: String) -> Error {
-        let is_internal = why.starts_with(seed::run::SIMULATOR_PANIC_PREFIX)
-            || why.starts_with(seed::run::THREAD_SPAWN_ERROR_PREFIX);
-        let exit_code = if is_internal { exit::IO } else { exit::DATA };
-        Error { exit_code, message: format!("{context}: {why}") }
+    pub(crate) fn of_run(context: &str, error: &RunError) -> Error {
+        Error::new(run_error_exit_code(error), format!("{context}: {error}"))
     }
 
     /// An error for a file that could not be read or written.
@@ -87,6 +85,11 @@ impl From<LoadError> for Error {
     }
 }
 
+/// The exit code for a run without an outcome, which blames the input only if it is at fault.
+pub(crate) fn run_error_exit_code(error: &RunError) -> i32 {
+    if matches!(error, RunError::InvalidInput(_)) { exit::DATA } else { exit::IO }
+}
+
 /// Joins problems into one error message, with one problem per line.
 pub fn join_problems(problems: &[Problem]) -> String {
     problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\nerror: ")
@@ -100,6 +103,16 @@ pub fn worst_exit_code(codes: impl IntoIterator<Item = i32>) -> i32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exit_code_of_a_run_error_does_not_depend_on_its_text() {
+        let panic = RunError::SimulatorPanic(Some("overflow".to_string()));
+        let error = Error::of_run("seed 3", &panic);
+        assert_eq!(error.exit_code, exit::IO);
+        assert_eq!(error.message, "seed 3: the simulator itself panicked: overflow");
+        let lookalike = RunError::InvalidInput(panic.to_string());
+        assert_eq!(Error::of_run("seed 3", &lookalike).exit_code, exit::DATA);
+    }
 
     #[test]
     fn lowest_nonzero_exit_code_is_worst() {

@@ -84,6 +84,8 @@ pub mod hash;
 #[doc(hidden)]
 pub mod histories;
 #[doc(hidden)]
+pub mod internal;
+#[doc(hidden)]
 pub mod json;
 #[doc(hidden)]
 pub mod parallel;

@@ -1,12 +1,15 @@
 //! What Wavetank's own crates need from the engine. It is not part of the supported API, and may
 //! change in any version.
 
+pub(crate) mod run_error;
+
 use std::any::Any;
 
 pub use crate::plan::printed_pattern_in;
 pub use crate::scenario::optional_key_names;
 pub use crate::trigger::TriggerSource;
 pub use crate::world::{AfterFailedFsync, IoEffect};
+pub use run_error::RunError;
 
 /// When a new client must be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,7 +30,8 @@ use crate::engine::{Engine, EngineConfig, FaultPlanEntry};
 use crate::evidence::{NoteKind, TestMistake, TestMistakeKind};
 use crate::executor;
 use crate::history::{ActiveCheck, ControlResults, History};
-use crate::internal::ControlRun;
+pub use crate::internal::run_error::{SIMULATOR_PANIC_PREFIX, THREAD_SPAWN_ERROR_PREFIX};
+use crate::internal::{ControlRun, RunError};
 use crate::observe::RunObservers;
 use crate::outcome::{Outcome, OutcomeWithEvidence, Verdict};
 use crate::panics::{catch_node_panic, install_panic_hook, with_self_check};
@@ -44,11 +45,6 @@ pub use metrics::{
 };
 pub use options::Options;
 use verdict::FinishedRun;
-
-/// The prefix of the error for a bug in the simulator itself.
-pub const SIMULATOR_PANIC_PREFIX: &str = "the simulator itself panicked";
-/// The prefix of the error when the OS cannot create the run's thread.
-pub const THREAD_SPAWN_ERROR_PREFIX: &str = "cannot start a thread for the run";
 
 /// Runs a scenario with one seed. A failing run is still `Ok`. `Err` means that the input is
 /// invalid or that the simulator itself failed.
@@ -89,6 +85,18 @@ pub fn run_with_attachment(
     observers: RunObservers,
     attachment: Option<Attachment>,
 ) -> Result<OutcomeWithEvidence, String> {
+    try_run(scenario, registry, options, observers, attachment).map_err(|error| error.to_string())
+}
+
+/// Like [`run_with_attachment`], with a typed error. It is internal, like [`RunError`].
+#[doc(hidden)]
+pub fn try_run(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    observers: RunObservers,
+    attachment: Option<Attachment>,
+) -> Result<OutcomeWithEvidence, RunError> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
     let mut run = run_once(scenario, registry, options, observers, attachment)?;
     let OutcomeWithEvidence { outcome, evidence } = &mut run;
@@ -122,7 +130,7 @@ fn run_once(
     options: &Options,
     observers: RunObservers,
     attachment: Option<Attachment>,
-) -> Result<OutcomeWithEvidence, String> {
+) -> Result<OutcomeWithEvidence, RunError> {
     let configure = |config| EngineConfig { observers, attachment, ..config };
     simulate(scenario, registry, options, configure, move |scenario, options, run| {
         let run_control = |control| run_control(scenario, registry, options, control);
@@ -177,7 +185,7 @@ fn simulate<T: Send + 'static>(
     options: &Options,
     configure: impl FnOnce(EngineConfig) -> EngineConfig,
     finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
+) -> Result<T, RunError> {
     let streams = RandomStreams::new(options.seed);
     let boot = scenario.node_boot_fn(registry, &streams)?;
     let details = scenario.details();
@@ -189,7 +197,7 @@ fn simulate<T: Send + 'static>(
             .expect("the node was validated with the scenario");
         if !node.plants.iter().any(|(p, _)| p == bug) {
             let unknown = unknown_name_error("injected bug", bug, node.plants.iter().map(|p| p.0));
-            return Err(format!("node `{}`: {unknown}", node.word));
+            return Err(format!("node `{}`: {unknown}", node.word).into());
         }
     }
     let active_checks = build_active_checks(scenario, registry, &options.mute)?;
@@ -209,14 +217,13 @@ fn simulate<T: Send + 'static>(
                 finish(&scenario, &options, run)
             })
         })
-        .map_err(|e| format!("{THREAD_SPAWN_ERROR_PREFIX}: {e}"))?;
-    thread.join().map_err(|panic| {
+        .map_err(RunError::ThreadSpawn)?;
+    let finished = thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        text.map_or(SIMULATOR_PANIC_PREFIX.to_string(), |text| {
-            format!("{SIMULATOR_PANIC_PREFIX}: {text}")
-        })
-    })?
+        RunError::SimulatorPanic(text.map(str::to_string))
+    })?;
+    finished.map_err(RunError::InvalidInput)
 }
 
 /// Returns the faults of the run, and the index of the first one that belongs to its branch.

@@ -13,7 +13,7 @@ use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
 use seed::observe::RunObservers;
 use seed::registry::{NoParams, Registry, define_node, define_workload};
-use seed::run::{Options, leak, run_with_attachment};
+use seed::run::{Options, leak, try_run};
 use seed::scenario::Scenario;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
@@ -218,14 +218,8 @@ impl Sandbox {
             vec![Arc::new(JobWorkload { job: Some(job), result: result.clone() })];
         let scenario = Arc::new(Scenario { workloads, ..self.scenario.clone() });
         let options = Options { trace: Trace::Short, ..Options::seed(self.seed) };
-        let run = run_with_attachment(
-            &scenario,
-            self.registry,
-            &options,
-            RunObservers::default(),
-            Some(probe),
-        );
-        let run = run.map_err(|why| Error::no_outcome("crash", why))?;
+        let run = try_run(&scenario, self.registry, &options, RunObservers::default(), Some(probe));
+        let run = run.map_err(|error| Error::of_run("crash", &error))?;
         let JobResult { ending, last_lines, recording } =
             std::mem::take(&mut *lock_ignoring_poison(&result));
         let (ending, duration) = ending.unwrap_or_else(|| {

@@ -80,7 +80,9 @@ impl TaskSource for CellSeedRangeQueue {
 /// invalid, or it has changed since the study read it.
 fn invalid_response_error(text: &str, name: &str) -> Error {
     match serde_json::from_str(text) {
-        Ok(SeedNotRunResponse { unrun, .. }) => Error::no_outcome(name, unrun),
+        Ok(SeedNotRunResponse { unrun, exit_code, .. }) => {
+            Error::new(exit_code, format!("{name}: {unrun}"))
+        }
         Err(_) => Error::invalid_data(
             "the study or its scenario changed while the study was running; run it again",
         ),

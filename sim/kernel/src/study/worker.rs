@@ -9,14 +9,14 @@
 use std::sync::Arc;
 
 use host::unit::Size;
-use seed::run::Options;
+use seed::run::{Options, try_run};
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::cells::LoadedStudy;
 use super::row::StudyRunRow;
 use super::spec::StudySpec;
-use crate::error::Error;
+use crate::error::{Error, run_error_exit_code};
 use crate::session::Session;
 use crate::worker::child::{
     WorkerHandshake, bad_arguments_error, send_response, spawn_request_reader,
@@ -31,6 +31,8 @@ pub struct SeedNotRunResponse {
     seed: u64,
     /// Why the seed could not be run.
     pub unrun: String,
+    /// The exit code with which the study ends.
+    pub exit_code: i32,
 }
 
 /// A request to run a range of seeds in one cell.
@@ -86,11 +88,16 @@ pub fn serve_study_requests(
         }
         let Some((_, key, scenario)) = &cached_cell else { continue };
         for seed in start_seed..end_seed {
-            match seed::run::run(scenario, session.registry, &Options::seed(seed)) {
-                Ok(outcome) => {
-                    send_response(&StudyRunRow::of(key, &outcome, &loaded.study.columns))
+            let options = Options::seed(seed);
+            match try_run(scenario, session.registry, &options, Default::default(), None) {
+                Ok(run) => {
+                    send_response(&StudyRunRow::of(key, &run.outcome, &loaded.study.columns))
                 }
-                Err(unrun) => send_response(&SeedNotRunResponse { seed, unrun }),
+                Err(error) => send_response(&SeedNotRunResponse {
+                    seed,
+                    unrun: error.to_string(),
+                    exit_code: run_error_exit_code(&error),
+                }),
             }
         }
     }

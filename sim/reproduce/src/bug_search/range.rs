@@ -167,9 +167,7 @@ mod tests {
         let never_stop = || false;
         let search = |bad: u64| {
             run_seeds_until_caught(0, 0..9, &never_stop, &mut |seed| match seed {
-                n if n == bad => {
-                    Err(Error::no_outcome("seed", kernel::run::SIMULATOR_PANIC_PREFIX.to_string()))
-                }
+                n if n == bad => Err(Error::new(exit::IO, "seed: the simulator itself panicked")),
                 5 => Ok(Some(make_catch(seed))),
                 _ => Ok(None),
             })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kernel::error::Error;
 use kernel::history::Trace;
+use kernel::internal::run_seed;
 use kernel::parallel::ShouldStopFn;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
@@ -126,13 +127,8 @@ impl TargetBug {
             let scenario = &self.swarm_scenarios[at];
             let trace = if guided { Trace::Short } else { Trace::Ops };
             let options = Options { branch, trace, ..self.run_options(seed) };
-            let with_context = |why| {
-                let bug = self.name;
-                let name = &scenario.name;
-                Error::no_outcome(&format!("{bug}: seed {seed} of {name}"), why)
-            };
-            let outcome =
-                kernel::run::run(scenario, session.registry, &options).map_err(with_context)?;
+            let context = format!("{}: seed {seed} of {}", self.name, scenario.name);
+            let outcome = run_seed(session, scenario, &options, &context)?;
             if guided {
                 guide.record_coverage(
                     branch.is_none().then_some(seed),

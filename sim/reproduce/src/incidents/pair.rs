@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use kernel::error::{Error, worst_exit_code};
 use kernel::history::Trace;
+use kernel::internal::run_seed;
 use kernel::library::IncidentEntry;
 use kernel::outcome::Outcome;
-use kernel::run::{Options, format_metric, run};
+use kernel::run::{Options, format_metric};
 use kernel::scenario::{Scenario, Symptom};
 use kernel::session::Session;
 
@@ -26,8 +27,7 @@ impl IncidentRunPair {
     ) -> Result<IncidentRunPair, Error> {
         let outcome = |scenario, trace| {
             let options = Options { trace, ..Options::seed(seed) };
-            run(scenario, session.registry, &options)
-                .map_err(|why| Error::no_outcome(&incident.name, why))
+            run_seed(session, scenario, &options, &incident.name)
         };
         let scenario = session.load_scenario(&incident.name, &[])?;
         let fix = session.load_scenario(&incident.cure, &[])?;

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use host::unit::{nanos, show_duration, show_duration_range};
+use kernel::internal::run_seed;
 use kernel::outcome::Outcome;
 use kernel::run::Options;
 use serde::{Deserialize, Serialize};
@@ -154,8 +155,7 @@ snapshot_every = 1000000000
             let sets = [("duration".to_string(), show_duration(duration))];
             let scenario =
                 session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &sets)?;
-            let outcome = kernel::run::run(&scenario, session.registry, &Options::seed(seed));
-            let outcome = outcome.map_err(|why| Error::no_outcome("compare", why))?;
+            let outcome = run_seed(session, &scenario, &Options::seed(seed), "compare")?;
             let text = format!(
                 "the simulation of seed {seed} ended with verdict `{}`",
                 outcome.verdict.word()

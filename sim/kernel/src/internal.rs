@@ -1,0 +1,22 @@
+//! What only Wavetank's own crates use. It may change in any version.
+
+use std::sync::Arc;
+
+use seed::outcome::Outcome;
+use seed::run::{Options, try_run};
+use seed::scenario::Scenario;
+
+use crate::error::Error;
+use crate::session::Session;
+
+/// Runs one seed. If the run has no outcome, the error's message starts with `context`, and its
+/// exit code tells invalid input from a failure of the simulator.
+pub fn run_seed(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    context: &str,
+) -> Result<Outcome, Error> {
+    let run = try_run(scenario, session.registry, options, Default::default(), None);
+    run.map(|run| run.outcome).map_err(|error| Error::of_run(context, &error))
+}

@@ -1,0 +1,37 @@
+//! The error of a run that has no outcome.
+
+use std::{fmt, io};
+
+/// The prefix of the error for a bug in the simulator itself.
+pub const SIMULATOR_PANIC_PREFIX: &str = "the simulator itself panicked";
+/// The prefix of the error when the OS cannot create the run's thread.
+pub const THREAD_SPAWN_ERROR_PREFIX: &str = "cannot start a thread for the run";
+
+/// Why a run has no outcome.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum RunError {
+    /// The scenario, the plan or the options are invalid, or the node uses an unsupported API.
+    InvalidInput(String),
+    /// The OS cannot create the run's thread.
+    ThreadSpawn(io::Error),
+    /// The simulator itself panicked, with this message if the payload is text.
+    SimulatorPanic(Option<String>),
+}
+
+impl From<String> for RunError {
+    fn from(why: String) -> RunError {
+        RunError::InvalidInput(why)
+    }
+}
+
+impl fmt::Display for RunError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RunError::InvalidInput(why) => f.write_str(why),
+            RunError::ThreadSpawn(error) => write!(f, "{THREAD_SPAWN_ERROR_PREFIX}: {error}"),
+            RunError::SimulatorPanic(None) => f.write_str(SIMULATOR_PANIC_PREFIX),
+            RunError::SimulatorPanic(Some(text)) => write!(f, "{SIMULATOR_PANIC_PREFIX}: {text}"),
+        }
+    }
+}
