@@ -11,6 +11,9 @@ pub use crate::trigger::TriggerSource;
 pub use crate::world::{AfterFailedFsync, IoEffect};
 pub use run_error::RunError;
 
+/// The code of the violation kind of a program that exited without being asked to.
+pub const PROGRAM_EXIT_KIND: &str = "exit";
+
 /// When a new client must be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeStage {

@@ -91,3 +91,28 @@ fn search_ends_although_reads_cannot_be_skipped() {
     let text = shrink_text(&path.display().to_string());
     assert!(text.contains("    client c1: 1 write and 1 read of \"c1-0\"\n"), "{text}");
 }
+
+/// The server exits with 3 in its third boot, and with 4 if an earlier boot lasts a second. Without
+/// either crash the run still fails, but with the other status.
+#[test]
+fn server_keeps_its_exit_status() {
+    let dir = scratch_dir("shrink-status");
+    let server = "printf x >> boots; [ $(cat boots) = xxx ] && exit 3; sleep 1; exit 4\n";
+    fs::write(dir.join("server.sh"), server).unwrap();
+    let crash =
+        |at| format!("[[fault]]\nkind = 'crash'\non = 'n1'\nwhen = '{at}'\nlasts = '20ms'\n");
+    let scenario = format!(
+        "title = 'Two exits'\nprofile = 'ssd_lan'\nboot = '100ms'\nduration = '3s'\n\
+         [cluster]\nhosts = 1\nprogram = 'sh {{here}}/server.sh'\n\
+         [[workload]]\nkind = 'program'\nrun = 'sleep 3'\n{}{}",
+        crash("100ms"),
+        crash("950ms")
+    );
+    let path = dir.join("shrink-status.toml");
+    fs::write(&path, scenario).unwrap();
+    let path = path.display();
+    let result = run_json(&format!("shrink {path} --seed 1 --jobs 1 --runs 12 --budget 1h"));
+    let replay = run_scenario(&format!("{path} --plan {}", result[0]["plan"].as_str().unwrap()));
+    let text = replay["violations"][0]["text"].as_str().unwrap();
+    assert!(text.contains("exited with 3"), "{text}");
+}

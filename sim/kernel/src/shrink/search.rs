@@ -1,6 +1,6 @@
 //! Shrinks a failing seed: runs the strategy's candidates on threads, within a budget.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use seed::outcome::{FailureClass, Outcome, exit};
@@ -10,7 +10,7 @@ use seed::scenario::Scenario;
 
 use super::clients::ClientActivity;
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
-use super::trial::{CandidateRunner, program_failure};
+use super::trial::CandidateRunner;
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
 use crate::parallel::{ShouldStopFn, parallel_map};
@@ -117,7 +117,7 @@ impl Shrinker {
             registry: session.registry,
             base_options: Options { plan: None, ..options.clone() },
             expected_failure: failure.clone(),
-            expected_program_failure: program_failure(outcome),
+            expected_program_failure: OnceLock::new(),
             original_verdict: outcome.verdict,
             deadline_ns: None,
             has_programs: has_external_programs(scenario),

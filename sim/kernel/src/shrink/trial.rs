@@ -2,12 +2,14 @@
 //! class and verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use host::unit::nanos;
+use seed::evidence::ViolationKind;
 use seed::history::Trace;
+use seed::internal::PROGRAM_EXIT_KIND;
 use seed::observe::RunObservers;
-use seed::outcome::{Outcome, Verdict};
+use seed::outcome::{OutcomeWithEvidence, Verdict};
 use seed::plan::{ClientOpId, When};
 use seed::registry::Registry;
 use seed::run::Options;
@@ -16,18 +18,13 @@ use seed::scenario::Scenario;
 use super::clients::{ClientActivity, ClientObserver};
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, last_occurrence};
 use crate::parallel::lock_ignoring_poison;
-use crate::signature::violation_signature;
 
-/// Tells apart the failures of external programs that share one check: returns the kind of a
-/// sanitizer's report, or the status with which a server exited.
-pub(super) fn program_failure(outcome: &Outcome) -> Option<String> {
-    outcome.violations.iter().find_map(|violation| {
-        if violation.check == "sanitizer" {
-            return Some(violation_signature(&violation.text));
-        }
-        let (_, status_and_quote) = violation.text.split_once("the program exited with ")?;
-        status_and_quote.split(':').next().map(str::to_string)
-    })
+/// Tells apart the failures of external programs that share one check, as a sweep groups them:
+/// returns the kind of a sanitizer's report or of a server's exit.
+fn program_failure(run: &OutcomeWithEvidence) -> Option<&ViolationKind> {
+    let is_sanitizer = run.outcome.violations.first()?.check == "sanitizer";
+    let kind = run.evidence.violation_kind.as_ref();
+    kind.filter(|kind| is_sanitizer || kind.code == PROGRAM_EXIT_KIND)
 }
 
 /// The settings for running candidates, and the failure that they must reproduce.
@@ -37,8 +34,8 @@ pub(super) struct CandidateRunner {
     /// The seed, injected bugs and muted checks of every run.
     pub base_options: Options,
     pub expected_failure: FailureIdentity,
-    /// The original's [`program_failure`].
-    pub expected_program_failure: Option<String>,
+    /// The [`program_failure`] of the first candidate, which is the exact replay of the original.
+    pub expected_program_failure: OnceLock<Option<ViolationKind>>,
     /// The original's verdict. A candidate may also be [`Verdict::Shown`].
     pub original_verdict: Verdict,
     /// The virtual time at which a candidate run is abandoned.
@@ -57,7 +54,12 @@ pub(super) struct ClientObservations {
 }
 
 impl CandidateRunner {
-    fn run(&self, case: &ShrinkCase, trace: Trace, observers: RunObservers) -> Option<Outcome> {
+    fn run(
+        &self,
+        case: &ShrinkCase,
+        trace: Trace,
+        observers: RunObservers,
+    ) -> Option<OutcomeWithEvidence> {
         let options = Options {
             plan: Some(case.plan.clone()),
             weave: case.weave,
@@ -65,7 +67,7 @@ impl CandidateRunner {
             until: self.deadline_ns,
             ..self.base_options.clone()
         };
-        seed::run::run_observed(&self.scenario, self.registry, &options, observers).ok()
+        seed::run::run_with_evidence(&self.scenario, self.registry, &options, observers).ok()
     }
 
     /// Runs the case; `None` unless it fails in the same way.
@@ -96,10 +98,13 @@ impl CandidateRunner {
         if is_observed {
             observers.observer = Some(clients.clone());
         }
-        let outcome = self.run(case, Trace::Ops, observers)?;
+        let run = self.run(case, Trace::Ops, observers)?;
+        let kind = program_failure(&run).cloned();
+        let expected_kind = self.expected_program_failure.get_or_init(|| kind.clone());
+        let outcome = run.outcome;
         let same_verdict = [self.original_verdict, Verdict::Shown].contains(&outcome.verdict);
         if !same_verdict
-            || program_failure(&outcome) != self.expected_program_failure
+            || kind != *expected_kind
             || FailureIdentity::of(&outcome, &self.scenario).as_ref()
                 != Some(&self.expected_failure)
         {
@@ -127,14 +132,17 @@ impl CandidateRunner {
     /// Returns the index and triggering event of each planned fault that has a fixed time but was
     /// originally triggered by an event.
     pub fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, When)> {
-        let Some(outcome) = self.run(case, Trace::Full, RunObservers::default()) else {
+        let Some(run) = self.run(case, Trace::Full, RunObservers::default()) else {
             return Vec::new();
         };
         let boot = nanos(self.scenario.head.boot);
         let lines = case.plan.exact.iter().enumerate().filter(|(_, line)| line.when.is_none());
         lines
             .filter_map(|(i, line)| {
-                Some((i, last_occurrence(&outcome, &self.scenario.trigger_of(line)?, line, boot)?))
+                Some((
+                    i,
+                    last_occurrence(&run.outcome, &self.scenario.trigger_of(line)?, line, boot)?,
+                ))
             })
             .collect()
     }

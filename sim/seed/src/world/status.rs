@@ -2,6 +2,7 @@
 //! step.
 
 use crate::evidence::ViolationKind;
+use crate::internal::PROGRAM_EXIT_KIND;
 
 /// A panic, or an error that a node's main function returned.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +18,7 @@ impl NodeFailure {
         let kind = match exit {
             Some(exit) => {
                 let reason = if exit.is_deliberate { exit.last_line.as_str() } else { "" };
-                ViolationKind::new("exit").at(&exit.status).with_message(reason)
+                ViolationKind::new(PROGRAM_EXIT_KIND).at(&exit.status).with_message(reason)
             }
             None => ViolationKind::new("error").with_message(&text),
         };
