@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::note::Refusal;
 use crate::program::{ProgramThread, ScenarioNames};
 use crate::tcp::TcpSetting;
 use crate::{Addr, Chunks, Event, Mono, NoteKind, Wall, Work};
@@ -309,6 +310,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Adds a note to the report of the run.
     fn note(&self, kind: NoteKind, text: &str) {
         let _ = (kind, text);
+    }
+    /// Adds a note of the kind [`NoteKind::Refusal`].
+    #[doc(hidden)]
+    fn note_refusal(&self, refusal: Refusal) {
+        self.note(NoteKind::Refusal, &refusal.to_string());
     }
     /// Stores a value in the host's memory for the next boot. A power loss discards it.
     fn leave(&self, state: RetainedState) {

@@ -5,6 +5,17 @@ pub mod invariants;
 
 use std::sync::Arc;
 
+use crate::Host;
+pub use crate::note::Refusal;
+
+/// What precedes a line of a program's output in the text of its `printed` event.
+pub const PRINTED_PREFIX: &str = "prints: ";
+
+/// Adds a refusal to the report of a simulated run.
+pub fn note_refusal(host: &Host, refusal: Refusal) {
+    host.backend.note_refusal(refusal);
+}
+
 /// A thread of a program that is waiting in a syscall.
 #[derive(Clone, Debug)]
 pub struct BlockedThread {

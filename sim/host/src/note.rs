@@ -23,6 +23,22 @@ pub enum NoteKind {
     Warning,
 }
 
+/// The subject of a [`NoteKind::Refusal`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub program: String,
+    /// The syscall or flag, and its result.
+    pub call: String,
+    /// Whether the program tried to change a file of the real machine.
+    pub changes_real_file: bool,
+}
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.program, self.call)
+    }
+}
+
 impl NoteKind {
     /// The kind's name in `--format json` output.
     pub fn as_str(self) -> &'static str {

@@ -1,10 +1,12 @@
 //! The thread on whose behalf the simulated kernel acts, and the ways in which it can block.
 
 use std::fmt::Display;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use host::{Mono, NoteKind};
+use host::Mono;
+use host::internal::Refusal;
 
 use crate::abi::{ClockId, Errno, Fd, SysResult};
 use crate::fd::{FileKind, OpenFile};
@@ -62,19 +64,28 @@ impl Context {
     /// Notes for the report that the simulated kernel refuses `what`, although Linux supports it.
     /// Returns `errno`.
     pub fn refuse(&self, what: impl Display, errno: Errno) -> Errno {
-        self.note_refusal(format_args!("{what} = {errno}"));
+        self.note_refusal(format_args!("{what} = {errno}"), false);
+        errno
+    }
+
+    /// Like [`Self::refuse`], for a change to a file of the real machine.
+    pub fn refuse_change(&self, path: &Path) -> Errno {
+        let errno = Errno::EROFS;
+        let call = format!("changing {}, a file of the real machine = {errno}", path.display());
+        self.note_refusal(call, true);
         errno
     }
 
     /// Notes for the report that `what` succeeds without the effect that it has on Linux.
     pub fn ignore(&self, what: impl Display) {
-        self.note_refusal(format_args!("{what} has no effect"));
+        self.note_refusal(format_args!("{what} has no effect"), false);
     }
 
-    fn note_refusal(&self, refusal: impl Display) {
-        let text = format!("{}: {refusal}", self.process().image().name());
-        tracing::debug!("refused for {text}");
-        self.machine.host.note(NoteKind::Refusal, &text);
+    fn note_refusal(&self, call: impl Display, changes_real_file: bool) {
+        let program = self.process().image().name().to_string();
+        let refusal = Refusal { program, call: call.to_string(), changes_real_file };
+        tracing::debug!("refused for {refusal}");
+        host::internal::note_refusal(&self.machine.host, refusal);
     }
 
     /// Blocks until one of `queues` is notified or `deadline` passes. Fails with `ERESTARTSYS` if

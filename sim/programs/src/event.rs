@@ -2,11 +2,10 @@
 //! in the timeline with their virtual time and are hashed into the digest. Internal events are not
 //! included, because the program itself would have to emit them.
 
+use host::internal::PRINTED_PREFIX;
 use host::{DigestInputBuffer, Event, EventWeight};
 
 use crate::abi::Signal;
-
-const PRINTED_PREFIX: &str = "prints: ";
 
 /// An event observed in a program or its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]

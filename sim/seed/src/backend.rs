@@ -16,6 +16,7 @@ use host::backend::{
     Attachment, Backend, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput,
     RetainedState, TaskId, ThreadId, Ticket,
 };
+use host::internal::Refusal;
 use host::program::{ProgramThread, ScenarioNames};
 use host::tcp::TcpSetting;
 use host::{Addr, Chunks, DeliveryMode, Event, IoClass, Mono, NoteKind, TrySendError, Wall, Work};
@@ -357,7 +358,14 @@ impl Backend for SimBackend {
     }
 
     fn note(&self, kind: NoteKind, text: &str) {
-        self.with_world_in_any_boot(|world| world.env.add_note(&self.host_name, kind, text));
+        self.with_world_in_any_boot(|world| world.env.add_note(&self.host_name, kind, text, None));
+    }
+
+    fn note_refusal(&self, refusal: Refusal) {
+        let text = refusal.to_string();
+        self.with_world_in_any_boot(|world| {
+            world.env.add_note(&self.host_name, NoteKind::Refusal, &text, Some(refusal));
+        });
     }
 
     fn attachment(&self) -> Option<Attachment> {

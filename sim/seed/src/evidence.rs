@@ -54,12 +54,15 @@ pub struct RunNote {
     pub host: String,
     /// A sentence. Any further lines are preformatted.
     pub text: String,
+    /// What was refused, if the simulated kernel made the note.
+    #[doc(hidden)]
+    pub refusal: Option<host::internal::Refusal>,
 }
 
 impl RunNote {
     /// A note that `host` made at `at_ns`.
     pub fn new(kind: NoteKind, at_ns: Time, host: &str, text: impl Into<String>) -> RunNote {
-        RunNote { kind, at_ns, host: host.into(), text: text.into() }
+        RunNote { kind, at_ns, host: host.into(), text: text.into(), refusal: None }
     }
 }
 

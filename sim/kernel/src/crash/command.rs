@@ -257,7 +257,7 @@ impl CommandTest {
         let notes = execution
             .notes
             .iter()
-            .filter(|note| note.kind != NoteKind::Refusal || note.text.contains("real machine"));
+            .filter(|note| note.refusal.as_ref().is_none_or(|it| it.changes_real_file));
         let states = lock_ignoring_poison(&states);
         Ok(CommandResult {
             operation_count: recording.operation_count(),

@@ -152,16 +152,9 @@ impl Place {
         match &self.entry {
             Entry::Mounted(handle) => Ok(handle),
             Entry::Missing => Err(Errno::ENOENT),
-            _ => Err(refuse_change(ctx, &self.path)),
+            _ => Err(ctx.refuse_change(&self.path)),
         }
     }
-}
-
-pub(super) fn refuse_change(ctx: &Context, path: &Path) -> Errno {
-    ctx.refuse(
-        format_args!("changing {}, a file of the real machine", path.display()),
-        Errno::EROFS,
-    )
 }
 
 /// The last component of a path.

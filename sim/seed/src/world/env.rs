@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use filesystem::PersistenceModel;
 use host::backend::Attachment;
-use host::internal::ThreadInspector;
+use host::internal::{Refusal, ThreadInspector};
 use host::program::ScenarioNames;
 use host::{DigestInputBuffer, NoteKind};
 
@@ -87,11 +87,11 @@ impl Env {
     }
 
     /// Keeps a host's note, unless a host has already made it.
-    pub fn add_note(&mut self, host: &str, kind: NoteKind, text: &str) {
+    pub fn add_note(&mut self, host: &str, kind: NoteKind, text: &str, refusal: Option<Refusal>) {
         let same_kind = || self.notes.iter().filter(|note| note.kind == kind);
         if same_kind().count() < NOTES_PER_KIND_MAX && same_kind().all(|note| note.text != text) {
             let at_ns = self.now();
-            self.notes.push(RunNote { kind, at_ns, host: host.into(), text: text.into() });
+            self.notes.push(RunNote { kind, at_ns, host: host.into(), text: text.into(), refusal });
         }
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use host::internal::PRINTED_PREFIX;
 use kernel::evidence::{CheckEvidence, RunNote, ViolationOperation};
 use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
 
@@ -134,7 +135,7 @@ pub fn render_last_output(
 }
 
 fn printed_text(line: &RunTraceLine) -> &str {
-    line.text.strip_prefix("prints: ").unwrap_or(&line.text)
+    line.text.strip_prefix(PRINTED_PREFIX).unwrap_or(&line.text)
 }
 
 /// Renders `label: text`. The first line is wrapped; any further lines are a program's output, and

@@ -59,7 +59,10 @@ pub fn render_blocked_threads(notes: &[&RunNote]) -> Option<String> {
 pub fn render_refusals(notes: &[&RunNote]) -> Option<String> {
     let mut lines_by_program = BTreeMap::<&str, Vec<String>>::new();
     for note in notes.iter().filter(|note| note.kind == NoteKind::Refusal) {
-        let (program, call) = note.text.split_once(": ").unwrap_or(("", &note.text));
+        let (program, call) = match &note.refusal {
+            Some(refusal) => (refusal.program.as_str(), &refusal.call),
+            None => ("", &note.text),
+        };
         let lines = lines_by_program.entry(program).or_default();
         match lines.last_mut().filter(|line| line.len() + call.len() < REFUSALS_WIDTH) {
             Some(line) => *line += &format!("; {call}"),
