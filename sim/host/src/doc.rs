@@ -16,6 +16,8 @@ pub use crate::problem::Problem;
 pub use crate::text::FILE_MAX;
 
 const NESTING_DEPTH_MAX: usize = 32;
+/// The location of a value from the command line.
+pub(crate) const SET_FLAG_PLACE: &str = "--set";
 
 /// A raw value, before it is parsed as a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,7 +118,8 @@ impl TomlDoc {
         } else {
             RawValue::One(text.to_string())
         };
-        self.items.insert(key.to_string(), LocatedValue { value, place: "--set".to_string() });
+        self.items
+            .insert(key.to_string(), LocatedValue { value, place: SET_FLAG_PLACE.to_string() });
     }
 
     /// Replaces every occurrence of `word` in all values with `text`.
@@ -433,12 +436,11 @@ impl<'a> SettingsReader<'a> {
                 }
             };
             if let Err(why) = set(field.name, &text) {
-                let allowed = match field.allowed {
-                    "" => String::new(),
-                    _ if why.contains("allowed") || field.kind == "word" => String::new(),
-                    range => format!(" (allowed: {})", range.replace("..", " to ")),
-                };
-                self.add_problem(&key, format!("{why}{allowed}"));
+                // A released `Setting` returns only text, which may already state the range.
+                let range = field.allowed.replace("..", " to ");
+                let is_complete = field.kind == "word" || why.contains(&range);
+                let text = if is_complete { why } else { format!("{why} (allowed: {range})") };
+                self.add_problem(&key, text);
             }
             self.effective.push(EffectiveSetting { key, value: text, origin: item.place });
         }

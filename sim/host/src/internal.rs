@@ -53,3 +53,14 @@ impl std::fmt::Display for ProgramExit {
 }
 
 impl std::error::Error for ProgramExit {}
+
+/// Whether the `place` of a value or a problem is the command line rather than a file.
+pub fn is_set_by_flag(place: &str) -> bool {
+    place == crate::doc::SET_FLAG_PLACE
+}
+
+/// Whether the `origin` of an effective setting is a default, such as `default of store`, rather
+/// than a file, such as `default.toml:3:1`.
+pub fn is_default_origin(origin: &str) -> bool {
+    origin.split(' ').next() == Some("default")
+}

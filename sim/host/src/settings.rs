@@ -146,6 +146,16 @@ impl Setting for Size {
     }
 }
 
+impl Setting for Ratio {
+    const KIND: &'static str = "share";
+    fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
+        check_range(unit::parse_ratio_with_hint(text, allowed)?, text, allowed, unit::parse_ratio)
+    }
+    fn show(&self) -> String {
+        unit::show_ratio(*self)
+    }
+}
+
 /// Implements [`Setting`] for types that need no unit suggestion, given each type's name, parser
 /// and formatter.
 macro_rules! quantities {
@@ -164,7 +174,6 @@ macro_rules! quantities {
 
 quantities! {
     Rate: "rate", unit::parse_rate, unit::show_rate;
-    Ratio: "share", unit::parse_ratio, unit::show_ratio;
     u64: "count", parse_count, |n: u64| n.to_string();
 }
 

@@ -225,6 +225,12 @@ pub fn parse_rate(text: &str) -> Result<Rate, String> {
 
 /// Parses a fraction such as `2.5%` or `0.025`.
 pub fn parse_ratio(text: &str) -> Result<Ratio, String> {
+    parse_ratio_with_hint(text, "")
+}
+
+/// Like [`parse_ratio`]. The error for more than 100% states `allowed`, unless that is empty.
+pub(crate) fn parse_ratio_with_hint(text: &str, allowed: &str) -> Result<Ratio, String> {
+    let allowed = if allowed.is_empty() { "0%..100%" } else { allowed };
     let text = text.trim();
     let (number, scale) = match text.strip_suffix('%') {
         Some(number) => (number.trim(), 10_000),
@@ -232,7 +238,9 @@ pub fn parse_ratio(text: &str) -> Result<Ratio, String> {
     };
     match scale_decimal(number, scale) {
         Some(ppm) if ppm <= 1_000_000 => Ok(Ratio(ppm as u32)),
-        Some(_) => Err(format!("`{text}` is more than 100%; allowed: 0% to 100%")),
+        Some(_) => {
+            Err(format!("`{text}` is more than 100%; allowed: {}", allowed.replace("..", " to ")))
+        }
         None => Err(format!(
             "`{text}` is not a percentage or fraction; write for example \"25%\" or 0.25"
         )),

@@ -8,6 +8,7 @@ use seed::scenario::Scenario;
 
 use crate::error::Error;
 use crate::session::Session;
+use crate::study::LoadedStudy;
 
 /// Runs one seed. If the run has no outcome, the error's message starts with `context`, and its
 /// exit code tells invalid input from a failure of the simulator.
@@ -19,4 +20,9 @@ pub fn run_seed(
 ) -> Result<Outcome, Error> {
     let run = try_run(scenario, session.registry, options, Default::default(), None);
     run.map(|run| run.outcome).map_err(|error| Error::of_run(context, &error))
+}
+
+/// The scenario with which `--scenario` has replaced the study's own.
+pub fn scenario_override(loaded: &LoadedStudy) -> Option<&str> {
+    loaded.has_other_scenario.then_some(&loaded.study.scenario)
 }

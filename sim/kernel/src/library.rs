@@ -39,6 +39,40 @@ pub enum LoadError {
     Io(String),
 }
 
+/// A [`LoadError`] of a scenario, with the cases that a study attributes to a line of its file.
+pub(crate) enum ScenarioError {
+    UnknownName(String),
+    /// A `--set` key, as it was given, matches no key of the scenario.
+    UnknownKey {
+        key: String,
+        text: String,
+    },
+    /// A `--set` key, as it was given, matches a table or several keys.
+    AmbiguousKey {
+        key: String,
+        text: String,
+    },
+    Other(LoadError),
+}
+
+impl From<LoadError> for ScenarioError {
+    fn from(error: LoadError) -> ScenarioError {
+        ScenarioError::Other(error)
+    }
+}
+
+impl ScenarioError {
+    pub fn into_load_error(self) -> LoadError {
+        match self {
+            ScenarioError::UnknownName(text) => LoadError::Usage(text),
+            ScenarioError::UnknownKey { text, .. } | ScenarioError::AmbiguousKey { text, .. } => {
+                LoadError::Usage(format!("--set: {text}"))
+            }
+            ScenarioError::Other(error) => error,
+        }
+    }
+}
+
 /// Loads scenarios, profiles, studies and reports by name.
 pub struct Library {
     pub(crate) registry: &'static Registry,
@@ -246,13 +280,25 @@ impl Library {
         name_or_path: &str,
         sets: &[(String, String)],
     ) -> Result<Scenario, LoadError> {
+        self.try_load(name_or_path, sets).map_err(ScenarioError::into_load_error)
+    }
+
+    /// Like [`Self::load`], with a more precise error.
+    pub(crate) fn try_load(
+        &self,
+        name_or_path: &str,
+        sets: &[(String, String)],
+    ) -> Result<Scenario, ScenarioError> {
         let (name, file, text) = if is_toml(name_or_path) {
             let path = Path::new(name_or_path);
             let name = path.file_stem().and_then(|s| s.to_str()).unwrap_or("scenario");
             (name.to_string(), name_or_path.to_string(), read_text_file(path)?)
         } else {
-            let (file, text) =
-                self.read_named("scenarios", &self.registry.scenarios, name_or_path)?;
+            let found = self.read_named("scenarios", &self.registry.scenarios, name_or_path);
+            let (file, text) = found.map_err(|error| match error {
+                LoadError::Usage(text) => ScenarioError::UnknownName(text),
+                other => other.into(),
+            })?;
             (name_or_path.to_string(), file, text)
         };
         let here = self.directory_of(name_or_path, &file)?;
@@ -285,7 +331,7 @@ impl Library {
                         "--set: scale must be {model_scale} (this scaled model) or 1 (the full-scale \
                          system)"
                     );
-                    return Err(LoadError::Usage(text));
+                    return Err(LoadError::Usage(text).into());
                 }
             }
             if sets.iter().any(|(key, scale)| key == "scale" && scale == "1") {
@@ -449,8 +495,8 @@ const LISTED_KEYS_MAX: usize = 8;
 
 /// Resolves a `--set` key to a full key: an exact match, the `value` of a profile constant, or the
 /// only key with that suffix.
-fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
-    let current_name = translate_legacy_key(key);
+fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError> {
+    let current_name = translate_legacy_key(given);
     let key = current_name.as_str();
     let constant = format!("{key}.value");
     if let Some(exact) = known.iter().find(|k| **k == key || **k == constant) {
@@ -473,25 +519,27 @@ fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, LoadError> {
     match matching.as_slice() {
         [] if let Some(optional) = optional => Ok(optional),
         [one] => Ok((**one).to_string()),
-        [] if (1..=LISTED_KEYS_MAX).contains(&children.len()) => Err(LoadError::Usage(format!(
-            "--set: `{key}` is a table, not a value; set one of its keys: {}",
-            children.join(", ")
-        ))),
+        [] if (1..=LISTED_KEYS_MAX).contains(&children.len()) => {
+            let keys = children.join(", ");
+            let text = format!("`{key}` is a table, not a value; set one of its keys: {keys}");
+            Err(ScenarioError::AmbiguousKey { key: given.to_string(), text })
+        }
         [] => {
             let last =
                 |k: &str| k.trim_end_matches(".value").rsplit('.').next().map(str::to_string);
             let lasts: Vec<String> = known.iter().filter_map(|k| last(k)).collect();
             let all = known.iter().copied().chain(lasts.iter().map(String::as_str));
             let unknown = unknown_name_error("key", key, all);
-            Err(LoadError::Usage(format!("--set: {unknown} (`show` lists all keys)")))
+            let text = format!("{unknown} (`show` lists all keys)");
+            Err(ScenarioError::UnknownKey { key: given.to_string(), text })
         }
         many => {
             let listed: Vec<&str> = many.iter().take(LISTED_KEYS_MAX).map(|k| **k).collect();
-            let mut text = format!("--set: `{key}` is ambiguous; use {}", listed.join(" or "));
+            let mut text = format!("`{key}` is ambiguous; use {}", listed.join(" or "));
             if many.len() > listed.len() {
                 text += &format!(" ({} keys match; `show` lists all keys)", many.len());
             }
-            Err(LoadError::Usage(text))
+            Err(ScenarioError::AmbiguousKey { key: given.to_string(), text })
         }
     }
 }

@@ -262,7 +262,7 @@ fn profile_constant_paths(reader: &SettingsReader<'_>) -> Vec<String> {
 /// Reads a constant. One that comes from a file must have `about`, `origin` and `fitted_on`.
 fn read_profile_constant(reader: &mut SettingsReader<'_>, path: &str) -> Constant {
     let item = reader.doc.get(&format!("{path}.value")).cloned();
-    let from_file = item.as_ref().is_some_and(|i| i.place != "--set");
+    let from_file = item.as_ref().is_some_and(|i| !host::internal::is_set_by_flag(&i.place));
     for name in ["about", "origin"] {
         if reader.read_scalar(path, name).is_none() && from_file {
             reader.add_problem(path, format!("this constant is missing the key `{name}`"));

@@ -161,7 +161,10 @@ fn seed_gives_every_cell_the_same_workload_and_faults() {
 #[test]
 fn invalid_arguments_are_rejected() {
     let out = scratch_dir("study-wrong");
-    let cases: [(&[&str], i32, &str); 9] = [
+    let cases: [(&[&str], i32, &str); 12] = [
+        (&["--vary", "hosst=3,5"], 64, "error: --vary: unknown key `hosst`"),
+        (&["--vary", "cluster.hosts=3,x"], 64, "error: --vary: cluster.hosts: `x` is not"),
+        (&["--scenario", "nowhere"], 64, "error: --scenario: unknown scenario `nowhere`"),
         (&["--set", "election_timeot=1s..2s"], 64, "did you mean `election_timeout`?"),
         (&["--set", "election_timeout=1s..2x"], 65, "cell election_timeout=1s..2x heartbeat=25ms"),
         (&["--set", "cluster.config.heartbeat=5ms"], 64, "use its parameter `heartbeat`"),

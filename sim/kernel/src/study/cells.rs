@@ -8,13 +8,15 @@
 //! A cell is identified by the hash of its inputs: the scenario's effective values and the names of
 //! the metrics. The `directory` module records which build ran it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::definition::Study;
 use super::design::Param;
-use crate::library::full_set_key;
+use crate::library::{LoadError, ScenarioError, full_set_key};
+use host::internal::is_set_by_flag;
 use host::settings::suggest_spelling;
-use seed::outcome::exit;
+use seed::doc::Problem;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -35,6 +37,10 @@ pub struct LoadedStudy {
     pub cli_overrides: Vec<(String, String)>,
     /// The `--set` arguments that are scenario keys rather than parameters.
     scenario_overrides: Vec<(String, String)>,
+    /// The indices of the parameters whose values come from `--vary`.
+    varied_params: BTreeSet<usize>,
+    /// Whether `--scenario` has replaced the study's own scenario.
+    pub(crate) has_other_scenario: bool,
     /// The failure that `recommend.prevents` names.
     pub(super) prevented_failure: Option<String>,
 }
@@ -42,7 +48,7 @@ pub struct LoadedStudy {
 impl LoadedStudy {
     /// Loads a study by name or path, and applies its `--set` arguments.
     pub fn new(session: &Session, spec: &StudySpec) -> Result<LoadedStudy, Error> {
-        let study = spec.load(session)?;
+        let (study, varied_params) = spec.load_with_varied_params(session)?;
         let sets = &spec.overrides;
         let mut fixed = Vec::new();
         let mut others = Vec::new();
@@ -62,7 +68,7 @@ impl LoadedStudy {
         }
         // An error in the scenario is reported later, for the first cell.
         if let Ok(scenario) = session.load_scenario(&study.scenario, &[]) {
-            check_override_conflicts(&study, &scenario, &others)?;
+            check_override_conflicts(&study, &varied_params, &scenario, &others)?;
         }
         let cell_params = study.cells(&fixed);
         Ok(LoadedStudy {
@@ -70,6 +76,8 @@ impl LoadedStudy {
             cell_params,
             cli_overrides: sets.to_vec(),
             scenario_overrides: others,
+            varied_params,
+            has_other_scenario: spec.scenario_override.is_some(),
             prevented_failure: session.library.failure_prevented_by(&spec.name_or_path),
         })
     }
@@ -98,75 +106,83 @@ impl LoadedStudy {
         session: &Session,
         cell: usize,
     ) -> Result<Arc<Scenario>, Error> {
-        let values = &self.cell_params[cell];
-        let sets = self.cell_overrides(cell);
-        session.load_scenario(&self.study.scenario, &sets).map_err(|error| {
-            if let Some(text) = self.suggest_param(&error.message) {
-                return Error::new(error.exit_code, text);
+        let scenario = session.library.try_load(&self.study.scenario, &self.cell_overrides(cell));
+        scenario.map(Arc::new).map_err(|error| self.describe_error(cell, error))
+    }
+
+    /// Attributes an error in a cell's scenario to the line of the study's file or to the flag that
+    /// caused it, or else to the cell.
+    fn describe_error(&self, cell: usize, error: ScenarioError) -> Error {
+        let labels = self.param_labels(&self.cell_params[cell]).join(" ");
+        let located = match &error {
+            ScenarioError::UnknownName(text) if self.has_other_scenario => {
+                Some(Error::usage(format!("--scenario: {text}")))
             }
-            let labels = self.param_labels(values).join(" ");
-            match self.locate_error(&error.message) {
-                Some((location, text)) if location.starts_with("--") => {
-                    Error::usage(format!("{location}: {text}"))
-                }
-                Some((location, text)) if error.exit_code == exit::USAGE => {
-                    Error::invalid_data(format!("{location}: {text}"))
-                }
-                Some((location, text)) => {
-                    Error::new(error.exit_code, format!("{location}: cell {labels}: {text}"))
-                }
-                None => {
-                    let text = format!("{}: cell {labels}: {}", self.study.name, error.message);
-                    Error::new(error.exit_code, text)
-                }
+            ScenarioError::UnknownName(text) => {
+                Some(Error::invalid_data(format!("{}: {text}", self.study.place)))
             }
+            // A parameter's keys come from the file even if `--set` has fixed its value.
+            ScenarioError::UnknownKey { key, text } => {
+                self.suggest_param(key).or_else(|| self.error_at_key(key, "", text))
+            }
+            ScenarioError::AmbiguousKey { key, text } => self.error_at_key(key, "", text),
+            ScenarioError::Other(LoadError::Data(problems)) => {
+                self.error_at_value(problems, &labels)
+            }
+            ScenarioError::Other(_) => None,
+        };
+        located.unwrap_or_else(|| {
+            let Error { exit_code, message } = error.into_load_error().into();
+            Error::new(exit_code, format!("{}: cell {labels}: {message}", self.study.name))
         })
     }
 
-    /// Attributes the error `text` to the study's definition, if that names an unknown scenario or
-    /// sets the offending key or value. Returns the location and the message, or `None` if the
-    /// error is not the definition's, such as one from `--set`.
-    fn locate_error(&self, text: &str) -> Option<(String, String)> {
-        if text.starts_with("unknown scenario `") {
-            return Some((self.study.place.clone(), text.to_string()));
-        }
-        let text = &text.strip_prefix("--set: ")?.replace("--set: ", "");
-        let mentions = |key: &str| {
-            let full = text.strip_prefix(key).is_some_and(|rest| rest.starts_with(':'));
-            full || text.contains(&format!("`{key}`"))
-        };
-        let was_given = |name: &str| self.cli_overrides.iter().any(|(key, _)| key == name);
-        if self.scenario_overrides.iter().any(|(key, _)| mentions(key)) {
+    /// Locates `problems`, if the first is about a value that the study's file or `--vary` sets.
+    fn error_at_value(&self, problems: &[Problem], labels: &str) -> Option<Error> {
+        let key = &problems.first().filter(|first| is_set_by_flag(&first.place))?.key;
+        let is_fixed =
+            |param: &Param| self.cli_overrides.iter().any(|(name, _)| *name == param.name);
+        if self.study.params.iter().any(|param| param.keys.contains(key) && is_fixed(param)) {
             return None;
         }
-        let owner = self.study.params.iter().find(|p| p.keys.iter().any(|k| mentions(k)));
-        // If `--set` fixed the parameter, a bad value comes from the command line, but a bad key
-        // still comes from the file.
-        let is_given_value = |name: &str| was_given(name) && !text.contains("unknown key `");
-        match owner {
-            Some(param) if is_given_value(&param.name) => None,
-            Some(param) => Some((param.place.clone(), text.to_string())),
-            None => {
-                let set = self.study.sets.iter().any(|(key, _)| mentions(key));
-                set.then(|| (self.study.sets_place.clone(), text.to_string()))
+        let describe = |problem: &Problem| {
+            if is_set_by_flag(&problem.place) {
+                format!("{}: {}", problem.key, problem.text)
+            } else {
+                problem.to_string()
             }
-        }
+        };
+        let text = problems.iter().map(describe).collect::<Vec<_>>().join("\nerror: ");
+        self.error_at_key(key, &format!("cell {labels}: "), &text)
     }
 
-    /// If the error `text` is about an unknown `--set` key that resembles a parameter, returns a
-    /// message that suggests the parameter.
-    fn suggest_param(&self, text: &str) -> Option<String> {
-        let params = || self.study.params.iter().map(|p| p.name.as_str());
-        let unknown = self
-            .scenario_overrides
-            .iter()
-            .find(|(k, _)| text.contains(&format!("unknown key `{k}`")))?;
-        let near = suggest_spelling(&unknown.0, params())?;
-        Some(format!(
-            "--set: `{}` is neither a parameter of study {} nor a key of scenario {}; did you \
+    /// Returns the error `text` at the place that sets `key`, unless that is `--set`. An error in
+    /// the file has `context` before its text.
+    fn error_at_key(&self, key: &String, context: &str, text: &str) -> Option<Error> {
+        let sets_key = |sets: &[(String, String)]| sets.iter().any(|(set, _)| set == key);
+        if sets_key(&self.scenario_overrides) {
+            return None;
+        }
+        let place = match self.study.params.iter().position(|param| param.keys.contains(key)) {
+            Some(param) if self.varied_params.contains(&param) => {
+                return Some(Error::usage(format!("--vary: {text}")));
+            }
+            Some(param) => &self.study.params[param].place,
+            None if sets_key(&self.study.sets) => &self.study.sets_place,
+            None => return None,
+        };
+        Some(Error::invalid_data(format!("{place}: {context}{text}")))
+    }
+
+    /// If the unknown `key` comes from `--set` and resembles a parameter, suggests the parameter.
+    fn suggest_param(&self, key: &str) -> Option<Error> {
+        self.scenario_overrides.iter().find(|(given, _)| given == key)?;
+        let near = suggest_spelling(key, self.study.params.iter().map(|p| p.name.as_str()))?;
+        Some(Error::usage(format!(
+            "--set: `{key}` is neither a parameter of study {} nor a key of scenario {}; did you \
              mean `{near}`?",
-            unknown.0, self.study.name, self.study.scenario
-        ))
+            self.study.name, self.study.scenario
+        )))
     }
 
     /// A cell's values as `NAME=VALUE`.
@@ -193,12 +209,13 @@ impl LoadedStudy {
 /// would have no effect, and the table would not show that.
 fn check_override_conflicts(
     study: &Study,
+    varied_params: &BTreeSet<usize>,
     scenario: &Scenario,
     sets: &[(String, String)],
 ) -> Result<(), Error> {
     let full_key = |key: &String| full_set_key(scenario, key).unwrap_or_else(|| key.clone());
     let params = || study.params.iter().enumerate();
-    let varied = params().filter(|(_, param)| param.place == "--vary");
+    let varied = params().filter(|(at, _)| varied_params.contains(at));
     let varied = varied.flat_map(|(at, param)| param.keys.iter().map(move |key| (Some(at), key)));
     for (own, key) in sets.iter().map(|(key, _)| (None, key)).chain(varied) {
         let sets_it = |param: &Param| param.keys.iter().any(|k| full_key(k) == full_key(key));

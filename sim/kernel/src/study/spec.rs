@@ -70,6 +70,15 @@ impl StudySpec {
 
     /// Loads the study and applies every override except those in `overrides`.
     pub fn load(&self, session: &Session) -> Result<Study, Error> {
+        Ok(self.load_with_varied_params(session)?.0)
+    }
+
+    /// Also returns the indices of the parameters whose values come from `varied_values`.
+    pub(super) fn load_with_varied_params(
+        &self,
+        session: &Session,
+    ) -> Result<(Study, BTreeSet<usize>), Error> {
+        let mut varied_params = BTreeSet::new();
         let mut study = if self.target_is_scenario(session) {
             self.study_from_scenario(session)?
         } else {
@@ -87,8 +96,9 @@ impl StudySpec {
             {
                 return Err(Error::usage(format!("--vary: `{name}` is given twice")));
             }
-            vary_param(&mut study, name, values)
+            let param = vary_param(&mut study, name, values)
                 .map_err(|why| Error::usage(format!("--vary: {why}")))?;
+            varied_params.insert(param);
         }
         for text in &self.extra_metrics {
             let column =
@@ -111,7 +121,7 @@ impl StudySpec {
                 .map_err(|why| Error::usage(format!("--limit: {why}")))?;
         }
         self.check_param_maxima(session, &study)?;
-        Ok(study)
+        Ok((study, varied_params))
     }
 
     /// Fails if `--set` or `--vary` gives a parameter a value above its `max`.
@@ -207,8 +217,8 @@ fn set_limit(study: &mut Study, name: &str, text: &str) -> Result<(), String> {
 }
 
 /// Combines every cell with each of `values` for the parameter `name`. Adds the parameter if none
-/// has that name or sets that key.
-fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<(), String> {
+/// has that name or sets that key. Returns its index.
+fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<usize, String> {
     let separator = if values.contains('|') { '|' } else { ',' };
     let values: Vec<String> =
         values.split(separator).map(|value| value.trim().to_string()).collect();
@@ -250,7 +260,7 @@ fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<(), String>
         count if count > CELLS_MAX => {
             Err(format!("the study would have {count} cells; the limit is {CELLS_MAX}"))
         }
-        _ => Ok(()),
+        _ => Ok(index),
     }
 }
 

@@ -32,7 +32,7 @@ impl StudyReport<'_> {
             seeds.end,
             self.format_user_overrides("   ")
         );
-        let other = Some(&self.study.scenario).filter(|_| self.study.place == "--scenario");
+        let other = kernel::internal::scenario_override(&self.result.loaded_study);
         let other = other.map_or(String::new(), |name| format!(" (scenario {name})"));
         text.push_str(&format!("  {}{other}\n\n", self.study.title));
         if let Some(inputs) = self.describe_fixed_inputs() {

@@ -8,6 +8,31 @@ use crate::terminal::ColourMode;
 
 /// Renders the table, or an empty string if no plan was replayed.
 pub fn render_replayed_plans(replayed: &[PlanReplayReport], colour: ColourMode) -> String {
+    if replayed.is_empty() {
+        return String::new();
+    }
+    let why = |r: &PlanReplayReport| {
+        r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")))
+    };
+    let mut why: String = replayed.iter().filter_map(why).collect();
+    if replayed.iter().any(|r| r.status == PlanReplayStatus::BugNotTriggered) {
+        let means = "its faults no longer trigger the injected bug; run `shrink` on a seed again";
+        why.push_str(&format!("    missed: {means}\n"));
+    }
+    if replayed.iter().any(|r| r.status == PlanReplayStatus::Passes && !r.stale.is_empty()) {
+        why.push_str(
+            "    passes: this build runs the plan differently, so a pass alone does not prove a \
+             fix\n",
+        );
+    }
+    format!("  saved plans\n{}{why}\n", render_rows(replayed.iter(), colour))
+}
+
+/// Renders one row for each plan.
+pub(crate) fn render_rows<'a>(
+    replayed: impl Iterator<Item = &'a PlanReplayReport>,
+    colour: ColourMode,
+) -> String {
     let line = |r: &PlanReplayReport| {
         let word = r.status.word().replace('_', " ");
         let word = match (r.code, r.status) {
@@ -30,24 +55,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], colour: ColourMode) 
         };
         table_row([&word, &r.check, &name, &other, rerun])
     };
-    if replayed.is_empty() {
-        return String::new();
-    }
-    let why = |r: &PlanReplayReport| {
-        r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")))
-    };
-    let mut why: String = replayed.iter().filter_map(why).collect();
-    if replayed.iter().any(|r| r.status == PlanReplayStatus::BugNotTriggered) {
-        let means = "its faults no longer trigger the injected bug; run `shrink` on a seed again";
-        why.push_str(&format!("    missed: {means}\n"));
-    }
-    if replayed.iter().any(|r| r.status == PlanReplayStatus::Passes && !r.stale.is_empty()) {
-        why.push_str(
-            "    passes: this build runs the plan differently, so a pass alone does not prove a \
-             fix\n",
-        );
-    }
-    format!("  saved plans\n{}{why}\n", render_table(replayed.iter().map(line).collect(), 4, None))
+    render_table(replayed.map(line).collect(), 4, None)
 }
 
 /// Returns what a key of a plan's envelope stands for.

@@ -8,6 +8,7 @@ use std::ops::Deref;
 use host::text::shell_quote;
 use kernel::evidence::NoteKind;
 use kernel::outcome::{Verdict, exit};
+use kernel::saved_plans::PlanReplayStatus;
 use kernel::sweep::tally::{
     FailedSeed, FailuresOfKind, FaultKindTotals, InconclusiveSeeds, MetricSummary, SometimesCounts,
 };
@@ -181,9 +182,10 @@ impl SweepSummary<'_> {
             .faults_had_no_effect(&self.scenario)
             .then(|| "  no fault had an effect\n".to_string());
         let ended = (self.exit_code() == exit::INTERRUPTED).then(|| "  interrupted\n".to_string());
-        let kept = saved_plans::render_replayed_plans(&self.replayed_plans, ColourMode::Off);
-        let kept =
-            kept.lines().filter(|line| line.contains("fails")).map(|line| format!("{line}\n"));
+        let failing = self.replayed_plans.iter().filter(|plan| {
+            matches!(plan.status, PlanReplayStatus::Fails | PlanReplayStatus::FailsOtherwise)
+        });
+        let kept = [saved_plans::render_rows(failing, ColourMode::Off)];
         notes
             .chain(unreached)
             .chain(harmless)

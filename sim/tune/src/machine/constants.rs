@@ -65,9 +65,8 @@ impl ProfileConstants {
         let mut reader = SettingsReader::new(doc);
         let profile = Profile::read(&mut reader);
         reader.finish();
-        if let Some(problem) =
-            reader.problems.iter().find(|p| p.text.contains("the profile is missing"))
-        {
+        // A missing constant has no key of its own, so it is reported for the whole profile.
+        if let Some(problem) = reader.problems.iter().find(|problem| problem.key == "profile") {
             let text = format!("`{name}` is not a complete profile: {}", problem.text);
             return Err(Error::invalid_data(text));
         }

@@ -6,8 +6,11 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use kernel::doc::Problem;
+use kernel::library::LoadError;
 use kernel::outcome::exit;
 use kernel::run::Options;
 use kernel::study::advice::StudyCell;
@@ -152,6 +155,17 @@ impl TimingEvaluation {
     }
 }
 
+/// Describes why the scenario of a disruption is invalid. The user wrote only the keys of its
+/// fault, so a problem with one of those does not name the generated file.
+fn describe_disruption_error(error: LoadError) -> String {
+    let LoadError::Data(problems) = error else { return Error::from(error).message };
+    let describe = |problem: &Problem| match problem.key.strip_prefix("fault.0.") {
+        Some(key) => format!("{key}: {}", problem.text),
+        None => problem.to_string(),
+    };
+    problems.iter().map(describe).collect::<Vec<_>>().join("\nerror: ")
+}
+
 /// Runs the studies of one case with a range of seeds.
 #[derive(Clone)]
 pub struct TimingEvaluator<'a> {
@@ -183,10 +197,7 @@ impl TimingEvaluator<'_> {
     pub fn validate_disruptions(&self, cluster: &ClusterToTune) -> Result<(), Error> {
         let longest_timing = (cluster.system.timings_to_try)().pop().expect("there are candidates");
         for (index, disruption) in cluster.user_disruptions.iter().enumerate() {
-            let usage_error = |why: &str| {
-                let why = why.split_once("fault.0.").map_or(why, |(_, why)| why);
-                Error::usage(format!("--survive '{disruption}': {why}"))
-            };
+            let usage_error = |why: &str| Error::usage(format!("--survive '{disruption}': {why}"));
             let test = TestCondition::Disruption(index, disruption.clone());
             let sets: Vec<_> = STUDY_CELL_KEYS
                 .map(String::from)
@@ -194,10 +205,9 @@ impl TimingEvaluator<'_> {
                 .zip(cluster.study_cell_values(&test, longest_timing))
                 .collect();
             let file = self.dir.join(format!("{}.toml", test.scenario_name()));
-            let scenario = self
-                .session
-                .load_scenario(&file.to_string_lossy(), &sets)
-                .map_err(|why| usage_error(&why.message))?;
+            let scenario = self.session.library.load(&file.to_string_lossy(), &sets);
+            let scenario =
+                Arc::new(scenario.map_err(|error| usage_error(&describe_disruption_error(error)))?);
             let has_setting = |key: &str, value: &str| {
                 scenario.effective.iter().any(|one| one.key == key && one.value == value)
             };
