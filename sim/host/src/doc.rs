@@ -40,8 +40,8 @@ pub struct LocatedValue {
 /// A parsed TOML file, flattened to dotted keys.
 #[derive(Clone, Debug, Default)]
 pub struct TomlDoc {
-    items: BTreeMap<String, LocatedValue>,
-    table_locations: BTreeMap<String, String>,
+    pub(crate) items: BTreeMap<String, LocatedValue>,
+    pub(crate) table_locations: BTreeMap<String, String>,
 }
 
 impl TomlDoc {

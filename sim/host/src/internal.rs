@@ -6,6 +6,7 @@ pub mod invariants;
 use std::sync::Arc;
 
 use crate::Host;
+use crate::doc::TomlDoc;
 pub use crate::note::Refusal;
 
 /// What precedes a line of a program's output in the text of its `printed` event.
@@ -63,4 +64,16 @@ pub fn is_set_by_flag(place: &str) -> bool {
 /// than a file, such as `default.toml:3:1`.
 pub fn is_default_origin(origin: &str) -> bool {
     origin.split(' ').next() == Some("default")
+}
+
+/// Copies the table `from` of `source`, with its locations, to the path `to` of `target`.
+pub fn copy_table(source: &TomlDoc, from: &str, target: &mut TomlDoc, to: &str) {
+    let moved = |key: &str| {
+        let rest = key.strip_prefix(from).filter(|rest| rest.is_empty() || rest.starts_with('.'));
+        rest.map(|rest| format!("{to}{rest}"))
+    };
+    let items = source.items.iter();
+    target.items.extend(items.filter_map(|(key, item)| Some((moved(key)?, item.clone()))));
+    let tables = source.table_locations.iter();
+    target.table_locations.extend(tables.filter_map(|(key, at)| Some((moved(key)?, at.clone()))));
 }

@@ -26,6 +26,7 @@ pub enum NoteKind {
 /// The subject of a [`NoteKind::Refusal`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
+    /// The name of the executable.
     pub program: String,
     /// The syscall or flag, and its result.
     pub call: String,

@@ -9,6 +9,7 @@
 //! one wins. An argument with that extension is a path. A scenario's profile, the scenario that it
 //! is `like`, and a study's scenario may be files next to the file that names them.
 
+mod copy;
 mod incidents;
 mod like;
 pub mod machine;
@@ -23,7 +24,7 @@ use host::settings::suggest_spelling;
 use host::text::{self, ReadError, is_toml, shell_quote};
 
 pub use incidents::IncidentEntry;
-use seed::doc::{LocatedValue, Problem, RawValue, TomlDoc};
+use seed::doc::{LocatedValue, Problem, RawValue, SettingsReader, TomlDoc};
 use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
 use seed::scenario::{FULL_SCALE_TABLE, Scenario, translate_legacy_key};
 use suites::SUITES_DIR;
@@ -478,6 +479,13 @@ fn unknown_name_hint(name: &str, names: &[String]) -> String {
         None if names.len() > LISTED_NAMES_MAX => "; `list` shows all names".to_string(),
         None => format!("; expected one of: {}", names.join(", ")),
     }
+}
+
+/// Returns an error at the location of `key`, or else of its table.
+fn error_at_key(doc: &TomlDoc, key: &str, text: impl Into<String>) -> LoadError {
+    let mut reader = SettingsReader::new(doc);
+    reader.add_problem(key, text);
+    LoadError::Data(reader.problems)
 }
 
 fn read_text_file(path: &Path) -> Result<String, LoadError> {

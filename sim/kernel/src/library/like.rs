@@ -14,8 +14,9 @@ use std::path::Path;
 
 use host::text::is_toml;
 
-use super::{Library, LoadError, parse_scenario, read_text_file, unknown_name_hint};
-use seed::doc::{LocatedValue, Problem, RawValue, TomlDoc};
+use super::copy::expand_copied_faults;
+use super::{Library, LoadError, error_at_key, parse_scenario, read_text_file, unknown_name_hint};
+use seed::doc::{LocatedValue, RawValue, TomlDoc};
 
 /// The keys that describe one particular scenario, and are not inherited.
 const NON_INHERITED_KEYS: [&str; 8] =
@@ -26,46 +27,30 @@ const INHERITED_ARRAYS: [&str; 2] = ["workload", "fault"];
 const LIKE_DEPTH_MAX: usize = 8;
 
 impl Library {
-    /// Merges into `doc` everything that it inherits through `like`.
+    /// Merges into `doc` everything that it inherits through `like`, or copies with `copy_from`.
     pub(super) fn resolve_inheritance(
         &self,
         doc: TomlDoc,
         name_or_path: &str,
     ) -> Result<TomlDoc, LoadError> {
-        let mut layers = vec![doc];
+        let with_copies = |doc, current: &str| {
+            expand_copied_faults(doc, |doc, key, other| {
+                Ok(self.parse_other(doc, key, other, current)?.1)
+            })
+        };
         let mut current = name_or_path.to_string();
-        while let Some(LocatedValue { value: RawValue::One(other), place }) =
-            layers.last().and_then(|doc| doc.get("like")).cloned()
+        let mut layers = vec![with_copies(doc, &current)?];
+        while let Some(derived) = layers.last()
+            && let Some(RawValue::One(other)) = derived.get("like").map(|item| &item.value)
         {
-            let error = |text| {
-                let location = place.clone();
-                let key = "like".to_string();
-                LoadError::Data(vec![Problem { place: location, key, text }])
-            };
             if layers.len() > LIKE_DEPTH_MAX {
-                return Err(error(format!(
-                    "more than {LIKE_DEPTH_MAX} levels of `like`; check for a cycle"
-                )));
+                let text =
+                    format!("more than {LIKE_DEPTH_MAX} levels of `like`; check for a cycle");
+                return Err(error_at_key(derived, "like", text));
             }
-            let file = if is_toml(&other) { other.clone() } else { format!("{other}.toml") };
-            let adjacent = Path::new(&current).with_file_name(file);
-            let (file, text) = if is_toml(&current)
-                && adjacent.is_file()
-                && adjacent != Path::new(&current)
-            {
-                current = adjacent.display().to_string();
-                (current.clone(), read_text_file(&adjacent)?)
-            } else {
-                current.clone_from(&other);
-                let names = self.scenario_names();
-                self.read_named("scenarios", &self.registry.scenarios, &other).map_err(|_| {
-                    error(format!(
-                        "unknown scenario `{other}`{}",
-                        unknown_name_hint(&other, &names)
-                    ))
-                })?
-            };
-            layers.push(parse_scenario(&file, &text, &self.directory_of(&current, &file)?)?);
+            let (base_name, base) = self.parse_other(derived, "like", other, &current)?;
+            current = base_name;
+            layers.push(with_copies(base, &current)?);
         }
         let mut first = layers.pop().expect("there is at least one layer");
         append_extra_faults(&mut first);
@@ -75,10 +60,35 @@ impl Library {
             let Some(key) = without_keys(&derived).iter().find(is_missing) else {
                 return Ok(merge_over_base(base, derived));
             };
-            let place = derived.get("without").map(|item| item.place.clone()).unwrap_or_default();
             let text = format!("the base scenario has no key or table `{key}`");
-            Err(LoadError::Data(vec![Problem { place, key: "without".into(), text }]))
+            Err(error_at_key(&derived, "without", text))
         })
+    }
+
+    /// Parses the scenario `other`, which `key` of `doc` names. `current` is the name or path of
+    /// `doc`. Returns the name or path of the other scenario, and its keys as they are written.
+    fn parse_other(
+        &self,
+        doc: &TomlDoc,
+        key: &str,
+        other: &str,
+        current: &str,
+    ) -> Result<(String, TomlDoc), LoadError> {
+        let file = if is_toml(other) { other.to_string() } else { format!("{other}.toml") };
+        let adjacent = Path::new(current).with_file_name(file);
+        let is_adjacent = is_toml(current) && adjacent.is_file() && adjacent != Path::new(current);
+        let name_or_path =
+            if is_adjacent { adjacent.display().to_string() } else { other.to_string() };
+        let (file, text) = if is_adjacent {
+            (name_or_path.clone(), read_text_file(&adjacent)?)
+        } else {
+            self.read_named("scenarios", &self.registry.scenarios, other).map_err(|_| {
+                let hint = unknown_name_hint(other, &self.scenario_names());
+                error_at_key(doc, key, format!("unknown scenario `{other}`{hint}"))
+            })?
+        };
+        let parsed = parse_scenario(&file, &text, &self.directory_of(&name_or_path, &file)?)?;
+        Ok((name_or_path, parsed))
     }
 }
 

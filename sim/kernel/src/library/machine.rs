@@ -8,9 +8,9 @@
 use std::path::Path;
 
 use host::text::is_toml;
-use seed::doc::{Problem, RawValue, TomlDoc};
+use seed::doc::{RawValue, TomlDoc};
 
-use super::{Library, LoadError, read_text_file};
+use super::{Library, LoadError, error_at_key, read_text_file};
 
 /// The name prefix of files of measured CPU costs.
 pub const MEASURED_COSTS_FILE_PREFIX: &str = "measured_";
@@ -119,7 +119,7 @@ impl Library {
 fn validate_measured_costs(measured: &TomlDoc) -> Result<(), LoadError> {
     if measured.get("profile.measured").is_some() {
         let text = "a file of measured CPU costs cannot import another one";
-        return Err(error_at_key(measured, "profile.measured", text.into()));
+        return Err(error_at_key(measured, "profile.measured", text));
     }
     for key in measured.keys().filter(|k| k.ends_with(".fitted_on")) {
         let fitted = measured.get(key).is_some_and(|i| i.value != RawValue::Many(Vec::new()));
@@ -137,11 +137,6 @@ pub(super) fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
         RawValue::One(name) => Some(name.clone()),
         RawValue::Many(_) => None,
     }
-}
-
-fn error_at_key(doc: &TomlDoc, key: &str, text: String) -> LoadError {
-    let location = doc.get(key).map_or_else(String::new, |item| item.place.clone());
-    LoadError::Data(vec![Problem { place: location, key: key.to_string(), text }])
 }
 
 #[cfg(not(without_compat))]

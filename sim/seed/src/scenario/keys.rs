@@ -144,15 +144,29 @@ const SWARM_KEY_DOCS: KeyDocs = &[(
     "The keys of settings that are timeouts. A fault with `lasts = \"around\"` lasts a random \
      time just below, at or above one of them.",
 )];
-const FAULT_KEY_DOCS: KeyDocs = &[(
-    "when",
-    "duration range",
-    "When the fault fires. Either a time or range after the load phase starts; or an event, \
+const FAULT_KEY_DOCS: KeyDocs = &[
+    (
+        "when",
+        "duration range",
+        "When the fault fires. Either a time or range after the load phase starts; or an event, \
      { event = NAME, nth = N, after = TIME }; or a condition such as \"write_p99 > 100ms\", \
      which fires the first time it holds for the load phase so far. With nth = \"each\" the \
      fault fires at every occurrence of the event, even while it is still active, up to `times` \
      if that is set.",
-)];
+    ),
+    (
+        "copy_from",
+        "name",
+        "Instead of `kind`: a built-in scenario or a file in the same directory. The entry stands for \
+     that scenario's faults at `positions`.",
+    ),
+    (
+        "positions",
+        "list of ranges",
+        "With `copy_from`: the faults to copy, counted from 0, such as [\"0..4\", \"9\"]. A range \
+     includes both ends.",
+    ),
+];
 const WHEN_KEY_DOCS: KeyDocs = &[
     ("on", "host", "Counts only events on this host. By default, events on any host count."),
     (
