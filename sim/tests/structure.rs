@@ -179,8 +179,11 @@ fn read_crate_modules(directory: &str) -> BTreeMap<ModulePath, String> {
         }
         let text = fs::read_to_string(&file).unwrap();
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        let lines: Vec<&str> =
-            code.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
+        // `internal` gathers items from all over its crate, without depending on them.
+        let is_gathered =
+            |line: &str| module == ["internal"] && line.starts_with("pub use crate::");
+        let is_code = |line: &&str| !line.trim_start().starts_with("//") && !is_gathered(line);
+        let lines: Vec<&str> = code.lines().filter(is_code).collect();
         modules.insert(module, lines.join("\n"));
     }
     modules

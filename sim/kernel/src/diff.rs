@@ -11,10 +11,11 @@ use std::sync::Arc;
 
 use seed::digest::DigestEntry;
 use seed::outcome::{Outcome, exit};
-use seed::run::{Options, run};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
+use crate::internal::run_seed;
 use crate::session::Session;
 use crate::verify::{DivergencePoint, RunFingerprint, compare, find_divergence};
 
@@ -63,7 +64,7 @@ impl DiffSide {
     fn run_untraced(&self, session: &Session) -> Result<Option<Outcome>, Error> {
         let DiffSide::Seed(scenario, options) = self else { return Ok(None) };
         let options = Options { window: 0..0, ..(**options).clone() };
-        run(scenario, session.registry, &options).map(Some).map_err(Error::invalid_data)
+        run_seed(session, scenario, &options, "").map(Some)
     }
 
     /// Returns the entries in `window` (all entries, for a recorded run) and the run's total number
@@ -76,8 +77,7 @@ impl DiffSide {
         match self {
             DiffSide::Seed(scenario, options) => {
                 let options = Options { window, ..*options };
-                let outcome =
-                    run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
+                let outcome = run_seed(session, &scenario, &options, "")?;
                 Ok((outcome.entries, outcome.events))
             }
             DiffSide::Recorded(entries) => {

@@ -39,7 +39,8 @@ impl Error {
     /// An error for a run that produced no outcome, because its input is invalid or the simulator
     /// itself failed.
     pub(crate) fn of_run(context: &str, error: &RunError) -> Error {
-        Error::new(run_error_exit_code(error), format!("{context}: {error}"))
+        let separator = if context.is_empty() { "" } else { ": " };
+        Error::new(run_error_exit_code(error), format!("{context}{separator}{error}"))
     }
 
     /// An error for a file that could not be read or written.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use seed::outcome::Outcome;
+use host::backend::Attachment;
+use seed::observe::RunObservers;
+use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::{Options, try_run};
 use seed::scenario::Scenario;
 
@@ -10,7 +12,7 @@ use crate::error::Error;
 use crate::session::Session;
 use crate::study::LoadedStudy;
 
-/// Runs one seed. If the run has no outcome, the error's message starts with `context`, and its
+/// Runs one seed. If the run has no outcome, the error's message starts with any `context`, and its
 /// exit code tells invalid input from a failure of the simulator.
 pub fn run_seed(
     session: &Session,
@@ -25,4 +27,16 @@ pub fn run_seed(
 /// The scenario with which `--scenario` has replaced the study's own.
 pub fn scenario_override(loaded: &LoadedStudy) -> Option<&str> {
     loaded.has_other_scenario.then_some(&loaded.study.scenario)
+}
+
+/// Like [`run_seed`], with observers and a value for `Host::attachment`.
+pub fn run_seed_attached(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    observers: RunObservers,
+    attachment: Attachment,
+) -> Result<OutcomeWithEvidence, Error> {
+    let run = try_run(scenario, session.registry, options, observers, Some(attachment));
+    run.map_err(|error| Error::of_run("", &error))
 }

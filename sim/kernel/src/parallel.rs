@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use seed::outcome::Outcome;
-use seed::run::{Options, run};
+use seed::run::{Options, try_run};
 use seed::scenario::Scenario;
 
 use crate::error::Error;
@@ -94,14 +94,18 @@ pub fn run_scenarios_parallel(
 ) -> Result<BTreeMap<usize, Outcome>, Error> {
     let mut done = BTreeMap::new();
     let mut failed = 0;
-    let run_one = |i: usize| run(requests[i].0, session.registry, &requests[i].1);
+    let run_one = |i: usize| {
+        let (scenario, options) = &requests[i];
+        let run = try_run(scenario, session.registry, options, Default::default(), None);
+        run.map(|run| run.outcome).map_err(|error| Error::of_run("", &error))
+    };
     progress(0, 0);
     parallel_for_each(requests.len(), jobs_or_cpu_count(None), stop, run_one, |i, outcome| {
         failed += u64::from(outcome.as_ref().is_ok_and(Outcome::failed));
         done.insert(i, outcome);
         progress(done.len() as u64, failed);
     });
-    done.into_iter().map(|(i, outcome)| Ok((i, outcome.map_err(Error::invalid_data)?))).collect()
+    done.into_iter().map(|(i, outcome)| Ok((i, outcome?))).collect()
 }
 
 #[cfg(test)]

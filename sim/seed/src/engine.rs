@@ -35,7 +35,6 @@ use crate::readiness::{Readiness, ReadinessCondition};
 use crate::registry::{BootFn, Params};
 use crate::shared::RunHandle;
 use crate::task::spawn_task;
-use crate::unsupported;
 use crate::workload::WorkloadRun;
 use crate::world::{EngineEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
 use stall::SuspectedDeadlock;
@@ -254,9 +253,7 @@ impl Engine {
     fn handle_event(&mut self, at: Time, event: EngineEvent) {
         match event {
             EngineEvent::Boot { host } => self.boot_node(host),
-            EngineEvent::Panicked { host, panic, .. }
-                if unsupported::is_unsupported_api_panic(&panic.text) =>
-            {
+            EngineEvent::Panicked { host, panic, .. } if panic.is_unsupported_api => {
                 let name = self.run_handle.world().env.hosts[host].name().to_string();
                 self.abort_with_scenario_error(format!("{name}: {}", panic.text));
             }

@@ -49,8 +49,7 @@ pub(crate) fn install_panic_hook() {
             running => {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
-                let kind = ViolationKind::of_panic(info.location().map_or("", |at| at.file()));
-                let failure = NodeFailure { text: format_panic(info), kind };
+                let failure = failure_of(info);
                 LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node }));
             }
         }));
@@ -65,12 +64,15 @@ fn print_panic_before_abort() {
     }
 }
 
-fn format_panic(info: &PanicHookInfo<'_>) -> String {
+fn failure_of(info: &PanicHookInfo<'_>) -> NodeFailure {
     let text = info.payload_as_str().unwrap_or("a non-string panic payload");
-    let Some(location) = info.location() else { return text.to_string() };
-    match unsupported::unsupported_api_message(location, text) {
-        Some(message) => message.to_string(),
-        None => format!("{text} ({location})"),
+    let location = info.location();
+    let unsupported = location.and_then(|at| unsupported::unsupported_api_message(at, text));
+    let described = || location.map_or(text.to_string(), |at| format!("{text} ({at})"));
+    NodeFailure {
+        text: unsupported.map_or_else(described, String::from),
+        kind: ViolationKind::of_panic(location.map_or("", |at| at.file())),
+        is_unsupported_api: unsupported.is_some(),
     }
 }
 

@@ -16,6 +16,7 @@ mod tokio_rng;
 mod verdict;
 
 use std::hash::{BuildHasher, RandomState};
+use std::panic::resume_unwind;
 use std::sync::Arc;
 
 use host::backend::Attachment;
@@ -175,7 +176,11 @@ fn run_control(
     let finish = |_: &Arc<Scenario>, _: &Options, run: FinishedRun| {
         Ok(run.history.control_results(&run.world))
     };
-    simulate(scenario, registry, &variant, configure, finish).unwrap_or_default()
+    match simulate(scenario, registry, &variant, configure, finish) {
+        // Without the control, a check might blame the user for a bug in the simulator.
+        Err(RunError::SimulatorPanic(text)) => resume_unwind(Box::new(text.unwrap_or_default())),
+        results => results.unwrap_or_default(),
+    }
 }
 
 /// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.

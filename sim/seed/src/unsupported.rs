@@ -8,9 +8,6 @@
 
 use std::panic::Location;
 
-/// Part of the text of every panic that reports an unsupported API.
-const UNSUPPORTED_MARKER: &str = "is not supported in Wavetank";
-
 const NET_UNSUPPORTED: &str = "\
     `madsim::net` (madsim-tokio's `tokio::net`) is not supported in Wavetank, because no network \
     fault would reach it; use `host.net()`";
@@ -48,9 +45,4 @@ pub(crate) fn unsupported_api_message(location: &Location<'_>, text: &str) -> Op
     } else {
         (text == THREAD_RUN_UNSUPPORTED).then_some(THREAD_RUN_UNSUPPORTED)
     }
-}
-
-/// Whether a panic message reports an unsupported API. Such a panic is not a failure of the node.
-pub(crate) fn is_unsupported_api_panic(text: &str) -> bool {
-    text.contains(UNSUPPORTED_MARKER)
 }

@@ -10,6 +10,7 @@ use host::unit::parse_duration;
 use kernel::cause::{CauseSearchConfig, CauseSearchResult};
 use kernel::error::Error;
 use kernel::history::Trace;
+use kernel::internal::run_seed;
 use kernel::outcome::{Outcome, exit};
 use kernel::run::Options;
 use kernel::scenario::Scenario;
@@ -55,8 +56,7 @@ fn u64_parser() -> clap::builder::RangedU64ValueParser<u64> {
 pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Short)?;
-    let outcome =
-        kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
+    let outcome = run_seed(session, &scenario, &options, "")?;
     let interrupt = InterruptHandler::install()?;
     let mut config = CauseSearchConfig::default();
     config.branches_per_instant = args.branches;

@@ -19,11 +19,12 @@ use kernel::diagnosis::{RunSeedFn, replay_with_longer_settle, replay_without_fin
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
+use kernel::internal::run_seed_attached;
 use kernel::observe::{Observer, RunObservers};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
 use kernel::replay::{ReplayComparison, exact_replay_plan};
-use kernel::run::{Options, run_with_attachment};
+use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
@@ -306,13 +307,13 @@ fn run_seed_with_debugging(
     let mut progress = report::run::progress::run_progress_line(scenario, options);
     let reached_ns = Arc::new(AtomicU64::new(0));
     let observers = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
-    let attachment = Some(debugging.attachment());
-    let run = || run_with_attachment(scenario, session.registry, options, observers, attachment);
+    let attachment = debugging.attachment();
+    let run = || run_seed_attached(session, scenario, options, observers, attachment);
     let tick = || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed));
     let outcome =
         if debugging.uses_terminal() { run() } else { run_with_progress_updates(tick, run) };
     progress.clear();
-    outcome.map_err(Error::invalid_data)
+    outcome
 }
 
 /// Returns the trace level that the requested output needs.

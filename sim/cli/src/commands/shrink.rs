@@ -12,6 +12,7 @@ use clap::Args;
 use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::history::Trace;
+use kernel::internal::run_seed;
 use kernel::outcome::exit;
 use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
 use kernel::replay::save_shrunk_plan;
@@ -56,8 +57,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Ops)?;
     let started = Instant::now();
-    let outcome =
-        kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?;
+    let outcome = run_seed(session, &scenario, &options, "")?;
     let failure = FailureIdentity::of(&outcome, &scenario)
         .ok_or_else(|| report::shrink::no_failure_error(&outcome))?;
     let is_human = args.format == OutputFormat::Human;

@@ -7,6 +7,7 @@ use host::unit::parse_instant;
 use kernel::crash::export::{self, ClusterFiles};
 use kernel::error::Error;
 use kernel::history::Trace;
+use kernel::internal::run_seed;
 use kernel::outcome::exit;
 use kernel::run::Options;
 use kernel::session::{Session, require_known_name};
@@ -60,10 +61,7 @@ pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
             let (outcome, files) = ClusterFiles::run(session, &scenario, &options)?;
             (outcome, Some((files, directory)))
         }
-        None => (
-            kernel::run::run(&scenario, session.registry, &options).map_err(Error::invalid_data)?,
-            None,
-        ),
+        None => (run_seed(session, &scenario, &options, "")?, None),
     };
     let Some(mut snapshot) = outcome.sight else {
         let text = format!(

@@ -14,10 +14,11 @@ use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
-use seed::run::{Options, run_with_attachment};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
+use crate::internal::run_seed_attached;
 use crate::session::Session;
 
 /// No replay starts after this much wall-clock time. The explanation may then name more operations
@@ -63,8 +64,7 @@ pub fn add_power_loss_note(
     let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
     let replay_as = |options: &Options, probe: Arc<Probe>| -> Result<Outcome, Error> {
         let observers = RunObservers::default();
-        let run = run_with_attachment(scenario, session.registry, options, observers, Some(probe));
-        Ok(run.map_err(Error::invalid_data)?.outcome)
+        Ok(run_seed_attached(session, scenario, options, observers, probe)?.outcome)
     };
     let replay = |probe| replay_as(&options, probe);
     let forcing = |number: usize, loss: &Loss| {

@@ -14,10 +14,11 @@ use filesystem::{FileType, Inode, Tree};
 use rustix::fs::{CWD, Mode, mkfifoat};
 use seed::observe::RunObservers;
 use seed::outcome::Outcome;
-use seed::run::{Options, run_with_attachment};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
+use crate::internal::run_seed_attached;
 use crate::session::Session;
 
 /// Fails unless `directory` is empty or does not exist, so that an export overwrites nothing.
@@ -95,14 +96,9 @@ impl ClusterFiles {
         options: &Options,
     ) -> Result<(Outcome, ClusterFiles), Error> {
         let probe = Arc::<Probe>::default();
-        let run = run_with_attachment(
-            scenario,
-            session.registry,
-            options,
-            RunObservers::default(),
-            Some(probe.clone()),
-        );
-        Ok((run.map_err(Error::invalid_data)?.outcome, ClusterFiles(probe)))
+        let run =
+            run_seed_attached(session, scenario, options, RunObservers::default(), probe.clone())?;
+        Ok((run.outcome, ClusterFiles(probe)))
     }
 
     /// Writes the disk of `host` to `directory/HOST`, unless it has no files. With `durable_only`, it

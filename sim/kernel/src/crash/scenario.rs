@@ -12,11 +12,12 @@ use seed::history::Trace;
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::{Plan, PlannedFault, Selector, When};
 use seed::registry::Params;
-use seed::run::{Options, run};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::Progress;
 use crate::error::Error;
+use crate::internal::run_seed;
 use crate::parallel::{ShouldStopFn, parallel_for_each};
 use crate::session::Session;
 
@@ -98,12 +99,16 @@ impl ScenarioResult {
     }
 }
 
+/// The fsyncs and renames of the nodes.
+fn disk_events(outcome: &Outcome) -> impl Iterator<Item = &(Time, String, &'static str)> {
+    outcome.moments.iter().filter(|(_, host, _)| host.starts_with('n'))
+}
+
 /// The power losses for the fsyncs and renames of the nodes, including those outside the load phase.
 fn crash_points(outcome: &Outcome) -> Vec<CrashPoint> {
     let mut counts = BTreeMap::<(&str, &str), u64>::new();
     let mut points = Vec::new();
-    for (at_ns, host, event) in outcome.moments.iter().filter(|(_, host, _)| host.starts_with('n'))
-    {
+    for (at_ns, host, event) in disk_events(outcome) {
         let number = counts.entry((host, event)).and_modify(|count| *count += 1).or_insert(1);
         let (name, moments): (&str, &[(&str, Time)]) = match *event {
             "renamed" => ("rename", &[("after", 0)]),
@@ -132,7 +137,7 @@ pub fn run_at_every_crash_point(
     let started = Instant::now();
     let run_plan = |plan: Plan, trace: Trace| {
         let options = Options { plan: Some(plan), trace, ..options.clone() };
-        let outcome = run(scenario, session.registry, &options).map_err(Error::invalid_data)?;
+        let outcome = run_seed(session, scenario, &options, "")?;
         Ok::<_, Error>((options, outcome))
     };
     let baseline = run_plan(Plan::default(), Trace::Full)?;
@@ -140,8 +145,7 @@ pub fn run_at_every_crash_point(
         baseline.1.trace.iter().find(|line| line.word == "load").map_or(0, |line| line.at);
     let mut points = crash_points(&baseline.1);
     let early_count =
-        points.iter().filter(|it| it.at_ns < load_start && it.moment.starts_with("after")).count()
-            as u64;
+        disk_events(&baseline.1).filter(|(at_ns, ..)| *at_ns < load_start).count() as u64;
     let can_be_tried = baseline.1.class.is_none() && baseline.1.verdict != Verdict::Vacuous;
     points.retain(|point| {
         can_be_tried && (load_start..load_start + baseline.1.load_ns).contains(&point.at_ns)

@@ -11,13 +11,14 @@ use std::sync::Arc;
 use host::internal::invariants::SelfCheck;
 use seed::history::Trace;
 use seed::outcome::exit;
-use seed::run::{Options, run};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::compare::{Difference, DivergencePoint, RunFingerprint, compare, find_divergence};
 use super::witness::PerturbedChild;
 use crate::changes::RunOverrides;
 use crate::error::Error;
+use crate::internal::run_seed;
 use crate::session::Session;
 
 /// The result of [`verify_determinism`].
@@ -87,7 +88,7 @@ pub fn verify_determinism(
     let seed = options.seed;
     let run_here = |window: &Range<u64>| {
         let options = Options { window: window.clone(), ..options.clone() };
-        run(scenario, session.registry, &options).map_err(Error::invalid_data)
+        run_seed(session, scenario, &options, "")
     };
     let child = PerturbedChild::spawn(name_or_path, seed, overrides, &(0..0))?;
     let first = SelfCheck::THOROUGH.apply(|| run_here(&(0..0)))?;

@@ -9,6 +9,8 @@ use crate::internal::PROGRAM_EXIT_KIND;
 pub(crate) struct NodeFailure {
     pub text: String,
     pub kind: ViolationKind,
+    /// Whether the node called an API that the simulator lacks. That is an error, not a failure.
+    pub is_unsupported_api: bool,
 }
 
 impl NodeFailure {
@@ -22,12 +24,12 @@ impl NodeFailure {
             }
             None => ViolationKind::new("error").with_message(&text),
         };
-        NodeFailure { text, kind }
+        NodeFailure { text, kind, is_unsupported_api: false }
     }
 
     /// The same failure, with `prefix` before its text.
     pub fn with_prefix(&self, prefix: &str) -> NodeFailure {
-        NodeFailure { text: format!("{prefix}{}", self.text), kind: self.kind.clone() }
+        NodeFailure { text: format!("{prefix}{}", self.text), ..self.clone() }
     }
 }
 
