@@ -7,6 +7,11 @@
 //! A fault's description for the timeline is hashed into the run's digest, so changing that text
 //! changes digests.
 //!
+//! # Supported API
+//!
+//! The list of definitions for a registry, the faults' names and settings, and the types of the
+//! settings that they share.
+//!
 //! # Example
 //!
 //! This scenario entry kills the leader's process 1 to 3 s into the load phase, and restarts it 0.5

@@ -9,6 +9,11 @@
 //!     })
 //!     .seeds(0..100)
 //!     .run();
+//! # Supported API
+//!
+//! Everything in these docs. Items that are hidden from these docs are either names from earlier
+//! releases, which keep working, or internal, and may change in any version.
+//!
 //! # async fn ask(_: &str, _: &str) -> String { String::new() }
 //! ```
 //!

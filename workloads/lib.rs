@@ -13,6 +13,11 @@
 //! A workload issues requests through the node's client library and records each request and
 //! response on the client's host. It does not depend on faults or checks.
 //!
+//! # Supported API
+//!
+//! The list of definitions for a registry, and the workloads' names and settings. Their types are
+//! private.
+//!
 //! # Example
 //!
 //! This scenario entry has ten clients write 1 KB values to the store, with a pause between writes:

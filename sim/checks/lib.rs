@@ -17,6 +17,11 @@
 //! numbers, so it can be tested without a cluster. Nodes are indices in the code and `n1`, `n2` ...
 //! in violation texts.
 //!
+//! # Supported API
+//!
+//! The lists of definitions for a registry, and the checks' names, arguments and violation codes.
+//! The checks' types are private.
+//!
 //! # Example
 //!
 //! A scenario names its checks in the `[check]` table:

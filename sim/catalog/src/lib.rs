@@ -8,6 +8,10 @@
 //! in `sim/main.rs` means that a change to the command line or to a scenario does not recompile
 //! them.
 //!
+//! # Supported API
+//!
+//! None. This crate is internal to the binary, and its interface may change in any version.
+//!
 //! # Example
 //!
 //! A program starts from the built-in code, and adds its own scenarios and profiles:

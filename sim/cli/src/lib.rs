@@ -4,6 +4,10 @@
 //! exit code. The function passes the arguments to a library, usually `kernel`, and renders the
 //! typed result with `report`. Results go to stdout and diagnostics to stderr.
 //!
+//! # Supported API
+//!
+//! [`main`], and the command line that it implements: commands, flags, exit codes and JSON fields.
+//!
 //! # Example
 //!
 //! A program gets the whole command line by passing its registry to [`main`].

@@ -13,6 +13,12 @@
 //! By design, the interface for nodes has no feature that only one backend could provide. [`tcp`]
 //! and [`Host::attachment`] serve the simulation of unmodified programs.
 //!
+//! # Supported API
+//!
+//! Everything in these docs: [`Host`] and its handles, the macros for settings and events, and the
+//! real backend. Items that are hidden from these docs are either names from earlier releases,
+//! which keep working, or internal, and may change in any version.
+//!
 //! # Example
 //!
 //! This function appends a record and makes it durable. It runs unchanged on both backends:

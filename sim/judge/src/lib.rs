@@ -8,6 +8,11 @@
 //! transactions are in `recorded`. Not supported: weaker models such as sequential or causal
 //! consistency.
 //!
+//! # Supported API
+//!
+//! Everything in these docs. Items that are hidden from these docs are either names from earlier
+//! releases, which keep working, or internal, and may change in any version.
+//!
 //! # Example
 //!
 //! A read that starts after a write has completed must not return the old value:

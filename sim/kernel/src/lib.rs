@@ -9,6 +9,13 @@
 //! The `seed` crate runs one seed. Its modules are re-exported here, so a program that adds a node,
 //! workload, fault or check needs only this crate.
 //!
+//! # Supported API
+//!
+//! [`session`], [`sweep`], and the modules that this crate re-exports from `seed`. The other
+//! documented items keep working, but new features of the runner come through the command line.
+//! Items that are hidden from these docs are either names from earlier releases, which keep
+//! working, or internal, and may change in any version.
+//!
 //! # Example
 //!
 //! This function runs 100 seeds of the scenario `leader_crash` and asserts that all of them pass.
