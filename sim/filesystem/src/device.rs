@@ -31,6 +31,7 @@ impl SharedFileSystem {
 
     /// Borrows the file system. Only one thread uses it, so a second borrow is a bug. Do not call a
     /// [`Device`] meanwhile.
+    #[inline]
     pub fn borrow(&self) -> MutexGuard<'_, FileSystem> {
         match self.0.try_lock() {
             Err(std::sync::TryLockError::WouldBlock) => {

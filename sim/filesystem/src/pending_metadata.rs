@@ -6,13 +6,19 @@ use std::ops::Range;
 
 use crate::inode::InodeNumber;
 use crate::operation::{Operation, OperationId};
-use crate::ordering::{Group, groups_of};
+use crate::ordering::{Group, PersistenceModel, groups_of};
 use crate::tree::Tree;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingMetadata {
     operations: BTreeMap<OperationId, (Operation, Vec<Group>)>,
     index: BTreeSet<(Group, OperationId)>,
+    /// The number of operations in a [`Group::Layout`].
+    layout_count: usize,
+}
+
+fn changes_layout(groups: &[Group]) -> bool {
+    groups.iter().any(|group| matches!(group, Group::Layout(_)))
 }
 
 impl PendingMetadata {
@@ -24,19 +30,30 @@ impl PendingMetadata {
         self.operations.is_empty()
     }
 
+    /// Whether any operation changes the size or the blocks of a file.
+    pub fn has_layout_changes(&self) -> bool {
+        self.layout_count > 0
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &Operation> {
         self.operations.values().map(|(operation, _)| operation)
     }
 
     /// `tree` has the inodes of `operation`.
-    pub fn insert(&mut self, operation: Operation, tree: &Tree) {
-        let groups = groups_of(&operation, tree);
+    pub fn insert(&mut self, operation: Operation, tree: &Tree, model: PersistenceModel) {
+        let mut groups = groups_of(&operation, tree);
+        if model.is_strict() {
+            // It orders all names, so it never asks for these, and they are costly to index.
+            groups.retain(|group| !matches!(group, Group::Entry(_) | Group::EntriesKeptIn(_)));
+        }
+        self.layout_count += usize::from(changes_layout(&groups));
         self.index.extend(groups.iter().map(|group| (group.clone(), operation.id)));
         self.operations.insert(operation.id, (operation, groups));
     }
 
     pub fn remove(&mut self, id: OperationId) -> Operation {
         let (operation, groups) = self.operations.remove(&id).expect("the operation is pending");
+        self.layout_count -= usize::from(changes_layout(&groups));
         for group in groups {
             self.index.remove(&(group, id));
         }

@@ -10,7 +10,10 @@ use crate::inode::InodeNumber;
 use crate::latent::clip_extents;
 use crate::operation::{Change, Operation, OperationId, Write};
 
-/// The pending writes to one file, oldest first. There is at least one.
+/// Up to this many files keep their empty queue after a sync, because a log soon needs it again.
+const IDLE_FILES_MAX: usize = 256;
+
+/// The pending writes to one file, oldest first.
 #[derive(Clone, Debug, Default)]
 struct FileWrites {
     operations: VecDeque<Operation>,
@@ -38,7 +41,7 @@ impl PendingWrites {
     }
 
     pub fn files(&self) -> impl Iterator<Item = InodeNumber> {
-        self.by_file.keys().copied()
+        self.by_file.iter().filter(|(_, file)| !file.operations.is_empty()).map(|(inode, _)| *inode)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Operation> {
@@ -75,7 +78,8 @@ impl PendingWrites {
         self.bytes += write_of(&operation).len();
         let file = self.by_file.entry(operation.inode).or_default();
         let last_end = file.operations.back().map_or(0, |last| write_of(last).span().end);
-        file.is_unordered |= operation.untouched_len() < last_end;
+        file.is_unordered =
+            last_end > 0 && (file.is_unordered || operation.untouched_len() < last_end);
         file.operations.push_back(operation);
     }
 
@@ -93,9 +97,15 @@ impl PendingWrites {
                 consume(operation);
             }
         }
-        if file.operations.is_empty() {
+        if file.operations.is_empty() && self.by_file.len() > IDLE_FILES_MAX {
             self.by_file.remove(&inode);
         }
+    }
+
+    /// Drops the writes to a file that has been deleted.
+    pub fn forget(&mut self, inode: InodeNumber) {
+        self.drain(inode, OperationId::MAX, drop);
+        self.by_file.remove(&inode);
     }
 
     /// Removes the parts inside `range` from the writes to a file before `end`, and returns them.

@@ -151,7 +151,7 @@ impl Persistence {
         if operation.as_write().is_some() {
             self.writes.push(operation);
         } else {
-            self.metadata.insert(operation, &self.durable);
+            self.metadata.insert(operation, &self.durable, self.model);
         }
     }
 
@@ -160,7 +160,8 @@ impl Persistence {
         // The fsync of a log, which is by far the most frequent case.
         if let SyncScope::Data { inode, range: Range { start: 0, end: u64::MAX }, .. } =
             request.scope
-            && self.metadata.is_empty()
+            && (self.metadata.is_empty()
+                || self.model.is_strict() && !self.metadata.has_layout_changes())
         {
             return self.writes.drain(inode, request.end, |write| self.durable.store(write));
         }
@@ -339,7 +340,7 @@ impl Persistence {
                 .is_some();
         if !is_needed && self.deleted.remove(&inode) {
             self.durable.delete(inode);
-            self.writes.take(inode, 0..u64::MAX, OperationId::MAX);
+            self.writes.forget(inode);
         }
     }
 }

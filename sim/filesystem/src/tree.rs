@@ -89,7 +89,9 @@ impl Tree {
 
     /// The inverse of [`Tree::name_of`]. A path may have its leading `/`.
     pub fn find_by_name(&self, name: &str) -> Option<InodeNumber> {
-        self.child(ROOT, name.as_ref()).or_else(|| self.find(name.as_ref()))
+        let has_directories = || self[ROOT].directory().is_some_and(|it| it.subdirectory_count > 0);
+        self.child(ROOT, name.as_ref())
+            .or_else(|| has_directories().then(|| self.find(name.as_ref()))?)
     }
 
     /// The regular files whose [names](Tree::name_of) start with `prefix`, in order. The prefix may
@@ -101,7 +103,10 @@ impl Tree {
     }
 
     fn collect_files(&self, directory: InodeNumber, prefix: &str, files: &mut Vec<InodeNumber>) {
-        if let Some((first, rest)) = prefix.split_once('/')
+        let has_directories =
+            self[directory].directory().is_some_and(|it| it.subdirectory_count > 0);
+        if has_directories
+            && let Some((first, rest)) = prefix.split_once('/')
             && let Some(child) = self.child(directory, first.as_ref())
         {
             self.collect_files(child, rest, files);
@@ -307,6 +312,13 @@ impl Tree {
 
     /// Applies an operation. Earlier operations on other inodes and entries may be missing.
     pub(crate) fn apply(&mut self, operation: &Operation) {
+        if operation.as_write().is_none() {
+            self.apply_to_names(operation);
+        }
+        self.modify(operation.inode, |inode| apply_to_inode(inode, operation));
+    }
+
+    fn apply_to_names(&mut self, operation: &Operation) {
         for (dentry, target) in operation.entry_updates() {
             self.set_entry(dentry, target);
             self.modify(dentry.directory, |directory| stamp(directory, operation, true));
@@ -314,7 +326,6 @@ impl Tree {
         if let Some(displaced) = operation.displaced_inode() {
             self.modify(displaced, |inode| inode.changed = operation.time);
         }
-        self.modify(operation.inode, |inode| apply_to_inode(inode, operation));
     }
 }
 

@@ -461,6 +461,7 @@ impl Engine {
     #[inline]
     pub fn poll(&mut self) -> Option<Box<EngineReport>> {
         while let Some((at, event)) = self.dispatch_to_components() {
+            let may_change_phase = event.is_some();
             if let Some(event) = event {
                 self.handle_event(at, event);
             }
@@ -468,7 +469,9 @@ impl Engine {
                 self.poll_conditional_faults(at);
             }
             self.flush_events_and_drop_tasks();
-            self.audit_if_due();
+            if may_change_phase || self.events_since_memory_check >= EVENTS_PER_MEMORY_CHECK {
+                self.audit_if_due();
+            }
             self.run_watchdog();
             if self.phase == RunPhase::Finished {
                 if self.config.world_snapshot_at == Some(Time::MAX) {

@@ -2,7 +2,7 @@
 //! acknowledged syncs without doing them.
 
 use super::FileSystem;
-use crate::inode::InodeNumber;
+use crate::inode::{Inode, InodeNumber};
 use crate::loss::Loss;
 use crate::operation::{Operation, OperationId};
 use crate::ordering::Group;
@@ -100,13 +100,20 @@ impl FileSystem {
         let Some(persistence) = &self.persistence else { return len };
         if persistence.has_pending_metadata() {
             let pending = |group, start| persistence.metadata.members(&group, start..u64::MAX);
-            let mut path = self.cached.ancestry(inode);
-            if path.any(|name| pending(Group::Entry(name.clone()), names_end).next().is_some()) {
+            let has_pending_path = if persistence.model.is_strict() {
+                pending(Group::NamesOf(inode), names_end).next().is_some()
+            } else {
+                let mut path = self.cached.ancestry(inode);
+                path.any(|name| pending(Group::Entry(name.clone()), names_end).next().is_some())
+            };
+            if has_pending_path {
                 return 0;
             }
-            len = pending(Group::Layout(inode), data_end)
-                .map(Operation::untouched_len)
-                .fold(len, u64::min);
+            if persistence.metadata.has_layout_changes() {
+                len = pending(Group::Layout(inode), data_end)
+                    .map(Operation::untouched_len)
+                    .fold(len, u64::min);
+            }
         }
         let unwritten = self.damage.get(&inode).and_then(|it| it.unwritten.iter().next());
         let first_dirty = persistence.writes.lowest_offset(inode, data_end);
@@ -115,8 +122,11 @@ impl FileSystem {
 
     /// Records that a caller's fsync of a file has returned.
     pub fn note_fsync(&mut self, inode: InodeNumber) {
-        let Some(file) = self.cached.get(inode) else { return };
-        let size = self.durable()[inode].size().min(file.size());
+        let Some(persistence) = &self.persistence else { return };
+        let Some(mut size) = persistence.durable.get(inode).map(Inode::size) else { return };
+        if persistence.metadata.has_layout_changes() {
+            size = size.min(self.cached.get(inode).map_or(0, Inode::size));
+        }
         let SyncedSizes(sizes) = self.synced_sizes.entry(inode).or_default();
         if size > sizes[FSYNCS_TO_RULE_OUT_TEAR - 1] {
             sizes.copy_within(1.., 0);

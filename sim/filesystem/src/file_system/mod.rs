@@ -82,6 +82,7 @@ impl FileSystem {
     }
 
     /// The state that programs see.
+    #[inline]
     pub fn tree(&self) -> &Tree {
         &self.cached
     }
@@ -92,11 +93,13 @@ impl FileSystem {
     }
 
     /// The pending operations. `None` for a tmpfs.
+    #[inline]
     pub fn persistence(&self) -> Option<&Persistence> {
         self.persistence.as_ref()
     }
 
     /// The rules of the disk. A tmpfs counts as `posix`.
+    #[inline]
     pub fn model(&self) -> PersistenceModel {
         self.persistence.as_ref().map_or(PersistenceModel::Posix, |it| it.model)
     }
