@@ -89,6 +89,43 @@ fn some_seed_has_split_brain_and_the_setting_fixes_it() {
     seeds::assert_docs_cite_seed("run pair_swarm --seed {}", seed);
 }
 
+/// The report of a run, on one line.
+fn report_of(arguments: &str) -> String {
+    let output = run_example(&repo_root(), &format!("run pair_swarm {arguments}"));
+    stdout_text(&output).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn some_seed_names_the_missing_fsync() {
+    let command = "--set alone=no --plant no_fsync --seed";
+    let seed = seeds::seed_with_property("missing_fsync", 0..100, |seed| {
+        report_of(&format!("{command} {seed}")).contains("did not persist; an fsync of `log` must")
+    });
+    seeds::assert_docs_cite_seed(&format!("run pair_swarm {command} {{}}"), seed);
+}
+
+#[test]
+fn a_split_brain_is_not_blamed_on_a_power_loss() {
+    let reports = (0..60).map(|seed| report_of(&format!("--seed {seed} --mute one_primary")));
+    let failed: Vec<String> = reports.filter(|report| report.contains("FAIL")).collect();
+    assert!(failed.iter().any(|report| report.contains("power_loss")), "no seed tests this");
+    let blamed = failed.iter().find(|report| report.contains("an fsync of"));
+    assert_eq!(blamed, None);
+}
+
+#[test]
+fn every_crash_model_finds_the_missing_fsync_and_nothing_else() {
+    for model in ["ext4", "btrfs", "posix"] {
+        let line = format!("crash pair_swarm --set alone=no --crash-model {model} --limit 20");
+        let exit_code = |line: &str| run_example(&repo_root(), line).status.code();
+        assert_eq!(exit_code(&line), Some(0), "{model}");
+        let dir = scratch_dir(&format!("no-fsync-{model}"));
+        let bug = format!("--set alone=no --set crash_model={model} --plant no_fsync");
+        let sweep = format!("sweep pair_swarm --seeds 0..20 {bug} --out {}", dir.display());
+        assert_eq!(exit_code(&sweep), Some(1), "{model}");
+    }
+}
+
 #[test]
 fn sweep_fails_without_the_fix_and_passes_with_it() {
     let sweep = |set: &str| {

@@ -3,7 +3,9 @@
 
 mod conformance;
 mod cores;
+mod crash_models;
 mod durability;
+mod edited_scenarios;
 mod invariants;
 mod madsim_code;
 mod overlapping_faults;
