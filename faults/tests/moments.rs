@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use host::{Host, OpenMode};
-use kernel::shrink::last_occurrence;
+use kernel::internal::last_occurrence;
 use seed::Time;
 use seed::history::Trace;
 use seed::outcome::Outcome;

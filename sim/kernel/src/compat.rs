@@ -70,7 +70,7 @@ pub mod shrink {
         let (name, _) = fault.trigger.rsplit_once(" #")?;
         let source = seed::printed::pattern(name)
             .map_or(TriggerSource::Event(name.into()), TriggerSource::Printed);
-        crate::shrink::last_occurrence(outcome, &source, fault, from)
+        crate::internal::last_occurrence(outcome, &source, fault, from)
     }
 
     pub use crate::shrink::{

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use host::backend::Attachment;
+use seed::internal::try_run;
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
-use seed::run::{Options, try_run};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
 use crate::session::Session;
+pub use crate::shrink::strategy::last_occurrence;
 use crate::study::LoadedStudy;
 
 /// Runs one seed. If the run has no outcome, the error's message starts with any `context`, and its

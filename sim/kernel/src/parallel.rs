@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use seed::internal::try_run;
 use seed::outcome::Outcome;
-use seed::run::{Options, try_run};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;

@@ -5,15 +5,13 @@
 
 mod clients;
 mod search;
-mod strategy;
+pub(crate) mod strategy;
 mod trial;
 
 pub use clients::ClientActivity;
 pub use search::{
     FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrink_and_count,
 };
-#[doc(hidden)]
-pub use strategy::last_occurrence;
 pub use strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 
 #[cfg(not(without_compat))]

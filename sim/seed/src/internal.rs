@@ -5,10 +5,11 @@ pub(crate) mod run_error;
 
 use std::any::Any;
 
-pub use crate::plan::printed_pattern_in;
-pub use crate::scenario::optional_key_names;
+pub use crate::plan::released::printed_pattern_in;
+pub use crate::run::simulate::try_run;
+pub use crate::scenario::settings::optional_key_names;
 pub use crate::trigger::TriggerSource;
-pub use crate::world::{AfterFailedFsync, IoEffect};
+pub use crate::world::storage::{AfterFailedFsync, IoEffect};
 pub use run_error::RunError;
 
 /// The code of the violation kind of a program that exited without being asked to.

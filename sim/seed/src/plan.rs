@@ -19,7 +19,7 @@ mod entry;
 mod expect;
 mod names;
 mod params;
-mod released;
+pub(crate) mod released;
 mod selector;
 mod swarm;
 mod timing;
@@ -30,8 +30,6 @@ pub(crate) use entry::{DrawnFault, FaultEntry, draw_faults};
 pub use expect::ExpectedOutcome;
 pub(crate) use names::is_node_name;
 pub use params::shrink_candidates;
-#[doc(hidden)]
-pub use released::printed_pattern_in;
 pub use released::{FaultSpec, PlannedFault, When, WhenSpec};
 pub use selector::Selector;
 pub use swarm::{FaultDurationSpec, Swarm};

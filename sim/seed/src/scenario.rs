@@ -10,7 +10,7 @@ mod faults;
 mod incident;
 pub mod keys;
 mod names;
-mod settings;
+pub(crate) mod settings;
 pub mod sibling;
 mod workloads;
 
@@ -18,8 +18,6 @@ pub use checks::CheckUse;
 pub(crate) use details::Details;
 pub use fault_limits::translate_legacy_key;
 pub use incident::PublishedIncident;
-#[doc(hidden)]
-pub use settings::optional_key_names;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -11,9 +11,10 @@ use host::{Host, Members};
 use programs::{Launch, OutputLine, ProjectSettings};
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
+use seed::internal::try_run;
 use seed::observe::RunObservers;
 use seed::registry::{NoParams, Registry, define_node, define_workload};
-use seed::run::{Options, leak, try_run};
+use seed::run::{Options, leak};
 use seed::scenario::Scenario;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 

@@ -86,7 +86,7 @@ fn read_positions(
         || has_copies(source, "fault")
     {
         let text = format!(
-            "`{name}` inherits or copies faults; name a scenario that lists all of its own"
+            "`{name}` inherits or copies faults; name a scenario that lists all its faults itself"
         );
         return Err(error(SOURCE_KEY, text));
     }

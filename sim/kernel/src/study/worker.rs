@@ -9,7 +9,8 @@
 use std::sync::Arc;
 
 use host::unit::Size;
-use seed::run::{Options, try_run};
+use seed::internal::try_run;
+use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 

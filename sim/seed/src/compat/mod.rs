@@ -82,7 +82,7 @@ pub mod printed {
     use host::LinePattern;
     use host::settings::Setting;
 
-    pub use crate::plan::printed_pattern_in as pattern_text;
+    pub use crate::internal::printed_pattern_in as pattern_text;
     pub use crate::trigger::PRINTED_EVENT as EVENT;
 
     pub fn event_name(pattern: &str) -> Result<String, String> {

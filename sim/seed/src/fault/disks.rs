@@ -5,9 +5,9 @@
 use host::unit::Size;
 
 use super::control::FaultControl;
+use crate::internal::IoEffect;
 use crate::model::latent::{DamageCause, DamageKind};
 use crate::model::tolerance::Budget;
-use crate::world::IoEffect;
 
 pub use crate::model::latent::DamageOnset;
 pub use crate::world::IoFaultKind;

@@ -37,7 +37,7 @@ mod snapshot;
 mod snapshot_types;
 mod stats;
 mod status;
-mod storage;
+pub(crate) mod storage;
 
 use std::io;
 use std::task::{Poll, Waker, ready};
@@ -66,8 +66,6 @@ pub(crate) use snapshot_types::LastEventByKind;
 pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
 use storage::Storage;
-#[doc(hidden)]
-pub use storage::{AfterFailedFsync, IoEffect};
 pub(crate) use storage::{DiskImage, TornWriteParams};
 
 /// All hosts of a run, with their resources and the scheduled events.

@@ -65,7 +65,7 @@ impl ProfileConstants {
         let mut reader = SettingsReader::new(doc);
         let profile = Profile::read(&mut reader);
         reader.finish();
-        // A missing constant has no key of its own, so it is reported for the whole profile.
+        // A missing constant has no key, so it is reported for the whole profile.
         if let Some(problem) = reader.problems.iter().find(|problem| problem.key == "profile") {
             let text = format!("`{name}` is not a complete profile: {}", problem.text);
             return Err(Error::invalid_data(text));

@@ -54,7 +54,7 @@ impl KeyHistory {
         })
     }
 
-    /// Converts the operations, in the same order. Each is a client run of its own.
+    /// Converts the operations, in the same order. Each is a separate client run.
     fn to_client_history(&self) -> ClientHistory {
         let mut history = ClientHistory::default();
         history.is_of_rust_node = true;

@@ -1,0 +1,169 @@
+//! Converts a scenario and the options of a run into the engine's configuration.
+
+use std::sync::Arc;
+
+use host::unit::nanos;
+
+use super::options::Options;
+use crate::Time;
+use crate::draw::RandomStreams;
+use crate::engine::{EngineConfig, FaultPlanEntry};
+use crate::history::ActiveCheck;
+use crate::observe::RunObservers;
+use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
+use crate::registry::{PropertyKind, Registry, did_you_mean};
+use crate::scenario::{Details, Scenario, Symptom};
+
+/// Returns the faults of the run, and the index of the first one that belongs to its branch.
+pub(super) fn plan_faults(
+    scenario: &Scenario,
+    details: &Details,
+    options: &Options,
+    streams: &RandomStreams,
+) -> (Vec<FaultPlanEntry>, usize) {
+    let entries = &details.faults;
+    let Some(plan) = &options.plan else {
+        let mut drawn = draw_faults(entries, &scenario.swarm, streams);
+        let first_branch_entry = drawn.len();
+        if let Some(branch) = options.branch {
+            drawn.extend(draw_faults(entries, &scenario.swarm, &streams.branch(branch.number)));
+        }
+        return (drawn.into_iter().map(FaultPlanEntry::Sampled).collect(), first_branch_entry);
+    };
+    let drawn =
+        plan.drawn.iter().map(|it| FaultPlanEntry::Sampled(DrawnFault::from_released(it, entries)));
+    let exact = plan.exact.iter().map(|fired| {
+        let timing = fired.when.as_ref().map(|when| Timing::from_released(when, entries));
+        FaultPlanEntry::Replayed(fired.clone(), timing)
+    });
+    (drawn.chain(exact).collect(), plan.drawn.len() + plan.exact.len())
+}
+
+pub(super) fn build_active_checks(
+    scenario: &Scenario,
+    registry: &Registry,
+    mute: &[String],
+) -> Result<Vec<ActiveCheck>, String> {
+    for name in mute {
+        if registry.check(name).is_none() {
+            let hint = did_you_mean(name, registry.checks.iter().map(|c| c.word));
+            return Err(format!("cannot mute unknown check `{name}`{hint}"));
+        }
+    }
+    let expected = |name: &str| {
+        let symptoms = scenario.shows.iter().flat_map(|s| &s.symptoms);
+        symptoms.into_iter().any(|(_, s)| *s == Symptom::Violates(name.to_string()))
+    };
+    let named = scenario.checks.iter().map(|c| (c.word.as_str(), c.argument.as_deref(), &*c.text));
+    let metric_checks = registry.checks.iter().filter(|c| c.claim == PropertyKind::Measures);
+    let all = named.chain(metric_checks.map(|c| (c.word, None, c.word)));
+    let settings = scenario.settings_for_checks();
+    let watch = |(name, argument, text): (&str, Option<&str>, &str)| {
+        let definition = registry.check(name).expect("the check was validated with the scenario");
+        let mut check = (definition.make)(argument)?;
+        check.configure(&settings)?;
+        Ok(ActiveCheck::new(
+            (text.to_string(), name.to_string()),
+            definition.claim,
+            expected(name),
+            check,
+        ))
+    };
+    all.filter(|(name, ..)| !mute.iter().any(|m| m == name)).map(watch).collect()
+}
+
+pub(super) fn build_run_setup(
+    scenario: &Scenario,
+    details: &Details,
+    registry: &'static Registry,
+    boot_node: crate::registry::BootFn,
+    faults: &[FaultPlanEntry],
+    plan: &Plan,
+    options: &Options,
+) -> Result<EngineConfig, String> {
+    let with_action = |entry: &FaultPlanEntry| Ok((entry.clone(), make_fault(registry, entry)?));
+    let fault_plan = faults.iter().map(with_action).collect::<Result<_, String>>()?;
+    let mut loads = Vec::new();
+    let mut prepare_rounds = Vec::new();
+    let mut preload_clients = Vec::new();
+    for workload in &scenario.workloads {
+        let load = workload.start();
+        let first = loads.len() as u64;
+        loads.extend((0..workload.clients()).map(|_| (load.clone(), first)));
+        let clients = first as usize..loads.len();
+        if workload.is_setup() {
+            prepare_rounds.push(clients.collect());
+        } else if workload.comes_before() {
+            preload_clients.extend(clients);
+        }
+    }
+    prepare_rounds.extend(Some(preload_clients).filter(|clients| !clients.is_empty()));
+    let node =
+        registry.node(&scenario.cluster.node.0).expect("the node was validated with the scenario");
+    let config = scenario.config_of_seed(&RandomStreams::new(options.seed));
+    Ok(EngineConfig {
+        readiness_conditions: details.names.readiness_conditions(
+            node,
+            &config,
+            scenario.cluster.hosts,
+        ),
+        boot_node,
+        boot_fn_for_settings: Box::new(move |changes| node.make_with_overrides(&config, changes)),
+        client_workloads: loads,
+        prepare_rounds,
+        fault_plan,
+        boot_phase_ns: nanos(scenario.head.boot),
+        load_phase_ns: load_phase_ns(scenario, details, options.seed)
+            .min(plan.load.unwrap_or(Time::MAX)),
+        recovery_phase_ns: nanos(scenario.head.recovery),
+        settle_phase_ns: nanos(scenario.head.settle),
+        read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
+        probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
+        skips_load: false,
+        final_fault: scenario.settings_for_checks().final_fault,
+        operation_mask: Arc::new(plan.mask.clone()),
+        polls_max: scenario.limits.polls,
+        memory_bytes_max: scenario.limits.memory.0,
+        stop_at: options.until,
+        branch: options.branch,
+        first_branch_entry: faults.len(),
+        world_snapshot_at: options.look_at,
+        observers: RunObservers::default(),
+        attachment: None,
+    })
+}
+
+/// Returns the maximum duration of the load phase for this seed: `duration`, lengthened by
+/// `duration_jitter`.
+fn load_phase_ns(scenario: &Scenario, details: &Details, seed: u64) -> Time {
+    let duration_ns = nanos(scenario.head.duration);
+    let max_jitter_ns =
+        duration_ns / 1_000_000 * u64::from(details.keys.top_level.duration_jitter.0);
+    duration_ns + RandomStreams::new(seed).stream("duration jitter", 0, 0).between(0, max_jitter_ns)
+}
+
+/// Returns the first check of the scenario that needs certain phases, if any. Muting the check does
+/// not remove those phases.
+fn find_check(
+    scenario: &Scenario,
+    registry: &Registry,
+    needs_phases: fn(&dyn crate::check::Check) -> bool,
+) -> Result<Option<String>, String> {
+    for named in &scenario.checks {
+        let definition =
+            registry.check(&named.word).expect("the check was validated with the scenario");
+        if needs_phases(&*(definition.make)(named.argument.as_deref())?) {
+            return Ok(Some(named.word.clone()));
+        }
+    }
+    Ok(None)
+}
+
+fn make_fault(
+    registry: &Registry,
+    entry: &FaultPlanEntry,
+) -> Result<Arc<dyn crate::fault::Fault>, String> {
+    let (kind, params) = entry.kind_and_params();
+    let definition = registry.fault(kind).ok_or_else(|| format!("unknown fault `{kind}`"))?;
+    definition.make(params).map_err(|(key, why)| format!("{kind}.{key}: {why}"))
+}

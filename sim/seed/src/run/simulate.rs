@@ -1,0 +1,232 @@
+//! Simulates a seed, and the variations of it that its verdict needs.
+//!
+//! Each run gets a fresh thread, because the standard library's hash keys and tokio's random state
+//! are thread-local. The thread first creates the madsim runtime, which seeds the hash keys, and
+//! then an idle tokio runtime, which seeds `select!` and `watch`. Nothing else on that thread
+//! touches a `HashMap`.
+//!
+//! No state survives a run. `verify` checks this by running the same seed in a different
+//! environment and comparing the digests and hash canaries.
+
+use std::hash::{BuildHasher, RandomState};
+use std::panic::resume_unwind;
+use std::sync::Arc;
+
+use host::backend::Attachment;
+use host::internal::invariants::SelfCheck;
+use madsim::runtime::Runtime;
+
+use super::options::Options;
+use super::setup::{build_active_checks, build_run_setup, plan_faults};
+use super::verdict::{self, FinishedRun};
+use super::{build, fault_effects, tokio_rng};
+use crate::check::FinalFault;
+use crate::draw::RandomStreams;
+use crate::engine::{Engine, EngineConfig};
+use crate::evidence::{NoteKind, TestMistake, TestMistakeKind};
+use crate::executor;
+use crate::history::{ActiveCheck, ControlResults, History};
+use crate::internal::{ControlRun, RunError};
+use crate::observe::RunObservers;
+use crate::outcome::{OutcomeWithEvidence, Verdict};
+use crate::panics::{catch_node_panic, install_panic_hook, with_self_check};
+use crate::plan::Plan;
+use crate::registry::{Registry, unknown_name_error};
+use crate::scenario::Scenario;
+use crate::shared::MadsimPlugin;
+use crate::unsupported;
+
+/// Like [`super::run_with_attachment`], with a typed error.
+pub fn try_run(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    observers: RunObservers,
+    attachment: Option<Attachment>,
+) -> Result<OutcomeWithEvidence, RunError> {
+    let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
+    let mut run = run_once(scenario, registry, options, observers, attachment)?;
+    let OutcomeWithEvidence { outcome, evidence } = &mut run;
+    let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
+    if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
+        let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
+        let mut fault_free =
+            run_once(scenario, registry, &fault_free, RunObservers::default(), None)?;
+        let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
+            outcome.undecided.push("no client succeeded under this seed's faults".to_string());
+            return Ok(run);
+        };
+        mistake = confirmed;
+    }
+    outcome.verdict = Verdict::Vacuous;
+    outcome.class = None;
+    outcome.violations.clear();
+    // An unsupported syscall stays among the reasons: it may be the cause.
+    outcome.undecided.retain(|why| !evidence.vacuity_reasons.contains(why));
+    outcome.undecided.insert(0, mistake.text.clone());
+    evidence.violation_operations.clear();
+    evidence.violation_kind = None;
+    evidence.notes.retain(|note| !matches!(note.kind, NoteKind::Blocked | NoteKind::Warning));
+    evidence.test_mistake = Some(mistake);
+    Ok(run)
+}
+
+fn run_once(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    observers: RunObservers,
+    attachment: Option<Attachment>,
+) -> Result<OutcomeWithEvidence, RunError> {
+    let configure = |config| EngineConfig { observers, attachment, ..config };
+    simulate(scenario, registry, options, configure, move |scenario, options, run| {
+        let run_control = |control| run_control(scenario, registry, options, control);
+        verdict::build_outcome(scenario, options, run, run_control)
+    })
+}
+
+/// Runs a variation of the seed for its checks. It draws from the seed's own streams, and is not
+/// part of the digest. If it cannot run, the checks keep their conclusions.
+fn run_control(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    control: ControlRun,
+) -> ControlResults {
+    let mut variant = Options {
+        plan: options.plan.clone(),
+        branch: options.branch,
+        plants: options.plants.clone(),
+        mute: options.mute.clone(),
+        weave: options.weave,
+        ..Options::seed(options.seed)
+    };
+    if control != ControlRun::WithoutNewClients {
+        let plan = variant.plan.take().unwrap_or_default();
+        variant.plan = Some(Plan { drawn: Vec::new(), exact: Vec::new(), branch: None, ..plan });
+        variant.branch = None;
+    }
+    let configure = |mut config: EngineConfig| {
+        match control {
+            ControlRun::WithoutLoad => {
+                config.final_fault = FinalFault::None;
+                config.skips_load = true;
+                config.probes_service = false;
+                config.read_back_check_name.get_or_insert_default();
+            }
+            ControlRun::WithoutFaults => config.final_fault = FinalFault::None,
+            ControlRun::WithoutNewClients => config.probes_service = false,
+        }
+        config
+    };
+    let finish = |_: &Arc<Scenario>, _: &Options, run: FinishedRun| {
+        Ok(run.history.control_results(&run.world))
+    };
+    match simulate(scenario, registry, &variant, configure, finish) {
+        // Without the control, a check might blame the user for a bug in the simulator.
+        Err(RunError::SimulatorPanic(text)) => resume_unwind(Box::new(text.unwrap_or_default())),
+        results => results.unwrap_or_default(),
+    }
+}
+
+/// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.
+fn simulate<T: Send + 'static>(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    configure: impl FnOnce(EngineConfig) -> EngineConfig,
+    finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String> + Send + 'static,
+) -> Result<T, RunError> {
+    let streams = RandomStreams::new(options.seed);
+    let boot = scenario.node_boot_fn(registry, &streams)?;
+    let details = scenario.details();
+    let plan = options.plan.clone().unwrap_or_default();
+    let (faults, first_branch_entry) = plan_faults(scenario, &details, options, &streams);
+    for bug in &options.plants {
+        let node = registry
+            .node(&scenario.cluster.node.0)
+            .expect("the node was validated with the scenario");
+        if !node.plants.iter().any(|(p, _)| p == bug) {
+            let unknown = unknown_name_error("injected bug", bug, node.plants.iter().map(|p| p.0));
+            return Err(format!("node `{}`: {unknown}", node.word).into());
+        }
+    }
+    let active_checks = build_active_checks(scenario, registry, &options.mute)?;
+    let setup = build_run_setup(scenario, &details, registry, boot, &faults, &plan, options)?;
+    let setup = configure(EngineConfig { first_branch_entry, ..setup });
+    install_panic_hook();
+    let scenario = scenario.clone();
+    let options = options.clone();
+    let self_check = SelfCheck::current();
+    let thread = std::thread::Builder::new()
+        .name(format!("seed {}", options.seed))
+        .stack_size(8 << 20)
+        .spawn(move || {
+            with_self_check(self_check, || {
+                let run =
+                    run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan)?;
+                finish(&scenario, &options, run)
+            })
+        })
+        .map_err(RunError::ThreadSpawn)?;
+    let finished = thread.join().map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        RunError::SimulatorPanic(text.map(str::to_string))
+    })?;
+    finished.map_err(RunError::InvalidInput)
+}
+
+fn run_on_this_thread(
+    scenario: &Scenario,
+    options: &Options,
+    streams: RandomStreams,
+    setup: EngineConfig,
+    active_checks: Vec<ActiveCheck>,
+    plan: Plan,
+) -> Result<FinishedRun, String> {
+    let faults = setup.fault_plan.iter().map(|(entry, _)| entry.clone()).collect();
+    if options.perturbed {
+        // Make the thread take its hash keys from the OS before the runtime can seed them.
+        let _ = RandomState::new();
+    }
+    host::crc::enable_checksum_cache();
+    let seed = streams.schedule_seed(options.weave);
+    let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
+    runtime.add_simulator::<MadsimPlugin>();
+    let tokio_runtime = tokio_rng::build_seeded_runtime(seed);
+    let main = async {
+        let before = hash_keys_fingerprint();
+        let shared =
+            runtime.block_on(async { *madsim::plugin::simulator::<MadsimPlugin>().shared });
+        let world = build::build_world(scenario, options, streams, &setup, plan.sky);
+        let mut history = History::new(active_checks, world.env.hosts.len(), options.trace);
+        history.target_sometimes_check = options.explore.as_ref().map(|(word, _)| word.clone());
+        history.last_events_by_host = options.look_at.map(|_| Default::default());
+        shared.install_state(world, history);
+        let (world, history, report) =
+            executor::run_to_completion(&runtime, shared, Engine::new(shared, setup), seed);
+        (world, history, report, (before, hash_keys_fingerprint()))
+    };
+    // Use the handle, because the runtime's own `block_on` would never resume after a yield.
+    let (mut world, history, report, canary) =
+        tokio_runtime.handle().block_on(tokio_real::task::unconstrained(main));
+    for body in world.env.scheduler.drain_futures() {
+        // The run is over, so a panic in a node's `Drop` is ignored.
+        let _ = catch_node_panic(|| drop(body));
+    }
+    if let Some(why) = report.scenario_error {
+        return Err(why);
+    }
+    if tokio_runtime.metrics().num_alive_tasks() > 0 {
+        return Err(unsupported::TOKIO_SPAWN_UNSUPPORTED.to_string());
+    }
+    let faults = fault_effects::with_repeated_faults(faults, &world);
+    Ok(FinishedRun { plan, faults, world, history, report, canary })
+}
+
+/// Returns a fingerprint of this thread's hash keys. It depends only on the seed and on the number
+/// of maps created so far.
+fn hash_keys_fingerprint() -> u64 {
+    RandomState::new().hash_one(0u64)
+}
