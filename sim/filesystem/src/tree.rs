@@ -98,7 +98,12 @@ impl Tree {
     /// have a leading `/`.
     pub fn files_with_prefix(&self, prefix: &str) -> Vec<InodeNumber> {
         let mut files = Vec::new();
-        self.collect_files(ROOT, prefix.strip_prefix('/').unwrap_or(prefix), &mut files);
+        let relative = prefix.strip_prefix('/').unwrap_or(prefix);
+        self.collect_files(ROOT, relative, &mut files);
+        // A flat name may itself start with the `/`.
+        if relative != prefix && !relative.is_empty() {
+            files.extend(self.entries_with_prefix(ROOT, prefix).map(|(_, number)| number));
+        }
         files
     }
 

@@ -312,7 +312,7 @@ impl Backend for SimBackend {
     }
 
     fn close_file(&self, file: FileId) {
-        self.with_world(|world| world.storage.close(self.host_index, file));
+        self.with_world(|world| world.storage.close(&mut world.env, self.host_index, file));
     }
 
     fn close_listener(&self, listener: ListenerId) {

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
 use std::sync::Once;
 
-use host::internal::invariants::{SelfCheck, take_violation};
+use host::internal::invariants::{SelfCheck, record_violation, take_violation};
 use madsim::task::NodeId;
 
 use crate::evidence::ViolationKind;
@@ -50,6 +50,9 @@ pub(crate) fn install_panic_hook() {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
                 let failure = failure_of(info);
+                if info.location().is_some_and(|at| is_in_disk_model(at.file())) {
+                    record_violation(&failure.text);
+                }
                 LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node }));
             }
         }));
@@ -122,4 +125,13 @@ pub(crate) fn with_self_check<T>(self_check: SelfCheck, run: impl FnOnce() -> T)
         )));
     }
     result.unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+/// Whether a source file belongs to the disk model, which answers every misuse with an error. A
+/// panic there is never the caller's.
+fn is_in_disk_model(file: &str) -> bool {
+    let inside = file!().strip_suffix("seed/src/panics.rs").and_then(|sim| file.strip_prefix(sim));
+    inside.is_some_and(|it| {
+        it.starts_with("filesystem/") || it.starts_with("seed/src/world/storage/")
+    })
 }

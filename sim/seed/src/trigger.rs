@@ -101,6 +101,16 @@ impl TriggerSource {
         }
     }
 
+    /// The key and the value with which a plan file waits for this source, if it can. A `When` must
+    /// be able to name the source without its scenario, so a new kind has `None`.
+    pub(crate) fn key_in_plan_file(&self) -> Option<(&'static str, String)> {
+        match self {
+            TriggerSource::Event(_) | TriggerSource::Disk(_) => Some(("event", self.to_string())),
+            TriggerSource::Printed(pattern) => Some(("printed", pattern.show())),
+            TriggerSource::Metric(_) => None,
+        }
+    }
+
     /// Whether an event of the history is an occurrence.
     #[inline]
     pub(crate) fn matches(&self, event: &dyn Event, event_name: &str, is_from_node: bool) -> bool {

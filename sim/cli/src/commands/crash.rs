@@ -50,7 +50,7 @@ pub struct CrashArgs {
     /// A shell command that exits with 0 if the files are acceptable.
     #[arg(long)]
     pub check: Option<String>,
-    /// What a power loss can do to unsynced operations [default: ext4, or the scenario's].
+    /// What a power loss can do to unsynced operations [default: ext4 for a command, else the scenario's].
     #[arg(long, alias = "model", value_name = "MODEL", value_parser = crash_model_parser())]
     pub crash_model: Option<CrashModel>,
     /// The most power losses to try; above it, a sample is [default: 20000, or 200 for a scenario].

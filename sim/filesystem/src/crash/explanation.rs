@@ -110,7 +110,7 @@ pub enum Cause {
 pub struct Explanation {
     /// What went wrong.
     pub cause: Cause,
-    /// The crash models that can produce the state, strongest first.
+    /// The Linux models that can produce the state, strongest first. Empty under the strict model.
     pub models: Vec<CrashModel>,
 }
 
@@ -241,7 +241,6 @@ impl Explanation {
     pub fn sentence(&self) -> String {
         let mut models: Vec<_> = self.models.iter().map(|it| format!("`{}`", it.word())).collect();
         if models.is_empty() {
-            // An explanation lists only Linux models, and some model has produced the state.
             models.push(format!("`{}`", PersistenceModel::Strict.word()));
         }
         format!(

@@ -182,6 +182,10 @@ impl<'a> Reducer<'a> {
 
     /// The Linux models under which a power loss at `point` can leave the same files as `loss` does.
     fn models_producing(&self, point: CrashPoint, loss: &Loss) -> Vec<CrashModel> {
+        // The recording has no write-back or journal commit, which on Linux might have saved the data.
+        if self.model.is_strict() {
+            return Vec::new();
+        }
         let loss = self.recording.replay(self.model, point).complete(loss);
         let files_under = |model: PersistenceModel| {
             let persistence = self.recording.replay(model, point);

@@ -22,11 +22,12 @@ pub fn format(model: PersistenceModel, capacity_bytes: u64) -> FileSystem {
     FileSystem::on_disk(Tree::new(NO_TIME), model, capacity_bytes)
 }
 
-/// Installs a copy of each file in `tree`, and returns their new numbers.
+/// Installs a copy of each file in `tree`, and returns their new numbers. Those stay the same unless
+/// `tree` uses them.
 pub fn copy_into(files: &FileSystem, tree: &mut Tree) -> BTreeMap<InodeNumber, InodeNumber> {
     let copy = |(name, inode): (&str, InodeNumber)| {
         let dentry = Dentry::new(ROOT, name);
-        let number = tree.number_to_install(&dentry);
+        let number = tree.get(inode).map_or(inode, |_| tree.number_to_install(&dentry));
         let file = Inode { links: BTreeSet::new(), ..files.cached[inode].clone() };
         tree.install_entry(&dentry, number, file);
         (inode, number)
@@ -60,7 +61,7 @@ pub fn list<'a>(
     regular.filter_map(|(name, inode)| Some((name.to_str()?, inode)))
 }
 
-/// Opens a file, which the caller must [release](FileSystem::release).
+/// Opens a file, which the caller must [`close`].
 pub fn open(files: &mut FileSystem, name: &str, mode: OpenMode) -> Result<InodeNumber> {
     check_name(name)?;
     let inode = match find(files, name) {
@@ -76,6 +77,12 @@ pub fn open(files: &mut FileSystem, name: &str, mode: OpenMode) -> Result<InodeN
     }
     files.acquire(inode);
     Ok(inode)
+}
+
+/// Undoes one [`open`].
+pub fn close(files: &mut FileSystem, inode: InodeNumber) {
+    files.close(inode);
+    files.release(inode);
 }
 
 /// Truncates a file, or extends it with a hole.

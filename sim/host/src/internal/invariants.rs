@@ -45,8 +45,13 @@ impl SelfCheck {
 #[track_caller]
 pub fn violate(message: Arguments<'_>) -> ! {
     let text = format!("{message} ({})", Location::caller());
-    FIRST_VIOLATION.with_borrow_mut(|first| _ = first.get_or_insert_with(|| text.clone()));
+    record_violation(&text);
     panic!("a model invariant is violated: {text}")
+}
+
+/// Records a violation, unless this thread already has one.
+pub fn record_violation(text: &str) {
+    FIRST_VIOLATION.with_borrow_mut(|first| _ = first.get_or_insert_with(|| text.to_string()));
 }
 
 /// Returns the first violation on this thread since the last call.

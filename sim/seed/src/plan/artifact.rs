@@ -19,7 +19,6 @@ use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration, show_duration};
 
 use super::expect::ExpectedOutcome;
-use super::released::printed_pattern_in;
 use super::timing::{Timing, TimingRanges};
 use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_node_name};
 use crate::Time;
@@ -27,6 +26,7 @@ use crate::branch::Branch;
 use crate::doc::{Problem, SettingsReader, TomlDoc};
 use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
+use crate::trigger::TriggerSource;
 use crate::verdict::FailureClass;
 
 /// The format version that this program reads and writes.
@@ -130,10 +130,9 @@ impl FiredFault {
                 let on = on
                     .as_ref()
                     .map_or(String::new(), |on| format!("on = {}, ", quote_toml_string(on)));
-                let awaited = match printed_pattern_in(word) {
-                    Some(pattern) => format!("printed = {}", quote_toml_string(pattern)),
-                    None => format!("event = {}", quote_toml_string(word)),
-                };
+                let awaited = TriggerSource::from_released(word, &[]).key_in_plan_file();
+                let (key, value) = awaited.unwrap_or_else(|| ("event", word.clone()));
+                let awaited = format!("{key} = {}", quote_toml_string(&value));
                 let after = format_duration_ns(*after);
                 let _ =
                     writeln!(out, "when = {{ {awaited}, {on}nth = {nth}, after = \"{after}\" }}");
@@ -378,6 +377,11 @@ fn read_fired_trigger(
         return None;
     }
     match TimingRanges::read(reader, registry, section, nodes)? {
+        Timing::Triggered { source, .. } if source.key_in_plan_file().is_none() => {
+            let text = format!("a plan file cannot wait for {source}; for a fixed time use `at`");
+            reader.add_problem(&format!("{section}.when"), text);
+            None
+        }
         Timing::Triggered { source, on, nth, after }
             if nth.0 == nth.1 && nth.0 != EACH_OCCURRENCE && after.min == after.max =>
         {

@@ -8,6 +8,8 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use host::internal::is_default_origin;
+
 use super::Scenario;
 use super::names::Names;
 use super::settings::OptionalKeys;
@@ -70,7 +72,7 @@ impl Scenario {
             }
             details.names.set(key, value);
             details.keys.has_default_checks |=
-                key == "check.always" && setting.origin.starts_with("default");
+                key == "check.always" && is_default_origin(&setting.origin);
         }
         details
     }

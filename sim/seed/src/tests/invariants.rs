@@ -128,3 +128,15 @@ fn the_end_of_one_of_two_coarse_clock_faults_does_not_turn_the_clock_back() {
     });
     assert!(readings.len() == 40 && readings.is_sorted(), "{readings:?}");
 }
+
+#[test]
+fn a_panic_in_the_disk_model_is_not_the_nodes() {
+    let node = |_, _| async move {
+        with_world(|world| world.storage.disk(0).files().contents(999).size());
+        Ok(())
+    };
+    let registry = leak(registry_with_node(node));
+    let scenario = parse_scenario(registry, &idle_scenario_text("1s", 1));
+    let error = run(&scenario, registry, &Options::seed(1)).map(|it| it.verdict).unwrap_err();
+    assert!(error.contains("a bug in Wavetank"), "{error}");
+}

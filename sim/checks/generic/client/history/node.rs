@@ -69,7 +69,6 @@ pub(crate) struct KeyHistory {
 }
 
 impl KeyHistory {
-    /// As for programs, a key that no client wrote may hold anything.
     pub(super) fn is_written(&self) -> bool {
         self.ops.iter().any(KeyOp::is_write)
     }

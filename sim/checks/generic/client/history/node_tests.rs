@@ -222,3 +222,14 @@ fn old_values_are_valid_but_unwritten_and_failed_ones_are_not() {
     assert!(read(3).ends_with("must record `OpOutcome::Unknown`, not `Fail`)"), "{}", read(3));
     assert!(read(4).ends_with("which no client wrote"), "{}", read(4));
 }
+
+#[test]
+fn a_key_that_no_client_wrote_is_empty() {
+    for level in [RequiredGuarantee::Written, RequiredGuarantee::Linearizable] {
+        assert_eq!(NodeScript::default().get(None).verdict_text(level), "holds");
+        let text = NodeScript::default().get(Some((1, 7))).verdict_text(level);
+        assert!(text.contains("no client wrote"), "{text}");
+    }
+    let read_back = NodeScript::default().read_back(Some((1, 7)));
+    assert!(read_back.is_violation(RequiredGuarantee::Durable));
+}

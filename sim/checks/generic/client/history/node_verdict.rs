@@ -144,7 +144,7 @@ pub(crate) struct NodeVerdict {
 }
 
 impl NodeVerdict {
-    /// Judges the written keys that satisfy `is_checked`. The message starts with the blamed
+    /// Judges the keys that satisfy `is_checked`. The message starts with the blamed
     /// operation, by which files in the format known 1 identify the failure.
     pub(crate) fn check_keys(
         &mut self,
@@ -153,8 +153,9 @@ impl NodeVerdict {
         host_name: HostName<'_>,
     ) -> Conclusion {
         let keys = &self.history.keys;
+        let is_known = |key: &KeyHistory| key.is_written() || key.unknown_name.is_none();
         let mut indices: Vec<usize> =
-            (0..keys.len()).filter(|i| is_checked(&keys[*i]) && keys[*i].is_written()).collect();
+            (0..keys.len()).filter(|i| is_checked(&keys[*i]) && is_known(&keys[*i])).collect();
         // Short histories come first, so that a long one cannot use up their budget.
         indices.sort_by_key(|i| (keys[*i].ops.len(), &keys[*i].name));
         let mut budget = FAST_SEARCH_STEPS_MAX;
@@ -241,10 +242,15 @@ impl NodeVerdict {
                 row.text = format!("{} (version {version})", row.text);
             }
         }
-        if self.accept(blamed.key, Some(explanation.kind), explanation.operations) {
-            return Err(Finding { hosts: explanation.hosts, text: explanation.text });
+        // An unknown operation may delete a key or write its value again, but versions never go back.
+        let is_missing = key.ops[blamed.index].action == KeyAction::Read(None);
+        if !is_missing && rule.code != "wrong_version" {
+            self.kind = Some(explanation.kind);
+            self.violation_operations = explanation.operations;
+        } else if !self.accept(blamed.key, Some(explanation.kind), explanation.operations) {
+            return Ok(());
         }
-        Ok(())
+        Err(Finding { hosts: explanation.hosts, text: explanation.text })
     }
 
     /// Stores a violation on `key` and returns true, unless an unknown operation may explain it.

@@ -1,7 +1,7 @@
 //! Converts a [`ClientHistory`] to the events of a Jepsen history. Two rules prevent false
 //! positives:
 //!
-//! - A key that no client wrote may hold anything, so its reads are omitted. Other keys start empty,
+//! - A program's key that no client wrote may hold anything, so its reads are omitted. Other keys start empty,
 //!   unless the history has their initial writes.
 //! - A client that reports writes only on completion cannot report the write that was in flight
 //!   when it failed or was killed. Each such client run excuses one value that was read but never
@@ -105,9 +105,10 @@ impl ClientHistory {
         if are_all_register_ops(&self.operations) {
             let writes = self.operations.iter().filter(|op| written_value(&op.request).is_some());
             let keys: BTreeSet<_> = writes.map(|op| &op.request.key).collect();
-            prepared
-                .operations
-                .retain(|op| op.request.key.is_none() || keys.contains(&op.request.key));
+            // A Rust node starts with an empty disk, and has no setup that could write a key.
+            prepared.operations.retain(|op| {
+                self.is_of_rust_node || op.request.key.is_none() || keys.contains(&op.request.key)
+            });
             if for_durability {
                 self.drop_reads_after_late_write(&mut prepared.operations);
             }

@@ -60,9 +60,9 @@ pub(super) fn eio_error() -> Error {
     Error::other("input/output error")
 }
 
-/// Whether a fault's `prefix` selects the file called `name`. The prefix may have a leading `/`.
+/// Whether a fault's `prefix` selects the file called `name`. A leading `/` is optional in both.
 fn has_prefix(name: &str, prefix: &str) -> bool {
-    name.starts_with(prefix.strip_prefix('/').unwrap_or(prefix))
+    name.trim_start_matches('/').starts_with(prefix.trim_start_matches('/'))
 }
 
 /// The outcome of an fsync.

@@ -38,10 +38,11 @@ impl Storage {
         Ok(OpOutput::File(handle))
     }
 
-    pub fn close(&mut self, host: usize, handle: u64) {
+    pub fn close(&mut self, env: &mut Env, host: usize, handle: u64) {
         if let Some(file) = self.disks[host].open_files.remove(&handle) {
-            self.disks[host].files().release(file);
+            flat::close(&mut self.disks[host].files(), file);
             self.locks.unlock(host, handle);
+            self.on_metadata_change(env, host);
         }
     }
 

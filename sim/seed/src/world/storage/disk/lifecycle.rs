@@ -27,6 +27,7 @@ impl HostDisk {
         let old = old.borrow();
         let numbers = flat::copy_into(&old, &mut tree);
         let mut files = FileSystem::on_disk(tree, model, self.capacity_bytes());
+        files.skip_inode_numbers_of(&old);
         self.open_files.retain(|_, file| numbers.contains_key(file));
         for file in self.open_files.values_mut() {
             *file = numbers[file];
@@ -42,7 +43,7 @@ impl HostDisk {
 
     pub(in crate::world::storage) fn close_all_files(&mut self) {
         for file in std::mem::take(&mut self.open_files).into_values() {
-            self.files().release(file);
+            flat::close(&mut self.files(), file);
         }
     }
 
