@@ -2,7 +2,7 @@
 //!
 //! Written slices are stored as they are, without copying. An overwrite trims its neighbours by
 //! slicing and returns the replaced parts. An append is one
-//! insert at the end. Holes read as zeroes from one static block.
+//! push. Holes read as zeroes from one static block.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,8 @@ pub type ExtentList = Vec<(u64, Bytes)>;
 #[derive(Clone, Debug, Default)]
 pub struct Extents {
     by_offset: BTreeMap<u64, Bytes>,
+    /// The slices after all of those, in order. A log that is only appended to has all its slices here.
+    tail: ExtentList,
     stored_bytes: u64,
 }
 
@@ -35,22 +37,29 @@ impl Extents {
     /// Inserts a slice at `at`. The range must be empty.
     #[inline]
     pub fn insert(&mut self, at: u64, part: Bytes) {
-        if !part.is_empty() {
-            self.stored_bytes += part.len() as u64;
-            self.by_offset.insert(at, part);
+        if part.is_empty() {
+            return;
         }
+        self.stored_bytes += part.len() as u64;
+        if at >= self.end() {
+            return self.tail.push((at, part));
+        }
+        self.by_offset.extend(self.tail.drain(..));
+        self.by_offset.insert(at, part);
+    }
+
+    /// The end of the last slice.
+    fn end(&self) -> u64 {
+        let last = self.tail.last().map(|(at, part)| (at, part));
+        last.or_else(|| self.by_offset.last_key_value()).map_or(0, |(at, it)| extent_end(*at, it))
     }
 
     /// Removes and returns everything in `from..to`.
     pub fn remove_range(&mut self, from: u64, to: u64) -> ExtentList {
-        if from >= to
-            || self
-                .by_offset
-                .last_key_value()
-                .is_none_or(|(at, last)| extent_end(*at, last) <= from)
-        {
+        if from >= to || from >= self.end() {
             return ExtentList::new();
         }
+        self.by_offset.extend(self.tail.drain(..));
         self.split_at(from);
         self.split_at(to);
         let removed: ExtentList = self.by_offset.extract_if(from..to, |_, _| true).collect();
@@ -65,14 +74,19 @@ impl Extents {
 
     /// The end of the last stored byte below `offset`, or 0.
     pub fn end_of_data_before(&self, offset: u64) -> u64 {
-        let last = self.by_offset.range(..offset).next_back();
+        let in_tail = self.tail[..self.tail.partition_point(|(at, _)| *at < offset)].last();
+        let in_tail = in_tail.map(|(at, part)| (at, part));
+        let last = in_tail.or_else(|| self.by_offset.range(..offset).next_back());
         last.map_or(0, |(at, part)| extent_end(*at, part).min(offset))
     }
 
     /// The slices that overlap `from..to`, trimmed to that range.
     pub fn slices_in_range(&self, from: u64, to: u64) -> impl Iterator<Item = (u64, Bytes)> + '_ {
         let start = self.by_offset.range(..=from).next_back().map_or(from, |(at, _)| *at);
-        self.by_offset.range(start..to.max(start)).filter_map(move |(&at, part)| {
+        let first_in_tail = self.tail.partition_point(|(at, part)| extent_end(*at, part) <= from);
+        let tail = self.tail[first_in_tail..].iter().take_while(move |(at, _)| *at < to);
+        let all = self.by_offset.range(start..to.max(start)).chain(tail.map(|(at, it)| (at, it)));
+        all.filter_map(move |(&at, part)| {
             let a = at.max(from);
             let b = extent_end(at, part).min(to);
             (a < b).then(|| (a, part.slice((a - at) as usize..(b - at) as usize)))
