@@ -474,6 +474,8 @@ impl Engine {
             }
             self.run_watchdog();
             if self.phase == RunPhase::Finished {
+                // A bug in a model may be what has made the run fail.
+                self.audit_if_due();
                 if self.config.world_snapshot_at == Some(Time::MAX) {
                     self.record_world_snapshot();
                 }

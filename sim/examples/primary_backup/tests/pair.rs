@@ -211,7 +211,7 @@ fn registry_has_fewer_than_sixty_lines() {
 #[test]
 fn transcripts_in_the_manual_are_golden() {
     let transcripts = pages::find_transcripts(&repo_root(), COMMAND_PREFIX);
-    assert_eq!(transcripts.len(), 2, "transcripts of this program");
+    assert_eq!(transcripts.len(), 3, "transcripts of this program");
     for transcript in transcripts {
         transcript
             .assert_excerpt_of(&stdout_text(&run_example(&repo_root(), &transcript.arguments)));
@@ -221,7 +221,8 @@ fn transcripts_in_the_manual_are_golden() {
 #[test]
 fn manual_excerpts_match_the_sources() {
     let manual = fs::read_to_string(repo_root().join("sim/docs/your-node.md")).unwrap();
-    let sources = ["main.rs", "one_primary.rs"].map(|name| crate_dir().join("src").join(name));
+    let sources =
+        ["main.rs", "one_primary.rs", "pair_put.rs"].map(|name| crate_dir().join("src").join(name));
     let sources: String = sources.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
     for block in pages::code_blocks(&manual, "rust") {
         assert!(

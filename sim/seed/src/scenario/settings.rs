@@ -119,12 +119,12 @@ impl OptionalKeys {
     /// Sets a key by its full name. Other keys and invalid values are ignored.
     pub(super) fn set(&mut self, key: &str, value: &str) {
         self.sets_service_recovers |= key == "check.service_recovers";
-        _ = match key.rsplit_once('.') {
-            None => self.top_level.set(key, value),
-            Some(("check", name)) => self.check.set(name, value),
-            Some((NODE_TABLE, name)) => self.node.set(name, value),
-            Some(_) => Ok(()),
-        };
+        match key.rsplit_once('.') {
+            None => set_if_known(&mut self.top_level, key, value),
+            Some(("check", name)) => set_if_known(&mut self.check, name, value),
+            Some((NODE_TABLE, name)) => set_if_known(&mut self.node, name, value),
+            Some(_) => {}
+        }
     }
 
     pub(super) fn check_settings(&self, head: &TopLevelKeys) -> CheckSettings {
@@ -145,6 +145,12 @@ impl OptionalKeys {
             uses_default_checks: self.has_default_checks && keys.consistency.0.is_empty(),
             steady_state: steady_state(keys.steady_from, head),
         }
+    }
+}
+
+fn set_if_known<S: Settings>(settings: &mut S, name: &str, value: &str) {
+    if S::fields().iter().any(|field| field.name == name) {
+        _ = settings.set(name, value);
     }
 }
 
