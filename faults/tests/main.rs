@@ -5,6 +5,7 @@ mod bench;
 mod chatter;
 
 mod clocks;
+mod crash_points;
 mod disks;
 mod excuses;
 mod hosts;

@@ -71,6 +71,9 @@ pub struct CrashArgs {
     /// Override one or more settings of the scenario.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1.., conflicts_with = "command")]
     pub sets: Vec<(String, String)>,
+    /// Enable an injected bug of the scenario's node (repeatable).
+    #[arg(long = "plant", value_name = "BUG", conflicts_with = "command")]
+    pub plants: Vec<String>,
     /// The number of concurrent checks or runs [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
@@ -150,7 +153,9 @@ fn test_scenario(
     }
     let model =
         args.crash_model.map(|model| ("cluster.config.crash_model".into(), model.word().into()));
-    let overrides = RunOverrides::from_settings(args.sets.iter().cloned().chain(model).collect());
+    let mut overrides =
+        RunOverrides::from_settings(args.sets.iter().cloned().chain(model).collect());
+    overrides.injected_bugs.clone_from(&args.plants);
     let scenario = session.load_scenario(name, &overrides.settings)?;
     let options = session.run_options(&scenario, Some(args.seed), &overrides, Trace::Off)?;
     let limits = (args.limit.unwrap_or(SCENARIO_LIMIT), jobs_or_cpu_count(args.jobs));

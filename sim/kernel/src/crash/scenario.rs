@@ -24,6 +24,10 @@ use crate::session::Session;
 /// How long a host stays without power.
 const DOWNTIME_NS: Time = 100_000_000;
 
+/// How long before an fsync completes the power fails. The executor handles an event up to about
+/// 100 ns late, and the device finishes whatever is due by then.
+const DURING_FSYNC_NS: Time = 1_000;
+
 /// One power loss.
 #[derive(Clone, Debug)]
 pub struct CrashPoint {
@@ -112,12 +116,12 @@ fn crash_points(outcome: &Outcome) -> Vec<CrashPoint> {
         let number = counts.entry((host, event)).and_modify(|count| *count += 1).or_insert(1);
         let (name, moments): (&str, &[(&str, Time)]) = match *event {
             "renamed" => ("rename", &[("after", 0)]),
-            "dir_synced" => ("directory fsync", &[("during", 1), ("after", 0)]),
-            _ => ("fsync", &[("during", 1), ("after", 0)]),
+            "dir_synced" => ("directory fsync", &[("during", DURING_FSYNC_NS), ("after", 0)]),
+            _ => ("fsync", &[("during", DURING_FSYNC_NS), ("after", 0)]),
         };
         points.extend(moments.iter().map(|(relation, earlier_ns)| CrashPoint {
             host: host.clone(),
-            at_ns: at_ns - earlier_ns,
+            at_ns: at_ns.saturating_sub(*earlier_ns),
             moment: format!("{relation} {name} #{number}"),
         }));
     }
@@ -162,7 +166,8 @@ pub fn run_at_every_crash_point(
             on: Selector::Named(vec![points[index].host.clone()]),
             when: When::At(points[index].at_ns - load_start),
             lasts: DOWNTIME_NS,
-            origin: (0, 0),
+            // Each power loss has a separate random stream for what it drops.
+            origin: (index as u64, 0),
             each: None,
         };
         run_plan(Plan { drawn: vec![power_loss], ..Plan::default() }, Trace::Off)
