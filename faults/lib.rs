@@ -32,7 +32,8 @@ use std::sync::Arc;
 
 use host::Rng;
 use host::settings::Text;
-use seed::fault::{DamageOnset, Fault, FaultControl, IoFaultKind};
+use seed::fault::{DamageOnset, Fault, FaultControl};
+use seed::internal::IoEffect;
 use seed::plan::HostGroups;
 use seed::registry::{Definition, define_fault};
 
@@ -194,13 +195,14 @@ fn io_fault(
     kind: &'static str,
     detail: impl Into<String>,
     under: &Text,
-    fault_kind: IoFaultKind,
+    effect: impl Into<IoEffect>,
 ) -> PerTargetFault<SelectedHosts> {
+    let effect = effect.into();
     let under = under.0.clone();
     per_target_fault(
         SelectedHosts,
         detail,
-        move |c, h| c.inject_io_fault(h, &under, fault_kind),
+        move |c, h| c.inject_io_effect(h, &under, effect),
         |c, h| c.clear_io_fault(h),
     )
     .with_end_event(kind)

@@ -25,8 +25,12 @@ use crate::session::Session;
 /// than it needs.
 pub const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The number of other continuations that must confirm a Rust node's loss as the cause.
-const CONFIRMING_BRANCHES: u64 = 3;
+/// The number of other continuations that test whether a Rust node's loss is the cause. Without the
+/// loss, none may fail.
+const BRANCH_COUNT: u64 = 8;
+/// With the loss, this many must fail. Later writes can hide it in the others. An unrelated failure
+/// meets both conditions with a probability below 4%, whatever its frequency.
+const FAILING_BRANCHES_MIN: usize = 3;
 
 /// Looks up the callers of the operations in `explanations`. `replay` runs with a probe.
 pub(super) fn add_callers(
@@ -82,10 +86,11 @@ pub fn add_power_loss_note(
             let options = Options { branch, ..options.clone() };
             replay_as(&options, forcing(number, loss)).is_ok_and(fails)
         };
-        let branches = || 1..=CONFIRMING_BRANCHES;
-        let failed = branches().filter(|it| fails_in_branch(*it, &power_loss.loss)).count() as u64;
-        2 * failed > CONFIRMING_BRANCHES
+        let branches = || (1..=BRANCH_COUNT).take_while(|_| Instant::now() < deadline);
+        let mut failing = branches().filter(|it| fails_in_branch(*it, &power_loss.loss));
+        failing.nth(FAILING_BRANCHES_MIN - 1).is_some()
             && !branches().any(|it| fails_in_branch(it, &Loss::default()))
+            && Instant::now() < deadline
     };
 
     let probe = Arc::new(Probe { records: true, ..Probe::default() });

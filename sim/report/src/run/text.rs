@@ -540,6 +540,9 @@ fn describe_data_loss(f: &FiredFault) -> String {
         })
         .collect();
     match lost.as_slice() {
+        [] if files.iter().any(|s| s.kept_bytes < s.dirty_bytes) => {
+            "lost only directory changes".to_string()
+        }
         [] => "no file data lost".to_string(),
         [one] => format!("lost {one}"),
         [one, rest @ ..] => {
