@@ -9,11 +9,6 @@
 //!     })
 //!     .seeds(0..100)
 //!     .run();
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from these docs are either names from earlier
-//! releases, which keep working, or internal, and may change in any version.
-//!
 //! # async fn ask(_: &str, _: &str) -> String { String::new() }
 //! ```
 //!
@@ -25,6 +20,11 @@
 //! Each run of the client therefore repeats the test up to [`Storm::run`], on a simulated host,
 //! without the test's environment variables, and skipping its other storms. That code must reach
 //! the same storm with the same settings, or the storm fails.
+//!
+//! # Supported API
+//!
+//! Everything in these docs. Items that are hidden from these docs are either names from earlier
+//! releases, which keep working, or internal, and may change in any version.
 
 #[path = "storm/client.rs"]
 mod client;

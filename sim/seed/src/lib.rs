@@ -79,6 +79,7 @@ pub mod run;
 pub mod scenario;
 #[doc(hidden)]
 pub mod shared;
+mod spelling;
 mod task;
 #[cfg(test)]
 mod tests;

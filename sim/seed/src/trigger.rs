@@ -7,7 +7,7 @@ use host::settings::{Setting, SettingField};
 use host::{Event, LinePattern};
 
 use crate::condition::MetricCondition;
-use crate::registry::{Registry, unknown_name_error, unknown_name_hint};
+use crate::spelling::{unknown_name_error, unknown_name_hint};
 use crate::world::DiskEvent;
 
 /// The event that reports any line of output.
@@ -30,7 +30,8 @@ pub enum TriggerSource {
 /// A key of the table `when` that selects a source.
 pub(crate) struct SourceKey {
     pub field: SettingField,
-    pub parse: fn(&str, &Registry) -> Result<TriggerSource, String>,
+    /// Takes the value, and the names of all events.
+    pub parse: fn(&str, &[&str]) -> Result<TriggerSource, String>,
 }
 
 const fn field(name: &'static str, kind: &'static str, about: &'static str) -> SettingField {
@@ -58,9 +59,9 @@ pub(crate) const SOURCE_KEYS: &[SourceKey] = &[
     },
 ];
 
-fn parse_event(name: &str, registry: &Registry) -> Result<TriggerSource, String> {
-    if !registry.event_words().contains(&name) {
-        let hint = unknown_name_hint(name, registry.event_words());
+fn parse_event(name: &str, events: &[&str]) -> Result<TriggerSource, String> {
+    if !events.contains(&name) {
+        let hint = unknown_name_hint(name, events.iter().copied());
         return Err(format!("unknown event `{name}`{hint}"));
     }
     Ok(TriggerSource::event(name))
@@ -82,9 +83,9 @@ impl TriggerSource {
 
     pub(crate) fn metric(
         condition: MetricCondition,
-        registry: &Registry,
+        metrics: &[(&str, &str)],
     ) -> Result<TriggerSource, String> {
-        let metrics = || registry.measures.iter().map(|(name, _)| *name);
+        let metrics = || metrics.iter().map(|(name, _)| *name);
         if !metrics().any(|name| name == condition.metric) {
             return Err(unknown_name_error("metric", &condition.metric, metrics()));
         }

@@ -240,7 +240,7 @@ fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome>
     }
     if !FailureClass::ALL.iter().any(|c| c.word() == class) {
         let hint =
-            crate::registry::unknown_name_hint(&class, FailureClass::ALL.iter().map(|c| c.word()));
+            crate::spelling::unknown_name_hint(&class, FailureClass::ALL.iter().map(|c| c.word()));
         reader.add_problem("expect.class", format!("unknown failure class `{class}`{hint}"));
     }
     let interleaving = interleaving.map_or(Some(0), |text| text.parse().ok());
@@ -303,7 +303,7 @@ fn read_fired_fault(
         reader.add_problem(&format!("{section}.hosts"), text);
     }
     let Some(definition) = registry.fault(&head.kind.0) else {
-        let hint = crate::registry::unknown_name_hint(
+        let hint = crate::spelling::unknown_name_hint(
             &head.kind.0,
             registry.faults.iter().map(|w| w.word),
         );

@@ -12,7 +12,8 @@ use super::timing::{Timing, TimingRanges};
 use crate::Time;
 use crate::doc::SettingsReader;
 use crate::draw::RandomStreams;
-use crate::registry::{Params, Registry, unknown_name_hint};
+use crate::registry::{Params, Registry};
+use crate::spelling::unknown_name_hint;
 use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
 
 host::settings! {

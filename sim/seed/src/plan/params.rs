@@ -99,7 +99,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::registry::{define_node, unknown_name_hint};
+    use crate::registry::define_node;
+    use crate::spelling::unknown_name_hint;
 
     host::settings! {
         /// One setting of each type.

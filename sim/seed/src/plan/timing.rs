@@ -80,7 +80,7 @@ impl TimingRanges {
         reader.record_effective(&path);
         let timing = match MetricCondition::parse(&text) {
             None => parse_duration_range(&text).map(Timing::At),
-            Some(condition) => TriggerSource::metric(condition, registry).map(|source| {
+            Some(condition) => TriggerSource::metric(condition, &registry.measures).map(|source| {
                 let after =
                     DurationRange { min: CONDITION_TO_FAULT_DELAY, max: CONDITION_TO_FAULT_DELAY };
                 Timing::Triggered { source, on: None, nth: (1, 1), after }
@@ -123,7 +123,7 @@ fn read_table(
     let after = <DurationRange as Setting>::parse(&after, "0ns..24h")
         .map_err(|why| reader.add_problem(&format!("{path}.after"), why));
     let source = match &sources[..] {
-        [(key, text)] => (key.parse)(text, registry)
+        [(key, text)] => (key.parse)(text, &registry.event_words())
             .map_err(|why| reader.add_problem(&format!("{path}.{}", key.field.name), why)),
         [(first, _), (second, _), ..] => {
             let text =

@@ -41,7 +41,7 @@ pub(super) fn build_outcome(
     let load_ns = load_began
         .map_or(0, |started_at| load_ended.unwrap_or(virtual_ns).saturating_sub(started_at));
     let mut undecided = history.conclude_with_controls(&world, run_control);
-    let mut evidence = collect_evidence(scenario, &plan, (&world, &mut history, &report));
+    let mut evidence = collect_evidence(scenario, &plan, &faults, (&world, &mut history, &report));
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.
     let metrics = collect_metrics(&world, &history);
     let shown = evaluate_symptoms(scenario, &plan, &history, &metrics)?;
@@ -147,6 +147,7 @@ fn inconclusive_verdict(
 fn collect_evidence(
     scenario: &Scenario,
     plan: &Plan,
+    faults: &[FaultPlanEntry],
     (world, history, report): (&World, &mut History, &EngineReport),
 ) -> CheckEvidence {
     let mut evidence = history.collect_evidence(world);
@@ -157,7 +158,8 @@ fn collect_evidence(
         Selector::Named(names) => names.iter().any(|name| name == "leader"),
         other => *other == Selector::Leader,
     };
-    if let Some(fault) = plan.drawn.iter().find(|fault| wants_leader(&fault.on))
+    let mut drawn = faults.iter().filter_map(FaultPlanEntry::as_sampled);
+    if let Some(fault) = drawn.find(|fault| wants_leader(&fault.on))
         && !history.had_leader
     {
         let node = &scenario.cluster.node.0;
