@@ -24,12 +24,16 @@ fn address() -> Addr {
     Addr("n1:7000".into())
 }
 
-/// Reads the first connection to its end, and ignores the second.
+/// Reads the first connection and the third to their ends, and ignores the second.
 async fn serve(host: Host) -> Result<()> {
     let listener = host.net().listen(&address()).await?;
     let (_tx, mut rx) = listener.accept().await?.split();
     host.thread("main").spawn("accept", async move {
         let _unread = listener.accept().await;
+        if let Ok(silent) = listener.accept().await {
+            let (_tx, mut rx) = silent.split();
+            let _ = rx.recv().await;
+        }
         std::future::pending::<()>().await
     });
     while rx.recv().await?.is_some() {}
@@ -45,9 +49,11 @@ async fn exercise(host: Host) -> Result<()> {
     sleep_ms(&host, 10).await;
     let (mut closed, _rx) = dial().await?.split();
     let (mut aborted, _rx) = dial().await?.split();
+    let (silent, _rx) = dial().await?.split();
     aborted.send(CLASS, vec![1; 10].into()).await?;
     sleep_ms(&host, 10).await;
     aborted.abort();
+    drop(silent);
     closed.send(CLASS, vec![1; 10].into()).await?;
     drop(closed);
 
