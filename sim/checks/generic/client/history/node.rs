@@ -69,7 +69,12 @@ pub(crate) struct KeyHistory {
 }
 
 impl KeyHistory {
-    pub(super) fn is_written(&self) -> bool {
+    /// Whether only operations with an unknown name may have written the key.
+    pub(super) fn is_opaque(&self) -> bool {
+        self.unknown_name.is_some() && !self.is_written()
+    }
+
+    fn is_written(&self) -> bool {
         self.ops.iter().any(KeyOp::is_write)
     }
 }

@@ -153,9 +153,8 @@ impl NodeVerdict {
         host_name: HostName<'_>,
     ) -> Conclusion {
         let keys = &self.history.keys;
-        let is_known = |key: &KeyHistory| key.is_written() || key.unknown_name.is_none();
         let mut indices: Vec<usize> =
-            (0..keys.len()).filter(|i| is_checked(&keys[*i]) && is_known(&keys[*i])).collect();
+            (0..keys.len()).filter(|i| is_checked(&keys[*i]) && !keys[*i].is_opaque()).collect();
         // Short histories come first, so that a long one cannot use up their budget.
         indices.sort_by_key(|i| (keys[*i].ops.len(), &keys[*i].name));
         let mut budget = FAST_SEARCH_STEPS_MAX;
@@ -198,7 +197,7 @@ impl NodeVerdict {
         host_name: HostName<'_>,
     ) -> Result<(), Finding> {
         let key = &self.history.keys[read.key];
-        if key.is_current_value(&key.ops[read.index]) {
+        if key.is_opaque() || key.is_current_value(&key.ops[read.index]) {
             return Ok(());
         }
         let (conclusion, verdict) = key.judge(RequiredGuarantee::Durable, host_name);
