@@ -27,7 +27,9 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::define_invariant;
 use crate::common::operation::OperationKind;
 use crate::common::phase::ends_load;
-use crate::generic::client::history::{ClientKindDispatch, KeyOp, NodeVerdict, RequiredGuarantee};
+use crate::generic::client::history::{
+    ClientKindDispatch, HostName, KeyOp, NodeVerdict, RequiredGuarantee,
+};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no read returns an older version than one that was acknowledged, or returned by another \
@@ -208,25 +210,11 @@ impl ReadFresh {
         })
     }
 
-    /// Forgets the reads in flight, which will not complete after the load phase.
-    fn forget_reads_in_flight(&mut self) {
-        self.reads_in_flight.clear();
-        self.in_flight_reads_by_start.clear();
-    }
-}
-
-impl Check for ReadFresh {
-    hears!(KernelEvent, ClientEvent);
-    compares!(|check| check.verdict.read_count());
-
-    fn observe(
+    fn check_event(
         &mut self,
         observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
+        host_name: HostName<'_>,
     ) -> Result<(), Finding> {
-        if ends_load(observed, view) {
-            self.forget_reads_in_flight();
-        }
         // The read-back is left to `acked_durable`.
         if let Some(ClientEvent::ReadBack { .. }) = observed.get() {
             return Ok(());
@@ -252,18 +240,39 @@ impl Check for ReadFresh {
                     && let Err(stale) = self.check_read((observed.host, *op), key, version)
                     && let Some(read) = recorded
                 {
-                    let host_name = |host| view.host_name(host).to_string();
                     let client = host_name(observed.host);
                     let StaleRead { text, floor_version } = stale;
                     let rule =
                         broken_rule!("stale_read", "op {op} of {client} read {key} and {text}");
                     let versions = [version.unwrap_or(0), floor_version];
-                    return self.verdict.report_versions(rule, read, &versions, &host_name);
+                    return self.verdict.report_versions(rule, read, &versions, host_name);
                 }
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// Forgets the reads in flight, which will not complete after the load phase.
+    fn forget_reads_in_flight(&mut self) {
+        self.reads_in_flight.clear();
+        self.in_flight_reads_by_start.clear();
+    }
+}
+
+impl Check for ReadFresh {
+    hears!(KernelEvent, ClientEvent);
+    compares!(|check| check.verdict.read_count());
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if ends_load(observed, view) {
+            self.forget_reads_in_flight();
+        }
+        self.check_event(observed, &|host| view.host_name(host).to_string())
     }
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
@@ -286,7 +295,29 @@ impl Check for ReadFresh {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+    use crate::generic::client::history::node_tests::{host_name, store_runs};
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+        /// The rules about versions blame only reads that returned an earlier state, and find every
+        /// stale read that `judge` finds, unless a delete may explain it.
+        #[test]
+        fn versions_agree_with_judge(run in store_runs()) {
+            let script = run.script.without_read_back();
+            let mut check = ReadFresh::default();
+            let result = script.events().try_for_each(|event| check.check_event(&event, &host_name));
+            prop_assert!(result.is_ok() || (run.has_versions && run.has_stale_read), "{result:?}");
+            let script = script.without_expected_versions();
+            if run.has_versions && !script.has_delete() {
+                let is_violation = script.is_violation(RequiredGuarantee::Linearizable);
+                prop_assert!(result.is_err() || !is_violation);
+            }
+        }
+    }
 
     const READ_OP_ID: OpId = (9, 100);
 

@@ -56,6 +56,21 @@ impl NodeScript {
         self
     }
 
+    pub(crate) fn without_read_back(mut self) -> NodeScript {
+        self.0.retain(|(_, event)| !matches!(event, None | Some(ClientEvent::ReadBack { .. })));
+        self
+    }
+
+    /// Turns each compare-and-set into a plain write.
+    pub(crate) fn without_expected_versions(mut self) -> NodeScript {
+        self.0.retain(|(_, event)| !matches!(event, Some(ClientEvent::Expects { .. })));
+        self
+    }
+
+    pub(crate) fn has_delete(&self) -> bool {
+        self.0.iter().any(|(_, it)| matches!(it, Some(ClientEvent::Invoked { kind: "delete", .. })))
+    }
+
     pub(crate) fn events(&self) -> impl Iterator<Item = ObservedEvent<'_>> {
         static FINAL_FAULT: KernelEvent = KernelEvent::Phase { name: "blackout" };
         (1..).zip(&self.0).map(|(ms, (host, event))| {
@@ -93,6 +108,8 @@ pub(crate) struct StoreRun {
     pub has_versions: bool,
     /// Whether the read-back returned an earlier state.
     pub has_lost_state: bool,
+    /// Whether a read during the load did.
+    pub has_stale_read: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -108,6 +125,7 @@ fn run_store(steps: &[(usize, u64)], has_versions: bool, lost_count: usize) -> S
     let mut script = NodeScript::default().op("put", 0, OpOutcome::Fail, 0);
     let mut states = vec![None];
     let mut clients = [ClientStep::Idle; 3];
+    let mut has_stale_read = false;
     for &(host, choice) in steps {
         let version = if has_versions { states.len() as u64 } else { 0 };
         let is_rare = choice % 7 == 0;
@@ -125,6 +143,7 @@ fn run_store(steps: &[(usize, u64)], has_versions: bool, lost_count: usize) -> S
             }
             ClientStep::Sent("get" | "range", _) => {
                 let index = (states.len() - 1).saturating_sub(usize::from(is_rare));
+                has_stale_read |= index < states.len() - 1;
                 (script, ClientStep::Found(states[index]))
             }
             ClientStep::Sent(..) if is_rare => {
@@ -144,7 +163,12 @@ fn run_store(steps: &[(usize, u64)], has_versions: bool, lost_count: usize) -> S
     }
     let index = (states.len() - 1).saturating_sub(lost_count);
     let has_lost_state = index < states.len() - 1;
-    StoreRun { script: script.read_back(states[index]), has_versions, has_lost_state }
+    StoreRun {
+        script: script.read_back(states[index]),
+        has_versions,
+        has_lost_state,
+        has_stale_read,
+    }
 }
 
 pub(crate) fn store_runs() -> impl Strategy<Value = StoreRun> {
