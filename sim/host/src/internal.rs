@@ -60,12 +60,6 @@ pub fn is_set_by_flag(place: &str) -> bool {
     place == crate::doc::SET_FLAG_PLACE
 }
 
-/// Whether the `origin` of an effective setting is a default, such as `default of store`, rather
-/// than a file, such as `default.toml:3:1`.
-pub fn is_default_origin(origin: &str) -> bool {
-    origin.split(' ').next() == Some("default")
-}
-
 /// Copies the table `from` of `source`, with its locations, to the path `to` of `target`.
 pub fn copy_table(source: &TomlDoc, from: &str, target: &mut TomlDoc, to: &str) {
     let moved = |key: &str| {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use host::backend::Attachment;
+pub use seed::internal::explicit_settings;
 use seed::internal::try_run;
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};

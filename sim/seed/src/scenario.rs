@@ -4,7 +4,7 @@
 //! with its location.
 
 mod checks;
-mod details;
+pub(crate) mod details;
 mod fault_limits;
 mod faults;
 mod incident;
@@ -23,13 +23,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::settings::{SettingField, Text};
+use host::settings::Text;
 use host::unit::{Ratio, Size};
 
 use crate::check::{CheckSettings, Measure};
 use crate::claims::Claims;
 use crate::condition::{parse_quantity, validate_quantity};
-use crate::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
+use crate::doc::{EffectiveSetting, Problem, SettingsReader, TomlDoc};
 use crate::draw::RandomStreams;
 use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::{FaultEntry, FaultSpec, FiredFault, Swarm};
@@ -40,7 +40,7 @@ use crate::registry::{
 use crate::trigger::TriggerSource;
 use crate::workload::Workload;
 use names::Names;
-use settings::OptionalKeys;
+use settings::{Choices, OptionalKeys, pick_values};
 
 host::settings! {
     /// The top-level keys of a scenario.
@@ -334,6 +334,9 @@ impl Scenario {
         if !reader.problems.is_empty() {
             return Err(reader.problems);
         }
+        let is_written = |key: &String| doc.get(key).is_some() || !doc.children(key).is_empty();
+        let effective_keys = reader.effective.iter().map(|setting| setting.key.clone());
+        let defaulted_keys = effective_keys.filter(|key| !is_written(key)).collect();
         let scenario = Scenario {
             name: name.to_string(),
             head,
@@ -355,7 +358,7 @@ impl Scenario {
             claims,
             effective: reader.effective,
         };
-        Ok(scenario.with_details(Details { keys, names, faults }))
+        Ok(scenario.with_details(Details { keys, names, faults, defaulted_keys }))
     }
 
     /// Returns the values that this seed picks from `[cluster.draw]` and, under their full keys,
@@ -369,10 +372,9 @@ impl Scenario {
     /// The values that this seed picks from `[cluster.draw]`.
     #[doc(hidden)]
     pub fn drawn_node_settings(&self, streams: &RandomStreams) -> Params {
-        let pick = |(key, values): (&String, &Vec<String>)| {
-            (key.clone(), names::pick_value(streams, key, values).clone())
-        };
-        self.choices.iter().map(pick).collect()
+        let details = self.details();
+        let choices = [&self.choices, &details.keys.node_choices];
+        choices.into_iter().flat_map(|choices| pick_values(choices, streams)).collect()
     }
 
     /// The values that this seed picks from `[vars]`.
@@ -397,7 +399,7 @@ impl Scenario {
 
     /// The node's configuration, with this seed's choices.
     pub(crate) fn config_of_seed(&self, streams: &RandomStreams) -> Params {
-        self.config.clone().into_iter().chain(self.drawn_node_settings(streams)).collect()
+        self.config.clone().into_iter().chain(pick_values(&self.choices, streams)).collect()
     }
 
     /// Returns the function that boots the node with this seed's configuration.
@@ -418,50 +420,23 @@ fn read_node_config(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
     cluster: &Cluster,
-) -> (Params, BTreeMap<String, Vec<String>>) {
+) -> (Params, Choices) {
     let mut config = Params::new();
-    let mut choices = BTreeMap::new();
     let Some(definition) = registry.node(&cluster.node.0) else {
         let names = registry.nodes.iter().map(|w| w.word);
         r.add_problem("cluster.node", unknown_name_error("node", &cluster.node.0, names));
         r.accept_below("cluster.config");
         r.accept_below("cluster.draw");
         r.accept_below("cluster.group");
-        return (config, choices);
+        return (config, Choices::new());
     };
     r.read_fields("cluster.config", "", &definition.fields, &mut |name, text| {
         config.insert(name.to_string(), text.to_string());
         definition.validate_param(name, text)
     });
-    let drawable: Vec<SettingField> =
-        definition.fields.iter().map(|f| SettingField { default: "", ..f.clone() }).collect();
-    for field in &drawable {
-        let key = r.declare_key("cluster.draw", field.name);
-        let Some(item) = r.doc.get(&key).cloned() else { continue };
-        let values = match item.value {
-            RawValue::Many(values) if !values.is_empty() => values,
-            _ => {
-                r.add_problem(
-                    &key,
-                    "expected a non-empty list of values, from which each seed picks one",
-                );
-                continue;
-            }
-        };
-        for value in &values {
-            if let Err(why) = definition.validate_param(field.name, value) {
-                r.add_problem(&key, why);
-            }
-        }
-        r.effective.push(EffectiveSetting { key, value: values.join(" | "), origin: item.place });
-        choices.insert(field.name.to_string(), values);
-    }
-    // A value given with `--set` applies to every seed, overriding `[cluster.draw]`.
-    let is_overridden = |key: &str| {
-        let item = r.doc.get(&format!("cluster.config.{key}"));
-        item.is_some_and(|i| i.place == "--set")
-    };
-    choices.retain(|key, _| !is_overridden(key));
+    let choices = settings::read_choices(r, &definition.fields, |name, value| {
+        definition.validate_param(name, value)
+    });
     if r.problems.is_empty()
         && let Err(why) = definition
             .make(&config)

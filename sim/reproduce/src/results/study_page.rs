@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use host::internal::is_default_origin;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::hash::short_hash;
+use kernel::internal::explicit_settings;
 use kernel::outcome::exit;
 use kernel::parallel::ShouldStopFn;
 use kernel::session::Session;
@@ -38,8 +38,9 @@ fn hash_study_inputs(session: &Session, name: &str) -> Result<String, Error> {
     let mut text = session.library.study_text(name)?;
     for cell in 0..loaded.cell_params.len() {
         let scenario = loaded.load_cell_scenario(session, cell)?;
-        let explicit = scenario.effective.iter().filter(|value| !is_default_origin(&value.origin));
-        explicit.for_each(|value| text += &format!("\n{}={}", value.key, value.value));
+        for setting in explicit_settings(&scenario) {
+            text += &format!("\n{}={}", setting.key, setting.value);
+        }
     }
     Ok(short_hash(text.as_bytes()))
 }

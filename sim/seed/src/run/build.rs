@@ -34,7 +34,7 @@ pub(super) fn build_world(
     env.attachment.clone_from(&setup.attachment);
     let details = scenario.details();
     env.scenario_names = details.names.for_programs(&streams);
-    env.disk_model = details.keys.node.crash_model;
+    env.disk_model = details.keys.node_keys_of_seed(&streams).crash_model;
     for host in env.hosts.node_indices() {
         let settings = details.names.group_settings(env.hosts[host].name());
         env.hosts[host].override_settings(settings);

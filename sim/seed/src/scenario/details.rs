@@ -6,9 +6,10 @@
 //! here and only here.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use host::internal::is_default_origin;
+use host::internal::is_set_by_flag;
 
 use super::Scenario;
 use super::names::Names;
@@ -22,6 +23,8 @@ pub(crate) struct Details {
     pub keys: OptionalKeys,
     pub names: Names,
     pub faults: Vec<FaultEntry>,
+    /// The effective settings that neither a file nor a flag has set.
+    pub defaulted_keys: BTreeSet<String>,
 }
 
 /// The details that were read from a file, and the public fields that describe the same.
@@ -64,16 +67,28 @@ impl Scenario {
     /// Reads the settings from `effective`, as fc6327ef did.
     fn convert_settings(&self) -> Details {
         let mut details = Details::default();
-        for setting @ EffectiveSetting { key, value, .. } in &self.effective {
-            let is_setting_of_node =
-                key.strip_prefix("cluster.config.").is_some_and(|it| self.config.contains_key(it));
-            if !is_setting_of_node {
+        for EffectiveSetting { key, value, origin } in &self.effective {
+            let name = key.strip_prefix("cluster.config.").or(key.strip_prefix("cluster.draw."));
+            if !name.is_some_and(|it| self.config.contains_key(it) || self.choices.contains_key(it))
+            {
                 details.keys.set(key, value);
             }
             details.names.set(key, value);
-            details.keys.has_default_checks |=
-                key == "check.always" && is_default_origin(&setting.origin);
+            if origin.split(' ').next() == Some("default") {
+                details.defaulted_keys.insert(key.clone());
+            }
         }
+        let set_by_flag = self.effective.iter().filter(|it| is_set_by_flag(&it.origin));
+        for name in set_by_flag.filter_map(|it| it.key.strip_prefix("cluster.config.")) {
+            details.keys.node_choices.remove(name);
+        }
+        details.keys.has_default_checks = details.defaulted_keys.contains("check.always");
         details
     }
+}
+
+/// The effective settings of `scenario` that a file or a flag has set.
+pub fn explicit_settings(scenario: &Scenario) -> impl Iterator<Item = &EffectiveSetting> {
+    let details = scenario.details();
+    scenario.effective.iter().filter(move |setting| !details.defaulted_keys.contains(&setting.key))
 }

@@ -4,17 +4,21 @@
 //! An omitted key is not listed among the effective values, so it does not change the hash of a
 //! scenario.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use filesystem::PersistenceModel;
 use host::LinePattern;
+use host::internal::is_set_by_flag;
 use host::settings::{SettingField, Settings, Text};
 use host::unit::Ratio;
 
 use super::TopLevelKeys;
+use super::names::pick_value;
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
-use crate::doc::{EffectiveSetting, SettingsReader};
-use crate::registry::{BootFn, Definition};
+use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
+use crate::draw::RandomStreams;
+use crate::registry::{BootFn, Definition, Params};
 
 host::settings! {
     /// The fault injected into all nodes simultaneously before clients read their data back.
@@ -65,13 +69,19 @@ host::settings! {
 }
 
 const NODE_TABLE: &str = "cluster.config";
+const DRAW_TABLE: &str = "cluster.draw";
+
+/// The lists in `[cluster.draw]`, by the name of the setting.
+pub(super) type Choices = BTreeMap<String, Vec<String>>;
 
 /// The values of the optional keys.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OptionalKeys {
     pub top_level: OptionalTopLevelKeys,
     pub check: OptionalCheckKeys,
-    pub node: OptionalNodeKeys,
+    node: OptionalNodeKeys,
+    /// The keys of `node` that each seed draws.
+    pub(super) node_choices: Choices,
     /// Whether `check.service_recovers` is set. It then overrides the lists of checks.
     pub sets_service_recovers: bool,
     /// Whether the node's default checks apply, because the scenario lists none.
@@ -96,10 +106,16 @@ impl OptionalKeys {
         r: &mut SettingsReader<'_>,
         node: Option<&Definition<BootFn>>,
     ) -> OptionalKeys {
+        let own_fields = node.map_or(&[][..], |node| &node.fields);
         let mut keys = OptionalKeys {
             top_level: read_present_keys(r, "", &[]),
             check: read_present_keys(r, "check", &[]),
-            node: read_present_keys(r, NODE_TABLE, node.map_or(&[], |node| &node.fields)),
+            node: read_present_keys(r, NODE_TABLE, own_fields),
+            node_choices: read_choices(
+                r,
+                &fields_except::<OptionalNodeKeys>(own_fields),
+                |name, value| OptionalNodeKeys::default().set(name, value),
+            ),
             sets_service_recovers: r.doc.get("check.service_recovers").is_some(),
             has_default_checks: false,
         };
@@ -116,6 +132,15 @@ impl OptionalKeys {
         keys
     }
 
+    /// The keys in `[cluster.config]`, with this seed's choices.
+    pub(crate) fn node_keys_of_seed(&self, streams: &RandomStreams) -> OptionalNodeKeys {
+        let mut keys = self.node.clone();
+        for (name, value) in pick_values(&self.node_choices, streams) {
+            set_if_known(&mut keys, &name, &value);
+        }
+        keys
+    }
+
     /// Sets a key by its full name. Other keys and invalid values are ignored.
     pub(super) fn set(&mut self, key: &str, value: &str) {
         self.sets_service_recovers |= key == "check.service_recovers";
@@ -123,6 +148,9 @@ impl OptionalKeys {
             None => set_if_known(&mut self.top_level, key, value),
             Some(("check", name)) => set_if_known(&mut self.check, name, value),
             Some((NODE_TABLE, name)) => set_if_known(&mut self.node, name, value),
+            Some((DRAW_TABLE, name)) => {
+                self.node_choices.insert(name.into(), value.split(" | ").map(Into::into).collect());
+            }
             Some(_) => {}
         }
     }
@@ -169,10 +197,55 @@ fn read_present_keys<S: Settings>(
     section: &str,
     others: &[SettingField],
 ) -> S {
-    let mut fields = S::fields();
-    fields.retain(|field| others.iter().all(|other| other.name != field.name));
+    let mut fields = fields_except::<S>(others);
     fields.iter_mut().for_each(|field| field.default = "");
     let mut settings = S::default();
     r.read_fields(section, "", &fields, &mut |name, text| settings.set(name, text));
     settings
+}
+
+fn fields_except<S: Settings>(others: &[SettingField]) -> Vec<SettingField> {
+    let mut fields = S::fields();
+    fields.retain(|field| others.iter().all(|other| other.name != field.name));
+    fields
+}
+
+/// Reads the lists that `[cluster.draw]` has for `fields`.
+pub(super) fn read_choices(
+    r: &mut SettingsReader<'_>,
+    fields: &[SettingField],
+    validate: impl Fn(&str, &str) -> Result<(), String>,
+) -> Choices {
+    let mut choices = Choices::new();
+    for field in fields {
+        let key = r.declare_key(DRAW_TABLE, field.name);
+        let Some(item) = r.doc.get(&key).cloned() else { continue };
+        let values = match item.value {
+            RawValue::Many(values) if !values.is_empty() => values,
+            _ => {
+                r.add_problem(
+                    &key,
+                    "expected a non-empty list of values, from which each seed picks one",
+                );
+                continue;
+            }
+        };
+        for why in values.iter().filter_map(|value| validate(field.name, value).err()) {
+            r.add_problem(&key, why);
+        }
+        r.effective.push(EffectiveSetting { key, value: values.join(" | "), origin: item.place });
+        // A value given with `--set` applies to every seed.
+        let fixed = r.doc.get(&format!("{NODE_TABLE}.{}", field.name));
+        if !fixed.is_some_and(|item| is_set_by_flag(&item.place)) {
+            choices.insert(field.name.to_string(), values);
+        }
+    }
+    choices
+}
+
+pub(super) fn pick_values(choices: &Choices, streams: &RandomStreams) -> Params {
+    let pick = |(key, values): (&String, &Vec<String>)| {
+        (key.clone(), pick_value(streams, key, values).clone())
+    };
+    choices.iter().map(pick).collect()
 }

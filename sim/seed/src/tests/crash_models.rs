@@ -16,6 +16,13 @@ fn states_after<F>(model: &str, before: fn(Host) -> F) -> BTreeSet<String>
 where
     F: Future<Output = std::io::Result<()>> + Send + 'static,
 {
+    states_with_table(&format!("[cluster.config]\ncrash_model = \"{model}\""), before)
+}
+
+fn states_with_table<F>(table: &str, before: fn(Host) -> F) -> BTreeSet<String>
+where
+    F: Future<Output = std::io::Result<()>> + Send + 'static,
+{
     let states = NodeReports::<String>::default();
     let reports = states.clone();
     let node = move |host: Host, _| {
@@ -43,8 +50,7 @@ where
         }
     };
     let registry = leak(registry_with_node(node));
-    let text =
-        format!("{}[cluster.config]\ncrash_model = \"{model}\"", idle_scenario_text("40s", 1));
+    let text = idle_scenario_text("40s", 1) + table;
     let scenario = parse_scenario(registry, &text);
     (0..150).for_each(|seed| drop(run(&scenario, registry, &Options::seed(seed)).unwrap()));
     std::mem::take(&mut *states.lock().unwrap()).into_iter().collect()
@@ -65,6 +71,8 @@ fn only_the_linux_models_reorder_overwrites() {
     };
     assert_eq!(states_after("strict", overwrite), set(&["f=11", "f=21", "f=22"]));
     assert_eq!(states_after("ext4", overwrite), set(&["f=11", "f=12", "f=21", "f=22"]));
+    let drawn = "[cluster.draw]\ncrash_model = [\"strict\", \"ext4\"]";
+    assert!(states_with_table(drawn, overwrite).contains("f=12"));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{idle_scenario_text, parse_scenario, registry_with_node};
 use crate::check::FinalFault;
 use crate::draw::RandomStreams;
+use crate::internal::explicit_settings;
 use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::{DrawnFault, FaultSpec, Plan, Selector, WhenSpec, draw_faults};
 use crate::scenario::Scenario;
@@ -13,6 +14,7 @@ use crate::trigger::TriggerSource;
 fn scenario() -> Arc<Scenario> {
     let text = format!(
         "duration_jitter = \"7%\"\n{}[cluster.config]\ncrash_model = \"posix\"\n\
+         [cluster.draw]\ncrash_model = [\"ext4\", \"btrfs\"]\n\
          [cluster.group.pair]\nhosts = [\"n1\", \"n3\"]\n[vars]\none = \"x\"\nmany = [\"a\", \"b\"]\n\
          [check]\nfinal_fault = \"crash\"\nsteady_from = \"1s\"",
         idle_scenario_text("5s", 3)
@@ -28,8 +30,18 @@ fn variables_and_groups_are_not_settings_of_the_node() {
     let names = scenario.details().names.for_programs(&streams);
     assert_eq!(names.groups["pair"], ["n1", "n3"]);
     assert_eq!(names.variables["one"], "x");
-    let drawn = [("vars.many".to_string(), names.variables["many"].clone())];
-    assert_eq!(scenario.drawn_config(&streams), drawn.into());
+    let drawn = scenario.drawn_config(&streams);
+    assert_eq!(drawn.keys().collect::<Vec<_>>(), ["crash_model", "vars.many"]);
+    assert_eq!(drawn["vars.many"], names.variables["many"]);
+}
+
+#[test]
+fn a_default_is_not_an_explicit_setting() {
+    let scenario = scenario();
+    let explicit: Vec<&str> = explicit_settings(&scenario).map(|it| it.key.as_str()).collect();
+    assert!(explicit.contains(&"duration") && explicit.contains(&"vars.one"), "{explicit:?}");
+    assert!(scenario.effective.iter().any(|it| it.key == "limits.memory"));
+    assert!(!explicit.contains(&"limits.memory"), "{explicit:?}");
 }
 
 #[test]
