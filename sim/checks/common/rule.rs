@@ -8,6 +8,7 @@ pub(crate) struct BrokenRule {
     pub text: String,
 }
 
+#[cfg(feature = "raft")]
 impl BrokenRule {
     /// Stores the code in `broken_rule`, and returns the text.
     pub(crate) fn record(self, broken_rule: &mut &'static str) -> String {
