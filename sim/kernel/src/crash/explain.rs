@@ -32,6 +32,27 @@ const BRANCH_COUNT: u64 = 8;
 /// meets both conditions with a probability below 4%, whatever its frequency.
 const FAILING_BRANCHES_MIN: usize = 3;
 
+/// Whether a loss is the cause of a failure. Any change to a power loss shifts the rest of the run,
+/// so an unrelated failure can disappear by chance; a cause also decides other continuations.
+/// `fails` runs a branch with or without the loss. Both return `None` once the time is up.
+fn test_cause(mut fails: impl FnMut(u64, bool) -> Option<bool>) -> Option<bool> {
+    let mut failing_count = 0;
+    for branch in 1..=BRANCH_COUNT {
+        if failing_count < FAILING_BRANCHES_MIN {
+            failing_count += usize::from(fails(branch, true)?);
+        }
+    }
+    if failing_count < FAILING_BRANCHES_MIN {
+        return Some(false);
+    }
+    for branch in 1..=BRANCH_COUNT {
+        if fails(branch, false)? {
+            return Some(false);
+        }
+    }
+    Some(true)
+}
+
 /// Looks up the callers of the operations in `explanations`. `replay` runs with a probe.
 pub(super) fn add_callers(
     host: &str,
@@ -77,20 +98,14 @@ pub fn add_power_loss_note(
     let replay_with = |number: usize, loss: &Loss| replay(forcing(number, loss));
     let fails =
         |outcome: Outcome| outcome.violations.first().is_some_and(|it| it.check == violation.check);
-    // Any change to a power loss shifts the rest of the run, so an unrelated failure can disappear
-    // by chance. The loss is the cause only if it also decides other continuations of the run.
-    // Replays of programs are too slow for that.
-    let decides_other_runs = |number: usize, power_loss: &RecordedPowerLoss| {
-        let fails_in_branch = |branch_number, loss: &Loss| {
+    let test_other_runs = |number: usize, power_loss: &RecordedPowerLoss| {
+        test_cause(|branch_number, has_loss| {
             let branch = Some(Branch { at: power_loss.at_ns + 1, number: branch_number });
             let options = Options { branch, ..options.clone() };
-            replay_as(&options, forcing(number, loss)).is_ok_and(fails)
-        };
-        let branches = || (1..=BRANCH_COUNT).take_while(|_| Instant::now() < deadline);
-        let mut failing = branches().filter(|it| fails_in_branch(*it, &power_loss.loss));
-        failing.nth(FAILING_BRANCHES_MIN - 1).is_some()
-            && !branches().any(|it| fails_in_branch(it, &Loss::default()))
-            && Instant::now() < deadline
+            let loss = if has_loss { &power_loss.loss } else { &Loss::default() };
+            (Instant::now() < deadline)
+                .then(|| replay_as(&options, forcing(number, loss)).is_ok_and(fails))
+        })
     };
 
     let probe = Arc::new(Probe { records: true, ..Probe::default() });
@@ -107,8 +122,16 @@ pub fn add_power_loss_note(
         if fails(replay_with(number, &Loss::default())?) {
             continue;
         }
-        // A run that has a branch already cannot get another.
-        if !runs_programs && (options.branch.is_some() || !decides_other_runs(number, power_loss)) {
+        let is_cause = if runs_programs {
+            // Replays of programs are too slow for more continuations.
+            Some(true)
+        } else if options.branch.is_some() {
+            // A run that has a branch already cannot get another.
+            None
+        } else {
+            test_other_runs(number, power_loss)
+        };
+        if is_cause == Some(false) {
             break;
         }
         let directory = scenario.config.get("folder").map_or("/data", String::as_str);
@@ -127,6 +150,10 @@ pub fn add_power_loss_note(
         }
         let mut text =
             format!("this part of it suffices to fail the check: {}", explanation.sentence());
+        if is_cause.is_none() {
+            text +=
+                " (not confirmed in other continuations of the run, so it may be a coincidence)";
+        }
         if !is_complete {
             text += " (the replays took too long to reduce this further)";
         }
@@ -141,4 +168,18 @@ pub fn add_power_loss_note(
         break;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn running_out_of_time_does_not_refute_a_cause() {
+        assert_eq!(test_cause(|branch, has_loss| Some(has_loss && branch > 5)), Some(true));
+        assert_eq!(test_cause(|branch, has_loss| Some(has_loss && branch > 6)), Some(false));
+        assert_eq!(test_cause(|branch, has_loss| Some(has_loss || branch == 8)), Some(false));
+        assert_eq!(test_cause(|_, has_loss| has_loss.then_some(true)), None);
+        assert_eq!(test_cause(|_, _| None), None);
+    }
 }
