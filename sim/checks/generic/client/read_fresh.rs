@@ -298,7 +298,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::generic::client::history::node_tests::{host_name, store_runs};
+    use crate::generic::client::history::node_tests::{NodeScript, host_name, store_runs};
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
@@ -317,6 +317,18 @@ mod tests {
                 prop_assert!(result.is_err() || !is_violation);
             }
         }
+    }
+
+    #[test]
+    fn unknown_operation_may_delete_a_key_but_not_lower_its_version() {
+        let fails = |found| {
+            let script = NodeScript::default().op("put", 1, OpOutcome::Ok, 5);
+            let script = script.op("store", 2, OpOutcome::Ok, 6).get(found);
+            let mut check = ReadFresh::default();
+            script.events().any(|event| check.check_event(&event, &host_name).is_err())
+        };
+        assert!(fails(Some((4, 1))));
+        assert!(!fails(None));
     }
 
     const READ_OP_ID: OpId = (9, 100);

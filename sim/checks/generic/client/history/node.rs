@@ -8,7 +8,7 @@ use seed::check::ObservedEvent;
 use seed::event::{ClientEvent, OpOutcome};
 
 use super::record::{HistoryPosition, SEQUENCE_START};
-use crate::common::operation::OperationKind;
+use crate::common::operation::{OperationKind, is_built_in_without_key};
 use crate::common::phase::starts_phase;
 
 /// What an operation does to one key.
@@ -237,6 +237,24 @@ impl NodeHistory {
 
     fn op_mut(&mut self, id: KeyOpId) -> &mut KeyOp {
         &mut self.keys[id.key].ops[id.index]
+    }
+
+    /// The name of an unknown operation that may have changed `key`. A batch or a transaction is
+    /// recorded under some other key, and shows itself by a value that no known operation wrote.
+    pub(super) fn possible_unknown_writer(&self, key: usize) -> Option<&'static str> {
+        let KeyHistory { ops, unknown_name, .. } = &self.keys[key];
+        unknown_name.or_else(|| {
+            let name = self.unknown_names.iter().find(|name| !is_built_in_without_key(name))?;
+            let mut read = BTreeSet::new();
+            let mut written = BTreeSet::new();
+            for op in ops {
+                match op.action {
+                    KeyAction::Read(value) => read.extend(value),
+                    KeyAction::Write(value) => written.extend(value),
+                }
+            }
+            (!read.is_subset(&written)).then_some(*name)
+        })
     }
 
     /// Counts the successful operations on written keys that satisfy `is_counted`.

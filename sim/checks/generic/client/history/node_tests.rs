@@ -45,7 +45,7 @@ impl NodeScript {
         self.invoke(1, kind, value).complete(1, end, version)
     }
 
-    fn get(self, found: Option<(u64, u64)>) -> NodeScript {
+    pub(crate) fn get(self, found: Option<(u64, u64)>) -> NodeScript {
         self.invoke(2, "get", 0).complete_read(2, found)
     }
 
@@ -256,4 +256,18 @@ fn a_key_that_no_client_wrote_is_empty() {
     }
     let read_back = NodeScript::default().read_back(Some((1, 7)));
     assert!(read_back.is_violation(RequiredGuarantee::Durable));
+}
+
+#[test]
+fn an_unknown_operation_on_another_key_excuses_only_unwritten_values() {
+    let check = |kind, script: NodeScript| {
+        let batch = ClientEvent::Invoked { client: 0, op: 1, kind, key: "j,k".into(), value: 7 };
+        let script = NodeScript([(3, Some(batch))].into_iter().chain(script.0).collect());
+        script.verdict_text(RequiredGuarantee::Linearizable)
+    };
+    let written = || NodeScript::default().op("put", 1, OpOutcome::Ok, 0);
+    assert_eq!(check("batch", NodeScript::default().get(Some((0, 7)))), "holds");
+    assert_eq!(check("batch", written().get(Some((0, 7)))), "holds");
+    assert_ne!(check("batch", written().get(None)), "holds");
+    assert_ne!(check("produce", written().get(Some((0, 7)))), "holds");
 }

@@ -259,8 +259,8 @@ impl NodeVerdict {
         kind: Option<ViolationKind>,
         operations: Vec<ViolationOperation>,
     ) -> bool {
-        let KeyHistory { name, unknown_name, .. } = &self.history.keys[key];
-        if let Some(unknown) = unknown_name {
+        let name = &self.history.keys[key].name;
+        if let Some(unknown) = self.history.possible_unknown_writer(key) {
             self.mistake.get_or_insert(format!(
                 "the history of {name:?} is a violation unless an operation named `{unknown}` changed the \
                  key; the checks understand {}",

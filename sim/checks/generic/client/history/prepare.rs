@@ -105,7 +105,7 @@ impl ClientHistory {
         if are_all_register_ops(&self.operations) {
             let writes = self.operations.iter().filter(|op| written_value(&op.request).is_some());
             let keys: BTreeSet<_> = writes.map(|op| &op.request.key).collect();
-            // A Rust node starts with an empty disk, and has no setup that could write a key.
+            // The keys of a Rust node start empty, unless a workload records their first writes.
             prepared.operations.retain(|op| {
                 self.is_of_rust_node || op.request.key.is_none() || keys.contains(&op.request.key)
             });
