@@ -171,7 +171,7 @@ pub(crate) fn simulator_event_names() -> impl Iterator<Item = &'static str> {
 
 fn parse_settings<S: Settings>(params: &Params) -> ResultOrParamError<S> {
     let mut settings = S::default();
-    // Keys with a dot are not settings; see `scenario::names`.
+    // A caller may pass the result of `Scenario::drawn_config`, which includes `vars.NAME`.
     for (key, text) in params.iter().filter(|(key, _)| !key.contains('.')) {
         settings.set(key, text).map_err(|why| (key.clone(), why))?;
     }

@@ -104,6 +104,23 @@ fn each_injected_model_bug_violates_its_invariant() {
 }
 
 #[test]
+fn a_model_bug_is_reported_even_if_the_node_fails_first() {
+    let node = |host: Host, _| async move {
+        sleep_ms(&host, 10).await;
+        let file = host.disk().open("file", OpenMode::Fresh).await?;
+        file.append(CLASS, vec![1; 10].into()).await?;
+        host.disk().remove("file").await?;
+        Err(std::io::Error::other("the node gives up"))
+    };
+    let registry = leak(registry_with_node(node));
+    let scenario = parse_scenario(registry, &idle_scenario_text("5s", 1));
+    let error = SelfCheck { is_thorough: false, injected_bug: Some("unlink_keeps_dirty_pages") }
+        .apply(|| run(&scenario, registry, &Options::seed(1)).map(|it| it.verdict))
+        .unwrap_err();
+    assert!(error.contains("but the cache counts"), "{error}");
+}
+
+#[test]
 fn a_node_cannot_hide_a_violation() {
     let node = |host: Host, _| async move {
         let _ = std::panic::catch_unwind(|| host::invariant!(false, "the model is wrong"));
