@@ -6,116 +6,80 @@
 //! modules.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use host::settings::Settings;
 use programs::{NodeSettings, ProjectSettings};
+use seed::internal::{node_settings, workload_settings};
+use seed::registry::Params;
 use seed::scenario::Scenario;
 
 use crate::hash::short_hash;
 
-/// The table with the settings of the cluster's nodes.
-const NODE_TABLE: &str = "cluster.config";
-/// The start of the name of a group's table.
-const GROUP_PREFIX: &str = "cluster.group.";
-
-/// The command line of a node or a client.
-struct ExternalCommand<'a> {
-    /// The table that has the command: `cluster.config`, a group's, or `workload.N`.
-    table: &'a str,
-    line: &'a str,
-}
-
-/// The settings of type `S` in `table`. Those of a group default to the cluster's.
-fn settings_in<S: Settings>(scenario: &Scenario, table: &str) -> S {
-    let inherited = table.starts_with(GROUP_PREFIX).then_some(NODE_TABLE);
+/// The part of a node's or a workload's `params` that `S` describes.
+fn settings_in<S: Settings>(params: &Params) -> S {
     let mut settings = S::default();
-    for table in inherited.into_iter().chain([table]) {
-        for field in S::fields() {
-            let key = format!("{table}.{}", field.name);
-            if let Some(setting) = scenario.effective.iter().find(|setting| setting.key == key) {
-                settings.set(field.name, &setting.value).expect("the scenario has been validated");
-            }
+    for field in S::fields() {
+        if let Some(value) = params.get(field.name) {
+            settings.set(field.name, value).expect("the scenario has been validated");
         }
     }
     settings
 }
 
-impl ExternalCommand<'_> {
-    /// Hashes the executable, the files among the arguments, and the copied project with its names.
-    fn file_hashes(&self, settings: &ProjectSettings) -> String {
-        let directory = settings.directory().unwrap_or_default();
-        let words = self.line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
-        let arguments = words.map(|word| directory.join(word));
-        let executable = settings.find_executable(self.line).into_iter();
-        let copied = settings.copied_paths();
-        let paths =
-            executable.chain(arguments).chain(copied.iter().map(|path| directory.join(path)));
-        let contents =
-            paths.filter(|path| path.is_file()).filter_map(|file| std::fs::read(file).ok());
-        let names = copied.iter().map(|path| short_hash(path.as_bytes()));
-        contents.map(|bytes| short_hash(&bytes)).chain(names).collect()
-    }
+/// Hashes the executable of the command `line`, the files among its arguments, and the copied
+/// project with its names. Files in `hashed` are not read again.
+fn command_hashes(line: &str, params: &Params, hashed: &mut BTreeSet<PathBuf>) -> String {
+    let settings = settings_in::<ProjectSettings>(params).for_other_commands();
+    let directory = settings.directory().unwrap_or_default();
+    let words = line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
+    let arguments = words.map(|word| directory.join(word));
+    let executable = settings.find_executable(line).into_iter();
+    let copied = settings.copied_paths();
+    let paths = executable.chain(arguments).chain(copied.iter().map(|path| directory.join(path)));
+    let files = paths.filter(|path| path.is_file() && hashed.insert(path.clone()));
+    let contents = files.filter_map(|file| std::fs::read(file).ok());
+    let names = copied.iter().map(|path| short_hash(path.as_bytes()));
+    contents.map(|bytes| short_hash(&bytes)).chain(names).collect()
 }
 
-fn is_node_table(table: &str) -> bool {
-    table == NODE_TABLE || table.starts_with(GROUP_PREFIX)
+/// The command lines that start a node or a client with these `params`.
+fn commands(params: &Params) -> impl Iterator<Item = &str> {
+    ["run", "others"].into_iter().filter_map(|name| params.get(name).map(String::as_str))
 }
 
-/// The tables that configure hosts with programs.
-fn node_tables(scenario: &Scenario) -> BTreeSet<&str> {
-    let tables = scenario.effective.iter().filter_map(|it| Some(it.key.rsplit_once('.')?.0));
-    tables.filter(|table| scenario.cluster.node.0 == "program" && is_node_table(table)).collect()
+fn has_command(params: &Params) -> bool {
+    commands(params).next().is_some()
+}
+
+/// The settings that hosts of the node `program` can have. Empty for any other node.
+fn program_node_settings(scenario: &Scenario) -> Vec<Params> {
+    if scenario.cluster.node.0 == "program" { node_settings(scenario) } else { Vec::new() }
 }
 
 /// Whether any file of a new disk contains `text`.
 pub(crate) fn initial_files_contain(scenario: &Scenario, text: &str) -> bool {
-    let contents = |table| programs::initial_file_contents(&settings_in(scenario, table));
-    let mut files = node_tables(scenario).into_iter().flat_map(contents);
+    let contents = |params| programs::initial_file_contents(&settings_in(&params));
+    let mut files = program_node_settings(scenario).into_iter().flat_map(contents);
     files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
-}
-
-/// Hashes the initial files of the hosts that `table` configures, and their other commands.
-fn node_file_hashes(scenario: &Scenario, table: &str) -> String {
-    let settings: NodeSettings = settings_in(scenario, table);
-    let NodeSettings { project, service, .. } = &settings;
-    let commands = service.command_lines().map(|line| ExternalCommand { table, line });
-    let contents = programs::initial_file_contents(&settings);
-    let files = contents.iter().map(|bytes| short_hash(bytes));
-    commands
-        .map(|command| command.file_hashes(&project.for_other_commands()))
-        .chain(files)
-        .collect()
-}
-
-fn external_commands(scenario: &Scenario) -> impl Iterator<Item = ExternalCommand<'_>> {
-    scenario.effective.iter().filter_map(|setting| {
-        let (table, name) = setting.key.rsplit_once('.')?;
-        let is_command = match name {
-            "run" => is_node_table(table) || table.starts_with("workload."),
-            "others" => is_node_table(table),
-            _ => false,
-        };
-        is_command.then_some(ExternalCommand { table, line: &setting.value })
-    })
 }
 
 /// Returns whether any node or client of the scenario is an external program.
 pub fn has_external_programs(scenario: &Scenario) -> bool {
-    external_commands(scenario).next().is_some()
+    node_settings(scenario).iter().chain(&workload_settings(scenario)).any(has_command)
 }
 
 /// Returns the names of the hosts that run an external program: nodes first, then clients.
 pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
-    let has_command = |table: &str| external_commands(scenario).any(|found| found.table == table);
     let mut hosts = Vec::new();
-    if external_commands(scenario).any(|command| is_node_table(command.table)) {
+    if node_settings(scenario).iter().any(has_command) {
         hosts.extend((1..=scenario.cluster.hosts).map(|number| format!("n{number}")));
     }
     let mut first_client = 1;
-    for (index, workload) in scenario.workloads.iter().enumerate() {
+    for (workload, params) in scenario.workloads.iter().zip(workload_settings(scenario)) {
         let clients = first_client..first_client + workload.clients();
         first_client = clients.end;
-        if has_command(&format!("workload.{index}")) {
+        if has_command(&params) {
             hosts.extend(clients.map(|number| format!("c{number}")));
         }
     }
@@ -125,9 +89,15 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
 /// Hashes each command's executable and the files that it is given. Returns `None` if the
 /// scenario has no programs.
 pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
-    let mut hashes: String = external_commands(scenario)
-        .map(|it| it.file_hashes(&settings_in(scenario, it.table)))
-        .collect();
-    hashes.extend(node_tables(scenario).into_iter().map(|table| node_file_hashes(scenario, table)));
+    let mut hashes = String::new();
+    let hashed = &mut BTreeSet::new();
+    for params in node_settings(scenario).iter().chain(&workload_settings(scenario)) {
+        hashes.extend(commands(params).map(|line| command_hashes(line, params, hashed)));
+    }
+    for params in &program_node_settings(scenario) {
+        let node: NodeSettings = settings_in(params);
+        hashes.extend(node.service.command_lines().map(|it| command_hashes(it, params, hashed)));
+        hashes.extend(programs::initial_file_contents(&node).iter().map(|it| short_hash(it)));
+    }
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }

@@ -7,7 +7,7 @@ use std::any::Any;
 
 pub use crate::plan::released::printed_pattern_in;
 pub use crate::run::simulate::try_run;
-pub use crate::scenario::details::explicit_settings;
+pub use crate::scenario::details::{explicit_settings, node_settings, workload_settings};
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::trigger::TriggerSource;
 pub use crate::world::storage::{AfterFailedFsync, IoEffect};

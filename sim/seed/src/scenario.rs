@@ -314,6 +314,7 @@ impl Scenario {
             &keys.check.final_command.0,
             &config,
         ));
+        let (workloads, workload_settings): (Vec<_>, _) = workloads.into_iter().unzip();
         for name in workloads.iter().filter_map(|workload| workload.required_check()) {
             checks::add_check(r, registry, &mut checks, "workload", name);
         }
@@ -358,7 +359,13 @@ impl Scenario {
             claims,
             effective: reader.effective,
         };
-        Ok(scenario.with_details(Details { keys, names, faults, defaulted_keys }))
+        Ok(scenario.with_details(Details {
+            keys,
+            names,
+            faults,
+            workload_settings,
+            defaulted_keys,
+        }))
     }
 
     /// Returns the values that this seed picks from `[cluster.draw]` and, under their full keys,

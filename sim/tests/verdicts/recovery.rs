@@ -228,6 +228,32 @@ fn goodput_that_never_returns_fails_without_a_baseline() {
 }
 
 #[test]
+fn a_sweep_does_not_resume_after_a_script_has_changed() {
+    let cases = [
+        ("final", "[check]\nfinal_command = './script'\n"),
+        ("drawn", "[cluster.draw]\npre_start = ['true', './script']\n"),
+        ("group", "[cluster.group.all]\nhosts = 'n1'\npre_start = './script'\n"),
+    ];
+    for (name, table) in cases {
+        let dir = project(&format!("resume_{name}"));
+        dir.write_file("script", "#!/bin/sh\nexit 0\n");
+        dir.run_service("healthy", "short", &format!("{CRASH}{table}"), "")
+            .assert_exit_and_phrases(0, &[]);
+        let sweep = "sweep test.toml --seeds 0..2 --out out";
+        let resume = || {
+            // As if the sweep had been interrupted after its first seed.
+            let results = std::fs::read_to_string(dir.0.join("out/results.jsonl")).unwrap();
+            dir.write_file("out/results.jsonl", results.split_inclusive('\n').next().unwrap());
+            dir.run_wavetank(&format!("{sweep} --resume"))
+        };
+        dir.run_wavetank(sweep).assert_exit_and_phrases(0, &[]);
+        resume().assert_exit_and_phrases(0, &[]);
+        dir.write_file("script", "#!/bin/sh\nexit 1\n");
+        resume().assert_exit_and_phrases(65, &["program"]);
+    }
+}
+
+#[test]
 fn a_final_command_and_a_log_pattern_can_fail() {
     let dir = project("plain");
     dir.write_file(

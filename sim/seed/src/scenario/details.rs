@@ -17,12 +17,15 @@ use super::settings::OptionalKeys;
 use crate::doc::EffectiveSetting;
 use crate::model::tolerance::Opaque;
 use crate::plan::{FaultEntry, FaultSpec};
+use crate::registry::Params;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Details {
     pub keys: OptionalKeys,
     pub names: Names,
     pub faults: Vec<FaultEntry>,
+    /// One entry for each of `Scenario::workloads`.
+    pub workload_settings: Vec<Params>,
     /// The effective settings that neither a file nor a flag has set.
     pub defaulted_keys: BTreeSet<String>,
 }
@@ -78,6 +81,16 @@ impl Scenario {
                 details.defaulted_keys.insert(key.clone());
             }
         }
+        for index in 0..self.workloads.len() {
+            let table = format!("workload.{index}.");
+            let written =
+                self.effective.iter().filter(|it| !details.defaulted_keys.contains(&it.key));
+            let settings = written.filter_map(|setting| {
+                let name = setting.key.strip_prefix(&table)?;
+                (name != "kind" && name != "before").then(|| (name.into(), setting.value.clone()))
+            });
+            details.workload_settings.push(settings.collect());
+        }
         let set_by_flag = self.effective.iter().filter(|it| is_set_by_flag(&it.origin));
         for name in set_by_flag.filter_map(|it| it.key.strip_prefix("cluster.config.")) {
             details.keys.node_choices.remove(name);
@@ -91,4 +104,26 @@ impl Scenario {
 pub fn explicit_settings(scenario: &Scenario) -> impl Iterator<Item = &EffectiveSetting> {
     let details = scenario.details();
     scenario.effective.iter().filter(move |setting| !details.defaulted_keys.contains(&setting.key))
+}
+
+/// The settings of the cluster's nodes, then those of each group, and then each of these with every
+/// value in `[cluster.draw]` in turn.
+pub fn node_settings(scenario: &Scenario) -> Vec<Params> {
+    let details = scenario.details();
+    let drawn = scenario.choices.iter().flat_map(|(name, values)| {
+        values.iter().map(|value| Params::from([(name.clone(), value.clone())]))
+    });
+    let mut all = Vec::new();
+    for drawn in [Params::new()].into_iter().chain(drawn) {
+        for group in [&Params::new()].into_iter().chain(details.names.settings_of_groups()) {
+            let layers = [&scenario.config, &drawn, group];
+            all.push(layers.into_iter().flat_map(Params::clone).collect());
+        }
+    }
+    all
+}
+
+/// The settings of each of the scenario's workloads.
+pub fn workload_settings(scenario: &Scenario) -> Vec<Params> {
+    scenario.details().workload_settings.clone()
 }

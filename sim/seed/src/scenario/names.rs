@@ -209,6 +209,11 @@ impl Names {
         names
     }
 
+    /// The settings that each group overrides.
+    pub fn settings_of_groups(&self) -> impl Iterator<Item = &Params> {
+        self.groups.values().map(|group| &group.settings)
+    }
+
     /// The settings that the group of `host` overrides.
     pub fn group_settings(&self, host: &str) -> Params {
         let group = self.groups.values().find(|group| group.hosts.iter().any(|it| it == host));

@@ -12,13 +12,16 @@ use crate::plan::is_node_name;
 use crate::registry::{Params, Registry};
 use crate::workload::{NodeHostSetting, SetupPhaseWorkload, Workload};
 
+/// A workload, and the settings from which it was made.
+pub(super) type ConfiguredWorkload = (Arc<dyn Workload>, Params);
+
 /// Returns the workloads, and whether any of them records wall-clock time.
 pub(super) fn read_workloads(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
     hosts: u64,
-) -> (Vec<Arc<dyn Workload>>, bool) {
-    let mut out = Vec::<Arc<dyn Workload>>::new();
+) -> (Vec<ConfiguredWorkload>, bool) {
+    let mut out = Vec::<ConfiguredWorkload>::new();
     let mut dated = false;
     let count = r.declare_and_count_tables("workload");
     if count == 0 {
@@ -55,12 +58,14 @@ pub(super) fn read_workloads(
             continue;
         }
         match definition.make(&params) {
-            Ok(workload) if is_preload => out.push(Arc::new(SetupPhaseWorkload(workload))),
-            Ok(workload) => out.push(workload),
+            Ok(workload) if is_preload => {
+                out.push((Arc::new(SetupPhaseWorkload(workload)), params))
+            }
+            Ok(workload) => out.push((workload, params)),
             Err((_, why)) => r.add_problem(&section, why),
         }
     }
-    if !out.is_empty() && out.iter().all(|workload| workload.comes_before()) {
+    if !out.is_empty() && out.iter().all(|(workload, _)| workload.comes_before()) {
         r.add_problem(
             "workload",
             "every workload sets `before`; a scenario needs at least one that runs in the load \
@@ -77,7 +82,7 @@ pub(super) fn read_final_command(
     registry: &Registry,
     command: &str,
     node_config: &Params,
-) -> Option<Arc<dyn Workload>> {
+) -> Option<ConfiguredWorkload> {
     if command.is_empty() {
         return None;
     }
@@ -88,7 +93,7 @@ pub(super) fn read_final_command(
         Some(definition) => definition.make(&params).map_err(|(_, why)| why),
         None => Err("this program has no workload `final_command`".to_string()),
     };
-    workload.map_err(|why| r.add_problem("check.final_command", why)).ok()
+    Some((workload.map_err(|why| r.add_problem("check.final_command", why)).ok()?, params))
 }
 
 fn read_before_setting(r: &mut SettingsReader<'_>, section: &str) -> bool {
