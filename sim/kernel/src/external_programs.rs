@@ -3,10 +3,9 @@
 //! changed.
 //!
 //! Not covered: files that a program only opens at run time, such as libraries and imported
-//! modules.
+//! modules, and some of the paths that are made of several variables.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use host::settings::Settings;
 use programs::{NodeSettings, ProjectSettings};
@@ -21,24 +20,30 @@ fn settings_in<S: Settings>(params: &Params) -> S {
     let mut settings = S::default();
     for field in S::fields() {
         if let Some(value) = params.get(field.name) {
-            settings.set(field.name, value).expect("the scenario has been validated");
+            // A value that a variable has made invalid is reported by the seed that picks it.
+            _ = settings.set(field.name, value);
         }
     }
     settings
 }
 
-/// Hashes the executable of the command `line`, the files among its arguments, and the copied
-/// project with its names. Files in `hashed` are not read again.
-fn command_hashes(line: &str, params: &Params, hashed: &mut BTreeSet<PathBuf>) -> String {
-    let settings = settings_in::<ProjectSettings>(params).for_other_commands();
-    let directory = settings.directory().unwrap_or_default();
-    let words = line.split_whitespace().skip(1).map(|word| word.trim_matches(['\'', '"']));
-    let arguments = words.map(|word| directory.join(word));
-    let executable = settings.find_executable(line).into_iter();
-    let copied = settings.copied_paths();
-    let paths = executable.chain(arguments).chain(copied.iter().map(|path| directory.join(path)));
-    let files = paths.filter(|path| path.is_file() && hashed.insert(path.clone()));
-    let contents = files.filter_map(|file| std::fs::read(file).ok());
+/// Keeps the first of the `items` that have the same `key`.
+fn distinct<T, K: Ord>(items: impl Iterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    items.filter(|item| seen.insert(key(item))).collect()
+}
+
+/// Hashes the executables of the command `lines`, the files among their arguments, and the copied
+/// project with its names.
+fn project_hashes(project: &ProjectSettings, lines: &[&str]) -> String {
+    let directory = project.directory().unwrap_or_default();
+    let words = lines.iter().flat_map(|line| line.split_whitespace().skip(1));
+    let arguments = words.map(|word| directory.join(word.trim_matches(['\'', '"'])));
+    let executables = lines.iter().flat_map(|line| project.find_executable(line));
+    let copied = project.copied_paths();
+    let paths = executables.chain(arguments).chain(copied.iter().map(|path| directory.join(path)));
+    let files = distinct(paths.filter(|path| path.is_file()), |path| path.canonicalize().ok());
+    let contents = files.iter().filter_map(|file| std::fs::read(file).ok());
     let names = copied.iter().map(|path| short_hash(path.as_bytes()));
     contents.map(|bytes| short_hash(&bytes)).chain(names).collect()
 }
@@ -53,20 +58,27 @@ fn has_command(params: &Params) -> bool {
 }
 
 /// The settings that hosts of the node `program` can have. Empty for any other node.
-fn program_node_settings(scenario: &Scenario) -> Vec<Params> {
-    if scenario.cluster.node.0 == "program" { node_settings(scenario) } else { Vec::new() }
+fn program_nodes(scenario: &Scenario) -> Vec<NodeSettings> {
+    let is_program = scenario.cluster.node.0 == "program";
+    node_settings(scenario).iter().filter(|_| is_program).map(settings_in).collect()
+}
+
+/// The contents of the files that `nodes` put on new disks.
+fn initial_files(nodes: &[NodeSettings]) -> impl Iterator<Item = Vec<u8>> {
+    let sources = |it: &&NodeSettings| {
+        [&it.project.project, &it.config.files, &it.service.templates].map(|text| text.0.clone())
+    };
+    distinct(nodes.iter(), sources).into_iter().flat_map(programs::initial_file_contents)
 }
 
 /// Whether any file of a new disk contains `text`.
 pub(crate) fn initial_files_contain(scenario: &Scenario, text: &str) -> bool {
-    let contents = |params| programs::initial_file_contents(&settings_in(&params));
-    let mut files = program_node_settings(scenario).into_iter().flat_map(contents);
-    files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+    initial_files(&program_nodes(scenario)).any(|it| String::from_utf8_lossy(&it).contains(text))
 }
 
 /// Returns whether any node or client of the scenario is an external program.
 pub fn has_external_programs(scenario: &Scenario) -> bool {
-    node_settings(scenario).iter().chain(&workload_settings(scenario)).any(has_command)
+    !program_hosts(scenario).is_empty()
 }
 
 /// Returns the names of the hosts that run an external program: nodes first, then clients.
@@ -79,25 +91,31 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     for (workload, params) in scenario.workloads.iter().zip(workload_settings(scenario)) {
         let clients = first_client..first_client + workload.clients();
         first_client = clients.end;
-        if has_command(&params) {
+        if params.iter().any(has_command) {
             hosts.extend(clients.map(|number| format!("c{number}")));
         }
     }
     hosts
 }
 
+/// Hashes the commands of the `variants` of a node or a workload, and `other_lines`, in each of
+/// their projects: a seed picks the two independently.
+fn command_hashes(variants: &[Params], other_lines: &[&str]) -> String {
+    let lines = variants.iter().flat_map(commands).chain(other_lines.iter().copied());
+    let lines = distinct(lines, |line| *line);
+    let projects = variants.iter().filter(|it| has_command(it)).map(settings_in::<ProjectSettings>);
+    let projects =
+        distinct(projects, |it| (it.project.0.clone(), it.copy_project, it.path.0.clone()));
+    projects.iter().map(|it| project_hashes(&it.for_other_commands(), &lines)).collect()
+}
+
 /// Hashes each command's executable and the files that it is given. Returns `None` if the
 /// scenario has no programs.
 pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
-    let mut hashes = String::new();
-    let hashed = &mut BTreeSet::new();
-    for params in node_settings(scenario).iter().chain(&workload_settings(scenario)) {
-        hashes.extend(commands(params).map(|line| command_hashes(line, params, hashed)));
-    }
-    for params in &program_node_settings(scenario) {
-        let node: NodeSettings = settings_in(params);
-        hashes.extend(node.service.command_lines().map(|it| command_hashes(it, params, hashed)));
-        hashes.extend(programs::initial_file_contents(&node).iter().map(|it| short_hash(it)));
-    }
+    let nodes = program_nodes(scenario);
+    let lines: Vec<&str> = nodes.iter().flat_map(|node| node.service.command_lines()).collect();
+    let mut hashes = command_hashes(&node_settings(scenario), &lines);
+    hashes.extend(workload_settings(scenario).iter().map(|it| command_hashes(it, &[])));
+    hashes.extend(initial_files(&nodes).map(|bytes| short_hash(&bytes)));
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }

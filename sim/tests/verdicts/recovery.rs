@@ -232,6 +232,7 @@ fn a_sweep_does_not_resume_after_a_script_has_changed() {
     let cases = [
         ("final", "[check]\nfinal_command = './script'\n"),
         ("drawn", "[cluster.draw]\npre_start = ['true', './script']\n"),
+        ("variable", "[vars]\nv = ['true', './script']\n[cluster.config]\npre_start = 'env {v}'\n"),
         ("group", "[cluster.group.all]\nhosts = 'n1'\npre_start = './script'\n"),
     ];
     for (name, table) in cases {

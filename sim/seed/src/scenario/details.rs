@@ -12,7 +12,7 @@ use std::sync::Arc;
 use host::internal::is_set_by_flag;
 
 use super::Scenario;
-use super::names::Names;
+use super::names::{Names, nth_values};
 use super::settings::OptionalKeys;
 use crate::doc::EffectiveSetting;
 use crate::model::tolerance::Opaque;
@@ -106,24 +106,23 @@ pub fn explicit_settings(scenario: &Scenario) -> impl Iterator<Item = &Effective
     scenario.effective.iter().filter(move |setting| !details.defaulted_keys.contains(&setting.key))
 }
 
-/// The settings of the cluster's nodes, then those of each group, and then each of these with every
-/// value in `[cluster.draw]` in turn.
+/// The settings of the cluster's nodes and of each group, in enough variants to include every value
+/// in `[cluster.draw]` and `[vars]`.
 pub fn node_settings(scenario: &Scenario) -> Vec<Params> {
-    let details = scenario.details();
-    let drawn = scenario.choices.iter().flat_map(|(name, values)| {
-        values.iter().map(|value| Params::from([(name.clone(), value.clone())]))
-    });
+    let names = &scenario.details().names;
     let mut all = Vec::new();
-    for drawn in [Params::new()].into_iter().chain(drawn) {
-        for group in [&Params::new()].into_iter().chain(details.names.settings_of_groups()) {
+    for index in 0..scenario.choices.values().map(Vec::len).fold(1, usize::max) {
+        let drawn: Params = nth_values(&scenario.choices, index).collect();
+        for group in [&Params::new()].into_iter().chain(names.settings_of_groups()) {
             let layers = [&scenario.config, &drawn, group];
-            all.push(layers.into_iter().flat_map(Params::clone).collect());
+            all.extend(names.variants(&layers.into_iter().flat_map(Params::clone).collect()));
         }
     }
     all
 }
 
-/// The settings of each of the scenario's workloads.
-pub fn workload_settings(scenario: &Scenario) -> Vec<Params> {
-    scenario.details().workload_settings.clone()
+/// The settings of each workload, in enough variants to include every value in `[vars]`.
+pub fn workload_settings(scenario: &Scenario) -> Vec<Vec<Params>> {
+    let details = scenario.details();
+    details.workload_settings.iter().map(|params| details.names.variants(params)).collect()
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use host::program::ScenarioNames;
 use host::settings::SettingField;
 
+use super::settings::Choices;
 use crate::doc::{EffectiveSetting, RawValue, SettingsReader, TomlDoc};
 use crate::draw::RandomStreams;
 use crate::plan::is_node_name;
@@ -44,6 +45,13 @@ pub(super) fn pick_value<'a>(
 ) -> &'a String {
     let mut rng = streams.stream(&format!("config {key}"), 0, 0);
     &values[rng.below(values.len() as u64) as usize]
+}
+
+/// The value at `index` of each list, which wraps around.
+pub(super) fn nth_values(lists: &Choices, index: usize) -> impl Iterator<Item = (String, String)> {
+    lists
+        .iter()
+        .filter_map(move |(name, it)| Some((name.clone(), it.iter().cycle().nth(index)?.clone())))
 }
 
 fn values_of(doc: &TomlDoc, key: &str) -> Vec<String> {
@@ -207,6 +215,20 @@ impl Names {
             .extend(self.of_seed(streams).map(|(name, value)| (name.clone(), value.clone())));
         names.groups.extend(self.groups.iter().map(|(name, it)| (name.clone(), it.hosts.clone())));
         names
+    }
+
+    /// `params` with the first value of each variable, then with the second, and so on.
+    pub fn variants(&self, params: &Params) -> Vec<Params> {
+        let count = self.variables.values().map(Vec::len).fold(1, usize::max);
+        let mut variants = vec![params.clone(); count];
+        for (index, variant) in variants.iter_mut().enumerate() {
+            for (name, value) in nth_values(&self.variables, index) {
+                variant
+                    .values_mut()
+                    .for_each(|it| *it = it.replace(&format!("{{{name}}}"), &value));
+            }
+        }
+        variants
     }
 
     /// The settings that each group overrides.
