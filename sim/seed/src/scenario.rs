@@ -39,8 +39,8 @@ use crate::registry::{
 };
 use crate::trigger::TriggerSource;
 use crate::workload::Workload;
-use names::Names;
-use settings::{Choices, OptionalKeys, pick_values};
+use names::{Choices, Names};
+use settings::{OptionalKeys, pick_values};
 
 host::settings! {
     /// The top-level keys of a scenario.

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use host::program::ScenarioNames;
 use host::settings::SettingField;
 
-use super::settings::Choices;
 use crate::doc::{EffectiveSetting, RawValue, SettingsReader, TomlDoc};
 use crate::draw::RandomStreams;
 use crate::plan::is_node_name;
@@ -22,11 +21,14 @@ const GROUPS_TABLE: &str = "cluster.group";
 const HOSTS_KEY: &str = "hosts";
 const BUILT_IN_NAMES: [&str; 5] = ["here", "host", "hosts", "id", "peers"];
 
+/// The lists in `[cluster.draw]` or `[vars]`, by name.
+pub(super) type Choices = BTreeMap<String, Vec<String>>;
+
 /// The variables and groups of a scenario.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Names {
     /// Each variable has one value, or several from which each seed picks one.
-    variables: BTreeMap<String, Vec<String>>,
+    variables: Choices,
     groups: BTreeMap<String, HostGroup>,
 }
 

@@ -4,7 +4,6 @@
 //! An omitted key is not listed among the effective values, so it does not change the hash of a
 //! scenario.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use filesystem::PersistenceModel;
@@ -14,7 +13,7 @@ use host::settings::{SettingField, Settings, Text};
 use host::unit::Ratio;
 
 use super::TopLevelKeys;
-use super::names::pick_value;
+use super::names::{Choices, pick_value};
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
 use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
 use crate::draw::RandomStreams;
@@ -70,9 +69,6 @@ host::settings! {
 
 const NODE_TABLE: &str = "cluster.config";
 const DRAW_TABLE: &str = "cluster.draw";
-
-/// The lists in `[cluster.draw]`, by the name of the setting.
-pub(super) type Choices = BTreeMap<String, Vec<String>>;
 
 /// The values of the optional keys.
 #[derive(Clone, Debug, Default)]
