@@ -76,7 +76,7 @@ impl<'a> Reducer<'a> {
         if !candidate.loss.is_empty() && !fails(point, &no_loss) {
             // The cause may be an operation that is lost only because it requires another.
             let loss = self.recording.replay(self.model, point).complete(&candidate.loss);
-            let loss = self.minimise(&loss, &mut |loss| fails(point, loss));
+            let loss = self.minimise(&loss, &mut |loss| Some(fails(point, loss)));
             let (last_lost, remains) =
                 loss.0.last_key_value().expect("a loss is not reduced to nothing");
             let earliest = self.operations[last_lost].0;
@@ -111,7 +111,7 @@ impl<'a> Reducer<'a> {
         {
             return None;
         }
-        let loss = self.minimise(loss, &mut |loss| try_loss(loss) == Some(true));
+        let loss = self.minimise(loss, &mut try_loss);
         let first_lost = *loss.0.keys().next()?;
         let complete = persistence.complete(&loss);
         let pending = persistence.pending().into_iter().map(|operation| operation.id);
@@ -135,7 +135,7 @@ impl<'a> Reducer<'a> {
 
     /// Finds a part of `loss` that still fails, and from which no operation can be removed. Source:
     /// Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002.
-    fn minimise(&self, loss: &Loss, fails: &mut dyn FnMut(&Loss) -> bool) -> Loss {
+    fn minimise(&self, loss: &Loss, fails: &mut dyn FnMut(&Loss) -> Option<bool>) -> Loss {
         let has_effect =
             |id: &OperationId| !matches!(self.operations[id].1.change, Change::CloseTruncated);
         let mut lost: Vec<(OperationId, Remains)> =
@@ -146,8 +146,10 @@ impl<'a> Reducer<'a> {
             // Later operations are tried first, since fewer others require them.
             let without =
                 (0..parts).map(|part| [&lost[..bound(part)], &lost[bound(part + 1)..]].concat());
-            match without.into_iter().find(|rest| fails(&Loss(rest.iter().cloned().collect()))) {
-                Some(rest) => {
+            let mut tried = without.map(|it| (fails(&Loss(it.iter().cloned().collect())), it));
+            match tried.find(|(answer, _)| *answer != Some(false)) {
+                Some((None, _)) => break, // The caller is out of time.
+                Some((_, rest)) => {
                     lost = rest;
                     parts = 2.max(parts - 1);
                 }
@@ -157,8 +159,8 @@ impl<'a> Reducer<'a> {
         }
         // A write that need not be torn is simply lost.
         let whole = Loss::of(lost.iter().map(|(id, _)| *id));
-        let is_torn = lost.iter().any(|(_, remains)| remains.is_torn());
-        if !is_torn || fails(&whole) { whole } else { Loss(lost.into_iter().collect()) }
+        let suffices = !lost.iter().any(|(_, it)| it.is_torn()) || fails(&whole) == Some(true);
+        if suffices { whole } else { Loss(lost.into_iter().collect()) }
     }
 
     /// `later` is the step after the lost operations without which the state does not fail.

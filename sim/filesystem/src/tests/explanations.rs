@@ -79,3 +79,20 @@ fn a_rewrite_after_a_truncate_is_not_atomic() {
             .contains("the state after `truncate(db, 0)` and before `write(db, 0..4096)` fails")
     );
 }
+
+#[test]
+fn a_reduction_stops_when_its_caller_is_out_of_time() {
+    let model = CrashModel::Ext4;
+    let writes: Vec<String> = (1..=64).map(|n| format!("write db {} 4096", n * 4096)).collect();
+    let mut files = run_script(model, "create db; write db 0 4096", &writes.join("; "));
+    let recording = files.recording_mut().unwrap();
+    let loss = crate::Loss::of(recording.operations().map(|entry| entry.1.id));
+    let mut calls = 0;
+    let reducer = Reducer::new(recording, model.into(), "/".as_ref());
+    let explanation = reducer.explain_final_loss(&loss, |_| {
+        calls += 1;
+        None
+    });
+    assert!(explanation.is_some());
+    assert_eq!(calls, 1);
+}
