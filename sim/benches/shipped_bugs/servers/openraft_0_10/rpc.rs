@@ -1,0 +1,1 @@
+../openraft/rpc.rs

@@ -1,0 +1,1 @@
+../openraft/state_machine.rs
