@@ -29,6 +29,8 @@ HERE = Path(__file__).resolve().parent
 SERVERS = HERE / "servers"
 INSTALLS = HERE.parents[2] / "target/shipped_bugs"
 GO_COMPILER = "go-nocgo"
+# How a lock file names the default registry.
+CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"
 
 
 def run(*command: str | Path, cwd: str | Path | None = None, **variables: str) -> None:
@@ -91,14 +93,15 @@ def install_packages(source: str, packages: list[str], prefix: Path) -> None:
 
 
 def server_files(server: str) -> list[Path]:
-    """Returns the server's files, followed by the protocol module of its language."""
+    """Returns the server's files, followed by the shared modules that it needs."""
     for suffix in [".py", ".js"]:
         if (script := SERVERS / (server + suffix)).exists():
             return [script, *SERVERS.glob("resp" + suffix)]
     files = sorted(path for path in (SERVERS / server).glob("*") if path.is_file())
     if not files:
         sys.exit(f"error: there is no server `{server}` in {SERVERS}")
-    return files + [SERVERS / "resp.rs"] * (SERVERS / server / "Cargo.toml" in files)
+    code = "".join(file.read_text() for file in files)
+    return files + [module for module in sorted(SERVERS.glob("*.rs")) if f'"../{module.name}"' in code]
 
 
 def write_launcher(executable: Path, command: str) -> None:
@@ -111,10 +114,13 @@ def build_rust_server(package: Path, crates: list[str], executable: Path) -> Non
     target = INSTALLS / "cargo"
     # The empty variables override the repository's .cargo/config.toml, which builds for madsim.
     variables = {"RUSTFLAGS": "", "RUSTC_WORKSPACE_WRAPPER": "", "CARGO_PROFILE_RELEASE_OPT_LEVEL": "1"}
-    run("cargo", "generate-lockfile", "--quiet", cwd=package, **variables)
-    for crate in crates:
-        # Unlike a requirement in the manifest, --precise accepts a yanked version.
-        name, _, number = crate.partition("=")
+    # Cargo prefers the versions in a lock file, and accepts them even if they are yanked.
+    pins = [crate.split("=") for crate in crates]
+    entries = [f'[[package]]\nname = "{name}"\nversion = "{number}"\nsource = "{CRATES_IO}"\n' for name, number in pins]
+    (package / "Cargo.lock").write_text("\n".join(["version = 4\n", *entries]))
+    run("cargo", "update", "--quiet", "--workspace", cwd=package, **variables)
+    for name, number in pins:
+        # This fails if the server cannot use the version.
         run("cargo", "update", "--quiet", name, "--precise", number, cwd=package, **variables)
     build = ["cargo", "install", "--quiet", "--locked", "--no-track", "--path", ".", "--target-dir", str(target)]
     with tempfile.TemporaryDirectory() as root:
