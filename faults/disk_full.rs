@@ -19,6 +19,8 @@ host::settings! {
     pub struct DiskFullParams {
         /// The free space when the fault starts.
         leaves: Size = "0B";
+        /// Whether a node may exit because a write fails. Its supervisor then restarts it.
+        may_exit: bool = "off";
     }
 }
 
@@ -31,7 +33,12 @@ pub fn make_fault(p: DiskFullParams) -> impl Fault {
     per_target_fault(
         SelectedHosts,
         detail,
-        move |c, h| c.fill_disk(h, p.leaves),
+        move |c, h| {
+            c.fill_disk(h, p.leaves);
+            if p.may_exit {
+                c.excuse_exit_on_full_disk(h);
+            }
+        },
         |c, h| c.unfill_disk(h),
     )
     .with_end_event("disk_full")

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use host::program::ReadinessEvent;
 use host::settings::Text;
 use host::unit::DurationRange;
 use programs::{Launch, OutputLine, ProgramEvent, ProjectSettings, run_with_listener};
@@ -58,6 +59,9 @@ host::settings! {
 
 /// The operation kind for one whole run of the command.
 const COMMAND_RUN_OP_KIND: &str = "run";
+
+/// A command whose first runs all fail before they reach any server is broken, whatever the faults.
+const FAILED_STARTS_MAX: u64 = 3;
 
 pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients run a command repeatedly, and again after the final fault. The operations that it \
@@ -215,15 +219,26 @@ impl WorkloadRun for ClientProgramLoad {
             if !self.params.delay.is_zero() {
                 client.host.clock().sleep(self.params.delay).await;
             }
+            let mut failed_starts = 0;
             for run in 0..self.params.count {
                 let op = op_id_of_command_run(&client, run);
                 if !client.skips_op(op) {
                     let transcript = self.start_transcript(&client, WorkloadPhase::Load, op);
                     self.record_invocation(&client, op);
                     self.with_state(&client, |state| state.current_run = Some(transcript.clone()));
-                    let exit = self.run_command(&client, WorkloadPhase::Load, op, transcript).await;
+                    let exit = self
+                        .run_command(&client, WorkloadPhase::Load, op, transcript.clone())
+                        .await;
                     self.with_state(&client, ClientState::finish_current_run);
                     client.record_return(op, outcome_of_exit_code(exit), 0, 0);
+                    let has_failed = exit.is_some_and(|code| code != 0);
+                    failed_starts += u64::from(has_failed && lock(&transcript).has_done_nothing());
+                    let is_hopeless = failed_starts == run + 1
+                        && run + 1 == FAILED_STARTS_MAX.min(self.params.count);
+                    if is_hopeless && client.must_be_served() {
+                        let why = "fails at startup, before it contacts any server".to_string();
+                        return client.host.emit(ReadinessEvent::SetupFailed { why });
+                    }
                 }
                 let pause = sample_duration(self.params.think, &mut client.host.rng("load", run));
                 client.host.clock().sleep(pause).await;

@@ -1,4 +1,4 @@
-//! Minimal put/get clients for third-party services that use the Redis, memcached or HTTP protocol.
+//! Minimal clients for third-party services that use the Redis, memcached or HTTP protocol.
 //! The codecs do no I/O. They encode a request as bytes, and decode a response once enough bytes
 //! have arrived.
 //!
@@ -33,6 +33,7 @@ pub(crate) enum ServiceResponse {
 pub(crate) enum ServiceRequest<'a> {
     Put { key: &'a str, value: &'a str },
     Get { key: &'a str },
+    Delete { key: &'a str },
 }
 
 host::settings! {
@@ -53,6 +54,7 @@ impl WireProtocol {
                     format!("set {key} 0 0 {}\r\n{value}\r\n", value.len()).into()
                 }
                 ServiceRequest::Get { key } => format!("get {key}\r\n").into(),
+                ServiceRequest::Delete { key } => format!("delete {key}\r\n").into(),
             },
             WireProtocol::Http => match request {
                 ServiceRequest::Put { key, value } => {
@@ -63,6 +65,9 @@ impl WireProtocol {
                 }
                 ServiceRequest::Get { key } => {
                     format!("GET /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
+                }
+                ServiceRequest::Delete { key } => {
+                    format!("DELETE /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
                 }
             },
         }
@@ -97,6 +102,7 @@ fn encode_redis(request: ServiceRequest<'_>) -> Vec<u8> {
     let words = match request {
         ServiceRequest::Put { key, value } => vec!["SET", key, value],
         ServiceRequest::Get { key } => vec!["GET", key],
+        ServiceRequest::Delete { key } => vec!["DEL", key],
     };
     let frame =
         OwnedFrame::Array(words.into_iter().map(|w| OwnedFrame::BulkString(w.into())).collect());
@@ -132,7 +138,7 @@ fn decode_memcached(bytes: &[u8]) -> DecodeResult {
     let Some((first, next)) = line(0) else { return Ok(None) };
     let words: Vec<&str> = first.split(' ').collect();
     match words[..] {
-        ["STORED"] => Ok(Some((ServiceResponse::Done, next))),
+        ["STORED" | "DELETED" | "NOT_FOUND"] => Ok(Some((ServiceResponse::Done, next))),
         ["END"] => Ok(Some((ServiceResponse::Value(None), next))),
         ["VALUE", _, _, len] => {
             let len: usize = len.parse().map_err(|_| format!("no length: `{first}`"))?;
@@ -222,8 +228,10 @@ impl ServiceConnection {
         host: &Host,
         to: &Addr,
         protocol: WireProtocol,
+        timeout: Duration,
     ) -> Option<ServiceConnection> {
-        let conn = host.net().dial(to, CONNECT_TIMEOUT, DeliveryMode::Stream).await.ok()?;
+        let conn =
+            host.net().dial(to, timeout.min(CONNECT_TIMEOUT), DeliveryMode::Stream).await.ok()?;
         let socket = conn.tcp_socket();
         let (sender, receiver) = conn.split();
         Some(ServiceConnection {
@@ -249,6 +257,7 @@ impl ServiceConnection {
             self.sender.send(IoClass("client"), burst.into()).await.map_err(disconnected)?;
         }
         let is_get = matches!(request, ServiceRequest::Get { .. });
+        let is_delete = matches!(request, ServiceRequest::Delete { .. });
         let mut closed = false;
         loop {
             if let Some((response, len)) =
@@ -256,7 +265,13 @@ impl ServiceConnection {
             {
                 self.is_closed =
                     closed || self.protocol.closes_after_response(&self.read_buffer.split_to(len));
-                return Ok(response);
+                return Ok(match response {
+                    // HTTP's response to the delete of a missing key.
+                    ServiceResponse::Rejected(why) if is_delete && why.starts_with("404 ") => {
+                        ServiceResponse::Done
+                    }
+                    response => response,
+                });
             }
             if closed {
                 return Err(String::new());

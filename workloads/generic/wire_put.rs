@@ -6,35 +6,39 @@
 
 mod client;
 mod probe;
+mod script;
+mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use host::settings::Text;
-use host::unit::{DurationRange, Ratio};
+use host::unit::{DurationRange, Ratio, Size};
 use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
 use crate::common::per_run::PerRunWorkload;
-use crate::common::timing::{sample_duration, stagger_start};
+use crate::common::timing::stagger_start;
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::WireProtocol;
 use client::{SendOutcome, WireClient};
 use probe::{Probe, probe_key_index};
+use script::{Mix, Script, Step, client_key_name};
 
 host::settings! {
     /// The parameters of `wire_put`.
     pub struct WirePutParams {
-        /// The service's protocol. `http` uses `PUT /KEY` with the value as the body, and
-        /// `GET /KEY`.
+        /// The service's protocol. `http` uses `PUT /KEY` with the value as the body,
+        /// `GET /KEY` and `DELETE /KEY`.
         protocol: WireProtocol = "redis";
         /// The service's port.
         port: u64 = "6379", "1..65535";
         /// The host that receives all writes, and the reads of the load phase.
         to: Text = "n1";
-        /// The host to read from after the final fault. If empty, `to` is used.
+        /// The host to read from after the final fault. If empty, `to` is used. With `each`, the
+        /// keys are also read from every other host that serves them.
         from: Text = "";
         /// Whether the clients use all hosts in turn, one each, instead of `to` and `from`.
         spread: bool = "off";
@@ -52,6 +56,13 @@ host::settings! {
         think: DurationRange = "1ms..20ms", "0ns..1h";
         /// The timeout of a request.
         within: Duration = "2s", "1ms..1h";
+        /// The percentage of writes that are deletes.
+        deletes: Ratio = "0%";
+        /// The size to which values are padded. Without padding, a value has about 6 bytes.
+        value_size: Size = "0B", "0B..64MiB";
+        /// Whether each seed varies the load. `keys`, `deletes`, `value_size` and `within` are then
+        /// upper limits, and seeds add keys that are written only once, bursts and idle gaps.
+        swarm: bool = "off";
     }
 }
 
@@ -59,6 +70,10 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients write and read keys of a Redis, memcached or HTTP service, and read them back after \
     the final fault.";
 
+/// The value of `from` that reads from all hosts.
+const EACH_HOST: &str = "each";
+/// How long a host other than the client's own may refuse reads before it is left out.
+const REPLICA_WAIT: Duration = Duration::from_secs(2);
 /// The pause before a client connects again, or retries a read-back.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
@@ -66,7 +81,11 @@ const RECOVERY_WAIT_MIN: Duration = Duration::from_secs(30);
 
 pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
     let client_count = params.clients;
-    let new_load = move || WirePutLoad { params: params.clone(), clients: Mutex::default() };
+    let new_load = move || WirePutLoad {
+        params: params.clone(),
+        mix: OnceLock::new(),
+        clients: Mutex::default(),
+    };
     Ok(PerRunWorkload { client_count, new_load })
 }
 
@@ -89,6 +108,7 @@ impl WirePutParams {
 
 struct WirePutLoad {
     params: WirePutParams,
+    mix: OnceLock<Mix>,
     clients: Mutex<BTreeMap<u64, ClientState>>,
 }
 
@@ -96,6 +116,8 @@ struct WirePutLoad {
 struct ClientState {
     /// The keys whose last put has had no response.
     interrupted_keys: BTreeSet<String>,
+    /// The indices of the keys that it has written, beyond [`Mix::keys`].
+    new_keys: BTreeSet<u64>,
     /// Whether the client was restarted before the final fault, and so has one more key.
     has_probed: bool,
 }
@@ -109,56 +131,113 @@ impl WirePutLoad {
     fn read_back_hosts<'a>(&'a self, client: &'a Client) -> Vec<&'a str> {
         let params = &self.params;
         if !params.spread {
-            return vec![if params.from.0.is_empty() { &params.to.0 } else { &params.from.0 }];
+            return vec![if ["", EACH_HOST].contains(&&*params.from.0) {
+                &params.to.0
+            } else {
+                &params.from.0
+            }];
         }
         let mut hosts: Vec<&str> = client.members.all.iter().map(|it| it.name.as_str()).collect();
         let home = client.index as usize % hosts.len();
         hosts.rotate_left(home);
         hosts
     }
-}
 
-/// Returns the name of key number `index` of a client. `client` is 0-based.
-fn client_key_name(client: u64, index: u64) -> String {
-    format!("c{}-{index}", client + 1)
+    fn mix(&self, client: &Client) -> &Mix {
+        let params = &self.params;
+        self.mix.get_or_init(|| {
+            if !params.swarm {
+                return Mix::fixed(params);
+            }
+            let active = client.scenario_load_duration().saturating_sub(params.delay);
+            Mix::sample(params, active, &mut client.workload_rng("mix"))
+        })
+    }
+
+    /// The names of all keys that the client may have written before the final fault.
+    fn written_keys(&self, client: &Client) -> Vec<String> {
+        let overwritten = 0..self.mix(client).keys;
+        self.with_state(client, |state| {
+            let probe_key =
+                state.has_probed.then(|| probe_key_index(&self.params, ProbeStage::AfterHeal));
+            let indices = overwritten.chain(probe_key).chain(state.new_keys.iter().copied());
+            indices.map(|index| client_key_name(client.number, index)).collect()
+        })
+    }
+
+    async fn write(&self, client: &Client, connection: &mut WireClient, op: u64, step: &Step) {
+        let key = client_key_name(client.number, step.key);
+        self.with_state(client, |state| {
+            state.interrupted_keys.insert(key.clone());
+            state.new_keys.extend(Some(step.key).filter(|index| *index >= self.params.keys));
+        });
+        let outcome = match step.value_size {
+            Some(size) => {
+                let label = value::label(format!("op{op}-{}", client.host.name()), size);
+                connection.put(op, &key, &label).await
+            }
+            None => connection.delete(op, &key).await,
+        };
+        if !matches!(outcome, SendOutcome::NoResponse) {
+            self.with_state(client, |state| state.interrupted_keys.remove(&key));
+        }
+    }
+
+    /// Reads the keys from the hosts other than `done`, so that a diverged replica shows. A host
+    /// need not serve reads.
+    async fn read_back_from_others(&self, client: &Client, recorder: &HistoryRecorder, done: &str) {
+        let clock = client.host.clock();
+        let keys = self.written_keys(client);
+        'hosts: for member in client.members.all.iter().filter(|member| member.name != done) {
+            let mut connection =
+                WireClient::new(client, recorder.clone(), &self.params, &member.name);
+            let deadline = clock.now() + REPLICA_WAIT;
+            for (key, id) in keys.iter().zip(0..) {
+                while !connection.get(id, key).await.is_success() {
+                    if clock.now() >= deadline {
+                        continue 'hosts;
+                    }
+                    clock.sleep(5 * RETRY_PAUSE).await;
+                }
+                // A slow host must not use up the time of the read-back.
+                if clock.now() >= deadline + REPLICA_WAIT {
+                    continue 'hosts;
+                }
+            }
+        }
+    }
 }
 
 impl WorkloadRun for WirePutLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let params = &self.params;
+            let mix = self.mix(&client);
             let clock = client.host.clock();
             if !params.delay.is_zero() {
                 clock.sleep(params.delay).await;
             }
+            let started_at = clock.now();
             let reporter = HistoryRecorder::start_run(&client, false);
             let mut connection =
                 WireClient::new(&client, reporter, params, params.home_host(&client));
+            if params.swarm {
+                connection = connection.with_adaptive_timeout(mix.timeout_min);
+            }
             stagger_start(&client, Duration::from_millis(20)).await;
+            let mut script = Script::default();
             for op in (client.index..params.count).step_by(params.clients as usize) {
                 let mut rng = client.host.rng("load", op);
-                let written = client_key_name(client.number, rng.below(params.keys));
-                let pause = sample_duration(params.think, &mut rng);
+                let step = script.next(mix, clock.now().since(started_at), &mut rng);
                 if !client.skips_op(op) {
-                    self.with_state(&client, |it| it.interrupted_keys.insert(written.clone()));
-                    let value = format!("op{op}-{}", client.host.name());
-                    if !matches!(
-                        connection.put(op, &written, &value).await,
-                        SendOutcome::NoResponse
-                    ) {
-                        self.with_state(&client, |it| it.interrupted_keys.remove(&written));
-                    }
-                    if rng.chance(params.reads.0) {
+                    self.write(&client, &mut connection, op, &step).await;
+                    if rng.chance(mix.reads.0) {
                         let writer = client.number - client.index + rng.below(params.clients);
-                        connection
-                            .get(
-                                params.count + op,
-                                &client_key_name(writer, rng.below(params.keys)),
-                            )
-                            .await;
+                        let key = client_key_name(writer, rng.below(mix.keys));
+                        connection.get(params.count + op, &key).await;
                     }
                 }
-                clock.sleep(pause).await;
+                clock.sleep(step.pause).await;
             }
         })
     }
@@ -175,10 +254,7 @@ impl WorkloadRun for WirePutLoad {
             let mut redirects = 0;
             let mut connection = connect(redirects);
             let deadline = clock.now() + params.recovery_timeout(&client);
-            let has_probed = self.with_state(&client, |state| state.has_probed);
-            let probe_key = has_probed.then(|| probe_key_index(params, ProbeStage::AfterHeal));
-            for index in (0..params.keys).chain(probe_key) {
-                let key = client_key_name(client.number, index);
+            for (key, index) in self.written_keys(&client).into_iter().zip(0..) {
                 // A service that is still starting rejects requests, or is not listening yet.
                 let outcome = loop {
                     let outcome = connection.get(index, &key).await;
@@ -203,6 +279,10 @@ impl WorkloadRun for WirePutLoad {
                 }
                 // The other keys show whether the service is down, or has lost this one.
                 client.record_failed_read_back(&key);
+            }
+            if params.from.0 == EACH_HOST {
+                let done = hosts[redirects % hosts.len()];
+                self.read_back_from_others(&client, &recorder, done).await;
             }
         })
     }

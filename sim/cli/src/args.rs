@@ -1,18 +1,22 @@
 //! The flags and value parsers that several commands share. A command's own flags are in its file.
 
+mod aimed_seed;
 mod changes;
 mod debug;
 mod findings;
 pub mod machine;
 mod runner;
+mod search;
 mod values;
 
 use clap::ValueEnum;
 
+pub use aimed_seed::expand_aimed_seed;
 pub use changes::{CheckFlags, RunOverrideArgs};
 pub use debug::{GdbProcessArg, ProgramDebugArgs, StopArg};
 pub use findings::CiReportArgs;
 pub use runner::{InconclusiveLimitArgs, SweepRunnerArgs};
+pub use search::SearchArgs;
 pub use values::{
     crash_model_parser, parse_env_var, parse_memory_limit, parse_seed, parse_seed_range, setting,
 };

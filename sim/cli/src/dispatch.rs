@@ -101,7 +101,10 @@ pub fn main(session: &Session) -> Result<i32, Error> {
         return Ok(exit::OK);
     }
     let help = help::format_top_level_help(program, &command, false);
-    let matches = command.bin_name(program).override_help(help).try_get_matches();
+    let matches = command
+        .bin_name(program)
+        .override_help(help)
+        .try_get_matches_from(crate::args::expand_aimed_seed(std::env::args_os()));
     match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
         Ok(CommandLine { command: Some(command) }) => dispatch(session, command),
         Ok(CommandLine { command: None }) => tour::cmd_tour(session, &tour::TourArgs::default()),

@@ -40,6 +40,7 @@
 //! # Ok::<(), rustix::io::Errno>(())
 //! ```
 
+mod activity;
 mod contents;
 pub mod crash;
 pub mod device;
@@ -56,10 +57,12 @@ mod persistence;
 mod ranges;
 mod recording;
 mod sampling;
+mod tears;
 #[cfg(test)]
 mod tests;
 mod tree;
 
+pub use activity::{MetadataChange, PendingKinds};
 pub use contents::{Contents, PAGE_BYTES, SECTOR_BYTES};
 pub use file_system::{ErrorCursor, FILE_BYTES_MAX, FileSystem, RenameMode, flat};
 pub use inode::{Attributes, Dentry, FileType, Inode, InodeNumber, ROOT, Timestamp, USER_ID};

@@ -39,6 +39,10 @@ impl PendingMetadata {
         self.operations.values().map(|(operation, _)| operation)
     }
 
+    pub fn get(&self, id: OperationId) -> Option<&Operation> {
+        self.operations.get(&id).map(|(operation, _)| operation)
+    }
+
     /// `tree` has the inodes of `operation`.
     pub fn insert(&mut self, operation: Operation, tree: &Tree, model: PersistenceModel) {
         let mut groups = groups_of(&operation, tree);

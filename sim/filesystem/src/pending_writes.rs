@@ -48,6 +48,10 @@ impl PendingWrites {
         self.by_file.values().flat_map(|file| &file.operations)
     }
 
+    pub fn newest_to(&self, inode: InodeNumber) -> Option<&Write> {
+        self.by_file.get(&inode)?.operations.back().map(write_of)
+    }
+
     /// The writes to a file before `end`.
     pub fn to(&self, inode: InodeNumber, end: OperationId) -> impl Iterator<Item = &Operation> {
         let all = self.by_file.get(&inode).into_iter().flat_map(|file| &file.operations);

@@ -7,9 +7,9 @@ use host::Rng;
 
 use crate::inode::InodeNumber;
 use crate::loss::{Loss, Remains};
-use crate::operation::{Change, Operation, Write, WriteKind};
+use crate::operation::{Change, Operation, WriteKind};
 use crate::persistence::Persistence;
-use crate::ranges::round_out;
+use crate::tears::{tears_of, units_of};
 
 /// How much of something pending survived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,14 +47,47 @@ fn counted_bytes(operation: &Operation) -> Option<(InodeNumber, u64)> {
     }
 }
 
-/// The parts of `write` that are in the same `unit`, in order.
-pub(crate) fn units_of(write: &Write, unit: u64) -> impl Iterator<Item = Range<u64>> + use<> {
-    let span = write.span();
-    let starts = round_out(&span, unit).step_by(unit as usize);
-    starts.map(move |start| span.start.max(start)..span.end.min(start + unit))
-}
+/// A torn write is chosen among this many of the newest that can be torn.
+const TEARABLE_WRITES_MAX: usize = 4;
 
 impl Persistence {
+    /// Samples one of the states that [`CrashStates`](crate::crash::CrashStates) enumerates: a recent
+    /// write is torn, one operation is lost, or everything is lost from some operation on.
+    pub fn sample_crash_state(&self, rng: &mut Rng) -> Loss {
+        let pending = self.pending();
+        if pending.is_empty() {
+            return Loss::default();
+        }
+        let mut pick = |count: usize| rng.below(count as u64) as usize;
+        let from = |first: usize| Loss::of(pending[first..].iter().map(|operation| operation.id));
+        let class = pick(100);
+        if class < 40 {
+            let all = pending.iter().enumerate().rev();
+            let tears = all.map(|(index, operation)| (index, tears_of(operation, self.model)));
+            let tearable: Vec<_> =
+                tears.filter(|(_, tears)| !tears.is_empty()).take(TEARABLE_WRITES_MAX).collect();
+            if !tearable.is_empty() {
+                let (index, tears) = &tearable[pick(tearable.len())];
+                // What follows the torn write is lost as if the power had failed there, or is kept.
+                let mut loss = if pick(2) == 0 { from(index + 1) } else { Loss::default() };
+                loss.0.extend(tears[pick(tears.len())].0.clone());
+                return self.complete(&loss);
+            }
+        }
+        self.complete(&match pick(5) {
+            0 | 1 => self.total_loss(),
+            2 => from(pick(pending.len())),
+            _ => {
+                // Many writes must not crowd out one rename.
+                let (writes, others): (Vec<&Operation>, Vec<_>) =
+                    pending.iter().partition(|operation| operation.as_write().is_some());
+                let takes_write = others.is_empty() || !writes.is_empty() && pick(2) == 0;
+                let candidates = if takes_write { writes } else { others };
+                Loss::of([candidates[pick(candidates.len())].id])
+            }
+        })
+    }
+
     /// Samples a loss that the crash model allows. Each file, and the directory operations, get a
     /// separate pattern. Losing all and losing nothing find more bugs than a uniform choice.
     pub fn sample_loss(&self, rng: &mut Rng) -> Loss {

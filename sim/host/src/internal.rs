@@ -12,6 +12,9 @@ pub use crate::note::Refusal;
 /// What precedes a line of a program's output in the text of its `printed` event.
 pub const PRINTED_PREFIX: &str = "prints: ";
 
+/// The kind of [`Work`](crate::Work) that counts the syscalls of programs, one byte for each.
+pub const SYSCALL_WORK: &str = "system_calls";
+
 /// Adds a refusal to the report of a simulated run.
 pub fn note_refusal(host: &Host, refusal: Refusal) {
     host.backend.note_refusal(refusal);

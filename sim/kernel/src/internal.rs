@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use host::backend::Attachment;
-pub use seed::internal::explicit_settings;
 use seed::internal::try_run;
+pub use seed::internal::{FinalLoss, IDLE_GAP_NS, explicit_settings, with_sites};
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;
@@ -23,8 +23,18 @@ pub fn run_seed(
     options: &Options,
     context: &str,
 ) -> Result<Outcome, Error> {
+    run_seed_with_evidence(session, scenario, options, context).map(|run| run.outcome)
+}
+
+/// Like [`run_seed`], with the evidence.
+pub fn run_seed_with_evidence(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    context: &str,
+) -> Result<OutcomeWithEvidence, Error> {
     let run = try_run(scenario, session.registry, options, Default::default(), None);
-    run.map(|run| run.outcome).map_err(|error| Error::of_run(context, &error))
+    run.map_err(|error| Error::of_run(context, &error))
 }
 
 /// The scenario with which `--scenario` has replaced the study's own.

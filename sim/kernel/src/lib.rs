@@ -63,6 +63,8 @@ pub mod replay;
 pub mod result;
 pub mod saved_plans;
 
+#[doc(hidden)]
+pub mod search;
 pub mod seeds;
 mod serve;
 pub mod session;

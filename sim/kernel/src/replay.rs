@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use seed::internal::FinalLoss;
 use seed::outcome::{Outcome, exit};
 use seed::plan::{ExpectedOutcome, Plan};
 use seed::run::Options;
@@ -76,7 +77,10 @@ pub fn save_shrunk_plan(
     let mut overrides = RunOverrides { interleaving: best.case.weave, ..overrides.clone() };
     let expect =
         build_expect_table(root, &overrides, &result.scenario, &result.failure, &best.digest)?;
-    let plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
+    let mut plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
+    if FinalLoss::of_plan(&plan).is_none() {
+        result.final_loss.record_in(&mut plan);
+    }
     let path = saved_plans::choose_plan_path(root, &plan, directory)?;
     let file = std::path::absolute(root.join(&path)).map_err(|error| Error::io(&path, &error))?;
     write_atomically(&file, &plan.to_toml())?;

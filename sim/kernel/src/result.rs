@@ -7,11 +7,14 @@ use std::collections::BTreeMap;
 use seed::evidence::{
     CheckEvidence, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
 };
+use seed::internal::{LoadActivity, ReachedSite};
 use seed::outcome::{
     Excuse, FailureClass, FaultTally, IneffectiveFault, Outcome, OutcomeWithEvidence,
     SymptomResult, Verdict, Violation,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::search::AimedRun;
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -65,6 +68,10 @@ pub struct SeedResult {
     /// The branch whose failure is this seed's verdict.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub branch: Option<String>,
+    /// The seed and the aimed faults of this run of a search, whose number is then in `seed`.
+    #[doc(hidden)]
+    #[serde(rename = "replay_seed", skip_serializing_if = "Option::is_none")]
+    pub aimed: Option<AimedRun>,
 }
 
 /// The evidence and bookkeeping of a seed that ran.
@@ -108,6 +115,17 @@ pub struct SeedDetails {
     /// The hosts' notes. They may depend on the real machine, so two runs of a seed may differ here.
     #[serde(default)]
     pub notes: Vec<SeedNote>,
+    /// How much of the load was idle, if any client invoked an operation.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub activity: Option<LoadActivity>,
+    /// The number of syscalls that programs made.
+    #[serde(default)]
+    pub syscalls: u64,
+    /// The sites that the nodes reached, if the run recorded them.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<Vec<ReachedSite>>,
 }
 
 /// A [`RunNote`] as it is stored and printed.
@@ -227,6 +245,9 @@ impl SeedResult {
             mistake: evidence.test_mistake.clone(),
             operations: evidence.violation_operations.clone(),
             notes: reported_notes(outcome, evidence).into_iter().map(SeedNote::of).collect(),
+            activity: run.activity,
+            syscalls: run.syscalls,
+            sites: run.sites.clone(),
         };
         SeedResult {
             class: outcome.class,
@@ -289,6 +310,7 @@ impl SeedResult {
             branches: None,
             branched: None,
             branch: None,
+            aimed: None,
         }
     }
 

@@ -3,6 +3,7 @@
 //! scenario file, which users can edit and pass to any command.
 
 mod paths;
+mod probe;
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use crate::hash::short_hash;
 use crate::session::Session;
 use crate::text::quote_toml_string;
 use paths::ProjectPaths;
+use probe::ServerAbilities;
 
 const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
 /// The comment in `default.toml` that marks the start of all faults.
@@ -74,6 +76,8 @@ pub struct StormConfig {
     pub allow_stale_reads: bool,
     /// Keys of `[check]` with their values.
     pub check_table_entries: Vec<(&'static str, String)>,
+    /// What the built-in clients may do besides small puts and gets.
+    abilities: ServerAbilities,
 }
 
 /// The defaults for a well-known server, which is recognised by its program name.
@@ -127,6 +131,7 @@ impl StormConfig {
             final_fault_only: false,
             allow_stale_reads: false,
             check_table_entries: Vec::new(),
+            abilities: ServerAbilities::default(),
         }
     }
 
@@ -139,6 +144,28 @@ impl StormConfig {
             session
                 .emit_diagnostic("note: --others has no effect with a single host; add --hosts\n");
         }
+        self.write_file(session, path)
+    }
+
+    /// Like [`Self::write_scenario`], but the built-in clients also send the deletes and the large
+    /// values that the server handles in a probe without faults, under `settings`. Also returns a
+    /// sentence for each thing that they leave out.
+    #[doc(hidden)]
+    pub fn write_probed_scenario(
+        &self,
+        session: &Session,
+        path: Option<&Path>,
+        settings: &[(String, String)],
+    ) -> Result<(String, Vec<String>), Error> {
+        let unprobed = self.write_scenario(session, path)?;
+        if self.client_command.is_some() {
+            return Ok((unprobed, Vec::new()));
+        }
+        let (abilities, omissions) = probe::probe_server(session, &unprobed, settings)?;
+        Ok((StormConfig { abilities, ..self.clone() }.write_file(session, path)?, omissions))
+    }
+
+    fn write_file(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
         let (path, text) = match path {
             Some(path) => {
                 check_writable(path, "toml")?;
@@ -256,8 +283,15 @@ impl StormConfig {
                 let (protocol, port) = self.infer_protocol_and_port()?;
                 let word = format!("{protocol:?}").to_lowercase();
                 let spread = if self.spread_clients { "spread = true\n" } else { "" };
+                // Replicas that may lag cannot be compared.
+                let is_linearizable = !self.allow_stale_reads
+                    && self.check_table_entries.iter().all(|(key, _)| *key != "consistency");
+                let from =
+                    if self.spread_clients && is_linearizable { "from = \"each\"\n" } else { "" };
                 format!(
-                    "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\n{spread}think = \"10ms..50ms\"\n"
+                    "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\n{spread}{from}think = \"10ms..50ms\"\n\
+                     # Each seed picks its load within these limits.\nswarm = true\nkeys = 50\n{}",
+                    format_toml_assignments(&self.abilities.settings())
                 )
             }
         };

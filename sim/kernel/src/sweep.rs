@@ -71,6 +71,7 @@ mod schedule;
 mod spec;
 mod state;
 pub mod tally;
+mod tasks;
 pub(crate) mod worker;
 
 pub use config::{FailurePolicy, ResultsDirectory, ResumeMode, SeedListFile, SweepConfig};

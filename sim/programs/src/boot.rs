@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use host::internal::SYSCALL_WORK;
 use host::{Host, Work};
 use send_wrapper::SendWrapper;
 
@@ -164,7 +165,8 @@ impl Boot {
             machine.turns.update(|turns| turns + 1);
             turn::run(&Context { machine: machine.clone(), thread }, resume)?;
             let uncharged_turns = machine.turns.get() - charged_turns;
-            if uncharged_turns >= TURNS_PER_CHARGE {
+            // A fault can only begin while time passes, and it must be able to separate any two changes.
+            if machine.has_changed_disk.take() || uncharged_turns >= TURNS_PER_CHARGE {
                 charged_turns += uncharged_turns;
                 self.charge(uncharged_turns).await;
             }
@@ -214,7 +216,7 @@ impl Boot {
     async fn charge(&self, syscalls: u64) {
         let host = &self.machine.host;
         let before = host.now();
-        host.thread("main").run_job(Work { kind: "system_calls", bytes: syscalls }, || ()).await;
+        host.thread("main").run_job(Work { kind: SYSCALL_WORK, bytes: syscalls }, || ()).await;
         if host.now() == before {
             // Time must pass even if the profile has no cost, or a loop that polls would not end.
             host.clock().sleep(Duration::from_nanos(syscalls)).await;

@@ -43,6 +43,8 @@ pub struct Machine {
     /// The number of turns so far, and of syscalls on the fast path. No thread has run while it
     /// stays the same.
     pub turns: Cell<u64>,
+    /// Whether the current turn has changed the disk.
+    pub has_changed_disk: Cell<bool>,
     /// The unsupported syscalls that have been reported.
     pub unsupported_syscalls: RefCell<Vec<u64>>,
     /// A process that has exited stays here until its parent has waited for it.
@@ -69,6 +71,7 @@ impl Machine {
             ignored_assertions: LinePattern::default(),
             futexes: Futexes::default(),
             turns: Cell::new(0),
+            has_changed_disk: Cell::new(false),
             unsupported_syscalls: RefCell::default(),
             processes: RefCell::default(),
             next_id: Cell::new(FIRST_PID),

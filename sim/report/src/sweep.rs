@@ -9,6 +9,7 @@ mod json;
 mod junit;
 mod markdown;
 mod saved_plans;
+mod search;
 mod suite;
 mod summary;
 

@@ -8,7 +8,6 @@
 //! Ranges are interleaved across bugs, so a search that runs out of time still has results for all
 //! of them. A seed that cannot be run is not a miss: it ends the search with an error.
 
-mod guide;
 mod json;
 mod range;
 mod result;

@@ -30,7 +30,7 @@ use crate::internal::ProbeStage;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, Violation};
 use crate::panics::catch_node_panic;
-use crate::plan::{DrawnFault, FiredFault, SkippedOps, Timing};
+use crate::plan::{DrawnFault, FiredFault, SkippedOps, SurvivorsByHost, Timing};
 use crate::readiness::{Readiness, ReadinessCondition};
 use crate::registry::{BootFn, Params};
 use crate::shared::RunHandle;
@@ -95,12 +95,16 @@ pub(crate) struct EngineConfig {
     /// What the boot phase waits for on each node, besides `boot_phase_ns`.
     pub readiness_conditions: Vec<Option<ReadinessCondition>>,
     pub load_phase_ns: Time,
+    /// The scenario's `duration`, without the seed's jitter and the plan's limit.
+    pub scenario_duration: std::time::Duration,
     /// How long clients keep running after the heal.
     pub recovery_phase_ns: Time,
     pub settle_phase_ns: Time,
     /// The name of the check that needs a read-back after the final fault. `None` skips both.
     pub read_back_check_name: Option<String>,
     pub final_fault: FinalFault,
+    /// What survived the final power loss in the run that a plan replays.
+    pub recorded_final_loss: Option<SurvivorsByHost>,
     /// Whether new clients must be served after the heal and after the read-back.
     pub probes_service: bool,
     /// Whether the clients only read back, as in a control run without load.
@@ -129,6 +133,8 @@ pub(crate) struct EngineReport {
     pub fired_faults: Vec<(usize, FiredFault)>,
     /// The plan entries whose target hosts were all down when they fired.
     pub entries_fired_on_down_hosts: BTreeSet<usize>,
+    /// What survived the final power loss, on the hosts that had anything to lose.
+    pub final_loss: SurvivorsByHost,
     pub failure_class: Option<FailureClass>,
     pub world_snapshot: Option<WorldSnapshot>,
     /// An error in the scenario that was found during the run. If set, the run has no verdict.

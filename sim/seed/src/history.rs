@@ -3,6 +3,8 @@
 //! chooses to keep is stored, so a run of a million events needs no more memory than a run of ten.
 
 mod conclude;
+pub(crate) mod idle;
+mod sites;
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +27,7 @@ use crate::trigger::TriggerSource;
 use crate::verdict::{Excuse, RunTraceLine, Violation};
 use crate::world::{Countdown, EngineEvent, LastEventByKind, World};
 pub(crate) use conclude::ControlResults;
+use idle::IdleMeter;
 
 /// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
 /// are not part of the timeline.
@@ -181,6 +184,7 @@ pub struct History {
     /// excluded from metrics.
     pub(crate) in_prepare_phase: bool,
     pub(crate) acked_op_count: u64,
+    pub(crate) idle_meter: IdleMeter,
     pub(crate) metrics: Vec<Measure>,
     /// Follows the events rather than the world, so that a fault's own trace line still shows the
     /// role of the host that it hit.
@@ -237,6 +241,9 @@ impl History {
         }
         self.track_builtin_event(world, host, event);
         self.fire_matching_triggers(world, host, event, event_name);
+        if world.env.sites.watches(host) {
+            sites::visit_event_site(&mut world.env, host, event);
+        }
         self.event_waiters.notify(event_name);
         self.write_trace_line(world, host, now, event);
         world.env.notify_observer(|| ObservedActivity::Event {
@@ -290,10 +297,18 @@ impl History {
         let any: &dyn std::any::Any = event;
         match any.downcast_ref() {
             Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) if !self.in_prepare_phase => {
-                self.acked_op_count += 1
+                self.acked_op_count += 1;
+                if self.triggers_armed {
+                    self.idle_meter.on_acknowledgement(world.now());
+                }
             }
-            Some(ClientEvent::Invoked { client, op, .. }) if self.trace_level == Trace::Ops => {
-                self.invoked_op_ids.push((*client, *op));
+            Some(ClientEvent::Invoked { client, op, .. }) => {
+                if self.triggers_armed {
+                    self.idle_meter.on_invocation(world.now());
+                }
+                if self.trace_level == Trace::Ops {
+                    self.invoked_op_ids.push((*client, *op));
+                }
             }
             _ => {}
         }

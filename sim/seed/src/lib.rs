@@ -46,6 +46,7 @@ compile_error!(
 pub use host::doc;
 pub use model::Time;
 
+mod aim;
 mod backend;
 mod blocked;
 pub mod branch;
@@ -79,6 +80,7 @@ pub mod run;
 pub mod scenario;
 #[doc(hidden)]
 pub mod shared;
+mod site;
 mod spelling;
 mod task;
 #[cfg(test)]

@@ -10,7 +10,10 @@ use crate::Time;
 use crate::check::Measure;
 use crate::digest::DigestEntry;
 use crate::evidence::CheckEvidence;
+use crate::history::idle::LoadActivity;
+use crate::plan::losses::FinalLoss;
 use crate::plan::{ClientOpId, FiredFault, Plan, PlannedFault};
+use crate::site::ReachedSite;
 pub use crate::verdict::{
     Excuse, FailureClass, NoEffectReason, RunTraceLine, Verdict, Violation, exit,
 };
@@ -190,6 +193,21 @@ pub struct OutcomeWithEvidence {
     pub outcome: Outcome,
     /// The evidence for the verdict.
     pub evidence: CheckEvidence,
+    /// How much of the load was idle, if any client invoked an operation.
+    #[doc(hidden)]
+    pub activity: Option<LoadActivity>,
+    /// The sites that the nodes reached, if the run recorded them.
+    #[doc(hidden)]
+    pub sites: Option<Vec<ReachedSite>>,
+    /// The number of syscalls that programs made.
+    #[doc(hidden)]
+    pub syscalls: u64,
+    /// The time of the first power loss that dropped anything.
+    #[doc(hidden)]
+    pub first_lossy_power_loss_at: Option<Time>,
+    /// What survived the final power loss.
+    #[doc(hidden)]
+    pub final_loss: FinalLoss,
 }
 
 #[cfg(not(without_compat))]

@@ -365,6 +365,7 @@ impl Scenario {
             faults,
             workload_settings,
             defaulted_keys,
+            records_sites: false,
         }))
     }
 

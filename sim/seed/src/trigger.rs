@@ -7,6 +7,7 @@ use host::settings::{Setting, SettingField};
 use host::{Event, LinePattern};
 
 use crate::condition::MetricCondition;
+use crate::site::SiteId;
 use crate::spelling::{unknown_name_error, unknown_name_hint};
 use crate::world::DiskEvent;
 
@@ -19,12 +20,19 @@ pub const PRINTED_EVENT: &str = "printed";
 pub enum TriggerSource {
     /// An event of the history, by name.
     Event(String),
-    /// A completed disk operation. These are not in the history.
+    /// A disk operation. These are not in the history.
     Disk(DiskEvent),
     /// A line of a server's output.
     Printed(LinePattern),
     /// A condition on a metric. It is polled, and occurs once.
     Metric(MetricCondition),
+    /// A visit of a site. Only a search waits for one.
+    Site {
+        /// The site.
+        site: SiteId,
+        /// The plan entry whose trigger must have occurred before visits count.
+        follows: Option<usize>,
+    },
 }
 
 /// A key of the table `when` that selects a source.
@@ -98,7 +106,7 @@ impl TriggerSource {
         match self {
             TriggerSource::Event(name) => Some(name),
             TriggerSource::Printed(_) => Some(PRINTED_EVENT),
-            TriggerSource::Disk(_) | TriggerSource::Metric(_) => None,
+            TriggerSource::Disk(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => None,
         }
     }
 
@@ -108,7 +116,7 @@ impl TriggerSource {
         match self {
             TriggerSource::Event(_) | TriggerSource::Disk(_) => Some(("event", self.to_string())),
             TriggerSource::Printed(pattern) => Some(("printed", pattern.show())),
-            TriggerSource::Metric(_) => None,
+            TriggerSource::Metric(_) | TriggerSource::Site { .. } => None,
         }
     }
 
@@ -120,7 +128,7 @@ impl TriggerSource {
             TriggerSource::Printed(pattern) => {
                 is_from_node && event.printed_line().is_some_and(|line| pattern.matches(line))
             }
-            TriggerSource::Disk(_) | TriggerSource::Metric(_) => false,
+            TriggerSource::Disk(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => false,
         }
     }
 }
@@ -134,6 +142,7 @@ impl fmt::Display for TriggerSource {
             TriggerSource::Disk(event) => formatter.write_str(event.name()),
             TriggerSource::Printed(pattern) => write!(formatter, "printed /{}/", pattern.show()),
             TriggerSource::Metric(condition) => formatter.write_str(&condition.text),
+            TriggerSource::Site { site, .. } => write!(formatter, "site {site}"),
         }
     }
 }

@@ -147,6 +147,8 @@ pub struct Client {
     pub(crate) host_index: usize,
     pub(crate) settle: Duration,
     pub(crate) load_duration: Duration,
+    pub(crate) scenario_duration: Duration,
+    pub(crate) must_be_served: bool,
 }
 
 /// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could
@@ -183,6 +185,8 @@ impl Client {
             host_index: 0,
             settle: Duration::ZERO,
             load_duration: Duration::ZERO,
+            scenario_duration: Duration::ZERO,
+            must_be_served: false,
         }
     }
 
@@ -190,6 +194,25 @@ impl Client {
     #[doc(hidden)]
     pub fn settle_timeout(&self) -> Duration {
         self.settle
+    }
+
+    /// The scenario's `duration`, which unlike the length of the load is the same for a shrunk plan.
+    #[doc(hidden)]
+    pub fn scenario_load_duration(&self) -> Duration {
+        self.scenario_duration
+    }
+
+    /// Whether the scenario has the check `service_recovers`.
+    #[doc(hidden)]
+    pub fn must_be_served(&self) -> bool {
+        self.must_be_served
+    }
+
+    /// A random stream that is the same for all clients of this workload.
+    #[doc(hidden)]
+    pub fn workload_rng(&self, name: &str) -> host::Rng {
+        let streams = self.run_handle.try_world().map(|world| world.env.rng_streams);
+        streams.unwrap_or_default().stream(name, self.number - self.index, u64::MAX)
     }
 
     /// How long an attempt that has begun by its deadline may continue.

@@ -9,7 +9,7 @@ use judge::recorded::JepsenEventType;
 use programs::ProgramEvent;
 use seed::workload::Client;
 
-use super::{RETRY_PAUSE, WirePutParams};
+use super::{RETRY_PAUSE, WirePutParams, value};
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::{ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol};
 
@@ -17,6 +17,9 @@ use crate::generic::wire::{ServiceConnection, ServiceRequest, ServiceResponse, W
 const REPORTED_ERRORS_MAX: usize = 5;
 /// The maximum length of a reported error, in characters.
 const ERROR_CHARS_MAX: usize = 160;
+
+/// A client waits this many times as long as its slowest recent response took.
+const TIMEOUT_PER_LATENCY: u32 = 8;
 
 /// The outcome of sending a request.
 pub(super) enum SendOutcome {
@@ -71,6 +74,8 @@ pub(super) struct WireClient {
     server_addr: Addr,
     protocol: WireProtocol,
     pub timeout: Duration,
+    /// The bounds within which `timeout` follows the server's latency, if it does.
+    timeout_bounds: Option<(Duration, Duration)>,
     connection: Option<ServiceConnection>,
     has_had_response: bool,
     reported_errors: BTreeSet<String>,
@@ -89,16 +94,38 @@ impl WireClient {
             server_addr: Addr(format!("{to}:{}", params.port)),
             protocol: params.protocol,
             timeout: params.within,
+            timeout_bounds: None,
             connection: None,
             has_had_response: false,
             reported_errors: BTreeSet::new(),
         }
     }
 
-    pub async fn put(&mut self, id: u64, key: &str, value: &str) -> SendOutcome {
-        let request = programs::Request::new("write", Some(text_datum(key)), text_datum(value));
-        let pending = self.recorder.record_invocation(id, request);
-        let outcome = self.send(ServiceRequest::Put { key, value }).await;
+    /// Lets the timeout fall to `min` while the server is fast. A client that waits long for a host
+    /// that has lost power tests nothing meanwhile.
+    pub fn with_adaptive_timeout(self, min: Duration) -> WireClient {
+        WireClient { timeout_bounds: Some((min, self.timeout)), ..self }
+    }
+
+    /// Writes the value that `label` stands for.
+    pub async fn put(&mut self, id: u64, key: &str, label: &str) -> SendOutcome {
+        let recorded = programs::Request::new("write", Some(text_datum(key)), text_datum(label));
+        self.write(id, recorded, ServiceRequest::Put { key, value: &value::expand(label) }).await
+    }
+
+    pub async fn delete(&mut self, id: u64, key: &str) -> SendOutcome {
+        let recorded = programs::Request::new("delete", Some(text_datum(key)), Datum::Absent);
+        self.write(id, recorded, ServiceRequest::Delete { key }).await
+    }
+
+    async fn write(
+        &mut self,
+        id: u64,
+        recorded: programs::Request,
+        request: ServiceRequest<'_>,
+    ) -> SendOutcome {
+        let pending = self.recorder.record_invocation(id, recorded);
+        let outcome = self.send(request).await;
         let kind = match outcome {
             SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
             SendOutcome::NoResponse | SendOutcome::Response(ServiceResponse::Indeterminate) => {
@@ -115,9 +142,10 @@ impl WireClient {
         let pending = self.recorder.record_invocation(id, request);
         let outcome = self.send(ServiceRequest::Get { key }).await;
         let (kind, output) = match &outcome {
-            SendOutcome::Response(ServiceResponse::Value(found)) => {
-                (JepsenEventType::Ok, found.as_deref().map_or(Datum::Absent, text_datum))
-            }
+            SendOutcome::Response(ServiceResponse::Value(found)) => (
+                JepsenEventType::Ok,
+                found.as_deref().map(value::abbreviate).map_or(Datum::Absent, Datum::Text),
+            ),
             _ => (JepsenEventType::Fail, Datum::Absent),
         };
         self.recorder.record_completion(pending, kind, output);
@@ -143,7 +171,24 @@ impl WireClient {
     /// Sends a request without recording it.
     pub async fn send(&mut self, request: ServiceRequest<'_>) -> SendOutcome {
         let clock = self.client.host.clock();
-        let deadline = clock.now() + self.timeout;
+        let started_at = clock.now();
+        let outcome = self.send_until(started_at + self.timeout, request).await;
+        if let Some((min, max)) = self.timeout_bounds {
+            let latency = clock.now().since(started_at);
+            let wanted = match outcome {
+                SendOutcome::NoResponse if latency >= self.timeout => self.timeout * 2,
+                _ if outcome.is_success() => {
+                    (latency * TIMEOUT_PER_LATENCY).max(self.timeout * 3 / 4)
+                }
+                _ => self.timeout,
+            };
+            self.timeout = wanted.clamp(min, max);
+        }
+        outcome
+    }
+
+    async fn send_until(&mut self, deadline: Mono, request: ServiceRequest<'_>) -> SendOutcome {
+        let clock = self.client.host.clock();
         let Some(mut stream) = self.connect(deadline).await else {
             self.report_no_response("cannot connect to");
             return SendOutcome::Unsent;
@@ -176,10 +221,15 @@ impl WireClient {
 
     async fn connect(&mut self, deadline: Mono) -> Option<ServiceConnection> {
         let clock = self.client.host.clock();
+        let timeout = self.timeout_bounds.map_or(Duration::MAX, |_| self.timeout);
         while self.connection.is_none() && clock.now() < deadline {
-            self.connection =
-                ServiceConnection::connect(&self.client.host, &self.server_addr, self.protocol)
-                    .await;
+            self.connection = ServiceConnection::connect(
+                &self.client.host,
+                &self.server_addr,
+                self.protocol,
+                timeout,
+            )
+            .await;
             if self.connection.is_none() {
                 clock.sleep(RETRY_PAUSE).await;
             }

@@ -9,7 +9,8 @@ use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
 
 use super::client::{SendOutcome, WireClient};
-use super::{RETRY_PAUSE, WirePutParams, client_key_name};
+use super::script::client_key_name;
+use super::{RETRY_PAUSE, WirePutParams};
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::{ServiceRequest, ServiceResponse};
 

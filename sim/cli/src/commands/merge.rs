@@ -9,10 +9,11 @@ use kernel::sweep::SweepEvent;
 use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
 use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{CiReportArgs, InconclusiveLimitArgs, OutputFormat};
+use crate::args::{CiReportArgs, InconclusiveLimitArgs, OutputFormat, SearchArgs};
 
 /// The arguments of `merge`.
 #[derive(Debug, Args)]
+#[command(mut_arg("search", |flag| flag.help("Add the tries of the merged searches to FILE")))]
 pub struct MergeArgs {
     /// The result directories to merge: shards of one sweep, or sweeps of different seeds.
     #[arg(required = true)]
@@ -20,6 +21,8 @@ pub struct MergeArgs {
     /// The directory for the merged results.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
+    #[command(flatten)]
+    pub search: SearchArgs,
     #[command(flatten)]
     pub tolerance: InconclusiveLimitArgs,
     /// Write a self-contained HTML report of the failures.
@@ -37,6 +40,7 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     let report = args.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let report = report.transpose()?;
     let mut findings = CiReporter::new(session, &args.findings.ci_files(), false)?;
+    args.search.read_memory()?;
     let policy = args.findings.sweep_failure_policy(&findings, args.tolerance.into());
     let result =
         kernel::sweep::merge_sweeps(session, &args.dirs, &args.out, &policy, &mut |event| {
@@ -56,6 +60,7 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
         OutputFormat::Human => print_stdout(&SweepSummary(&result).render()),
     }
     findings.add_sweep(&result)?;
+    args.search.remember(&result)?;
     report.map(|mut report| report.add_scenario(&result)).transpose()?;
     Ok(result.exit_code())
 }

@@ -35,7 +35,7 @@ pub struct PlantsArgs {
     /// The time limit for shrinking one failing seed per bug; 0s disables shrinking.
     #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration, default_value = "5s")]
     pub shrink_budget: Duration,
-    /// Use coverage-guided search: when a seed reaches a new node state, also run a branch of it.
+    /// Aim faults at the sites of earlier runs, as `sweep --search` does.
     #[arg(long)]
     pub guided: bool,
     /// The number of parallel runs [default: one per core].
@@ -53,7 +53,7 @@ pub fn cmd_plants(session: &Session, args: &PlantsArgs) -> Result<i32, Error> {
         seed_range: args.seeds.clone(),
         time_limit: args.budget,
         shrink_time_limit: args.shrink_budget,
-        is_coverage_guided: args.guided,
+        is_guided: args.guided,
         jobs: jobs_or_cpu_count(args.jobs),
     };
     let search = BugSearch::new(session, config)?;

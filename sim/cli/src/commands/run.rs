@@ -19,7 +19,7 @@ use kernel::diagnosis::{RunSeedFn, replay_with_longer_settle, replay_without_fin
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
-use kernel::internal::run_seed_attached;
+use kernel::internal::{run_seed_attached, with_sites};
 use kernel::observe::{Observer, RunObservers};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
@@ -105,6 +105,9 @@ pub struct RunArgs {
 /// Runs one seed and prints its report.
 pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
+    // Only the JSON output has the sites.
+    let is_json = args.format == OutputFormat::Json;
+    let scenario = if is_json { Arc::new(with_sites(&scenario, None)) } else { scenario };
     let options =
         session.run_options(&scenario, args.seed, &args.changes, required_trace_level(args))?;
     let window = if args.keep_trace.is_some() { 0..u64::MAX } else { 0..0 };
@@ -144,7 +147,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
     let fix_run = fix.map(|fix| run_seed_with_progress(session, &fix, &base)).transpose()?;
     if let Some(path) = &args.keep_plan {
-        let plan = exact_replay_plan(session, &args.changes, &scenario, &options, outcome)?;
+        let mut plan = exact_replay_plan(session, &args.changes, &scenario, &options, outcome)?;
+        run.final_loss.record_in(&mut plan);
         write_atomically(path, &plan.to_toml())?;
         print_stderr(&format!("plan saved to {}\n", path.display()));
     }

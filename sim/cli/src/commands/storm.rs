@@ -3,7 +3,7 @@
 //! are injected. Then all faults are healed, new clients must be served, and after a final power
 //! loss the acknowledged writes are read back.
 //!
-//! The arguments become a scenario, which is saved and then swept like any other. The text output
+//! The arguments become a scenario, which is saved and then searched like any other. The text output
 //! ends with the report of the first failing seed or, if nothing was tested, with the notes of such a
 //! seed. The JSON output has a line for each seed and no summary.
 
@@ -23,14 +23,18 @@ use kernel::session::Session;
 use kernel::storm::{ClientProtocol, StormConfig};
 use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
+use report::run::text::format_labelled;
 use report::sweep::{CiReporter, SweepHtmlReport};
 use report::terminal::{print_stderr, print_stdout};
 
 use super::sweep::SweepOutputs;
 use crate::args::{
-    CheckFlags, CiReportArgs, OutputFormat, SweepRunnerArgs, crash_model_parser, parse_env_var,
-    parse_seed, parse_seed_range, setting,
+    CheckFlags, CiReportArgs, OutputFormat, SearchArgs, SweepRunnerArgs, crash_model_parser,
+    parse_env_var, parse_seed, parse_seed_range, setting,
 };
+
+/// The runs of a storm without `--seed` and `--seeds`.
+const DEFAULT_RUNS: Range<u64> = 0..20;
 
 /// The protocol that the built-in clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -106,12 +110,15 @@ pub struct StormArgs {
     /// A different command to run on every host except the first.
     #[arg(long, value_name = "COMMAND")]
     pub others: Option<String>,
-    /// The seeds to run, from A up to but excluding B.
-    #[arg(long, value_name = "A..B", value_parser = parse_seed_range, default_value = "0..20")]
-    pub seeds: Range<u64>,
+    /// Run these seeds, from A up to but excluding B, instead of a search of 20 runs. With --search,
+    /// they number the runs of the search.
+    #[arg(long, value_name = "A..B", value_parser = parse_seed_range)]
+    pub seeds: Option<Range<u64>>,
     /// Run a single seed.
-    #[arg(long, value_parser = parse_seed, conflicts_with = "seeds")]
+    #[arg(long, value_parser = parse_seed, conflicts_with_all = ["seeds", "search"])]
     pub seed: Option<u64>,
+    #[command(flatten)]
+    pub search: SearchArgs,
     /// How long clients send requests, in virtual time. Each seed lengthens the run by up to 25%.
     #[arg(long, default_value = "5s", value_parser = parse_duration)]
     pub duration: Duration,
@@ -190,7 +197,9 @@ impl StormArgs {
 
 /// Generates a scenario from the arguments, sweeps it and prints the results.
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
-    let scenario_path = args.to_storm().write_scenario(session, args.save.as_deref())?;
+    let site_memory = args.search.read_memory()?;
+    let (scenario_path, omissions) =
+        args.to_storm().write_probed_scenario(session, args.save.as_deref(), &args.sets)?;
     if args.save.is_some() && !args.sets.is_empty() {
         print_stderr(
             "warning: the saved scenario does not include --set; repeat the flag with `sweep`, or edit the file\n",
@@ -203,7 +212,10 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let overrides = RunOverrides::from_settings(args.sets.clone());
     let mut config = args.runner.sweep_config(&scenario_path);
     config.run_spec.overrides = overrides.clone();
-    config.seeds = Some(args.seed.map_or(args.seeds.clone(), |seed| seed..seed.saturating_add(1)));
+    let given_seeds = args.seed.map(|seed| seed..seed.saturating_add(1)).or(args.seeds.clone());
+    config.run_spec.search = args.search.is_given() || given_seeds.is_none() && !args.calm;
+    config.site_memory = site_memory;
+    config.seeds = given_seeds.or(Some(DEFAULT_RUNS));
     config.failure_policy =
         args.findings.sweep_failure_policy(&ci_reporter, args.runner.tolerance.into());
     let sweep = Sweep::new(session, config)?;
@@ -219,28 +231,40 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     else {
         return Ok(exit::INTERRUPTED);
     };
+    args.search.remember(&result)?;
+    let omissions =
+        omissions.iter().map(|text| format_labelled("left out", text)).collect::<String>();
     if args.format == OutputFormat::Json {
+        print_stderr(&omissions);
         return Ok(code);
     }
+    if result.tally.first_test_mistake.is_none() && !omissions.is_empty() {
+        print_stdout(&format!("{omissions}\n"));
+    }
+    let scenario = &result.run_spec.scenario;
+    let replay_of = |number| match result.tally.search.aimed_run(number) {
+        Some(run) => {
+            let settings = args.sets.iter().cloned().chain([run.setting()]).collect();
+            (RunOverrides::from_settings(settings), run.seed())
+        }
+        None => (overrides.clone(), number),
+    };
     if let Some(failed) =
         result.tally.listed_failures.iter().find(|failed| failed.rerun_shows_violation())
     {
-        print_stdout(&super::run::run_and_render(
-            session,
-            &result.run_spec.scenario,
-            &overrides,
-            failed.seed,
-        )?);
+        let (overrides, seed) = replay_of(failed.seed);
+        print_stdout(&super::run::run_and_render(session, scenario, &overrides, seed)?);
     } else if let Some(seed) = first_untested_seed(&result.tally).filter(|_| code == exit::VACUOUS)
     {
-        let scenario = &result.run_spec.scenario;
+        let (overrides, seed) = replay_of(seed);
         print_stdout(&super::run::run_and_render_notes(session, scenario, &overrides, seed)?);
     }
     if code != exit::VACUOUS {
         let program = session.registry.launch_command();
+        let search_flag = if result.run_spec.search { " --search" } else { "" };
         let change_flags = overrides.to_shell_arguments();
         print_stdout(&format!(
-            "  more       {program} sweep {} --seeds 0..1000{change_flags}\n",
+            "  more       {program} sweep {} --seeds 0..1000{search_flag}{change_flags}\n",
             shell_quote(&scenario_path)
         ));
     }

@@ -19,7 +19,9 @@ use report::progress::{self, ProgressLine};
 use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
 use report::terminal::{print_stderr, print_stdout};
 
-use crate::args::{CiReportArgs, OutputFormat, RunOverrideArgs, SweepRunnerArgs, parse_seed_range};
+use crate::args::{
+    CiReportArgs, OutputFormat, RunOverrideArgs, SearchArgs, SweepRunnerArgs, parse_seed_range,
+};
 
 /// The argument that selects all scenarios.
 const ALL_SCENARIOS_ARG: &str = "all";
@@ -53,6 +55,8 @@ pub struct SweepArgs {
     /// Report fault coverage: which states the nodes were in when each fault fired.
     #[arg(long)]
     pub coverage: bool,
+    #[command(flatten)]
+    pub search: SearchArgs,
     #[command(flatten)]
     pub runner: SweepRunnerArgs,
     #[command(flatten)]
@@ -97,7 +101,10 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
     for sweep in &sweeps {
         match run_and_report(sweep, &reports, &interrupt)? {
             None => return Ok(exit::INTERRUPTED),
-            Some((_, code)) => codes.push(code),
+            Some((result, code)) => {
+                args.search.remember(&result)?;
+                codes.push(code);
+            }
         }
     }
     if is_all && args.format == OutputFormat::Human {
@@ -116,6 +123,8 @@ fn build_sweep_config(args: &SweepArgs, findings: &CiReporter) -> Result<SweepCo
     config.run_spec.branch_check_and_count =
         args.branch_at.clone().map(|check| (check, args.branches));
     config.run_spec.track_coverage = args.coverage;
+    config.run_spec.search = args.search.is_given();
+    config.site_memory = args.search.read_memory()?;
     config.seeds = args.seeds.clone();
     config.seed_list = args.seeds_from.as_deref().map(SeedListFile::read).transpose()?;
     config.apply_ci_time_limit =

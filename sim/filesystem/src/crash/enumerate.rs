@@ -7,16 +7,12 @@ use std::collections::BTreeSet;
 use host::Rng;
 
 use super::state::{CrashState, StateKey};
-use crate::contents::PAGE_BYTES;
-use crate::loss::{Loss, Remains};
-use crate::operation::{Change, WriteKind};
+use crate::loss::Loss;
+use crate::operation::Change;
 use crate::ordering::{CrashModel, PersistenceModel};
 use crate::persistence::Persistence;
 use crate::recording::{CrashPoint, Recording, Step};
-use crate::sampling::units_of;
-
-/// The most boundaries at which one write is torn.
-const TEARS_PER_WRITE_MAX: usize = 8;
+use crate::tears::tears_of;
 
 /// A power loss that the crash model allows.
 #[derive(Clone, Debug)]
@@ -161,42 +157,8 @@ fn has_candidates(recording: &Recording, point: CrashPoint) -> bool {
     }
 }
 
-/// The ways in which the write of `step`, if it is one, is torn: near both ends and at page
-/// boundaries in between, keeping the part before or the part after, or losing the part between two.
+/// The ways in which the write of `step`, if it is one, is torn.
 fn tears(step: &Step, model: PersistenceModel) -> Vec<Loss> {
     let Step::Operation(operation, _) = step else { return Vec::new() };
-    let Some(write) = operation.as_write() else { return Vec::new() };
-    let span = write.span();
-    let mut cuts: Vec<u64> =
-        units_of(write, model.tear_bytes(write.kind)).skip(1).map(|unit| unit.start).collect();
-    if cuts.len() > TEARS_PER_WRITE_MAX {
-        let ends = [cuts[0], cuts[cuts.len() - 1]];
-        cuts.retain(|cut| cut % PAGE_BYTES == 0 || ends.contains(cut));
-    }
-    if cuts.len() > TEARS_PER_WRITE_MAX {
-        let spread = |index| cuts[index * (cuts.len() - 1) / (TEARS_PER_WRITE_MAX - 1)];
-        cuts = (0..TEARS_PER_WRITE_MAX).map(spread).collect();
-    }
-    let is_append = write.kind == WriteKind::Append;
-    let persists_in_any_order = !model.keeps_a_prefix(write.kind);
-    let mut all = Vec::new();
-    for &cut in &cuts {
-        all.push(Remains::of(std::iter::once(span.start..cut)));
-        if persists_in_any_order {
-            all.push(Remains::of(std::iter::once(cut..span.end)));
-        }
-        if is_append && persists_in_any_order {
-            all.push(Remains {
-                size: Some(span.end),
-                ..Remains::of(std::iter::once(span.start..cut))
-            });
-        }
-    }
-    for pair in cuts.windows(2).filter(|_| persists_in_any_order) {
-        all.push(Remains::of([span.start..pair[0], pair[1]..span.end]));
-    }
-    if is_append && persists_in_any_order {
-        all.push(Remains { size: Some(span.end), ..Remains::default() });
-    }
-    all.into_iter().map(|remains| Loss([(operation.id, remains)].into())).collect()
+    tears_of(operation, model)
 }

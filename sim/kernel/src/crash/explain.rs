@@ -85,6 +85,13 @@ pub fn add_power_loss_note(
     if !runs_programs && run.outcome.class.is_none() {
         return Ok(());
     }
+    // A read is judged at the end of the run, but nothing after it can have caused its result.
+    let blamed = run.evidence.violation_operations.iter().filter(|operation| operation.blamed);
+    let read_at = blamed.map(|operation| operation.completed_ns.unwrap_or(u64::MAX)).max();
+    let violated_at = read_at.unwrap_or(u64::MAX).min(violation.at_ns);
+    if run.first_lossy_power_loss_at.is_none_or(|at| at > violated_at) {
+        return Ok(());
+    }
     let deadline = Instant::now() + REDUCTION_TIME_MAX;
     let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
     let replay_as = |options: &Options, probe: Arc<Probe>| -> Result<Outcome, Error> {
@@ -113,8 +120,9 @@ pub fn add_power_loss_note(
         return Ok(());
     }
     let power_losses = std::mem::take(&mut probe.observed().power_losses);
+    let is_suspect = |it: &RecordedPowerLoss| !it.loss.is_empty() && it.at_ns <= violated_at;
     for (number, power_loss) in
-        power_losses.iter().enumerate().rev().filter(|(_, it)| !it.loss.is_empty())
+        power_losses.iter().enumerate().rev().filter(|(_, it)| is_suspect(it))
     {
         if Instant::now() > deadline {
             break;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use seed::internal::FinalLoss;
 use seed::outcome::{FailureClass, Outcome, exit};
 use seed::plan::{ClientOpId, Plan, When};
 use seed::run::Options;
@@ -93,6 +94,8 @@ pub struct ShrinkResult {
     pub runs: u64,
     /// Whether the budget ran out, or the search was stopped, before the strategy had finished.
     pub stopped_early: bool,
+    /// What survived the final power loss of the smallest case.
+    pub(crate) final_loss: FinalLoss,
 }
 
 /// A failing seed whose faults, replayed as an exact plan, reproduce the failure.
@@ -140,6 +143,7 @@ impl Shrinker {
             failure,
             original_size: FailingRunSize::of(&smallest_case),
             clients: runner.client_activity(&smallest_case),
+            final_loss: runner.final_loss(&smallest_case),
             smallest_case,
             steps: Vec::new(),
             runs: 1,
@@ -172,7 +176,8 @@ impl Shrinker {
         };
         let smallest_case = shrink(start, &mut judge);
         let clients = judge.runner.client_activity(&smallest_case);
-        ShrinkResult { smallest_case, clients, ..judge.result_so_far }
+        let final_loss = judge.runner.final_loss(&smallest_case);
+        ShrinkResult { smallest_case, clients, final_loss, ..judge.result_so_far }
     }
 }
 
@@ -194,7 +199,7 @@ pub fn shrink_and_count(
 
 /// Builds the case that replays exactly the faults that fired in a run.
 fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
-    let plan = Plan {
+    let mut plan = Plan {
         drawn: Vec::new(),
         exact: outcome.fired.clone(),
         scenario: Some(outcome.scenario.clone()),
@@ -202,6 +207,9 @@ fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
         expect: None,
         ..options.plan.clone().unwrap_or_default()
     };
+    if let Some(loss) = options.plan.as_ref().and_then(FinalLoss::of_plan) {
+        loss.record_in(&mut plan);
+    }
     ShrinkCase { plan, weave: options.weave }
 }
 
@@ -241,6 +249,7 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
     fn improved(&mut self, name: &'static str, best: &FailingCase) {
         self.result_so_far.smallest_case = best.clone();
         self.result_so_far.clients = self.runner.client_activity(best);
+        self.result_so_far.final_loss = self.runner.final_loss(best);
         self.result_so_far.steps.push(ShrinkStep {
             name,
             size_after: FailingRunSize::of(best),

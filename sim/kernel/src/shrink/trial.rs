@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use host::unit::nanos;
 use seed::evidence::ViolationKind;
 use seed::history::Trace;
-use seed::internal::PROGRAM_EXIT_KIND;
+use seed::internal::{FinalLoss, PROGRAM_EXIT_KIND};
 use seed::observe::RunObservers;
 use seed::outcome::{OutcomeWithEvidence, Verdict};
 use seed::plan::{ClientOpId, When};
@@ -51,6 +51,7 @@ pub(super) struct CandidateRunner {
 pub(super) struct ClientObservations {
     skippable_ops: BTreeSet<ClientOpId>,
     activity_by_digest: BTreeMap<String, Vec<ClientActivity>>,
+    final_loss_by_digest: BTreeMap<String, FinalLoss>,
 }
 
 impl CandidateRunner {
@@ -92,6 +93,12 @@ impl CandidateRunner {
         observed().unwrap_or_default()
     }
 
+    /// What survived the final power loss of a case whose [`Self::client_activity`] has been taken.
+    pub fn final_loss(&self, failing: &FailingCase) -> FinalLoss {
+        let observations = lock_ignoring_poison(&self.observations);
+        observations.final_loss_by_digest.get(&failing.digest).cloned().unwrap_or_default()
+    }
+
     fn run_candidate(&self, case: &ShrinkCase, is_observed: bool) -> Option<FailingCase> {
         let clients = Arc::new(Mutex::new(ClientObserver::default()));
         let mut observers = RunObservers::default();
@@ -116,6 +123,7 @@ impl CandidateRunner {
             let mut observations = lock_ignoring_poison(&self.observations);
             observations.skippable_ops.extend(clients.skippable_ops);
             observations.activity_by_digest.insert(outcome.digest.clone(), activity);
+            observations.final_loss_by_digest.insert(outcome.digest.clone(), run.final_loss);
         }
         let head = &self.scenario.head;
         let load = outcome.virtual_ns.saturating_sub(nanos(head.boot));

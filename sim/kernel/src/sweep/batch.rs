@@ -21,6 +21,7 @@ use super::run::Sweep;
 use super::runner::{PeakUsage, SeedIsolation, SeedRunner, WorkerConfig};
 use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::tally::SweepTally;
+use super::tasks::TaskQueue;
 use crate::changes::RunOverrides;
 use crate::claims::accept::Spread;
 use crate::error::Error;
@@ -203,7 +204,8 @@ fn run_batch_entry(
     let mut results = stored_sweep_results(session, entry)?;
     counters.finished_seeds.fetch_add(results.len() as u64, Ordering::Relaxed);
     let done = results.keys().copied().collect();
-    let runner = SeedRunner::new(session, &loaded, entry.seeds.clone().into(), done, None);
+    let tasks = TaskQueue::of_seeds(entry.seeds.clone().into(), done, BTreeMap::new());
+    let runner = SeedRunner::new(session, &loaded, tasks);
     let peak_usage = runner.run(workers, stop, &mut |result| {
         results.insert(result.seed, result);
         counters.finished_seeds.fetch_add(1, Ordering::Relaxed);

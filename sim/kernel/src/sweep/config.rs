@@ -10,6 +10,7 @@ use super::spec::ScenarioRunSpec;
 use super::tally::{InconclusiveTolerance, SweepTally};
 use crate::error::Error;
 use crate::origin::{self, RunProvenance};
+use crate::search::{AimedRun, SiteMemory};
 use crate::seeds::{self, SeedSet, Shard};
 use crate::session::Session;
 
@@ -42,6 +43,9 @@ pub struct SweepConfig {
     pub renew_plans: bool,
     /// Which seeds fail the sweep.
     pub failure_policy: FailurePolicy,
+    /// The tries of earlier searches.
+    #[doc(hidden)]
+    pub site_memory: SiteMemory,
 }
 
 impl SweepConfig {
@@ -55,6 +59,17 @@ impl SweepConfig {
         seeds::parse_shard(&self.shard.to_string()).map_err(Error::usage)?;
         if let Some(range) = &self.seeds {
             seeds::parse_seed_range(&format!("{range:?}")).map_err(Error::usage)?;
+        }
+        let spec = &self.run_spec;
+        let fixes_the_runs = self.seed_list.is_some()
+            || spec.branch_check_and_count.is_some()
+            || spec.overrides.branch.is_some()
+            || spec.overrides.plan_path.is_some()
+            || spec.overrides.settings.iter().any(|(key, _)| key == "aim");
+        if spec.search && fixes_the_runs {
+            return Err(Error::usage(
+                "a search chooses its own runs; leave out --seeds-from, --plan, --branch, --branch-at and `aim`",
+            ));
         }
         if self.worker_config.seed_timeout.is_some()
             && self.worker_config.isolation == SeedIsolation::Threads
@@ -158,9 +173,32 @@ impl SeedListFile {
         &self,
         scenario: &str,
         shard: Shard,
-    ) -> Result<SeedSet, Error> {
-        SeedSet::parse_list(&self.text, scenario, shard)
-            .map_err(|why| self.invalid_list_error(&why))
+    ) -> Result<(SeedSet, BTreeMap<u64, AimedRun>), Error> {
+        // The seed of an aimed run is replaced by its number.
+        let mut numbers = String::new();
+        let mut runs = BTreeMap::new();
+        for (line_number, line) in (1..).zip(self.text.lines()) {
+            let invalid = |why: &str| self.invalid_list_error(&format!("{line_number}: {why}"));
+            let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+            let first = words.next().unwrap_or_default();
+            let aimed = first.contains('/').then(|| AimedRun::parse(first)).transpose();
+            let aimed = aimed.map_err(|why| invalid(&why))?;
+            let number = aimed.as_ref().map(AimedRun::number).or(seeds::parse_seed(first).ok());
+            let is_wanted = words.next().is_none_or(|name| name == scenario);
+            if let Some(number) = number.filter(|_| is_wanted)
+                && *runs.entry(number).or_insert_with(|| aimed.clone()) != aimed
+            {
+                return Err(invalid(&format!(
+                    "an earlier line has another run with the number {number}; put them in separate lists"
+                )));
+            }
+            numbers +=
+                &aimed.map_or(line.into(), |it| line.replacen(first, &it.number().to_string(), 1));
+            numbers.push('\n');
+        }
+        let seeds = SeedSet::parse_list(&numbers, scenario, shard);
+        let aims = runs.into_iter().filter_map(|(number, aimed)| Some((number, aimed?))).collect();
+        Ok((seeds.map_err(|why| self.invalid_list_error(&why))?, aims))
     }
 
     /// Returns the build and scenario version with which the seeds failed. If the list has none for

@@ -211,7 +211,7 @@ mod tests {
         for refused in [read_error, open_error] {
             assert_eq!(refused.exit_code, exit::DATA);
             assert!(
-                refused.message.contains("in format 3, written by version 9.1.0,"),
+                refused.message.contains("in format 4, written by version 9.1.0,"),
                 "{refused:?}"
             );
         }

@@ -12,10 +12,13 @@ use crate::error::Error;
 use crate::external_programs::external_programs_hash;
 use crate::hash::{executable_hash, scenario_digest, short_hash};
 use crate::origin::{RunProvenance, build_id};
+use crate::search::AimedRun;
 use crate::seeds::SeedSet;
 
-/// The format that is written, and the latest that is read.
-pub const SCHEMA_VERSION: u64 = 2;
+/// The latest format. It adds aimed runs, whose `seed` is only a number.
+pub const SCHEMA_VERSION: u64 = 3;
+/// The format of a sweep without aimed runs.
+const SCHEMA_WITHOUT_AIMS: u64 = 2;
 
 /// The contents of `envelope.json`. Optional fields are missing in the files of earlier versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +74,7 @@ impl SweepManifest {
             executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
         program.extend(external_programs_hash(scenario));
         Ok(SweepManifest {
-            schema: SCHEMA_VERSION,
+            schema: if loaded.spec.search { SCHEMA_VERSION } else { SCHEMA_WITHOUT_AIMS },
             tool: env!("CARGO_PKG_VERSION").to_string(),
             program,
             scenario: scenario.name.clone(),
@@ -89,6 +92,15 @@ impl SweepManifest {
                 shard: seeds.shard.to_string(),
             },
         })
+    }
+
+    /// Adds the aimed runs of a list of seeds.
+    pub fn with_listed_aims(mut self, aims: &BTreeMap<u64, AimedRun>) -> SweepManifest {
+        if !aims.is_empty() {
+            self.schema = SCHEMA_VERSION;
+            self.listed = Some(short_hash(format!("{:?} {aims:?}", self.listed).as_bytes()));
+        }
+        self
     }
 
     /// Returns whether both envelopes have the same version, executable and programs under test.

@@ -197,11 +197,16 @@ fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result
             vacant.insert(text);
         }
         Entry::Occupied(mut existing) if *existing.get() != text => {
-            let flaky = rerun::combine_with_rerun_result(
-                parse_seed_result(seed, existing.get())?,
-                &parse_seed_result(seed, &text)?,
-            );
-            existing.insert(json::to_json_string(&flaky));
+            let first = parse_seed_result(seed, existing.get())?;
+            let second = parse_seed_result(seed, &text)?;
+            if first.aimed == second.aimed {
+                existing.insert(json::to_json_string(&rerun::combine_with_rerun_result(
+                    first, &second,
+                )));
+            } else if first.class.is_none() && second.class.is_some() {
+                // Two searches have used this number for different runs. A failure must not be lost.
+                existing.insert(text);
+            }
         }
         Entry::Occupied(_) => {}
     }

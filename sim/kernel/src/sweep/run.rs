@@ -1,7 +1,7 @@
 //! Runs a sweep: loads the scenario, opens the directory, replays saved plans and runs the missing
 //! seeds.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,6 +18,7 @@ use super::outcome::SweepResult;
 use super::runner::SeedRunner;
 use super::spec::LoadedRunSpec;
 use super::state::{SweepEvent, SweepState};
+use super::tasks::TaskQueue;
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
 use crate::hash::short_hash;
@@ -26,6 +27,8 @@ use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
 use crate::result::SeedResult;
 use crate::result_store::{LinesBySeed, OnResultsMismatch};
 use crate::saved_plans;
+use crate::search::schedule::SearchSchedule;
+use crate::search::{AimedRun, Planner};
 use crate::seeds::SeedSet;
 use crate::session::Session;
 
@@ -35,6 +38,8 @@ pub struct Sweep<'a> {
     config: SweepConfig,
     loaded_spec: LoadedRunSpec,
     seeds: SeedSet,
+    /// The aimed runs among the seeds of a list, by number.
+    listed_aims: BTreeMap<u64, AimedRun>,
 }
 
 impl<'a> Sweep<'a> {
@@ -44,14 +49,14 @@ impl<'a> Sweep<'a> {
         config.run_spec.overrides.merge_plan_settings();
         let loaded_spec = LoadedRunSpec::new(session, config.run_spec.clone())?;
         let scenario = &loaded_spec.scenario;
-        let seeds = match &config.seed_list {
+        let (seeds, listed_aims) = match &config.seed_list {
             Some(list) => list.seeds_for_scenario(&scenario.name, config.shard)?,
-            None => SeedSet::from_range(
-                config.seeds.clone().unwrap_or(0..scenario.ci.seeds),
-                config.shard,
-            ),
+            None => {
+                let range = config.seeds.clone().unwrap_or(0..scenario.ci.seeds);
+                (SeedSet::from_range(range, config.shard), BTreeMap::new())
+            }
         };
-        Ok(Sweep { session, config, loaded_spec, seeds })
+        Ok(Sweep { session, config, loaded_spec, seeds, listed_aims })
     }
 
     /// The scenario, with the spec's overrides applied.
@@ -76,7 +81,7 @@ impl<'a> Sweep<'a> {
     /// Locks the directory, reads its results and replays the saved plans. Use this instead of
     /// [`Sweep::run`] to observe or stop the sweep.
     pub fn open(&self) -> Result<LockedSweep<'_>, Error> {
-        let Sweep { session, config, loaded_spec, seeds } = self;
+        let Sweep { session, config, loaded_spec, seeds, listed_aims } = self;
         let scenario = &loaded_spec.scenario;
         let dir = self.directory();
         let on_mismatch = match (config.resume_mode, &config.results_dir) {
@@ -84,7 +89,7 @@ impl<'a> Sweep<'a> {
             (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnResultsMismatch::Refuse,
             (ResumeMode::Required, _) => OnResultsMismatch::RequireExisting,
         };
-        let manifest = SweepManifest::new(loaded_spec, seeds)?;
+        let manifest = SweepManifest::new(loaded_spec, seeds)?.with_listed_aims(listed_aims);
         let OpenedSweepDirectory {
             mut results_file,
             mut result_lines_by_seed,
@@ -143,9 +148,17 @@ impl<'a> Sweep<'a> {
         };
         let recorded_origin =
             config.seed_list.as_ref().and_then(|list| list.failing_build_for(&scenario.name));
-        let seeds_with_results = result_lines_by_seed.keys().copied().collect();
+        let pending_count = seeds.count() - result_lines_by_seed.len() as u64;
+        let tasks = if config.run_spec.search {
+            let planner = Planner::new(scenario, config.site_memory.clone());
+            let stored = result_lines_by_seed.clone();
+            TaskQueue::of_search(SearchSchedule::new(planner, seeds.clone(), stored))
+        } else {
+            let done = result_lines_by_seed.keys().copied().collect();
+            TaskQueue::of_seeds(seeds.clone(), done, listed_aims.clone())
+        };
         let state = SweepState::new(result, recorded_origin, results_file, result_lines_by_seed);
-        Ok(LockedSweep { sweep: self, seeds_with_results, state: Arc::new(Mutex::new(state)) })
+        Ok(LockedSweep { sweep: self, pending_count, tasks, state: Arc::new(Mutex::new(state)) })
     }
 
     pub(super) fn loaded_spec(&self) -> &LoadedRunSpec {
@@ -237,15 +250,16 @@ impl<'a> Sweep<'a> {
 /// A sweep that holds the lock on its directory.
 pub struct LockedSweep<'a> {
     sweep: &'a Sweep<'a>,
-    /// The seeds that already had results when the directory was opened.
-    seeds_with_results: BTreeSet<u64>,
+    /// The number of seeds that had no result when the directory was opened.
+    pending_count: u64,
+    tasks: TaskQueue,
     state: Arc<Mutex<SweepState>>,
 }
 
 impl LockedSweep<'_> {
     /// The number of seeds that remain to be run.
     pub fn pending_seed_count(&self) -> u64 {
-        self.sweep.seeds.count() - self.seeds_with_results.len() as u64
+        self.pending_count
     }
 
     /// Returns a handle for collecting the result after [`LockedSweep::run`], or for ending the
@@ -264,12 +278,12 @@ impl LockedSweep<'_> {
         stop: ShouldStopFn<'_>,
         observer: impl FnMut(SweepEvent<'_>) + Send + 'static,
     ) -> Result<(), Error> {
-        let Sweep { session, config, loaded_spec, seeds } = self.sweep;
+        let Sweep { session, config, loaded_spec, .. } = self.sweep;
         lock_ignoring_poison(&self.state).set_observer(Box::new(observer));
         let budget = Duration::from_secs(loaded_spec.scenario.ci.seconds);
-        let deadline = config.apply_ci_time_limit.then(|| Instant::now() + budget);
-        let runner =
-            SeedRunner::new(session, loaded_spec, seeds.clone(), self.seeds_with_results, deadline);
+        let mut tasks = self.tasks;
+        tasks.deadline = config.apply_ci_time_limit.then(|| Instant::now() + budget);
+        let runner = SeedRunner::new(session, loaded_spec, tasks);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         runner.run(&config.worker_config, &stop_workers, &mut |result| {

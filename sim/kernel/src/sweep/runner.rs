@@ -2,25 +2,24 @@
 //! `rerun` and `schedule`). A worker process is replaced after a fixed number of seeds, and
 //! whenever it would otherwise rerun a seed that it ran itself.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use host::unit::Size;
 use seed::outcome::Verdict;
 
 use super::rerun;
-use super::schedule::{ScheduledRun, SeedSchedule, WORKER_LIFETIME_SEEDS};
+use super::schedule::WORKER_LIFETIME_SEEDS;
 use super::spec::LoadedRunSpec;
-use super::worker::{self, SeedRequest};
+use super::tasks::{SeedTask, TaskQueue};
+use super::worker;
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison, run_workers};
 use crate::result::SeedResult;
-use crate::seeds::SeedSet;
 use crate::session::Session;
 use crate::worker::{
     SeedResponse, TaskSource, WorkerLaunchConfig, WorkerMessage, WorkerPool, WorkerProcess,
@@ -86,26 +85,20 @@ pub struct PeakUsage {
 }
 
 /// Runs the remaining seeds of a scenario.
-pub struct SeedRunner<'a> {
+pub(super) struct SeedRunner<'a> {
     session: &'a Session,
     loaded_spec: &'a LoadedRunSpec,
-    schedule: Mutex<SeedSchedule<Box<SeedResult>>>,
-    deadline: Option<Instant>,
+    tasks: TaskQueue,
     peak_usage: Mutex<PeakUsage>,
 }
 
 impl<'a> SeedRunner<'a> {
-    /// Creates a runner for all `seeds` that are not in `done`. After `deadline`, only second runs
-    /// are started.
     pub fn new(
         session: &'a Session,
         loaded_spec: &'a LoadedRunSpec,
-        seeds: SeedSet,
-        done: BTreeSet<u64>,
-        deadline: Option<Instant>,
+        tasks: TaskQueue,
     ) -> SeedRunner<'a> {
-        let schedule = Mutex::new(SeedSchedule::new(seeds, done));
-        SeedRunner { session, loaded_spec, schedule, deadline, peak_usage: Mutex::default() }
+        SeedRunner { session, loaded_spec, tasks, peak_usage: Mutex::default() }
     }
 
     /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all
@@ -139,7 +132,7 @@ impl<'a> SeedRunner<'a> {
                     jobs: workers.jobs,
                     should_stop,
                 }
-                .run(self, &mut receive);
+                .run(&ProcessTasks { runner: self, should_stop }, &mut receive);
             }
         }
         first_error.map_or(Ok(*lock_ignoring_poison(&self.peak_usage)), Err)
@@ -168,20 +161,12 @@ impl<'a> SeedRunner<'a> {
     ) {
         let worker = |index, messages| {
             let number = index as u64;
-            while !stop()
-                && let Some(task) = self.next_task(Some(number))
-            {
-                let SeedRequest { seed, is_rerun } = request_for_task(&task);
-                let run = self.loaded_spec.run_seed(self.session, seed, is_rerun);
+            while let Some(task) = self.tasks.next(Some(number), stop) {
+                let run = self.loaded_spec.run_request(self.session, &task.request);
                 self.report_or_rerun(&task, run, number, &messages);
             }
         };
         run_workers(jobs.max(1), worker, receive);
-    }
-
-    fn next_task(&self, worker: Option<u64>) -> Option<SeedTask> {
-        let is_past_deadline = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        lock_ignoring_poison(&self.schedule).next_task(worker, is_past_deadline)
     }
 
     /// Reports a task's result, or schedules a second run if the seed needs one.
@@ -192,17 +177,14 @@ impl<'a> SeedRunner<'a> {
         worker: u64,
         messages: &Sender<WorkerMessage<SeedResult>>,
     ) {
-        let result = match task {
-            ScheduledRun::First(seed) if rerun::needs_rerun(&run) => {
-                return lock_ignoring_poison(&self.schedule).schedule_rerun(
-                    *seed,
-                    Box::new(run),
-                    worker,
-                );
+        let result = match &task.first_run {
+            Some((first, _)) => rerun::combine_with_rerun_result(SeedResult::clone(first), &run),
+            None if rerun::needs_rerun(&run) => {
+                return self.tasks.on_first_result(&run, Some(worker));
             }
-            ScheduledRun::First(_) => run,
-            ScheduledRun::Rerun(pending) => {
-                rerun::combine_with_rerun_result(SeedResult::clone(&pending.first_result), &run)
+            None => {
+                self.tasks.on_first_result(&run, None);
+                run
             }
         };
         let _ = messages.send(WorkerMessage::Result(result));
@@ -219,36 +201,32 @@ impl Drop for StopOnPanic<'_> {
     }
 }
 
-type SeedTask = ScheduledRun<Box<SeedResult>>;
-
-fn request_for_task(task: &SeedTask) -> SeedRequest {
-    match task {
-        ScheduledRun::First(seed) => SeedRequest { seed: *seed, is_rerun: false },
-        ScheduledRun::Rerun(pending) => SeedRequest { seed: pending.seed, is_rerun: true },
-    }
+/// The tasks of a pool of worker processes.
+struct ProcessTasks<'a> {
+    runner: &'a SeedRunner<'a>,
+    should_stop: ShouldStopFn<'a>,
 }
 
-impl TaskSource for SeedRunner<'_> {
+impl TaskSource for ProcessTasks<'_> {
     type Task = SeedTask;
     type Result = SeedResult;
     const SEEDS_PER_WORKER_MAX: u32 = WORKER_LIFETIME_SEEDS;
 
     fn next(&self, worker: &mut Option<WorkerProcess>) -> Option<SeedTask> {
         let number = worker.as_ref().map(|w| w.id);
-        let task = self.next_task(number)?;
-        if matches!(&task, ScheduledRun::Rerun(pending) if number == Some(pending.first_worker)) {
+        let task = self.runner.tasks.next(number, self.should_stop)?;
+        if task.first_run.as_ref().is_some_and(|(_, first_worker)| number == Some(*first_worker)) {
             *worker = None;
         }
         Some(task)
     }
 
     fn seeds(&self, task: &SeedTask) -> Range<u64> {
-        let seed = request_for_task(task).seed;
-        seed..seed + 1
+        task.request.seed..task.request.seed + 1
     }
 
     fn worker_request_line(&self, task: &SeedTask, _: &Range<u64>) -> String {
-        request_for_task(task).to_line()
+        crate::json::to_json_line(&task.request)
     }
 
     fn seed_label(&self, _: &SeedTask, seed: u64) -> String {
@@ -263,7 +241,7 @@ impl TaskSource for SeedRunner<'_> {
     ) -> Result<(), Error> {
         let run = match response_or_failure {
             Ok(text) => {
-                let mut usage = lock_ignoring_poison(&self.peak_usage);
+                let mut usage = lock_ignoring_poison(&self.runner.peak_usage);
                 usage.wall_time = usage.wall_time.max(wall_time);
                 usage.resident_bytes = usage.resident_bytes.max(worker.peak_resident_bytes());
                 drop(usage);
@@ -274,15 +252,13 @@ impl TaskSource for SeedRunner<'_> {
                 };
                 SeedResult::parse(&text).map_err(unreadable)?
             }
-            Err((class, why)) => SeedResult::not_run(
-                &self.loaded_spec.scenario.name,
-                seed,
-                Verdict::Fail,
-                Some(class),
-                &why,
-            ),
+            Err((class, why)) => {
+                let name = &self.runner.loaded_spec.scenario.name;
+                let result = SeedResult::not_run(name, seed, Verdict::Fail, Some(class), &why);
+                SeedResult { aimed: task.request.aimed.clone(), ..result }
+            }
         };
-        self.report_or_rerun(task, run, worker.id, messages);
+        self.runner.report_or_rerun(task, run, worker.id, messages);
         Ok(())
     }
 }

@@ -10,13 +10,15 @@ use seed::history::Trace;
 use seed::outcome::{FaultTally, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 use seed::scenario::Scenario;
+use serde::{Deserialize, Serialize};
 
 use super::coverage;
 use crate::branch::{self, Branch};
 use crate::changes::{RunOverrides, split_setting};
 use crate::error::Error;
-use crate::hash::inputs_hash;
+use crate::hash::{inputs_hash, short_hash};
 use crate::result::{BranchResult, BranchTotals, SeedResult, SometimesCount};
+use crate::search::AimedRun;
 use crate::session::{Session, require_known_name};
 
 /// A scenario, and how each of its seeds is run.
@@ -33,6 +35,8 @@ pub struct ScenarioRunSpec {
     pub branch_check_and_count: Option<(String, u64)>,
     /// Whether to count the states in which faults hit nodes.
     pub track_coverage: bool,
+    /// Whether about half of the runs get faults that are aimed at the sites of earlier runs.
+    pub search: bool,
 }
 
 impl ScenarioRunSpec {
@@ -50,6 +54,7 @@ impl ScenarioRunSpec {
             );
         }
         arguments.extend(self.track_coverage.then(|| "--coverage".to_string()));
+        arguments.extend(self.search.then(|| "--search".to_string()));
         arguments
     }
 
@@ -77,11 +82,22 @@ impl ScenarioRunSpec {
                 "--branch-at" => spec.branch_check_and_count = Some((value()?, 0)),
                 "--branches" => spec.branch_check_and_count.as_mut()?.1 = value()?.parse().ok()?,
                 "--coverage" => spec.track_coverage = true,
+                "--search" => spec.search = true,
                 _ => return None,
             }
         }
         Some(spec)
     }
+}
+
+/// A request to run one seed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SeedRequest {
+    /// The seed, or the number of the aimed run.
+    pub seed: u64,
+    pub aimed: Option<AimedRun>,
+    /// Whether this is a second run, in a perturbed environment.
+    pub is_rerun: bool,
 }
 
 /// A [`ScenarioRunSpec`] whose files have been read and whose names have been validated.
@@ -118,14 +134,33 @@ impl LoadedRunSpec {
 
     /// Returns a hash of all inputs: the scenario's values, the plan and the options.
     pub fn inputs_hash(&self) -> String {
-        inputs_hash(&self.scenario, &self.options)
+        let hash = inputs_hash(&self.scenario, &self.options);
+        if self.spec.search { short_hash(format!("{hash} search").as_bytes()) } else { hash }
     }
 
-    /// Runs a seed and its branches in this process. A `perturbed` run uses different hash keys.
-    pub fn run_seed(&self, session: &Session, seed: u64, perturbed: bool) -> SeedResult {
+    /// Runs a request in this process.
+    pub fn run_request(&self, session: &Session, request: &SeedRequest) -> SeedResult {
+        let SeedRequest { seed: number, aimed, is_rerun } = request;
+        let (scenario, seed) = if self.spec.search || aimed.is_some() {
+            AimedRun::prepare(aimed.as_ref(), &self.scenario, *number)
+        } else {
+            (self.scenario.clone(), *number)
+        };
+        let result = self.run_seed(session, &scenario, seed, *is_rerun);
+        SeedResult { seed: *number, aimed: aimed.clone(), ..result }
+    }
+
+    /// Runs a seed and its branches. A `perturbed` run uses different hash keys.
+    fn run_seed(
+        &self,
+        session: &Session,
+        scenario: &Arc<Scenario>,
+        seed: u64,
+        perturbed: bool,
+    ) -> SeedResult {
         let options = Options { seed, perturbed, ..self.options.clone() };
         let (run, branches) =
-            match branch::explore_with_evidence(&self.scenario, session.registry, &options) {
+            match branch::explore_with_evidence(scenario, session.registry, &options) {
                 Ok(explored) => explored,
                 Err(why) => {
                     return SeedResult::not_run(
@@ -213,6 +248,7 @@ mod tests {
             },
             branch_check_and_count: Some(("leader_changed".into(), 4)),
             track_coverage: true,
+            search: true,
         };
         assert_eq!(ScenarioRunSpec::from_arguments("a/b.toml", &spec.to_arguments()), Some(spec));
         let parse = |words: &[&str]| {

@@ -27,6 +27,7 @@ use super::coverage::StateFaultCoverage;
 use super::known::{FailureKindKey, KnownFailures};
 use crate::error::worst_exit_code;
 use crate::result::{CheckedItemCount, SeedResult};
+use crate::search::SearchTally;
 pub use notes::RecurringNote;
 
 /// The maximum number of seeds listed as not showing the symptoms, or as inconclusive.
@@ -247,6 +248,13 @@ pub struct SweepTally {
     pub unexercised_checks: Option<BTreeSet<String>>,
     /// The seeds that a known failure ended early, so that it may have hidden others.
     pub hidden_by_known_count: u64,
+    /// The sites and the aimed runs of a search.
+    #[doc(hidden)]
+    pub search: SearchTally,
+    /// The total length of the load phases, from the first operation on, in nanoseconds.
+    load_ns: u128,
+    /// The part of that time in which no operation was acknowledged.
+    idle_ns: u128,
     pub(super) known_failures: KnownFailures,
     /// The vacuous seeds whose only shortcoming is that no check compared anything.
     uncompared_vacuous_count: u64,
@@ -280,7 +288,19 @@ impl SweepTally {
         let branches = run.branches.as_ref().map_or(0, Vec::len) as u64;
         self.branches_and_branched_seeds.0 += branches;
         self.branches_and_branched_seeds.1 += u64::from(branches > 0);
+        let passed_before = self.passed_count() - 1;
+        let vacuous_before = self.low_activity_seeds.count - self.uncompared_vacuous_count;
         self.add_verdict(run);
+        self.search.add(run);
+        if run.aimed.is_some() {
+            let vacuous = self.low_activity_seeds.count - self.uncompared_vacuous_count;
+            self.search.aimed_vacuous_count += vacuous - vacuous_before;
+            self.search.aimed_passed_count += self.passed_count() - passed_before;
+        }
+        if let Some(activity) = run.details.as_ref().and_then(|details| details.activity) {
+            self.load_ns += u128::from(activity.load_ns);
+            self.idle_ns += u128::from(activity.idle_ns);
+        }
         self.coverage.add(run);
         self.replay_risks.extend(run.notes(NoteKind::ReplayRisk).map(str::to_string));
         while self.replay_risks.len() > REPLAY_RISKS_MAX {
@@ -346,6 +366,24 @@ impl SweepTally {
                 }
             }
         }
+    }
+
+    /// The number of finished seeds without aimed faults.
+    fn fresh_count(&self) -> u64 {
+        self.seed_count - self.search.aimed_count()
+    }
+
+    /// The share of the load in gaps of over 250 ms without an acknowledged operation. `None` if no
+    /// client invoked one.
+    pub fn idle_share(&self) -> Option<f64> {
+        (self.load_ns > 0).then(|| self.idle_ns as f64 / self.load_ns as f64)
+    }
+
+    /// The share of the planned faults that had no effect. `None` if there were none.
+    pub fn ineffective_fault_share(&self) -> Option<f64> {
+        let planned: u64 = self.fault_counts.values().map(|counts| counts[0]).sum();
+        let ineffective: u64 = self.no_effect_faults.values().flat_map(BTreeMap::values).sum();
+        (planned > 0).then(|| ineffective as f64 / planned as f64)
     }
 
     /// The number of seeds that tested something and did not fail.
@@ -440,9 +478,9 @@ impl SweepTally {
     }
 
     /// The upper bound on the failure rate, with 95% confidence. `None` unless the seeds are a
-    /// representative sample with passes and no failures.
+    /// representative sample with passes and no failures. Aimed runs are no sample, and do not count.
     pub fn failure_rate_bound(&self) -> Option<f64> {
-        let decided = self.passed_count();
+        let decided = self.passed_count() - self.search.aimed_passed_count;
         let clean = self.failed_count == 0 && decided > 0 && !self.is_biased_sample;
         clean.then(|| 1.0 - 0.05f64.powf(1.0 / decided as f64))
     }
@@ -456,11 +494,13 @@ impl SweepTally {
 
     /// Returns whether the `low_activity_seeds` seeds exceed the tolerance. The limit is rounded
     /// up, so that one seed does not fail a small sweep, but at least one seed must test something.
-    /// A check may be about a rare situation, so seeds that only lacked it do not count.
+    /// A check may be about a rare situation, so seeds that only lacked it do not count. Nor do
+    /// aimed runs, which may have more faults than the scenario intends.
     pub fn too_many_vacuous(&self) -> bool {
         let vacuous = self.low_activity_seeds.count;
-        let limit = u128::from(self.tolerance.vacuous_ratio_max.0) * u128::from(self.seed_count);
-        u128::from(vacuous - self.uncompared_vacuous_count) > limit.div_ceil(1_000_000)
+        let limit = u128::from(self.tolerance.vacuous_ratio_max.0) * u128::from(self.fresh_count());
+        u128::from(vacuous - self.uncompared_vacuous_count - self.search.aimed_vacuous_count)
+            > limit.div_ceil(1_000_000)
             || (vacuous > 0 && self.passed_count() + self.failed_count == 0)
     }
 

@@ -63,6 +63,11 @@ impl ServerContacts {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Whether the command has not tried to reach any other host.
+    pub fn is_empty(&self) -> bool {
+        self.lock().last_responses.is_empty()
+    }
+
     /// Describes a server that did not serve the command's last request to it, if there is one.
     pub fn unanswered(&self) -> Option<String> {
         self.lock().last_responses.iter().find_map(|(server, response)| {

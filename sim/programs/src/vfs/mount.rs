@@ -82,6 +82,9 @@ impl Mount {
         let now = self.now();
         let first = self.files().next_operation();
         let result = self.change_without_caller(|files| change(files, now));
+        if self.device.is_some() && self.files().next_operation() > first {
+            ctx.machine.has_changed_disk.set(true);
+        }
         let Some(probe) = &self.probe else { return result };
         let host = ctx.machine.host.name();
         let made = first..self.files().next_operation();

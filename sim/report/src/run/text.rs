@@ -32,7 +32,7 @@ use kernel::origin::RunProvenance;
 use kernel::session::Session;
 
 pub use diagnosis::Diagnosis;
-pub(crate) use evidence::format_labelled;
+pub use evidence::format_labelled;
 
 /// The default for runs whose evidence was not kept.
 static NO_EVIDENCE: LazyLock<CheckEvidence> = LazyLock::new(CheckEvidence::default);

@@ -158,10 +158,8 @@ impl CiReporter {
 /// Lists the failed seeds in ascending order, one per line, with the scenario's name if `named` is
 /// set.
 fn format_failed_seeds(suite: &ScenarioSweepReport, named: bool) -> String {
-    let mut seeds: Vec<u64> = suite.failure_groups.iter().flat_map(|f| &f.seeds).copied().collect();
-    seeds.sort_unstable();
     let name = if named { format!(" {}", suite.name) } else { String::new() };
-    seeds.iter().map(|seed| format!("{seed}{name}\n")).collect()
+    suite.failed_seed_arguments.iter().map(|seed| format!("{seed}{name}\n")).collect()
 }
 
 #[cfg(test)]
@@ -203,6 +201,7 @@ mod tests {
             passed_seed_count: 1,
             elapsed_seconds: 0.0,
             failure_groups,
+            failed_seed_arguments: Vec::new(),
             other_failure_reason: None,
         };
         let annotations = github::render_github_annotations(&suite);

@@ -7,6 +7,7 @@ use kernel::origin::RunProvenance;
 use kernel::outcome::{FaultTally, exit};
 use kernel::result::CheckedItemCount;
 use kernel::saved_plans::PlanReplayReport;
+use kernel::search::SiteTotals;
 use kernel::sweep::coverage::StateFaultCoverage;
 use kernel::sweep::tally::RecurringNote;
 use kernel::sweep::tally::SurvivedCrashes;
@@ -41,6 +42,10 @@ struct SweepSummaryJson<'a> {
     sometimes: Vec<SometimesCheckJson<'a>>,
     faults: Vec<FaultTally>,
     idle: Vec<IneffectiveFaultsJson<'a>>,
+    idle_share: Option<f64>,
+    ineffective_fault_share: Option<f64>,
+    aimed: u64,
+    sites: &'a BTreeMap<String, SiteTotals>,
     measures: BTreeMap<&'a str, MetricSummaryJson<'a>>,
     coverage: Option<CoverageJson<'a>>,
     kept: &'a [PlanReplayReport],
@@ -142,6 +147,10 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         sometimes: sometimes.collect(),
         faults: faults.collect(),
         idle: idle.collect(),
+        idle_share: tally.idle_share(),
+        ineffective_fault_share: tally.ineffective_fault_share(),
+        aimed: tally.search.aimed_count(),
+        sites: &tally.search.sites,
         measures: tally
             .metric_names()
             .filter_map(|name| Some((name, metric_json(tally, name)?)))

@@ -45,6 +45,8 @@ pub struct ScenarioSweepReport {
     pub passed_seed_count: u64,
     pub elapsed_seconds: f64,
     pub failure_groups: Vec<FailureGroup>,
+    /// The value of `--seed` for each failed run, in order.
+    pub failed_seed_arguments: Vec<String>,
     /// Why the sweep fails apart from its failed seeds, if it does.
     pub other_failure_reason: Option<String>,
 }
@@ -91,7 +93,14 @@ impl ScenarioSweepReport {
         let mut failure_groups: Vec<FailureGroup> =
             tally.failures_by_kind.iter().map(finding).collect();
         failure_groups.sort_by_key(|finding| (finding.is_known, finding.seeds[0]));
+        let mut failed: Vec<u64> =
+            failure_groups.iter().flat_map(|it| &it.seeds).copied().collect();
+        failed.sort_unstable();
         ScenarioSweepReport {
+            failed_seed_arguments: failed
+                .iter()
+                .map(|it| tally.search.seed_argument(*it))
+                .collect(),
             name: result.scenario.name.clone(),
             scenario_file,
             seeds_and_options_text: format!(

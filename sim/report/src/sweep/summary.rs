@@ -14,7 +14,7 @@ use kernel::sweep::tally::{
 };
 use kernel::sweep::{MissingSweepPart, SweepResult};
 
-use super::{coverage, saved_plans};
+use super::{coverage, saved_plans, search};
 use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::VerdictSeverity;
 use crate::run::idle::format_reason_counts;
@@ -106,12 +106,17 @@ impl SweepSummary<'_> {
     pub fn subcommand_line(&self, verb: &str, failed: &FailedSeed) -> String {
         let program = self.simulator_command;
         let scenario_arg = shell_quote(&self.run_spec.scenario);
-        let seed = failed.seed;
+        let seed = self.tally.search.seed_argument(failed.seed);
         let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
         format!(
             "{program} {verb} {scenario_arg} --seed {seed}{}{branch}",
             self.run_spec.overrides.to_shell_arguments()
         )
+    }
+
+    /// Names a run by the value of `--seed` that replays it.
+    fn name_run(&self, number: u64) -> String {
+        format!("seed {}", self.tally.search.seed_argument(number))
     }
 
     /// A line for each gap in merged results.
@@ -162,7 +167,8 @@ impl SweepSummary<'_> {
             failures,
             self.render_host_notes(),
             sometimes,
-            self.render_fault_counts(colour),
+            self.render_fault_counts(colour) + &search::render_waste(&self.tally),
+            search::render_sites(&self.tally),
             coverage::render_coverage(&self.tally.coverage),
             self.render_metrics(),
         ];
@@ -252,11 +258,8 @@ impl SweepSummary<'_> {
         }
         for FailuresOfKind { seeds, first_example, .. } in self.tally.failures_by_kind.values() {
             if first_example.failed_seed.rerun_shows_violation() {
-                let label = format!(
-                    "{}, first is seed {}",
-                    count_with_noun(seeds.len() as u64, "seeds"),
-                    seeds[0]
-                );
+                let count = count_with_noun(seeds.len() as u64, "seeds");
+                let label = format!("{count}, first is {}", self.name_run(seeds[0]));
                 text.push_str(&format_labelled(&label, &first_example.reason));
             }
         }
@@ -272,9 +275,11 @@ impl SweepSummary<'_> {
     fn render_host_notes(&self) -> String {
         let crashes = self.tally.survived_crashes.iter().map(|crashes| {
             let text = format!(
-                "a process crashed in {} of the seeds that did not fail, first in seed {}: {}; `run` \
+                "a process crashed in {} of the seeds that did not fail, first in {}: {}; `run` \
                  prints its backtrace",
-                crashes.seeds, crashes.first_seed, crashes.text
+                crashes.seeds,
+                self.name_run(crashes.first_seed),
+                crashes.text
             );
             format_labelled("warning", &text)
         });
@@ -288,7 +293,7 @@ impl SweepSummary<'_> {
                 }
                 let seeds = count_with_noun(note.seeds, "seeds");
                 format_labelled(
-                    &format!("{label} in {seeds}, first in seed {}", note.first_seed),
+                    &format!("{label} in {seeds}, first in {}", self.name_run(note.first_seed)),
                     &note.text,
                 )
             })
@@ -461,7 +466,7 @@ impl SweepSummary<'_> {
                 named.join(", ")
             );
             let reason =
-                seeds.first_reason.iter().map(|why| format_labelled(&format!("seed {first}"), why));
+                seeds.first_reason.iter().map(|why| format_labelled(&self.name_run(*first), why));
             let text = if are_too_many { colour.bad(&text) } else { text };
             format!("  {text}\n{}", reason.collect::<String>())
         };

@@ -29,8 +29,8 @@ pub struct BugSearchConfig {
     pub time_limit: Option<Duration>,
     /// The time limit for shrinking one failing seed per bug. Zero disables shrinking.
     pub shrink_time_limit: Duration,
-    /// Branch from seeds that reach new coverage.
-    pub is_coverage_guided: bool,
+    /// Whether to search as `sweep --search` does.
+    pub is_guided: bool,
     /// The number of threads.
     pub jobs: usize,
 }
@@ -124,7 +124,7 @@ impl<'a> BugSearch<'a> {
                 session,
                 range,
                 first..first + seeds_per_range,
-                config.is_coverage_guided,
+                config.is_guided,
                 &stop,
             ) {
                 Ok(Some(result)) => {
@@ -143,8 +143,8 @@ impl<'a> BugSearch<'a> {
             search,
             |_, ()| (),
         );
-        // Guided searches are not shrunk: if a branch caught the bug, its seed alone does not fail.
-        if !config.shrink_time_limit.is_zero() && !config.is_coverage_guided {
+        // Guided searches are not shrunk: if an aimed run caught the bug, its seed alone does not fail.
+        if !config.shrink_time_limit.is_zero() && !config.is_guided {
             self.shrink_first_catches(interrupted, &stop);
         }
         lock_ignoring_poison(&first_error).take().map_or(Ok(()), Err)

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::internal::run_seed;
+use kernel::internal::run_seed_with_evidence;
 use kernel::parallel::ShouldStopFn;
+use kernel::result::SeedResult;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
+use kernel::search::{AimedRun, Planner, SiteMemory};
 use kernel::session::{Session, require_known_name};
 use kernel::shrink::FailureIdentity;
-use kernel::sweep::coverage;
 use serde::Serialize;
 
-use super::guide::CoverageGuide;
 use super::range::{BugCatch, SeedRangeResult, run_seeds_until_caught};
 
 /// The name prefix of the scenarios of the default sweep.
@@ -115,27 +115,28 @@ impl TargetBug {
         stop: ShouldStopFn<'_>,
     ) -> Result<Option<SeedRangeResult>, Error> {
         let first = seeds.start;
-        let mut next_seed = seeds.start;
-        let mut guide = CoverageGuide::default();
-        run_seeds_until_caught(range, seeds, stop, &mut |_| {
-            let (seed, branch) = guide
-                .pending_seed_and_branch
-                .take()
-                .map_or((next_seed, None), |(seed, at)| (seed, Some(at)));
-            next_seed += u64::from(branch.is_none());
-            let at = ((seed - first) % self.swarm_scenarios.len() as u64) as usize;
-            let scenario = &self.swarm_scenarios[at];
-            let trace = if guided { Trace::Short } else { Trace::Ops };
-            let options = Options { branch, trace, ..self.run_options(seed) };
+        let new_planner = |scenario: &Arc<Scenario>| Planner::new(scenario, SiteMemory::default());
+        let mut planners: Vec<Planner> = self.swarm_scenarios.iter().map(new_planner).collect();
+        run_seeds_until_caught(range, seeds, stop, &mut |number| {
+            let scenario_count = self.swarm_scenarios.len() as u64;
+            let at = ((number - first) % scenario_count) as usize;
+            let is_planned = guided && (number - first) / scenario_count % 2 == 1;
+            let aimed = is_planned.then(|| planners[at].plan(number)).flatten();
+            let (scenario, seed) = if guided {
+                AimedRun::prepare(aimed.as_ref(), &self.swarm_scenarios[at], number)
+            } else {
+                (self.swarm_scenarios[at].clone(), number)
+            };
             let context = format!("{}: seed {seed} of {}", self.name, scenario.name);
-            let outcome = run_seed(session, scenario, &options, &context)?;
+            let run =
+                run_seed_with_evidence(session, &scenario, &self.run_options(seed), &context)?;
             if guided {
-                guide.record_coverage(
-                    branch.is_none().then_some(seed),
-                    coverage::state_fault_pairs(&outcome),
-                );
+                let mut result = SeedResult::of(&run);
+                result.seed = number;
+                result.aimed = aimed;
+                planners[at].learn(&result);
             }
-            Ok(FailureIdentity::of(&outcome, scenario).map(|failure| BugCatch {
+            Ok(FailureIdentity::of(&run.outcome, &scenario).map(|failure| BugCatch {
                 failed_check: failure.check,
                 seed,
                 scenario_index: at,

@@ -4,12 +4,15 @@
 //! A fault's random streams are keyed by its position in the scenario, so no other fault can shift
 //! them.
 
+use host::unit::show_millis;
+
 use super::{Engine, FaultPlanEntry, RunPhase};
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::fault::FaultControl;
 use crate::model::files::Survivor;
 use crate::plan::{FiredFault, Selector, Timing};
+use crate::trigger::TriggerSource;
 use crate::world::{EngineEvent, World};
 
 impl Engine {
@@ -26,7 +29,7 @@ impl Engine {
             FaultControl::new(&mut world, plan_entry, fault_stream_key(plan), RNG_STEP_FAULT_BEGIN);
         let (hosts, mut fired) = match plan {
             FaultPlanEntry::Replayed(fired, timing) => {
-                control.replayed_power_losses = Some(fired.survivors.clone());
+                control.replayed_power_losses = fired.recorded_survivors().cloned();
                 let all = &control.world.env.hosts;
                 let hosts = fired.hosts.iter().filter_map(|name| all.index_of(name)).collect();
                 let at = if timing.is_some() { at } else { fired.at };
@@ -38,6 +41,22 @@ impl Engine {
                 let params = sampled.params.clone();
                 let names = hosts.iter().map(|h| control.host_name(*h)).collect();
                 let trigger = match (&sampled.timing, event_host) {
+                    (
+                        Timing::Triggered {
+                            source: TriggerSource::Site { site, .. }, after, ..
+                        },
+                        Some(host),
+                    ) => {
+                        if !hosts.is_empty() {
+                            control.world.env.sites.count_fault(*site, &kind);
+                        }
+                        let site = control.world.env.sites.name_of(*site);
+                        format!(
+                            "{site} + {} ms (on {})",
+                            show_millis(*after),
+                            control.host_name(host)
+                        )
+                    }
                     (timing @ Timing::Triggered { .. }, Some(host)) => {
                         format!("{timing} (on {})", control.host_name(host))
                     }
@@ -128,7 +147,7 @@ impl Engine {
             RNG_STEP_FAULT_FOLLOW_UP + number,
         );
         if let FaultPlanEntry::Replayed(fired, _) = plan {
-            control.replayed_power_losses = Some(fired.survivors.clone());
+            control.replayed_power_losses = fired.recorded_survivors().cloned();
         }
         fault.again(&mut control, hosts, number);
         let survivors = control.power_loss_outcomes;

@@ -24,11 +24,11 @@ use crate::evidence::ViolationKind;
 use crate::history::History;
 use crate::internal::ProbeStage;
 use crate::outcome::{FailureClass, Violation};
-use crate::plan::{DrawnFault, Timing};
+use crate::plan::{DrawnFault, Timing, survivors_on};
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 use crate::trigger::TriggerSource;
 use crate::workload::{Client, ClientFuture, WorkloadRun};
-use crate::world::{Countdown, EngineEvent, World};
+use crate::world::{Countdown, EngineEvent, PowerLossSpec, World};
 
 /// A branch discards `1 + number % BRANCH_RNG_DISCARDS_MAX` values from the executor's generators,
 /// so that tasks interleave differently in each branch.
@@ -131,6 +131,7 @@ impl Engine {
         {
             let mut world = self.run_handle.world();
             world.run_status.begin_load(now);
+            world.env.sites.set_in_load(true);
             let mut history = self.run_handle.history();
             (history.triggers_armed, history.in_prepare_phase) = (true, false);
             world.env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
@@ -165,6 +166,9 @@ impl Engine {
                     match source {
                         TriggerSource::Disk(event) => {
                             world.env.faults.add_disk_trigger(*event, countdown)
+                        }
+                        TriggerSource::Site { site, follows } => {
+                            world.env.sites.add_trigger(*site, *follows, countdown)
                         }
                         _ => history.triggers.push((source.clone(), countdown)),
                     }
@@ -205,6 +209,7 @@ impl Engine {
         world.env.scheduler.drop_unstarted_faults();
         history.triggers.clear();
         world.env.faults.disable_disk_triggers();
+        world.env.sites.drop_triggers();
         self.armed_plan_entries = self.config.first_branch_entry..plan_len;
         if matches!(self.phase, RunPhase::Load { .. }) {
             let now = world.now();
@@ -246,6 +251,8 @@ impl Engine {
                 host_index: host,
                 settle: Duration::from_nanos(self.config.settle_phase_ns),
                 load_duration: Duration::from_nanos(self.config.load_phase_ns),
+                scenario_duration: self.config.scenario_duration,
+                must_be_served: self.config.probes_service,
             };
             let shared = self.run_handle;
             let root = async move {
@@ -273,6 +280,7 @@ impl Engine {
             let mut world = self.run_handle.world();
             world.env.scheduler.drop_fault_events();
             world.env.faults.disable_disk_triggers();
+            world.env.sites.set_in_load(false);
             world.run_status.mark_healed(now);
             self.run_handle.history().triggers_armed = false;
         }
@@ -397,7 +405,14 @@ impl Engine {
                 FinalFault::PowerLoss => {
                     let mut rng =
                         world.env.rng_streams.stream("blackout", world.env.hosts.rng_key(host), 0);
-                    world.power_loss(host, &mut rng, None, None);
+                    let name = world.env.hosts[host].name().to_string();
+                    let record = self.config.recorded_final_loss.as_ref();
+                    let recorded = record.map(|record| survivors_on(record, &name));
+                    let spec = PowerLossSpec { recorded, ..PowerLossSpec::default() };
+                    let (_, survivors) = world.power_loss(host, &mut rng, spec);
+                    if !survivors.is_empty() {
+                        self.report.final_loss.push((name, survivors));
+                    }
                 }
                 FinalFault::Crash => {
                     world.crash_process(host);

@@ -43,6 +43,12 @@ impl FaultControl<'_> {
         self.world.storage.disk_mut(host).limit_free_space(self.plan_entry_index, free);
     }
 
+    /// Excuses an exit that follows a write which this fault's `fill_disk` has rejected.
+    #[doc(hidden)]
+    pub fn excuse_exit_on_full_disk(&mut self, host: usize) {
+        self.world.storage.disk_mut(host).excuse_exit_on_full_disk(self.plan_entry_index);
+    }
+
     /// Undoes this fault's `fill_disk`.
     pub fn unfill_disk(&mut self, host: usize) {
         self.world.storage.disk_mut(host).lift_space_limit(self.plan_entry_index);

@@ -7,7 +7,8 @@ use host::unit::Ratio;
 
 use super::control::FaultControl;
 use crate::Time;
-use crate::world::{CpuStealSpec, HoldRule, TornWriteParams};
+use crate::plan::survivors_on;
+use crate::world::{CpuStealSpec, HoldRule, PowerLossSpec, TornWriteParams};
 
 impl FaultControl<'_> {
     /// Undoes this fault's `steal_cores`.
@@ -150,18 +151,13 @@ impl FaultControl<'_> {
         self.apply_power_loss(host, Some(params));
     }
 
-    fn apply_power_loss(&mut self, host: usize, params: Option<TornWriteParams>) {
+    fn apply_power_loss(&mut self, host: usize, tearing: Option<TornWriteParams>) {
         self.world.env.hosts[host].keep_down(self.plan_entry_index);
         let name = self.world.env.hosts[host].name();
-        let recorded = self.replayed_power_losses.as_ref().map(|record| {
-            record.iter().find(|(host, _)| host == name).map_or(Vec::new(), |(_, s)| s.clone())
-        });
-        let (effects, survivors) = self.world.power_loss(
-            host,
-            &mut self.recorded_choices_rng,
-            recorded.as_deref(),
-            params,
-        );
+        let recorded = self.replayed_power_losses.as_ref().map(|record| survivors_on(record, name));
+        let spec = PowerLossSpec { recorded, tearing, stream_key: self.stream_key };
+        let (effects, survivors) =
+            self.world.power_loss(host, &mut self.recorded_choices_rng, spec);
         self.power_loss_outcomes.push((host, survivors));
         self.add_effects(effects);
     }

@@ -7,6 +7,9 @@
 //! operations in `[[keep]]`, and an event trigger instead of the time `at` in a `[[fired]]` entry:
 //! `when = { event = "appended", on = "n1", nth = 3, after = "1ms" }`.
 //!
+//! Format 2 adds `[[final_survivors]]`, which record the final power loss, and `survivors = "sampled"`.
+//! A plan that needs neither is written in format 1.
+//!
 //! A saved plan records its result in `[expect]`, and hashes of its inputs in `[envelope]`.
 //! `format` in `[plan]` is the format version, 1 if omitted. Plan files are treated as untrusted
 //! input.
@@ -19,18 +22,24 @@ use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration, show_duration};
 
 use super::expect::ExpectedOutcome;
+use super::losses::{FinalLoss, SurvivorsByHost, sampled_survivors};
 use super::timing::{Timing, TimingRanges};
 use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_node_name};
 use crate::Time;
 use crate::branch::Branch;
-use crate::doc::{Problem, SettingsReader, TomlDoc};
+use crate::doc::{Problem, RawValue, SettingsReader, TomlDoc};
 use crate::model::files::Survivor;
 use crate::registry::{Params, Registry};
 use crate::trigger::TriggerSource;
 use crate::verdict::FailureClass;
 
-/// The format version that this program reads and writes.
-const PLAN_FORMAT_VERSION: u64 = 1;
+/// The latest format version.
+const PLAN_FORMAT_VERSION: u64 = 2;
+
+/// The tables that record the final power loss.
+const FINAL_SURVIVORS_KEY: &str = "final_survivors";
+/// The value of `survivors` that leaves the loss to the seed.
+const SAMPLED_KEYWORD: &str = "sampled";
 
 /// The value of `plan.weather` that turns off latency jitter.
 const NO_JITTER_KEYWORD: &str = "calm";
@@ -61,6 +70,8 @@ impl Plan {
         if doc.count_tables("fired") == 0 {
             reader.declare_key("", "fired");
         }
+        FinalLoss(read_survivors(&mut reader, FINAL_SURVIVORS_KEY)).record_in(&mut plan);
+        reader.declare_key("", FINAL_SURVIVORS_KEY);
         plan.mask = SkippedOps::read_tables(&mut reader);
         plan.expect = read_expect_table(&mut reader);
         reader.finish();
@@ -71,6 +82,9 @@ impl Plan {
     /// included.
     pub fn to_toml(&self) -> String {
         let mut out = String::from("[plan]\n");
+        if self.exact.iter().any(|it| it.is_final_loss() || it.recorded_survivors().is_none()) {
+            let _ = writeln!(out, "format = {PLAN_FORMAT_VERSION}");
+        }
         if let Some(scenario) = &self.scenario {
             let _ = writeln!(out, "scenario = {}", quote_toml_string(scenario));
         }
@@ -90,8 +104,12 @@ impl Plan {
         if let Some(expect) = &self.expect {
             expect.write_toml(&mut out);
         }
-        for fault in &self.exact {
+        for fault in self.exact.iter().filter(|fault| !fault.is_final_loss()) {
             fault.write_toml(&mut out);
+        }
+        if let Some(FinalLoss(survivors)) = FinalLoss::of_plan(self) {
+            out.push('\n');
+            write_survivors(&mut out, FINAL_SURVIVORS_KEY, &survivors);
         }
         out + &self.mask.to_skip_or_keep_toml()
     }
@@ -147,17 +165,22 @@ impl FiredFault {
         for (key, value) in &self.params {
             let _ = writeln!(out, "{key} = {}", quote_toml_string(value));
         }
-        for (host, list) in &self.survivors {
-            for s in list {
-                let _ = writeln!(
-                    out,
-                    "[[fired.survivors]]\nhost = {}\npath = {}\ndirty = \"{}B\"\nkept = \"{}B\"",
-                    quote_toml_string(host),
-                    quote_toml_string(&s.path),
-                    s.dirty_bytes,
-                    s.kept_bytes
-                );
-            }
+        match self.recorded_survivors() {
+            Some(survivors) => write_survivors(out, "fired.survivors", survivors),
+            None => _ = writeln!(out, "survivors = \"{SAMPLED_KEYWORD}\""),
+        }
+    }
+}
+
+fn write_survivors(out: &mut String, array: &str, survivors: &SurvivorsByHost) {
+    for (host, list) in survivors {
+        for Survivor { path, dirty_bytes, kept_bytes } in list {
+            let _ = writeln!(
+                out,
+                "[[{array}]]\nhost = {}\npath = {}\ndirty = \"{dirty_bytes}B\"\nkept = \"{kept_bytes}B\"",
+                quote_toml_string(host),
+                quote_toml_string(path),
+            );
         }
     }
 }
@@ -181,11 +204,11 @@ fn find_fatal_plan_error(reader: &mut SettingsReader<'_>) -> Option<(&'static st
     }
     let format = reader
         .read_scalar("plan", "format")
-        .filter(|format| *format != PLAN_FORMAT_VERSION.to_string())?;
+        .filter(|format| (1..=PLAN_FORMAT_VERSION).all(|known| *format != known.to_string()))?;
     let tool_version = reader.read_scalar("plan", "tool").unwrap_or_else(|| "unknown".to_string());
     let why = format!(
-        "this plan is in format {format}, written by version {tool_version}; this program reads format \
-         {PLAN_FORMAT_VERSION}. Replay it with the version that wrote it, or a later one"
+        "this plan is in format {format}, written by version {tool_version}; this program reads formats \
+         1 to {PLAN_FORMAT_VERSION}. Replay it with the version that wrote it, or a later one"
     );
     Some(("plan.format", why))
 }
@@ -318,28 +341,17 @@ fn read_fired_fault(
         params.insert(name.to_string(), text.to_string());
         definition.validate_param(name, text)
     });
-    let mut survivors: Vec<(String, Vec<Survivor>)> = Vec::new();
-    for i in 0..reader.doc.count_tables(&format!("{section}.survivors")) {
-        let entry_key = format!("{section}.survivors.{i}");
-        let host = reader.read_scalar(&entry_key, "host").unwrap_or_default();
-        let path = reader.read_scalar(&entry_key, "path").unwrap_or_default();
-        let mut size = |name: &str| {
-            let text = reader.read_scalar(&entry_key, name)?;
-            <Size as Setting>::parse(&text, "").ok().map(|s| s.0)
-        };
-        let (Some(dirty_bytes), Some(kept_bytes)) = (size("dirty"), size("kept")) else {
-            reader.add_problem(
-                &entry_key,
-                "a `survivors` entry needs `dirty` and `kept`, both as sizes such as \"512B\"",
-            );
-            continue;
-        };
-        let survivor = Survivor { path, dirty_bytes, kept_bytes };
-        match survivors.last_mut() {
-            Some((last, list)) if *last == host => list.push(survivor),
-            _ => survivors.push((host, vec![survivor])),
+    let array = format!("{section}.survivors");
+    let survivors = match reader.doc.get(&array).map(|item| &item.value) {
+        Some(RawValue::One(_)) => {
+            if reader.read_scalar(section, "survivors").as_deref() != Some(SAMPLED_KEYWORD) {
+                let text = format!("expected `{SAMPLED_KEYWORD}`, or [[fired.survivors]] tables");
+                reader.add_problem(&array, text);
+            }
+            sampled_survivors()
         }
-    }
+        _ => read_survivors(reader, &array),
+    };
     reader.declare_key(section, "survivors");
     let at = nanos(head.at);
     let lasts = nanos(head.lasts);
@@ -360,6 +372,33 @@ fn read_fired_fault(
     };
     let when = read_fired_trigger(reader, registry, section, nodes);
     Some(FiredFault { kind, params, hosts, at, trigger, lasts, survivors, origin, when })
+}
+
+/// Reads the tables of `array`, which say what survived a power loss.
+fn read_survivors(reader: &mut SettingsReader<'_>, array: &str) -> SurvivorsByHost {
+    let mut survivors: SurvivorsByHost = Vec::new();
+    for i in 0..reader.doc.count_tables(array) {
+        let entry_key = format!("{array}.{i}");
+        let host = reader.read_scalar(&entry_key, "host").unwrap_or_default();
+        let path = reader.read_scalar(&entry_key, "path").unwrap_or_default();
+        let mut size = |name: &str| {
+            let text = reader.read_scalar(&entry_key, name)?;
+            <Size as Setting>::parse(&text, "").ok().map(|s| s.0)
+        };
+        let (Some(dirty_bytes), Some(kept_bytes)) = (size("dirty"), size("kept")) else {
+            reader.add_problem(
+                &entry_key,
+                "a `survivors` entry needs `dirty` and `kept`, both as sizes such as \"512B\"",
+            );
+            continue;
+        };
+        let survivor = Survivor { path, dirty_bytes, kept_bytes };
+        match survivors.last_mut() {
+            Some((last, list)) if *last == host => list.push(survivor),
+            _ => survivors.push((host, vec![survivor])),
+        }
+    }
+    survivors
 }
 
 /// Reads the event trigger of a `[[fired]]` entry, if it has one.

@@ -1,5 +1,6 @@
 //! The `[[fault]]` entries of a scenario, and the faults that a seed draws from them.
 
+use host::Rng;
 use host::settings::{Setting, SettingField, Text};
 use host::unit::{Ratio, nanos};
 
@@ -131,6 +132,13 @@ impl FaultEntry {
         })
     }
 
+    /// Picks one value for each parameter.
+    pub fn sample_params(&self, rng: &mut Rng) -> Params {
+        let sample =
+            |(key, text): (&String, &String)| (key.clone(), params::sample_param_value(rng, text));
+        self.params.iter().map(sample).collect()
+    }
+
     /// Samples the faults of this entry and appends them to `out`. `index` is the entry's position
     /// in the scenario.
     fn draw(&self, streams: &RandomStreams, swarm: &Swarm, index: u64, out: &mut Vec<DrawnFault>) {
@@ -147,13 +155,10 @@ impl FaultEntry {
         };
         for n in 1..=recurrence.map_or(times, |_| 1) {
             let mut rng = streams.stream("plan", index, n);
-            let sample = |(key, text): (&String, &String)| {
-                (key.clone(), params::sample_param_value(&mut rng, text))
-            };
             // The order of the fields is the order of the samples.
             out.push(DrawnFault {
                 kind: self.kind.clone(),
-                params: self.params.iter().map(sample).collect(),
+                params: self.sample_params(&mut rng),
                 on: self.on.clone(),
                 timing: self.timing.sample(&mut rng),
                 lasts: self.lasts.draw(&mut rng, swarm),

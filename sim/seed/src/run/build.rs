@@ -6,7 +6,7 @@ use crate::engine::EngineConfig;
 use crate::history::Trace;
 use crate::plan::LatencyJitterMode;
 use crate::scenario::Scenario;
-use crate::world::{Env, Faults, OptionalObserver, World};
+use crate::world::{Env, Faults, OptionalObserver, SiteLog, World};
 
 /// The initial wall-clock time: 2026-01-01T00:00:00Z.
 const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
@@ -33,6 +33,9 @@ pub(super) fn build_world(
     let mut env = Env::new(profile, streams, nodes, clients, faults);
     env.attachment.clone_from(&setup.attachment);
     let details = scenario.details();
+    if details.records_sites || !details.keys.top_level.aim.steps.is_empty() {
+        env.sites = SiteLog::recording(nodes);
+    }
     env.scenario_names = details.names.for_programs(&streams);
     env.disk_model = details.keys.node_keys_of_seed(&streams).crash_model;
     for host in env.hosts.node_indices() {

@@ -94,7 +94,9 @@ pub(super) fn ineffective_faults(
             }
             None => {
                 let of_events = history.triggers.iter().map(|(_, countdown)| countdown);
-                let mut waiting = of_events.chain(world.env.faults.unfired_disk_triggers());
+                let of_disks = world.env.faults.unfired_disk_triggers();
+                let mut waiting =
+                    of_events.chain(of_disks).chain(world.env.sites.unfired_triggers());
                 let countdown = waiting.find(|it| it.plan_entry == index && it.left > 0);
                 let missing =
                     countdown.and_then(|it| describe_missing_trigger(&plan[index], it.left));
@@ -140,6 +142,7 @@ fn describe_missing_trigger(entry: &FaultPlanEntry, remaining: u64) -> Option<St
     let Timing::Triggered { source, nth, .. } = entry.timing()? else { return None };
     Some(match source {
         TriggerSource::Metric(_) => format!("{source} was never true"),
+        TriggerSource::Site { .. } => "the run did not reach its site often enough".to_string(),
         _ if remaining == *nth => format!("no {source} event occurred"),
         _ => format!("{source} #{nth} never occurred (only {} seen)", nth - remaining),
     })

@@ -10,6 +10,7 @@ use crate::draw::RandomStreams;
 use crate::engine::{EngineConfig, FaultPlanEntry};
 use crate::history::ActiveCheck;
 use crate::observe::RunObservers;
+use crate::plan::losses::FinalLoss;
 use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean};
 use crate::scenario::{Details, Scenario, Symptom};
@@ -20,23 +21,31 @@ pub(super) fn plan_faults(
     details: &Details,
     options: &Options,
     streams: &RandomStreams,
-) -> (Vec<FaultPlanEntry>, usize) {
+) -> Result<(Vec<FaultPlanEntry>, usize), String> {
     let entries = &details.faults;
     let Some(plan) = &options.plan else {
         let mut drawn = draw_faults(entries, &scenario.swarm, streams);
+        drawn.extend(details.keys.top_level.aim.draw(
+            entries,
+            &scenario.swarm,
+            streams,
+            drawn.len(),
+        )?);
         let first_branch_entry = drawn.len();
         if let Some(branch) = options.branch {
             drawn.extend(draw_faults(entries, &scenario.swarm, &streams.branch(branch.number)));
         }
-        return (drawn.into_iter().map(FaultPlanEntry::Sampled).collect(), first_branch_entry);
+        return Ok((drawn.into_iter().map(FaultPlanEntry::Sampled).collect(), first_branch_entry));
     };
     let drawn =
         plan.drawn.iter().map(|it| FaultPlanEntry::Sampled(DrawnFault::from_released(it, entries)));
-    let exact = plan.exact.iter().map(|fired| {
+    let exact = plan.exact.iter().filter(|fired| !fired.is_final_loss()).map(|fired| {
         let timing = fired.when.as_ref().map(|when| Timing::from_released(when, entries));
         FaultPlanEntry::Replayed(fired.clone(), timing)
     });
-    (drawn.chain(exact).collect(), plan.drawn.len() + plan.exact.len())
+    let faults: Vec<_> = drawn.chain(exact).collect();
+    let count = faults.len();
+    Ok((faults, count))
 }
 
 pub(super) fn build_active_checks(
@@ -115,12 +124,14 @@ pub(super) fn build_run_setup(
         boot_phase_ns: nanos(scenario.head.boot),
         load_phase_ns: load_phase_ns(scenario, details, options.seed)
             .min(plan.load.unwrap_or(Time::MAX)),
+        scenario_duration: scenario.head.duration,
         recovery_phase_ns: nanos(scenario.head.recovery),
         settle_phase_ns: nanos(scenario.head.settle),
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
         skips_load: false,
         final_fault: scenario.settings_for_checks().final_fault,
+        recorded_final_loss: FinalLoss::of_plan(plan).map(|loss| loss.0),
         operation_mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
         memory_bytes_max: scenario.limits.memory.0,

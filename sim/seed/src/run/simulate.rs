@@ -46,7 +46,7 @@ pub fn try_run(
 ) -> Result<OutcomeWithEvidence, RunError> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
     let mut run = run_once(scenario, registry, options, observers, attachment)?;
-    let OutcomeWithEvidence { outcome, evidence } = &mut run;
+    let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;
     let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
@@ -141,7 +141,7 @@ fn simulate<T: Send + 'static>(
     let boot = scenario.node_boot_fn(registry, &streams)?;
     let details = scenario.details();
     let plan = options.plan.clone().unwrap_or_default();
-    let (faults, first_branch_entry) = plan_faults(scenario, &details, options, &streams);
+    let (faults, first_branch_entry) = plan_faults(scenario, &details, options, &streams)?;
     for bug in &options.plants {
         let node = registry
             .node(&scenario.cluster.node.0)

@@ -11,6 +11,7 @@ use crate::evidence::{CheckEvidence, TestMistakeKind};
 use crate::history::{ControlResults, History};
 use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
+use crate::plan::losses::FinalLoss;
 use crate::plan::{DrawnFault, Plan, Selector};
 use crate::registry::unknown_name_error;
 use crate::scenario::{Scenario, Symptom};
@@ -37,7 +38,7 @@ pub(super) fn build_outcome(
 ) -> Result<OutcomeWithEvidence, String> {
     let virtual_ns = world.now();
     let branched = options.branch.is_some() && options.plan.is_none();
-    let PhaseTimes { load_began, load_ended, .. } = world.run_status.phase_times();
+    let PhaseTimes { load_began, load_ended, healed, .. } = world.run_status.phase_times();
     let load_ns = load_began
         .map_or(0, |started_at| load_ended.unwrap_or(virtual_ns).saturating_sub(started_at));
     let mut undecided = history.conclude_with_controls(&world, run_control);
@@ -115,7 +116,15 @@ pub(super) fn build_outcome(
         entries: world.env.digest.take_entries(),
         sight: report.world_snapshot,
     };
-    Ok(OutcomeWithEvidence { outcome, evidence })
+    Ok(OutcomeWithEvidence {
+        outcome,
+        evidence,
+        activity: history.idle_meter.finish(healed.unwrap_or(virtual_ns)),
+        sites: world.env.sites.take_reached(),
+        syscalls: world.env.stats.totals().syscalls,
+        first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
+        final_loss: FinalLoss(report.final_loss),
+    })
 }
 
 /// Returns `Vacuous` or `Unknown` if the run cannot pass. Inserts the reasons at the front of

@@ -14,6 +14,7 @@ use host::internal::is_set_by_flag;
 use super::Scenario;
 use super::names::{Names, nth_values};
 use super::settings::OptionalKeys;
+use crate::aim::{Aim, aimable_entries};
 use crate::doc::EffectiveSetting;
 use crate::model::tolerance::Opaque;
 use crate::plan::{FaultEntry, FaultSpec};
@@ -28,6 +29,8 @@ pub(crate) struct Details {
     pub workload_settings: Vec<Params>,
     /// The effective settings that neither a file nor a flag has set.
     pub defaulted_keys: BTreeSet<String>,
+    /// Whether runs report their sites even without an aim.
+    pub records_sites: bool,
 }
 
 /// The details that were read from a file, and the public fields that describe the same.
@@ -98,6 +101,20 @@ impl Scenario {
         details.keys.has_default_checks = details.defaulted_keys.contains("check.always");
         details
     }
+}
+
+/// A copy of `scenario` whose runs report their sites. `aim` replaces the scenario's own.
+pub fn with_sites(scenario: &Scenario, aim: Option<&Aim>) -> Scenario {
+    let mut details = Details { records_sites: true, ..Details::clone(&scenario.details()) };
+    if let Some(aim) = aim {
+        details.keys.top_level.aim = aim.clone();
+    }
+    scenario.clone().with_details(details)
+}
+
+/// The kinds of the faults that a search may add to `scenario`.
+pub fn aimable_fault_kinds(scenario: &Scenario) -> BTreeSet<String> {
+    aimable_entries(&scenario.details().faults).map(|entry| entry.kind.clone()).collect()
 }
 
 /// The effective settings of `scenario` that a file or a flag has set.

@@ -14,6 +14,7 @@ use host::unit::Ratio;
 
 use super::TopLevelKeys;
 use super::names::{Choices, pick_value};
+use crate::aim::Aim;
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
 use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
 use crate::draw::RandomStreams;
@@ -57,6 +58,9 @@ host::settings! {
         /// load phase does not always end at the same point of a periodic flush. The default for
         /// programs is 25%.
         duration_jitter: Ratio = "0%";
+        /// The faults that a search has added to a seed. The command that replays a failure of a
+        /// search sets it.
+        aim: Aim = "";
     }
 
     /// The keys in `[cluster.config]` that every node has, unless it defines them itself.

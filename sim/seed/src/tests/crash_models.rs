@@ -32,7 +32,7 @@ where
                 before(host.clone()).await?;
                 with_world(|world| {
                     let mut rng = world.env.rng_streams.stream("test", 0, 0);
-                    world.power_loss(0, &mut rng, None, None);
+                    world.power_loss(0, &mut rng, Default::default());
                     world.boot_host(0);
                 });
                 return std::future::pending().await;

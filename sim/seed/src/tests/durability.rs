@@ -16,7 +16,7 @@ fn reboot_after_failure(power_loss: bool) {
     with_world(|world| {
         if power_loss {
             let mut rng = world.env.rng_streams.stream("test", 0, 0);
-            world.power_loss(0, &mut rng, None, None);
+            world.power_loss(0, &mut rng, Default::default());
         } else {
             world.crash_process(0);
         }

@@ -13,6 +13,7 @@ use super::hosts::Hosts;
 use super::observation::{OptionalObserver, current_wake_cause};
 use super::outbox::KernelEventOutbox;
 use super::scheduler::Scheduler;
+use super::sites::{SiteLog, Visit};
 use super::stats::RunStats;
 use super::status::RunStopState;
 use crate::Time;
@@ -34,6 +35,7 @@ pub(crate) struct Env {
     pub hosts: Hosts,
     pub scheduler: Scheduler,
     pub faults: Faults,
+    pub sites: SiteLog,
     pub stats: RunStats,
     pub termination: RunStopState,
     pub digest: Digest,
@@ -67,6 +69,7 @@ impl Env {
             hosts,
             scheduler,
             faults,
+            sites: SiteLog::default(),
             stats: RunStats::default(),
             termination: RunStopState::default(),
             digest: Digest::batched(),
@@ -136,6 +139,15 @@ impl Env {
             Ok(Some((at, fire))) => self.scheduler.schedule(at, fire),
             Ok(None) => {}
             Err(livelock) => self.termination.set_livelock(livelock.to_string()),
+        }
+    }
+
+    /// Reports a visit of a site by a host that [`SiteLog::watches`].
+    pub fn visit_site(&mut self, visit: Visit, write_name: impl FnOnce(&mut String)) {
+        let now = self.now();
+        for (plan_entry, after) in self.sites.visit(now, visit, write_name) {
+            // As after a rename, a replay at a fixed time must find the operation done.
+            self.trigger_fault(plan_entry, visit.host, now + 1, after);
         }
     }
 

@@ -13,7 +13,7 @@ use host::unit::nanos;
 use super::World;
 use super::scheduled_event::EngineEvent;
 use super::status::NodeFailure;
-use super::{DiskImage, TornWriteParams};
+use super::{DiskImage, PowerLossSpec};
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::model::files::Survivor;
@@ -54,6 +54,7 @@ impl World {
     pub(crate) fn start_process(&mut self, host: usize) -> Option<u32> {
         let boot = self.env.hosts[host].start_process()?;
         self.storage.disk_mut(host).on_process_start();
+        self.env.sites.on_process_start(host, boot);
         self.env.hosts.request_madsim_sync();
         Some(boot)
     }
@@ -91,14 +92,12 @@ impl World {
         tasks
     }
 
-    /// Cuts the host's power. The surviving data is given by `exact` if set, and sampled from `rng`
-    /// otherwise. Returns the number of effects and the surviving data.
+    /// Cuts the host's power. Returns the number of effects and the surviving data.
     pub(crate) fn power_loss(
         &mut self,
         host: usize,
         rng: &mut Rng,
-        exact: Option<&[Survivor]>,
-        params: Option<TornWriteParams>,
+        spec: PowerLossSpec<'_>,
     ) -> (u64, Vec<Survivor>) {
         if !self.env.hosts[host].is_powered() {
             return (0, Vec::new());
@@ -109,8 +108,8 @@ impl World {
         // Sockets that the kernel was still closing for a dead process are lost too.
         self.network.end_process(&mut self.env, host, false);
         self.env.hosts[host].power_off();
-        let loss = self.storage.lose_power(&mut self.env, host, rng, exact, params);
-        let effects = match params {
+        let loss = self.storage.lose_power(&mut self.env, host, rng, spec);
+        let effects = match spec.tearing {
             Some(_) => loss.torn_sectors + u64::from(tasks > 0 || loss.lost_bytes > 0),
             None => tasks + u64::from(loss.lost_bytes > 0),
         };
@@ -120,7 +119,8 @@ impl World {
     /// Powers the host off and replaces its disk with `files`, or with an empty disk.
     pub(crate) fn replace_disk(&mut self, host: usize, files: Option<DiskImage>) {
         let mut unused = self.env.rng_streams.stream("change_disk", 0, 0);
-        self.power_loss(host, &mut unused, Some(&[]), None);
+        let spec = PowerLossSpec { recorded: Some(&[]), ..PowerLossSpec::default() };
+        self.power_loss(host, &mut unused, spec);
         self.env.hosts[host].set_refused_to_serve(false);
         self.storage.disk_mut(host).replace_files_or_wipe(&mut self.env, files);
     }

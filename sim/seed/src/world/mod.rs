@@ -33,6 +33,7 @@ mod packet;
 mod progress;
 mod scheduled_event;
 mod scheduler;
+mod sites;
 mod snapshot;
 mod snapshot_types;
 mod stats;
@@ -62,11 +63,12 @@ use progress::RunStatus;
 pub(crate) use scheduled_event::{EngineEvent, ScheduledEvent};
 pub(crate) use scheduler::TaskFuture;
 use scheduler::{CompletedRequest, FreedRequest, WaitReason};
+pub(crate) use sites::{SiteLog, Visit};
 pub(crate) use snapshot_types::LastEventByKind;
 pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
 use storage::Storage;
-pub(crate) use storage::{DiskImage, TornWriteParams};
+pub(crate) use storage::{DiskImage, PowerLossSpec, TornWriteParams};
 
 /// All hosts of a run, with their resources and the scheduled events.
 #[derive(Default)]

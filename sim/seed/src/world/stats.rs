@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::Time;
+
 /// Totals over all hosts.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RunTotals {
     pub polls: u64,
+    /// The syscalls of programs.
+    pub syscalls: u64,
     /// Packets that arrived.
     pub packets_delivered: u64,
     pub packet_bytes: u64,
@@ -15,6 +19,8 @@ pub(crate) struct RunTotals {
     pub excused_node_failures: u64,
     /// Nodes that refused to serve from a damaged disk.
     pub refusals_to_serve: u64,
+    /// The time of the first power loss that dropped anything.
+    pub first_lossy_power_loss_at: Option<Time>,
 }
 
 /// The statistics of a run.
@@ -30,6 +36,10 @@ impl RunStats {
         self.totals.polls += 1;
     }
 
+    pub(super) fn count_syscalls(&mut self, count: u64) {
+        self.totals.syscalls += count;
+    }
+
     pub(super) fn count_packet(&mut self, bytes: u64) {
         self.totals.packets_delivered += 1;
         self.totals.packet_bytes += bytes;
@@ -37,6 +47,10 @@ impl RunStats {
 
     pub(super) fn count_fsync(&mut self) {
         self.totals.fsyncs += 1;
+    }
+
+    pub(super) fn record_lossy_power_loss(&mut self, now: Time) {
+        self.totals.first_lossy_power_loss_at.get_or_insert(now);
     }
 
     pub(super) fn count_excused_failure(&mut self) {

@@ -89,8 +89,9 @@ impl SweepTally {
 
     /// How often the sweep had a kind of failure, if its seeds are a representative sample.
     fn frequency(&self, failures: &FailuresOfKind) -> Option<Frequency> {
-        let failed = failures.seeds.len() as u64;
-        (!self.is_biased_sample).then_some(Frequency { failed, seeds: self.seed_count })
+        let fresh = failures.seeds.iter().filter(|seed| self.search.aimed_run(**seed).is_none());
+        let frequency = Frequency { failed: fresh.count() as u64, seeds: self.fresh_count() };
+        (!self.is_biased_sample).then_some(frequency)
     }
 
     /// Returns the earlier frequency of a known failure, if it is now much more frequent.

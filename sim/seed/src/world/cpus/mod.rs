@@ -149,6 +149,9 @@ impl Cpus {
         work: Work,
     ) -> Option<Ticket> {
         assert!(env.scheduler.current_task().is_some(), "{}", unsupported::THREAD_RUN_UNSUPPORTED);
+        if work.kind == host::internal::SYSCALL_WORK {
+            env.stats.count_syscalls(work.bytes);
+        }
         let demand_ns = env.profile.price(work);
         if demand_ns == 0 {
             return None;

@@ -1,5 +1,5 @@
-//! Triggers, and the disk events that they can wait for: a completed fsync of a file or the
-//! directory, or a rename.
+//! Triggers, and the disk events that they can wait for: the start or the end of an fsync, or a
+//! rename.
 //!
 //! A run has thousands of disk events and no check needs them, so they are not in the history. They
 //! are counted here, and only while a trigger is waiting. Otherwise they cost one branch. A run
@@ -9,7 +9,8 @@
 //! A fault that waits for an fsync with no delay fires after the disk completes the fsync and
 //! before the node sees the result. When replayed from an artifact, the fault is due at that same
 //! time. The fsync still completes first, because planned faults fire last within an instant. A
-//! rename is performed by the node itself, so the fault follows it by one nanosecond.
+//! rename and the start of an fsync are performed by the node itself, so the fault follows them by one
+//! nanosecond.
 //!
 //! Source: CrashMonkey and ALICE. Nearly all file system crash bugs occur right after such a call.
 
@@ -45,7 +46,7 @@ impl Countdown {
     }
 }
 
-/// A disk operation that has just completed.
+/// A disk operation that a trigger can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskEvent {
     /// An fsync of a file.
@@ -54,20 +55,23 @@ pub enum DiskEvent {
     DirSynced,
     /// A rename of a file.
     Renamed,
+    /// The start of an fsync of a file or a directory, while what it covers can still be lost.
+    Syncing,
 }
 
 impl DiskEvent {
     /// The event names that a trigger can wait for, in variant order.
-    pub const NAMES: &'static [&'static str] = &["synced", "dir_synced", "renamed"];
+    pub const NAMES: &'static [&'static str] = &["synced", "dir_synced", "renamed", "syncing"];
 
     /// The time between the event and the start of its triggers' delays.
     pub fn trigger_offset_ns(self) -> Time {
-        u64::from(self == DiskEvent::Renamed)
+        u64::from(matches!(self, DiskEvent::Renamed | DiskEvent::Syncing))
     }
 
     /// The event with this name.
     pub fn named(name: &str) -> Option<DiskEvent> {
-        let all = [DiskEvent::FileSynced, DiskEvent::DirSynced, DiskEvent::Renamed];
+        let all =
+            [DiskEvent::FileSynced, DiskEvent::DirSynced, DiskEvent::Renamed, DiskEvent::Syncing];
         all.into_iter().find(|event| event.name() == name)
     }
 

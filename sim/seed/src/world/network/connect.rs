@@ -222,6 +222,7 @@ impl Network {
                 peer_host,
                 delivery_mode,
                 connection_number,
+                listener_port: port,
                 ..Endpoint::default()
             });
         }

@@ -37,6 +37,8 @@ pub(super) struct Endpoint {
     /// The connection's sequence number among those that the connecting host has opened to the
     /// listening host.
     pub connection_number: u64,
+    /// The port on which the connection was accepted.
+    pub listener_port: Port,
     /// The faults that make a middlebox forget this connection.
     pub blackhole_faults: ActiveFaultValues<()>,
     pub saved_for_replay: Option<Box<ConnectionReplay>>,
@@ -120,6 +122,7 @@ impl Endpoint {
     /// Builds the packet for an outgoing message, and reports the send to the observer.
     #[inline]
     pub fn build_packet(&self, env: &mut Env, class: IoClass, body: Chunks) -> Packet {
+        env.sites.on_send(self.host);
         let mut number = 0;
         if env.observer.is_enabled() {
             let by = env.current_actor(self.host);

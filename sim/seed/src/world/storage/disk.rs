@@ -13,11 +13,12 @@ use std::sync::{Arc, MutexGuard};
 
 use filesystem::crash::Probe;
 use filesystem::device::SharedFileSystem;
-use filesystem::{FileSystem, PersistenceModel, flat};
+use filesystem::{FileSystem, OperationId, PersistenceModel, flat};
 use host::IoClass;
 use host::unit::Size;
 
 pub(super) use lifecycle::PowerLossOutcome;
+pub(crate) use lifecycle::PowerLossSpec;
 
 use super::io_faults::IoFaults;
 use super::losses::DiskLosses;
@@ -60,12 +61,16 @@ pub(crate) struct HostDisk {
     io_faults: IoFaults,
     /// The capacity limits that faults impose, in bytes.
     capacity_limits: ActiveFaultValues<u64>,
+    /// The limits whose failed writes count as injected errors, after which a node may exit.
+    limits_that_excuse_exits: ActiveFaultValues<()>,
     /// A copy of the files from the start of a fault, to be restored when it ends. Keyed by plan
     /// entry.
     pre_fault_copies: Vec<(usize, DiskImage)>,
     /// The active plan entries that have wiped this disk.
     active_wipes: ActiveFaultValues<()>,
     pub(super) losses: DiskLosses,
+    /// The last change to metadata that was counted as a visit of a site.
+    pub(super) last_visited_operation: OperationId,
 }
 
 /// Free space below this is low, however small the disk is.
@@ -104,9 +109,11 @@ impl HostDisk {
             bytes_written_by_class: BTreeMap::new(),
             io_faults: IoFaults::new(host),
             capacity_limits: ActiveFaultValues::default(),
+            limits_that_excuse_exits: ActiveFaultValues::default(),
             pre_fault_copies: Vec::new(),
             active_wipes: ActiveFaultValues::default(),
             losses: DiskLosses::default(),
+            last_visited_operation: 0,
         }
     }
 
@@ -179,9 +186,14 @@ impl HostDisk {
     }
 
     pub fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
-        env.faults.count_effect(
-            self.capacity_limits.latest_plan_entry().filter(|_| kind == ErrorKind::StorageFull),
-        );
+        if kind != ErrorKind::StorageFull {
+            return;
+        }
+        env.faults.count_effect(self.capacity_limits.latest_plan_entry());
+        if self.limits_that_excuse_exits.latest_plan_entry().is_some() {
+            let now = env.now();
+            env.hosts[self.host].note_induced_error(now);
+        }
     }
 
     /// Counts a query of the free space as an effect of `disk_full`, if space is low. A node may

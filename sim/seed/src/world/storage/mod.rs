@@ -16,6 +16,7 @@ mod linux_io;
 mod locks;
 mod losses;
 mod node_io;
+mod sites;
 mod tearing;
 mod volumes;
 mod writeback;
@@ -30,9 +31,9 @@ use super::faults::DiskEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
 use crate::model::disk::DiskParams;
-use crate::model::files::Survivor;
+use crate::site::SiteKind;
 use device::{BlockDevice, DeviceJob, DeviceJobKind};
-pub(crate) use disk::DiskImage;
+pub(crate) use disk::{DiskImage, PowerLossSpec};
 use disk::{HostDisk, PowerLossOutcome};
 pub use io_effect::{AfterFailedFsync, IoEffect, IoFaultKind};
 use locks::FileLocks;
@@ -122,6 +123,8 @@ impl Storage {
         let demand = self.params.sync_demand(bytes, disk.sample_fsync_jitter(env));
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
         let file = scope.inode().unwrap_or(0);
+        disk.visit_sync_site(env, &scope, SiteKind::Fsync);
+        env.notify_disk_triggers(DiskEvent::Syncing, host);
         let request = disk.files().begin_sync(scope);
         let kind = DeviceJobKind::Sync { ticket, request, returns_error };
         self.submit_job(env, class, demand, DeviceJob { host, file, dirty_bytes, kind });
@@ -185,8 +188,10 @@ impl Storage {
         if !is_directory {
             env.stats.count_fsync();
         }
+        let scope = request.scope.clone();
         let has_succeeded = self.disks[host].finish_sync(env, request, true);
         if has_succeeded {
+            self.disks[host].visit_sync_site(env, &scope, SiteKind::Fsynced);
             let event = if is_directory { DiskEvent::DirSynced } else { DiskEvent::FileSynced };
             env.notify_disk_triggers(event, host);
         }
@@ -209,11 +214,10 @@ impl Storage {
         env: &mut Env,
         host: usize,
         rng: &mut Rng,
-        exact: Option<&[Survivor]>,
-        params: Option<TornWriteParams>,
+        spec: PowerLossSpec<'_>,
     ) -> PowerLossOutcome {
         self.drop_jobs(env, host);
-        self.disks[host].lose_power(env, rng, exact, params)
+        self.disks[host].lose_power(env, rng, spec)
     }
 
     fn drop_jobs(&mut self, env: &mut Env, host: usize) {

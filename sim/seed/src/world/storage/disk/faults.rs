@@ -32,7 +32,12 @@ impl HostDisk {
         self.apply_capacity_limits();
     }
 
+    pub fn excuse_exit_on_full_disk(&mut self, plan_entry: usize) {
+        self.limits_that_excuse_exits.put(plan_entry, ());
+    }
+
     pub fn lift_space_limit(&mut self, plan_entry: usize) {
+        self.limits_that_excuse_exits.take(plan_entry);
         self.capacity_limits.take(plan_entry);
         self.apply_capacity_limits();
     }

@@ -12,6 +12,16 @@ use crate::model::latent::DamageOnset;
 use crate::world::env::Env;
 use crate::world::storage::tearing::TornWriteParams;
 
+/// How a power loss decides what survives.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PowerLossSpec<'a> {
+    /// What survived in the run that a plan replays. Without it, the loss is sampled.
+    pub recorded: Option<&'a [Survivor]>,
+    pub tearing: Option<TornWriteParams>,
+    /// The key of the fault's random streams.
+    pub stream_key: u64,
+}
+
 /// The result of a power loss on one disk.
 pub(crate) struct PowerLossOutcome {
     pub survivors: Vec<Survivor>,
@@ -57,14 +67,12 @@ impl HostDisk {
         self.losses.add_damage(env, self.host, damage);
     }
 
-    /// Discards the page cache, which exposes any latent damage. The surviving part of the data
-    /// that was not fsynced is given by `exact` if set, and sampled otherwise.
+    /// Discards the page cache, which exposes any latent damage.
     pub(in crate::world) fn lose_power(
         &mut self,
         env: &mut Env,
         rng: &mut Rng,
-        exact: Option<&[Survivor]>,
-        tearing: Option<TornWriteParams>,
+        spec: PowerLossSpec<'_>,
     ) -> PowerLossOutcome {
         self.dirty_pages.clear();
         self.cached_files.clear();
@@ -73,13 +81,13 @@ impl HostDisk {
         let mut before = shared.borrow();
         before.complete_faked_syncs(env.now());
         let loss = if before.model().is_strict() {
-            self.choose_strict_loss(&before, rng, exact, tearing.is_some())
+            self.choose_strict_loss(&before, rng, spec.recorded, spec.tearing.is_some())
         } else {
-            self.choose_linux_loss(env, &before, exact, tearing.is_some())
+            self.choose_linux_loss(env, &before, spec)
         };
         let probe = probe(env);
         let forced = probe.as_ref().and_then(|probe| probe.next_forced_loss());
-        let tearing = tearing.filter(|_| forced.is_none());
+        let tearing = spec.tearing.filter(|_| forced.is_none());
         let loss = forced.map_or(loss, |forced| persistence(&before).complete(&forced));
         let survivors = files::survivors(&before, &loss);
 
@@ -91,6 +99,10 @@ impl HostDisk {
             .as_mut()
             .map(|(bytes, outcome_of)| Tearing { sector_bytes: *bytes, outcome_of });
         let after = files::lose_power(&before, loss, tearing);
+        if !after.loss.is_empty() {
+            let now = env.now();
+            env.stats.record_lossy_power_loss(now);
+        }
         if let Some((probe, recording)) = probe.zip(before.recording_mut().cloned()) {
             let host = env.hosts[self.host].name().to_string();
             let loss = after.loss;
@@ -137,29 +149,37 @@ impl HostDisk {
         })
     }
 
-    /// A plan does not record which parts of a file survived. The loss is therefore sampled from a
-    /// stream whose key is what was pending, so that a replay samples it again. If the numbers in
-    /// the plan differ from the sample's, the oldest operations survive up to those numbers.
+    /// A plan does not record which parts of a file survived. The loss is therefore sampled from
+    /// streams whose key is what was pending, so that a replay samples it again. If the numbers in
+    /// the plan fit no sample, the oldest operations survive up to those numbers.
     fn choose_linux_loss(
         &mut self,
         env: &Env,
         files: &FileSystem,
-        exact: Option<&[Survivor]>,
-        will_be_torn: bool,
+        spec: PowerLossSpec<'_>,
     ) -> Loss {
-        let pending = persistence(files).summarise(&Loss::default());
-        let sizes = pending.files.iter().map(|(inode, share)| hash_pair(*inode, share.pending));
-        let key = sizes.fold(hash_pair(files.next_operation(), pending.names.pending), hash_pair);
-        let mut rng = env.rng_streams.stream("power_loss", env.hosts.rng_key(self.host), key);
+        let pending = persistence(files);
+        let summary = pending.summarise(&Loss::default());
+        let sizes = summary.files.iter().map(|(inode, share)| hash_pair(*inode, share.pending));
+        let key = sizes.fold(hash_pair(files.next_operation(), summary.names.pending), hash_pair);
+        let host_key = env.hosts.rng_key(self.host);
+        let mut rng = env.rng_streams.stream("power_loss", host_key, key);
         // Only surviving data can be torn.
-        let keeps_all = will_be_torn && rng.below(4) != 0;
-        let mut loss =
-            if keeps_all { Loss::default() } else { persistence(files).sample_loss(&mut rng) };
-        if let Some(kept) = self.io_faults.sample_dir_ops_kept(pending.names.pending) {
-            loss = persistence(files).with_names_kept(&loss, kept);
+        let keeps_all = spec.tearing.is_some() && rng.below(4) != 0;
+        let scattered = if keeps_all { Loss::default() } else { pending.sample_loss(&mut rng) };
+        // The scattered loss stays a candidate, because it is the one in the plans of fc6327ef.
+        let mut samples = vec![scattered];
+        let mut rng =
+            env.rng_streams.stream("crash state", host_key, hash_pair(key, spec.stream_key));
+        if spec.tearing.is_none() && rng.below(4) != 0 {
+            samples.insert(0, pending.sample_crash_state(&mut rng));
         }
-        let differing = exact.filter(|record| *record != files::survivors(files, &loss));
-        differing.map_or(loss, |record| files::recorded_loss(files, record))
+        if let Some(kept) = self.io_faults.sample_dir_ops_kept(summary.names.pending) {
+            samples.iter_mut().for_each(|loss| *loss = pending.with_names_kept(loss, kept));
+        }
+        let Some(record) = spec.recorded else { return samples.swap_remove(0) };
+        let fitting = samples.into_iter().find(|loss| record == files::survivors(files, loss));
+        fitting.unwrap_or_else(|| files::recorded_loss(files, record))
     }
 
     /// Replaces all files with `image`, or wipes the disk if it is `None`.

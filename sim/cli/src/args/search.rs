@@ -1,0 +1,45 @@
+//! `--search[=FILE]`, of `sweep`, `storm` and `merge`.
+
+use std::path::PathBuf;
+
+use kernel::error::Error;
+use kernel::files::check_writable;
+use kernel::outcome::exit;
+use kernel::search::SiteMemory;
+use kernel::sweep::SweepResult;
+
+/// The flag that turns a sweep into a search.
+#[derive(Clone, Debug, clap::Args)]
+pub struct SearchArgs {
+    /// Aim faults at the file operations, messages and log lines that earlier runs reached, in about
+    /// half of the runs. FILE keeps the tries for the next search, which starts with the new sites.
+    #[arg(long, value_name = "FILE", require_equals = true)]
+    search: Option<Option<PathBuf>>,
+}
+
+impl SearchArgs {
+    /// Whether the flag was given.
+    pub fn is_given(&self) -> bool {
+        self.search.is_some()
+    }
+
+    fn file(&self) -> Option<&PathBuf> {
+        self.search.as_ref()?.as_ref()
+    }
+
+    /// Reads the file, if there is one, and checks that it can be written.
+    pub fn read_memory(&self) -> Result<SiteMemory, Error> {
+        let Some(path) = self.file() else { return Ok(SiteMemory::default()) };
+        let memory = SiteMemory::read(path)?;
+        check_writable(path, path.extension().and_then(|it| it.to_str()).unwrap_or("txt"))?;
+        Ok(memory)
+    }
+
+    /// Adds a search to the file. A shard leaves that to `merge`, so that all shards read the same.
+    pub fn remember(&self, result: &SweepResult) -> Result<(), Error> {
+        let is_whole = result.requested_seeds.shard.shard_count == 1
+            && result.exit_code() != exit::INTERRUPTED;
+        let path = self.file().filter(|_| is_whole);
+        path.map_or(Ok(()), |path| SiteMemory::add_to_file(path, &result.tally.search))
+    }
+}

@@ -1,0 +1,66 @@
+//! Coarse descriptions of what a program has just done to its files, and of what is pending. They
+//! name the places at which faults are aimed.
+
+use crate::file_system::FileSystem;
+use crate::inode::{Dentry, InodeNumber};
+use crate::operation::{Change, OperationId, WriteKind};
+
+/// A change to a name or a size.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MetadataChange {
+    /// The operation.
+    pub id: OperationId,
+    /// The usual name of the syscall, such as `rename`.
+    pub syscall: &'static str,
+    /// The [name](crate::Tree::name_of) of the file. For a rename, the new one.
+    pub name: String,
+}
+
+/// The kinds of change that are pending, from the view of one file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PendingKinds {
+    /// The file's newest pending write extends it.
+    pub append: bool,
+    /// The file's newest pending write is inside it.
+    pub overwrite: bool,
+    /// Other files have pending writes.
+    pub other_files: bool,
+    /// The disk has pending changes to names, sizes or attributes.
+    pub metadata: bool,
+}
+
+impl FileSystem {
+    /// The last operation, if it changed a name or a size and is pending.
+    pub fn last_metadata_change(&self) -> Option<MetadataChange> {
+        let operation = self.persistence()?.metadata.get(self.next_operation() - 1)?;
+        let name_of = |inode| self.tree().name_of(inode).unwrap_or_default();
+        let entry_name = |dentry: &Dentry| {
+            let name = dentry.name.to_string_lossy();
+            let directory = self.tree().name_of(dentry.directory);
+            directory.map_or_else(|| name.to_string(), |directory| format!("{directory}/{name}"))
+        };
+        let (syscall, name) = match &operation.change {
+            Change::Write(_) | Change::SetAttributes(_) | Change::CloseTruncated => return None,
+            Change::Resize { .. } => ("truncate", name_of(operation.inode)),
+            Change::Allocate(_) | Change::PunchHole(_) => ("fallocate", name_of(operation.inode)),
+            Change::Create(dentry) => ("create", entry_name(dentry)),
+            Change::Link(dentry) => ("link", entry_name(dentry)),
+            Change::Unlink(dentry) => ("unlink", entry_name(dentry)),
+            Change::Rename { to, .. } | Change::Exchange { to, .. } => ("rename", entry_name(to)),
+            Change::RenamePrefix(rename) => ("rename", entry_name(&rename.to)),
+        };
+        Some(MetadataChange { id: operation.id, syscall, name })
+    }
+
+    /// What is pending on `file` and on the rest of the disk.
+    pub fn pending_kinds(&self, file: Option<InodeNumber>) -> PendingKinds {
+        let Some(pending) = self.persistence() else { return PendingKinds::default() };
+        let newest = file.and_then(|file| pending.writes.newest_to(file)).map(|write| write.kind);
+        PendingKinds {
+            append: newest == Some(WriteKind::Append),
+            overwrite: newest.is_some_and(|kind| kind != WriteKind::Append),
+            other_files: pending.writes.files().any(|dirty| Some(dirty) != file),
+            metadata: pending.has_pending_metadata(),
+        }
+    }
+}

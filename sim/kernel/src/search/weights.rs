@@ -1,0 +1,28 @@
+//! How many tries a kind of fault deserves at a site, relative to other pairs.
+
+use seed::internal::{BootStage, ReachedSite, SiteKind};
+
+/// The faults that change conditions for a while. The moment at which they begin hardly matters.
+const AMBIENT_PREFIXES: [&str; 7] =
+    ["clock_", "cpu_steal", "disk_slow", "disk_fail_slow", "link_slow", "thread_holds", "timers_"];
+
+/// Zero if the fault is never aimed at the site.
+pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
+    use SiteKind::{Event, Fsync, Fsynced, Log, Metadata, Receive, Write};
+    match (fault, site.kind) {
+        ("power_loss" | "write_torn", Write | Fsync | Fsynced | Metadata) if site.has_unsynced => 8,
+        ("power_loss" | "crash", Log | Event) => 2,
+        ("crash", Metadata) => 4,
+        ("crash", Write | Fsynced) => 2,
+        ("power_loss" | "crash", _) => 1,
+        ("sync_error", Fsync) => 3,
+        ("disk_full" | "write_error" | "disk_stall", Metadata) => 1,
+        ("disk_full" | "write_error", Write) | ("disk_stall", Fsync) => 1,
+        // The rest disturb the exchange with other hosts, which has not begun.
+        _ if site.stage != BootStage::Serving => 0,
+        ("pause" | "network_partition", Receive) => 2,
+        ("pause" | "network_partition" | "stop", Metadata | Log | Event) => 1,
+        (_, Event) => u32::from(!AMBIENT_PREFIXES.iter().any(|it| fault.starts_with(it))),
+        _ => 0,
+    }
+}

@@ -1,0 +1,106 @@
+//! Hands out the runs of a sweep to its workers: seeds in order, or the runs that a search plans.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::schedule::{ScheduledRun, SeedSchedule};
+use super::spec::SeedRequest;
+use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
+use crate::result::SeedResult;
+use crate::search::AimedRun;
+use crate::search::schedule::{NextRun, SearchSchedule};
+use crate::seeds::SeedSet;
+
+/// How often a worker that waits for a result checks whether the sweep was stopped.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A run for a worker.
+pub(super) struct SeedTask {
+    pub request: SeedRequest,
+    /// For a second run, the result of the first and the id of its worker.
+    pub first_run: Option<(Box<SeedResult>, u64)>,
+}
+
+struct Schedules {
+    /// In a search it has no seeds, so it hands out second runs immediately.
+    seeds: SeedSchedule<Box<SeedResult>>,
+    search: Option<SearchSchedule>,
+}
+
+/// The remaining work of a sweep.
+pub(super) struct TaskQueue {
+    schedules: Mutex<Schedules>,
+    has_new_result: Condvar,
+    /// The aimed runs of a list of seeds, by number.
+    listed_aims: BTreeMap<u64, AimedRun>,
+    /// After this time, only second runs are started.
+    pub deadline: Option<Instant>,
+}
+
+impl TaskQueue {
+    /// All `seeds` that are not in `done`.
+    pub fn of_seeds(
+        seeds: SeedSet,
+        done: BTreeSet<u64>,
+        listed_aims: BTreeMap<u64, AimedRun>,
+    ) -> TaskQueue {
+        let schedules =
+            Mutex::new(Schedules { seeds: SeedSchedule::new(seeds, done), search: None });
+        TaskQueue { schedules, has_new_result: Condvar::new(), listed_aims, deadline: None }
+    }
+
+    pub fn of_search(search: SearchSchedule) -> TaskQueue {
+        let queue = TaskQueue::of_seeds((0..0).into(), BTreeSet::new(), BTreeMap::new());
+        lock_ignoring_poison(&queue.schedules).search = Some(search);
+        queue
+    }
+
+    /// Returns the next task for `worker`, which is `None` if it has not been started yet. It blocks
+    /// while a search needs the results of other workers.
+    pub fn next(&self, worker: Option<u64>, stop: ShouldStopFn<'_>) -> Option<SeedTask> {
+        let first = |seed, aimed| {
+            Some(SeedTask {
+                request: SeedRequest { seed, aimed, is_rerun: false },
+                first_run: None,
+            })
+        };
+        let mut schedules = lock_ignoring_poison(&self.schedules);
+        while !stop() {
+            let is_late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            match schedules.seeds.next_task(worker, is_late) {
+                Some(ScheduledRun::First(seed)) => {
+                    return first(seed, self.listed_aims.get(&seed).cloned());
+                }
+                Some(ScheduledRun::Rerun(pending)) => {
+                    let aimed = pending.first_result.aimed.clone();
+                    let request = SeedRequest { seed: pending.seed, aimed, is_rerun: true };
+                    let first_run = Some((pending.first_result, pending.first_worker));
+                    return Some(SeedTask { request, first_run });
+                }
+                None => {}
+            }
+            match schedules.search.as_mut().filter(|_| !is_late)?.next() {
+                NextRun::Start(number, aimed) => return first(number, aimed),
+                NextRun::Done => break,
+                NextRun::Wait => {
+                    let woken = self.has_new_result.wait_timeout(schedules, STOP_POLL_INTERVAL);
+                    schedules = woken.unwrap_or_else(PoisonError::into_inner).0;
+                }
+            }
+        }
+        None
+    }
+
+    /// Takes the result of a first run. With `rerun_after`, the id of its worker, it schedules a second.
+    pub fn on_first_result(&self, result: &SeedResult, rerun_after: Option<u64>) {
+        let mut schedules = lock_ignoring_poison(&self.schedules);
+        if let Some(worker) = rerun_after {
+            schedules.seeds.schedule_rerun(result.seed, Box::new(result.clone()), worker);
+        }
+        if let Some(search) = &mut schedules.search {
+            search.on_result(result);
+            self.has_new_result.notify_all();
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The faults that a search adds to a seed, each at a visit of a [site](crate::site).
+//!
+//! An aim is a list of steps. The first fault of a step counts visits from the start of the load, so
+//! the run is the same as without that step until the fault fires. The step's other faults count from
+//! then on.
+//!
+//! An aimed fault takes its parameters from one of the scenario's own entries of that kind. It draws
+//! them from the stream `aim`, keyed by its step's key and its position in the aim.
+
+use std::fmt;
+
+use host::Rng;
+use host::settings::Setting;
+
+use crate::Time;
+use crate::draw::{RandomStreams, hash_pair};
+use crate::plan::{DrawnFault, FaultEntry, Selector, Swarm, Timing};
+use crate::site::SiteId;
+use crate::trigger::TriggerSource;
+
+/// The most faults in an aim.
+pub const AIMED_FAULTS_MAX: usize = 64;
+/// In the origin of an aimed fault, this stands for the index of its entry.
+const AIMED_ORIGIN: u64 = 1_000_000;
+/// The shortest delay between a visit and a fault that does not fire immediately.
+const DELAY_MIN_NS: Time = 25_000;
+/// That delay is doubled up to this many times.
+const DELAY_DOUBLINGS_MAX: u64 = 11;
+/// How long an aimed `sync_error` lasts. It must outlast an ordinary fsync.
+const SYNC_ERROR_NS: Time = 30_000_000;
+
+/// The faults that a search has added to a seed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Aim {
+    /// In the order in which they were added.
+    pub steps: Vec<AimStep>,
+}
+
+/// The faults that were added together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AimStep {
+    /// Keys the random choices of these faults.
+    pub key: u64,
+    /// Never empty.
+    pub faults: Vec<AimedFault>,
+}
+
+/// One fault at one visit of a site.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AimedFault {
+    /// The name of the fault.
+    pub kind: String,
+    /// Where it fires.
+    pub site: SiteId,
+    /// At which visit, from 1.
+    pub nth: u64,
+}
+
+impl Aim {
+    /// The faults of all steps.
+    pub fn faults(&self) -> impl Iterator<Item = &AimedFault> {
+        self.steps.iter().flat_map(|step| &step.faults)
+    }
+
+    /// Samples the faults. The first of them has the index `first_entry` in the run's plan.
+    pub(crate) fn draw(
+        &self,
+        entries: &[FaultEntry],
+        swarm: &Swarm,
+        streams: &RandomStreams,
+        first_entry: usize,
+    ) -> Result<Vec<DrawnFault>, String> {
+        let mut drawn = Vec::new();
+        for step in &self.steps {
+            let leading_entry = first_entry + drawn.len();
+            for (index, fault) in step.faults.iter().enumerate() {
+                let position = drawn.len() as u64;
+                let mut rng = streams.stream("aim", step.key, position);
+                let entry = choose_entry(entries, &fault.kind, &mut rng)?;
+                let origin = (AIMED_ORIGIN + position, hash_pair(step.key, 0) >> 32);
+                let follows = (index > 0).then_some(leading_entry);
+                drawn.push(fault.draw(entry, swarm, follows, origin, &mut rng));
+            }
+        }
+        Ok(drawn)
+    }
+}
+
+/// The entries from which faults can be aimed: all that a seed may draw.
+pub(crate) fn aimable_entries(entries: &[FaultEntry]) -> impl Iterator<Item = &FaultEntry> {
+    entries.iter().filter(|entry| entry.chance.0 > 0 && entry.times.1 > 0)
+}
+
+fn targets_any_one_host(entry: &FaultEntry) -> bool {
+    matches!(entry.on, Selector::One | Selector::There)
+}
+
+/// Prefers the entries that may target the host of the visit.
+fn choose_entry<'a>(
+    entries: &'a [FaultEntry],
+    kind: &str,
+    rng: &mut Rng,
+) -> Result<&'a FaultEntry, String> {
+    let mut candidates: Vec<_> = aimable_entries(entries).filter(|it| it.kind == kind).collect();
+    if candidates.iter().any(|entry| targets_any_one_host(entry)) {
+        candidates.retain(|entry| targets_any_one_host(entry));
+    }
+    if candidates.is_empty() {
+        return Err(format!("`aim` has the fault `{kind}`, which the scenario never injects"));
+    }
+    Ok(candidates[rng.below(candidates.len() as u64) as usize])
+}
+
+impl AimedFault {
+    fn draw(
+        &self,
+        entry: &FaultEntry,
+        swarm: &Swarm,
+        follows: Option<usize>,
+        origin: (u64, u64),
+        rng: &mut Rng,
+    ) -> DrawnFault {
+        let mut params = entry.sample_params(rng);
+        // Short faults leave time for more of them.
+        let mut lasts = entry.lasts.draw(rng, swarm).min(entry.lasts.draw(rng, swarm));
+        let longest_delay_ns = DELAY_MIN_NS << rng.between(1, DELAY_DOUBLINGS_MAX);
+        let delay_ns = rng.between(longest_delay_ns / 2, longest_delay_ns);
+        let mut after = if rng.below(3) == 0 { delay_ns } else { 0 };
+        if self.kind == "sync_error" {
+            // The entry's share of many fsyncs becomes this one fsync.
+            params.insert("share".into(), "100%".into());
+            lasts = SYNC_ERROR_NS;
+            after = 0;
+        }
+        let source = TriggerSource::Site { site: self.site, follows };
+        DrawnFault {
+            kind: self.kind.clone(),
+            params,
+            on: if targets_any_one_host(entry) { Selector::There } else { entry.on.clone() },
+            timing: Timing::Triggered { source, on: None, nth: self.nth, after },
+            lasts,
+            origin,
+            recurrence: None,
+        }
+    }
+
+    fn parse(text: &str) -> Option<AimedFault> {
+        let (kind, visit) = text.split_once('@')?;
+        let (site, nth) = visit.split_once('.')?;
+        let nth = nth.parse::<u32>().ok().filter(|nth| *nth > 0)?;
+        Some(AimedFault { kind: kind.into(), site: SiteId::parse(site)?, nth: nth.into() })
+    }
+}
+
+impl AimStep {
+    fn parse(text: &str) -> Option<AimStep> {
+        let (key, faults) = text.split_once(':')?;
+        let faults = faults.split('+').map(AimedFault::parse).collect::<Option<_>>()?;
+        Some(AimStep { key: key.parse().ok()?, faults })
+    }
+}
+
+/// Such as `41:power_loss@5e1f09c2.3+crash@0b77d1aa.1,58:pause@77c0e3d4.12`.
+impl fmt::Display for Aim {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, step) in self.steps.iter().enumerate() {
+            write!(formatter, "{}{}", if index > 0 { "," } else { "" }, step.key)?;
+            for (position, AimedFault { kind, site, nth }) in step.faults.iter().enumerate() {
+                write!(formatter, "{}{kind}@{site}.{nth}", if position > 0 { '+' } else { ':' })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Setting for Aim {
+    const KIND: &'static str = "aim";
+
+    fn parse(text: &str, _: &'static str) -> Result<Aim, String> {
+        let steps = text.split_terminator(',').map(AimStep::parse).collect::<Option<_>>();
+        let aim = steps.map(|steps| Aim { steps });
+        aim.filter(|aim| aim.faults().count() <= AIMED_FAULTS_MAX).ok_or_else(|| {
+            format!("`{text}` is not an aim; copy the whole value from the command that a search printed")
+        })
+    }
+
+    fn show(&self) -> String {
+        self.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn aim_round_trips_through_text() {
+        for text in ["", "41:power_loss@5e1f09c2.3+crash@0b77d1aa.1,58:pause@77c0e3d4.12"] {
+            assert_eq!(Aim::parse(text, "").unwrap().to_string(), text);
+        }
+        for text in ["41", "41:", "41:crash@5e1f09c2", "41:crash@5e1f09c2.0", "x:crash@1.1"] {
+            assert!(Aim::parse(text, "").is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn whatever_parses_is_printed_so_that_it_parses_again(text in "[0-9a-c:@.+,]{0,30}") {
+            if let Ok(aim) = Aim::parse(&text, "") {
+                prop_assert_eq!(Aim::parse(&aim.to_string(), ""), Ok(aim));
+            }
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Sites: the kinds of moment in a node's life at which a search aims faults.
+//!
+//! A site is an operation on a file with the kinds of change that are pending, a message that arrives
+//! on a port, a template of a log line, or an event of a Rust node. Its name leaves out numbers, so it
+//! is the same in every seed and, as long as the node does the same things, in every build.
+//!
+//! Source: CrashTuner (SOSP 2019) and Rainmaker (NSDI 2023) inject one fault at each such place.
+
+use std::fmt;
+
+use filesystem::PendingKinds;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::Time;
+
+/// The most words of a log line that its template has.
+const TEMPLATE_WORDS_MAX: usize = 10;
+/// The most components of a path that a site has.
+const PATH_COMPONENTS_MAX: usize = 4;
+/// Log lines often start with a date.
+const DATE_WORDS: &str =
+    "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun";
+
+/// What a node does at a site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum SiteKind {
+    /// It has written to a file.
+    Write,
+    /// It has begun an fsync.
+    Fsync,
+    /// An fsync has completed, and the node does not know that yet.
+    Fsynced,
+    /// It has changed a name or a size.
+    Metadata,
+    /// A message has arrived.
+    Receive,
+    /// A program has printed a line.
+    Log,
+    /// It has emitted an event.
+    Event,
+}
+
+/// How far a node is in its current boot. It serves from its first message on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum BootStage {
+    /// It starts for the first time.
+    FirstBoot,
+    /// It starts again.
+    Recovery,
+    /// It has sent a message.
+    Serving,
+}
+
+/// A hash of a site's name, which is short enough for a command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SiteId(u32);
+
+impl SiteId {
+    /// The id of the site with this name.
+    pub fn of(name: &str) -> SiteId {
+        SiteId(xxh3_64(name.as_bytes()) as u32)
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<SiteId> {
+        u32::from_str_radix(text, 16).ok().map(SiteId)
+    }
+}
+
+impl fmt::Display for SiteId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{:08x}", self.0)
+    }
+}
+
+/// A site that the nodes reached in the load phase of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReachedSite {
+    /// Such as `fsync wal/#.log (append) in recovery`.
+    pub name: String,
+    /// What the node does there.
+    pub kind: SiteKind,
+    /// How far the node is in its boot.
+    pub stage: BootStage,
+    /// Whether a power loss there could lose anything.
+    pub has_unsynced: bool,
+    /// The number of visits, by all nodes together.
+    pub visits: u64,
+    /// The virtual time of the first visit.
+    pub first_ns: Time,
+    /// The virtual time of the last visit.
+    pub last_ns: Time,
+    /// The kinds of the faults that were aimed at the site and fired.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub faults: Vec<String>,
+}
+
+/// Appends `path` with `#` for every part that may differ between files of one kind.
+pub(crate) fn push_path(name: &mut String, path: &str) {
+    let path = path.strip_prefix("data/").unwrap_or(path);
+    let components = path.split_inclusive('/').collect::<Vec<_>>();
+    let kept = &components[components.len().saturating_sub(PATH_COMPONENTS_MAX)..];
+    for part in kept.iter().flat_map(|it| it.split_inclusive(|c: char| !c.is_alphanumeric())) {
+        let word = part.trim_end_matches(|c: char| !c.is_alphanumeric());
+        let stem = stem_of(word);
+        name.push_str(stem);
+        if stem.len() < word.len() {
+            name.push('#');
+        }
+        name.extend(part[word.len()..].chars().filter(|c| !c.is_control()));
+    }
+}
+
+/// The start of a word of a file name that is neither a counter nor random.
+fn stem_of(word: &str) -> &str {
+    let has_digit = word.contains(|c: char| c.is_ascii_digit());
+    let is_hex = word.chars().all(|c| c.is_ascii_hexdigit());
+    if is_hex && (has_digit || word.len() > 4) {
+        return "";
+    }
+    if let Some(prefix) = ["tmp", "temp"].into_iter().find(|prefix| word.starts_with(prefix)) {
+        return prefix;
+    }
+    let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());
+    let pairs = letters.chars().zip(letters.chars().skip(1));
+    let capitals = pairs.filter(|(before, c)| before.is_lowercase() && c.is_uppercase()).count();
+    let is_random = letters.contains(|c: char| c.is_ascii_digit()) || capitals > 1;
+    if is_random { "" } else { letters }
+}
+
+/// Appends what is pending, such as ` (append, metadata)`.
+pub(crate) fn push_pending(name: &mut String, pending: PendingKinds) {
+    let PendingKinds { append, overwrite, other_files, metadata } = pending;
+    let all = [
+        (append, "append"),
+        (overwrite, "overwrite"),
+        (other_files, "other files"),
+        (metadata, "metadata"),
+    ];
+    let mut separator = " (";
+    for (_, word) in all.into_iter().filter(|(is_pending, _)| *is_pending) {
+        name.push_str(std::mem::replace(&mut separator, ", "));
+        name.push_str(word);
+    }
+    if pending != PendingKinds::default() {
+        name.push(')');
+    }
+}
+
+/// Appends the first words of `line` that consist of letters, each after a space.
+pub(crate) fn push_template(name: &mut String, line: &str) {
+    let is_constant = |word: &&str| {
+        word.len() > 1
+            && word.chars().all(char::is_alphabetic)
+            && !DATE_WORDS.split(' ').any(|date| date == *word)
+            && stem_of(word) == *word
+    };
+    let words = line.split(|c: char| !c.is_alphanumeric()).filter(is_constant);
+    for word in words.take(TEMPLATE_WORDS_MAX) {
+        name.push(' ');
+        name.push_str(word);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(push: fn(&mut String, &str), text: &str) -> String {
+        let mut name = String::new();
+        push(&mut name, text);
+        name
+    }
+
+    #[test]
+    fn paths_lose_their_counters_and_random_parts() {
+        for (path, expected) in [
+            ("data/member/wal/0000000000000000-00000000000000a3.wal", "member/wal/#-#.wal"),
+            ("data/appendonly.aof.12.incr.aof", "appendonly.aof.#.incr.aof"),
+            ("data/snap/db", "snap/db"),
+            ("data/.tmpXyzAbc", ".tmp#"),
+            ("data/state.qW3rTy", "state.#"),
+            ("data/segment17/acceptedEpoch", "segment#/acceptedEpoch"),
+            ("a/b/c/d/e/données", "c/d/e/données"),
+        ] {
+            assert_eq!(with(push_path, path), expected);
+        }
+    }
+
+    #[test]
+    fn lines_that_differ_in_numbers_and_dates_have_one_template() {
+        let first = with(push_template, "101:M 01 Jan 2026 00:00:01.5 * Rewrite 3 started by n1");
+        let second = with(push_template, "7:M 28 Feb 2026 10:00:00.0 * Rewrite 8e1f started by n2");
+        assert_eq!(first, " Rewrite started by");
+        assert_eq!(first, second);
+    }
+}

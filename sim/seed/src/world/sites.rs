@@ -1,0 +1,159 @@
+//! Counts the visits of [sites](crate::site) in the load phase, and the visits that aimed faults wait
+//! for. It affects a run only by firing those faults, so it is not part of the digest.
+
+use std::collections::BTreeMap;
+
+use super::faults::Countdown;
+use crate::Time;
+use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
+
+/// The most sites of one kind in a run. Names with random words would otherwise have no bound.
+const SITES_PER_KIND_MAX: usize = 128;
+
+/// An aimed fault that waits for a visit.
+struct SiteTrigger {
+    site: SiteId,
+    /// The plan entry that has to be triggered first.
+    follows: Option<usize>,
+    countdown: Countdown,
+}
+
+/// What a node is doing, apart from the name of the site.
+#[derive(Clone, Copy)]
+pub(crate) struct Visit {
+    pub host: usize,
+    pub kind: SiteKind,
+    pub has_unsynced: bool,
+}
+
+/// The sites of a run.
+#[derive(Default)]
+pub(crate) struct SiteLog {
+    /// By node. Empty if the run does not record sites.
+    stages: Vec<BootStage>,
+    is_in_load: bool,
+    reached: BTreeMap<SiteId, ReachedSite>,
+    count_by_kind: BTreeMap<SiteKind, usize>,
+    triggers: Vec<SiteTrigger>,
+    /// A buffer for the name of the current site.
+    name: String,
+}
+
+impl SiteLog {
+    pub fn recording(nodes: usize) -> SiteLog {
+        SiteLog { stages: vec![BootStage::FirstBoot; nodes], ..SiteLog::default() }
+    }
+
+    pub fn set_in_load(&mut self, is_in_load: bool) {
+        self.is_in_load = is_in_load;
+    }
+
+    /// Whether visits of this host count now.
+    #[inline]
+    pub fn watches(&self, host: usize) -> bool {
+        host < self.stages.len() && self.is_in_load
+    }
+
+    pub fn on_process_start(&mut self, host: usize, boot: u32) {
+        if let Some(stage) = self.stages.get_mut(host) {
+            *stage = if boot > 1 { BootStage::Recovery } else { BootStage::FirstBoot };
+        }
+    }
+
+    #[inline]
+    pub fn on_send(&mut self, host: usize) {
+        if let Some(stage) = self.stages.get_mut(host) {
+            *stage = BootStage::Serving;
+        }
+    }
+
+    pub fn add_trigger(&mut self, site: SiteId, follows: Option<usize>, countdown: Countdown) {
+        self.triggers.push(SiteTrigger { site, follows, countdown });
+    }
+
+    /// Prevents all waiting faults from firing.
+    pub fn drop_triggers(&mut self) {
+        self.triggers.clear();
+    }
+
+    /// The triggers whose visit has not occurred.
+    pub fn unfired_triggers(&self) -> impl Iterator<Item = &Countdown> {
+        self.triggers.iter().map(|trigger| &trigger.countdown)
+    }
+
+    /// Counts a visit of a watched host, and returns the plan entries that it triggers, with their
+    /// delays.
+    pub(super) fn visit(
+        &mut self,
+        now: Time,
+        Visit { host, kind, has_unsynced }: Visit,
+        write_name: impl FnOnce(&mut String),
+    ) -> Vec<(usize, Time)> {
+        let stage = self.stages[host];
+        self.name.clear();
+        write_name(&mut self.name);
+        self.name.push_str(match stage {
+            BootStage::Serving => "",
+            // A server prints most of its distinct lines at startup, where its files give enough sites.
+            _ if kind == SiteKind::Log => return Vec::new(),
+            BootStage::FirstBoot => " in the first boot",
+            BootStage::Recovery => " in recovery",
+        });
+        let id = SiteId::of(&self.name);
+        if let Some(site) = self.reached.get_mut(&id) {
+            site.visits += 1;
+            site.last_ns = now;
+        } else {
+            let count = self.count_by_kind.entry(kind).or_default();
+            if *count == SITES_PER_KIND_MAX {
+                return Vec::new();
+            }
+            *count += 1;
+            let site = ReachedSite {
+                name: self.name.clone(),
+                kind,
+                stage,
+                has_unsynced,
+                visits: 1,
+                first_ns: now,
+                last_ns: now,
+                faults: Vec::new(),
+            };
+            self.reached.insert(id, site);
+        }
+        self.fire_triggers(id, host)
+    }
+
+    fn fire_triggers(&mut self, id: SiteId, host: usize) -> Vec<(usize, Time)> {
+        let mut fired = Vec::new();
+        self.triggers.retain_mut(|SiteTrigger { site, follows, countdown }| {
+            if *site == id && follows.is_none() && countdown.count_occurrence(host) {
+                fired.push((countdown.plan_entry, countdown.after));
+            }
+            countdown.left > 0
+        });
+        for (plan_entry, _) in &fired {
+            for trigger in &mut self.triggers {
+                trigger.follows.take_if(|leading| leading == plan_entry);
+            }
+        }
+        fired
+    }
+
+    /// The name of a site that has been reached.
+    pub fn name_of(&self, site: SiteId) -> &str {
+        self.reached.get(&site).map_or("", |site| &site.name)
+    }
+
+    /// Records that an aimed fault has begun.
+    pub fn count_fault(&mut self, site: SiteId, kind: &str) {
+        self.reached.entry(site).and_modify(|site| site.faults.push(kind.to_string()));
+    }
+
+    /// The sites in the order of their names, if the run records them.
+    pub fn take_reached(&mut self) -> Option<Vec<ReachedSite>> {
+        let mut sites: Vec<_> = std::mem::take(&mut self.reached).into_values().collect();
+        sites.sort_by(|a, b| a.name.cmp(&b.name));
+        (!self.stages.is_empty()).then_some(sites)
+    }
+}

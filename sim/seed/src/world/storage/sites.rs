@@ -1,0 +1,58 @@
+//! The [sites](crate::site) of a disk: writes, both ends of fsyncs, and changes to metadata.
+
+use filesystem::{PendingKinds, SyncScope};
+
+use super::disk::HostDisk;
+use crate::model::files::FileNo;
+use crate::site::{SiteKind, push_path, push_pending};
+use crate::world::env::Env;
+use crate::world::sites::Visit;
+
+impl HostDisk {
+    #[inline]
+    pub(super) fn visit_write_site(&self, env: &mut Env, file: FileNo) {
+        if env.sites.watches(self.host) {
+            self.visit_file_site(env, SiteKind::Write, "write", Some(file));
+        }
+    }
+
+    #[inline]
+    pub(super) fn visit_sync_site(&self, env: &mut Env, scope: &SyncScope, kind: SiteKind) {
+        if env.sites.watches(self.host) {
+            let verb = if kind == SiteKind::Fsync { "fsync" } else { "fsynced" };
+            self.visit_file_site(env, kind, verb, scope.inode());
+        }
+    }
+
+    fn visit_file_site(&self, env: &mut Env, kind: SiteKind, verb: &str, file: Option<FileNo>) {
+        let files = self.files();
+        let mut pending = files.pending_kinds(file);
+        let visit =
+            Visit { host: self.host, kind, has_unsynced: pending != PendingKinds::default() };
+        // What matters after an fsync is what it has left out. Elsewhere this would double the sites.
+        pending.other_files &= kind == SiteKind::Fsynced;
+        let path = file.and_then(|file| files.tree().name_of(file));
+        env.visit_site(visit, |name| {
+            name.push_str(verb);
+            name.push(' ');
+            push_path(name, path.as_deref().unwrap_or("/"));
+            push_pending(name, pending);
+        });
+    }
+
+    /// Visits the site of the last change to metadata, unless it has been visited.
+    pub(super) fn visit_metadata_site(&mut self, env: &mut Env) {
+        let change = env.sites.watches(self.host).then(|| self.files().last_metadata_change());
+        let Some(change) = change.flatten().filter(|it| it.id != self.last_visited_operation)
+        else {
+            return;
+        };
+        self.last_visited_operation = change.id;
+        let visit = Visit { host: self.host, kind: SiteKind::Metadata, has_unsynced: true };
+        env.visit_site(visit, |name| {
+            name.push_str(change.syscall);
+            name.push(' ');
+            push_path(name, &change.name);
+        });
+    }
+}
