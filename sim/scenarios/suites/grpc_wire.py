@@ -29,18 +29,22 @@ def encode(message: Message) -> bytes:
 
 def decode(data: int | bytes) -> Message:
     """Keeps the last value of a repeated field."""
+    return dict(decode_fields(data))
+
+
+def decode_fields(data: int | bytes) -> list[tuple[int, int | bytes]]:
     assert isinstance(data, bytes)
     stream = iter(data)
 
     def varint(byte: int) -> int:
         return byte if byte < 128 else byte & 127 | varint(next(stream)) << 7
 
-    message: Message = {}
+    fields = []
     for byte in stream:
         tag = varint(byte)
         number = varint(next(stream))
-        message[tag >> 3] = bytes(itertools.islice(stream, number)) if tag & 7 == 2 else number
-    return message
+        fields.append((tag >> 3, bytes(itertools.islice(stream, number)) if tag & 7 == 2 else number))
+    return fields
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
@@ -48,18 +52,21 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 
 class Channel:
-    def __init__(self, host: str, port: int, timeout: float) -> None:
-        self.connection = connect(host, port, timeout)
+    def __init__(self, host: str, port: int) -> None:
+        self.connection = connect(host, port)
         self.buffer = bytearray()
         self.stream_ids = itertools.count(1, 2)
         window = frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", 1 << 30))
         self.connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0) + window)
 
     def call(self, method: str, request: Message) -> Message:
-        return self.call_many(method, [request])[0]
+        return decode(self.call_many(method, [request])[0])
 
-    def call_many(self, method: str, requests: list[Message]) -> list[Message]:
-        """Makes concurrent calls. Together they must fit the initial window of 64 KiB."""
+    def call_many(self, method: str, requests: list[Message]) -> list[bytes]:
+        """Makes concurrent calls, and returns the encoded responses.
+
+        Each request must fit a frame of 16 KiB, and all together the initial window of 64 KiB.
+        """
         fields = {":method": "POST", ":scheme": "http", ":path": method, ":authority": "server"}
         fields["content-type"] = "application/grpc"
         headers = b"".join(f"\0{len(name):c}{name}{len(value):c}{value}".encode() for name, value in fields.items())
@@ -79,7 +86,7 @@ class Channel:
                 open_streams.discard(stream)
         if not all(bodies.values()):
             raise OSError(f"{method} failed")
-        return [decode(body[5:]) for body in bodies.values()]
+        return [body[5:] for body in bodies.values()]
 
     def receive_frame(self) -> tuple[int, int, int, bytes]:
         length_and_kind, flags, stream = struct.unpack(">IBI", receive(self.connection, self.buffer, 9))

@@ -19,21 +19,35 @@ IS_FINAL = os.environ.get("WAVETANK_PHASE") == "after"
 # A client is restarted to test recovery. In the read-back, this is the number of earlier runs.
 RUN = int(os.environ.get("WAVETANK_RUN", "0"))
 
+# The seconds that a client waits for a server in the read-back, in tests of recovery, and for maintenance.
+LONG_TIMEOUT = 5.0
+# The seconds that replicas get to agree, once nothing is written any more.
+CONVERGENCE_TIMEOUT = 20.0
+
 unique_values = itertools.count(1 + RUN * 1_000_000)
+
+
+class ThreadSettings(threading.local):
+    timeout = LONG_TIMEOUT
+
+
+this_thread = ThreadSettings()
 
 
 class Rejected(Exception):
     """The operation certainly had no effect, and the connection is still usable."""
 
 
-def connect(host: str, port: int, timeout: float) -> socket.socket:
-    connection = socket.create_connection((host, port), timeout)
+def connect(host: str, port: int) -> socket.socket:
+    connection = socket.create_connection((host, port), this_thread.timeout)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 
 
 def receive(connection: socket.socket, buffer: bytearray, size: int) -> bytes:
     """Removes `size` bytes from `buffer`, which it fills from the connection as needed."""
+    if connection.gettimeout() != this_thread.timeout:
+        connection.settimeout(this_thread.timeout)
     while len(buffer) < size:
         data = connection.recv(65536)
         if not data:
@@ -96,15 +110,40 @@ def maintain(names: Sequence[str], perform: Callable[[str], object]) -> None:
     if RUN > 0:
         return
     name = random.choice(names)
-    for _ in range(random.choice([1, 2, 4])):
-        perform(name)
-        report("sometimes", True, name)
+    usual_timeout, this_thread.timeout = this_thread.timeout, LONG_TIMEOUT / 3
+    try:
+        for _ in range(random.choice([1, 2, 4])):
+            perform(name)
+            report("sometimes", True, name)
+    finally:
+        this_thread.timeout = usual_timeout
+
+
+def compare_replicas(read_state: Callable[[str], object]) -> None:
+    """Requires that `read_state` returns the same for every host, once the followers have caught up."""
+    deadline = time.monotonic() + CONVERGENCE_TIMEOUT
+    pause = 0.05
+    while True:
+        states = {host: read_state(host) for host in HOSTS}
+        agree = all(state == states[HOSTS[0]] for state in states.values())
+        if agree or time.monotonic() > deadline:
+            report("always", agree, "the replicas agree at the end", None if agree else states)
+            return
+        time.sleep(pause)
+        pause *= 2
 
 
 def run_threads(count: int, open_session: Callable[[str], Any], step: Callable[[Any], None], pause: float) -> None:
-    """Calls `step` on `count` threads until the client is killed. Each has a session with one server."""
+    """Calls `step` on `count` threads until the client is killed. Each has a session with one server.
 
-    def work(host: str) -> None:
+    A host that has lost power sends no reset, so half of the threads give up quickly and keep the load going.
+    The others still see the late responses of a server that was paused.
+    """
+
+    def work(number: int) -> None:
+        host = HOSTS[number % len(HOSTS)]
+        if RUN == 0:
+            this_thread.timeout = random.choice([1.0, 2.0] if number % 2 else [0.25, 0.6])
         session = None
         while True:
             try:
@@ -122,4 +161,4 @@ def run_threads(count: int, open_session: Callable[[str], Any], step: Callable[[
 
     threading.excepthook = fail
     for number in range(count):
-        threading.Thread(target=work, args=[HOSTS[number % len(HOSTS)]], name=str(number)).start()
+        threading.Thread(target=work, args=[number], name=str(number)).start()

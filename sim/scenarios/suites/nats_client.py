@@ -4,12 +4,15 @@ import base64
 import json
 import random
 import sys
+import time
 from typing import Any
 
 import harness
 from harness import HOSTS, IS_FINAL, connect, receive, receive_line, record, unique_values
 
-MAINTENANCE = harness.choose_maintenance(["$JS.API.STREAM.LEADER.STEPDOWN.values"])
+MAINTENANCE = harness.choose_maintenance(["step_down", "change_replicas"])
+PADDING_MAX = random.choice([0, 0, 1000, 20000])
+STREAM = {"name": "values", "subjects": ["values"], "num_replicas": len(HOSTS), "storage": "file"}
 MESSAGE_NOT_FOUND = 10037
 
 
@@ -17,7 +20,7 @@ class Session:
     """Requests and replies: docs.nats.io/reference/reference-protocols/nats-protocol."""
 
     def __init__(self, host: str) -> None:
-        self.connection = connect(host, 4222, timeout=2)
+        self.connection = connect(host, 4222)
         self.buffer = bytearray()
         self.inbox = f"inbox.{random.getrandbits(64)}"
         self.connection.sendall(f'CONNECT {{"verbose": false}}\r\nSUB {self.inbox}.* 1\r\n'.encode())
@@ -38,8 +41,17 @@ class Session:
         return reply
 
     def publish(self, value: int) -> int:
-        self.request("values", str(value))
+        self.request("values", str(value) + " " * random.randint(0, PADDING_MAX))
         return value
+
+    def step_down(self) -> None:
+        self.request("$JS.API.STREAM.LEADER.STEPDOWN.values")
+
+    def change_replicas(self) -> None:
+        """Removes a replica, and adds it again."""
+        self.request("$JS.API.STREAM.UPDATE.values", json.dumps(STREAM | {"num_replicas": max(1, len(HOSTS) - 1)}))
+        time.sleep(random.uniform(0, 0.5))
+        self.request("$JS.API.STREAM.UPDATE.values", json.dumps(STREAM))
 
     def read_all(self) -> list[int]:
         last = self.request("$JS.API.STREAM.INFO.values")["state"]["last_seq"]
@@ -48,18 +60,29 @@ class Session:
         return [int(base64.b64decode(reply["message"]["data"])) for reply in replies if "message" in reply]
 
 
+def replica_state(host: str) -> object:
+    """The size of the host's own copy of the stream, from its monitoring port."""
+    connection = connect(host, 8222)
+    connection.sendall(b"GET /jsz HTTP/1.0\r\n\r\n")
+    response = b"".join(iter(lambda: connection.recv(65536), b""))
+    totals = json.loads(response.partition(b"\r\n\r\n")[2])
+    return {"messages": totals["messages"], "bytes": totals["bytes"]}
+
+
 def step(session: Session) -> None:
     if random.random() < 0.005:
-        harness.maintain(MAINTENANCE, session.request)
+        harness.maintain(MAINTENANCE, lambda name: getattr(session, name)())
     else:
         value = next(unique_values)
         record("add", None, value, lambda: session.publish(value))
 
 
 if sys.argv[2:] == ["setup"]:
-    stream = {"name": "values", "subjects": ["values"], "num_replicas": len(HOSTS), "storage": "file"}
-    Session(HOSTS[0]).request("$JS.API.STREAM.CREATE.values", json.dumps(stream))
+    Session(HOSTS[0]).request("$JS.API.STREAM.CREATE.values", json.dumps(STREAM))
 elif IS_FINAL:
     record("read", None, None, Session(random.choice(HOSTS)).read_all)
+    # A fault may have interrupted `change_replicas`.
+    Session(random.choice(HOSTS)).request("$JS.API.STREAM.UPDATE.values", json.dumps(STREAM))
+    harness.compare_replicas(replica_state)
 else:
     harness.run_threads(3, Session, step, pause=0.1)

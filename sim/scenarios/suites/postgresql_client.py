@@ -25,7 +25,7 @@ class Session:
     """The simple query protocol: postgresql.org/docs/current/protocol-flow.html."""
 
     def __init__(self, host: str) -> None:
-        self.connection = connect(host, 5432, timeout=5)
+        self.connection = connect(host, 5432)
         self.buffer = bytearray()
         self.exchange(b"", struct.pack(">I", 3 << 16) + b"user\0user\0database\0postgres\0\0")
 

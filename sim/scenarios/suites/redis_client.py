@@ -11,7 +11,7 @@ MAINTENANCE = choose_maintenance(["BGREWRITEAOF", "BGSAVE"])
 
 class Session:
     def __init__(self, host: str) -> None:
-        self.connection = connect(host, 6379, timeout=2)
+        self.connection = connect(host, 6379)
         self.buffer = bytearray()
 
     def call(self, command: str) -> bytes | None:
@@ -24,15 +24,17 @@ class Session:
             return None
         return receive_line(self.connection, self.buffer) if reply.startswith(b"$") else reply
 
-    def read(self, key: str) -> int | None:
-        value = self.call(f"GET {key}")
-        return None if value is None else int(value)
+    def read(self, key: str) -> bytes | None:
+        return self.call(f"GET {key}")
 
-    def write(self, key: str, value: int) -> None:
-        self.call(f"SET {key} {value}")
+    def write(self, key: str, value: bytes) -> None:
+        self.call(f"SET {key} {value.decode()}")
 
-    def compare_and_set(self, key: str, old: int, new: int) -> bool:
-        return self.call(f'EVAL "{COMPARE_AND_SET}" 1 {key} {old} {new}') is not None
+    def delete(self, key: str) -> None:
+        self.call(f"DEL {key}")
+
+    def compare_and_set(self, key: str, old: bytes, new: bytes) -> bool:
+        return self.call(f'EVAL "{COMPARE_AND_SET}" 1 {key} {old.decode()} {new.decode()}') is not None
 
 
 def step(session: Session) -> None:

@@ -16,7 +16,7 @@ MAINTENANCE_CHANCE = random.choice([0.02, 0.1, 0.3])
 
 class Session:
     def __init__(self, host: str) -> None:
-        self.connection = connect(host, 7000, timeout=5)
+        self.connection = connect(host, 7000)
         self.buffer = bytearray()
 
     def begin(self) -> None:

@@ -4,9 +4,11 @@ import itertools
 import random
 import struct
 
-from harness import HOSTS, IS_FINAL, choose_maintenance, connect, maintain, receive, record, run_threads, unique_values
+import harness
+from harness import HOSTS, IS_FINAL, connect, maintain, receive, record, run_threads, unique_values
 
-MAINTENANCE = choose_maintenance(["reconfig"])
+MAINTENANCE = harness.choose_maintenance(["reconfig", "change_role"])
+DATA_BYTES_MAX = random.choice([0, 0, 1000, 20000])
 CREATE, GET_CHILDREN, SYNC, RECONFIG = 1, 8, 9, 16
 ALL_PERMISSIONS = 31
 SESSION_TIMEOUT_MS = 4000
@@ -18,7 +20,7 @@ def string(text: str) -> bytes:
 
 class Session:
     def __init__(self, host: str) -> None:
-        self.connection = connect(host, 2181, timeout=2)
+        self.connection = connect(host, 2181)
         self.buffer = bytearray()
         self.request_ids = itertools.count(1)
         self.exchange(struct.pack(">iqiq", 0, 0, SESSION_TIMEOUT_MS, 0) + string("\0" * 16))
@@ -37,14 +39,15 @@ class Session:
 
     def create(self, value: int) -> int:
         acl = struct.pack(">ii", 1, ALL_PERMISSIONS) + string("world") + string("anyone")
-        self.call(CREATE, string(f"/{value}") + string("") + acl + struct.pack(">i", 0))
+        self.call(CREATE, string(f"/{value}") + string("x" * random.randint(0, DATA_BYTES_MAX)) + acl + struct.pack(">i", 0))
         return value
 
-    def reconfigure(self) -> None:
-        """Commits a new version of the configuration, in which a member joins that is already there."""
+    def reconfigure(self, roles: list[str]) -> None:
+        """Commits a new version of the configuration for each role, in which one member joins again."""
         host = random.choice(HOSTS)
-        joining = string(f"server.{host[1:]}={host}:2888:3888;2181")
-        self.call(RECONFIG, joining + struct.pack(">iiq", -1, -1, -1))
+        for role in roles:
+            joining = string(f"server.{host[1:]}={host}:2888:3888:{role};2181")
+            self.call(RECONFIG, joining + struct.pack(">iiq", -1, -1, -1))
 
     def read_all(self) -> list[int]:
         self.call(SYNC, string("/"))
@@ -60,7 +63,8 @@ class Session:
 
 def step(session: Session) -> None:
     if random.random() < 0.005:
-        maintain(MAINTENANCE, lambda _: session.reconfigure())
+        roles = {"reconfig": ["participant"], "change_role": ["observer", "participant"]}
+        maintain(MAINTENANCE, lambda name: session.reconfigure(roles[name]))
     else:
         value = next(unique_values)
         record("add", None, value, lambda: session.create(value))
@@ -69,5 +73,6 @@ def step(session: Session) -> None:
 if IS_FINAL:
     for host in HOSTS:
         record("read", None, None, Session(host).read_all)
+    harness.compare_replicas(lambda host: sorted(Session(host).read_all()))
 else:
     run_threads(3, Session, step, pause=0.05)
