@@ -30,22 +30,22 @@ transport: Any = importlib.import_module("pysyncobj.transport")
 PORT = 7001
 REQUEST_TIMEOUT_SECONDS = 1
 TICK_SECONDS = 0.05
+CHUNK_BYTES = 2**16
 JOURNAL = "raft/journal"
 DUMP = "raft/dump"
 
 
-def fsync_directory() -> None:
-    directory = os.open(".", os.O_RDONLY)
-    os.fsync(directory)
-    os.close(directory)
-
-
 def read_if_present(path: str) -> bytes | None:
+    """This runs for each message, so it avoids the extra syscalls of `open`."""
     try:
-        with open(path, "rb", buffering=0) as file:
-            return file.read()
+        descriptor = os.open(path, os.O_RDONLY)
     except FileNotFoundError:
         return None
+    chunks = [os.read(descriptor, CHUNK_BYTES)]
+    while len(chunks[-1]) == CHUNK_BYTES:
+        chunks.append(os.read(descriptor, CHUNK_BYTES))
+    os.close(descriptor)
+    return b"".join(chunks)
 
 
 class Checkpoint:
@@ -53,6 +53,7 @@ class Checkpoint:
 
     def __init__(self) -> None:
         self.saved: dict[str, bytes | None] = {}
+        self.directory = os.open(".", os.O_RDONLY)
         boot_id = Path("/proc/sys/kernel/random/boot_id").read_bytes()
         if read_if_present("raft/boot_id") == boot_id:
             return
@@ -68,12 +69,12 @@ class Checkpoint:
         files = {path: read_if_present(path) for path in [JOURNAL, JOURNAL + ".meta", DUMP]}
         if files == self.saved:
             return
-        with open("checkpoint.tmp", "wb") as file:
+        with open("checkpoint.tmp", "wb", buffering=CHUNK_BYTES) as file:
             file.write(marshal.dumps(files))
             file.flush()
             os.fsync(file.fileno())
         os.rename("checkpoint.tmp", "checkpoint")
-        fsync_directory()
+        os.fsync(self.directory)
         self.saved = files
 
 
@@ -97,14 +98,17 @@ class Map(library.SyncObjConsumer):  # type: ignore[misc]
 
 def commit(method: Callable[..., None], *arguments: bytes) -> Any:
     """Returns the result of a replicated method once this member has applied it."""
-    outcomes: queue.SimpleQueue[tuple[Any, int]] = queue.SimpleQueue()
+    outcomes: queue.SimpleQueue[tuple[Any, int | None]] = queue.SimpleQueue()
     method(*arguments, callback=lambda result, reason: outcomes.put((result, reason)))
     try:
         result, reason = outcomes.get(timeout=REQUEST_TIMEOUT_SECONDS)
     except queue.Empty:
-        raise TimeoutError("the request timed out") from None
+        result = reason = None
+    if reason == library.FAIL_REASON.MISSING_LEADER:
+        raise RuntimeError("there is no leader")
     if reason != library.FAIL_REASON.SUCCESS:
-        raise RuntimeError(f"the request failed with FAIL_REASON {reason}")
+        # An error reply would say that the command has no effect. This ends the thread and closes its connection.
+        raise SystemExit
     return result
 
 
@@ -159,14 +163,13 @@ def create_member(address: str, addresses: list[str], replica: Map, checkpoint: 
     return library.SyncObj(address, others, conf, consumers=[replica], transportClass=DurableTransport)
 
 
-def run(member: Any, checkpoint: Checkpoint) -> NoReturn:
+def run(member: Any) -> NoReturn:
     """Runs the library's event loop, with maintenance between ticks."""
     names = [name for name in ["forceLogCompaction", "transferLeadership"] if random.random() < 0.5]
     maintenance = [getattr(member, name) for name in names if hasattr(member, name)]
     next_maintenance = time.monotonic() + random.uniform(0.5, 4)
     while True:
         member.doTick(TICK_SECONDS)
-        checkpoint.save()
         if maintenance and time.monotonic() > next_maintenance:
             random.choice(maintenance)()
             next_maintenance = time.monotonic() + random.uniform(0.5, 4)
@@ -174,12 +177,11 @@ def run(member: Any, checkpoint: Checkpoint) -> NoReturn:
 
 def main() -> None:
     addresses = [f"{host}:{PORT}" for host in sys.argv[2].split(",")]
-    checkpoint = Checkpoint()
     replica = Map()
-    member = create_member(addresses[int(sys.argv[1]) - 1], addresses, replica, checkpoint)
+    member = create_member(addresses[int(sys.argv[1]) - 1], addresses, replica, Checkpoint())
     threading.Thread(target=resp.serve, args=(Store(replica),), daemon=True).start()
     try:
-        run(member, checkpoint)
+        run(member)
     except Exception as error:
         traceback.print_exc()
         # A report quotes one line of a program that exits.

@@ -188,6 +188,7 @@ func (server *server) forward(command []string) (string, error) {
 	return reply, err
 }
 
+// execute returns no reply for a write that failed, because it may still be committed.
 func (server *server) execute(command []string, mayForward bool) string {
 	command[0] = strings.ToUpper(command[0])
 	if command[0] == "PING" {
@@ -201,7 +202,7 @@ func (server *server) execute(command []string, mayForward bool) string {
 		execute = server.forward
 	}
 	reply, err := execute(command)
-	if err != nil {
+	if err != nil && command[0] == "GET" {
 		return fmt.Sprintf("-CLUSTERDOWN %v\r\n", err)
 	}
 	return reply
@@ -214,9 +215,14 @@ func (server *server) serveClient(connection net.Conn) {
 		if err != nil {
 			return
 		}
-		if len(command) > 0 {
-			io.WriteString(connection, server.execute(command, true))
+		if len(command) == 0 {
+			continue
 		}
+		reply := server.execute(command, true)
+		if reply == "" {
+			return
+		}
+		io.WriteString(connection, reply)
 	}
 }
 

@@ -75,13 +75,15 @@ impl Server {
         Ok(response?)
     }
 
-    /// A write is never retried, because one that failed may still be committed.
-    fn write(&self, key: &[u8], value: Option<&[u8]>) -> Result<bool> {
+    /// A write that failed may still be committed. It is therefore not retried, and it closes the
+    /// client's connection, since an error reply would say that it has no effect.
+    fn write(&self, key: &[u8], value: Option<&[u8]>) -> bool {
         let command = Command { key: to_latin1(key), value: value.map(to_latin1) };
-        self.runtime.block_on(async {
-            let existed = timeout(REQUEST_TIMEOUT, self.ask_leader(Request::Write(command))).await;
-            existed.map_err(|_| "the write timed out")?
-        })
+        let existed = self.runtime.block_on(async {
+            timeout(REQUEST_TIMEOUT, self.ask_leader(Request::Write(command))).await?
+        });
+        // This ends the connection's thread without the panic hook, which would exit.
+        existed.unwrap_or_else(|error| panic::resume_unwind(Box::new(error)))
     }
 
     async fn read(&self, key: &str) -> Result<Option<String>> {
@@ -106,11 +108,12 @@ impl resp::Store for Server {
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
-        self.write(key, Some(value)).map(drop)
+        self.write(key, Some(value));
+        Ok(())
     }
 
     fn delete(&self, key: &[u8]) -> Result<bool> {
-        self.write(key, None)
+        Ok(self.write(key, None))
     }
 }
 
@@ -158,6 +161,9 @@ async fn maintain(raft: api::Raft, members: BTreeSet<u64>) {
         let member = fastrand::u64(1..=members.len() as u64);
         let operation = async {
             let metrics = raft.wait(None).metrics(|_| true, "maintenance").await?;
+            if metrics.membership_config.log_id().is_none() {
+                return Ok(()); // This member has not joined yet.
+            }
             if *metrics.membership_config.membership().get_joint_config() != [members.clone()] {
                 raft.change_membership(members.clone(), true).await?;
                 return Ok(());
@@ -181,7 +187,10 @@ async fn maintain(raft: api::Raft, members: BTreeSet<u64>) {
 
 async fn exit_on_fatal_error(raft: api::Raft) {
     let stopped = raft.wait(None).metrics(|metrics| metrics.running_state.is_err(), "fatal").await;
-    eprintln!("fatal error: {:?}", stopped.map(|metrics| metrics.running_state));
+    match stopped {
+        Ok(metrics) => eprintln!("fatal error: {:?}", metrics.running_state),
+        Err(error) => eprintln!("fatal error: {error}"),
+    }
     process::exit(1);
 }
 
