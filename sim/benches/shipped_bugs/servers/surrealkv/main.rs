@@ -19,8 +19,9 @@ impl Store {
     fn write<T>(&self, change: impl Fn(&mut Transaction) -> Result<T>) -> Result<T> {
         loop {
             let mut transaction = self.tree.begin()?;
-            transaction.set_durability(Durability::Immediate);
             let outcome = change(&mut transaction)?;
+            // Each `set` and `delete` resets the durability, so this has to follow them.
+            transaction.set_durability(Durability::Immediate);
             match self.runtime.block_on(transaction.commit()) {
                 Ok(()) => return Ok(outcome),
                 Err(Error::TransactionWriteConflict) => {}
