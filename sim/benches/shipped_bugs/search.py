@@ -21,6 +21,7 @@ RUNS_MAX = 100_000
 
 # The setting with which a suite uses the version in a prefix, where that is not `path`.
 VERSION_SETTINGS = {
+    "nats": "path={0}/bin:{0}/usr/sbin",
     "sqlite": "library={0}/lib/libsqlite3.so.0",
     "zookeeper": "classpath={0}/usr/share/java/zookeeper-jute.jar:{0}/usr/share/java/zookeeper.jar"
     ":/usr/share/java/slf4j-simple.jar",
@@ -66,6 +67,9 @@ def open_subject(wavetank: str, bug: Bug, version: str) -> Iterator[Subject]:
             return
         scenario = f"{work}/storm.toml"
         options = ["--speaks", "redis", "--port", "7000", *bug.get("storm", []), "--seed", "0", "--save", scenario]
+        # The clients of fc6327ef can only use the first host.
+        if b"--spread-clients" not in subprocess.run([wavetank, "help", "storm"], capture_output=True, check=True).stdout:
+            options = [option for option in options if option != "--spread-clients"]
         server = [f"{prefix}/bin/server", *bug.get("arguments", [])]
         subprocess.run([wavetank, "storm", *options, "--", *server], cwd=ROOT, capture_output=True, check=False)
         yield Subject(wavetank, [scenario], ROOT)

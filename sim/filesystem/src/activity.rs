@@ -16,17 +16,13 @@ pub struct MetadataChange {
     pub name: String,
 }
 
-/// The kinds of change that are pending, from the view of one file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PendingKinds {
-    /// The file's newest pending write extends it.
-    pub append: bool,
-    /// The file's newest pending write is inside it.
-    pub overwrite: bool,
-    /// Other files have pending writes.
-    pub other_files: bool,
-    /// The disk has pending changes to names, sizes or attributes.
-    pub metadata: bool,
+/// The kind of a file's newest pending write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PendingWrite {
+    /// It extends the file.
+    Append,
+    /// It is inside the file.
+    Overwrite,
 }
 
 impl FileSystem {
@@ -52,15 +48,16 @@ impl FileSystem {
         Some(MetadataChange { id: operation.id, syscall, name })
     }
 
-    /// What is pending on `file` and on the rest of the disk.
-    pub fn pending_kinds(&self, file: Option<InodeNumber>) -> PendingKinds {
-        let Some(pending) = self.persistence() else { return PendingKinds::default() };
-        let newest = file.and_then(|file| pending.writes.newest_to(file)).map(|write| write.kind);
-        PendingKinds {
-            append: newest == Some(WriteKind::Append),
-            overwrite: newest.is_some_and(|kind| kind != WriteKind::Append),
-            other_files: pending.writes.files().any(|dirty| Some(dirty) != file),
-            metadata: pending.has_pending_metadata(),
-        }
+    /// The kind of the newest pending write to `file`, if there is one.
+    pub fn pending_write(&self, file: InodeNumber) -> Option<PendingWrite> {
+        let is_append = self.persistence()?.writes.newest_to(file)?.kind == WriteKind::Append;
+        Some(if is_append { PendingWrite::Append } else { PendingWrite::Overwrite })
+    }
+
+    /// Whether a power loss could lose anything.
+    pub fn has_unsynced(&self) -> bool {
+        self.persistence().is_some_and(|pending| {
+            pending.has_pending_metadata() || pending.writes.files().next().is_some()
+        })
     }
 }

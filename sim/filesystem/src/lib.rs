@@ -62,7 +62,7 @@ mod tears;
 mod tests;
 mod tree;
 
-pub use activity::{MetadataChange, PendingKinds};
+pub use activity::{MetadataChange, PendingWrite};
 pub use contents::{Contents, PAGE_BYTES, SECTOR_BYTES};
 pub use file_system::{ErrorCursor, FILE_BYTES_MAX, FileSystem, RenameMode, flat};
 pub use inode::{Attributes, Dentry, FileType, Inode, InodeNumber, ROOT, Timestamp, USER_ID};

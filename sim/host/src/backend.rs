@@ -350,6 +350,11 @@ pub trait Backend: Send + Sync + 'static {
     fn set_thread_inspector(&self, inspector: crate::internal::ThreadInspector) {
         drop(inspector);
     }
+    /// See [`crate::internal::isolation`].
+    #[doc(hidden)]
+    fn isolation(&self) -> Option<crate::internal::Isolation> {
+        None
+    }
     /// The virtual time of the run, if one is in progress.
     fn virtual_time_ns(&self) -> Option<u64> {
         None

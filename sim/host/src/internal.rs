@@ -4,8 +4,10 @@
 pub mod invariants;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::Host;
+use crate::backend::BoxFuture;
 use crate::doc::TomlDoc;
 pub use crate::note::Refusal;
 
@@ -18,6 +20,27 @@ pub const SYSCALL_WORK: &str = "system_calls";
 /// Adds a refusal to the report of a simulated run.
 pub fn note_refusal(host: &Host, refusal: Refusal) {
     host.backend.note_refusal(refusal);
+}
+
+/// What a host does in a run of its own.
+pub type IsolatedTask = Box<dyn FnOnce(Host) -> BoxFuture + Send>;
+
+/// Runs work whose result must not depend on the seed, so that all seeds can share it. The work gets a
+/// copy of the host, in a run with a fixed seed and without any other node.
+#[derive(Clone)]
+pub struct Isolation {
+    /// Equal for two hosts whose copies behave the same.
+    pub fingerprint: String,
+    /// The time until a fault could hit the host itself.
+    pub time_without_faults: Duration,
+    /// Blocks until that run is over. Returns whether the task did nothing that the checks or the
+    /// report would have to know of, apart from printing.
+    pub run: Arc<dyn Fn(IsolatedTask) -> bool + Send + Sync>,
+}
+
+/// `None` on a real machine, and once faults are active.
+pub fn isolation(host: &Host) -> Option<Isolation> {
+    host.backend.isolation()
 }
 
 /// A thread of a program that is waiting in a syscall.

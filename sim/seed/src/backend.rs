@@ -377,6 +377,16 @@ impl Backend for SimBackend {
         Some(Box::new(device))
     }
 
+    fn isolation(&self) -> Option<host::internal::Isolation> {
+        self.with_world(|world| {
+            let env = &world.env;
+            let is_before_load = world.run_status.phase_times().load_began.is_none();
+            let isolator = env.isolator.as_ref().filter(|_| is_before_load)?;
+            let name = env.hosts[self.host_index].name();
+            isolator.of_host(self.host_index, name, &format!("{:?}", env.profile), env.now())
+        })?
+    }
+
     fn scenario_names(&self) -> ScenarioNames {
         self.with_world_in_any_boot(|world| world.env.scenario_names.clone()).unwrap_or_default()
     }

@@ -27,6 +27,7 @@ use crate::event::KernelEvent;
 use crate::evidence::ViolationKind;
 use crate::fault::Fault;
 use crate::internal::ProbeStage;
+use crate::isolation::Isolator;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, Violation};
 use crate::panics::catch_node_panic;
@@ -123,6 +124,7 @@ pub(crate) struct EngineConfig {
     /// natural end.
     pub world_snapshot_at: Option<Time>,
     pub observers: RunObservers,
+    pub isolator: Option<Isolator>,
     /// See [`host::Host::attachment`].
     pub attachment: Option<host::backend::Attachment>,
 }

@@ -65,6 +65,7 @@ pub mod fault;
 pub mod history;
 #[doc(hidden)]
 pub mod internal;
+mod isolation;
 mod madsim_clock;
 mod mask;
 pub mod model;

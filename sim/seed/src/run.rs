@@ -2,6 +2,7 @@
 
 mod build;
 mod fault_effects;
+mod isolated;
 mod metrics;
 mod options;
 mod setup;

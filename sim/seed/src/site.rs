@@ -8,7 +8,6 @@
 
 use std::fmt;
 
-use filesystem::PendingKinds;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -131,25 +130,6 @@ fn stem_of(word: &str) -> &str {
     let capitals = pairs.filter(|(before, c)| before.is_lowercase() && c.is_uppercase()).count();
     let is_random = letters.contains(|c: char| c.is_ascii_digit()) || capitals > 1;
     if is_random { "" } else { letters }
-}
-
-/// Appends what is pending, such as ` (append, metadata)`.
-pub(crate) fn push_pending(name: &mut String, pending: PendingKinds) {
-    let PendingKinds { append, overwrite, other_files, metadata } = pending;
-    let all = [
-        (append, "append"),
-        (overwrite, "overwrite"),
-        (other_files, "other files"),
-        (metadata, "metadata"),
-    ];
-    let mut separator = " (";
-    for (_, word) in all.into_iter().filter(|(is_pending, _)| *is_pending) {
-        name.push_str(std::mem::replace(&mut separator, ", "));
-        name.push_str(word);
-    }
-    if pending != PendingKinds::default() {
-        name.push(')');
-    }
 }
 
 /// Appends the first words of `line` that consist of letters, each after a space.

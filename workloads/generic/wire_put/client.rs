@@ -131,6 +131,9 @@ impl WireClient {
             SendOutcome::NoResponse | SendOutcome::Response(ServiceResponse::Indeterminate) => {
                 JepsenEventType::Info
             }
+            SendOutcome::Response(ServiceResponse::Rejected(ref why)) if reports_timeout(why) => {
+                JepsenEventType::Info
+            }
             SendOutcome::Response(_) | SendOutcome::Unsent => JepsenEventType::Fail,
         };
         self.recorder.record_completion(pending, kind, Datum::Absent);
@@ -258,6 +261,12 @@ impl WireClient {
             self.client.host.emit(ProgramEvent::Unserved { why });
         }
     }
+}
+
+/// A server that has given up waiting, as for a quorum, does not know whether the write takes effect.
+fn reports_timeout(error: &str) -> bool {
+    let error = error.to_lowercase();
+    error.contains("timeout") || error.contains("timed out")
 }
 
 fn text_datum(text: &str) -> Datum {

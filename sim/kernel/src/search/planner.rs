@@ -32,6 +32,8 @@ const NEW_FAULTS: [u64; 2] = [2, 7];
 const TRIES_PER_FIRST_BOOT_TRY: u64 = 10;
 /// A site is common if at least this percentage of the runs have reached it.
 const COMMON_PERCENT: u64 = 40;
+/// Other sites get this many times their weight, because random faults hardly ever hit them.
+const RARE_SITE_FACTOR: u64 = 2;
 /// The tries of an earlier search count up to this number, so that new sites do not get all the effort.
 const REMEMBERED_TRIES_MAX: u64 = 2;
 
@@ -259,9 +261,11 @@ impl Planner {
             if known.stage == BootStage::FirstBoot && !allows_first_boot || !is_wanted(*id, known) {
                 continue;
             }
+            let rarity = if is_common(known, self.run_count) { 1 } else { RARE_SITE_FACTOR };
             for (kind, pair) in known.pairs.iter().enumerate().filter(|(_, it)| it.weight > 0) {
                 // The random part mixes the pairs of different weights from the start.
-                let lead = (pair.tries << 16 | rng.below(1 << 16)) / u64::from(pair.weight);
+                let lead =
+                    (pair.tries << 16 | rng.below(1 << 16)) / (u64::from(pair.weight) * rarity);
                 best = best.into_iter().chain([(lead, *id, kind)]).min();
             }
         }

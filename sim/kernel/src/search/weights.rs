@@ -10,18 +10,23 @@ const AMBIENT_PREFIXES: [&str; 7] =
 pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
     use SiteKind::{Event, Fsync, Fsynced, Log, Metadata, Receive, Write};
     match (fault, site.kind) {
-        ("power_loss" | "write_torn", Write | Fsync | Fsynced | Metadata) if site.has_unsynced => 8,
-        ("power_loss" | "crash", Log | Event) => 2,
-        ("crash", Metadata) => 4,
-        ("crash", Write | Fsynced) => 2,
-        ("power_loss" | "crash", _) => 1,
-        ("sync_error", Fsync) => 3,
-        ("disk_full" | "write_error" | "disk_stall", Metadata) => 1,
-        ("disk_full" | "write_error", Write) | ("disk_stall", Fsync) => 1,
+        ("power_loss" | "write_torn", Write | Fsync | Fsynced | Metadata) if site.has_unsynced => {
+            16
+        }
+        ("crash", Metadata) => 8,
+        ("crash", Write | Fsynced) => 4,
+        ("power_loss" | "crash", Event) => 4,
+        // A server has about as many log lines as other sites together.
+        ("power_loss" | "crash", Log | Fsync | Fsynced) => 1,
+        ("power_loss" | "crash", _) => 2,
+        ("sync_error", Fsync) => 4,
+        ("disk_full" | "write_error" | "disk_stall", Metadata) => 2,
+        ("disk_full" | "write_error", Write) | ("disk_stall", Fsync) => 2,
         // The rest disturb the exchange with other hosts, which has not begun.
         _ if site.stage != BootStage::Serving => 0,
-        ("pause" | "network_partition", Receive) => 2,
-        ("pause" | "network_partition" | "stop", Metadata | Log | Event) => 1,
+        ("pause" | "network_partition", Receive | Event) => 4,
+        ("pause" | "network_partition", Log) => 1,
+        ("pause" | "network_partition" | "stop", Metadata) => 2,
         (_, Event) => u32::from(!AMBIENT_PREFIXES.iter().any(|it| fault.starts_with(it))),
         _ => 0,
     }

@@ -2,6 +2,7 @@
 //! restarts the command on the disk left by the previous boot.
 
 mod files;
+mod init_cache;
 mod output;
 mod settings;
 
@@ -87,9 +88,17 @@ impl Node<'_> {
     async fn run_init(&self, disk: &dyn Device) -> io::Result<Exit> {
         let line = &self.settings.service.init.0;
         let mut launch = self.report_error(self.preparation(line, INIT_RUN))?;
+        let crash_model = launch.effective_crash_model();
+        if let Some(tree) = init_cache::replay(self.host, &launch).await {
+            disk.format(tree, crash_model);
+            return Ok(Exit {
+                status: WaitStatus::Exited(0),
+                sidecar: None,
+                was_asked_to_stop: false,
+            });
+        }
         let scratch = self.report_error(vfs::scratch_disk(self.host, &launch))?;
         launch.scratch_disk = Some(scratch.clone());
-        let crash_model = launch.effective_crash_model();
         let exit = self.run("`init`", launch, OutputWatcher::without_patterns(self.host)).await?;
         if !exit.was_asked_to_stop {
             let tree = scratch.borrow().tree().clone();

@@ -140,6 +140,7 @@ pub(super) fn build_run_setup(
         first_branch_entry: faults.len(),
         world_snapshot_at: options.look_at,
         observers: RunObservers::default(),
+        isolator: None,
         attachment: None,
     })
 }

@@ -10,7 +10,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::panic::resume_unwind;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use host::backend::Attachment;
 use host::internal::invariants::SelfCheck;
@@ -19,14 +19,15 @@ use madsim::runtime::Runtime;
 use super::options::Options;
 use super::setup::{build_active_checks, build_run_setup, plan_faults};
 use super::verdict::{self, FinishedRun};
-use super::{build, fault_effects, tokio_rng};
+use super::{build, fault_effects, isolated, tokio_rng};
 use crate::check::FinalFault;
 use crate::draw::RandomStreams;
 use crate::engine::{Engine, EngineConfig};
 use crate::evidence::{NoteKind, TestMistake, TestMistakeKind};
 use crate::executor;
-use crate::history::{ActiveCheck, ControlResults, History};
+use crate::history::{ActiveCheck, ControlResults, History, Trace};
 use crate::internal::{ControlRun, RunError};
+use crate::isolation::{IsolationRequest, Isolator};
 use crate::observe::RunObservers;
 use crate::outcome::{OutcomeWithEvidence, Verdict};
 use crate::panics::{catch_node_panic, install_panic_hook, with_self_check};
@@ -129,6 +130,24 @@ fn run_control(
     }
 }
 
+/// Runs a task on a copy of one host, and replies. If that run fails, the host runs the task itself.
+fn run_isolated(scenario: &Arc<Scenario>, registry: &'static Registry, request: IsolationRequest) {
+    let options = Options { plan: Some(Plan::default()), trace: Trace::Full, ..Options::seed(0) };
+    let reply = request.reply.clone();
+    let configure = |config| isolated::configure(config, request);
+    let finish = |_: &Arc<Scenario>, _: &Options, run| Ok(isolated::is_unremarkable(&run));
+    _ = reply.send(simulate(scenario, registry, &options, configure, finish).unwrap_or(false));
+}
+
+/// Tells the waiting thread that the run is over, however it ends.
+struct EndsRequests(mpsc::Sender<Option<IsolationRequest>>);
+
+impl Drop for EndsRequests {
+    fn drop(&mut self) {
+        _ = self.0.send(None);
+    }
+}
+
 /// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.
 fn simulate<T: Send + 'static>(
     scenario: &Arc<Scenario>,
@@ -153,15 +172,21 @@ fn simulate<T: Send + 'static>(
     }
     let active_checks = build_active_checks(scenario, registry, &options.mute)?;
     let setup = build_run_setup(scenario, &details, registry, boot, &faults, &plan, options)?;
-    let setup = configure(EngineConfig { first_branch_entry, ..setup });
+    let (requests, isolation_requests) = mpsc::channel();
+    let ends_requests = EndsRequests(requests.clone());
+    let isolator =
+        Some(Isolator { requests, fault_free_until: isolated::fault_free_until(&setup) });
+    let setup = configure(EngineConfig { first_branch_entry, isolator, ..setup });
     install_panic_hook();
-    let scenario = scenario.clone();
+    let own_scenario = scenario.clone();
     let options = options.clone();
     let self_check = SelfCheck::current();
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
         .stack_size(8 << 20)
         .spawn(move || {
+            let _ends_requests = ends_requests;
+            let scenario = own_scenario;
             with_self_check(self_check, || {
                 let run =
                     run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan)?;
@@ -169,6 +194,9 @@ fn simulate<T: Send + 'static>(
             })
         })
         .map_err(RunError::ThreadSpawn)?;
+    while let Ok(Some(request)) = isolation_requests.recv() {
+        run_isolated(scenario, registry, request);
+    }
     let finished = thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());

@@ -21,6 +21,7 @@ use crate::digest::Digest;
 use crate::draw::RandomStreams;
 use crate::event::KernelEvent;
 use crate::evidence::RunNote;
+use crate::isolation::Isolator;
 use crate::observe::{Actor, ObservedActivity};
 use crate::profile::Profile;
 
@@ -42,6 +43,7 @@ pub(crate) struct Env {
     pub event_outbox: KernelEventOutbox,
     pub observer: OptionalObserver,
     pub attachment: Option<Attachment>,
+    pub isolator: Option<Isolator>,
     pub scenario_names: ScenarioNames,
     /// The rules of a disk until a program formats it.
     pub disk_model: PersistenceModel,
@@ -76,6 +78,7 @@ impl Env {
             event_outbox: KernelEventOutbox::default(),
             observer: OptionalObserver::default(),
             attachment: None,
+            isolator: None,
             scenario_names: ScenarioNames::default(),
             disk_model: PersistenceModel::Strict,
             notes: Vec::new(),

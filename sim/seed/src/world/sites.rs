@@ -94,8 +94,9 @@ impl SiteLog {
         write_name(&mut self.name);
         self.name.push_str(match stage {
             BootStage::Serving => "",
-            // A server prints most of its distinct lines at startup, where its files give enough sites.
-            _ if kind == SiteKind::Log => return Vec::new(),
+            // A server prints most of its distinct lines at startup, where its files give enough sites,
+            // and it does not read messages yet.
+            _ if matches!(kind, SiteKind::Log | SiteKind::Receive) => return Vec::new(),
             BootStage::FirstBoot => " in the first boot",
             BootStage::Recovery => " in recovery",
         });
@@ -103,6 +104,7 @@ impl SiteLog {
         if let Some(site) = self.reached.get_mut(&id) {
             site.visits += 1;
             site.last_ns = now;
+            site.has_unsynced |= has_unsynced;
         } else {
             let count = self.count_by_kind.entry(kind).or_default();
             if *count == SITES_PER_KIND_MAX {

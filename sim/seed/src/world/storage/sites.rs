@@ -1,10 +1,10 @@
 //! The [sites](crate::site) of a disk: writes, both ends of fsyncs, and changes to metadata.
 
-use filesystem::{PendingKinds, SyncScope};
+use filesystem::{PendingWrite, SyncScope};
 
 use super::disk::HostDisk;
 use crate::model::files::FileNo;
-use crate::site::{SiteKind, push_path, push_pending};
+use crate::site::{SiteKind, push_path};
 use crate::world::env::Env;
 use crate::world::sites::Visit;
 
@@ -26,17 +26,19 @@ impl HostDisk {
 
     fn visit_file_site(&self, env: &mut Env, kind: SiteKind, verb: &str, file: Option<FileNo>) {
         let files = self.files();
-        let mut pending = files.pending_kinds(file);
-        let visit =
-            Visit { host: self.host, kind, has_unsynced: pending != PendingKinds::default() };
-        // What matters after an fsync is what it has left out. Elsewhere this would double the sites.
-        pending.other_files &= kind == SiteKind::Fsynced;
+        let visit = Visit { host: self.host, kind, has_unsynced: files.has_unsynced() };
+        let pending = match file.and_then(|file| files.pending_write(file)) {
+            // What matters after an fsync is whether it has left anything out.
+            _ if kind == SiteKind::Fsynced && visit.has_unsynced => " (more is unsynced)",
+            Some(PendingWrite::Append) => " (append)",
+            Some(PendingWrite::Overwrite) => " (overwrite)",
+            None => "",
+        };
         let path = file.and_then(|file| files.tree().name_of(file));
         env.visit_site(visit, |name| {
-            name.push_str(verb);
-            name.push(' ');
-            push_path(name, path.as_deref().unwrap_or("/"));
-            push_pending(name, pending);
+            name.extend([verb, " "]);
+            push_path(name, path.as_deref().unwrap_or("(no name)"));
+            name.push_str(pending);
         });
     }
 

@@ -1,0 +1,107 @@
+//! Runs `init` once for all seeds of a process. It runs on a copy of the host with a fixed seed, and the
+//! host itself only waits as long and prints the same. A seed is therefore the same whether or not an
+//! earlier one has filled the cache.
+//!
+//! The host runs `init` itself if a fault could hit it, or if it fails, uses the network or does
+//! anything else that is reported.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use filesystem::Tree;
+use host::Host;
+use host::internal::Isolation;
+
+use crate::abi::WaitStatus;
+use crate::boot::supervise;
+use crate::debug::{Log, LogSource};
+use crate::net::contacts::ServerContacts;
+use crate::{Launch, OutputLine, ProgramEvent, vfs};
+
+/// The most disks in the cache. A variable in the command gives one for each of its values.
+const ENTRIES_MAX: usize = 16;
+
+/// What `init` did.
+struct InitResult {
+    tree: Tree,
+    duration: Duration,
+    lines: Vec<(LogSource, String)>,
+}
+
+/// By key, oldest first. `None` if each seed has to run the command.
+static CACHE: Mutex<VecDeque<(String, Option<Arc<InitResult>>)>> = Mutex::new(VecDeque::new());
+
+/// Takes the time that `init` takes, and returns its files. `None` if the host has to run it.
+pub(super) async fn replay(host: &Host, launch: &Launch) -> Option<Tree> {
+    // A copy of the project has too many inputs to compare.
+    let isolation = host::internal::isolation(host).filter(|_| !launch.copies_project)?;
+    let result = look_up_or_run(&isolation, launch)?;
+    if result.duration >= isolation.time_without_faults {
+        return None;
+    }
+    host.clock().sleep(result.duration).await;
+    let log = Log::of(host);
+    for (source, text) in &result.lines {
+        log.write(*source, 0, 0, text);
+        host.emit(ProgramEvent::Printed { text: text.clone() });
+    }
+    Some(result.tree.clone())
+}
+
+fn look_up_or_run(isolation: &Isolation, launch: &Launch) -> Option<Arc<InitResult>> {
+    let key = format!("{} {}", isolation.fingerprint, describe_inputs(launch));
+    let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, result)) = lock().iter().find(|(known, _)| *known == key) {
+        return result.clone();
+    }
+    let slot = Arc::new(Mutex::new(None));
+    let result = slot.clone();
+    let launch = launch.clone();
+    let is_unremarkable = (isolation.run)(Box::new(move |copy| {
+        Box::pin(async move {
+            let done = run(copy, launch).await;
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = done;
+        })
+    }));
+    let result = result.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let result = result.filter(|_| is_unremarkable).map(Arc::new);
+    let mut cache = lock();
+    if cache.len() == ENTRIES_MAX {
+        cache.pop_front();
+    }
+    cache.push_back((key, result.clone()));
+    result
+}
+
+/// The expanded command, its initial files, and the versions of the real files that it names.
+fn describe_inputs(launch: &Launch) -> String {
+    let program = &launch.program;
+    let named = [&program.path].into_iter().chain(&program.args).chain(&program.shown);
+    let version = |path| std::fs::metadata(path).and_then(|it| Ok((it.len(), it.modified()?))).ok();
+    let versions: Vec<_> = named.map(version).collect();
+    let command = (&program.path, &program.args, &program.env, &program.folder, &program.shown);
+    let files = xxhash_rust::xxh3::xxh3_128(format!("{:?}", program.files).as_bytes());
+    format!("{command:?} {versions:?} {files} {} {:?}", program.cores, launch.project)
+}
+
+async fn run(host: Host, mut launch: Launch) -> Option<InitResult> {
+    let scratch = vfs::scratch_disk(&host, &launch).ok()?;
+    launch.scratch_disk = Some(scratch.clone());
+    let contacts = ServerContacts::default();
+    launch.record_contacts(&contacts);
+    let lines = Arc::new(Mutex::new(Vec::new()));
+    let printed = lines.clone();
+    let listener = Arc::new(move |line: OutputLine<'_>| {
+        let source = if line.is_stdout { LogSource::Stdout } else { LogSource::Stderr };
+        let text = Some(line.text.to_string()).filter(|text| !text.is_empty());
+        printed.lock().unwrap_or_else(PoisonError::into_inner).extend(text.map(|it| (source, it)));
+        false
+    });
+    let started_at = host.now();
+    let exit = supervise(host.clone(), launch, Some(listener)).await.ok()?;
+    let lines = std::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
+    let tree = scratch.borrow().tree().clone();
+    let result = InitResult { tree, duration: host.now().since(started_at), lines };
+    (exit.status == WaitStatus::Exited(0) && contacts.is_empty()).then_some(result)
+}
