@@ -25,7 +25,7 @@ pub(crate) enum ServiceResponse {
     /// The service rejected the request with this message.
     Rejected(String),
     /// The service reported an error, and the request may or may not have taken effect.
-    Indeterminate,
+    Indeterminate(String),
 }
 
 /// A request to a service.
@@ -181,7 +181,7 @@ fn decode_http(bytes: &[u8], is_get: bool, closed: bool) -> DecodeResult {
         200..=299 if is_get => ServiceResponse::Value(Some(utf8_lossy(body))),
         200..=299 => ServiceResponse::Done,
         404 if is_get => ServiceResponse::Value(None),
-        500.. => ServiceResponse::Indeterminate,
+        500.. => ServiceResponse::Indeterminate(utf8_lossy(body)),
         code => ServiceResponse::Rejected(format!("{code} {}", utf8_lossy(body))),
     };
     Ok(Some((decoded, end)))
@@ -341,7 +341,10 @@ mod tests {
         assert!(ends(open) && ends("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"));
         assert!(!ends(chunked) && !ends("HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\n\r\n"));
         let failed = "HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(read(failed, false), Ok(Some((ServiceResponse::Indeterminate, failed.len()))));
+        assert_eq!(
+            read(failed, false),
+            Ok(Some((ServiceResponse::Indeterminate(String::new()), failed.len())))
+        );
     }
 
     #[test]

@@ -46,8 +46,8 @@ host::settings! {
         clients: u64 = "4", "1..1000";
         /// The total number of puts across all clients.
         count: u64 = "400", "1..100000000";
-        /// The number of keys per client.
-        keys: u64 = "10", "1..1000000";
+        /// The number of keys that each client overwrites. With 0, each put goes to a new key.
+        keys: u64 = "10", "0..1000000";
         /// The percentage of puts that are followed by a read of any client's key.
         reads: Ratio = "25%";
         /// The time from the start of the load phase to the first put. Faults are already active.
@@ -233,7 +233,7 @@ impl WorkloadRun for WirePutLoad {
                     self.write(&client, &mut connection, op, &step).await;
                     if rng.chance(mix.reads.0) {
                         let writer = client.number - client.index + rng.below(params.clients);
-                        let key = client_key_name(writer, rng.below(mix.keys));
+                        let key = client_key_name(writer, rng.below(mix.keys.max(1)));
                         connection.get(params.count + op, &key).await;
                     }
                 }

@@ -6,6 +6,7 @@ cfg_if! {
         mod command_succeeds;
         mod final_command_succeeds;
         mod never_printed;
+        mod no_corruption_reported;
         mod no_process_crash;
         mod sanitizer;
         mod service_recovers;

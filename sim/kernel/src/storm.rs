@@ -311,7 +311,10 @@ impl StormConfig {
     fn checks_toml(&self) -> String {
         let reads = if self.allow_stale_reads { "\"reads_valid\"" } else { "\"linearizable\"" };
         let mut always = vec!["\"acked_durable\"", reads];
-        always.extend(self.client_command.is_some().then_some("\"command_succeeds\""));
+        always.push(match self.client_command {
+            Some(_) => "\"command_succeeds\"",
+            None => "\"no_corruption_reported\"",
+        });
         format!(
             "[check]\nalways = [{}]\nservice_recovers = true\n{}",
             always.join(", "),

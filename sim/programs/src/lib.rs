@@ -93,6 +93,12 @@ pub use syscall::table::markdown as syscall_table;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::net::contacts::{ServerContacts, ServerWait};
+
+    /// Whether a server's error message says that its data is corrupt.
+    pub fn reports_corruption(error: &str) -> bool {
+        let error = error.to_lowercase();
+        ["corrupt", "checksum", "image is malformed"].iter().any(|word| error.contains(word))
+    }
 }
 
 /// A callback for each line that a program prints. Returns `true` to keep the line out of the

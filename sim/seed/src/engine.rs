@@ -110,6 +110,8 @@ pub(crate) struct EngineConfig {
     pub probes_service: bool,
     /// Whether the clients only read back, as in a control run without load.
     pub skips_load: bool,
+    /// Whether the run ends as soon as a write is acknowledged.
+    pub ends_at_first_write: bool,
     pub operation_mask: Arc<SkippedOps>,
     /// The scenario's `limits.polls`.
     pub polls_max: u64,

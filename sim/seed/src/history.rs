@@ -184,6 +184,8 @@ pub struct History {
     /// excluded from metrics.
     pub(crate) in_prepare_phase: bool,
     pub(crate) acked_op_count: u64,
+    /// The writes that have been invoked, if the first acknowledgement of one ends the run.
+    pub(crate) awaited_writes: Option<BTreeSet<ClientOpId>>,
     pub(crate) idle_meter: IdleMeter,
     pub(crate) metrics: Vec<Measure>,
     /// Follows the events rather than the world, so that a fault's own trace line still shows the
@@ -296,13 +298,21 @@ impl History {
     fn track_builtin_event(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let any: &dyn std::any::Any = event;
         match any.downcast_ref() {
-            Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) if !self.in_prepare_phase => {
+            Some(ClientEvent::Returned { end: OpOutcome::Ok, client, op, .. })
+                if !self.in_prepare_phase =>
+            {
+                if self.awaited_writes.as_ref().is_some_and(|it| it.contains(&(*client, *op))) {
+                    world.env.termination.request_stop();
+                }
                 self.acked_op_count += 1;
                 if self.triggers_armed {
                     self.idle_meter.on_acknowledgement(world.now());
                 }
             }
-            Some(ClientEvent::Invoked { client, op, .. }) => {
+            Some(ClientEvent::Invoked { client, op, kind, .. }) => {
+                if let Some(writes) = self.awaited_writes.as_mut().filter(|_| *kind == "put") {
+                    writes.insert((*client, *op));
+                }
                 if self.triggers_armed {
                     self.idle_meter.on_invocation(world.now());
                 }

@@ -7,6 +7,7 @@ use host::{Addr, Mono};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use programs::ProgramEvent;
+use programs::internal::reports_corruption;
 use seed::workload::Client;
 
 use super::{RETRY_PAUSE, WirePutParams, value};
@@ -128,7 +129,7 @@ impl WireClient {
         let outcome = self.send(request).await;
         let kind = match outcome {
             SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
-            SendOutcome::NoResponse | SendOutcome::Response(ServiceResponse::Indeterminate) => {
+            SendOutcome::NoResponse | SendOutcome::Response(ServiceResponse::Indeterminate(_)) => {
                 JepsenEventType::Info
             }
             SendOutcome::Response(ServiceResponse::Rejected(ref why)) if reports_timeout(why) => {
@@ -163,7 +164,7 @@ impl WireClient {
             SendOutcome::Response(ServiceResponse::Rejected(why)) => {
                 format!("refuses: {}", first_line(why))
             }
-            SendOutcome::Response(ServiceResponse::Indeterminate) => {
+            SendOutcome::Response(ServiceResponse::Indeterminate(_)) => {
                 "replies with a server error (5xx)".to_string()
             }
             SendOutcome::Response(_) => "sends an unexpected reply".to_string(),
@@ -202,7 +203,12 @@ impl WireClient {
                     ServiceResponse::Rejected(why) => {
                         self.report_error(&format!("{} refuses: {why}", self.server_addr))
                     }
-                    ServiceResponse::Indeterminate if !self.has_had_response => {
+                    ServiceResponse::Indeterminate(body)
+                        if reports_corruption(first_line(body).as_str()) =>
+                    {
+                        self.report_error(&format!("{} fails: {body}", self.server_addr));
+                    }
+                    ServiceResponse::Indeterminate(_) if !self.has_had_response => {
                         self.report_error(&format!(
                             "{} replies with a server error (5xx)",
                             self.server_addr
@@ -255,7 +261,7 @@ impl WireClient {
     /// Adds the reason why the service does not serve this client to the timeline.
     fn report_error(&mut self, why: &str) {
         let why = first_line(why);
-        if self.reported_errors.len() < REPORTED_ERRORS_MAX
+        if (self.reported_errors.len() < REPORTED_ERRORS_MAX || reports_corruption(&why))
             && self.reported_errors.insert(why.clone())
         {
             self.client.host.emit(ProgramEvent::Unserved { why });

@@ -18,7 +18,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// The index of the key that a client writes in `stage`. The keys of the load phase come first.
 pub(super) fn probe_key_index(params: &WirePutParams, stage: ProbeStage) -> u64 {
-    params.keys + u64::from(stage == ProbeStage::AfterReadBack)
+    params.keys.max(1) + u64::from(stage == ProbeStage::AfterReadBack)
 }
 
 /// The test of one client.
@@ -121,7 +121,7 @@ impl Probe<'_> {
     /// Whether the client's host follows another host that accepts writes, as after a failover.
     /// These requests are not recorded, because a replica may lag.
     async fn is_replica(&self, connection: &mut WireClient, recorder: &HistoryRecorder) -> bool {
-        let key = &client_key_name(self.client.number, self.params.keys + 2);
+        let key = &client_key_name(self.client.number, self.params.keys.max(1) + 2);
         let value = &format!("stage{}", probe_key_index(self.params, self.stage));
         let home = self.params.home_host(self.client);
         for member in self.client.members.all.iter().filter(|member| member.name != home) {

@@ -16,8 +16,6 @@ use crate::common::timing::sample_duration;
 const FIRST_NEW_KEY: u64 = 10_000_000;
 /// The most keys that a client adds. All of them are read back.
 const NEW_KEYS_MAX: u64 = 150;
-/// After a client has written this much, its values are small, which bounds the cost of a seed.
-const LARGE_VALUE_BYTES_MAX: u64 = 4 << 20;
 
 /// How a value's size is chosen, up to [`Mix::value_size`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +43,8 @@ pub(super) struct Mix {
     bursts: Ratio,
     value_size: u64,
     sizes: Sizes,
+    /// The limit on the mean size. It bounds the cost of a seed, by making some values small.
+    mean_size_max: u64,
     think: DurationRange,
     /// A period, from the first put, in which no client sends anything.
     gap: Range<Duration>,
@@ -66,11 +66,12 @@ impl Mix {
             reads: params.reads,
             timeout_min: params.within,
             deletes: params.deletes,
-            growth: Ratio(0),
+            growth: percent(if params.keys == 0 { 100 } else { 0 }),
             purges: Ratio(0),
             bursts: Ratio(0),
             value_size: params.value_size.0,
             sizes: Sizes::Equal,
+            mean_size_max: params.value_size.0,
             think: params.think,
             gap: Duration::ZERO..Duration::ZERO,
         }
@@ -90,11 +91,12 @@ impl Mix {
             timeout_min: Duration::from_millis(pick(rng, &[150, 150, 400, 1_000]))
                 .min(params.within),
             deletes,
-            growth: percent(pick(rng, &[5, 20, 60])),
+            growth: percent(if params.keys == 0 { 100 } else { pick(rng, &[5, 20, 60]) }),
             purges,
             bursts: percent(pick(rng, &[0, 0, 2, 5])),
             value_size: value_size.min(params.value_size.0),
             sizes: pick(rng, &[Sizes::Equal, Sizes::Uniform, Sizes::LogUniform, Sizes::LogUniform]),
+            mean_size_max: pick(rng, &[1_000, 2_000, 4_000, 16_000]),
             think: DurationRange {
                 min: params.think.min * slowdown,
                 max: params.think.max * slowdown,
@@ -134,13 +136,14 @@ pub(super) struct Script {
     deletable_keys: VecDeque<u64>,
     is_purging: bool,
     burst_left: u64,
+    write_count: u64,
     written_bytes: u64,
 }
 
 impl Script {
     /// The next write. `elapsed` is the time since the first put.
     pub fn next(&mut self, mix: &Mix, elapsed: Duration, rng: &mut Rng) -> Step {
-        let key = rng.below(mix.keys);
+        let key = rng.below(mix.keys.max(1));
         let mut pause = sample_duration(mix.think, rng);
         // A setting that is off draws nothing, so that it does not shift the other samples.
         let occurs = |chance: Ratio, rng: &mut Rng| chance.0 > 0 && rng.chance(chance.0);
@@ -161,16 +164,20 @@ impl Script {
             let oldest = self.deletable_keys.pop_front_if(|_| is_new || self.is_purging);
             return Step { key: oldest.unwrap_or(key), value_size: None, pause };
         }
-        let key = if is_new && self.new_key_count < NEW_KEYS_MAX { self.add_key() } else { key };
-        let is_over_budget = mix.growth.0 > 0 && self.written_bytes > LARGE_VALUE_BYTES_MAX;
-        let size = if is_over_budget { 0 } else { mix.sample_size(rng) };
+        let may_add_key = self.new_key_count < NEW_KEYS_MAX || mix.keys == 0;
+        let key = if is_new && may_add_key { self.add_key() } else { key };
+        let allowed_bytes = mix.value_size + self.write_count * mix.mean_size_max;
+        let size =
+            Some(mix.sample_size(rng)).filter(|size| self.written_bytes + size <= allowed_bytes);
+        let size = size.unwrap_or(0);
+        self.write_count += 1;
         self.written_bytes += size;
         Step { key, value_size: Some(size), pause }
     }
 
     fn add_key(&mut self) -> u64 {
         let key = FIRST_NEW_KEY + self.new_key_count;
-        self.deletable_keys.extend((!self.new_key_count.is_multiple_of(4)).then_some(key));
+        self.deletable_keys.extend((self.new_key_count % 4 != 3).then_some(key));
         self.new_key_count += 1;
         key
     }
@@ -196,7 +203,7 @@ mod tests {
         let mut rng = Rng::from_key([seed; 32]);
         let mix = Mix::sample(params, Duration::from_secs(5), &mut rng);
         let mut script = Script::default();
-        (0..200).map(|_| script.next(&mix, Duration::ZERO, &mut rng)).collect()
+        (0..400).map(|_| script.next(&mix, Duration::ZERO, &mut rng)).collect()
     }
 
     #[test]
@@ -219,7 +226,7 @@ mod tests {
             assert!(largest <= 50_000);
             let deletes = steps.iter().any(|step| step.value_size.is_none());
             *features.entry((deletes, largest > 10_000)).or_insert(0) += 1;
-            assert_eq!(steps.iter().filter(|step| step.key == FIRST_NEW_KEY).count(), 1);
+            assert_eq!(steps.iter().filter(|step| step.key == FIRST_NEW_KEY + 3).count(), 1);
         }
         assert!(features.len() == 4 && features.values().all(|count| *count > 3), "{features:?}");
     }

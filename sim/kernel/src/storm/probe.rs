@@ -15,13 +15,13 @@ const VALUE_SIZES: [u64; 5] = [128 << 10, 16 << 10, 4 << 10, 1 << 10, 100];
 /// The most deletes that a seed has among its writes.
 const DELETES: &str = "40%";
 
-/// The probe's load. Every write is followed by a read, and a large value is sent many times, because
-/// how the network splits it varies.
+/// The probe's load. It asks only whether the server understands the requests, and leaves bugs in
+/// overwriting to the test. A large value is sent many times, because how the network splits it varies.
 const PROBE_SETTINGS: [(&str, &str); 8] = [
     ("workload.0.swarm", "off"),
-    ("workload.0.count", "40"),
-    ("workload.0.keys", "2"),
-    ("workload.0.reads", "100%"),
+    ("workload.0.count", "32"),
+    ("workload.0.keys", "0"),
+    ("workload.0.reads", "0%"),
     ("workload.0.delay", "2s"),
     ("duration", "12s"),
     ("check.final_fault", "none"),

@@ -130,6 +130,7 @@ pub(super) fn build_run_setup(
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
         skips_load: false,
+        ends_at_first_write: false,
         final_fault: scenario.settings_for_checks().final_fault,
         recorded_final_loss: FinalLoss::of_plan(plan).map(|loss| loss.0),
         operation_mask: Arc::new(plan.mask.clone()),

@@ -46,13 +46,15 @@ pub fn try_run(
     attachment: Option<Attachment>,
 ) -> Result<OutcomeWithEvidence, RunError> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
-    let mut run = run_once(scenario, registry, options, observers, attachment)?;
+    let attach = |config| EngineConfig { observers, attachment, ..config };
+    let mut run = run_once(scenario, registry, options, attach)?;
     let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;
     let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
-        let mut fault_free =
-            run_once(scenario, registry, &fault_free, RunObservers::default(), None)?;
+        // One acknowledged write refutes the mistake.
+        let shorten = |config| EngineConfig { ends_at_first_write: true, ..config };
+        let mut fault_free = run_once(scenario, registry, &fault_free, shorten)?;
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             outcome.undecided.push("no client succeeded under this seed's faults".to_string());
             return Ok(run);
@@ -76,10 +78,8 @@ fn run_once(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    observers: RunObservers,
-    attachment: Option<Attachment>,
+    configure: impl FnOnce(EngineConfig) -> EngineConfig,
 ) -> Result<OutcomeWithEvidence, RunError> {
-    let configure = |config| EngineConfig { observers, attachment, ..config };
     simulate(scenario, registry, options, configure, move |scenario, options, run| {
         let run_control = |control| run_control(scenario, registry, options, control);
         verdict::build_outcome(scenario, options, run, run_control)
@@ -230,6 +230,7 @@ fn run_on_this_thread(
         let world = build::build_world(scenario, options, streams, &setup, plan.sky);
         let mut history = History::new(active_checks, world.env.hosts.len(), options.trace);
         history.target_sometimes_check = options.explore.as_ref().map(|(word, _)| word.clone());
+        history.awaited_writes = setup.ends_at_first_write.then(Default::default);
         history.last_events_by_host = options.look_at.map(|_| Default::default());
         shared.install_state(world, history);
         let (world, history, report) =

@@ -3,7 +3,7 @@
 use filesystem::{PendingWrite, SyncScope};
 
 use super::disk::HostDisk;
-use crate::model::files::FileNo;
+use crate::model::files::{FileNo, persistence};
 use crate::site::{SiteKind, push_path};
 use crate::world::env::Env;
 use crate::world::sites::Visit;
@@ -27,9 +27,13 @@ impl HostDisk {
     fn visit_file_site(&self, env: &mut Env, kind: SiteKind, verb: &str, file: Option<FileNo>) {
         let files = self.files();
         let visit = Visit { host: self.host, kind, has_unsynced: files.has_unsynced() };
+        let has_metadata = kind == SiteKind::Fsync && persistence(&files).has_pending_metadata();
         let pending = match file.and_then(|file| files.pending_write(file)) {
             // What matters after an fsync is whether it has left anything out.
             _ if kind == SiteKind::Fsynced && visit.has_unsynced => " (more is unsynced)",
+            // A write can reach the disk before the new size or name that it needs.
+            Some(PendingWrite::Append) if has_metadata => " (append, metadata)",
+            Some(PendingWrite::Overwrite) if has_metadata => " (overwrite, metadata)",
             Some(PendingWrite::Append) => " (append)",
             Some(PendingWrite::Overwrite) => " (overwrite)",
             None => "",
