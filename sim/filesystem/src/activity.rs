@@ -10,8 +10,8 @@ use crate::operation::{Change, OperationId, WriteKind};
 pub struct MetadataChange {
     /// The operation.
     pub id: OperationId,
-    /// The usual name of the syscall, such as `rename`.
-    pub syscall: &'static str,
+    /// Such as `rename` or `extend`.
+    pub verb: &'static str,
     /// The [name](crate::Tree::name_of) of the file. For a rename, the new one.
     pub name: String,
 }
@@ -25,27 +25,42 @@ pub enum PendingWrite {
     Overwrite,
 }
 
+fn verb_of(change: &Change) -> Option<&'static str> {
+    Some(match change {
+        Change::Write(_) | Change::SetAttributes(_) | Change::CloseTruncated => return None,
+        Change::Resize { from, to } if to > from => "extend",
+        Change::Resize { .. } => "truncate",
+        Change::Allocate(_) | Change::PunchHole(_) => "fallocate",
+        Change::Create(_) => "create",
+        Change::Link(_) => "link",
+        Change::Unlink(_) => "unlink",
+        Change::Rename { .. } | Change::Exchange { .. } | Change::RenamePrefix(_) => "rename",
+    })
+}
+
 impl FileSystem {
     /// The last operation, if it changed a name or a size and is pending.
     pub fn last_metadata_change(&self) -> Option<MetadataChange> {
         let operation = self.persistence()?.metadata.get(self.next_operation() - 1)?;
-        let name_of = |inode| self.tree().name_of(inode).unwrap_or_default();
         let entry_name = |dentry: &Dentry| {
             let name = dentry.name.to_string_lossy();
             let directory = self.tree().name_of(dentry.directory);
             directory.map_or_else(|| name.to_string(), |directory| format!("{directory}/{name}"))
         };
-        let (syscall, name) = match &operation.change {
-            Change::Write(_) | Change::SetAttributes(_) | Change::CloseTruncated => return None,
-            Change::Resize { .. } => ("truncate", name_of(operation.inode)),
-            Change::Allocate(_) | Change::PunchHole(_) => ("fallocate", name_of(operation.inode)),
-            Change::Create(dentry) => ("create", entry_name(dentry)),
-            Change::Link(dentry) => ("link", entry_name(dentry)),
-            Change::Unlink(dentry) => ("unlink", entry_name(dentry)),
-            Change::Rename { to, .. } | Change::Exchange { to, .. } => ("rename", entry_name(to)),
-            Change::RenamePrefix(rename) => ("rename", entry_name(&rename.to)),
+        let name = match &operation.change {
+            Change::Create(dentry) | Change::Link(dentry) | Change::Unlink(dentry) => {
+                entry_name(dentry)
+            }
+            Change::Rename { to, .. } | Change::Exchange { to, .. } => entry_name(to),
+            Change::RenamePrefix(rename) => entry_name(&rename.to),
+            _ => self.tree().name_of(operation.inode).unwrap_or_default(),
         };
-        Some(MetadataChange { id: operation.id, syscall, name })
+        Some(MetadataChange { id: operation.id, verb: verb_of(&operation.change)?, name })
+    }
+
+    /// The [verb](MetadataChange::verb) of the newest pending change to a name or a size.
+    pub fn newest_pending_metadata(&self) -> Option<&'static str> {
+        self.persistence()?.metadata.iter().rev().find_map(|it| verb_of(&it.change))
     }
 
     /// The kind of the newest pending write to `file`, if there is one.

@@ -35,7 +35,7 @@ impl PendingMetadata {
         self.layout_count > 0
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Operation> {
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Operation> {
         self.operations.values().map(|(operation, _)| operation)
     }
 

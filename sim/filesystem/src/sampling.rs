@@ -52,7 +52,8 @@ const TEARABLE_WRITES_MAX: usize = 4;
 
 impl Persistence {
     /// Samples one of the states that [`CrashStates`](crate::crash::CrashStates) enumerates: a recent
-    /// write is torn, one operation is lost, or everything is lost from some operation on.
+    /// write is torn, one operation is lost, or everything is lost from some operation on. Also
+    /// samples the two halves of an fsync: all data without the metadata, and the reverse.
     pub fn sample_crash_state(&self, rng: &mut Rng) -> Loss {
         let pending = self.pending();
         if pending.is_empty() {
@@ -61,7 +62,7 @@ impl Persistence {
         let mut pick = |count: usize| rng.below(count as u64) as usize;
         let from = |first: usize| Loss::of(pending[first..].iter().map(|operation| operation.id));
         let class = pick(100);
-        if class < 40 {
+        if class < 35 {
             let all = pending.iter().enumerate().rev();
             let tears = all.map(|(index, operation)| (index, tears_of(operation, self.model)));
             let tearable: Vec<_> =
@@ -74,17 +75,16 @@ impl Persistence {
                 return self.complete(&loss);
             }
         }
-        self.complete(&match pick(5) {
-            0 | 1 => self.total_loss(),
-            2 => from(pick(pending.len())),
-            _ => {
-                // Many writes must not crowd out one rename.
-                let (writes, others): (Vec<&Operation>, Vec<_>) =
-                    pending.iter().partition(|operation| operation.as_write().is_some());
-                let takes_write = others.is_empty() || !writes.is_empty() && pick(2) == 0;
-                let candidates = if takes_write { writes } else { others };
-                Loss::of([candidates[pick(candidates.len())].id])
-            }
+        let (writes, others): (Vec<&Operation>, Vec<_>) =
+            pending.iter().partition(|operation| operation.as_write().is_some());
+        // Many writes must not crowd out one rename.
+        let takes_writes = others.is_empty() || !writes.is_empty() && pick(5) < 2;
+        let group = if takes_writes { writes } else { others };
+        self.complete(&match pick(10) {
+            0..3 => self.total_loss(),
+            3..5 => from(pick(pending.len())),
+            5..7 => Loss::of(group.iter().map(|operation| operation.id)),
+            _ => Loss::of([group[pick(group.len())].id]),
         })
     }
 

@@ -9,6 +9,7 @@
 //! processes. The start of a run is replayed instead.
 
 mod aimed_run;
+mod even_sample;
 mod memory;
 mod planner;
 pub(crate) mod schedule;
@@ -16,6 +17,7 @@ mod tally;
 mod weights;
 
 pub use aimed_run::AimedRun;
+pub(crate) use even_sample::sample_evenly;
 pub use memory::SiteMemory;
 pub use planner::Planner;
 pub use tally::{SearchTally, SiteTotals};

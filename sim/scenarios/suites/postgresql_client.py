@@ -14,6 +14,8 @@ CONFLICTS = ["40001", "40P01", "23505"]
 # The SQLSTATEs of corrupt data and of a corrupt index.
 CORRUPTION = ["XX001", "XX002"]
 INTERNAL_ERROR = "XX000"
+# The messages with that SQLSTATE that only pass on an injected error.
+AFTER_DISK_ERROR = ("checkpoint request failed", "could not write init file")
 MAINTENANCE = choose_maintenance(["CHECKPOINT", "VACUUM lists", "CREATE INDEX CONCURRENTLY extra ON lists (k)"])
 MAINTENANCE_CHANCE = random.choice([0.005, 0.02, 0.05])
 SAVEPOINT_CHANCE = random.choice([0, 0.01])
@@ -48,8 +50,7 @@ class Session:
                 fields = {field[0]: field[1:] for field in body.decode().split("\0") if field}
                 if fields["C"] in CORRUPTION:
                     report("always", False, "PostgreSQL finds no corruption", fields["M"])
-                # A checkpoint that fails because of an injected error has this SQLSTATE too.
-                if fields["C"] == INTERNAL_ERROR and fields["M"] != "checkpoint request failed":
+                if fields["C"] == INTERNAL_ERROR and not fields["M"].startswith(AFTER_DISK_ERROR):
                     report("always", False, "PostgreSQL has no internal error", fields["M"])
                 if fields["C"] not in CONFLICTS:
                     raise OSError(fields["M"])

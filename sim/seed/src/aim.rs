@@ -153,10 +153,15 @@ impl AimedFault {
 }
 
 impl AimStep {
-    fn parse(text: &str) -> Option<AimStep> {
-        let (key, faults) = text.split_once(':')?;
+    /// A step without a key has `last_key`.
+    fn parse(text: &str, last_key: &mut Option<u64>) -> Option<AimStep> {
+        let mut faults = text;
+        if let Some((key, rest)) = text.split_once(':') {
+            *last_key = key.parse().ok();
+            faults = rest;
+        }
         let faults = faults.split('+').map(AimedFault::parse).collect::<Option<_>>()?;
-        Some(AimStep { key: key.parse().ok()?, faults })
+        Some(AimStep { key: (*last_key)?, faults })
     }
 }
 
@@ -164,9 +169,12 @@ impl AimStep {
 impl fmt::Display for Aim {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, step) in self.steps.iter().enumerate() {
-            write!(formatter, "{}{}", if index > 0 { "," } else { "" }, step.key)?;
+            formatter.write_str(if index > 0 { "," } else { "" })?;
+            if index == 0 || self.steps[index - 1].key != step.key {
+                write!(formatter, "{}:", step.key)?;
+            }
             for (position, AimedFault { kind, site, nth }) in step.faults.iter().enumerate() {
-                write!(formatter, "{}{kind}@{site}.{nth}", if position > 0 { '+' } else { ':' })?;
+                write!(formatter, "{}{kind}@{site}.{nth}", if position > 0 { "+" } else { "" })?;
             }
         }
         Ok(())
@@ -177,7 +185,9 @@ impl Setting for Aim {
     const KIND: &'static str = "aim";
 
     fn parse(text: &str, _: &'static str) -> Result<Aim, String> {
-        let steps = text.split_terminator(',').map(AimStep::parse).collect::<Option<_>>();
+        let mut last_key = None;
+        let steps = text.split_terminator(',').map(|step| AimStep::parse(step, &mut last_key));
+        let steps = steps.collect::<Option<_>>();
         let aim = steps.map(|steps| Aim { steps });
         aim.filter(|aim| aim.faults().count() <= AIMED_FAULTS_MAX).ok_or_else(|| {
             format!("`{text}` is not an aim; copy the whole value from the command that a search printed")
@@ -197,10 +207,14 @@ mod tests {
 
     #[test]
     fn aim_round_trips_through_text() {
-        for text in ["", "41:power_loss@5e1f09c2.3+crash@0b77d1aa.1,58:pause@77c0e3d4.12"] {
+        for text in
+            ["", "41:power_loss@5e1f09c2.3+crash@0b77d1aa.1,58:pause@77c0e3d4.12,stop@77c0e3d4.1"]
+        {
             assert_eq!(Aim::parse(text, "").unwrap().to_string(), text);
         }
-        for text in ["41", "41:", "41:crash@5e1f09c2", "41:crash@5e1f09c2.0", "x:crash@1.1"] {
+        for text in
+            ["41", "41:", "41:crash@5e1f09c2", "41:crash@5e1f09c2.0", "x:crash@1.1", "crash@1.1"]
+        {
             assert!(Aim::parse(text, "").is_err(), "{text}");
         }
     }

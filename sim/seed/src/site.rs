@@ -97,6 +97,9 @@ pub struct ReachedSite {
     /// The kinds of the faults that were aimed at the site and fired.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
+    /// The time and the node's index of each visit, if the run has a full trace.
+    #[serde(skip)]
+    pub timeline: Vec<(Time, usize)>,
 }
 
 /// Appends `path` with `#` for every part that may differ between files of one kind.

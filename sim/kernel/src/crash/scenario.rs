@@ -1,6 +1,6 @@
 //! Runs a seed of a scenario without its faults, and then once for each fsync and rename that it
 //! made, with a power loss on that host. An fsync gets two runs: the power fails just before it
-//! completes, and just after.
+//! completes, and just after. If there are too many, every site gets an equal share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use seed::Time;
 use seed::draw::RandomStreams;
 use seed::history::Trace;
+use seed::internal::{ReachedSite, SiteKind, with_sites};
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::{Plan, PlannedFault, Selector, When};
 use seed::registry::Params;
@@ -17,8 +18,9 @@ use seed::scenario::Scenario;
 
 use super::Progress;
 use crate::error::Error;
-use crate::internal::run_seed;
+use crate::internal::{run_seed, run_seed_with_evidence};
 use crate::parallel::{ShouldStopFn, parallel_for_each};
+use crate::search::sample_evenly;
 use crate::session::Session;
 
 /// How long a host stays without power.
@@ -105,7 +107,22 @@ impl ScenarioResult {
 
 /// The fsyncs and renames of the nodes.
 fn disk_events(outcome: &Outcome) -> impl Iterator<Item = &(Time, String, &'static str)> {
-    outcome.moments.iter().filter(|(_, host, _)| host.starts_with('n'))
+    outcome.moments.iter().filter(|(_, host, event)| host.starts_with('n') && *event != "syncing")
+}
+
+/// For each point, the index of the site of the fsync or rename.
+fn sites_of(points: &[CrashPoint], sites: &[ReachedSite]) -> Vec<Option<usize>> {
+    let mut visits = BTreeMap::new();
+    for (index, site) in sites.iter().enumerate() {
+        if matches!(site.kind, SiteKind::Fsync | SiteKind::Fsynced | SiteKind::Metadata) {
+            let key = |(at_ns, node): &(Time, usize)| (format!("n{}", node + 1), *at_ns);
+            visits.extend(site.timeline.iter().map(|visit| (key(visit), index)));
+        }
+    }
+    let last_visit = |CrashPoint { host, at_ns, .. }: &CrashPoint| {
+        visits.range((host.clone(), 0)..=(host.clone(), *at_ns)).next_back().map(|(_, site)| *site)
+    };
+    points.iter().map(last_visit).collect()
 }
 
 /// The power losses for the fsyncs and renames of the nodes, including those outside the load phase.
@@ -139,12 +156,13 @@ pub fn run_at_every_crash_point(
     progress: &mut dyn FnMut(Progress),
 ) -> Result<ScenarioResult, Error> {
     let started = Instant::now();
-    let run_plan = |plan: Plan, trace: Trace| {
-        let options = Options { plan: Some(plan), trace, ..options.clone() };
-        let outcome = run_seed(session, scenario, &options, "")?;
-        Ok::<_, Error>((options, outcome))
-    };
-    let baseline = run_plan(Plan::default(), Trace::Full)?;
+    let with_plan =
+        |plan: Plan, trace: Trace| Options { plan: Some(plan), trace, ..options.clone() };
+    let fault_free = with_plan(Plan::default(), Trace::Full);
+    let recorded =
+        run_seed_with_evidence(session, &Arc::new(with_sites(scenario, None)), &fault_free, "")?;
+    let sites = recorded.sites.unwrap_or_default();
+    let baseline = (fault_free, recorded.outcome);
     let load_start =
         baseline.1.trace.iter().find(|line| line.word == "load").map_or(0, |line| line.at);
     let mut points = crash_points(&baseline.1);
@@ -156,8 +174,8 @@ pub fn run_at_every_crash_point(
     });
     let power_loss_count = points.len() as u64;
     let mut rng = RandomStreams::new(options.seed).stream("crash_points", 0, 0);
-    let sample = rng.sample_distinct(power_loss_count, limit);
-    let points: Vec<&CrashPoint> = sample.iter().map(|index| &points[*index as usize]).collect();
+    let sample = sample_evenly(&sites_of(&points, &sites), limit, &mut rng);
+    let points: Vec<&CrashPoint> = sample.iter().map(|index| &points[*index]).collect();
 
     let try_point = |index: usize| {
         let power_loss = PlannedFault {
@@ -170,7 +188,8 @@ pub fn run_at_every_crash_point(
             origin: (index as u64, 0),
             each: None,
         };
-        run_plan(Plan { drawn: vec![power_loss], ..Plan::default() }, Trace::Off)
+        let options = with_plan(Plan { drawn: vec![power_loss], ..Plan::default() }, Trace::Off);
+        run_seed(session, scenario, &options, "").map(|outcome| (options, outcome))
     };
     let mut runs = BTreeMap::new();
     let mut failed = 0;

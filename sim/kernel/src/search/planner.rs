@@ -1,7 +1,7 @@
 //! Chooses the aimed faults of the next run from the results of earlier runs. It does no I/O.
 //!
 //! The first fault goes to the pair of site and fault that has had the fewest tries for its weight. If
-//! most seeds reach that site, the run gets a fresh seed, which also varies everything else. Otherwise
+//! most seeds reach that site and pass, the run gets a fresh seed, which also varies everything else. Otherwise
 //! it replays a cheap run that reached the site. Further faults go to the least tried pairs that the
 //! run is likely to reach.
 
@@ -26,8 +26,13 @@ const SITES_MAX: usize = 4_096;
 const STARTS_PER_SITE_MAX: usize = 6;
 /// A run with more aimed faults than this is no starting point.
 const INHERITED_FAULTS_MAX: usize = 16;
-/// The number of faults that a run adds.
-const NEW_FAULTS: [u64; 2] = [2, 7];
+/// The numbers of faults that a run may add. A restart costs much less than a run, but some bugs need a
+/// long time without one.
+const NEW_FAULT_COUNTS: [u64; 6] = [2, 3, 5, 7, 10, 14];
+/// A fault that fired in a failed run counts as this many more tries. One bug must not hide the others.
+const TRIES_PER_FAILURE: u64 = 2;
+/// In one run, a site gets another fault for this many visits.
+const VISITS_PER_FAULT: u64 = 8;
 /// The first boot gets at most one in this many tries. It has many sites, and each is visited once.
 const TRIES_PER_FIRST_BOOT_TRY: u64 = 10;
 /// A site is common if at least this percentage of the runs have reached it.
@@ -84,6 +89,7 @@ pub struct Planner {
     memory: SiteMemory,
     sites: BTreeMap<SiteId, KnownSite>,
     run_count: u64,
+    failed_count: u64,
     try_count: u64,
     first_boot_try_count: u64,
     fresh_cost: u64,
@@ -104,6 +110,7 @@ impl Planner {
             memory,
             sites: BTreeMap::new(),
             run_count: 0,
+            failed_count: 0,
             try_count: 0,
             first_boot_try_count: 0,
             fresh_cost: 0,
@@ -117,6 +124,7 @@ impl Planner {
         let sites = details.sites.as_deref().unwrap_or_default();
         let cost = run.polls + details.syscalls;
         self.run_count += 1;
+        self.failed_count += u64::from(run.verdict == Verdict::Fail);
         *if run.aimed.is_some() { &mut self.aimed_cost } else { &mut self.fresh_cost } += cost;
         let aim = run.aimed.as_ref().map(|aimed| aimed.aim.clone()).unwrap_or_default();
         self.refund_unfired(run.seed, &aim, sites);
@@ -135,6 +143,10 @@ impl Planner {
             }
             let Some(known) = self.sites.get_mut(&id) else { continue };
             known.run_count += 1;
+            for (kind, pair) in self.fault_kinds.iter().zip(&mut known.pairs) {
+                let has_failed = run.verdict == Verdict::Fail && site.faults.contains(kind);
+                pair.tries += TRIES_PER_FAILURE * u64::from(has_failed);
+            }
             if can_be_start {
                 // The newest runs stay, so that a site is tried in ever new surroundings.
                 if known.starts.len() == STARTS_PER_SITE_MAX {
@@ -175,21 +187,18 @@ impl Planner {
             return None;
         }
         let rng = &mut RandomStreams::new(number).stream("search", 0, 0);
-        let count = rng.between(NEW_FAULTS[0], NEW_FAULTS[1]);
+        let count = *pick(rng, &NEW_FAULT_COUNTS);
         let (site, kind) = self.take_least_tried(rng, |_, known| !known.starts.is_empty())?;
         let known = &self.sites[&site];
         let [first, second] = [(); 2].map(|()| pick(rng, &known.starts).clone());
         let start = if second.cost < first.cost { second } else { first };
         let leading = AimedFault { kind, site, nth: rng.between(1, start.sites[&site].count) };
-        Some(if self.is_common(known) {
+        let most_runs_fail = self.failed_count * 2 > self.run_count;
+        Some(if is_common(known, self.run_count) && !most_runs_fail {
             self.aim_fresh_seed(number, leading, count, rng)
         } else {
             self.aim_replay(number, &start, leading, count, rng)
         })
-    }
-
-    fn is_common(&self, site: &KnownSite) -> bool {
-        is_common(site, self.run_count)
     }
 
     /// Nothing is known about the seed, so each fault counts visits from the start of the load.
@@ -204,9 +213,8 @@ impl Planner {
         let mut faults = vec![leading];
         for _ in 1..count {
             let is_wanted = |id, known: &KnownSite| {
-                is_common(known, run_count)
-                    && !known.starts.is_empty()
-                    && faults.iter().all(|fault| fault.site != id)
+                let visits = known.starts.last().map_or(0, |start| start.sites[&id].count);
+                is_common(known, run_count) && has_room(&faults, id, visits)
             };
             let Some((site, kind)) = self.take_least_tried(rng, is_wanted) else { break };
             let visits = pick(rng, &self.sites[&site].starts).sites[&site].count;
@@ -237,7 +245,7 @@ impl Planner {
             let is_wanted = |id, known: &KnownSite| {
                 let is_in_restart =
                     restarts && known.stage == BootStage::Recovery && is_common(known, run_count);
-                (is_in_restart || visits_left(id) > 0) && faults.iter().all(|it| it.site != id)
+                has_room(&faults, id, visits_left(id).max(is_in_restart.into()))
             };
             let Some((site, kind)) = self.take_least_tried(rng, is_wanted) else { break };
             let nth = rng.between(1, (visits_left(site) / 2).max(1));
@@ -280,6 +288,12 @@ impl Planner {
 
 fn is_common(site: &KnownSite, run_count: u64) -> bool {
     site.run_count > 1 && site.run_count * 100 >= run_count * COMMON_PERCENT
+}
+
+/// Whether a run with these `faults` can take one more at a site with so many `visits`.
+fn has_room(faults: &[AimedFault], site: SiteId, visits: u64) -> bool {
+    let count = faults.iter().filter(|fault| fault.site == site).count() as u64;
+    count < visits.div_ceil(VISITS_PER_FAULT)
 }
 
 fn pick<'a, T>(rng: &mut Rng, choices: &'a [T]) -> &'a T {

@@ -35,7 +35,7 @@ pub(super) fn build_world(
     env.isolator.clone_from(&setup.isolator);
     let details = scenario.details();
     if details.records_sites || !details.keys.top_level.aim.steps.is_empty() {
-        env.sites = SiteLog::recording(nodes);
+        env.sites = SiteLog::recording(nodes, options.trace == Trace::Full);
     }
     env.scenario_names = details.names.for_programs(&streams);
     env.disk_model = details.keys.node_keys_of_seed(&streams).crash_model;

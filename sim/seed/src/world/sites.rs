@@ -32,6 +32,7 @@ pub(crate) struct SiteLog {
     /// By node. Empty if the run does not record sites.
     stages: Vec<BootStage>,
     is_in_load: bool,
+    keeps_timelines: bool,
     reached: BTreeMap<SiteId, ReachedSite>,
     count_by_kind: BTreeMap<SiteKind, usize>,
     triggers: Vec<SiteTrigger>,
@@ -40,8 +41,8 @@ pub(crate) struct SiteLog {
 }
 
 impl SiteLog {
-    pub fn recording(nodes: usize) -> SiteLog {
-        SiteLog { stages: vec![BootStage::FirstBoot; nodes], ..SiteLog::default() }
+    pub fn recording(nodes: usize, keeps_timelines: bool) -> SiteLog {
+        SiteLog { stages: vec![BootStage::FirstBoot; nodes], keeps_timelines, ..SiteLog::default() }
     }
 
     pub fn set_in_load(&mut self, is_in_load: bool) {
@@ -101,7 +102,9 @@ impl SiteLog {
             BootStage::Recovery => " in recovery",
         });
         let id = SiteId::of(&self.name);
+        let moment = self.keeps_timelines.then_some((now, host));
         if let Some(site) = self.reached.get_mut(&id) {
+            site.timeline.extend(moment);
             site.visits += 1;
             site.last_ns = now;
             site.has_unsynced |= has_unsynced;
@@ -120,6 +123,7 @@ impl SiteLog {
                 first_ns: now,
                 last_ns: now,
                 faults: Vec::new(),
+                timeline: moment.into_iter().collect(),
             };
             self.reached.insert(id, site);
         }

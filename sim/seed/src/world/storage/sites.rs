@@ -3,7 +3,7 @@
 use filesystem::{PendingWrite, SyncScope};
 
 use super::disk::HostDisk;
-use crate::model::files::{FileNo, persistence};
+use crate::model::files::FileNo;
 use crate::site::{SiteKind, push_path};
 use crate::world::env::Env;
 use crate::world::sites::Visit;
@@ -27,22 +27,26 @@ impl HostDisk {
     fn visit_file_site(&self, env: &mut Env, kind: SiteKind, verb: &str, file: Option<FileNo>) {
         let files = self.files();
         let visit = Visit { host: self.host, kind, has_unsynced: files.has_unsynced() };
-        let has_metadata = kind == SiteKind::Fsync && persistence(&files).has_pending_metadata();
-        let pending = match file.and_then(|file| files.pending_write(file)) {
+        let write = file.and_then(|file| files.pending_write(file)).map(|write| match write {
+            PendingWrite::Append => "append",
+            PendingWrite::Overwrite => "overwrite",
+        });
+        let pending = match kind {
             // What matters after an fsync is whether it has left anything out.
-            _ if kind == SiteKind::Fsynced && visit.has_unsynced => " (more is unsynced)",
+            SiteKind::Fsynced => [visit.has_unsynced.then_some("more is unsynced"), None],
             // A write can reach the disk before the new size or name that it needs.
-            Some(PendingWrite::Append) if has_metadata => " (append, metadata)",
-            Some(PendingWrite::Overwrite) if has_metadata => " (overwrite, metadata)",
-            Some(PendingWrite::Append) => " (append)",
-            Some(PendingWrite::Overwrite) => " (overwrite)",
-            None => "",
+            SiteKind::Fsync => [write, files.newest_pending_metadata()],
+            _ => [write, None],
         };
         let path = file.and_then(|file| files.tree().name_of(file));
         env.visit_site(visit, |name| {
             name.extend([verb, " "]);
             push_path(name, path.as_deref().unwrap_or("(no name)"));
-            name.push_str(pending);
+            match pending {
+                [Some(first), Some(second)] => name.extend([" (", first, ", ", second, ")"]),
+                [Some(only), None] | [None, Some(only)] => name.extend([" (", only, ")"]),
+                [None, None] => {}
+            }
         });
     }
 
@@ -56,7 +60,7 @@ impl HostDisk {
         self.last_visited_operation = change.id;
         let visit = Visit { host: self.host, kind: SiteKind::Metadata, has_unsynced: true };
         env.visit_site(visit, |name| {
-            name.push_str(change.syscall);
+            name.push_str(change.verb);
             name.push(' ');
             push_path(name, &change.name);
         });
