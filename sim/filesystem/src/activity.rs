@@ -4,6 +4,7 @@
 use crate::file_system::FileSystem;
 use crate::inode::{Dentry, InodeNumber};
 use crate::operation::{Change, OperationId, WriteKind};
+use crate::tears::units_of;
 
 /// A change to a name or a size.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub struct MetadataChange {
 pub enum PendingWrite {
     /// It extends the file.
     Append,
+    /// It extends the file, and a power loss can keep a part of it.
+    TearableAppend,
     /// It is inside the file.
     Overwrite,
 }
@@ -65,8 +68,14 @@ impl FileSystem {
 
     /// The kind of the newest pending write to `file`, if there is one.
     pub fn pending_write(&self, file: InodeNumber) -> Option<PendingWrite> {
-        let is_append = self.persistence()?.writes.newest_to(file)?.kind == WriteKind::Append;
-        Some(if is_append { PendingWrite::Append } else { PendingWrite::Overwrite })
+        let pending = self.persistence()?;
+        let write = pending.writes.newest_to(file)?;
+        let is_tearable = || units_of(write, pending.model.tear_bytes(write.kind)).nth(1).is_some();
+        Some(match write.kind {
+            WriteKind::Append if is_tearable() => PendingWrite::TearableAppend,
+            WriteKind::Append => PendingWrite::Append,
+            _ => PendingWrite::Overwrite,
+        })
     }
 
     /// Whether a power loss could lose anything.

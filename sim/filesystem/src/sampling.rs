@@ -61,8 +61,7 @@ impl Persistence {
         }
         let mut pick = |count: usize| rng.below(count as u64) as usize;
         let from = |first: usize| Loss::of(pending[first..].iter().map(|operation| operation.id));
-        let class = pick(100);
-        if class < 35 {
+        if pick(100) < 40 {
             let all = pending.iter().enumerate().rev();
             let tears = all.map(|(index, operation)| (index, tears_of(operation, self.model)));
             let tearable: Vec<_> =

@@ -1,6 +1,6 @@
 //! Sites: the kinds of moment in a node's life at which a search aims faults.
 //!
-//! A site is an operation on a file with the kinds of change that are pending, a message that arrives
+//! A site is an operation on a file with the kinds of change that are pending, a connection or message
 //! on a port, a template of a log line, or an event of a Rust node. Its name leaves out numbers, so it
 //! is the same in every seed and, as long as the node does the same things, in every build.
 //!
@@ -34,6 +34,8 @@ pub enum SiteKind {
     Fsynced,
     /// It has changed a name or a size.
     Metadata,
+    /// Another node has connected.
+    Accept,
     /// A message has arrived.
     Receive,
     /// A program has printed a line.

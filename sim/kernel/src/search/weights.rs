@@ -8,12 +8,13 @@ const AMBIENT_PREFIXES: [&str; 7] =
 
 /// Zero if the fault is never aimed at the site.
 pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
-    use SiteKind::{Event, Fsync, Fsynced, Log, Metadata, Receive, Write};
+    use SiteKind::{Accept, Event, Fsync, Fsynced, Log, Metadata, Receive, Write};
     match (fault, site.kind) {
         ("power_loss" | "write_torn", Write | Fsync | Fsynced | Metadata) if site.has_unsynced => {
             16
         }
         ("crash", Metadata) => 8,
+        ("crash", Accept | Receive) => 4,
         ("crash", Write | Fsynced) => 4,
         ("power_loss" | "crash", Event) => 4,
         // A server has about as many log lines as other sites together.
@@ -24,7 +25,7 @@ pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
         ("disk_full" | "write_error", Write) | ("disk_stall", Fsync) => 2,
         // The rest disturb the exchange with other hosts, which has not begun.
         _ if site.stage != BootStage::Serving => 0,
-        ("pause" | "network_partition", Receive | Event) => 4,
+        ("pause" | "network_partition", Accept | Receive | Event) => 4,
         ("pause" | "network_partition", Log) => 1,
         ("pause" | "network_partition" | "stop", Metadata) => 2,
         (_, Event) => u32::from(!AMBIENT_PREFIXES.iter().any(|it| fault.starts_with(it))),

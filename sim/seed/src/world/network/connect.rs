@@ -196,6 +196,7 @@ impl Network {
         let end = self.establish_connection(env, (from_host, to_host), to_port, delivery_mode);
         let accepted = self.endpoints[end].peer_endpoint;
         self.endpoints[accepted].peer_port = syn.from_port;
+        self.visit_accept_site(env, accepted);
         if self.active_message_fault_count > 0 && delivery_mode == DeliveryMode::Stream {
             self.maybe_start_replay_capture(env, end, to_port);
         }

@@ -22,6 +22,7 @@ mod receive;
 mod replay;
 mod retransmit;
 mod send;
+mod sites;
 mod tcp;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -7,8 +7,6 @@
 //!
 //! Not modelled: a receive buffer; the window is the only bound on the inbox.
 
-use std::fmt::Write as _;
-
 use host::backend::{OpOutput, Ticket};
 use host::unit::Rate;
 use host::{Chunks, DigestInputBuffer};
@@ -17,11 +15,9 @@ use host::{DeliveryMode, invariant, model_bug};
 use super::Network;
 use super::endpoint::report_delivery_step;
 use crate::observe::DeliveryStep;
-use crate::site::SiteKind;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 use crate::world::scheduler::WaitReason;
-use crate::world::sites::Visit;
 
 /// The number of leading bytes of a message that are hashed into the digest. The indices, lengths
 /// and checksums in them cover the rest.
@@ -76,22 +72,11 @@ impl Network {
             }
             Packet::Message(_, body, _) => {
                 if env.sites.watches(e.host) {
-                    self.visit_receive_site(env, end);
+                    self.visit_receive_site(env, end, bytes);
                 }
                 self.on_message_arrival(env, end, body, bytes);
             }
         }
-    }
-
-    #[cold]
-    fn visit_receive_site(&self, env: &mut Env, end: usize) {
-        let e = &self.endpoints[end];
-        let sender = if env.hosts.is_node(e.peer_host) { "a server" } else { "a client" };
-        // The accepting endpoint is created second.
-        let side = if end > e.peer_endpoint { "on" } else { "on its" };
-        let port = e.listener_port as u16;
-        let visit = Visit { host: e.host, kind: SiteKind::Receive, has_unsynced: false };
-        env.visit_site(visit, |name| _ = write!(name, "receive from {sender} {side} port {port}"));
     }
 
     /// Handles a message of `bytes` bytes that arrives at an intact endpoint.

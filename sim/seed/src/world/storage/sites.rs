@@ -29,6 +29,7 @@ impl HostDisk {
         let visit = Visit { host: self.host, kind, has_unsynced: files.has_unsynced() };
         let write = file.and_then(|file| files.pending_write(file)).map(|write| match write {
             PendingWrite::Append => "append",
+            PendingWrite::TearableAppend => "append across blocks",
             PendingWrite::Overwrite => "overwrite",
         });
         let pending = match kind {

@@ -1,0 +1,38 @@
+//! The [sites](crate::site) of the network: a connection or a message arrives.
+
+use std::fmt::Write as _;
+
+use super::Network;
+use crate::site::SiteKind;
+use crate::world::env::Env;
+use crate::world::sites::Visit;
+
+/// A message of this size is rarely a heartbeat or one request, and often part of a catch-up.
+const LARGE_MESSAGE_BYTES: u64 = 2_048;
+
+impl Network {
+    #[cold]
+    pub(super) fn visit_receive_site(&self, env: &mut Env, end: usize, bytes: u64) {
+        let e = &self.endpoints[end];
+        let is_from_node = env.hosts.is_node(e.peer_host);
+        let sender = if is_from_node { "a server" } else { "a client" };
+        let size = if is_from_node && bytes >= LARGE_MESSAGE_BYTES { " (large)" } else { "" };
+        // The accepting endpoint is created second.
+        let side = if end > e.peer_endpoint { "on" } else { "on its" };
+        let port = e.listener_port as u16;
+        let visit = Visit { host: e.host, kind: SiteKind::Receive, has_unsynced: false };
+        env.visit_site(visit, |name| {
+            _ = write!(name, "receive from {sender} {side} port {port}{size}");
+        });
+    }
+
+    /// `end` is the accepting endpoint of a new connection.
+    pub(super) fn visit_accept_site(&self, env: &mut Env, end: usize) {
+        let e = &self.endpoints[end];
+        if env.sites.watches(e.host) && env.hosts.is_node(e.peer_host) {
+            let port = e.listener_port as u16;
+            let visit = Visit { host: e.host, kind: SiteKind::Accept, has_unsynced: false };
+            env.visit_site(visit, |name| _ = write!(name, "accept a server on port {port}"));
+        }
+    }
+}
