@@ -35,7 +35,7 @@ Found = dict[str, dict[str, list[dict[str, Any]]]]
 
 
 def load_bugs() -> dict[str, Bug]:
-    bugs = {}
+    bugs: dict[str, Bug] = {}
     for group in BUDGETS:
         for path in sorted(HERE.glob(f"*{group}.toml")):
             bugs |= {name: bug | {"set_of_bugs": group} for name, bug in tomllib.loads(path.read_text()).items()}

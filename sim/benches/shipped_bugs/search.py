@@ -68,7 +68,7 @@ def open_subject(wavetank: str, bug: Bug, version: str) -> Iterator[Subject]:
         scenario = f"{work}/storm.toml"
         options = ["--speaks", "redis", "--port", "7000", *bug.get("storm", []), "--seed", "0", "--save", scenario]
         # The clients of fc6327ef can only use the first host.
-        if b"--spread-clients" not in subprocess.run([wavetank, "help", "storm"], capture_output=True, check=True).stdout:
+        if b"--spread-clients" not in subprocess.check_output([wavetank, "help", "storm"]):
             options = [option for option in options if option != "--spread-clients"]
         server = [f"{prefix}/bin/server", *bug.get("arguments", [])]
         subprocess.run([wavetank, "storm", *options, "--", *server], cwd=ROOT, capture_output=True, check=False)

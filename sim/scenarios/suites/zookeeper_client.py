@@ -39,7 +39,8 @@ class Session:
 
     def create(self, value: int) -> int:
         acl = struct.pack(">ii", 1, ALL_PERMISSIONS) + string("world") + string("anyone")
-        self.call(CREATE, string(f"/{value}") + string("x" * random.randint(0, DATA_BYTES_MAX)) + acl + struct.pack(">i", 0))
+        data = string("x" * random.randint(0, DATA_BYTES_MAX))
+        self.call(CREATE, string(f"/{value}") + data + acl + struct.pack(">i", 0))
         return value
 
     def reconfigure(self, roles: list[str]) -> None:
