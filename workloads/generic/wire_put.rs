@@ -6,6 +6,7 @@
 
 mod client;
 mod probe;
+mod replicas;
 mod script;
 mod value;
 
@@ -72,8 +73,6 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 
 /// The value of `from` that reads from all hosts.
 const EACH_HOST: &str = "each";
-/// How long a host other than the client's own may refuse reads before it is left out.
-const REPLICA_WAIT: Duration = Duration::from_secs(2);
 /// The pause before a client connects again, or retries a read-back.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
@@ -116,8 +115,8 @@ struct WirePutLoad {
 struct ClientState {
     /// The keys whose last put has had no response.
     interrupted_keys: BTreeSet<String>,
-    /// The indices of the keys that it has written, beyond [`Mix::keys`].
-    new_keys: BTreeSet<u64>,
+    /// The indices of the keys that it has tried to write.
+    touched_keys: BTreeSet<u64>,
     /// Whether the client was restarted before the final fault, and so has one more key.
     has_probed: bool,
 }
@@ -156,11 +155,13 @@ impl WirePutLoad {
 
     /// The names of all keys that the client may have written before the final fault.
     fn written_keys(&self, client: &Client) -> Vec<String> {
-        let overwritten = 0..self.mix(client).keys;
+        // A swarm has so many keys that a slow server could not answer for all of them in time.
+        let always_read = if self.params.swarm { 0 } else { self.params.keys };
         self.with_state(client, |state| {
             let probe_key =
                 state.has_probed.then(|| probe_key_index(&self.params, ProbeStage::AfterHeal));
-            let indices = overwritten.chain(probe_key).chain(state.new_keys.iter().copied());
+            let others = state.touched_keys.range(always_read..).copied();
+            let indices = (0..always_read).chain(probe_key).chain(others);
             indices.map(|index| client_key_name(client.number, index)).collect()
         })
     }
@@ -169,7 +170,7 @@ impl WirePutLoad {
         let key = client_key_name(client.number, step.key);
         self.with_state(client, |state| {
             state.interrupted_keys.insert(key.clone());
-            state.new_keys.extend(Some(step.key).filter(|index| *index >= self.params.keys));
+            state.touched_keys.insert(step.key);
         });
         let outcome = match step.value_size {
             Some(size) => {
@@ -180,30 +181,6 @@ impl WirePutLoad {
         };
         if !matches!(outcome, SendOutcome::NoResponse) {
             self.with_state(client, |state| state.interrupted_keys.remove(&key));
-        }
-    }
-
-    /// Reads the keys from the hosts other than `done`, so that a diverged replica shows. A host
-    /// need not serve reads.
-    async fn read_back_from_others(&self, client: &Client, recorder: &HistoryRecorder, done: &str) {
-        let clock = client.host.clock();
-        let keys = self.written_keys(client);
-        'hosts: for member in client.members.all.iter().filter(|member| member.name != done) {
-            let mut connection =
-                WireClient::new(client, recorder.clone(), &self.params, &member.name);
-            let deadline = clock.now() + REPLICA_WAIT;
-            for (key, id) in keys.iter().zip(0..) {
-                while !connection.get(id, key).await.is_success() {
-                    if clock.now() >= deadline {
-                        continue 'hosts;
-                    }
-                    clock.sleep(5 * RETRY_PAUSE).await;
-                }
-                // A slow host must not use up the time of the read-back.
-                if clock.now() >= deadline + REPLICA_WAIT {
-                    continue 'hosts;
-                }
-            }
         }
     }
 }
@@ -282,7 +259,8 @@ impl WorkloadRun for WirePutLoad {
             }
             if params.from.0 == EACH_HOST {
                 let done = hosts[redirects % hosts.len()];
-                self.read_back_from_others(&client, &recorder, done).await;
+                let keys = self.written_keys(&client);
+                replicas::read_from_others(&client, params, &recorder, &keys, done, deadline).await;
             }
         })
     }

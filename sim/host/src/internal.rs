@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Host;
-use crate::backend::BoxFuture;
+use crate::backend::{Attachment, BoxFuture};
 use crate::doc::TomlDoc;
 pub use crate::note::Refusal;
 
@@ -34,8 +34,8 @@ pub struct Isolation {
     /// The time until a fault could hit the host itself.
     pub time_without_faults: Duration,
     /// Blocks until that run is over. Returns whether the task did nothing that the checks or the
-    /// report would have to know of, apart from printing.
-    pub run: Arc<dyn Fn(IsolatedTask) -> bool + Send + Sync>,
+    /// report would have to know of, apart from printing. The copy gets the given attachment.
+    pub run: Arc<dyn Fn(IsolatedTask, Option<Attachment>) -> bool + Send + Sync>,
 }
 
 /// `None` on a real machine, and once faults are active.

@@ -47,7 +47,8 @@ pub(crate) fn build_id(hashes: &str) -> String {
 impl RunProvenance {
     /// Returns the origin of a run of `scenario` by this executable.
     pub fn current(scenario: &Scenario) -> RunProvenance {
-        let values = scenario_digest(scenario, |_| true);
+        // An aim is part of the seed.
+        let values = scenario_digest(scenario, |key| key != "aim");
         let version = env!("CARGO_PKG_VERSION").to_string();
         let programs = external_programs_hash(scenario).unwrap_or_default();
         let build =

@@ -25,6 +25,8 @@ const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
 const FAULTS_START_MARKER: &str = "# Faults on any number of hosts.";
 /// The comment in `default.toml` that marks the start of the faults that need several hosts.
 const CLUSTER_FAULTS_MARKER: &str = "# Faults between two or more hosts.";
+/// The comment after those. New faults go last, because `--set` refers to a fault by its position.
+const CLUSTER_FAULTS_END_MARKER: &str = "# More faults on any number of hosts.";
 /// The time from boot to the first request. `default.toml` assumes this value.
 const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
 
@@ -221,14 +223,16 @@ impl StormConfig {
     /// The text of the scenario.
     fn scenario_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
         let duration = host::unit::show_duration(CLIENT_START_DELAY + self.load_duration);
-        let end = if self.final_fault_only {
-            Some(FAULTS_START_MARKER)
+        let start_of = |marker| DEFAULT_STORM_TOML.find(marker).expect("the file has the marker");
+        let left_out = if self.final_fault_only {
+            start_of(FAULTS_START_MARKER)..DEFAULT_STORM_TOML.len()
+        } else if self.host_count == 1 {
+            start_of(CLUSTER_FAULTS_MARKER)..start_of(CLUSTER_FAULTS_END_MARKER)
         } else {
-            (self.host_count == 1).then_some(CLUSTER_FAULTS_MARKER)
+            0..0
         };
-        let faults = end
-            .and_then(|end| DEFAULT_STORM_TOML.split_once(end))
-            .map_or(DEFAULT_STORM_TOML, |(kept, _)| kept);
+        let mut faults = DEFAULT_STORM_TOML.to_string();
+        faults.replace_range(left_out, "");
         Ok(format!(
             "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
             quote_toml_string(&format!("{} under the default storm faults", self.program_name())),

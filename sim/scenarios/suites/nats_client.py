@@ -11,7 +11,7 @@ import harness
 from harness import HOSTS, IS_FINAL, connect, receive, receive_line, record, unique_values
 
 MAINTENANCE = harness.choose_maintenance(["step_down", "change_replicas"])
-PADDING_MAX = random.choice([0, 0, 1000, 20000])
+PADDING_MAX = random.choice([200, 200, 1000, 20000])
 STREAM = {"name": "values", "subjects": ["values"], "num_replicas": len(HOSTS), "storage": "file"}
 MESSAGE_NOT_FOUND = 10037
 
@@ -41,6 +41,7 @@ class Session:
         return reply
 
     def publish(self, value: int) -> int:
+        # Sizes differ, so that replicas with different messages are unlikely to have the same total.
         self.request("values", str(value) + " " * random.randint(0, PADDING_MAX))
         return value
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
+use host::backend::Attachment;
 use host::internal::{IsolatedTask, Isolation};
 
 use crate::Time;
@@ -13,6 +14,7 @@ use crate::Time;
 pub(crate) struct IsolationRequest {
     pub host_name: String,
     pub task: IsolatedTask,
+    pub attachment: Option<Attachment>,
     /// How long the task may take.
     pub time_limit_ns: Time,
     pub reply: Sender<bool>,
@@ -32,11 +34,16 @@ impl Isolator {
         let time_limit_ns = *self.fault_free_until.get(host)?;
         let requests = self.requests.clone();
         let host_name = name.to_string();
-        let run = move |task| {
+        let run = move |task, attachment| {
             let (reply, answer) = mpsc::channel();
             let host_name = host_name.clone();
-            let sent =
-                requests.send(Some(IsolationRequest { host_name, task, time_limit_ns, reply }));
+            let sent = requests.send(Some(IsolationRequest {
+                host_name,
+                task,
+                attachment,
+                time_limit_ns,
+                reply,
+            }));
             sent.is_ok() && answer.recv() == Ok(true)
         };
         Some(Isolation {

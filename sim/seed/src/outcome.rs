@@ -205,6 +205,8 @@ pub struct OutcomeWithEvidence {
     /// The time of the first power loss that dropped anything.
     #[doc(hidden)]
     pub first_lossy_power_loss_at: Option<Time>,
+    /// Whether a setup step or a client gave up, whatever the other clients did.
+    pub(crate) has_failed_setup: bool,
     /// What survived the final power loss.
     #[doc(hidden)]
     pub final_loss: FinalLoss,

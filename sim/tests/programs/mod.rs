@@ -7,6 +7,7 @@ mod crash;
 mod files;
 mod project;
 mod replay;
+mod search;
 mod storm_api;
 pub mod syscalls;
 mod tcp;

@@ -53,12 +53,12 @@ pub(super) struct ClientOutputRecorder {
 }
 
 impl ClientOutputRecorder {
-    /// Creates a transcript whose operations get the ids after `first_id`.
     /// Whether the run has neither contacted another host nor printed an operation.
     pub(super) fn has_done_nothing(&self) -> bool {
         self.contacts.is_empty() && !self.activity.prints_operations
     }
 
+    /// Creates a transcript whose operations get the ids after `first_id`.
     pub(super) fn new(recorder: HistoryRecorder, first_id: u64) -> ClientOutputRecorder {
         let open_operations = BTreeMap::new();
         ClientOutputRecorder {

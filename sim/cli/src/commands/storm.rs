@@ -208,7 +208,8 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let report =
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = report.transpose()?;
-    let ci_reporter = CiReporter::new(session, &args.findings.ci_files(), false)?;
+    let mut ci_reporter = CiReporter::new(session, &args.findings.ci_files(), false)?;
+    ci_reporter.omissions.clone_from(&omissions);
     let overrides = RunOverrides::from_settings(args.sets.clone());
     let mut config = args.runner.sweep_config(&scenario_path);
     config.run_spec.overrides = overrides.clone();

@@ -193,7 +193,9 @@ pub fn run_and_report(
             if let Some(risk) = result.notes(NoteKind::ReplayRisk).next().filter(|_| !has_warned) {
                 has_warned = true;
                 progress.clear();
-                print_stderr(&format!("warning: seed {} may not replay: {risk}\n", result.seed));
+                let seed =
+                    result.aimed.as_ref().map_or(result.seed.to_string(), ToString::to_string);
+                print_stderr(&format!("warning: seed {seed} may not replay: {risk}\n"));
             }
             if format == OutputFormat::Json {
                 progress.clear();

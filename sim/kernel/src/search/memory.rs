@@ -3,7 +3,7 @@
 //! After the header, each line has a site's name, a tab, and `KIND=COUNT` for each kind of fault.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::SearchTally;
 use crate::error::Error;
@@ -11,19 +11,37 @@ use crate::files::write_atomically;
 
 const HEADER_START: &str = "# wavetank sites ";
 const FORMAT_VERSION: &str = "1";
+/// The name of the copy beside the results.
+const COPY_NAME: &str = "earlier_sites.txt";
 
-/// The number of tries of earlier searches, by site and kind of fault.
+/// The most tries that an earlier search has made, by site and kind of fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SiteMemory(BTreeMap<String, BTreeMap<String, u64>>);
+pub struct SiteMemory {
+    tries: BTreeMap<String, BTreeMap<String, u64>>,
+    source: Option<PathBuf>,
+}
 
 impl SiteMemory {
     /// Reads the file. A missing or empty one has no sites.
     pub fn read(path: &Path) -> Result<SiteMemory, Error> {
-        if !path.exists() {
-            return Ok(SiteMemory::default());
+        let text = if path.exists() { host::text::read_text_file(path)? } else { String::new() };
+        let memory = SiteMemory::parse(&text)
+            .map_err(|why| Error::invalid_data(format!("{}:{why}", path.display())))?;
+        Ok(SiteMemory { source: Some(path.to_path_buf()), ..memory })
+    }
+
+    pub(crate) fn source(&self) -> Option<&Path> {
+        self.source.as_deref()
+    }
+
+    /// The memory of the search whose results are in `dir`. A new search stores a copy there, and
+    /// a resumed one reads that, because the user's file may have changed since.
+    pub(crate) fn pin_in(&self, dir: &Path, is_resumed: bool) -> Result<SiteMemory, Error> {
+        let copy = dir.join(COPY_NAME);
+        if !is_resumed {
+            write_atomically(&copy, &self.to_text())?;
         }
-        SiteMemory::parse(&host::text::read_text_file(path)?)
-            .map_err(|why| Error::invalid_data(format!("{}:{why}", path.display())))
+        SiteMemory::read(&copy)
     }
 
     /// Errors start with the line number.
@@ -44,7 +62,7 @@ impl SiteMemory {
         }
         for (number, line) in lines {
             let (name, tries) = line.rsplit_once('\t').unwrap_or((line, ""));
-            let counts = memory.0.entry(name.to_string()).or_default();
+            let counts = memory.tries.entry(name.to_string()).or_default();
             for pair in tries.split_whitespace() {
                 let parsed =
                     pair.split_once('=').and_then(|(kind, n)| Some((kind, n.parse().ok()?)));
@@ -58,7 +76,7 @@ impl SiteMemory {
 
     fn to_text(&self) -> String {
         let mut text = format!("{HEADER_START}{FORMAT_VERSION}\n");
-        for (name, counts) in &self.0 {
+        for (name, counts) in &self.tries {
             let counts: Vec<_> = counts.iter().map(|(kind, n)| format!("{kind}={n}")).collect();
             text.push_str(&format!("{name}\t{}\n", counts.join(" ")));
         }
@@ -66,17 +84,17 @@ impl SiteMemory {
     }
 
     pub(super) fn tries(&self, site: &str, kind: &str) -> u64 {
-        self.0.get(site).and_then(|counts| counts.get(kind)).copied().unwrap_or(0)
+        self.tries.get(site).and_then(|counts| counts.get(kind)).copied().unwrap_or(0)
     }
 
-    /// Adds the tries of a search to the file.
+    /// Raises the counts in the file to those of a search, so that doing it twice changes nothing.
     pub fn add_to_file(path: &Path, tally: &SearchTally) -> Result<(), Error> {
         let mut memory = SiteMemory::read(path)?;
         for (name, totals) in &tally.sites {
             for (kind, count) in &totals.faults {
                 let total =
-                    memory.0.entry(name.clone()).or_default().entry(kind.clone()).or_default();
-                *total = total.saturating_add(*count);
+                    memory.tries.entry(name.clone()).or_default().entry(kind.clone()).or_default();
+                *total = (*total).max(*count);
             }
         }
         write_atomically(path, &memory.to_text())

@@ -58,6 +58,12 @@ impl SearchTally {
         self.aimed_run(number).map_or_else(|| number.to_string(), AimedRun::to_string)
     }
 
+    /// Names a run in a list of seeds.
+    pub fn label(&self, number: u64) -> String {
+        let prefix = if self.aimed_runs.contains_key(&number) { "aimed run " } else { "" };
+        format!("{prefix}{number}")
+    }
+
     /// The sites at which no aimed fault has fired.
     pub fn unfaulted_sites(&self) -> impl Iterator<Item = &str> {
         let unfaulted = self.sites.iter().filter(|(_, totals)| totals.faults.is_empty());

@@ -119,6 +119,11 @@ impl Shrinker {
             scenario: scenario.clone(),
             registry: session.registry,
             base_options: Options { plan: None, ..options.clone() },
+            recorded_final_loss: options
+                .plan
+                .as_ref()
+                .and_then(FinalLoss::of_plan)
+                .unwrap_or_default(),
             expected_failure: failure.clone(),
             expected_program_failure: OnceLock::new(),
             original_verdict: outcome.verdict,
@@ -199,7 +204,7 @@ pub fn shrink_and_count(
 
 /// Builds the case that replays exactly the faults that fired in a run.
 fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
-    let mut plan = Plan {
+    let plan = Plan {
         drawn: Vec::new(),
         exact: outcome.fired.clone(),
         scenario: Some(outcome.scenario.clone()),
@@ -207,9 +212,6 @@ fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
         expect: None,
         ..options.plan.clone().unwrap_or_default()
     };
-    if let Some(loss) = options.plan.as_ref().and_then(FinalLoss::of_plan) {
-        loss.record_in(&mut plan);
-    }
     ShrinkCase { plan, weave: options.weave }
 }
 

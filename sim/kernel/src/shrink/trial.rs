@@ -34,6 +34,8 @@ pub(super) struct CandidateRunner {
     /// The seed, injected bugs and muted checks of every run.
     pub base_options: Options,
     pub expected_failure: FailureIdentity,
+    /// What the original plan says about the final power loss. It applies to every candidate.
+    pub recorded_final_loss: FinalLoss,
     /// The [`program_failure`] of the first candidate, which is the exact replay of the original.
     pub expected_program_failure: OnceLock<Option<ViolationKind>>,
     /// The original's verdict. A candidate may also be [`Verdict::Shown`].
@@ -61,8 +63,10 @@ impl CandidateRunner {
         trace: Trace,
         observers: RunObservers,
     ) -> Option<OutcomeWithEvidence> {
+        let mut plan = case.plan.clone();
+        self.recorded_final_loss.record_in(&mut plan);
         let options = Options {
-            plan: Some(case.plan.clone()),
+            plan: Some(plan),
             weave: case.weave,
             trace,
             until: self.deadline_ns,

@@ -1,6 +1,6 @@
 //! The `envelope.json` of a sweep, which records the inputs that its results depend on, and its
 //! command line. A sweep only resumes with the same build, scenario values and options. The seeds
-//! may differ.
+//! may differ, except that a search keeps its first seed and its shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::external_programs::external_programs_hash;
 use crate::hash::{executable_hash, scenario_digest, short_hash};
 use crate::origin::{RunProvenance, build_id};
-use crate::search::AimedRun;
+use crate::search::{AimedRun, SiteMemory};
 use crate::seeds::SeedSet;
 
 /// The latest format. It adds aimed runs, whose `seed` is only a number.
@@ -41,6 +41,9 @@ pub struct SweepManifest {
     /// A hash of the seeds, if they came from a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listed: Option<String>,
+    /// The first seed and the shard of a search, on which all its choices depend.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub search_from: Option<String>,
     pub sweep: SweepInvocation,
 }
 
@@ -55,6 +58,9 @@ pub struct SweepInvocation {
     pub seeds: String,
     /// The shard, as `I/N`.
     pub shard: String,
+    /// The file of `--search=FILE`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sites_file: Option<String>,
 }
 
 impl SweepManifest {
@@ -85,13 +91,22 @@ impl SweepManifest {
                 .explicit_seeds
                 .as_ref()
                 .map(|listed| short_hash(format!("{listed:?}").as_bytes())),
+            search_from: None,
             sweep: SweepInvocation {
                 asked: loaded.spec.scenario.clone(),
                 arguments: loaded.spec.to_arguments(),
                 seeds: format!("{:?}", seeds.range),
                 shard: seeds.shard.to_string(),
+                sites_file: None,
             },
         })
+    }
+
+    /// Adds what identifies one search. Merged searches have none of it.
+    pub fn with_search(mut self, seeds: &SeedSet, memory: &SiteMemory) -> SweepManifest {
+        self.search_from = Some(format!("{} {}", seeds.range.start, seeds.shard));
+        self.sweep.sites_file = memory.source().map(|path| path.display().to_string());
+        self
     }
 
     /// Adds the aimed runs of a list of seeds.

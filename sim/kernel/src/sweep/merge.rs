@@ -1,5 +1,5 @@
-//! Merges the directories of a sweep's shards into one, with the same summary and exit code as an
-//! unsharded sweep. The directories must have the same build, scenario and options, but may have
+//! Merges the directories of a sweep's shards into one. Unless they are searches, it has the same summary
+//! and exit code as an unsharded sweep. The directories must have the same build, scenario and options, but may have
 //! any seeds and shards. The summary uses the local scenario, so that must match too. Results from
 //! a different build are still summarised, with a message that lists the differences (see
 //! `other_build`).
@@ -139,7 +139,8 @@ fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<Merged
             empty.push(dir.clone());
             continue;
         }
-        let (manifest, result_lines, damaged) = read_sweep_without_lock(dir)?;
+        let (mut manifest, result_lines, damaged) = read_sweep_without_lock(dir)?;
+        manifest.search_from = None;
         if manifest.listed.is_some() {
             let text = "a sweep that used --seeds-from cannot be merged, because its seeds are not a \
                  range";
@@ -203,9 +204,11 @@ fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result
                 existing.insert(json::to_json_string(&rerun::combine_with_rerun_result(
                     first, &second,
                 )));
-            } else if first.class.is_none() && second.class.is_some() {
-                // Two searches have used this number for different runs. A failure must not be lost.
-                existing.insert(text);
+            } else {
+                return Err(Error::invalid_data(format!(
+                    "two searches have used the number {seed} for different runs; merge only searches of \
+                     different seeds or shards"
+                )));
             }
         }
         Entry::Occupied(_) => {}
@@ -237,7 +240,7 @@ fn missing_seeds(
 /// Returns the shards that have missing seeds. Returns nothing unless all directories are shards of
 /// the same sweep.
 fn incomplete_shards(
-    MergedSweeps { result_lines, sweep_dirs, .. }: &MergedSweeps,
+    MergedSweeps { result_lines, sweep_dirs, envelope, .. }: &MergedSweeps,
     spec: &ScenarioRunSpec,
     program: &str,
 ) -> Vec<MissingSweepPart> {
@@ -253,7 +256,10 @@ fn incomplete_shards(
     result_lines
         .keys()
         .for_each(|seed| *finished_by_shard.entry(seed % shard.shard_count + 1).or_default() += 1);
-    let arguments = format!(" {}{}", shell_quote(&spec.scenario), spec.shell_arguments());
+    let mut arguments = format!(" {}{}", shell_quote(&spec.scenario), spec.shell_arguments());
+    // `--search` is the last argument.
+    arguments
+        .extend(envelope.sweep.sites_file.iter().map(|file| format!("={}", shell_quote(file))));
     let shard_gap = |number| {
         let seeds =
             SeedSet::from_range(range.clone(), Shard { number, shard_count: shard.shard_count });

@@ -89,7 +89,10 @@ impl<'a> Sweep<'a> {
             (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnResultsMismatch::Refuse,
             (ResumeMode::Required, _) => OnResultsMismatch::RequireExisting,
         };
-        let manifest = SweepManifest::new(loaded_spec, seeds)?.with_listed_aims(listed_aims);
+        let mut manifest = SweepManifest::new(loaded_spec, seeds)?.with_listed_aims(listed_aims);
+        if config.run_spec.search {
+            manifest = manifest.with_search(seeds, &config.site_memory);
+        }
         let OpenedSweepDirectory {
             mut results_file,
             mut result_lines_by_seed,
@@ -150,7 +153,8 @@ impl<'a> Sweep<'a> {
             config.seed_list.as_ref().and_then(|list| list.failing_build_for(&scenario.name));
         let pending_count = seeds.count() - result_lines_by_seed.len() as u64;
         let tasks = if config.run_spec.search {
-            let planner = Planner::new(scenario, config.site_memory.clone());
+            let memory = config.site_memory.pin_in(&dir, !result_lines_by_seed.is_empty())?;
+            let planner = Planner::new(scenario, memory);
             let stored = result_lines_by_seed.clone();
             TaskQueue::of_search(SearchSchedule::new(planner, seeds.clone(), stored))
         } else {

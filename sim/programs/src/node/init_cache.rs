@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use filesystem::Tree;
 use host::Host;
-use host::internal::Isolation;
+use host::backend::Attachment;
+use host::internal::{IsolatedTask, Isolation};
 
 use crate::abi::WaitStatus;
 use crate::boot::supervise;
-use crate::debug::{Log, LogSource};
+use crate::debug::{DebugOptions, Log, LogSource};
 use crate::net::contacts::ServerContacts;
 use crate::{Launch, OutputLine, ProgramEvent, vfs};
 
@@ -36,14 +37,23 @@ static CACHE: Mutex<VecDeque<(String, Option<Arc<InitResult>>)>> = Mutex::new(Ve
 pub(super) async fn replay(host: &Host, launch: &Launch) -> Option<Tree> {
     // A copy of the project has too many inputs to compare.
     let isolation = host::internal::isolation(host).filter(|_| !launch.copies_project)?;
-    let result = look_up_or_run(&isolation, launch)?;
+    let log = Log::of(host);
+    let debugging = host
+        .attachment::<DebugOptions>()
+        .filter(|options| options.gdb.is_some() || log.is_enabled(LogSource::Syscall));
+    let is_logged = debugging.is_some();
+    let result = match debugging {
+        Some(options) => run_isolated(&isolation, launch, Some(options)),
+        None => look_up_or_run(&isolation, launch),
+    }?;
     if result.duration >= isolation.time_without_faults {
         return None;
     }
     host.clock().sleep(result.duration).await;
-    let log = Log::of(host);
     for (source, text) in &result.lines {
-        log.write(*source, 0, 0, text);
+        if !is_logged {
+            log.write(*source, 0, 0, text);
+        }
         host.emit(ProgramEvent::Printed { text: text.clone() });
     }
     Some(result.tree.clone())
@@ -55,23 +65,32 @@ fn look_up_or_run(isolation: &Isolation, launch: &Launch) -> Option<Arc<InitResu
     if let Some((_, result)) = lock().iter().find(|(known, _)| *known == key) {
         return result.clone();
     }
-    let slot = Arc::new(Mutex::new(None));
-    let result = slot.clone();
-    let launch = launch.clone();
-    let is_unremarkable = (isolation.run)(Box::new(move |copy| {
-        Box::pin(async move {
-            let done = run(copy, launch).await;
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = done;
-        })
-    }));
-    let result = result.lock().unwrap_or_else(PoisonError::into_inner).take();
-    let result = result.filter(|_| is_unremarkable).map(Arc::new);
+    let result = run_isolated(isolation, launch, None);
     let mut cache = lock();
     if cache.len() == ENTRIES_MAX {
         cache.pop_front();
     }
     cache.push_back((key, result.clone()));
     result
+}
+
+fn run_isolated(
+    isolation: &Isolation,
+    launch: &Launch,
+    attachment: Option<Attachment>,
+) -> Option<Arc<InitResult>> {
+    let slot = Arc::new(Mutex::new(None));
+    let result = slot.clone();
+    let launch = launch.clone();
+    let task: IsolatedTask = Box::new(move |copy| {
+        Box::pin(async move {
+            let done = run(copy, launch).await;
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = done;
+        })
+    });
+    let is_unremarkable = (isolation.run)(task, attachment);
+    let result = result.lock().unwrap_or_else(PoisonError::into_inner).take();
+    result.filter(|_| is_unremarkable).map(Arc::new)
 }
 
 /// The expanded command, its initial files, and the versions of the real files that it names.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kernel::search::SearchTally;
 use kernel::sweep::coverage::StateFaultCoverage;
 
 use crate::table::{render_table, table_row};
@@ -12,7 +13,7 @@ const RAREST_PAIRS_MAX: usize = 5;
 
 /// Renders how the number of (state, fault) pairs grew, the roles that each fault hit, and the
 /// rarest pairs.
-pub fn render_coverage(coverage: &StateFaultCoverage) -> String {
+pub fn render_coverage(coverage: &StateFaultCoverage, search: &SearchTally) -> String {
     if coverage.seed_count == 0 {
         return String::new();
     }
@@ -50,7 +51,11 @@ pub fn render_coverage(coverage: &StateFaultCoverage) -> String {
     let mut rare: Vec<_> = coverage.hits_by_pair.iter().collect();
     rare.sort_by_key(|(_, (seeds, first))| (*seeds, std::cmp::Reverse(*first)));
     for ((state, fault), (_, first)) in rare.into_iter().take(RAREST_PAIRS_MAX) {
-        text.push_str(&format!("    rare: {fault} on {} (seed {first})\n", label(state)));
+        text.push_str(&format!(
+            "    rare: {fault} on {} (seed {})\n",
+            label(state),
+            search.seed_argument(*first)
+        ));
     }
     text
 }

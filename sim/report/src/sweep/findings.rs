@@ -46,6 +46,8 @@ pub struct CiReporter {
     project_root: PathBuf,
     library_dir: &'static str,
     suites: Vec<ScenarioSweepReport>,
+    /// What the clients of a storm leave out.
+    pub omissions: Vec<String>,
 }
 
 impl CiReporter {
@@ -88,6 +90,7 @@ impl CiReporter {
             project_root,
             library_dir,
             suites: Vec::new(),
+            omissions: Vec::new(),
         })
     }
 
@@ -98,7 +101,9 @@ impl CiReporter {
 
     /// Adds a sweep, and writes every file.
     pub fn add_sweep(&mut self, result: &SweepResult) -> Result<(), Error> {
-        let suite = ScenarioSweepReport::new(result, self.scenario_file(&result.run_spec.scenario));
+        let mut suite =
+            ScenarioSweepReport::new(result, self.scenario_file(&result.run_spec.scenario));
+        suite.warnings.extend(self.omissions.iter().map(|text| format!("left out: {text}\n")));
         let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         if set("GITHUB_ACTIONS").is_some_and(|value| value == "true") {
             print_stderr_unescaped(&github::render_github_annotations(&suite));
@@ -183,6 +188,7 @@ mod tests {
         let failure_groups = vec![FailureGroup {
             kind,
             seeds: vec![4],
+            first_labels: vec!["4".into()],
             reason,
             rerun_command,
             is_known: false,
@@ -196,7 +202,7 @@ mod tests {
             scenario_file,
             seeds_and_options_text: asked,
             build_origin: None,
-            now_passing_warning: None,
+            warnings: Vec::new(),
             verdict: "FAIL",
             passed_seed_count: 1,
             elapsed_seconds: 0.0,

@@ -131,7 +131,7 @@ impl SweepHtmlReport {
         }
         let row = |FailureExample { failed_seed: failed, at_ns, reason: message, .. }: &FailureExample| {
             vec![
-                sortable_number(failed.seed as f64, &failed.seed.to_string()),
+                sortable_number(failed.seed as f64, &summary.tally.search.label(failed.seed)),
                 sortable_number(*at_ns as f64, &format_seconds(*at_ns)),
                 escaped_text(message),
                 copyable_command(&summary.rerun_command(failed)),

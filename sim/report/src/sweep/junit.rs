@@ -63,9 +63,11 @@ pub fn render_junit(suites: &[ScenarioSweepReport]) -> String {
         ));
         text.extend(suite.build_origin.iter().map(render_provenance_xml));
         text.extend(suite.failure_groups.iter().map(finding));
-        let warning = suite.now_passing_warning.as_deref().map_or(String::new(), |warning| {
-            format!("<system-err>{}</system-err>", escape_xml(warning))
-        });
+        let warning = if suite.warnings.is_empty() {
+            String::new()
+        } else {
+            format!("<system-err>{}</system-err>", escape_xml(&suite.warnings.concat()))
+        };
         text.push_str(&case(
             "sweep",
             format!("{sweep_failure}<system-out>{passed}</system-out>{warning}"),

@@ -40,11 +40,8 @@ pub fn render_scenario_markdown(suite: &ScenarioSweepReport) -> String {
         );
         text.push_str(&format!("- and {more} of failure\n"));
     }
-    let notes = suite
-        .other_failure_reason
-        .iter()
-        .chain(&suite.now_passing_warning)
-        .flat_map(|why| why.lines());
+    let notes =
+        suite.other_failure_reason.iter().chain(&suite.warnings).flat_map(|why| why.lines());
     text.extend(notes.map(|line| format!("- {}\n", format_code_span(line.trim()))));
     if text.ends_with("\n\n") { text } else { text + "\n" }
 }

@@ -22,6 +22,8 @@ pub const REASON_CHARS_MAX: usize = 300;
 pub struct FailureGroup {
     pub kind: FailureKindKey,
     pub seeds: Vec<u64>,
+    /// The first of them, as a list names them.
+    pub first_labels: Vec<String>,
     /// The failure message of the first seed.
     pub reason: String,
     pub rerun_command: String,
@@ -39,8 +41,8 @@ pub struct ScenarioSweepReport {
     pub seeds_and_options_text: String,
     /// The build that ran the seeds.
     pub build_origin: Option<RunProvenance>,
-    /// A warning that seeds which were recorded as failing have now passed.
-    pub now_passing_warning: Option<String>,
+    /// That seeds which were recorded as failing have now passed, and what the test has left out.
+    pub warnings: Vec<String>,
     pub verdict: &'static str,
     pub passed_seed_count: u64,
     pub elapsed_seconds: f64,
@@ -63,9 +65,9 @@ impl FailureGroup {
 
     /// Lists the seeds, for example `3 seeds: 4, 9, 61`.
     pub fn format_seeds(&self) -> String {
-        let seeds: Vec<String> =
-            self.seeds.iter().take(LISTED_SEEDS_MAX).map(u64::to_string).collect();
+        let seeds = &self.first_labels;
         match self.seeds.len() {
+            1 if seeds[0] != self.seeds[0].to_string() => seeds[0].clone(),
             1 => format!("seed {}", seeds[0]),
             n if n > LISTED_SEEDS_MAX => {
                 format!("{} seeds: {}, ...", format_thousands(n as u64), seeds.join(", "))
@@ -84,6 +86,12 @@ impl ScenarioSweepReport {
             FailureGroup {
                 kind: kind.clone(),
                 seeds: group.seeds.clone(),
+                first_labels: group
+                    .seeds
+                    .iter()
+                    .take(LISTED_SEEDS_MAX)
+                    .map(|it| tally.search.label(*it))
+                    .collect(),
                 reason: group.first_example.reason.clone(),
                 rerun_command: summary.portable_rerun_command(&group.first_example.failed_seed),
                 is_known,
@@ -109,7 +117,7 @@ impl ScenarioSweepReport {
                 result.run_spec.overrides.to_shell_arguments()
             ),
             build_origin: result.build_origin.clone(),
-            now_passing_warning: result.not_reproduced_warning.clone(),
+            warnings: Vec::from_iter(result.not_reproduced_warning.clone()),
             verdict: summary.verdict_label().1,
             passed_seed_count: tally.passed_count(),
             elapsed_seconds: result.elapsed.as_secs_f64(),

@@ -169,7 +169,7 @@ impl SweepSummary<'_> {
             sometimes,
             self.render_fault_counts(colour) + &search::render_waste(&self.tally),
             search::render_sites(&self.tally),
-            coverage::render_coverage(&self.tally.coverage),
+            coverage::render_coverage(&self.tally.coverage, &self.tally.search),
             self.render_metrics(),
         ];
         let mut text: String =
@@ -455,7 +455,8 @@ impl SweepSummary<'_> {
         let describe = |verdict: Verdict, seeds: &InconclusiveSeeds, limit, are_too_many: bool| {
             let Some(first) = seeds.first_seeds.first() else { return String::new() };
             let percentage = seeds.count as f64 * 100.0 / t.seed_count as f64;
-            let named: Vec<String> = seeds.first_seeds.iter().map(u64::to_string).collect();
+            let named: Vec<String> =
+                seeds.first_seeds.iter().map(|it| t.search.label(*it)).collect();
             let more = if seeds.count as usize > named.len() { ", ..." } else { "" };
             let text = format!(
                 "{}: {} of {} seeds ({percentage:.1}%, limit {}): {}{more}",

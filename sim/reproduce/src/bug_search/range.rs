@@ -18,6 +18,8 @@ pub(super) struct BugCatch {
     pub seed: u64,
     /// The index of the scenario in the default sweep.
     pub scenario_index: usize,
+    /// The faults that a guided search had added to the seed.
+    pub aimed: Option<kernel::search::AimedRun>,
 }
 
 /// The result of searching one range.
@@ -124,7 +126,7 @@ mod tests {
     }
 
     fn make_catch(seed: u64) -> BugCatch {
-        BugCatch { failed_check: "read_fresh".to_string(), seed, scenario_index: 0 }
+        BugCatch { failed_check: "read_fresh".to_string(), seed, scenario_index: 0, aimed: None }
     }
 
     fn make_range_results(lengths: &[(u64, bool)]) -> Vec<SeedRangeResult> {

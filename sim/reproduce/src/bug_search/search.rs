@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use kernel::error::Error;
 use kernel::parallel::{ShouldStopFn, lock_ignoring_poison, parallel_for_each};
+use kernel::search::AimedRun;
 use kernel::session::Session;
 use report::progress::ProgressLine;
 
@@ -143,8 +144,7 @@ impl<'a> BugSearch<'a> {
             search,
             |_, ()| (),
         );
-        // Guided searches are not shrunk: if an aimed run caught the bug, its seed alone does not fail.
-        if !config.shrink_time_limit.is_zero() && !config.is_guided {
+        if !config.shrink_time_limit.is_zero() {
             self.shrink_first_catches(interrupted, &stop);
         }
         lock_ignoring_poison(&first_error).take().map_or(Ok(()), Err)
@@ -162,9 +162,11 @@ impl<'a> BugSearch<'a> {
             if stop() {
                 return;
             }
+            let scenario = &target.swarm_scenarios[catch.scenario_index];
+            let (scenario, _) = AimedRun::prepare(catch.aimed.as_ref(), scenario, catch.seed);
             let size = kernel::shrink::shrink_and_count(
                 self.session,
-                &target.swarm_scenarios[catch.scenario_index],
+                &scenario,
                 &target.run_options(catch.seed),
                 self.config.shrink_time_limit,
                 self.config.jobs,

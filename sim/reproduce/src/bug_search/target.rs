@@ -133,13 +133,14 @@ impl TargetBug {
             if guided {
                 let mut result = SeedResult::of(&run);
                 result.seed = number;
-                result.aimed = aimed;
+                result.aimed.clone_from(&aimed);
                 planners[at].learn(&result);
             }
             Ok(FailureIdentity::of(&run.outcome, &scenario).map(|failure| BugCatch {
                 failed_check: failure.check,
                 seed,
                 scenario_index: at,
+                aimed,
             }))
         })
     }

@@ -22,7 +22,7 @@ pub(super) fn fault_free_until(config: &EngineConfig) -> Vec<Time> {
 
 /// Replaces the nodes with the task, and ends the run within the boot phase.
 pub(super) fn configure(config: EngineConfig, request: IsolationRequest) -> EngineConfig {
-    let IsolationRequest { host_name, task, time_limit_ns, .. } = request;
+    let IsolationRequest { host_name, task, attachment, time_limit_ns, .. } = request;
     let task = Mutex::new(Some(task));
     let boot_node: BootFn = Arc::new(move |host: Host, _: Members| -> NodeFuture {
         let mut task = task.lock().unwrap_or_else(PoisonError::into_inner);
@@ -36,6 +36,7 @@ pub(super) fn configure(config: EngineConfig, request: IsolationRequest) -> Engi
     });
     let for_groups = boot_node.clone();
     EngineConfig {
+        attachment,
         boot_node,
         boot_fn_for_settings: Box::new(move |_| Ok(for_groups.clone())),
         readiness_conditions: Vec::new(),

@@ -48,12 +48,13 @@ pub fn try_run(
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
     let attach = |config| EngineConfig { observers, attachment, ..config };
     let mut run = run_once(scenario, registry, options, attach)?;
+    let ends_at_first_write = !run.has_failed_setup;
     let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;
     let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
-        // One acknowledged write refutes the mistake.
-        let shorten = |config| EngineConfig { ends_at_first_write: true, ..config };
+        // One acknowledged write refutes that no client succeeds.
+        let shorten = |config| EngineConfig { ends_at_first_write, ..config };
         let mut fault_free = run_once(scenario, registry, &fault_free, shorten)?;
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             outcome.undecided.push("no client succeeded under this seed's faults".to_string());

@@ -123,6 +123,7 @@ pub(super) fn build_outcome(
         sites: world.env.sites.take_reached(),
         syscalls: world.env.stats.totals().syscalls,
         first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
+        has_failed_setup: history.readiness.has_failed,
         final_loss: FinalLoss(report.final_loss),
     })
 }

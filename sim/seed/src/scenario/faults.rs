@@ -5,8 +5,10 @@ use host::settings::Setting;
 use super::Cluster;
 use crate::doc::SettingsReader;
 use crate::fault::NodeSettingOverrides;
-use crate::plan::{FaultEntry, Swarm};
+use crate::plan::{FaultEntry, Swarm, Timing};
 use crate::registry::{Params, Registry, simulator_event_names};
+use crate::trigger::TriggerSource;
+use crate::world::DiskEvent;
 
 /// `config` has the node's settings.
 pub(super) fn read_faults(
@@ -19,7 +21,14 @@ pub(super) fn read_faults(
     let node = registry.node(&cluster.node.0).filter(|_| r.problems.is_empty());
     let count = r.declare_and_count_tables("fault");
     let read = |i| {
-        let entry = FaultEntry::read(r, registry, i, cluster.hosts, swarm)?;
+        let mut entry = FaultEntry::read(r, registry, i, cluster.hosts, swarm)?;
+        // A node may have had an event of this name before disks did.
+        if let Timing::Triggered { source, .. } = &mut entry.timing
+            && let TriggerSource::Disk(event @ DiskEvent::Syncing) = *source
+            && node.is_some_and(|node| node.events.concat().contains(&event.name()))
+        {
+            *source = TriggerSource::Event(event.name().into());
+        }
         let event = entry.timing.source().and_then(|source| source.required_event());
         if let Some(why) = event.and_then(|event| why_never_recorded(r, registry, cluster, event)) {
             r.add_problem(&format!("fault.{i}.when.event"), why);

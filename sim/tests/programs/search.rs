@@ -1,0 +1,239 @@
+//! The default test reaches rare states. `search/store.c` is a small store with a choice of flaws.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+use crate::program::{project_root, scratch_dir};
+use crate::test_dir::{CommandOutput, TestDir};
+
+static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
+    let path = scratch_dir("search_store").join("store");
+    let source = project_root().join("sim/tests/programs/search/store.c");
+    let mut cc = Command::new("cc");
+    cc.args(["-O1", "-Wall", "-Werror", "-o"]).args([&path, &source]);
+    assert!(cc.status().unwrap().success());
+    path
+});
+
+/// A directory with `store`, and with `test.toml`, in which it has `flaw` and crashes at a random time.
+fn project(name: &str, flaw: &str) -> TestDir {
+    let dir = TestDir::new(&format!("search_{name}"));
+    // A copy would be open for writing while another test forks, and could not be executed.
+    fs::hard_link(&*STORE, dir.0.join("store")).unwrap();
+    let scenario = format!(
+        "title = 'test'\nprofile = 'ssd_lan'\nduration = '1s'\n\
+         [cluster]\nnode = 'program'\nhosts = 1\n\
+         [cluster.config]\nrun = './store {flaw}'\nready = 'port:8080'\n\
+         [[workload]]\nkind = 'wire_put'\nprotocol = 'http'\nport = 8080\nkeys = 0\ncount = 160\nwithin = '100ms'\n\
+         [[fault]]\nkind = 'crash'\nwhen = '0s..400ms'\nlasts = '10ms'\n\
+         [check]\nalways = ['acked_durable']\n"
+    );
+    dir.write_file("test.toml", &scenario);
+    dir
+}
+
+fn storm(dir: &TestDir, options: &str, flaw: &str) -> CommandOutput {
+    dir.run_wavetank(&format!("storm --speaks http --port 8080 {options} -- ./store {flaw}"))
+}
+
+/// The runs and the summary of a sweep of `test.toml`.
+fn sweep(dir: &TestDir, options: &str) -> (Vec<Value>, Value) {
+    let output = dir.run_wavetank(&format!("sweep test.toml --format json {options}"));
+    let lines = output.raw_text.lines().filter(|line| line.starts_with('{'));
+    let mut runs: Vec<Value> = lines.map(|line| serde_json::from_str(line).unwrap()).collect();
+    let summary = runs.pop().unwrap_or_else(|| panic!("{}", output.raw_text));
+    (runs, summary["summary"].clone())
+}
+
+#[test]
+fn search_hits_a_window_that_seeds_miss_and_its_failure_replays_and_shrinks() {
+    let dir = project("window", "unlink_before_rename");
+    assert_eq!(sweep(&dir, "--seeds 0..30").1["passed"], 30);
+
+    let (runs, summary) = sweep(&dir, "--seeds 0..30 --search --failed-seeds failed.txt");
+    assert!(summary["sites"]["unlink log"]["faults"]["crash"].as_u64() > Some(0), "{summary}");
+    let failure = runs.iter().find(|run| run["verdict"] == "fail").expect("a failure");
+    let seed = failure["replay_seed"].as_str().unwrap();
+    let replay = dir.run_json(&format!("run test.toml --seed {seed} --format json --trace off"));
+    assert_eq!(replay[0]["digest"], failure["digest"]);
+    dir.run_wavetank(&format!("run test.toml --seed {seed}"))
+        .assert_exit_and_phrases(1, &["unlink log"]);
+    dir.run_wavetank(&format!("shrink test.toml --seed {seed} --budget 1h"))
+        .assert_exit_and_phrases(0, &["smallest 1 fault"]);
+    assert_eq!(sweep(&dir, "--seeds-from failed.txt").1["failed"], summary["failed"]);
+    dir.run_wavetank("sweep test.toml --seeds 0..30 --search")
+        .assert_exit_and_phrases(1, &[&format!("--seed {seed}"), "faulted"]);
+}
+
+#[test]
+fn search_does_not_depend_on_jobs_or_interrupts() {
+    let dir = project("order", "none");
+    let results_of = |name: &str, jobs: u32| {
+        let (_, summary) =
+            sweep(&dir, &format!("--seeds 0..24 --search --jobs {jobs} --out {name}"));
+        assert!(summary["aimed"].as_u64() > Some(5) && summary["exit"] == 0, "{summary}");
+        fs::read_to_string(dir.0.join(name).join("results.jsonl")).unwrap()
+    };
+    let whole = results_of("one", 1);
+    assert!(results_of("five", 5) == whole);
+
+    let first_lines: String = whole.split_inclusive('\n').take(9).collect();
+    fs::write(dir.0.join("five/results.jsonl"), first_lines).unwrap();
+    assert!(results_of("five", 2) == whole);
+    dir.run_wavetank("sweep test.toml --seeds 4..30 --search --out five")
+        .assert_exit_and_phrases(65, &["another scenario or options"]);
+}
+
+#[test]
+fn shards_merge_and_a_later_search_starts_with_new_sites() {
+    let dir = project("shards", "none");
+    for shard in 1..=2 {
+        sweep(&dir, &format!("--seeds 0..40 --search=sites.txt --shard {shard}/2 --out {shard}"));
+    }
+    dir.run_wavetank("merge 1 --out half --search=sites.txt")
+        .assert_exit_and_phrases(6, &["--search=sites.txt --seeds 0..40 --shard 2/2"]);
+    assert!(!dir.0.join("sites.txt").exists());
+    dir.run_wavetank("merge 1 2 --out all --search=sites.txt")
+        .assert_exit_and_phrases(0, &["40 of 40", "faulted"]);
+
+    let tries = fs::read_to_string(dir.0.join("sites.txt")).unwrap();
+    let new_site = "fsynced compacted";
+    let others: Vec<_> = tries.lines().filter(|line| !line.starts_with(new_site)).collect();
+    assert!(others.len() < tries.lines().count(), "{tries}");
+    fs::write(dir.0.join("sites.txt"), others.join("\n")).unwrap();
+    let (_, summary) = sweep(&dir, "--seeds 100..106 --search=sites.txt");
+    assert!(summary["sites"][new_site]["faults"]["crash"].as_u64() > Some(0), "{summary}");
+}
+
+#[test]
+fn default_storm_tears_an_append_and_passes_the_correct_store() {
+    let dir = project("torn", "none");
+    storm(&dir, "--duration 1s", "torn_tail_drops_log")
+        .assert_exit_and_phrases(1, &["acked_durable", "aimed runs"]);
+    let output = storm(&dir, "--duration 1s", "none");
+    output.assert_exit_and_phrases(0, &["aimed runs", "of the load was idle"]);
+    assert!(!output.raw_text.contains("left out"), "{}", output.raw_text);
+    assert!(!storm(&dir, "--duration 1s --seeds 0..4", "none").raw_text.contains("aimed runs"));
+}
+
+#[test]
+fn storm_leaves_out_what_the_server_refuses_without_faults() {
+    storm(&project("probe", "none"), "--duration 1s --seeds 0..8", "small_puts_only")
+        .assert_exit_and_phrases(0, &["left out: deletes", "left out: values of 4KiB and more"]);
+}
+
+#[test]
+fn reply_that_reports_corruption_fails_a_storm() {
+    storm(
+        &project("corrupt", "none"),
+        "--duration 1s --calm --seed 0",
+        "overwrite_reports_corruption",
+    )
+    .assert_exit_and_phrases(1, &["no_corruption_reported", "page 7 is corrupt"]);
+}
+
+#[test]
+fn replica_that_lacks_data_fails_the_read_back_from_each_host() {
+    let dir = project("replicas", "none");
+    dir.run_wavetank("run test.toml --set hosts=2").assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank("run test.toml --set hosts=2 workload.0.from=each")
+        .assert_exit_and_phrases(1, &["acked_durable"]);
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    let mute = "[cluster.group.mute]\nhosts = ['n2']\nrun = 'sleep 1000'\nready = ''\n";
+    dir.write_file("test.toml", &(scenario + mute))
+        .run_wavetank("run test.toml --set hosts=2 workload.0.from=each")
+        .assert_exit_and_phrases(0, &["n2 did not answer every read"]);
+}
+
+#[test]
+fn slow_server_passes_a_storm() {
+    storm(&project("slow", "none"), "--calm --seeds 0..5", "slow").assert_exit_and_phrases(0, &[]);
+}
+
+#[test]
+fn sample_of_crash_points_includes_the_rare_operations() {
+    let dir = project("crash", "none");
+    let run = "run='./store torn_tail_drops_log'";
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    dir.write_file("test.toml", &scenario.replace("run = './store none'", run));
+    // Only a few of these short records cross a page, and only those can be torn.
+    dir.run_wavetank("crash test.toml --limit 40 --set count=400 duration=3s")
+        .assert_exit_and_phrases(1, &["acked_durable", "during fsync"]);
+}
+
+#[test]
+fn seed_has_the_same_digest_whether_or_not_init_is_cached() {
+    let dir = project("init", "none");
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    let init = "[cluster.config]\ninit = \"sh -c 'od -An -N8 -x /dev/urandom | tee id'\"\n";
+    dir.write_file("test.toml", &scenario.replace("[cluster.config]\n", init));
+    let (runs, _) = sweep(&dir, "--seeds 0..3 --jobs 1");
+    let mut first_lines = Vec::new();
+    for (seed, run) in runs.iter().enumerate() {
+        let alone = dir.run_json(&format!("run test.toml --seed {seed} --format json --trace off"));
+        assert_eq!((&alone[0]["digest"], &alone[0]["verdict"]), (&run["digest"], &"pass".into()));
+        let logs = dir.run_wavetank(&format!("run test.toml --seed {seed} --logs")).raw_text;
+        first_lines
+            .extend(logs.lines().find_map(|line| Some(line.split_once(" | ")?.1.to_string())));
+    }
+    assert!(first_lines.len() == 3 && first_lines.iter().all(|line| *line == first_lines[0]));
+    let digest = &runs[0]["digest"].as_str().unwrap()[..12];
+    dir.run_wavetank("run test.toml --strace")
+        .assert_exit_and_phrases(0, &["/dev/urandom", digest]);
+}
+
+#[test]
+fn plan_records_the_final_power_loss_and_can_ask_for_a_sampled_one() {
+    let dir = project("plans", "none");
+    let writer = "sh -c 'while :; do head -c 9000 /dev/zero >> junk; sleep 0.2; done'";
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    let sidecar = format!("[cluster.config]\nsidecars = \"{writer}\"\n");
+    dir.write_file("test.toml", &scenario.replace("[cluster.config]\n", &sidecar));
+    let kept_plan = |options: &str| {
+        let line =
+            format!("run test.toml {options} --keep-plan kept.toml --format json --trace off");
+        let output = dir.run_wavetank(&line);
+        output.assert_exit_and_phrases(0, &[]);
+        let run: Value = serde_json::from_str(output.raw_text.lines().next().unwrap()).unwrap();
+        (fs::read_to_string(dir.0.join("kept.toml")).unwrap(), run["digest"].clone())
+    };
+    let (plan, digest) = kept_plan("--seed 1");
+    assert!(plan.contains("format = 2") && plan.contains("[[final_survivors]]"), "{plan}");
+    dir.write_file("plan.toml", &plan);
+    assert_eq!(kept_plan("--plan plan.toml").1, digest);
+
+    let keeps_data = |survivors: &str| {
+        let fault = "kind = 'power_loss'\nhosts = ['n1']\nat = '300ms'\nlasts = '10ms'";
+        dir.write_file("plan.toml", &format!("[plan]\nseed = 0\n[[fired]]\n{fault}\n{survivors}"));
+        (0..8).any(|seed| {
+            let (plan, _) = kept_plan(&format!("--plan plan.toml --seed {seed}"));
+            let fired = plan.split("[[final_survivors]]").next().unwrap();
+            fired
+                .split("junk\"")
+                .skip(1)
+                .any(|rest| !rest.lines().nth(2).unwrap().contains("\"0B\""))
+        })
+    };
+    assert!(!keeps_data("") && keeps_data("survivors = 'sampled'"));
+}
+
+#[test]
+fn client_that_fails_at_startup_is_reported_after_few_syscalls() {
+    let dir = project("startup", "none");
+    dir.write_file("client", "#!/bin/sh\necho 'no module named driver' >&2\nexit 1\n");
+    let output = dir.run_wavetank("storm --client ./client --jobs 1 --format json -- ./store none");
+    output.assert_exit_and_phrases(6, &["no module named driver"]);
+    let runs: Vec<_> = output.raw_text.lines().filter(|line| line.starts_with('{')).collect();
+    let run: Value = serde_json::from_str(runs[0]).unwrap();
+    assert!(runs.len() == 1 && run["syscalls"].as_u64() < Some(1_000), "{}", output.raw_text);
+
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    let client = "service_recovers = true\n[[workload]]\nkind = 'program'\nrun = './client'\nthink = '50ms'\n";
+    dir.write_file("test.toml", &(scenario + client))
+        .run_wavetank("run test.toml --set fault.0.when=1ms")
+        .assert_exit_and_phrases(6, &["fails at startup", "no module named driver"]);
+}

@@ -1,0 +1,167 @@
+// A key-value store on port 8080: `PUT /KEY`, `GET /KEY` and `DELETE /KEY`, one request per connection.
+// It appends checksummed records to a log, and compacts that now and then. The argument names a flaw.
+
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define KEYS_MAX 2048
+#define REQUEST_MAX (1 << 18)
+#define WRITES_PER_COMPACTION 50
+#define DELETED UINT32_MAX
+
+struct header {
+    uint32_t checksum;
+    uint32_t length;
+    char key[32];
+};
+
+static struct entry {
+    struct header header;
+    char *value;
+} entries[KEYS_MAX];
+static int entry_count;
+static int log_fd;
+static const char *flaw;
+
+static int has(const char *name) { return strcmp(flaw, name) == 0; }
+
+static void require(int condition) {
+    if (!condition) abort();
+}
+
+static size_t value_bytes(const struct header *header) {
+    return header->length == DELETED ? 0 : header->length;
+}
+
+static uint32_t checksum(const struct header *header, const char *value) {
+    uint32_t sum = header->length + 1;
+    for (size_t i = 0; i < sizeof header->key; i++) sum = sum * 31 + header->key[i];
+    for (size_t i = 0; i < value_bytes(header); i++) sum = sum * 31 + value[i];
+    return sum;
+}
+
+static struct entry *find(const char *key) {
+    for (int i = 0; i < entry_count; i++)
+        if (strcmp(entries[i].header.key, key) == 0) return &entries[i];
+    return NULL;
+}
+
+static struct entry *apply(const struct header *header, const char *value) {
+    struct entry *entry = find(header->key);
+    require(entry || entry_count < KEYS_MAX);
+    if (!entry) entry = &entries[entry_count++];
+    entry->header = *header;
+    entry->value = memcpy(realloc(entry->value, value_bytes(header) + 1), value, value_bytes(header));
+    return entry;
+}
+
+static void append(int fd, const struct entry *first, int count) {
+    char *records = NULL;
+    size_t size = 0;
+    FILE *stream = open_memstream(&records, &size);
+    for (const struct entry *entry = first; entry < first + count; entry++) {
+        fwrite(&entry->header, sizeof entry->header, 1, stream);
+        fwrite(entry->value, 1, value_bytes(&entry->header), stream);
+    }
+    fclose(stream);
+    require(write(fd, records, size) == (ssize_t)size && fsync(fd) == 0);
+    free(records);
+}
+
+static void fsync_directory(void) {
+    int fd = open(".", O_RDONLY);
+    require(fsync(fd) == 0);
+    close(fd);
+}
+
+static void recover(void) {
+    log_fd = open("log", O_RDWR | O_CREAT | O_APPEND, 0644);
+    struct stat status;
+    fstat(log_fd, &status);
+    size_t size = status.st_size, valid = 0;
+    char *data = malloc(size + 1);
+    require(read(log_fd, data, size) == (ssize_t)size);
+    struct header header;
+    while (size - valid >= sizeof header) {
+        const char *value = data + valid + sizeof header;
+        memcpy(&header, data + valid, sizeof header);
+        if (value_bytes(&header) > size - valid - sizeof header) break;
+        if (header.checksum != checksum(&header, value)) break;
+        apply(&header, value);
+        valid += sizeof header + value_bytes(&header);
+    }
+    if (valid < size && has("torn_tail_drops_log")) valid = entry_count = 0;
+    require(ftruncate(log_fd, valid) == 0 && fsync(log_fd) == 0);
+    fsync_directory();
+}
+
+static void compact(void) {
+    int fd = open("compacted", O_WRONLY | O_CREAT | O_TRUNC | O_APPEND, 0644);
+    append(fd, entries, entry_count);
+    if (has("unlink_before_rename")) unlink("log");
+    require(rename("compacted", "log") == 0);
+    fsync_directory();
+    close(log_fd);
+    log_fd = fd;
+}
+
+static void reply(int fd, int status, const char *body, size_t length) {
+    static char text[REQUEST_MAX + 100];
+    int head = sprintf(text, "HTTP/1.1 %d X\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n", status, length);
+    memcpy(text + head, body, length);
+    send(fd, text, head + length, MSG_NOSIGNAL);
+}
+
+static void serve(int fd) {
+    static char request[REQUEST_MAX];
+    static int write_count;
+    size_t size = 0, length = 0;
+    char *body = NULL;
+    while (!body || request + size < body + length) {
+        ssize_t count = read(fd, request + size, sizeof request - 1 - size);
+        if (count <= 0) return;
+        request[size += count] = 0;
+        char *end = strstr(request, "\r\n\r\n"), *field = strcasestr(request, "content-length:");
+        body = end ? end + 4 : NULL;
+        length = field ? atol(field + 15) : 0;
+    }
+    struct header header = {.length = request[0] == 'D' ? DELETED : length};
+    sscanf(request, "%*s /%31s", header.key);
+    if (has("slow")) usleep(250000);
+    struct entry *old = find(header.key);
+    if (request[0] == 'G') {
+        if (!old || old->header.length == DELETED) return reply(fd, 404, "", 0);
+        return reply(fd, 200, old->value, old->header.length);
+    }
+    if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
+    if (has("overwrite_reports_corruption") && old && request[0] == 'P') return reply(fd, 500, "page 7 is corrupt", 17);
+    header.checksum = checksum(&header, body);
+    append(log_fd, apply(&header, body), 1);
+    reply(fd, 200, "", 0);
+    if (++write_count % WRITES_PER_COMPACTION == 0) compact();
+}
+
+int main(int argc, char **argv) {
+    flaw = argc > 1 ? argv[1] : "";
+    recover();
+    int listener = socket(AF_INET, SOCK_STREAM, 0), on = 1;
+    setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(8080)};
+    require(bind(listener, (struct sockaddr *)&address, sizeof address) == 0 && listen(listener, 64) == 0);
+    struct timeval timeout = {.tv_usec = 200000};
+    for (;;) {
+        int fd = accept(listener, NULL, NULL);
+        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
+        setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
+        serve(fd);
+        close(fd);
+    }
+}

@@ -1,0 +1,71 @@
+//! Repeats the read-back on the other hosts, so that a diverged replica shows. A host need not serve
+//! reads, but the report says which hosts were not compared.
+
+use std::time::Duration;
+
+use host::{Mono, NoteKind};
+use seed::workload::Client;
+
+use super::client::WireClient;
+use super::{RETRY_PAUSE, WirePutParams};
+use crate::generic::reporter::HistoryRecorder;
+
+/// How long a read is retried, from the host's last successful one.
+const RETRY_TIME: Duration = Duration::from_secs(2);
+
+/// Reads `keys` from each host except `done`. No read starts after `deadline`.
+pub(super) async fn read_from_others(
+    client: &Client,
+    params: &WirePutParams,
+    recorder: &HistoryRecorder,
+    keys: &[String],
+    done: &str,
+    deadline: Mono,
+) {
+    let clock = client.host.clock();
+    let hosts: Vec<_> = client.members.all.iter().filter(|member| member.name != done).collect();
+    for (member, hosts_left) in hosts.iter().zip((1..=hosts.len() as u32).rev()) {
+        let time_left =
+            if clock.now() < deadline { deadline.since(clock.now()) } else { Duration::ZERO };
+        let connection = WireClient::new(client, recorder.clone(), params, &member.name);
+        let read_count =
+            read_from(client, connection, keys, clock.now() + time_left / hosts_left).await;
+        if read_count < keys.len() {
+            let what =
+                if read_count == 0 { "its data was not" } else { "only a part of its data was" };
+            let text =
+                format!("{} did not answer every read at the end, so {what} compared", member.name);
+            client.host.note(NoteKind::Unchecked, &text);
+        }
+    }
+}
+
+/// Returns the number of keys that were read.
+async fn read_from(
+    client: &Client,
+    mut connection: WireClient,
+    keys: &[String],
+    deadline: Mono,
+) -> usize {
+    let clock = client.host.clock();
+    let mut read_count = 0;
+    let mut retry_until = clock.now() + RETRY_TIME;
+    // The keys that are written only once come last, and are the likeliest to show a gap.
+    for (key, id) in keys.iter().rev().zip(0..) {
+        while clock.now() < deadline {
+            if connection.get(id, key).await.is_success() {
+                read_count += 1;
+                retry_until = clock.now() + RETRY_TIME;
+                break;
+            }
+            if clock.now() >= retry_until {
+                break;
+            }
+            clock.sleep(5 * RETRY_PAUSE).await;
+        }
+        if read_count == 0 {
+            break;
+        }
+    }
+    read_count
+}
