@@ -61,7 +61,12 @@ impl Persistence {
         }
         let mut pick = |count: usize| rng.below(count as u64) as usize;
         let from = |first: usize| Loss::of(pending[first..].iter().map(|operation| operation.id));
-        if pick(100) < 40 {
+        // An append that is lost as a whole leaves a state that many other power losses leave too.
+        let ends_in_append = pending
+            .last()
+            .and_then(|it| it.as_write())
+            .is_some_and(|it| it.kind == WriteKind::Append);
+        if pick(100) < if ends_in_append { 70 } else { 35 } {
             let all = pending.iter().enumerate().rev();
             let tears = all.map(|(index, operation)| (index, tears_of(operation, self.model)));
             let tearable: Vec<_> =

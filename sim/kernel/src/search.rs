@@ -16,7 +16,7 @@ pub(crate) mod schedule;
 mod tally;
 mod weights;
 
-pub use aimed_run::AimedRun;
+pub use aimed_run::{AIM_KEY, AimedRun};
 pub(crate) use even_sample::sample_evenly;
 pub use memory::SiteMemory;
 pub use planner::Planner;

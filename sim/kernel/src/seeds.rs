@@ -169,6 +169,11 @@ pub(crate) fn seed_or_default(given: Option<u64>) -> Result<u64, String> {
 /// Parses `7` or `0x1f`.
 pub fn parse_seed(text: &str) -> Result<u64, String> {
     let text = text.trim();
+    if text.contains('/') {
+        return Err(format!(
+            "`{text}` is not a seed; copy the whole `SEED/AIM` that the search printed"
+        ));
+    }
     let clean: String = text.chars().filter(|c| *c != '_').collect();
     let parsed = match clean.strip_prefix("0x") {
         Some(hex) => u64::from_str_radix(hex, 16),

@@ -18,7 +18,7 @@ use crate::hash::short_hash;
 use crate::session::Session;
 use crate::text::quote_toml_string;
 use paths::ProjectPaths;
-use probe::ServerAbilities;
+pub use probe::ProbeReport;
 
 const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
 /// The comment in `default.toml` that marks the start of all faults.
@@ -79,7 +79,7 @@ pub struct StormConfig {
     /// Keys of `[check]` with their values.
     pub check_table_entries: Vec<(&'static str, String)>,
     /// What the built-in clients may do besides small puts and gets.
-    abilities: ServerAbilities,
+    probe_report: ProbeReport,
 }
 
 /// The defaults for a well-known server, which is recognised by its program name.
@@ -133,7 +133,7 @@ impl StormConfig {
             final_fault_only: false,
             allow_stale_reads: false,
             check_table_entries: Vec::new(),
-            abilities: ServerAbilities::default(),
+            probe_report: ProbeReport::default(),
         }
     }
 
@@ -150,21 +150,21 @@ impl StormConfig {
     }
 
     /// Like [`Self::write_scenario`], but the built-in clients also send the deletes and the large
-    /// values that the server handles in a probe without faults, under `settings`. Also returns a
-    /// sentence for each thing that they leave out.
+    /// values that the server handles in a probe without faults, under `settings`.
     #[doc(hidden)]
     pub fn write_probed_scenario(
         &self,
         session: &Session,
         path: Option<&Path>,
         settings: &[(String, String)],
-    ) -> Result<(String, Vec<String>), Error> {
+    ) -> Result<(String, ProbeReport), Error> {
         let unprobed = self.write_scenario(session, path)?;
         if self.client_command.is_some() {
-            return Ok((unprobed, Vec::new()));
+            return Ok((unprobed, ProbeReport::default()));
         }
-        let (abilities, omissions) = probe::probe_server(session, &unprobed, settings)?;
-        Ok((StormConfig { abilities, ..self.clone() }.write_file(session, path)?, omissions))
+        let probe_report = probe::probe_server(session, &unprobed, settings)?;
+        let probed = StormConfig { probe_report, ..self.clone() };
+        Ok((probed.write_file(session, path)?, probed.probe_report))
     }
 
     fn write_file(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
@@ -292,10 +292,14 @@ impl StormConfig {
                     && self.check_table_entries.iter().all(|(key, _)| *key != "consistency");
                 let from =
                     if self.spread_clients && is_linearizable { "from = \"each\"\n" } else { "" };
+                let comment = |text: &String| {
+                    format!("# Left out: {}\n", text.replace(char::is_control, " "))
+                };
+                let omissions: String = self.probe_report.omissions.iter().map(comment).collect();
                 format!(
                     "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\n{spread}{from}think = \"10ms..50ms\"\n\
-                     # Each seed picks its load within these limits.\nswarm = true\nkeys = 50\n{}",
-                    format_toml_assignments(&self.abilities.settings())
+                     # Each seed picks its load within these limits.\nswarm = true\nkeys = 50\n{omissions}{}",
+                    format_toml_assignments(&self.probe_report.abilities.settings())
                 )
             }
         };

@@ -136,6 +136,15 @@ fn scenario_remarks(result: &ScenarioResult) -> Vec<String> {
     } else if result.power_loss_count == 0 && remarks.is_empty() {
         remarks.push("no node makes an fsync or a rename during the load".into());
     }
+    if result.power_loss_count > 0
+        && !baseline.moments.iter().any(|(.., event)| *event == "renamed")
+    {
+        remarks.push(
+            "no node renamed a file, so this load may not reach a compaction or a snapshot; try another \
+             --seed, or `sweep --search`"
+                .into(),
+        );
+    }
     if result.early_count > 0 {
         let count = count_with_noun(result.early_count, "fsyncs or renames");
         remarks.push(format!(

@@ -1,6 +1,7 @@
 """The register workload: reads, writes, deletes and compare-and-sets of unique values on a few keys.
 
 It also writes keys that nothing overwrites, because a later write would hide the loss of an earlier one.
+A session may lack `delete` and `compare_and_set`.
 """
 
 import itertools
@@ -77,9 +78,9 @@ def random_operation(session: Registers) -> None:
         record("write", key, new, write)
     elif choice < 0.5:
         read(session, key)
-    elif random.random() < DELETE_CHANCE:
+    elif random.random() < DELETE_CHANCE and hasattr(session, "delete"):
         record("delete", key, None, lambda: session.delete(key))
-    elif choice < 0.75 or old is None:
+    elif choice < 0.75 or old is None or not hasattr(session, "compare_and_set"):
         record("write", key, new, write)
     else:
         record("cas", key, [old, new], lambda: compare_and_set(old))

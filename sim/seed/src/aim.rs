@@ -125,7 +125,7 @@ impl AimedFault {
         let mut lasts = entry.lasts.draw(rng, swarm).min(entry.lasts.draw(rng, swarm));
         let longest_delay_ns = DELAY_MIN_NS << rng.between(1, DELAY_DOUBLINGS_MAX);
         let delay_ns = rng.between(longest_delay_ns / 2, longest_delay_ns);
-        let mut after = if rng.below(3) == 0 { delay_ns } else { 0 };
+        let mut after = if rng.below(4) == 0 { delay_ns } else { 0 };
         if self.kind == "sync_error" {
             // The entry's share of many fsyncs becomes this one fsync.
             params.insert("share".into(), "100%".into());

@@ -36,8 +36,12 @@ pub enum SiteKind {
     Metadata,
     /// Another node has connected.
     Accept,
-    /// A message has arrived.
+    /// A client's message has arrived.
+    Request,
+    /// Another node's message has arrived.
     Receive,
+    /// One of the first messages has arrived from a node that was silent, as in a catch-up or an election.
+    Resume,
     /// A program has printed a line.
     Log,
     /// It has emitted an event.
@@ -68,7 +72,7 @@ impl SiteId {
     }
 
     pub(crate) fn parse(text: &str) -> Option<SiteId> {
-        u32::from_str_radix(text, 16).ok().map(SiteId)
+        u32::from_str_radix(text, 16).ok().filter(|_| text.len() == 8).map(SiteId)
     }
 }
 
@@ -90,6 +94,8 @@ pub struct ReachedSite {
     pub stage: BootStage,
     /// Whether a power loss there could lose anything.
     pub has_unsynced: bool,
+    /// Whether a power loss there could tear the newest append.
+    pub can_tear: bool,
     /// The number of visits, by all nodes together.
     pub visits: u64,
     /// The virtual time of the first visit.

@@ -6,6 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kernel::plan::Plan;
 use serde_json::Value;
 
 use crate::program::{
@@ -110,4 +111,34 @@ fn released_histories_keep_their_verdicts() {
     let verdicts: Vec<&Value> = lines.iter().map(|line| &line["verdict"]).collect();
     let [good, bad] = ["linearizable", "violated"];
     assert_eq!(verdicts, [bad, good, good, bad, good, good, good]);
+}
+
+/// The sample has a sampled power loss, and the record of a final one.
+#[test]
+fn plan_of_format_2_opens_whole() {
+    let text = fs::read_to_string(released_sample_path("plan_2.toml")).unwrap();
+    let plan = Plan::parse("plan_2.toml", &text, &crate::tank::builtin_registry(), 1).unwrap();
+    let written = plan.to_toml();
+    let is_value = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let values = |text: &str| text.lines().filter(is_value).map(String::from).collect::<Vec<_>>();
+    assert_eq!(values(&written), values(&text));
+    assert!(text.contains("survivors = \"sampled\"") && text.contains("[[final_survivors]]"));
+}
+
+#[test]
+fn stored_search_and_its_sites_open_whole() {
+    let dir = scratch_dir("released-search");
+    let sites = dir.join("sites.txt");
+    let stored_sites = fs::read_to_string(released_sample_path("sites_1.txt")).unwrap();
+    fs::write(&sites, &stored_sites).unwrap();
+    let mut lines = run_json(&format!(
+        "merge {} --out {} --search={}",
+        released_sample_path("search").display(),
+        dir.join("merged").display(),
+        sites.display()
+    ));
+    let summary = &lines.pop().unwrap()["summary"];
+    assert_eq!((&summary["seeds"], &summary["aimed"]), (&4.into(), &1.into()));
+    assert!(lines[3]["replay_seed"].as_str().unwrap().contains("/3:"));
+    assert_eq!(fs::read_to_string(sites).unwrap(), stored_sites);
 }

@@ -62,8 +62,8 @@ fn search_hits_a_window_that_seeds_miss_and_its_failure_replays_and_shrinks() {
     assert_eq!(replay[0]["digest"], failure["digest"]);
     dir.run_wavetank(&format!("run test.toml --seed {seed}"))
         .assert_exit_and_phrases(1, &["unlink log"]);
-    dir.run_wavetank(&format!("shrink test.toml --seed {seed} --budget 1h"))
-        .assert_exit_and_phrases(0, &["smallest 1 fault"]);
+    dir.run_wavetank(&format!("shrink test.toml --seed {seed} --budget 1h --runs 40"))
+        .assert_exit_and_phrases(0, &["shorter load", "run test.toml --plan"]);
     assert_eq!(sweep(&dir, "--seeds-from failed.txt").1["failed"], summary["failed"]);
     dir.run_wavetank("sweep test.toml --seeds 0..30 --search")
         .assert_exit_and_phrases(1, &[&format!("--seed {seed}"), "faulted"]);
@@ -101,18 +101,26 @@ fn shards_merge_and_a_later_search_starts_with_new_sites() {
         .assert_exit_and_phrases(0, &["40 of 40", "faulted"]);
 
     let tries = fs::read_to_string(dir.0.join("sites.txt")).unwrap();
-    let new_site = "fsynced compacted";
-    let others: Vec<_> = tries.lines().filter(|line| !line.starts_with(new_site)).collect();
-    assert!(others.len() < tries.lines().count(), "{tries}");
-    fs::write(dir.0.join("sites.txt"), others.join("\n")).unwrap();
-    let (_, summary) = sweep(&dir, "--seeds 100..106 --search=sites.txt");
-    assert!(summary["sites"][new_site]["faults"]["crash"].as_u64() > Some(0), "{summary}");
+    assert!(tries.contains("\nrename log\tcrash="), "{tries}");
+    dir.run_wavetank("merge 1 2 --out all --search=sites.txt");
+    assert_eq!(fs::read_to_string(dir.0.join("sites.txt")).unwrap(), tries);
+
+    let (_, summary) = sweep(&dir, "--seeds 100..110 --search");
+    for new_site in ["fsynced compacted", "write log (append)"] {
+        let sites = summary["sites"].as_object().unwrap().keys();
+        let lines = sites.filter(|name| *name != new_site).map(|name| format!("{name}\tcrash=9\n"));
+        dir.write_file("sites.txt", &format!("# wavetank sites 1\n{}", lines.collect::<String>()));
+        let (runs, _) = sweep(&dir, "--seeds 100..110 --search=sites.txt");
+        let first_aim = runs.iter().find_map(|run| run["replay_seed"].as_str()).unwrap();
+        let site = kernel::internal::SiteId::of(new_site).to_string();
+        assert!(first_aim.split('@').nth(1).unwrap().starts_with(&site), "{first_aim}");
+    }
 }
 
 #[test]
 fn default_storm_tears_an_append_and_passes_the_correct_store() {
     let dir = project("torn", "none");
-    storm(&dir, "--duration 1s", "torn_tail_drops_log")
+    storm(&dir, "--jobs 2", "torn_tail_drops_log")
         .assert_exit_and_phrases(1, &["acked_durable", "aimed runs"]);
     let output = storm(&dir, "--duration 1s", "none");
     output.assert_exit_and_phrases(0, &["aimed runs", "of the load was idle"]);
@@ -124,6 +132,18 @@ fn default_storm_tears_an_append_and_passes_the_correct_store() {
 fn storm_leaves_out_what_the_server_refuses_without_faults() {
     storm(&project("probe", "none"), "--duration 1s --seeds 0..8", "small_puts_only")
         .assert_exit_and_phrases(0, &["left out: deletes", "left out: values of 4KiB and more"]);
+}
+
+#[test]
+fn failure_that_needs_many_large_values_is_a_bug_and_no_limit() {
+    storm(&project("volume", "none"), "--jobs 1", "full_log_drops_keys")
+        .assert_exit_and_phrases(1, &["failed in a probe", "acknowledged writes lost"]);
+}
+
+#[test]
+fn server_that_cannot_delete_after_a_restart_has_not_recovered() {
+    storm(&project("deletes", "none"), "--calm --seed 0", "no_delete_after_restart")
+        .assert_exit_and_phrases(2, &["(deleting", "the index is closed"]);
 }
 
 #[test]
@@ -140,12 +160,14 @@ fn reply_that_reports_corruption_fails_a_storm() {
 fn replica_that_lacks_data_fails_the_read_back_from_each_host() {
     let dir = project("replicas", "none");
     dir.run_wavetank("run test.toml --set hosts=2").assert_exit_and_phrases(0, &[]);
-    dir.run_wavetank("run test.toml --set hosts=2 workload.0.from=each")
-        .assert_exit_and_phrases(1, &["acked_durable"]);
     let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    let scenario = scenario.replace("keys = 0", "keys = 0\nfrom = 'each'");
+    dir.write_file("test.toml", &scenario)
+        .run_wavetank("run test.toml --set hosts=2")
+        .assert_exit_and_phrases(1, &["acked_durable"]);
     let mute = "[cluster.group.mute]\nhosts = ['n2']\nrun = 'sleep 1000'\nready = ''\n";
-    dir.write_file("test.toml", &(scenario + mute))
-        .run_wavetank("run test.toml --set hosts=2 workload.0.from=each")
+    dir.write_file("test.toml", &(scenario.replace("hosts = 1", "hosts = 2") + mute))
+        .run_wavetank("run test.toml")
         .assert_exit_and_phrases(0, &["n2 did not answer every read"]);
 }
 

@@ -22,6 +22,9 @@ const ERROR_CHARS_MAX: usize = 160;
 /// A client waits this many times as long as its slowest recent response took.
 const TIMEOUT_PER_LATENCY: u32 = 8;
 
+/// The adaptive timeout of the first request.
+const FIRST_TIMEOUT: Duration = Duration::from_millis(400);
+
 /// The outcome of sending a request.
 pub(super) enum SendOutcome {
     Response(ServiceResponse),
@@ -105,7 +108,8 @@ impl WireClient {
     /// Lets the timeout fall to `min` while the server is fast. A client that waits long for a host
     /// that has lost power tests nothing meanwhile.
     pub fn with_adaptive_timeout(self, min: Duration) -> WireClient {
-        WireClient { timeout_bounds: Some((min, self.timeout)), ..self }
+        let timeout = FIRST_TIMEOUT.max(min).min(self.timeout);
+        WireClient { timeout, timeout_bounds: Some((min, self.timeout)), ..self }
     }
 
     /// Writes the value that `label` stands for.
@@ -164,8 +168,8 @@ impl WireClient {
             SendOutcome::Response(ServiceResponse::Rejected(why)) => {
                 format!("refuses: {}", first_line(why))
             }
-            SendOutcome::Response(ServiceResponse::Indeterminate(_)) => {
-                "replies with a server error (5xx)".to_string()
+            SendOutcome::Response(ServiceResponse::Indeterminate(body)) => {
+                format!("replies with a server error (5xx) {}", first_line(body)).trim_end().into()
             }
             SendOutcome::Response(_) => "sends an unexpected reply".to_string(),
         };

@@ -1,5 +1,6 @@
 //! Tests whether the cluster serves a newly started built-in client. It writes a fresh key, so that
-//! no earlier loss is overwritten. After the read-back, it also reads that key and writes an old one.
+//! no earlier loss is overwritten. After the read-back, it also reads that key, and writes and
+//! perhaps deletes an old one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -112,10 +113,16 @@ impl Probe<'_> {
         }
         let old_key = client_key_name(self.client.number, 0);
         let outcome = connection.put(attempt, &old_key, value).await;
-        if outcome.is_success() || outcome.may_be_from_replica() {
-            return Ok(());
+        if !outcome.is_success() && !outcome.may_be_from_replica() {
+            return Err(format!("{} (writing {old_key:?})", connection.describe(&outcome)));
         }
-        Err(format!("{} (writing {old_key:?})", connection.describe(&outcome)))
+        if outcome.is_success() && self.params.deletes.0 > 0 {
+            let outcome = connection.delete(attempt, &old_key).await;
+            if !outcome.is_success() {
+                return Err(format!("{} (deleting {old_key:?})", connection.describe(&outcome)));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the client's host follows another host that accepts writes, as after a failover.

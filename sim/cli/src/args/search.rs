@@ -30,6 +30,11 @@ impl SearchArgs {
     /// Reads the file, if there is one, and checks that it can be written.
     pub fn read_memory(&self) -> Result<SiteMemory, Error> {
         let Some(path) = self.file() else { return Ok(SiteMemory::default()) };
+        if ["true", "false", "on", "off"].iter().any(|word| path.as_os_str() == *word) {
+            return Err(Error::usage(
+                "--search takes a file, or nothing; to turn the search of `storm` off, pass --seeds",
+            ));
+        }
         let memory = SiteMemory::read(path)?;
         check_writable(path, path.extension().and_then(|it| it.to_str()).unwrap_or("txt"))?;
         Ok(memory)

@@ -26,6 +26,7 @@ use kernel::outcome::{Outcome, OutcomeWithEvidence};
 use kernel::replay::{ReplayComparison, exact_replay_plan};
 use kernel::run::Options;
 use kernel::scenario::Scenario;
+use kernel::search::AIM_KEY;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
 use report::progress::{ProgressLine, run_with_progress_updates};
@@ -146,6 +147,15 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
     let fix_run = fix.map(|fix| run_seed_with_progress(session, &fix, &base)).transpose()?;
+    let is_aimed =
+        options.plan.is_none() && args.changes.settings.iter().any(|(key, _)| key == AIM_KEY);
+    if is_aimed
+        && run.sites.as_ref().is_some_and(|sites| sites.iter().all(|it| it.faults.is_empty()))
+    {
+        print_stderr(
+            "warning: no aimed fault fired; an aim belongs to its seed, scenario and build\n",
+        );
+    }
     if let Some(path) = &args.keep_plan {
         let mut plan = exact_replay_plan(session, &args.changes, &scenario, &options, outcome)?;
         run.final_loss.record_in(&mut plan);

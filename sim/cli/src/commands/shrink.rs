@@ -78,10 +78,13 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
             started.elapsed(),
         ));
     }
+    // The plan has the aimed faults.
+    let mut run_overrides = args.changes.0.clone();
+    run_overrides.settings.retain(|(key, _)| key != kernel::search::AIM_KEY);
     let output = ShrinkResultWriter {
         simulator_command: session.registry.launch_command(),
         scenario_name_or_path: args.scenario.clone(),
-        run_overrides: args.changes.0.clone(),
+        run_overrides,
         format: args.format,
         project_root: session.project_root(),
         plan_directory: (!args.keep).then(|| session.state_dir("shrink")),

@@ -19,8 +19,9 @@ use kernel::changes::RunOverrides;
 use kernel::crash::CrashModel;
 use kernel::error::Error;
 use kernel::outcome::exit;
+use kernel::search::AimedRun;
 use kernel::session::Session;
-use kernel::storm::{ClientProtocol, StormConfig};
+use kernel::storm::{ClientProtocol, ProbeReport, StormConfig};
 use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
 use report::run::text::format_labelled;
@@ -198,7 +199,7 @@ impl StormArgs {
 /// Generates a scenario from the arguments, sweeps it and prints the results.
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let site_memory = args.search.read_memory()?;
-    let (scenario_path, omissions) =
+    let (scenario_path, ProbeReport { omissions, failing_settings, .. }) =
         args.to_storm().write_probed_scenario(session, args.save.as_deref(), &args.sets)?;
     if args.save.is_some() && !args.sets.is_empty() {
         print_stderr(
@@ -217,6 +218,14 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     config.run_spec.search = args.search.is_given() || given_seeds.is_none() && !args.calm;
     config.site_memory = site_memory;
     config.seeds = given_seeds.or(Some(DEFAULT_RUNS));
+    if let Some(settings) = failing_settings {
+        print_stderr(
+            "note: the server failed in a probe without faults, so only that run follows\n",
+        );
+        config.run_spec.overrides.settings.extend(settings);
+        config.run_spec.search = false;
+        config.seeds = Some(0..1);
+    }
     config.failure_policy =
         args.findings.sweep_failure_policy(&ci_reporter, args.runner.tolerance.into());
     let sweep = Sweep::new(session, config)?;
@@ -243,12 +252,11 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         print_stdout(&format!("{omissions}\n"));
     }
     let scenario = &result.run_spec.scenario;
-    let replay_of = |number| match result.tally.search.aimed_run(number) {
-        Some(run) => {
-            let settings = args.sets.iter().cloned().chain([run.setting()]).collect();
-            (RunOverrides::from_settings(settings), run.seed())
-        }
-        None => (overrides.clone(), number),
+    let replay_of = |number| {
+        let aimed = result.tally.search.aimed_run(number);
+        let mut overrides = result.run_spec.overrides.clone();
+        overrides.settings.extend(aimed.map(AimedRun::setting));
+        (overrides, aimed.map_or(number, AimedRun::seed))
     };
     if let Some(failed) =
         result.tally.listed_failures.iter().find(|failed| failed.rerun_shows_violation())

@@ -85,6 +85,13 @@ pub fn add_power_loss_note(
     if !runs_programs && run.outcome.class.is_none() {
         return Ok(());
     }
+    let had_failed_fsync =
+        run.outcome.faults.iter().any(|it| it.kind == "sync_error" && it.effects > 0);
+    if runs_programs && had_failed_fsync {
+        let text = "an fsync failed in this run. Linux then marks its pages clean: they can be read, also after a \
+                    restart of the process, but no later fsync writes them. Recovery has to write that data again";
+        run.evidence.notes.push(RunNote::new(NoteKind::Hint, violation.at_ns, "", text));
+    }
     // A read is judged at the end of the run, but nothing after it can have caused its result.
     let blamed = run.evidence.violation_operations.iter().filter(|operation| operation.blamed);
     let read_at = blamed.map(|operation| operation.completed_ns.unwrap_or(u64::MAX)).max();

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::seeds::parse_seed;
 
+/// The scenario key that has the aim.
+pub const AIM_KEY: &str = "aim";
+
 /// A seed, and the faults that a search has added to it. It is written `SEED/AIM`, which `--seed` and
 /// lists of seeds accept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +48,7 @@ impl AimedRun {
 
     /// The key and the value for `--set` that add the faults to the seed.
     pub fn setting(&self) -> (String, String) {
-        ("aim".to_string(), self.aim.to_string())
+        (AIM_KEY.to_string(), self.aim.to_string())
     }
 
     /// The scenario of run `number` of a search, which reports its sites, and the seed to run it with.

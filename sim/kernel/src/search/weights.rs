@@ -8,15 +8,20 @@ const AMBIENT_PREFIXES: [&str; 7] =
 
 /// Zero if the fault is never aimed at the site.
 pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
-    use SiteKind::{Accept, Event, Fsync, Fsynced, Log, Metadata, Receive, Write};
+    use SiteKind::{Accept, Event, Fsync, Fsynced, Log, Metadata, Receive, Request, Resume, Write};
+    let is_serving = site.stage == BootStage::Serving;
     match (fault, site.kind) {
+        // Few writes can be torn, and recovery from that is seldom tested.
+        ("power_loss", _) if site.can_tear && is_serving => 40,
         ("power_loss" | "write_torn", Write | Fsync | Fsynced | Metadata) if site.has_unsynced => {
             16
         }
+        // A cluster has ten times as many sites in its files as in its protocol.
+        ("crash" | "network_partition", Resume) => 48,
+        ("pause", Resume) | ("crash" | "network_partition" | "pause", Receive) => 16,
+        ("crash", Accept) => 16,
         ("crash", Metadata) => 8,
-        ("crash", Accept | Receive) => 4,
-        ("crash", Write | Fsynced) => 4,
-        ("power_loss" | "crash", Event) => 4,
+        ("crash", Write | Fsynced) | ("power_loss" | "crash", Event) => 4,
         // A server has about as many log lines as other sites together.
         ("power_loss" | "crash", Log | Fsync | Fsynced) => 1,
         ("power_loss" | "crash", _) => 2,
@@ -24,8 +29,8 @@ pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
         ("disk_full" | "write_error" | "disk_stall", Metadata) => 2,
         ("disk_full" | "write_error", Write) | ("disk_stall", Fsync) => 2,
         // The rest disturb the exchange with other hosts, which has not begun.
-        _ if site.stage != BootStage::Serving => 0,
-        ("pause" | "network_partition", Accept | Receive | Event) => 4,
+        _ if !is_serving => 0,
+        ("pause" | "network_partition", Accept | Request | Event) => 4,
         ("pause" | "network_partition", Log) => 1,
         ("pause" | "network_partition" | "stop", Metadata) => 2,
         (_, Event) => u32::from(!AMBIENT_PREFIXES.iter().any(|it| fault.starts_with(it))),

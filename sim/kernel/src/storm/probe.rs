@@ -2,8 +2,7 @@
 //! that was never meant to would otherwise fail every seed.
 
 use host::unit::{Size, show_size};
-use seed::outcome::{Outcome, Verdict};
-use seed::plan::Plan;
+use seed::outcome::{FailureClass, Outcome, Verdict};
 use seed::run::Options;
 
 use crate::error::Error;
@@ -14,19 +13,25 @@ use crate::session::Session;
 const VALUE_SIZES: [u64; 5] = [128 << 10, 16 << 10, 4 << 10, 1 << 10, 100];
 /// The most deletes that a seed has among its writes.
 const DELETES: &str = "40%";
+/// The writes of a probe. A value is sent many times, because how the network splits it varies.
+const WRITE_COUNT: u64 = 32;
+/// A server that stores this many of the largest values handles them, even if it fails later.
+const FEW_WRITES: u64 = 4;
+/// When the load starts, in seconds. The second is for a server that is not ready at the first.
+const DELAYS_S: [u64; 2] = [2, 12];
 
-/// The probe's load. It asks only whether the server understands the requests, and leaves bugs in
-/// overwriting to the test. A large value is sent many times, because how the network splits it varies.
-const PROBE_SETTINGS: [(&str, &str); 8] = [
+/// The probe asks only whether the server understands the requests, and leaves bugs in overwriting to
+/// the test.
+const PROBE_SETTINGS: [(&str, &str); 6] = [
+    ("swarm.kinds_off", "100%"),
     ("workload.0.swarm", "off"),
-    ("workload.0.count", "32"),
     ("workload.0.keys", "0"),
     ("workload.0.reads", "0%"),
-    ("workload.0.delay", "2s"),
-    ("duration", "12s"),
     ("check.final_fault", "none"),
     ("check.service_recovers", "off"),
 ];
+
+type Settings = Vec<(String, String)>;
 
 /// What a server handles besides small puts and gets.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,12 +48,43 @@ impl ServerAbilities {
     }
 }
 
-fn count(outcome: &Outcome, metric: &str) -> u64 {
-    outcome.measure(metric).map_or(0, |metric| metric.value)
+/// What the probes of a server have found.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct ProbeReport {
+    pub(super) abilities: ServerAbilities,
+    /// A sentence for each thing that the clients leave out.
+    pub omissions: Vec<String>,
+    /// The settings with which seed 0 fails, if a probe has found a bug and not just a limit.
+    pub failing_settings: Option<Settings>,
+}
+
+#[derive(Clone, Copy)]
+struct Probe {
+    abilities: ServerAbilities,
+    write_count: u64,
+    delay_s: u64,
+}
+
+impl Probe {
+    fn with(self, deletes: bool, value_size: u64) -> Probe {
+        Probe { abilities: ServerAbilities { deletes, value_size }, ..self }
+    }
+
+    fn settings(self) -> Settings {
+        let load =
+            [("count", self.write_count.to_string()), ("delay", format!("{}s", self.delay_s))];
+        let load = load.into_iter().chain(self.abilities.settings());
+        let mut settings = PROBE_SETTINGS.map(|(key, value)| (key.into(), value.into())).to_vec();
+        settings.push(("duration".into(), format!("{}s", self.delay_s + 10)));
+        settings.extend(load.map(|(key, value)| (format!("workload.0.{key}"), value)));
+        settings
+    }
 }
 
 fn unsuccessful_count(outcome: &Outcome) -> u64 {
-    ["failures", "unknowns", "unfinished"].iter().map(|metric| count(outcome, metric)).sum()
+    let metrics = ["failures", "unknowns", "unfinished"].map(|name| outcome.measure(name));
+    metrics.iter().flatten().map(|metric| metric.value).sum()
 }
 
 /// Says what went wrong, unless the run passed with at most `tolerated` unsuccessful requests.
@@ -61,51 +97,59 @@ fn describe_problem(outcome: &Outcome, tolerated: u64) -> Option<String> {
     has_failures.then(|| "the server refused them or did not answer".to_string())
 }
 
-/// Probes the server of a storm's scenario. Also returns a sentence for each thing that it does not
-/// handle.
+/// Probes the server of a storm's scenario.
 pub(super) fn probe_server(
     session: &Session,
     scenario: &str,
     user_settings: &[(String, String)],
-) -> Result<(ServerAbilities, Vec<String>), Error> {
-    let run = |abilities: ServerAbilities| {
-        let fixed = PROBE_SETTINGS.map(|(key, value)| (key.to_string(), value.to_string()));
-        let tried = abilities.settings().map(|(key, value)| (format!("workload.0.{key}"), value));
+) -> Result<ProbeReport, Error> {
+    let run = |probe: Probe| {
         let scenario =
-            session.load_scenario(scenario, &[user_settings, &fixed, &tried].concat())?;
-        let options = Options { plan: Some(Plan::default()), ..Options::seed(0) };
-        run_seed(session, &scenario, &options, "")
+            session.load_scenario(scenario, &[user_settings, &probe.settings()].concat())?;
+        run_seed(session, &scenario, &Options::seed(0), "")
     };
-    let all = ServerAbilities { deletes: true, value_size: VALUE_SIZES[0] };
+    let mut report = ProbeReport::default();
+    let mut probe =
+        Probe { abilities: report.abilities, write_count: WRITE_COUNT, delay_s: DELAYS_S[0] };
+    let all = probe.with(true, VALUE_SIZES[0]);
     if describe_problem(&run(all)?, 0).is_none() {
-        return Ok((all, Vec::new()));
+        return Ok(ProbeReport { abilities: all.abilities, ..report });
     }
-    let mut abilities = ServerAbilities::default();
-    let plain = run(abilities)?;
+    let mut plain = run(probe)?;
+    if unsuccessful_count(&plain) > 0 && plain.violations.is_empty() {
+        probe.delay_s = DELAYS_S[1];
+        plain = run(probe)?;
+    }
     if plain.verdict != Verdict::Pass {
         let text = "deletes and larger values, because a probe with small values did not pass";
-        return Ok((abilities, vec![text.into()]));
+        return Ok(ProbeReport { omissions: vec![text.into()], ..report });
     }
     // A replica may refuse every write.
     let tolerated = unsuccessful_count(&plain);
-    let mut omissions = Vec::new();
-    let problem =
-        describe_problem(&run(ServerAbilities { deletes: true, ..abilities })?, tolerated);
-    abilities.deletes = problem.is_none();
-    omissions.extend(
-        problem.map(|problem| format!("deletes, which failed without any fault: {problem}")),
-    );
+    match describe_problem(&run(probe.with(true, 0))?, tolerated) {
+        None => report.abilities.deletes = true,
+        Some(problem) => report.omissions.push(format!(
+            "deletes (`--set deletes={DELETES}` sends them), which failed without any fault: {problem}"
+        )),
+    }
     let mut smallest_failure = None;
     for value_size in VALUE_SIZES {
-        let tried = ServerAbilities { deletes: false, value_size };
-        let Some(problem) = describe_problem(&run(tried)?, tolerated) else {
-            abilities.value_size = value_size;
+        let tried = probe.with(false, value_size);
+        let outcome = run(tried)?;
+        let is_bug = value_size == VALUE_SIZES[0]
+            && matches!(outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
+            && describe_problem(&run(Probe { write_count: FEW_WRITES, ..tried })?, 0).is_none();
+        report.failing_settings = is_bug.then(|| tried.settings());
+        let Some(problem) = describe_problem(&outcome, tolerated).filter(|_| !is_bug) else {
+            report.abilities.value_size = value_size;
             break;
         };
         let size = show_size(Size(value_size));
-        smallest_failure =
-            Some(format!("values of {size} and more, which failed without any fault: {problem}"));
+        smallest_failure = Some(format!(
+            "values of {size} and more (`--set value_size={size}` sends them), which failed without any \
+             fault: {problem}"
+        ));
     }
-    omissions.extend(smallest_failure);
-    Ok((abilities, omissions))
+    report.omissions.extend(smallest_failure);
+    Ok(report)
 }

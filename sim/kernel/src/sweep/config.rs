@@ -10,7 +10,7 @@ use super::spec::ScenarioRunSpec;
 use super::tally::{InconclusiveTolerance, SweepTally};
 use crate::error::Error;
 use crate::origin::{self, RunProvenance};
-use crate::search::{AimedRun, SiteMemory};
+use crate::search::{AIM_KEY, AimedRun, SiteMemory};
 use crate::seeds::{self, SeedSet, Shard};
 use crate::session::Session;
 
@@ -65,7 +65,7 @@ impl SweepConfig {
             || spec.branch_check_and_count.is_some()
             || spec.overrides.branch.is_some()
             || spec.overrides.plan_path.is_some()
-            || spec.overrides.settings.iter().any(|(key, _)| key == "aim");
+            || spec.overrides.settings.iter().any(|(key, _)| key == AIM_KEY);
         if spec.search && fixes_the_runs {
             return Err(Error::usage(
                 "a search chooses its own runs; leave out --seeds-from, --plan, --branch, --branch-at and `aim`",

@@ -457,9 +457,11 @@ impl SweepSummary<'_> {
             let percentage = seeds.count as f64 * 100.0 / t.seed_count as f64;
             let named: Vec<String> =
                 seeds.first_seeds.iter().map(|it| t.search.label(*it)).collect();
+            let is_partial = verdict == Verdict::Vacuous && t.search.aimed_count() > 0;
+            let scope = if is_partial { " without aimed runs" } else { "" };
             let more = if seeds.count as usize > named.len() { ", ..." } else { "" };
             let text = format!(
-                "{}: {} of {} seeds ({percentage:.1}%, limit {}): {}{more}",
+                "{}: {} of {} seeds ({percentage:.1}%, limit {}{scope}): {}{more}",
                 verdict.word(),
                 format_thousands(seeds.count),
                 format_thousands(t.seed_count),

@@ -10,7 +10,7 @@ use crate::world::{Env, Visit};
 
 #[cold]
 pub(super) fn visit_event_site(env: &mut Env, host: usize, event: &dyn Event) {
-    let visit = |kind| Visit { host, kind, has_unsynced: false };
+    let visit = |kind| Visit::new(host, kind);
     if let Some(line) = event.printed_line() {
         env.visit_site(visit(SiteKind::Log), |name| {
             name.push_str("print");

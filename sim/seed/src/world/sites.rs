@@ -10,6 +10,11 @@ use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
 /// The most sites of one kind in a run. Names with random words would otherwise have no bound.
 const SITES_PER_KIND_MAX: usize = 128;
 
+/// A node is silent towards another after this long without a message.
+const SILENCE_NS: Time = 300_000_000;
+/// The number of messages after a silence that have their own site.
+const RESUMING_MESSAGES: u32 = 16;
+
 /// An aimed fault that waits for a visit.
 struct SiteTrigger {
     site: SiteId,
@@ -24,6 +29,14 @@ pub(crate) struct Visit {
     pub host: usize,
     pub kind: SiteKind,
     pub has_unsynced: bool,
+    pub can_tear: bool,
+}
+
+impl Visit {
+    /// A visit at which nothing can be lost.
+    pub fn new(host: usize, kind: SiteKind) -> Visit {
+        Visit { host, kind, has_unsynced: false, can_tear: false }
+    }
 }
 
 /// The sites of a run.
@@ -36,6 +49,8 @@ pub(crate) struct SiteLog {
     reached: BTreeMap<SiteId, ReachedSite>,
     count_by_kind: BTreeMap<SiteKind, usize>,
     triggers: Vec<SiteTrigger>,
+    /// By sender and receiver: the time of the last message, and the number since the last silence.
+    links: BTreeMap<(usize, usize), (Time, u32)>,
     /// A buffer for the name of the current site.
     name: String,
 }
@@ -68,6 +83,14 @@ impl SiteLog {
         }
     }
 
+    /// Counts a message between two nodes, and returns the kind of its site.
+    pub fn on_peer_message(&mut self, now: Time, from: usize, to: usize) -> SiteKind {
+        let (last_at, count) = self.links.entry((from, to)).or_insert((now, RESUMING_MESSAGES));
+        *count = if now - *last_at >= SILENCE_NS { 0 } else { count.saturating_add(1) };
+        *last_at = now;
+        if *count < RESUMING_MESSAGES { SiteKind::Resume } else { SiteKind::Receive }
+    }
+
     pub fn add_trigger(&mut self, site: SiteId, follows: Option<usize>, countdown: Countdown) {
         self.triggers.push(SiteTrigger { site, follows, countdown });
     }
@@ -87,7 +110,7 @@ impl SiteLog {
     pub(super) fn visit(
         &mut self,
         now: Time,
-        Visit { host, kind, has_unsynced }: Visit,
+        Visit { host, kind, has_unsynced, can_tear }: Visit,
         write_name: impl FnOnce(&mut String),
     ) -> Vec<(usize, Time)> {
         let stage = self.stages[host];
@@ -97,7 +120,13 @@ impl SiteLog {
             BootStage::Serving => "",
             // A server prints most of its distinct lines at startup, where its files give enough sites,
             // and it does not read messages yet.
-            _ if matches!(kind, SiteKind::Log | SiteKind::Receive) => return Vec::new(),
+            _ if matches!(
+                kind,
+                SiteKind::Log | SiteKind::Request | SiteKind::Receive | SiteKind::Resume
+            ) =>
+            {
+                return Vec::new();
+            }
             BootStage::FirstBoot => " in the first boot",
             BootStage::Recovery => " in recovery",
         });
@@ -119,6 +148,7 @@ impl SiteLog {
                 kind,
                 stage,
                 has_unsynced,
+                can_tear,
                 visits: 1,
                 first_ns: now,
                 last_ns: now,

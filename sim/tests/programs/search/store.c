@@ -29,6 +29,7 @@ static struct entry {
 } entries[KEYS_MAX];
 static int entry_count;
 static int log_fd;
+static int has_recovered;
 static const char *flaw;
 
 static int has(const char *name) { return strcmp(flaw, name) == 0; }
@@ -98,6 +99,7 @@ static void recover(void) {
         apply(&header, value);
         valid += sizeof header + value_bytes(&header);
     }
+    has_recovered = size > 0;
     if (valid < size && has("torn_tail_drops_log")) valid = entry_count = 0;
     require(ftruncate(log_fd, valid) == 0 && fsync(log_fd) == 0);
     fsync_directory();
@@ -143,6 +145,8 @@ static void serve(int fd) {
     }
     if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
     if (has("overwrite_reports_corruption") && old && request[0] == 'P') return reply(fd, 500, "page 7 is corrupt", 17);
+    if (has("no_delete_after_restart") && has_recovered && request[0] == 'D') return reply(fd, 500, "the index is closed", 19);
+    if (has("full_log_drops_keys") && lseek(log_fd, 0, SEEK_END) > 2000000) entry_count = 0;
     header.checksum = checksum(&header, body);
     append(log_fd, apply(&header, body), 1);
     reply(fd, 200, "", 0);

@@ -14,15 +14,25 @@ impl Network {
     #[cold]
     pub(super) fn visit_receive_site(&self, env: &mut Env, end: usize, bytes: u64) {
         let e = &self.endpoints[end];
-        let is_from_node = env.hosts.is_node(e.peer_host);
-        let sender = if is_from_node { "a server" } else { "a client" };
-        let size = if is_from_node && bytes >= LARGE_MESSAGE_BYTES { " (large)" } else { "" };
+        let now = env.now();
+        let kind = if env.hosts.is_node(e.peer_host) {
+            env.sites.on_peer_message(now, e.peer_host, e.host)
+        } else {
+            SiteKind::Request
+        };
+        let (sender, detail) = match (kind, bytes >= LARGE_MESSAGE_BYTES) {
+            (SiteKind::Request, _) => ("a client", ""),
+            (SiteKind::Resume, true) => ("a server", " (large, after a silence)"),
+            (SiteKind::Resume, false) => ("a server", " (after a silence)"),
+            (_, true) => ("a server", " (large)"),
+            (_, false) => ("a server", ""),
+        };
         // The accepting endpoint is created second.
         let side = if end > e.peer_endpoint { "on" } else { "on its" };
         let port = e.listener_port as u16;
-        let visit = Visit { host: e.host, kind: SiteKind::Receive, has_unsynced: false };
+        let visit = Visit::new(e.host, kind);
         env.visit_site(visit, |name| {
-            _ = write!(name, "receive from {sender} {side} port {port}{size}");
+            _ = write!(name, "receive from {sender} {side} port {port}{detail}");
         });
     }
 
@@ -31,7 +41,7 @@ impl Network {
         let e = &self.endpoints[end];
         if env.sites.watches(e.host) && env.hosts.is_node(e.peer_host) {
             let port = e.listener_port as u16;
-            let visit = Visit { host: e.host, kind: SiteKind::Accept, has_unsynced: false };
+            let visit = Visit::new(e.host, SiteKind::Accept);
             env.visit_site(visit, |name| _ = write!(name, "accept a server on port {port}"));
         }
     }

@@ -26,8 +26,10 @@ impl HostDisk {
 
     fn visit_file_site(&self, env: &mut Env, kind: SiteKind, verb: &str, file: Option<FileNo>) {
         let files = self.files();
-        let visit = Visit { host: self.host, kind, has_unsynced: files.has_unsynced() };
-        let write = file.and_then(|file| files.pending_write(file)).map(|write| match write {
+        let write = file.and_then(|file| files.pending_write(file));
+        let can_tear = kind != SiteKind::Fsynced && write == Some(PendingWrite::TearableAppend);
+        let visit = Visit { host: self.host, kind, has_unsynced: files.has_unsynced(), can_tear };
+        let write = write.map(|write| match write {
             PendingWrite::Append => "append",
             PendingWrite::TearableAppend => "append across blocks",
             PendingWrite::Overwrite => "overwrite",
@@ -59,7 +61,7 @@ impl HostDisk {
             return;
         };
         self.last_visited_operation = change.id;
-        let visit = Visit { host: self.host, kind: SiteKind::Metadata, has_unsynced: true };
+        let visit = Visit { has_unsynced: true, ..Visit::new(self.host, SiteKind::Metadata) };
         env.visit_site(visit, |name| {
             name.push_str(change.verb);
             name.push(' ');
