@@ -302,8 +302,8 @@ fn errors_for_broken_plans_are_golden() {
         ("comments", b"\xef\xbb\xbf# later\r\n\r\n", "contains no plan"),
         (
             "later",
-            b"[plan]\nformat = 2\ntool = \"9.1.0\"\nnew = 1\n",
-            "in format 2, written by version 9.1.0; this program reads format 1",
+            b"[plan]\nformat = 3\ntool = \"9.1.0\"\nnew = 1\n",
+            "in format 3, written by version 9.1.0; this program reads formats 1 to 2",
         ),
     ];
     let mut log = ErrorMessageChecker::default();
