@@ -3,11 +3,12 @@
 
 pub mod invariants;
 
+use std::any::Any;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Host;
-use crate::backend::{Attachment, BoxFuture};
 use crate::doc::TomlDoc;
 pub use crate::note::Refusal;
 
@@ -23,7 +24,10 @@ pub fn note_refusal(host: &Host, refusal: Refusal) {
 }
 
 /// What a host does in a run of its own.
-pub type IsolatedTask = Box<dyn FnOnce(Host) -> BoxFuture + Send>;
+pub type IsolatedTask = Box<dyn FnOnce(Host) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
+
+/// Takes a task, and a value for the copy's [`Host::attachment`].
+type RunIsolatedFn = dyn Fn(IsolatedTask, Option<Arc<dyn Any + Send + Sync>>) -> bool + Send + Sync;
 
 /// Runs work whose result must not depend on the seed, so that all seeds can share it. The work gets a
 /// copy of the host, in a run with a fixed seed and without any other node.
@@ -34,8 +38,8 @@ pub struct Isolation {
     /// The time until a fault could hit the host itself.
     pub time_without_faults: Duration,
     /// Blocks until that run is over. Returns whether the task did nothing that the checks or the
-    /// report would have to know of, apart from printing. The copy gets the given attachment.
-    pub run: Arc<dyn Fn(IsolatedTask, Option<Attachment>) -> bool + Send + Sync>,
+    /// report would have to know of, apart from printing.
+    pub run: Arc<RunIsolatedFn>,
 }
 
 /// `None` on a real machine, and once faults are active.

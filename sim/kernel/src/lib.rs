@@ -49,6 +49,7 @@ pub mod world {
     pub use seed::world::*;
 }
 
+mod aimed_run;
 pub mod branch;
 pub mod cause;
 pub mod changes;

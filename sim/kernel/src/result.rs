@@ -14,7 +14,7 @@ use seed::outcome::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::search::AimedRun;
+use crate::aimed_run::AimedRun;
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

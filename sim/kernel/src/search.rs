@@ -8,7 +8,6 @@
 //! Not supported: feedback from code coverage, which was slower than fresh seeds, and snapshots of
 //! processes. The start of a run is replayed instead.
 
-mod aimed_run;
 mod even_sample;
 mod memory;
 mod planner;
@@ -16,7 +15,7 @@ pub(crate) mod schedule;
 mod tally;
 mod weights;
 
-pub use aimed_run::{AIM_KEY, AimedRun};
+pub use crate::aimed_run::{AIM_KEY, AimedRun};
 pub(crate) use even_sample::sample_evenly;
 pub use memory::SiteMemory;
 pub use planner::Planner;

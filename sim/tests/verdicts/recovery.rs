@@ -302,7 +302,7 @@ fn hosts_that_do_not_replicate_are_named_and_fail_with_spread_clients() {
     dir.storm(None, &format!("{CALM} --hosts 3"), "healthy")
         .assert_exit_and_phrases(0, &["no client contacted n2, n3", "--spread-clients"]);
     dir.storm(None, &format!("{CALM} --hosts 3 --spread-clients"), "healthy")
-        .assert_exit_and_phrases(1, &["stale read"]);
+        .assert_exit_and_phrases(1, &["acknowledged writes lost", "also violated: linearizable"]);
     let output = dir.storm(
         None,
         &format!("{CALM} --hosts 3 --spread-clients --allow-stale-reads"),

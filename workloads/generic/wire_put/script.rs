@@ -165,7 +165,15 @@ impl Script {
             return Step { key: oldest.unwrap_or(key), value_size: None, pause };
         }
         let may_add_key = self.new_key_count < NEW_KEYS_MAX || mix.keys == 0;
-        let key = if is_new && may_add_key { self.add_key() } else { key };
+        // The test of recovery overwrites key 0, which a growing load might never have written.
+        let starts_growing_load = self.write_count == 0 && mix.growth.0 > 0 && mix.keys > 0;
+        let key = if starts_growing_load {
+            0
+        } else if is_new && may_add_key {
+            self.add_key()
+        } else {
+            key
+        };
         let allowed_bytes = mix.value_size + self.write_count * mix.mean_size_max;
         let size =
             Some(mix.sample_size(rng)).filter(|size| self.written_bytes + size <= allowed_bytes);

@@ -106,9 +106,8 @@ pub struct RunArgs {
 /// Runs one seed and prints its report.
 pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
-    // Only the JSON output has the sites.
-    let is_json = args.format == OutputFormat::Json;
-    let scenario = if is_json { Arc::new(with_sites(&scenario, None)) } else { scenario };
+    let prints_sites = args.format == OutputFormat::Json && args.trace == Some(TraceLevel::Full);
+    let scenario = if prints_sites { Arc::new(with_sites(&scenario, None)) } else { scenario };
     let options =
         session.run_options(&scenario, args.seed, &args.changes, required_trace_level(args))?;
     let window = if args.keep_trace.is_some() { 0..u64::MAX } else { 0..0 };

@@ -7,7 +7,7 @@ use host::unit::Ratio;
 
 use super::control::FaultControl;
 use crate::Time;
-use crate::plan::survivors_on;
+use crate::model::files::survivors_on;
 use crate::world::{CpuStealSpec, HoldRule, PowerLossSpec, TornWriteParams};
 
 impl FaultControl<'_> {

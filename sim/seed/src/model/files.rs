@@ -26,6 +26,14 @@ pub struct Survivor {
     pub kept_bytes: u64,
 }
 
+/// What survived a power loss, by the name of the host.
+pub(crate) type SurvivorsByHost = Vec<(String, Vec<Survivor>)>;
+
+/// A host that `record` does not list had nothing to lose.
+pub(crate) fn survivors_on<'a>(record: &'a SurvivorsByHost, host: &str) -> &'a [Survivor] {
+    record.iter().find(|(name, _)| name == host).map_or(&[], |(_, survivors)| survivors)
+}
+
 /// The outcome of a sector that was in flight at a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SectorOutcome {

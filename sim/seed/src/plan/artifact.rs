@@ -22,13 +22,13 @@ use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration, show_duration};
 
 use super::expect::ExpectedOutcome;
-use super::losses::{FinalLoss, SurvivorsByHost, sampled_survivors};
+use super::losses::{FinalLoss, sampled_survivors};
 use super::timing::{Timing, TimingRanges};
 use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_node_name};
 use crate::Time;
 use crate::branch::Branch;
 use crate::doc::{Problem, RawValue, SettingsReader, TomlDoc};
-use crate::model::files::Survivor;
+use crate::model::files::{Survivor, SurvivorsByHost};
 use crate::registry::{Params, Registry};
 use crate::trigger::TriggerSource;
 use crate::verdict::FailureClass;

@@ -3,18 +3,10 @@
 //! holds them.
 
 use super::{FiredFault, Plan};
-use crate::model::files::Survivor;
-
-/// What survived a power loss, by the name of the host.
-pub(crate) type SurvivorsByHost = Vec<(String, Vec<Survivor>)>;
+use crate::model::files::SurvivorsByHost;
 
 /// The origin of the entry that records the final power loss. No scenario has that many faults.
 const FINAL_LOSS_ORIGIN: (u64, u64) = (u64::MAX, 0);
-
-/// A host that `record` does not list had nothing to lose.
-pub(crate) fn survivors_on<'a>(record: &'a SurvivorsByHost, host: &str) -> &'a [Survivor] {
-    record.iter().find(|(name, _)| name == host).map_or(&[], |(_, survivors)| survivors)
-}
 
 /// The value of [`FiredFault::survivors`] that asks for a sampled loss. No host has an empty name.
 pub(super) fn sampled_survivors() -> SurvivorsByHost {
