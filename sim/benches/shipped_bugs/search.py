@@ -139,7 +139,7 @@ def has_symptom(bug: Bug, result: Result) -> bool:
     had_fsync_error = any(fault["kind"] == "sync_error" and fault["effects"] for fault in result["faults"])
     texts = [f"{violation['check']}: {violation['text']}" for violation in result["violations"]]
     matches = any(re.search(bug["symptom"], text) for text in texts)
-    return matches and had_fsync_error == bug.get("needs_fsync_error", False)
+    return matches and (bug.get("allows_fsync_error") or had_fsync_error == bug.get("needs_fsync_error", False))
 
 
 def search(bug: Bug, subject: Subject, first_seed: int, budget: float, *, aims: bool, is_control: bool) -> Search:
