@@ -5,7 +5,11 @@
 //!
 //! With `every`, the reset repeats while the fault lasts, so new connections are reset too.
 //! Otherwise it happens once. `direction` restricts it to connections opened by the selected hosts,
-//! or by the others. Each reset connection counts as an effect. There is nothing to undo.
+//! or by the others. Each reset connection counts as an effect.
+//!
+//! With `writes`, a program's connection can also be reset just before it writes, so that the write
+//! fails although `poll` has reported no error. A reset at a random time hardly ever does that.
+//! `direction` then selects the writer.
 //!
 //! Not modelled: resets that only one side sees (`link_half_open` models silent failure). Sources:
 //! RFC 793; FoundationDB's connection failures.
@@ -24,6 +28,8 @@ host::settings! {
         share: Ratio = "100%";
         /// The interval between resets. Zero means a single reset.
         every: Duration = "0ns", "0ns..1h";
+        /// The chance that a program's write finds its connection reset, while the fault lasts.
+        writes: Ratio = "0%";
         /// The affected connections: all between the two sides, those opened by the selected hosts,
         /// or those opened by the others.
         direction: Direction = "both";
@@ -60,8 +66,15 @@ impl Fault for ConnectionResetParams {
             Duration::ZERO => String::new(),
             every => format!(" every {}", show_duration(every)),
         };
-        let share = show_ratio(self.share);
-        format!("{}, {share} of the connections{interval}", self.sides().describe(control, hosts))
+        let mut text = self.sides().describe(control, hosts);
+        text += &format!(", {} of the connections{interval}", show_ratio(self.share));
+        if self.writes.0 > 0 {
+            text += &format!(", and at {} of the writes", show_ratio(self.writes));
+            for (from, to) in self.sides().resolve(control, hosts) {
+                control.reset_at_writes(from, to, self.writes);
+            }
+        }
+        text
     }
 
     fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], number: u64) {
@@ -74,6 +87,9 @@ impl Fault for ConnectionResetParams {
     }
 
     fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
+        for (from, to) in self.sides().resolve(control, hosts) {
+            control.end_message_fault(from, to);
+        }
         control.emit_fault_ended("connection_reset", hosts);
     }
 }

@@ -288,6 +288,18 @@ pub trait Backend: Send + Sync + 'static {
         let _ = conn;
         remaining
     }
+    /// See [`crate::tcp::TcpSocket::may_reset_at_write`].
+    #[doc(hidden)]
+    fn may_reset_at_write(&self, conn: ConnId) -> bool {
+        let _ = conn;
+        false
+    }
+    /// See [`crate::tcp::TcpSocket::reset_at_write`].
+    #[doc(hidden)]
+    fn reset_at_write(&self, conn: ConnId) -> bool {
+        let _ = conn;
+        false
+    }
     /// Ignores SYNs once the listener has had `total` connections.
     fn limit_connections(&self, listener: ListenerId, total: u64) {
         let _ = (listener, total);

@@ -75,6 +75,18 @@ impl TcpSocket {
         self.backend.next_burst_len(self.id, remaining)
     }
 
+    /// Whether [`Self::reset_at_write`] can return `true` now.
+    #[doc(hidden)]
+    pub fn may_reset_at_write(&self) -> bool {
+        self.backend.may_reset_at_write(self.id)
+    }
+
+    /// Lets a fault reset the connection just before a write, and returns whether one did.
+    #[doc(hidden)]
+    pub fn reset_at_write(&self) -> bool {
+        self.backend.reset_at_write(self.id)
+    }
+
     /// Waits until the connection is reset or times out, and returns the error. Unlike `recv`, this
     /// also works after the peer's FIN.
     pub async fn failure(&self) -> io::Error {

@@ -307,6 +307,14 @@ impl Backend for SimBackend {
             .unwrap_or(remaining)
     }
 
+    fn may_reset_at_write(&self, conn: ConnId) -> bool {
+        self.with_world(|w| w.network.may_reset_at_write(conn as usize)) == Some(true)
+    }
+
+    fn reset_at_write(&self, conn: ConnId) -> bool {
+        self.with_world(|w| w.network.reset_at_write(&mut w.env, conn as usize)) == Some(true)
+    }
+
     fn limit_connections(&self, listener: ListenerId, total: u64) {
         self.with_world(|world| world.network.limit_connections(listener, total));
     }

@@ -109,6 +109,43 @@ fn writes_are_split_only_at_segment_boundaries_unless_a_fault_is_active() {
     assert!(run_wavetank(&["verify", &faulty, "--seeds", "0..2"]).status.success());
 }
 
+/// The writes are frequent, so that they would take the fast path.
+#[test]
+fn write_can_find_a_reset_that_poll_did_not_report() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let server = r#"-c "
+import socket
+listener = socket.create_server(('', 7000))
+peers = []
+while True:
+    peers.append(listener.accept()[0])
+""#;
+    let client = r#"-c "
+import socket, time
+for _ in range(20):
+    peer = socket.create_connection(('n1', 7000))
+    try:
+        for _ in range(300):
+            assert peer.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0
+            peer.send(b'.')
+            time.sleep(0.0001)
+        print('sent')
+    except ConnectionResetError:
+        print('reset')
+""#;
+    for (writes, expected) in [("0%", "sent"), ("5%", "reset")] {
+        let fault = format!(
+            "[[fault]]\nkind = 'connection_reset'\non = 'n1'\nothers = 'clients'\nshare = '0%'\n\
+             writes = '{writes}'\nwhen = '0s'\nlasts = '60s'\n"
+        );
+        let path = write_scenario("reset_at_write", server, client, &fault);
+        assert_eq!(client_output(&path, "1"), [expected; 20]);
+        assert!(run_wavetank(&["verify", &path, "--seeds", "1..2"]).status.success());
+    }
+}
+
 /// Linux took 1.3 s for this program: 1 s from the first probe, which follows 200 ms of silence.
 #[test]
 fn user_timeout_at_a_zero_window_counts_from_the_first_probe() {

@@ -175,7 +175,8 @@ impl Stream {
     /// See [`Socket::preview`].
     pub fn preview(&self, buffer: &mut [u8]) -> Option<Preview> {
         let is_open = !self.is_at_end() && !self.write_shut_down.get() && !self.has_error();
-        if !is_open || self.remote()?.is_framed() || self.has_blocked_writer.get() {
+        let tcp = self.remote().filter(|_| is_open)?;
+        if tcp.is_framed() || self.has_blocked_writer.get() || tcp.socket.may_reset_at_write() {
             return None;
         }
         let unread_len = Some(self.unread_bytes.get()).filter(|len| *len <= buffer.len());
@@ -236,6 +237,9 @@ impl Stream {
 
     /// Writes as much of `data` as fits in the send buffer. `files` go with the first byte.
     pub fn write(&self, data: &[u8], files: &mut Vec<Rc<OpenFile>>) -> SysResult<usize> {
+        if self.remote().is_some_and(|tcp| tcp.socket.reset_at_write()) {
+            self.on_failure(Errno::ECONNRESET);
+        }
         if self.write_shut_down.get() {
             return Err(self.error.take().filter(|_| self.is_tcp).unwrap_or(Errno::EPIPE));
         }

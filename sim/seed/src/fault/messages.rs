@@ -77,6 +77,11 @@ impl FaultControl<'_> {
         );
     }
 
+    /// Resets a connection just before the fraction `share` of a program's writes to it.
+    pub fn reset_at_writes(&mut self, from: usize, to: usize, share: Ratio) {
+        self.begin_message_fault(from, to, MessageFaultKind::Reset { fraction: share });
+    }
+
     /// Drops the fraction `share` of the messages of `class`, even from the middle of a stream.
     pub fn drop_class(&mut self, from: usize, to: usize, class: &str, share: Ratio) {
         let class = self.world.network.intern_message_class(class);

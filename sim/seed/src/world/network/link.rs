@@ -44,6 +44,8 @@ pub(crate) enum MessageFaultKind {
     /// Affected writes to a byte stream are split at any byte. The rest arrives at most
     /// `max_gap_ns` later.
     Split { fraction: Ratio, max_gap_ns: u64 },
+    /// The connection is reset just before each affected write to a byte stream.
+    Reset { fraction: Ratio },
 }
 
 /// A fault that affects individual messages.
@@ -173,6 +175,10 @@ impl Link {
                 .or(forgotten)
                 .or(self.hold_faults.latest_plan_entry()),
         );
+    }
+
+    pub fn resets_at_writes(&self) -> bool {
+        self.message_faults.all().any(|fault| matches!(fault.kind, MessageFaultKind::Reset { .. }))
     }
 
     /// Returns the active message faults, and the key of their random samples for the next message.

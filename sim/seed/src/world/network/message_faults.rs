@@ -72,6 +72,31 @@ impl Network {
         })
     }
 
+    pub fn may_reset_at_write(&self, end: usize) -> bool {
+        let e = &self.endpoints[end];
+        self.active_message_fault_count > 0
+            && e.is_alive_without_error()
+            && self.links[e.route()].resets_at_writes()
+    }
+
+    /// Samples whether a fault resets the connection before the next write, and if so resets it.
+    pub fn reset_at_write(&mut self, env: &mut Env, end: usize) -> bool {
+        if !self.may_reset_at_write(end) {
+            return false;
+        }
+        let route = self.endpoints[end].route();
+        let (faults, n) = self.links[route].faults_for_next_message(env.now());
+        let is_hit = faults.into_iter().any(|fault| {
+            let Kind::Reset { fraction } = fault.kind else { return false };
+            sample_fault_hit(env, fault, fraction, "reset_at_write", route, n).is_some()
+        });
+        if is_hit {
+            self.on_reset(env, end);
+            self.on_reset(env, self.endpoints[end].peer_endpoint);
+        }
+        is_hit
+    }
+
     /// Applies the link's faults to a stream packet. Returns the extra delay.
     pub(super) fn apply_stream_faults(
         &mut self,
@@ -103,7 +128,10 @@ impl Network {
                         }
                     }
                 }
-                Kind::Duplicate { .. } | Kind::Drop { .. } | Kind::Split { .. } => {}
+                Kind::Duplicate { .. }
+                | Kind::Drop { .. }
+                | Kind::Split { .. }
+                | Kind::Reset { .. } => {}
             }
         }
         delay
@@ -150,7 +178,7 @@ impl Network {
                         corrupt_one_byte(env, end, &mut packet, &mut rng);
                     }
                 }
-                Kind::Drop { .. } | Kind::Split { .. } => {}
+                Kind::Drop { .. } | Kind::Split { .. } | Kind::Reset { .. } => {}
             }
         }
         if let (Some(later), Packet::Message(class, body, _)) = (duplicate_after, &packet) {
