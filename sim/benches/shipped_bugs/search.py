@@ -113,7 +113,7 @@ def tree_cpu_seconds(root: int) -> float:
 
 
 def searched_runs(subject: Subject, first_seed: int) -> Iterator[tuple[Result, float]]:
-    """Like `sampled_runs` for `sweep --search`. Everything that the sweep does is charged."""
+    """Like `sampled_runs` for `sweep --search`. Everything but the second runs is charged."""
     with tempfile.TemporaryDirectory() as out:
         options = ["--search", "--seeds", f"{first_seed}..{first_seed + RUNS_MAX}", "--jobs", "1", "--out", out]
         line = [subject.wavetank, "sweep", *options, "--format", "json", *subject.arguments]
@@ -121,13 +121,16 @@ def searched_runs(subject: Subject, first_seed: int) -> Iterator[tuple[Result, f
             line, cwd=subject.directory, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True
         )
         assert process.stdout
-        total = 0.0
+        spent = charged = 0.0
         try:
             for text in process.stdout:
-                total = max(total, tree_cpu_seconds(process.pid))
+                seconds = max(0, tree_cpu_seconds(process.pid) - spent)
+                spent += seconds
                 result = json.loads(text)
+                # A search repeats a run immediately, and only then prints its result.
+                charged += seconds / 2 if result.get("again") else seconds
                 if "seed" in result:
-                    yield result, total
+                    yield result, charged
             sys.exit(f"error: `{' '.join(line)}` ended early; run it to see why")
         finally:
             with contextlib.suppress(ProcessLookupError):

@@ -3,7 +3,7 @@
 
 use crate::file_system::FileSystem;
 use crate::inode::{Dentry, InodeNumber};
-use crate::operation::{Change, OperationId, WriteKind};
+use crate::operation::{Change, Operation, OperationId, WriteKind};
 use crate::tears::units_of;
 
 /// A change to a name or a size.
@@ -45,25 +45,40 @@ impl FileSystem {
     /// The last operation, if it changed a name or a size and is pending.
     pub fn last_metadata_change(&self) -> Option<MetadataChange> {
         let operation = self.persistence()?.metadata.get(self.next_operation() - 1)?;
+        let verb = verb_of(&operation.change)?;
+        Some(MetadataChange { id: operation.id, verb, name: self.changed_name(operation) })
+    }
+
+    /// The verb and the path of the newest pending write or rename.
+    pub fn newest_pending_change(&self) -> Option<(&'static str, String)> {
+        let pending = self.persistence()?;
+        let writes = pending.writes.newest_of_each_file().map(|write| ("write", write));
+        let rename = pending.metadata.iter().rev().find(|it| verb_of(&it.change) == Some("rename"));
+        let changes = writes.chain(rename.map(|rename| ("rename", rename)));
+        let (verb, operation) = changes.max_by_key(|(_, operation)| operation.id)?;
+        Some((verb, self.changed_name(operation)))
+    }
+
+    fn changed_name(&self, operation: &Operation) -> String {
         let entry_name = |dentry: &Dentry| {
             let name = dentry.name.to_string_lossy();
             let directory = self.tree().name_of(dentry.directory);
             directory.map_or_else(|| name.to_string(), |directory| format!("{directory}/{name}"))
         };
-        let name = match &operation.change {
+        match &operation.change {
             Change::Create(dentry) | Change::Link(dentry) | Change::Unlink(dentry) => {
                 entry_name(dentry)
             }
             Change::Rename { to, .. } | Change::Exchange { to, .. } => entry_name(to),
             Change::RenamePrefix(rename) => entry_name(&rename.to),
             _ => self.tree().name_of(operation.inode).unwrap_or_default(),
-        };
-        Some(MetadataChange { id: operation.id, verb: verb_of(&operation.change)?, name })
+        }
     }
 
-    /// The [verb](MetadataChange::verb) of the newest pending change to a name or a size.
-    pub fn newest_pending_metadata(&self) -> Option<&'static str> {
-        self.persistence()?.metadata.iter().rev().find_map(|it| verb_of(&it.change))
+    /// The [verb](MetadataChange::verb) of the newest pending change to the name or the size of `file`.
+    pub fn newest_pending_metadata(&self, file: InodeNumber) -> Option<&'static str> {
+        let operations = self.persistence()?.metadata.iter().rev();
+        operations.filter(|it| it.inode == file).find_map(|it| verb_of(&it.change))
     }
 
     /// The kind of the newest pending write to `file`, if there is one.

@@ -52,6 +52,10 @@ impl PendingWrites {
         self.by_file.get(&inode)?.operations.back().map(write_of)
     }
 
+    pub fn newest_of_each_file(&self) -> impl Iterator<Item = &Operation> {
+        self.by_file.values().filter_map(|file| file.operations.back())
+    }
+
     /// The writes to a file before `end`.
     pub fn to(&self, inode: InodeNumber, end: OperationId) -> impl Iterator<Item = &Operation> {
         let all = self.by_file.get(&inode).into_iter().flat_map(|file| &file.operations);

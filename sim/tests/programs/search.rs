@@ -70,6 +70,17 @@ fn search_hits_a_window_that_seeds_miss_and_its_failure_replays_and_shrinks() {
 }
 
 #[test]
+fn search_cuts_the_power_at_a_reply_that_precedes_its_fsync() {
+    let dir = project("early_reply", "rare_reply_before_fsync");
+    let options = "--seeds 0..20 --set fault.0.kind=power_loss";
+    assert_eq!(sweep(&dir, options).1["failed"], 0);
+    let (_, summary) = sweep(&dir, &format!("{options} --search"));
+    let site = &summary["sites"]["send to a client (unsynced: write log)"];
+    assert!(site["faults"]["power_loss"].as_u64() > Some(0), "{summary}");
+    assert!(summary["failed"].as_u64() > Some(0), "{summary}");
+}
+
+#[test]
 fn search_does_not_depend_on_jobs_or_interrupts() {
     let dir = project("order", "none");
     let results_of = |name: &str, jobs: u32| {

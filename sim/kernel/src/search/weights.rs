@@ -8,11 +8,21 @@ const AMBIENT_PREFIXES: [&str; 7] =
 
 /// Zero if the fault is never aimed at the site.
 pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
-    use SiteKind::{Accept, Event, Fsync, Fsynced, Log, Metadata, Receive, Request, Resume, Write};
+    // Recovery has about as many sites as the rest, and each restart offers all of them.
+    base_weight(fault, site) * if site.stage == BootStage::Serving { 2 } else { 1 }
+}
+
+fn base_weight(fault: &str, site: &ReachedSite) -> u32 {
+    use SiteKind::{
+        Accept, Event, Fsync, Fsynced, Log, Metadata, Receive, Request, Resume, Send, Write,
+    };
     let is_serving = site.stage == BootStage::Serving;
     match (fault, site.kind) {
         // Few writes can be torn, and recovery from that is seldom tested.
         ("power_loss", _) if site.can_tear && is_serving => 40,
+        // The message may acknowledge what is then lost.
+        ("power_loss", Send) => 40,
+        (_, Send) => 0,
         ("power_loss" | "write_torn", Write | Fsync | Fsynced | Metadata) if site.has_unsynced => {
             16
         }

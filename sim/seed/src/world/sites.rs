@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::World;
 use super::faults::Countdown;
 use crate::Time;
 use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
@@ -36,6 +37,16 @@ impl Visit {
     /// A visit at which nothing can be lost.
     pub fn new(host: usize, kind: SiteKind) -> Visit {
         Visit { host, kind, has_unsynced: false, can_tear: false }
+    }
+}
+
+impl World {
+    /// Reports that `host` sends a message from the endpoint `end`.
+    #[inline]
+    pub(crate) fn visit_send_site(&mut self, host: usize, end: usize) {
+        if self.env.sites.watches(host) {
+            self.storage.disk(host).visit_send_site(&mut self.env, self.network.peer_host(end));
+        }
     }
 }
 
@@ -119,10 +130,14 @@ impl SiteLog {
         self.name.push_str(match stage {
             BootStage::Serving => "",
             // A server prints most of its distinct lines at startup, where its files give enough sites,
-            // and it does not read messages yet.
+            // and it does not exchange messages yet.
             _ if matches!(
                 kind,
-                SiteKind::Log | SiteKind::Request | SiteKind::Receive | SiteKind::Resume
+                SiteKind::Log
+                    | SiteKind::Send
+                    | SiteKind::Request
+                    | SiteKind::Receive
+                    | SiteKind::Resume
             ) =>
             {
                 return Vec::new();

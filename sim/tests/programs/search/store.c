@@ -148,8 +148,14 @@ static void serve(int fd) {
     if (has("no_delete_after_restart") && has_recovered && request[0] == 'D') return reply(fd, 500, "the index is closed", 19);
     if (has("full_log_drops_keys") && lseek(log_fd, 0, SEEK_END) > 2000000) entry_count = 0;
     header.checksum = checksum(&header, body);
-    append(log_fd, apply(&header, body), 1);
-    reply(fd, 200, "", 0);
+    if (has("rare_reply_before_fsync") && write_count % 40 == 20) {
+        require(write(log_fd, &apply(&header, body)->header, sizeof header) > 0 && write(log_fd, body, length) >= 0);
+        reply(fd, 200, "", 0);
+        require(fsync(log_fd) == 0);
+    } else {
+        append(log_fd, apply(&header, body), 1);
+        reply(fd, 200, "", 0);
+    }
     if (++write_count % WRITES_PER_COMPACTION == 0) compact();
 }
 

@@ -148,7 +148,7 @@ impl Network {
             .any(|from| env.hosts.node_indices().any(|to| is_broken(&self.links[(from, to)])))
     }
 
-    pub(super) fn peer_host(&self, end: usize) -> usize {
+    pub fn peer_host(&self, end: usize) -> usize {
         self.endpoints[end].peer_host
     }
 

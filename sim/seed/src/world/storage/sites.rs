@@ -1,4 +1,5 @@
-//! The [sites](crate::site) of a disk: writes, both ends of fsyncs, and changes to metadata.
+//! The [sites](crate::site) of a disk: writes, both ends of fsyncs, changes to metadata, and
+//! messages that are sent before a write or a rename is durable.
 
 use filesystem::{PendingWrite, SyncScope};
 
@@ -38,7 +39,7 @@ impl HostDisk {
             // What matters after an fsync is whether it has left anything out.
             SiteKind::Fsynced => [visit.has_unsynced.then_some("more is unsynced"), None],
             // A write can reach the disk before the new size or name that it needs.
-            SiteKind::Fsync => [write, files.newest_pending_metadata()],
+            SiteKind::Fsync => [write, file.and_then(|file| files.newest_pending_metadata(file))],
             _ => [write, None],
         };
         let path = file.and_then(|file| files.tree().name_of(file));
@@ -50,6 +51,19 @@ impl HostDisk {
                 [Some(only), None] | [None, Some(only)] => name.extend([" (", only, ")"]),
                 [None, None] => {}
             }
+        });
+    }
+
+    /// The message may acknowledge the pending change.
+    #[cold]
+    pub fn visit_send_site(&self, env: &mut Env, to_host: usize) {
+        let Some((verb, path)) = self.files().newest_pending_change() else { return };
+        let receiver = if env.hosts.is_node(to_host) { "a server" } else { "a client" };
+        let visit = Visit { has_unsynced: true, ..Visit::new(self.host, SiteKind::Send) };
+        env.visit_site(visit, |name| {
+            name.extend(["send to ", receiver, " (unsynced: ", verb, " "]);
+            push_path(name, &path);
+            name.push(')');
         });
     }
 
