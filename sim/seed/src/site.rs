@@ -139,9 +139,9 @@ fn stem_of(word: &str) -> &str {
         return prefix;
     }
     let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());
-    let pairs = letters.chars().zip(letters.chars().skip(1));
-    let capitals = pairs.filter(|(before, c)| before.is_lowercase() && c.is_uppercase()).count();
-    let is_random = letters.contains(|c: char| c.is_ascii_digit()) || capitals > 1;
+    let capitals = letters.chars().skip(1).filter(|c| c.is_uppercase()).count();
+    let is_random = letters.contains(|c: char| c.is_ascii_digit())
+        || capitals > 1 && letters.contains(char::is_lowercase);
     if is_random { "" } else { letters }
 }
 
@@ -178,6 +178,7 @@ mod tests {
             ("data/snap/db", "snap/db"),
             ("data/.tmpXyzAbc", ".tmp#"),
             ("data/state.qW3rTy", "state.#"),
+            ("data/S-ufSUgqv1/MANIFEST", "S-#/MANIFEST"),
             ("data/segment17/acceptedEpoch", "segment#/acceptedEpoch"),
             ("a/b/c/d/e/données", "c/d/e/données"),
         ] {
