@@ -280,6 +280,8 @@ func sampleConfig(id raft.ServerID) *raft.Config {
 	config := raft.DefaultConfig()
 	config.LocalID = id
 	config.LogLevel = "INFO"
+	// By default, a leader that demotes itself shuts down.
+	config.ShutdownOnRemove = false
 	config.HeartbeatTimeout = 250 * time.Millisecond
 	config.ElectionTimeout = 250 * time.Millisecond
 	config.LeaderLeaseTimeout = 200 * time.Millisecond
