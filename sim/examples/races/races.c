@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -85,11 +86,20 @@ static void clock_reads(bool is_first) {
     }
 }
 
+// Not a race: a thread that restores its flags, as Go does after a preemption, must not get a SIGTRAP.
+static void restore_flags(bool is_first) {
+    for (int round = 0; is_first && round < 50; round++) {
+        usleep(5000);
+        long number = SYS_getppid;
+        __asm__ volatile("sub $128, %%rsp; pushfq; syscall; popfq; add $128, %%rsp" : "+a"(number) : : "rcx", "r11", "cc");
+    }
+}
+
 static const struct {
     const char *name;
     void (*run)(bool is_first);
 } races[] = {{"order", order}, {"atomicity", atomicity}, {"two_windows", two_windows}, {"lease", lease},
-             {"two_locks", two_locks}, {"clock", clock_reads}};
+             {"two_locks", two_locks}, {"clock", clock_reads}, {"flags", restore_flags}};
 
 static void (*race)(bool is_first);
 
@@ -102,7 +112,7 @@ static void *run_thread(void *is_first) {
 int main(int argc, char **argv) {
     for (size_t i = 0; argc == 2 && i < sizeof races / sizeof *races; i++)
         if (strcmp(argv[1], races[i].name) == 0) race = races[i].run;
-    if (race == NULL) return fputs("usage: races order|atomicity|two_windows|lease|two_locks|clock\n", stderr), 64;
+    if (race == NULL) return fputs("usage: races order|atomicity|two_windows|lease|two_locks|clock|flags\n", stderr), 64;
     // Faults start with the load phase.
     usleep(1100 * 1000);
     pthread_t first, second;

@@ -54,6 +54,11 @@ fn a_hold_never_makes_the_clock_go_back() {
 }
 
 #[test]
+fn a_hold_never_leaves_the_trap_flag_set() {
+    assert_eq!(failing_seeds("race=flags thread_holds=100% fault.0.share=100% longest=2ms", 20), 0);
+}
+
+#[test]
 fn a_held_or_paused_server_may_still_exit_because_of_a_failed_fsync() {
     for delay in ["kind = 'pause'", "kind = 'thread_stall', thread = 'sh'"] {
         let body = format!(

@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use host::program::ProgramThread;
-use iced_x86::Mnemonic;
+use iced_x86::Mnemonic::{Iretq, Popf, Popfq, Pushf, Pushfq, Syscall};
 
 use crate::abi::Signal;
 use crate::context::Context;
@@ -77,9 +77,10 @@ pub fn step(ctx: &Context, steps: u64) -> io::Result<Option<Stop>> {
             break;
         }
         let enters_stub = space.is_inside_jump(address + 1);
-        // `pushf` would reveal the trap flag.
+        // `pushf` would reveal the trap flag. After `popf` or `iret`, Linux takes the flag for the
+        // program's own and leaves it set. Source: `enable_single_step` in arch/x86/kernel/step.c.
         let mnemonic = decode(ctx.memory(), address).mnemonic();
-        if enters_stub || matches!(mnemonic, Mnemonic::Syscall | Mnemonic::Pushfq) {
+        if enters_stub || matches!(mnemonic, Syscall | Pushf | Pushfq | Popf | Popfq | Iretq) {
             break;
         }
         ctx.machine.debugger.before_instruction(ctx)?;
