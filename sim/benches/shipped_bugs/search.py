@@ -18,6 +18,8 @@ from install import install
 ROOT = Path(__file__).resolve().parents[3]
 # The most runs of a search, and so the distance between the first seeds of two.
 RUNS_MAX = 100_000
+# The part of a path in a message that depends on the machine.
+LOCAL_DIRECTORY = re.compile(rf"{re.escape(str(ROOT))}/|/\S*/registry/src/[^/]+/")
 
 # The setting with which a suite uses the version in a prefix, where that is not `path`.
 VERSION_SETTINGS = {
@@ -165,7 +167,8 @@ def search(bug: Bug, subject: Subject, first_seed: int, budget: float, *, aims: 
         elif result["violations"]:
             found.other_alarms += 1
             if len(found.examples) < 3:
-                found.examples[replay] = "{check}: {text}".format_map(result["violations"][0])[:200]
+                text = "{check}: {text}".format_map(result["violations"][0])
+                found.examples[replay] = LOCAL_DIRECTORY.sub("", text)[:200]
         if seconds > budget or (found.with_symptom and not is_control):
             break
     return found
