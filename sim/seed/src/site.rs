@@ -1,8 +1,9 @@
 //! Sites: the kinds of moment in a node's life at which a search aims faults.
 //!
 //! A site is an operation on a file with the kinds of change that are pending, a connection or message
-//! on a port, a message that is sent while a change is pending, a template of a log line, or an event of a Rust node. Its name leaves out numbers, so it
-//! is the same in every seed and, as long as the node does the same things, in every build.
+//! on a port, a message that is sent while a change is pending, a template of a log line, or an event of
+//! a Rust node. Its name leaves out numbers, so it is the same in every seed and, as long as the node
+//! does the same things, in every build.
 //!
 //! Source: CrashTuner (SOSP 2019) and Rainmaker (NSDI 2023) inject one fault at each such place.
 
