@@ -6,6 +6,10 @@ use crate::inode::{Dentry, InodeNumber};
 use crate::operation::{Change, Operation, OperationId, WriteKind};
 use crate::tears::units_of;
 
+/// The most files or operations, from the newest back, that a description looks at. A program that
+/// never syncs would otherwise pay for all of them with every message.
+const LOOKBACK_MAX: usize = 1_024;
+
 /// A change to a name or a size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataChange {
@@ -52,8 +56,9 @@ impl FileSystem {
     /// The verb and the path of the newest pending write or rename.
     pub fn newest_pending_change(&self) -> Option<(&'static str, String)> {
         let pending = self.persistence()?;
-        let writes = pending.writes.newest_of_each_file().map(|write| ("write", write));
-        let rename = pending.metadata.iter().rev().find(|it| verb_of(&it.change) == Some("rename"));
+        let writes = pending.writes.newest_of_files(LOOKBACK_MAX).map(|write| ("write", write));
+        let mut metadata = pending.metadata.iter().rev().take(LOOKBACK_MAX);
+        let rename = metadata.find(|it| verb_of(&it.change) == Some("rename"));
         let changes = writes.chain(rename.map(|rename| ("rename", rename)));
         let (verb, operation) = changes.max_by_key(|(_, operation)| operation.id)?;
         Some((verb, self.changed_name(operation)))
@@ -77,7 +82,7 @@ impl FileSystem {
 
     /// The [verb](MetadataChange::verb) of the newest pending change to the name or the size of `file`.
     pub fn newest_pending_metadata(&self, file: InodeNumber) -> Option<&'static str> {
-        let operations = self.persistence()?.metadata.iter().rev();
+        let operations = self.persistence()?.metadata.iter().rev().take(LOOKBACK_MAX);
         operations.filter(|it| it.inode == file).find_map(|it| verb_of(&it.change))
     }
 

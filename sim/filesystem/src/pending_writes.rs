@@ -52,8 +52,9 @@ impl PendingWrites {
         self.by_file.get(&inode)?.operations.back().map(write_of)
     }
 
-    pub fn newest_of_each_file(&self) -> impl Iterator<Item = &Operation> {
-        self.by_file.values().filter_map(|file| file.operations.back())
+    /// The newest write to each of the `count` newest files.
+    pub fn newest_of_files(&self, count: usize) -> impl Iterator<Item = &Operation> {
+        self.by_file.values().rev().take(count).filter_map(|file| file.operations.back())
     }
 
     /// The writes to a file before `end`.
