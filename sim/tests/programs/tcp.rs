@@ -10,6 +10,14 @@ use crate::programs::syscalls::{client_output, tool_works};
 const IN_NAMESPACES: [&str; 7] =
     ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--mount-proc"];
 
+const SERVER_THAT_NEVER_READS: &str = r#"-c "
+import socket
+listener = socket.create_server(('', 7000))
+peers = []
+while True:
+    peers.append(listener.accept()[0])
+""#;
+
 /// Writes a scenario with one server and one client, which are Python programs. Returns its path.
 fn write_scenario(name: &str, server: &str, client: &str, fault: &str) -> String {
     let path = scratch_dir(name).join("scenario.toml");
@@ -115,13 +123,6 @@ fn write_can_find_a_reset_that_poll_did_not_report() {
     if !tool_works(&["python3", "--version"]) {
         return;
     }
-    let server = r#"-c "
-import socket
-listener = socket.create_server(('', 7000))
-peers = []
-while True:
-    peers.append(listener.accept()[0])
-""#;
     let client = r#"-c "
 import socket, time
 for _ in range(20):
@@ -140,7 +141,7 @@ for _ in range(20):
             "[[fault]]\nkind = 'connection_reset'\non = 'n1'\nothers = 'clients'\nshare = '0%'\n\
              writes = '{writes}'\nwhen = '0s'\nlasts = '60s'\n"
         );
-        let path = write_scenario("reset_at_write", server, client, &fault);
+        let path = write_scenario("reset_at_write", SERVER_THAT_NEVER_READS, client, &fault);
         assert_eq!(client_output(&path, "1"), [expected; 20]);
         assert!(run_wavetank(&["verify", &path, "--seeds", "1..2"]).status.success());
     }
@@ -152,13 +153,6 @@ fn user_timeout_at_a_zero_window_counts_from_the_first_probe() {
     if !tool_works(&["python3", "--version"]) {
         return;
     }
-    let server = r#"-c "
-import socket, time
-listener = socket.create_server(('', 7000))
-peers = []
-while True:
-    peers.append(listener.accept()[0])
-""#;
     let client = r#"-c "
 import socket, time
 peer = socket.create_connection(('n1', 7000))
@@ -169,7 +163,7 @@ try:
 except TimeoutError:
     print(time.monotonic() - began)
 ""#;
-    let path = write_scenario("zero_window", server, client, "");
+    let path = write_scenario("zero_window", SERVER_THAT_NEVER_READS, client, "");
     let seconds: f64 = client_output(&path, "1")[0].parse().unwrap();
     assert!((1.2..=1.3).contains(&seconds), "{seconds}");
 }
