@@ -119,6 +119,14 @@ def maintain(names: Sequence[str], perform: Callable[[str], object]) -> None:
         this_thread.timeout = usual_timeout
 
 
+def differences(states: dict[str, Any]) -> dict[str, Any]:
+    """Leaves out what all sets have in common, because a report shows only the start of its details."""
+    if not all(isinstance(state, set) for state in states.values()):
+        return states
+    common = set.intersection(*states.values())
+    return {host: {"not on all": sorted(state - common)} for host, state in states.items()}
+
+
 def compare_replicas(read_state: Callable[[str], object]) -> None:
     """Requires that `read_state` returns the same for every host, once the followers have caught up."""
     deadline = time.monotonic() + CONVERGENCE_TIMEOUT
@@ -127,7 +135,7 @@ def compare_replicas(read_state: Callable[[str], object]) -> None:
         states = {host: read_state(host) for host in HOSTS}
         agree = all(state == states[HOSTS[0]] for state in states.values())
         if agree or time.monotonic() > deadline:
-            report("always", agree, "the replicas agree at the end", None if agree else states)
+            report("always", agree, "the replicas agree at the end", None if agree else differences(states))
             return
         time.sleep(pause)
         pause *= 2

@@ -74,6 +74,6 @@ def step(session: Session) -> None:
 if IS_FINAL:
     for host in HOSTS:
         record("read", None, None, Session(host).read_all)
-    harness.compare_replicas(lambda host: sorted(Session(host).read_all()))
+    harness.compare_replicas(lambda host: set(Session(host).read_all()))
 else:
     run_threads(3, Session, step, pause=0.05)
