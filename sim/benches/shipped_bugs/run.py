@@ -8,6 +8,7 @@ The results are added to found/ARM.json after each search, and searches that are
 
 import argparse
 import fcntl
+import itertools
 import json
 import os
 import statistics
@@ -27,7 +28,7 @@ ARMS = ["released", "seeds", "search"]
 # By set of bugs: the CPU seconds of a search, and the number of searches.
 BUDGETS = {"tuned": (180, 3), "working": (180, 3), "untouched": (600, 2)}
 CONTROL_SECONDS = 180
-# The comparison of times leaves out the bugs that the release finds sooner than this.
+# The comparison of times leaves out the bugs that the earlier arm finds sooner than this.
 HARD_SECONDS = 30
 
 # By bug: the lists of searches of `faulty` and `fixed`.
@@ -111,6 +112,16 @@ def table_row(name: str, bug: Bug, found: dict[str, Found]) -> list[str]:
     return [*cells, *([f"{len(it.with_symptom)}, {it.other_alarms} in {it.runs}" for it in controls] or [""])]
 
 
+def print_ratios(names: list[str], found: dict[str, Found]) -> None:
+    """Compares the mean times of two arms, as a geometric mean over the bugs that take the earlier arm long."""
+    for earlier, later in itertools.combinations(ARMS, 2):
+        pairs = [[searches_of(found[arm], name, "faulty") for arm in [earlier, later]] for name in names]
+        times = [(mean_seconds(old), mean_seconds(new)) for old, new in pairs if old and new]
+        if ratios := [new / old for old, new in times if old > HARD_SECONDS]:
+            mean = statistics.geometric_mean(ratios)
+            print(f"{later} against {earlier}: {mean:.2f} of the time, over {len(ratios)} bugs above {HARD_SECONDS} s")
+
+
 def print_tables(bugs: dict[str, Bug]) -> None:
     found = {arm: load_found(arm) for arm in ARMS}
     columns = ["bug", "faulty, fixed", *ARMS, "fixed: symptoms, other alarms"]
@@ -118,12 +129,9 @@ def print_tables(bugs: dict[str, Bug]) -> None:
         names = [name for name, bug in bugs.items() if bug["set_of_bugs"] == group]
         rows = [columns, ["---"] * len(columns), *(table_row(name, bugs[name], found) for name in names)]
         print(f"\n{group}\n\n" + "\n".join("| " + " | ".join(row) + " |" for row in rows) + "\n")
-        for arm in ARMS[1:]:
-            pairs = [[searches_of(found[it], name, "faulty") for it in ["released", arm]] for name in names]
-            times = [(mean_seconds(old), mean_seconds(new)) for old, new in pairs if old and new]
-            if ratios := [new / old for old, new in times if old > HARD_SECONDS]:
-                mean = statistics.geometric_mean(ratios)
-                print(f"{arm}: {mean:.2f} of the release's time, over the {len(ratios)} bugs above {HARD_SECONDS} s")
+        print_ratios(names, found)
+    print("\nall\n")
+    print_ratios(list(bugs), found)
 
 
 def main() -> int:

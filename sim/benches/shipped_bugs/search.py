@@ -141,10 +141,16 @@ def searched_runs(subject: Subject, first_seed: int) -> Iterator[tuple[Result, f
 
 
 def has_symptom(bug: Bug, result: Result) -> bool:
-    had_fsync_error = any(fault["kind"] == "sync_error" and fault["effects"] for fault in result["faults"])
+    fault_kinds = {fault["kind"] for fault in result["faults"] if fault["effects"]}
     texts = [f"{violation['check']}: {violation['text']}" for violation in result["violations"]]
-    matches = any(re.search(bug["symptom"], text) for text in texts)
-    return matches and (bug.get("allows_fsync_error") or had_fsync_error == bug.get("needs_fsync_error", False))
+
+    def matches(key: str) -> bool:
+        return key in bug and any(re.search(bug[key], text) for text in texts)
+
+    if matches("other_bug") or bug.get("other_bug_needs") in fault_kinds:
+        return False
+    has_right_faults = ("sync_error" in fault_kinds) == bug.get("needs_fsync_error", False)
+    return matches("symptom") and (has_right_faults or bug.get("allows_fsync_error", False))
 
 
 def search(bug: Bug, subject: Subject, first_seed: int, budget: float, *, aims: bool, is_control: bool) -> Search:
