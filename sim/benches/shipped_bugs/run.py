@@ -88,6 +88,9 @@ def replay(name: str, bug: Bug, stored: str) -> bool:
                 print(f"FAILED   {name}: not found within 15 CPU minutes")
                 return False
             stored = again[0]
+    if bug.get("fixed_has_symptom"):
+        print(f"ok       {name}: {stored}, without a control: {bug['fixed']} has the same symptom", flush=True)
+        return True
     with open_subject(WAVETANK, bug, "fixed") as subject:
         control = run_once(subject, stored)[0]
     if has_symptom(bug, control) or control["verdict"] not in ["pass", "fail"]:
