@@ -88,13 +88,11 @@ def replay(name: str, bug: Bug, stored: str) -> bool:
                 print(f"FAILED   {name}: not found within 15 CPU minutes")
                 return False
             stored = again[0]
-    if bug.get("fixed_has_symptom"):
-        print(f"ok       {name}: {stored}, without a control: {bug['fixed']} has the same symptom", flush=True)
-        return True
-    with open_subject(WAVETANK, bug, "fixed") as subject:
+    version = "replay_control" if "replay_control" in bug else "fixed"
+    with open_subject(WAVETANK, bug, version) as subject:
         control = run_once(subject, stored)[0]
     if has_symptom(bug, control) or control["verdict"] not in ["pass", "fail"]:
-        print(f"FAILED   {name}: on {bug['fixed']}, `{stored}` shows the symptom too, or tests nothing")
+        print(f"FAILED   {name}: on {bug[version]}, `{stored}` shows the symptom too, or tests nothing")
         return False
     print(f"ok       {name}: {stored}", flush=True)
     return True
