@@ -76,7 +76,7 @@ impl FileSystem {
             }
             Change::Rename { to, .. } | Change::Exchange { to, .. } => entry_name(to),
             Change::RenamePrefix(rename) => entry_name(&rename.to),
-            _ => self.tree().name_of(operation.inode).unwrap_or_default(),
+            _ => self.tree().name_of(operation.inode).unwrap_or_else(|| "(no name)".into()),
         }
     }
 
