@@ -138,8 +138,10 @@ pub fn add_power_loss_note(
             continue;
         }
         let is_cause = if runs_programs {
-            // Replays of programs are too slow for more continuations.
-            Some(true)
+            // Replays of programs are too slow for more continuations. A later fault may be the cause,
+            // and merely hit another moment in the replay without the loss.
+            let is_later = |at: u64| power_loss.at_ns < at && at < violated_at;
+            (!run.outcome.fired.iter().any(|fault| is_later(fault.at))).then_some(true)
         } else if options.branch.is_some() {
             // A run that has a branch already cannot get another.
             None
