@@ -152,6 +152,47 @@ fn failure_that_needs_many_large_values_is_a_bug_and_no_limit() {
 }
 
 #[test]
+fn failed_probe_is_never_excused_and_keeps_the_known_failures() {
+    let dir = project("known_probe", "none");
+    storm(&dir, "--calm --seed 0 --known known --remember", "no_fsync")
+        .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
+    let read_known = || fs::read_to_string(dir.0.join("known")).unwrap();
+    let known = read_known();
+    for option in ["--remember", "--new-only", "--shard 2/2"] {
+        storm(&dir, &format!("--seeds 5..8 --known known {option}"), "full_log_drops_keys")
+            .assert_exit_and_phrases(1, &["failed in a probe"]);
+        assert_eq!(read_known(), known);
+    }
+}
+
+#[test]
+fn probe_sends_nothing_that_the_user_has_ruled_out() {
+    let dir = project("probe_settings", "none");
+    let options = "--duration 1s --seeds 5..7 --set";
+    storm(&dir, &format!("{options} value_size=100B"), "full_log_drops_keys")
+        .assert_exit_and_phrases(0, &["2 of 2"]);
+    let output = storm(&dir, &format!("{options} workload.0.deletes=0%"), "small_puts_only");
+    output.assert_exit_and_phrases(0, &["left out: values of 4KiB and more"]);
+    assert!(!output.raw_text.contains("left out: deletes"), "{}", output.raw_text);
+}
+
+#[test]
+fn lost_write_is_an_unconfirmed_cause_if_other_faults_follow_it() {
+    let dir = project("coincidence", "no_fsync");
+    let fault = |kind: &str, at: &str| {
+        format!("[[fired]]\nkind = '{kind}'\nhosts = ['n1']\nat = '{at}'\nlasts = '10ms'\n")
+    };
+    let is_unconfirmed = |faults: [String; 2]| {
+        dir.write_file("plan.toml", &format!("[plan]\nseed = 0\n{}", faults.concat()));
+        let output = dir.run_wavetank("run test.toml --plan plan.toml --final-fault none");
+        output.assert_exit_and_phrases(1, &["suffices to fail the check"]);
+        output.raw_text.contains("coincidence)")
+    };
+    assert!(is_unconfirmed([fault("power_loss", "100ms"), fault("crash", "200ms")]));
+    assert!(!is_unconfirmed([fault("crash", "100ms"), fault("power_loss", "200ms")]));
+}
+
+#[test]
 fn server_that_cannot_delete_after_a_restart_has_not_recovered() {
     storm(&project("deletes", "none"), "--calm --seed 0", "no_delete_after_restart")
         .assert_exit_and_phrases(2, &["(deleting", "the index is closed"]);

@@ -20,6 +20,7 @@ use kernel::crash::CrashModel;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::search::AimedRun;
+use kernel::seeds::Shard;
 use kernel::session::Session;
 use kernel::storm::{ClientProtocol, ProbeReport, StormConfig};
 use kernel::sweep::{Sweep, SweepTally};
@@ -209,7 +210,13 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let report =
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = report.transpose()?;
-    let mut ci_reporter = CiReporter::new(session, &args.findings.ci_files(), false)?;
+    let mut findings = args.findings.clone();
+    if failing_settings.is_some() {
+        // No fault is tested then, so the storm can neither pass nor show that a known failure is gone.
+        findings.new_only = false;
+        findings.remember = false;
+    }
+    let mut ci_reporter = CiReporter::new(session, &findings.ci_files(), false)?;
     ci_reporter.omissions.clone_from(&omissions);
     let overrides = RunOverrides::from_settings(args.sets.clone());
     let mut config = args.runner.sweep_config(&scenario_path);
@@ -220,14 +227,16 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     config.seeds = given_seeds.or(Some(DEFAULT_RUNS));
     if let Some(settings) = failing_settings {
         print_stderr(
-            "note: the server failed in a probe without faults, so only that run follows\n",
+            "note: the server failed in a probe without faults, so only that run follows, and it cannot \
+             be a known failure. To test the faults with smaller values, pass `--set value_size=SIZE`\n",
         );
         config.run_spec.overrides.settings.extend(settings);
         config.run_spec.search = false;
         config.seeds = Some(0..1);
+        config.shard = Shard::default();
     }
     config.failure_policy =
-        args.findings.sweep_failure_policy(&ci_reporter, args.runner.tolerance.into());
+        findings.sweep_failure_policy(&ci_reporter, args.runner.tolerance.into());
     let sweep = Sweep::new(session, config)?;
     let reports = SweepOutputs {
         stdout_format: args.format,

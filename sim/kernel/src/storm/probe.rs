@@ -111,7 +111,14 @@ pub(super) fn probe_server(
     let mut report = ProbeReport::default();
     let mut probe =
         Probe { abilities: report.abilities, write_count: WRITE_COUNT, delay_s: DELAYS_S[0] };
-    let all = probe.with(true, VALUE_SIZES[0]);
+    // What the user has set overrides the result, and may rule out what a probe would send.
+    let is_set = |name| user_settings.iter().any(|(key, _)| key.rsplit('.').next() == Some(name));
+    let tries_deletes = !is_set("deletes");
+    let value_sizes: &[u64] = if is_set("value_size") { &[] } else { &VALUE_SIZES };
+    if !tries_deletes && value_sizes.is_empty() {
+        return Ok(report);
+    }
+    let all = probe.with(tries_deletes, value_sizes.first().copied().unwrap_or(0));
     if describe_problem(&run(all)?, 0).is_none() {
         return Ok(ProbeReport { abilities: all.abilities, ..report });
     }
@@ -126,14 +133,16 @@ pub(super) fn probe_server(
     }
     // A replica may refuse every write.
     let tolerated = unsuccessful_count(&plain);
-    match describe_problem(&run(probe.with(true, 0))?, tolerated) {
-        None => report.abilities.deletes = true,
-        Some(problem) => report.omissions.push(format!(
-            "deletes (`--set deletes={DELETES}` sends them), which failed without any fault: {problem}"
-        )),
+    if tries_deletes {
+        match describe_problem(&run(probe.with(true, 0))?, tolerated) {
+            None => report.abilities.deletes = true,
+            Some(problem) => report.omissions.push(format!(
+                "deletes (`--set deletes={DELETES}` sends them), which failed without any fault: {problem}"
+            )),
+        }
     }
     let mut smallest_failure = None;
-    for value_size in VALUE_SIZES {
+    for &value_size in value_sizes {
         let tried = probe.with(false, value_size);
         let outcome = run(tried)?;
         let is_bug = value_size == VALUE_SIZES[0]

@@ -73,7 +73,7 @@ static void append(int fd, const struct entry *first, int count) {
         fwrite(entry->value, 1, value_bytes(&entry->header), stream);
     }
     fclose(stream);
-    require(write(fd, records, size) == (ssize_t)size && fsync(fd) == 0);
+    require(write(fd, records, size) == (ssize_t)size && (has("no_fsync") || fsync(fd) == 0));
     free(records);
 }
 
