@@ -15,7 +15,7 @@ import statistics
 import sys
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +50,14 @@ def load_found(arm: str) -> Found:
 
 def searches_of(found: Found, name: str, version: str) -> list[Search]:
     return [Search(**fields) for fields in found.get(name, {}).get(version, [])]
+
+
+def scored_searches(found: Found, name: str, bug: Bug) -> list[Search]:
+    """The searches of the faulty version. Those that only found another listed bug count as misses."""
+    searches = searches_of(found, name, "faulty")
+    if "symptom_caused_by" not in bug:
+        return searches
+    return [replace(it, with_symptom=[], cpu_seconds=BUDGETS[bug["set_of_bugs"]][0]) for it in searches]
 
 
 def store(arm: str, name: str, version: str, result: Search) -> None:
@@ -106,17 +114,17 @@ def table_row(name: str, bug: Bug, found: dict[str, Found]) -> list[str]:
     versions = ", ".join(bug[version].split()[0].split("=")[1] for version in ["faulty", "fixed"])
     cells = [f"{bug.get('suite') or bug['server']}: [{bug['title']}]({bug['source']})", versions]
     for arm in ARMS:
-        searches = searches_of(found[arm], name, "faulty")
+        searches = scored_searches(found[arm], name, bug)
         hits = sum(bool(it.with_symptom) for it in searches)
         cells.append(f"{hits} of {len(searches)}, {mean_seconds(searches):.0f} s" if searches else "")
     controls = searches_of(found["search"], name, "fixed")
     return [*cells, *([f"{len(it.with_symptom)}, {it.other_alarms} in {it.runs}" for it in controls] or [""])]
 
 
-def print_ratios(names: list[str], found: dict[str, Found]) -> None:
+def print_ratios(bugs: dict[str, Bug], found: dict[str, Found]) -> None:
     """Compares the mean times of two arms, as a geometric mean over the bugs that take the earlier arm long."""
     for earlier, later in itertools.combinations(ARMS, 2):
-        pairs = [[searches_of(found[arm], name, "faulty") for arm in [earlier, later]] for name in names]
+        pairs = [[scored_searches(found[arm], name, bug) for arm in [earlier, later]] for name, bug in bugs.items()]
         times = [(mean_seconds(old), mean_seconds(new)) for old, new in pairs if old and new]
         if ratios := [new / old for old, new in times if old > HARD_SECONDS]:
             mean = statistics.geometric_mean(ratios)
@@ -130,9 +138,9 @@ def print_tables(bugs: dict[str, Bug]) -> None:
         names = [name for name, bug in bugs.items() if bug["set_of_bugs"] == group]
         rows = [columns, ["---"] * len(columns), *(table_row(name, bugs[name], found) for name in names)]
         print(f"\n{group}\n\n" + "\n".join("| " + " | ".join(row) + " |" for row in rows) + "\n")
-        print_ratios(names, found)
+        print_ratios({name: bugs[name] for name in names}, found)
     print("\nall\n")
-    print_ratios(list(bugs), found)
+    print_ratios(bugs, found)
 
 
 def main() -> int:
@@ -151,7 +159,8 @@ def main() -> int:
     chosen = {name: bug for name, bug in bugs.items() if wanted & {name, bug["set_of_bugs"]}}
     if arguments.replay:
         found = load_found("search")
-        hits = {name: [run for it in searches_of(found, name, "faulty") for run in it.with_symptom] for name in chosen}
+        searches = {name: scored_searches(found, name, bug) for name, bug in chosen.items()}
+        hits = {name: [run for it in searches[name] for run in it.with_symptom] for name in chosen}
         replayed = [replay(name, bugs[name], runs[0]) for name, runs in hits.items() if runs]
         return 0 if replayed and all(replayed) else 1
     if not arguments.table:
