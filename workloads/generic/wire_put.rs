@@ -11,6 +11,7 @@ mod script;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -84,6 +85,7 @@ pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
         params: params.clone(),
         mix: OnceLock::new(),
         clients: Mutex::default(),
+        has_unreadable_key: AtomicBool::new(false),
     };
     Ok(PerRunWorkload { client_count, new_load })
 }
@@ -109,6 +111,9 @@ struct WirePutLoad {
     params: WirePutParams,
     mix: OnceLock<Mix>,
     clients: Mutex<BTreeMap<u64, ClientState>>,
+    /// Whether a client has given up on a key in the read-back. The run has then failed, and no
+    /// further read is retried.
+    has_unreadable_key: AtomicBool,
 }
 
 #[derive(Default)]
@@ -230,12 +235,19 @@ impl WorkloadRun for WirePutLoad {
             };
             let mut redirects = 0;
             let mut connection = connect(redirects);
-            let deadline = clock.now() + params.recovery_timeout(&client);
+            let timeout = params.recovery_timeout(&client);
+            let deadline = clock.now() + timeout;
+            // A slow or rate-limited service may need any time for all keys, and may serve the other
+            // clients first.
+            let gives_up = || {
+                self.has_unreadable_key.load(Ordering::Relaxed)
+                    || client.time_since_read_back_progress() >= timeout
+            };
             for (key, index) in self.written_keys(&client).into_iter().zip(0..) {
                 // A service that is still starting rejects requests, or is not listening yet.
                 let outcome = loop {
                     let outcome = connection.get(index, &key).await;
-                    if outcome.is_success() || clock.now() >= deadline {
+                    if outcome.is_success() || gives_up() {
                         break outcome;
                     }
                     if outcome.may_be_from_replica() && hosts.len() > 1 {
@@ -245,8 +257,10 @@ impl WorkloadRun for WirePutLoad {
                     clock.sleep(RETRY_PAUSE).await;
                 };
                 if outcome.is_success() {
+                    client.record_read_back_progress();
                     continue;
                 }
+                self.has_unreadable_key.store(true, Ordering::Relaxed);
                 client.record_blocked_threads();
                 if !outcome.has_response() {
                     client

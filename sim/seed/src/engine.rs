@@ -187,6 +187,8 @@ enum RunPhase {
     },
     ReadBack {
         deadline: Time,
+        /// How long the clients may go without progress.
+        timeout_ns: Time,
     },
     FinalCommand,
     Finished,

@@ -235,6 +235,20 @@ impl Client {
         !self.run_handle.world().run_status.waiting_new_clients.is_empty()
     }
 
+    /// Restarts the timeout of the read-back phase. Call it at most once per key, so that the phase ends.
+    #[doc(hidden)]
+    pub fn record_read_back_progress(&self) {
+        let mut world = self.run_handle.world();
+        world.run_status.read_back_progress_at = world.now();
+    }
+
+    /// The time since the read-back began, or any client last recorded progress in it.
+    #[doc(hidden)]
+    pub fn time_since_read_back_progress(&self) -> Duration {
+        let world = self.run_handle.world();
+        Duration::from_nanos(world.now() - world.run_status.read_back_progress_at)
+    }
+
     /// Records which threads are blocked now, in case the run ends with a liveness failure.
     #[doc(hidden)]
     pub fn record_blocked_threads(&self) {

@@ -203,7 +203,7 @@ fn unavailable_status(reply: &[u8]) -> Option<String> {
     let start = String::from_utf8_lossy(&reply[..reply.len().min(STATUS_BYTES_MAX)]);
     let mut words = start.split_whitespace();
     match (words.next()?, words.next()) {
-        ("HTTP/1.0" | "HTTP/1.1", Some(code @ ("502" | "503" | "504"))) => {
+        ("HTTP/1.0" | "HTTP/1.1", Some(code @ ("429" | "502" | "503" | "504"))) => {
             Some(format!("HTTP {code}"))
         }
         (error @ ("-LOADING" | "-MASTERDOWN" | "-CLUSTERDOWN" | "-BUSY"), _) => Some(error.into()),
@@ -238,6 +238,7 @@ mod tests {
     fn only_a_status_of_unavailability_is_recognised() {
         let status = |reply: &[u8]| unavailable_status(reply).unwrap_or_default();
         assert_eq!(status(b"HTTP/1.1 503 Service Unavailable\r\n"), "HTTP 503");
+        assert_eq!(status(b"HTTP/1.1 429 Too Many Requests\r\n"), "HTTP 429");
         assert_eq!(status(b"-LOADING Redis is loading the dataset\r\n"), "-LOADING");
         assert_eq!(status(b"E\0\0\0\x5fSFATAL\0VFATAL\0C57P03\0M"), "57P03 cannot_connect_now");
         for answer in ["HTTP/1.1 500 no such table", "HTTP/1.1 200 503", "$8\r\n-LOADING", ""] {

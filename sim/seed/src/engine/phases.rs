@@ -85,8 +85,15 @@ impl Engine {
                 self.start_reboot_phase(now)
             }
             RunPhase::Reboot { deadline } => self.poll_reboot_recovery(now, deadline),
-            RunPhase::ReadBack { deadline } if clients_left == 0 || now >= deadline => {
-                self.finish_read_back(now, clients_left);
+            RunPhase::ReadBack { .. } if clients_left == 0 => self.finish_read_back(now, 0),
+            RunPhase::ReadBack { deadline, timeout_ns } if now >= deadline => {
+                let deadline =
+                    self.run_handle.world().run_status.read_back_progress_at + timeout_ns;
+                if now >= deadline {
+                    return self.finish_read_back(now, clients_left);
+                }
+                self.phase = RunPhase::ReadBack { deadline, timeout_ns };
+                self.advance_phase_at(deadline);
             }
             _ => {}
         }
@@ -506,7 +513,7 @@ impl Engine {
         }
         self.report_unready_host("after the final fault");
         let overdue = self.is_unrecovered();
-        self.run_handle.world().run_status.begin_read_back(overdue);
+        self.run_handle.world().run_status.begin_read_back(now, overdue);
         let retries = self
             .config
             .client_workloads
@@ -515,9 +522,9 @@ impl Engine {
             .max();
         let retries = retries.filter(|retries| !retries.is_zero());
         let retries_ns = retries.map_or(0, |it| nanos(it).max(self.config.settle_phase_ns));
-        let deadline =
-            now + retries_ns + self.config.settle_phase_ns.max(self.config.load_phase_ns);
-        self.enter_phase(RunPhase::ReadBack { deadline }, "read_back_begins");
+        let timeout_ns = retries_ns + self.config.settle_phase_ns.max(self.config.load_phase_ns);
+        let deadline = now + timeout_ns;
+        self.enter_phase(RunPhase::ReadBack { deadline, timeout_ns }, "read_back_begins");
         self.run_handle.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
         let all = (0..self.config.client_workloads.len()).collect();
         self.start_clients(all, |workload, client| workload.read_back(client));

@@ -10,6 +10,8 @@ use crate::event::PhaseTimes;
 pub(crate) struct RunStatus {
     phase_times: PhaseTimes,
     recovery_overdue: bool,
+    /// When the read-back began, or a client last reported progress in it.
+    pub read_back_progress_at: Time,
     unfinished_clients: usize,
     /// The new clients that have neither been served nor given up.
     pub waiting_new_clients: BTreeSet<u64>,
@@ -35,7 +37,8 @@ impl RunStatus {
 
     /// Starts the read-back phase. `overdue` is true if the cluster has not recovered from the
     /// final fault.
-    pub fn begin_read_back(&mut self, overdue: bool) {
+    pub fn begin_read_back(&mut self, now: Time, overdue: bool) {
+        self.read_back_progress_at = now;
         self.recovery_overdue = overdue;
     }
 
