@@ -25,6 +25,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     make_without_argument::<SetupMistakeDetector>,
 );
 
+/// The exit codes for `SIGABRT`, `SIGBUS`, `SIGFPE` and `SIGSEGV`.
+const CRASH_EXIT_CODES: [i32; 4] = [134, 135, 136, 139];
 /// The maximum number of lines quoted from the end of a server's output.
 const QUOTED_SERVER_LINES_MAX: usize = 20;
 /// The maximum number of lines quoted from the end of a client's output.
@@ -78,8 +80,8 @@ struct SetupMistakeDetector {
     /// Commands that exited after the final fault.
     read_back_command_attempts: AttemptCounts,
     /// Whether the run has something that this check cannot assess: clients that are not programs,
-    /// a failed node that is not a program, or a sanitizer's report or a violated assertion, which
-    /// is a bug in any setup.
+    /// a failed node that is not a program, or a sanitizer's report, a violated assertion or a
+    /// crash while serving, which is a bug in any setup.
     is_out_of_scope: bool,
     /// The clients with at least one successful operation in their current run.
     clients_with_success: BTreeSet<usize>,
@@ -109,6 +111,9 @@ impl SetupMistakeDetector {
                 output.listen_addresses.insert((address.clone(), *only_here));
             }
             ProgramEvent::Ended { code } => {
+                let is_serving =
+                    !output.listen_addresses.is_empty() && self.write_attempts.total > 0;
+                self.is_out_of_scope |= is_serving && CRASH_EXIT_CODES.contains(code);
                 output.exit_or_failure = Some(format!("exited with {code}"))
             }
             ProgramEvent::Stuck { why } => {

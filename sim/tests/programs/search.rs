@@ -152,6 +152,24 @@ fn failure_that_needs_many_large_values_is_a_bug_and_no_limit() {
 }
 
 #[test]
+fn crash_in_a_probe_fails_the_storm_and_an_exit_is_named() {
+    let dir = project("probe_crash", "none");
+    let options = "--duration 1s --calm --seed 0";
+    for flaw in ["large_value_aborts", "delete_aborts"] {
+        storm(&dir, options, flaw).assert_exit_and_phrases(3, &["failed in a probe", "SIGABRT"]);
+    }
+    storm(&dir, options, "large_value_exits")
+        .assert_exit_and_phrases(0, &["left out: values of 128KiB", "n1 exited with 7"]);
+}
+
+#[test]
+fn read_back_continues_as_long_as_it_makes_progress() {
+    project("throttled", "throttled_after_restart")
+        .run_wavetank("run test.toml --set fault.0.chance=0% count=40 clients=2")
+        .assert_exit_and_phrases(0, &["40 read back"]);
+}
+
+#[test]
 fn failed_probe_is_never_excused_and_keeps_the_known_failures() {
     let dir = project("known_probe", "none");
     storm(&dir, "--calm --seed 0 --known known --remember", "no_fsync")

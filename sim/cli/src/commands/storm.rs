@@ -228,7 +228,7 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     if let Some(settings) = failing_settings {
         print_stderr(
             "note: the server failed in a probe without faults, so only that run follows, and it cannot \
-             be a known failure. To test the faults with smaller values, pass `--set value_size=SIZE`\n",
+             be a known failure. To test without the probe, pass `--set value_size=SIZE deletes=SHARE`\n",
         );
         config.run_spec.overrides.settings.extend(settings);
         config.run_spec.search = false;

@@ -2,11 +2,12 @@
 //! that was never meant to would otherwise fail every seed.
 
 use host::unit::{Size, show_size};
-use seed::outcome::{FailureClass, Outcome, Verdict};
+use seed::evidence::NoteKind;
+use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 
 use crate::error::Error;
-use crate::internal::run_seed;
+use crate::internal::run_seed_with_evidence;
 use crate::session::Session;
 
 /// The sizes that are tried, largest first.
@@ -88,13 +89,23 @@ fn unsuccessful_count(outcome: &Outcome) -> u64 {
 }
 
 /// Says what went wrong, unless the run passed with at most `tolerated` unsuccessful requests.
-fn describe_problem(outcome: &Outcome, tolerated: u64) -> Option<String> {
-    if let Some(violation) = outcome.violations.first() {
-        let text = violation.text.lines().next().unwrap_or_default();
+fn describe_problem(run: &OutcomeWithEvidence, tolerated: u64) -> Option<String> {
+    let outcome = &run.outcome;
+    let violation = outcome.violations.first().map(|it| &it.text);
+    // If no request succeeded, this says whether the server exited.
+    let mistake = run.evidence.test_mistake.as_ref().map(|it| &it.text);
+    if let Some(text) = violation.or(mistake) {
+        let text = text.lines().next().unwrap_or_default();
         return Some(crate::text::truncate_with_ellipsis(text, 200));
     }
     let has_failures = outcome.verdict != Verdict::Pass || unsuccessful_count(outcome) > tolerated;
     has_failures.then(|| "the server refused them or did not answer".to_string())
+}
+
+/// A server may refuse or misread a request that it was not written for, but a crash is a bug.
+fn has_crashed(run: &OutcomeWithEvidence) -> bool {
+    run.outcome.verdict == Verdict::Fail
+        && run.evidence.notes.iter().any(|note| note.kind == NoteKind::Crash)
 }
 
 /// Probes the server of a storm's scenario.
@@ -106,7 +117,7 @@ pub(super) fn probe_server(
     let run = |probe: Probe| {
         let scenario =
             session.load_scenario(scenario, &[user_settings, &probe.settings()].concat())?;
-        run_seed(session, &scenario, &Options::seed(0), "")
+        run_seed_with_evidence(session, &scenario, &Options::seed(0), "")
     };
     let mut report = ProbeReport::default();
     let mut probe =
@@ -122,10 +133,10 @@ pub(super) fn probe_server(
     if describe_problem(&run(all)?, 0).is_none() {
         return Ok(ProbeReport { abilities: all.abilities, ..report });
     }
-    let mut plain = run(probe)?;
+    let mut plain = run(probe)?.outcome;
     if unsuccessful_count(&plain) > 0 && plain.violations.is_empty() {
         probe.delay_s = DELAYS_S[1];
-        plain = run(probe)?;
+        plain = run(probe)?.outcome;
     }
     if plain.verdict != Verdict::Pass {
         let text = "deletes and larger values, because a probe with small values did not pass";
@@ -134,7 +145,11 @@ pub(super) fn probe_server(
     // A replica may refuse every write.
     let tolerated = unsuccessful_count(&plain);
     if tries_deletes {
-        match describe_problem(&run(probe.with(true, 0))?, tolerated) {
+        let tried = probe.with(true, 0);
+        let result = run(tried)?;
+        let is_bug = has_crashed(&result);
+        report.failing_settings = is_bug.then(|| tried.settings());
+        match describe_problem(&result, tolerated).filter(|_| !is_bug) {
             None => report.abilities.deletes = true,
             Some(problem) => report.omissions.push(format!(
                 "deletes (`--set deletes={DELETES}` sends them), which failed without any fault: {problem}"
@@ -144,12 +159,15 @@ pub(super) fn probe_server(
     let mut smallest_failure = None;
     for &value_size in value_sizes {
         let tried = probe.with(false, value_size);
-        let outcome = run(tried)?;
-        let is_bug = value_size == VALUE_SIZES[0]
-            && matches!(outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
+        let result = run(tried)?;
+        let fails_after_many = value_size == VALUE_SIZES[0]
+            && matches!(result.outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
             && describe_problem(&run(Probe { write_count: FEW_WRITES, ..tried })?, 0).is_none();
-        report.failing_settings = is_bug.then(|| tried.settings());
-        let Some(problem) = describe_problem(&outcome, tolerated).filter(|_| !is_bug) else {
+        let is_bug = fails_after_many || has_crashed(&result);
+        if is_bug {
+            report.failing_settings = Some(tried.settings());
+        }
+        let Some(problem) = describe_problem(&result, tolerated).filter(|_| !is_bug) else {
             report.abilities.value_size = value_size;
             break;
         };

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #define KEYS_MAX 2048
@@ -138,6 +139,13 @@ static void serve(int fd) {
     struct header header = {.length = request[0] == 'D' ? DELETED : length};
     sscanf(request, "%*s /%31s", header.key);
     if (has("slow")) usleep(250000);
+    if (has("throttled_after_restart") && has_recovered) {
+        static time_t served_at;
+        if (time(NULL) < served_at + 2) return reply(fd, 429, "", 0);
+        served_at = time(NULL);
+    }
+    if ((has("large_value_aborts") && length > 70000) || (has("delete_aborts") && request[0] == 'D')) abort();
+    if (has("large_value_exits") && length > 70000) exit(7);
     struct entry *old = find(header.key);
     if (request[0] == 'G') {
         if (!old || old->header.length == DELETED) return reply(fd, 404, "", 0);
