@@ -42,8 +42,6 @@ fn base_weight(fault: &str, site: &ReachedSite) -> u32 {
         _ if !is_serving => 0,
         ("pause" | "network_partition", Accept | Request | Event) => 4,
         ("connection_reset", Resume | Receive | Accept) => 8,
-        // Files are created and renamed by background work, which can then fall behind.
-        ("thread_holds", Metadata) => 2,
         ("pause" | "network_partition", Log) => 1,
         ("pause" | "network_partition" | "stop", Metadata) => 2,
         (_, Event) => u32::from(!AMBIENT_PREFIXES.iter().any(|it| fault.starts_with(it))),
