@@ -152,7 +152,7 @@ pub(super) fn probe_server(
         match describe_problem(&result, tolerated).filter(|_| !is_bug) {
             None => report.abilities.deletes = true,
             Some(problem) => report.omissions.push(format!(
-                "deletes (`--set deletes={DELETES}` sends them), which failed without any fault: {problem}"
+                "deletes (`--set deletes={DELETES}` sends them), which the probe ruled out: {problem}"
             )),
         }
     }
@@ -173,8 +173,8 @@ pub(super) fn probe_server(
         };
         let size = show_size(Size(value_size));
         smallest_failure = Some(format!(
-            "values of {size} and more (`--set value_size={size}` sends them), which failed without any \
-             fault: {problem}"
+            "values of {size} and more (`--set value_size={size}` sends them), which the probe ruled out: \
+             {problem}"
         ));
     }
     report.omissions.extend(smallest_failure);
