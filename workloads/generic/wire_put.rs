@@ -6,18 +6,19 @@
 
 mod client;
 mod probe;
+mod read_back;
 mod replicas;
 mod script;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::{DurationRange, Ratio, Size};
-use seed::internal::{ProbeStage, ServiceEvent};
+use seed::internal::ProbeStage;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
@@ -26,7 +27,7 @@ use crate::common::timing::stagger_start;
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::WireProtocol;
 use client::{SendOutcome, WireClient};
-use probe::{Probe, probe_key_index};
+use probe::{KeyUse, Probe, probe_key_index};
 use script::{Mix, Script, Step, client_key_name};
 
 host::settings! {
@@ -72,8 +73,6 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients write and read keys of a Redis, memcached or HTTP service, and read them back after \
     the final fault.";
 
-/// The value of `from` that reads from all hosts.
-const EACH_HOST: &str = "each";
 /// The pause before a client connects again, or retries a read-back.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
@@ -131,22 +130,6 @@ impl WirePutLoad {
         act(lock(&self.clients).entry(client.number).or_default())
     }
 
-    /// The hosts to read back from. The client moves to the next when one redirects it.
-    fn read_back_hosts<'a>(&'a self, client: &'a Client) -> Vec<&'a str> {
-        let params = &self.params;
-        if !params.spread {
-            return vec![if ["", EACH_HOST].contains(&&*params.from.0) {
-                &params.to.0
-            } else {
-                &params.from.0
-            }];
-        }
-        let mut hosts: Vec<&str> = client.members.all.iter().map(|it| it.name.as_str()).collect();
-        let home = client.index as usize % hosts.len();
-        hosts.rotate_left(home);
-        hosts
-    }
-
     fn mix(&self, client: &Client) -> &Mix {
         let params = &self.params;
         self.mix.get_or_init(|| {
@@ -160,7 +143,7 @@ impl WirePutLoad {
 
     /// The names of all keys that the client may have written before the final fault.
     fn written_keys(&self, client: &Client) -> Vec<String> {
-        // A swarm has so many keys that a slow server could not answer for all of them in time.
+        // Most seeds of a swarm use only a few of its keys.
         let always_read = if self.params.swarm { 0 } else { self.params.keys };
         self.with_state(client, |state| {
             let probe_key =
@@ -225,58 +208,7 @@ impl WorkloadRun for WirePutLoad {
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move {
-            let params = &self.params;
-            let clock = client.host.clock();
-            let recorder = HistoryRecorder::start_run(&client, true);
-            let hosts = self.read_back_hosts(&client);
-            let connect = |n: usize| {
-                WireClient::new(&client, recorder.clone(), params, hosts[n % hosts.len()])
-            };
-            let mut redirects = 0;
-            let mut connection = connect(redirects);
-            let timeout = params.recovery_timeout(&client);
-            let deadline = clock.now() + timeout;
-            // A slow or rate-limited service may need any time for all keys, and may serve the other
-            // clients first.
-            let gives_up = || {
-                self.has_unreadable_key.load(Ordering::Relaxed)
-                    || client.time_since_read_back_progress() >= timeout
-            };
-            for (key, index) in self.written_keys(&client).into_iter().zip(0..) {
-                // A service that is still starting rejects requests, or is not listening yet.
-                let outcome = loop {
-                    let outcome = connection.get(index, &key).await;
-                    if outcome.is_success() || gives_up() {
-                        break outcome;
-                    }
-                    if outcome.may_be_from_replica() && hosts.len() > 1 {
-                        redirects += 1;
-                        connection = connect(redirects);
-                    }
-                    clock.sleep(RETRY_PAUSE).await;
-                };
-                if outcome.is_success() {
-                    client.record_read_back_progress();
-                    continue;
-                }
-                self.has_unreadable_key.store(true, Ordering::Relaxed);
-                client.record_blocked_threads();
-                if !outcome.has_response() {
-                    client
-                        .host
-                        .emit(ServiceEvent::Unanswered { why: connection.describe(&outcome) });
-                    return client.record_failed_read_back(&key);
-                }
-                // The other keys show whether the service is down, or has lost this one.
-                client.record_failed_read_back(&key);
-            }
-            if params.from.0 == EACH_HOST {
-                let done = hosts[redirects % hosts.len()];
-                let keys = self.written_keys(&client);
-                replicas::read_from_others(&client, params, &recorder, &keys, done, deadline).await;
-            }
-        })
+        Box::pin(async move { self.read_keys_back(&client).await })
     }
 
     fn read_back_timeout(&self) -> Duration {
@@ -292,9 +224,16 @@ impl WorkloadRun for WirePutLoad {
             });
             // Without reads in the load phase, the host may not serve any.
             interrupted_keys.retain(|_| params.reads.0 > 0);
-            Probe { params, client: &client, stage, interrupted_keys, acknowledged_value: None }
-                .run()
-                .await;
+            Probe {
+                params,
+                client: &client,
+                stage,
+                interrupted_keys,
+                acknowledged_value: None,
+                next_use: KeyUse::ReadFresh,
+            }
+            .run()
+            .await;
         })
     }
 }

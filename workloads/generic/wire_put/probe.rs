@@ -32,6 +32,16 @@ pub(super) struct Probe<'a> {
     pub interrupted_keys: BTreeSet<String>,
     /// The value of the fresh key, once it is written. A read of it may lag.
     pub acknowledged_value: Option<String>,
+    pub next_use: KeyUse,
+}
+
+/// The requests that follow the write of the fresh key. A retry resumes at the one that failed,
+/// because a rate-limited server may never serve all of them in a row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyUse {
+    ReadFresh,
+    WriteOld,
+    DeleteOld,
 }
 
 impl Probe<'_> {
@@ -75,8 +85,8 @@ impl Probe<'_> {
             self.interrupted_keys.pop_first();
         }
         let key = client_key_name(self.client.number, probe_key_index(self.params, self.stage));
-        if let Some(value) = &self.acknowledged_value {
-            return self.use_keys(connection, attempt, &key, value).await;
+        if let Some(value) = self.acknowledged_value.clone() {
+            return self.use_keys(connection, attempt, &key, &value).await;
         }
         let value = format!("new{attempt}-{}", self.client.host.name());
         let outcome = connection.put(attempt, &key, &value).await;
@@ -94,13 +104,13 @@ impl Probe<'_> {
 
     /// Reads the fresh key, and writes an old one, which a store that never overwrites may refuse.
     async fn use_keys(
-        &self,
+        &mut self,
         connection: &mut WireClient,
         attempt: u64,
         key: &str,
         value: &str,
     ) -> Result<(), String> {
-        if self.params.reads.0 > 0 {
+        if self.next_use == KeyUse::ReadFresh && self.params.reads.0 > 0 {
             match connection.get(attempt, key).await {
                 SendOutcome::Response(ServiceResponse::Value(Some(found))) if found == value => {}
                 outcome if outcome.is_success() => {
@@ -110,14 +120,25 @@ impl Probe<'_> {
                     return Err(format!("{} (reading {key:?})", connection.describe(&outcome)));
                 }
             }
+            self.next_use = KeyUse::WriteOld;
         }
         let old_key = client_key_name(self.client.number, 0);
-        let outcome = connection.put(attempt, &old_key, value).await;
-        if !outcome.is_success() && !outcome.may_be_from_replica() {
-            return Err(format!("{} (writing {old_key:?})", connection.describe(&outcome)));
+        if self.next_use != KeyUse::DeleteOld {
+            let outcome = connection.put(attempt, &old_key, value).await;
+            if outcome.may_be_from_replica() {
+                return Ok(());
+            }
+            if !outcome.is_success() {
+                return Err(format!("{} (writing {old_key:?})", connection.describe(&outcome)));
+            }
+            self.next_use = KeyUse::DeleteOld;
         }
-        if outcome.is_success() && self.params.deletes.0 > 0 {
+        if self.params.deletes.0 > 0 {
             let outcome = connection.delete(attempt, &old_key).await;
+            if outcome.may_be_from_replica() {
+                // If the host has just become a replica, the next write shows that.
+                self.next_use = KeyUse::WriteOld;
+            }
             if !outcome.is_success() {
                 return Err(format!("{} (deleting {old_key:?})", connection.describe(&outcome)));
             }
