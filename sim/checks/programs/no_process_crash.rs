@@ -20,6 +20,10 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_without_argument::<NoProcessCrash>,
 );
 
+/// The signals with which a bug ends a process.
+pub(super) const CRASH_SIGNALS: [i32; 7] =
+    [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP];
+
 #[derive(Default)]
 struct NoProcessCrash {
     /// The hosts on which a server has run.
@@ -49,9 +53,8 @@ impl Check for NoProcessCrash {
             return Ok(());
         };
         let is_crash = match *signal as i32 {
-            SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGSYS | SIGTRAP => true,
             SIGABRT => !view.has_recent_injected_error(observed.host),
-            _ => false,
+            signal => CRASH_SIGNALS.contains(&signal),
         };
         if is_crash && observed.host < view.node_count() {
             let name = program.rsplit('/').next().unwrap_or(program);

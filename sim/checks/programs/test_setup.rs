@@ -16,6 +16,7 @@ use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::internal::ServiceEvent;
 use seed::registry::CheckDefinition;
 
+use super::no_process_crash::CRASH_SIGNALS;
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::generic::client::history::ClientHistory;
 
@@ -25,8 +26,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     make_without_argument::<SetupMistakeDetector>,
 );
 
-/// The exit codes for `SIGABRT`, `SIGBUS`, `SIGFPE` and `SIGSEGV`.
-const CRASH_EXIT_CODES: [i32; 4] = [134, 135, 136, 139];
+/// The exit code of a process that a signal has killed is this plus the signal's number.
+const SIGNAL_EXIT_BASE: i32 = 128;
 /// The maximum number of lines quoted from the end of a server's output.
 const QUOTED_SERVER_LINES_MAX: usize = 20;
 /// The maximum number of lines quoted from the end of a client's output.
@@ -111,9 +112,10 @@ impl SetupMistakeDetector {
                 output.listen_addresses.insert((address.clone(), *only_here));
             }
             ProgramEvent::Ended { code } => {
-                let is_serving =
-                    !output.listen_addresses.is_empty() && self.write_attempts.total > 0;
-                self.is_out_of_scope |= is_serving && CRASH_EXIT_CODES.contains(code);
+                let is_serving = !output.listen_addresses.is_empty()
+                    && !self.is_reading_back_by_client.is_empty();
+                self.is_out_of_scope |=
+                    is_serving && CRASH_SIGNALS.contains(&(code - SIGNAL_EXIT_BASE));
                 output.exit_or_failure = Some(format!("exited with {code}"))
             }
             ProgramEvent::Stuck { why } => {

@@ -155,8 +155,10 @@ fn failure_that_needs_many_large_values_is_a_bug_and_no_limit() {
 fn crash_in_a_probe_fails_the_storm_and_an_exit_is_named() {
     let dir = project("probe_crash", "none");
     let options = "--duration 1s --calm --seed 0";
-    for flaw in ["large_value_aborts", "delete_aborts"] {
-        storm(&dir, options, flaw).assert_exit_and_phrases(3, &["failed in a probe", "SIGABRT"]);
+    for (flaw, signal) in
+        [("large_value_traps", "SIGILL"), ("delete_after_large_value_aborts", "SIGABRT")]
+    {
+        storm(&dir, options, flaw).assert_exit_and_phrases(3, &["failed in a probe", signal]);
     }
     storm(&dir, options, "large_value_exits")
         .assert_exit_and_phrases(0, &["left out: values of 128KiB", "n1 exited with 7"]);
@@ -165,8 +167,24 @@ fn crash_in_a_probe_fails_the_storm_and_an_exit_is_named() {
 #[test]
 fn read_back_continues_as_long_as_it_makes_progress() {
     project("throttled", "throttled_after_restart")
-        .run_wavetank("run test.toml --set fault.0.chance=0% count=40 clients=2")
-        .assert_exit_and_phrases(0, &["40 read back"]);
+        .run_wavetank("run test.toml --set fault.0.chance=0% count=40 clients=2 deletes=1% check.service_recovers=true")
+        .assert_exit_and_phrases(0, &["42 read back", "4 new clients served"]);
+}
+
+#[test]
+fn slow_read_back_still_compares_the_replicas() {
+    let dir = project("slow_replicas", "throttled_after_restart");
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    dir.write_file("test.toml", &scenario.replace("keys = 0", "keys = 0\nfrom = 'each'"))
+        .run_wavetank("run test.toml --set fault.0.chance=0% count=20 clients=1 hosts=2")
+        .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
+}
+
+#[test]
+fn unreadable_last_key_is_a_loss_and_no_outage() {
+    project("last_key", "last_key_unreadable")
+        .run_wavetank("run test.toml --set fault.0.chance=0% count=5 clients=1")
+        .assert_exit_and_phrases(1, &["answers other requests"]);
 }
 
 #[test]

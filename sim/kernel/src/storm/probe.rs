@@ -92,20 +92,22 @@ fn unsuccessful_count(outcome: &Outcome) -> u64 {
 fn describe_problem(run: &OutcomeWithEvidence, tolerated: u64) -> Option<String> {
     let outcome = &run.outcome;
     let violation = outcome.violations.first().map(|it| &it.text);
+    if violation.is_none()
+        && outcome.verdict == Verdict::Pass
+        && unsuccessful_count(outcome) <= tolerated
+    {
+        return None;
+    }
     // If no request succeeded, this says whether the server exited.
     let mistake = run.evidence.test_mistake.as_ref().map(|it| &it.text);
-    if let Some(text) = violation.or(mistake) {
-        let text = text.lines().next().unwrap_or_default();
-        return Some(crate::text::truncate_with_ellipsis(text, 200));
-    }
-    let has_failures = outcome.verdict != Verdict::Pass || unsuccessful_count(outcome) > tolerated;
-    has_failures.then(|| "the server refused them or did not answer".to_string())
+    let reason = violation.or(crash_note(run)).or(mistake).and_then(|text| text.lines().next());
+    let reason = reason.unwrap_or("the server refused them or did not answer");
+    Some(crate::text::truncate_with_ellipsis(reason, 200))
 }
 
-/// A server may refuse or misread a request that it was not written for, but a crash is a bug.
-fn has_crashed(run: &OutcomeWithEvidence) -> bool {
-    run.outcome.verdict == Verdict::Fail
-        && run.evidence.notes.iter().any(|note| note.kind == NoteKind::Crash)
+fn crash_note(run: &OutcomeWithEvidence) -> Option<&String> {
+    let note = run.evidence.notes.iter().find(|note| note.kind == NoteKind::Crash);
+    note.map(|note| &note.text)
 }
 
 /// Probes the server of a storm's scenario.
@@ -114,11 +116,26 @@ pub(super) fn probe_server(
     scenario: &str,
     user_settings: &[(String, String)],
 ) -> Result<ProbeReport, Error> {
-    let run = |probe: Probe| {
+    let mut crash_settings = None;
+    let mut report = find_abilities(user_settings, |probe| {
         let scenario =
             session.load_scenario(scenario, &[user_settings, &probe.settings()].concat())?;
-        run_seed_with_evidence(session, &scenario, &Options::seed(0), "")
-    };
+        let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
+        // A server may refuse or misread a request that it was not written for, but a crash is a bug.
+        // A later probe is a simpler one.
+        if run.outcome.verdict == Verdict::Fail && crash_note(&run).is_some() {
+            crash_settings = Some(probe.settings());
+        }
+        Ok(run)
+    })?;
+    report.failing_settings = crash_settings.or(report.failing_settings);
+    Ok(report)
+}
+
+fn find_abilities(
+    user_settings: &[(String, String)],
+    mut run: impl FnMut(Probe) -> Result<OutcomeWithEvidence, Error>,
+) -> Result<ProbeReport, Error> {
     let mut report = ProbeReport::default();
     let mut probe =
         Probe { abilities: report.abilities, write_count: WRITE_COUNT, delay_s: DELAYS_S[0] };
@@ -145,11 +162,7 @@ pub(super) fn probe_server(
     // A replica may refuse every write.
     let tolerated = unsuccessful_count(&plain);
     if tries_deletes {
-        let tried = probe.with(true, 0);
-        let result = run(tried)?;
-        let is_bug = has_crashed(&result);
-        report.failing_settings = is_bug.then(|| tried.settings());
-        match describe_problem(&result, tolerated).filter(|_| !is_bug) {
+        match describe_problem(&run(probe.with(true, 0))?, tolerated) {
             None => report.abilities.deletes = true,
             Some(problem) => report.omissions.push(format!(
                 "deletes (`--set deletes={DELETES}` sends them), which the probe ruled out: {problem}"
@@ -160,13 +173,10 @@ pub(super) fn probe_server(
     for &value_size in value_sizes {
         let tried = probe.with(false, value_size);
         let result = run(tried)?;
-        let fails_after_many = value_size == VALUE_SIZES[0]
+        let is_bug = value_size == VALUE_SIZES[0]
             && matches!(result.outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
             && describe_problem(&run(Probe { write_count: FEW_WRITES, ..tried })?, 0).is_none();
-        let is_bug = fails_after_many || has_crashed(&result);
-        if is_bug {
-            report.failing_settings = Some(tried.settings());
-        }
+        report.failing_settings = is_bug.then(|| tried.settings());
         let Some(problem) = describe_problem(&result, tolerated).filter(|_| !is_bug) else {
             report.abilities.value_size = value_size;
             break;

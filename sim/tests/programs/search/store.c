@@ -144,7 +144,9 @@ static void serve(int fd) {
         if (time(NULL) < served_at + 2) return reply(fd, 429, "", 0);
         served_at = time(NULL);
     }
-    if ((has("large_value_aborts") && length > 70000) || (has("delete_aborts") && request[0] == 'D')) abort();
+    if (has("large_value_traps") && length > 70000) __builtin_trap();
+    if (has("delete_after_large_value_aborts") && request[0] == 'D' && lseek(log_fd, 0, SEEK_END) > 70000) abort();
+    if (has("last_key_unreadable") && has_recovered && strstr(request, "-new3 ")) return reply(fd, 500, "", 0);
     if (has("large_value_exits") && length > 70000) exit(7);
     struct entry *old = find(header.key);
     if (request[0] == 'G') {
