@@ -11,6 +11,7 @@ use std::fmt;
 
 use host::Rng;
 use host::settings::Setting;
+use host::unit::{Ratio, parse_ratio};
 
 use crate::Time;
 use crate::draw::{RandomStreams, hash_pair};
@@ -91,8 +92,19 @@ pub(crate) fn aimable_entries(entries: &[FaultEntry]) -> impl Iterator<Item = &F
     entries.iter().filter(|entry| entry.chance.0 > 0 && entry.times.1 > 0)
 }
 
+/// The host of the visit if the entry may target any host, and otherwise the entry's own target.
+fn aimed_target(entry: &FaultEntry) -> Selector {
+    match (&entry.on, &entry.timing) {
+        (Selector::There, Timing::Triggered { on: Some(host), .. }) => {
+            Selector::Named(vec![host.clone()])
+        }
+        (Selector::One, _) => Selector::There,
+        (selector, _) => selector.clone(),
+    }
+}
+
 fn targets_any_one_host(entry: &FaultEntry) -> bool {
-    matches!(entry.on, Selector::One | Selector::There)
+    aimed_target(entry) == Selector::There
 }
 
 /// Prefers the entries that may target the host of the visit.
@@ -126,7 +138,8 @@ impl AimedFault {
         let longest_delay_ns = DELAY_MIN_NS << rng.between(1, DELAY_DOUBLINGS_MAX);
         let delay_ns = rng.between(longest_delay_ns / 2, longest_delay_ns);
         let mut after = if rng.below(4) == 0 { delay_ns } else { 0 };
-        if self.kind == "sync_error" {
+        let is_turned_off = params.get("share").is_some_and(|it| parse_ratio(it) == Ok(Ratio(0)));
+        if self.kind == "sync_error" && !is_turned_off {
             // The entry's share of many fsyncs becomes this one fsync.
             params.insert("share".into(), "100%".into());
             lasts = SYNC_ERROR_NS;
@@ -136,7 +149,7 @@ impl AimedFault {
         DrawnFault {
             kind: self.kind.clone(),
             params,
-            on: if targets_any_one_host(entry) { Selector::There } else { entry.on.clone() },
+            on: aimed_target(entry),
             timing: Timing::Triggered { source, on: None, nth: self.nth, after },
             lasts,
             origin,

@@ -81,6 +81,51 @@ fn search_cuts_the_power_at_a_reply_that_precedes_its_fsync() {
 }
 
 #[test]
+fn search_adds_no_faults_to_a_test_of_failover() {
+    TestDir::new("search_failover")
+        .run_wavetank("sweep swarm_degraded --search --seeds 0..16")
+        .assert_exit_and_phrases(0, &["adds no faults: `check.steady_from`", "0 aimed runs"]);
+}
+
+#[test]
+fn search_adds_no_fault_that_the_scenario_has_turned_off() {
+    let dir = project("turned_off", "unlink_before_rename");
+    let (_, summary) = sweep(&dir, "--seeds 0..30 --search --set swarm.kinds_off=100%");
+    assert!(summary["aimed"] == 0 && summary["passed"] == 30, "{summary}");
+
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    dir.write_file("test.toml", &scenario.replace("'crash'", "'sync_error'"));
+    let effects_of = |share: &str| {
+        let (_, summary) =
+            sweep(&dir, &format!("--seeds 0..16 --search --set fault.0.share={share}"));
+        summary["faults"][0]["effects"].as_u64().unwrap()
+    };
+    assert!(effects_of("0.01%") > 0);
+    assert_eq!(effects_of("0%"), 0);
+}
+
+#[test]
+fn aimed_fault_stays_on_the_host_of_its_trigger() {
+    let dir = TestDir::new("search_one_host");
+    dir.write_file(
+        "test.toml",
+        "title = 'test'\nprofile = 'ssd_lan'\nduration = '1s'\n\
+         [cluster]\nnode = 'store'\nhosts = 3\n\
+         [[workload]]\nkind = 'kv_write'\ncount = 100\n\
+         [[fault]]\nkind = 'crash'\non = 'there'\nlasts = '10ms'\n\
+         when = { event = 'appended', on = 'n2' }\n",
+    );
+    let (runs, _) = sweep(&dir, "--seeds 0..16 --search");
+    let mut targets = Vec::new();
+    for seed in runs.iter().filter_map(|run| run["replay_seed"].as_str()) {
+        let output = dir.run_wavetank(&format!("run test.toml --seed {seed}"));
+        let crashes = output.raw_text.lines().filter_map(|line| line.split_once(" s  crash  "));
+        targets.extend(crashes.map(|(_, rest)| rest[..2].to_string()));
+    }
+    assert!(targets.len() > 10 && targets.iter().all(|host| host == "n2"), "{targets:?}");
+}
+
+#[test]
 fn search_does_not_depend_on_jobs_or_interrupts() {
     let dir = project("order", "none");
     let results_of = |name: &str, jobs: u32| {

@@ -99,9 +99,8 @@ pub struct Planner {
 impl Planner {
     /// Starts a search that has learnt only `memory`.
     pub fn new(scenario: &Scenario, memory: SiteMemory) -> Planner {
-        // A scenario that expects symptoms is about its own faults.
-        let kinds = aimable_fault_kinds(scenario).into_iter().filter(|_| scenario.shows.is_none());
-        Planner::with_kinds(kinds.collect(), memory)
+        let kinds = aimable_fault_kinds(scenario).unwrap_or_default();
+        Planner::with_kinds(kinds.into_iter().collect(), memory)
     }
 
     pub(super) fn with_kinds(fault_kinds: Vec<String>, memory: SiteMemory) -> Planner {

@@ -154,6 +154,10 @@ impl<'a> Sweep<'a> {
         let pending_count = seeds.count() - result_lines_by_seed.len() as u64;
         let tasks = if config.run_spec.search {
             let memory = config.site_memory.pin_in(&dir, !result_lines_by_seed.is_empty())?;
+            if let Err(why) = seed::internal::aimable_fault_kinds(scenario) {
+                let name = &scenario.name;
+                session.emit_diagnostic(&format!("{name}: the search adds no faults: {why}\n"));
+            }
             let planner = Planner::new(scenario, memory);
             let stored = result_lines_by_seed.clone();
             TaskQueue::of_search(SearchSchedule::new(planner, seeds.clone(), stored))

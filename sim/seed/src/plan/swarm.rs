@@ -38,6 +38,11 @@ impl Swarm {
     pub fn disables_fault(&self, streams: &RandomStreams, kind: &str) -> bool {
         streams.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
     }
+
+    /// Returns whether every seed disables every kind of fault.
+    pub(crate) fn disables_all_faults(&self) -> bool {
+        self.kinds_off.0 >= 1_000_000
+    }
 }
 
 /// The `lasts` key of a fault: alternative durations, one of which is chosen at random.

@@ -112,9 +112,19 @@ pub fn with_sites(scenario: &Scenario, aim: Option<&Aim>) -> Scenario {
     scenario.clone().with_details(details)
 }
 
-/// The kinds of the faults that a search may add to `scenario`.
-pub fn aimable_fault_kinds(scenario: &Scenario) -> BTreeSet<String> {
-    aimable_entries(&scenario.details().faults).map(|entry| entry.kind.clone()).collect()
+/// The kinds of the faults that a search may add to `scenario`, or the reason why it may add none.
+pub fn aimable_fault_kinds(scenario: &Scenario) -> Result<BTreeSet<String>, &'static str> {
+    let details = scenario.details();
+    let kinds: BTreeSet<_> = aimable_entries(&details.faults).map(|it| it.kind.clone()).collect();
+    if scenario.shows.is_some() {
+        Err("`[shows]` describes the effect of the scenario's own faults")
+    } else if !details.keys.check.steady_from.is_zero() {
+        Err("`check.steady_from` requires service under the scenario's own faults")
+    } else if kinds.is_empty() || scenario.swarm.disables_all_faults() {
+        Err("the scenario injects none")
+    } else {
+        Ok(kinds)
+    }
 }
 
 /// The effective settings of `scenario` that a file or a flag has set.
