@@ -21,8 +21,9 @@ struct BadReadReaction {
     panics: bool,
 }
 
-/// Writes two files with several fsyncs each, then reads one of them every 10 ms. If no read is
-/// ever bad, the node exits without cause in the middle of the load phase.
+/// Writes two files with several fsyncs each, then reads one of them every 10 ms. After a bad
+/// read, it syncs one more byte and exits. If no read is ever bad, the node exits without cause in
+/// the middle of the load phase.
 async fn exiting_node(host: Host, behaviour: BadReadReaction) -> Result<()> {
     let disk = host.disk();
     let clock = host.clock();
@@ -44,6 +45,8 @@ async fn exiting_node(host: Host, behaviour: BadReadReaction) -> Result<()> {
         let read = file.read_at(0, 8_000).await;
         if !read.is_ok_and(|chunks| chunks.to_bytes().iter().all(|b| *b == 7)) {
             clock.sleep(ms(behaviour.exit_delay_ms)).await;
+            file.append(TOY_CLASS, vec![7].into()).await?;
+            file.sync(TOY_CLASS).await?;
             break;
         }
     }
@@ -109,4 +112,17 @@ fn io_error_excuses_only_a_prompt_exit() {
         run_exiting_node(&errors, BadReadReaction { file_to_read: "other", ..behaviour }),
         (0, 0, true)
     );
+}
+
+#[test]
+fn wait_for_a_stalled_or_slow_disk_does_not_make_an_exit_late() {
+    let errors = fault_toml("read_error", "on=n1 when=600ms lasts=50ms under=wal share=100%");
+    let prompt = BadReadReaction { file_to_read: "wal", exit_delay_ms: 500, panics: false };
+    let late = BadReadReaction { exit_delay_ms: 1_200, ..prompt };
+    for (kind, settings) in [("disk_stall", ""), ("disk_slow", "factor=10000")] {
+        let delay = fault_toml(kind, &format!("on=n1 when=700ms lasts=1500ms {settings}"));
+        let faults = format!("{errors}{delay}");
+        assert_eq!(run_exiting_node(&faults, prompt), (1, 0, false), "{kind}");
+        assert_eq!(run_exiting_node(&faults, late), (0, 0, true), "{kind}");
+    }
 }

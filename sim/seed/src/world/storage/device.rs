@@ -42,6 +42,12 @@ pub(super) enum DeviceJobKind {
     BackgroundSync { request: SyncRequest, writer: Option<(Ticket, OpOutput)> },
 }
 
+impl DeviceJobKind {
+    fn is_awaited(&self) -> bool {
+        !matches!(self, Self::CleanPages | Self::BackgroundSync { writer: None, .. })
+    }
+}
+
 /// A block device.
 #[derive(Default)]
 pub(crate) struct BlockDevice {
@@ -50,6 +56,8 @@ pub(crate) struct BlockDevice {
     /// The number of files that the device serves concurrently.
     lane_count: u64,
     jobs: BTreeMap<u64, DeviceJob>,
+    /// For each job that a fault has delayed: since when.
+    delayed_since: BTreeMap<u64, Time>,
     /// The time of the device's next scheduled event.
     next_event_at: Option<Time>,
     stall_depth: u32,
@@ -86,6 +94,20 @@ impl BlockDevice {
             demand_ns,
         );
         self.jobs.insert(id, job);
+        if self.stall_depth > 0 || self.slowdown_factors.latest_plan_entry().is_some() {
+            self.mark_delayed(id, env.now());
+        }
+    }
+
+    /// Records that a fault delays a new job.
+    pub(super) fn mark_delayed(&mut self, id: u64, now: Time) {
+        self.delayed_since.insert(id, now);
+    }
+
+    fn mark_all_delayed(&mut self, now: Time) {
+        for id in self.jobs.keys() {
+            self.delayed_since.entry(*id).or_insert(now);
+        }
     }
 
     /// Advances the device to `now`, and returns the ids of the jobs that have finished.
@@ -95,8 +117,14 @@ impl BlockDevice {
         done
     }
 
-    pub(super) fn take_finished_job(&mut self, id: u64) -> Option<DeviceJob> {
-        self.jobs.remove(&id)
+    pub(super) fn take_finished_job(&mut self, env: &mut Env, id: u64) -> Option<DeviceJob> {
+        let job = self.jobs.remove(&id)?;
+        if let Some(since) = self.delayed_since.remove(&id).filter(|_| job.kind.is_awaited()) {
+            // A node may flush its files before it exits on an error.
+            let delay = since..env.now();
+            env.hosts[job.host].extend_error_grace(delay, Time::MAX);
+        }
+        Some(job)
     }
 
     /// Schedules the device's next event, unless an earlier one is scheduled. `index` is this
@@ -113,6 +141,7 @@ impl BlockDevice {
     pub(super) fn drop_jobs_of_host(&mut self, now: Time, host: usize) -> Vec<DeviceJob> {
         let ids = self.fair_queue.drop_keys(now, |(owner, ..)| owner == host);
         let dropped = ids.iter().filter_map(|id| self.jobs.remove(id)).collect();
+        self.delayed_since.retain(|id, _| self.jobs.contains_key(id));
         assert!(self.jobs.values().all(|job| job.host != host), "a job outlived its host");
         dropped
     }
@@ -122,6 +151,7 @@ impl BlockDevice {
         self.stall_depth += 1;
         self.stall_plan_entry = plan_entry;
         self.fair_queue.freeze(env.now());
+        self.mark_all_delayed(env.now());
         env.faults.add_effects(plan_entry, self.jobs.len() as u64);
         if self.stall_depth == 1 {
             self.stalled_at = env.now();
@@ -151,6 +181,7 @@ impl BlockDevice {
                 env.faults.add_effects(plan_entry, self.jobs.len() as u64);
             }
             self.slowdown_factors.put(plan_entry, factor);
+            self.mark_all_delayed(env.now());
         } else {
             self.slowdown_factors.take(plan_entry);
         }

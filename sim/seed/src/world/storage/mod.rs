@@ -132,17 +132,20 @@ impl Storage {
     }
 
     fn submit_job(&mut self, env: &mut Env, class: &'static str, demand_ns: Time, job: DeviceJob) {
-        let demand_ns = self.disks[job.host].apply_slowdown(env, demand_ns);
+        let slowed_ns = self.disks[job.host].apply_slowdown(env, demand_ns);
         let id = self.next_handle_or_job_id();
         let device = self.device_table.device_of_file(job.host, job.file);
-        self.device_table[device].submit(env, id, class, demand_ns, job);
+        self.device_table[device].submit(env, id, class, slowed_ns, job);
+        if slowed_ns > demand_ns {
+            self.device_table[device].mark_delayed(id, env.now());
+        }
         self.advance_device(env, device);
     }
 
     /// Completes the jobs that the device has finished by now, and schedules its next event.
     pub(super) fn advance_device(&mut self, env: &mut Env, device: usize) {
         for id in self.device_table[device].advance(env.now()) {
-            if let Some(job) = self.device_table[device].take_finished_job(id) {
+            if let Some(job) = self.device_table[device].take_finished_job(env, id) {
                 self.finish_job(env, job);
             }
         }
