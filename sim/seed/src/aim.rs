@@ -16,6 +16,7 @@ use host::unit::{Ratio, parse_ratio};
 use crate::Time;
 use crate::draw::{RandomStreams, hash_pair};
 use crate::plan::{DrawnFault, FaultEntry, Selector, Swarm, Timing};
+use crate::scenario::Details;
 use crate::site::SiteId;
 use crate::trigger::TriggerSource;
 
@@ -63,10 +64,11 @@ impl Aim {
         self.steps.iter().flat_map(|step| &step.faults)
     }
 
-    /// Samples the faults. The first of them has the index `first_entry` in the run's plan.
+    /// Samples the faults from the [aimable](aimable_entries) `entries`. The first of them has the index
+    /// `first_entry` in the run's plan.
     pub(crate) fn draw(
         &self,
-        entries: &[FaultEntry],
+        entries: &[&FaultEntry],
         swarm: &Swarm,
         streams: &RandomStreams,
         first_entry: usize,
@@ -87,9 +89,26 @@ impl Aim {
     }
 }
 
-/// The entries from which faults can be aimed: all that a seed may draw.
-pub(crate) fn aimable_entries(entries: &[FaultEntry]) -> impl Iterator<Item = &FaultEntry> {
-    entries.iter().filter(|entry| entry.chance.0 > 0 && entry.times.1 > 0)
+/// The entries from which faults can be aimed: all that a seed may draw, and whose possible targets
+/// are known.
+pub(crate) fn aimable_entries(details: &Details, host_count: u64) -> Vec<&FaultEntry> {
+    let enabled = || details.faults.iter().filter(|entry| is_enabled(entry));
+    let has_groups = details.names.settings_of_groups().next().is_some();
+    let has_known_targets = |entry: &&FaultEntry| match (&entry.on, &entry.timing) {
+        (Selector::There, Timing::At(_)) => false,
+        (Selector::There, Timing::Triggered { source, on: None, .. }) if host_count > 1 => {
+            // Perhaps only one service or one role can produce the trigger.
+            let may_select = has_groups || matches!(source, TriggerSource::Printed(_));
+            !may_select || enabled().any(|it| it.kind == entry.kind && it.on == Selector::One)
+        }
+        _ => true,
+    };
+    enabled().filter(has_known_targets).collect()
+}
+
+fn is_enabled(entry: &FaultEntry) -> bool {
+    let has_no_share = entry.params.get("share").is_some_and(|it| parse_ratio(it) == Ok(Ratio(0)));
+    entry.chance.0 > 0 && entry.times.1 > 0 && !has_no_share
 }
 
 /// The host of the visit if the entry may target any host, and otherwise the entry's own target.
@@ -109,16 +128,18 @@ fn targets_any_one_host(entry: &FaultEntry) -> bool {
 
 /// Prefers the entries that may target the host of the visit.
 fn choose_entry<'a>(
-    entries: &'a [FaultEntry],
+    entries: &[&'a FaultEntry],
     kind: &str,
     rng: &mut Rng,
 ) -> Result<&'a FaultEntry, String> {
-    let mut candidates: Vec<_> = aimable_entries(entries).filter(|it| it.kind == kind).collect();
+    let mut candidates: Vec<_> = entries.iter().copied().filter(|it| it.kind == kind).collect();
     if candidates.iter().any(|entry| targets_any_one_host(entry)) {
         candidates.retain(|entry| targets_any_one_host(entry));
     }
     if candidates.is_empty() {
-        return Err(format!("`aim` has the fault `{kind}`, which the scenario never injects"));
+        return Err(format!(
+            "`aim` has the fault `{kind}`, which a search of this scenario never adds"
+        ));
     }
     Ok(candidates[rng.below(candidates.len() as u64) as usize])
 }
@@ -138,8 +159,7 @@ impl AimedFault {
         let longest_delay_ns = DELAY_MIN_NS << rng.between(1, DELAY_DOUBLINGS_MAX);
         let delay_ns = rng.between(longest_delay_ns / 2, longest_delay_ns);
         let mut after = if rng.below(4) == 0 { delay_ns } else { 0 };
-        let is_turned_off = params.get("share").is_some_and(|it| parse_ratio(it) == Ok(Ratio(0)));
-        if self.kind == "sync_error" && !is_turned_off {
+        if self.kind == "sync_error" {
             // The entry's share of many fsyncs becomes this one fsync.
             params.insert("share".into(), "100%".into());
             lasts = SYNC_ERROR_NS;

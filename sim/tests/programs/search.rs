@@ -84,7 +84,7 @@ fn search_cuts_the_power_at_a_reply_that_precedes_its_fsync() {
 fn search_adds_no_faults_to_a_test_of_failover() {
     TestDir::new("search_failover")
         .run_wavetank("sweep swarm_degraded --search --seeds 0..16")
-        .assert_exit_and_phrases(0, &["adds no faults: `check.steady_from`", "0 aimed runs"]);
+        .assert_exit_and_phrases(0, &["adds no faults: `check.steady_from`", "no run was aimed"]);
 }
 
 #[test]
@@ -123,6 +123,31 @@ fn aimed_fault_stays_on_the_host_of_its_trigger() {
         targets.extend(crashes.map(|(_, rest)| rest[..2].to_string()));
     }
     assert!(targets.len() > 10 && targets.iter().all(|host| host == "n2"), "{targets:?}");
+}
+
+#[test]
+fn search_faults_only_the_sites_of_hosts_that_the_scenario_targets() {
+    // Only n1 has clients.
+    let dir = project("other_host", "unlink_before_rename");
+    let (_, summary) = sweep(&dir, "--seeds 0..20 --search --set hosts=2 fault.0.on=n2");
+    assert!(summary["aimed"].as_u64() > Some(0), "{summary}");
+    assert_eq!(summary["sites"]["unlink log"]["faults"], serde_json::json!({}));
+
+    let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    let trigger = "{ printed = 'only a replica prints this' }\non = 'there'";
+    dir.write_file("test.toml", &scenario.replace("'0s..400ms'", trigger));
+    assert_eq!(sweep(&dir, "--seeds 0..12 --search --set hosts=2").1["aimed"], 0);
+    assert!(sweep(&dir, "--seeds 0..12 --search").1["aimed"].as_u64() > Some(0));
+}
+
+#[test]
+fn variants_of_a_crash_are_aimed_like_it() {
+    let dir = project("variants", "none");
+    for kind in ["crash_loop", "rack_power_loss"] {
+        let (_, summary) =
+            sweep(&dir, &format!("--seeds 0..12 --search --set fault.0.kind={kind}"));
+        assert!(summary["aimed"].as_u64() > Some(0) && summary["failed"] == 0, "{summary}");
+    }
 }
 
 #[test]

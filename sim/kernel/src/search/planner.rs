@@ -16,7 +16,7 @@ use seed::internal::{
 use seed::outcome::Verdict;
 use seed::scenario::Scenario;
 
-use super::weights::weight;
+use super::weights::{basic_kind, weight};
 use super::{AimedRun, SiteMemory};
 use crate::result::SeedResult;
 
@@ -237,7 +237,7 @@ impl Planner {
         let at_ns = start.sites[&leading.site].estimate_time(leading.nth);
         let visits_left =
             |id| start.sites.get(&id).map_or(0, |visits| visits.estimate_after(at_ns));
-        let restarts = ["crash", "power_loss", "stop"].contains(&leading.kind.as_str());
+        let restarts = ["crash", "power_loss", "stop"].contains(&basic_kind(&leading.kind));
         let run_count = self.run_count;
         let mut faults = vec![leading];
         for _ in 1..count {

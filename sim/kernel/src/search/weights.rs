@@ -9,7 +9,18 @@ const AMBIENT_PREFIXES: [&str; 7] =
 /// Zero if the fault is never aimed at the site.
 pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {
     // Recovery has about as many sites as the rest, and each restart offers all of them.
-    base_weight(fault, site) * if site.stage == BootStage::Serving { 2 } else { 1 }
+    base_weight(basic_kind(fault), site) * if site.stage == BootStage::Serving { 2 } else { 1 }
+}
+
+/// The fault that `fault` resembles at the moment at which it begins.
+pub(super) fn basic_kind(fault: &str) -> &str {
+    match fault {
+        "crash_loop" => "crash",
+        "rack_power_loss" => "power_loss",
+        "suspend" => "pause",
+        "link_flaps" | "network_bridge" | "network_ring" => "network_partition",
+        _ => fault,
+    }
 }
 
 fn base_weight(fault: &str, site: &ReachedSite) -> u32 {

@@ -18,6 +18,12 @@ pub(super) fn render_sites(tally: &SweepTally) -> String {
     if search.sites.is_empty() {
         return String::new();
     }
+    if search.aimed_count() == 0 {
+        let count = search.sites.len();
+        return format!(
+            "  faulted 0 of {count} sites: no run was aimed, so this was an ordinary sweep\n"
+        );
+    }
     let mut unfaulted: Vec<&str> = search.unfaulted_sites().collect();
     // Files matter more than log lines, and rare sites are the least likely to be hit by chance.
     unfaulted.sort_by_key(|name| (name.starts_with("print "), search.sites[*name].runs));

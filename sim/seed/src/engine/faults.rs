@@ -206,6 +206,12 @@ fn fault_stream_key(plan: &FaultPlanEntry) -> u64 {
     spec << 32 | n
 }
 
+/// The hosts of a sampled fault, if it names all of them.
+pub(super) fn named_targets(entry: &FaultPlanEntry, world: &World) -> Option<Vec<usize>> {
+    let Selector::Named(names) = &entry.as_sampled()?.on else { return None };
+    names.iter().map(|name| world.env.hosts.index_of(name)).collect()
+}
+
 /// Resolves a selector to hosts, using the current state of the cluster.
 fn select_hosts(
     control: &mut FaultControl<'_>,

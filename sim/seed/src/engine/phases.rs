@@ -11,6 +11,7 @@ use host::Host;
 use host::program::ReadinessEvent;
 use host::unit::{nanos, show_duration};
 
+use super::faults::named_targets;
 use super::{
     CONDITION_POLL_NS, Engine, FINAL_FAULT_DOWNTIME_NS, FaultPlanEntry, LIVENESS_POLL_NS, RunPhase,
     SETUP_WORKLOAD_TIMEOUT_NS,
@@ -176,7 +177,8 @@ impl Engine {
                             world.env.faults.add_disk_trigger(*event, countdown)
                         }
                         TriggerSource::Site { site, follows } => {
-                            world.env.sites.add_trigger(*site, *follows, countdown)
+                            let targets = named_targets(entry, world);
+                            world.env.sites.add_trigger(*site, *follows, targets, countdown)
                         }
                         _ => history.triggers.push((source.clone(), countdown)),
                     }

@@ -115,15 +115,15 @@ pub fn with_sites(scenario: &Scenario, aim: Option<&Aim>) -> Scenario {
 /// The kinds of the faults that a search may add to `scenario`, or the reason why it may add none.
 pub fn aimable_fault_kinds(scenario: &Scenario) -> Result<BTreeSet<String>, &'static str> {
     let details = scenario.details();
-    let kinds: BTreeSet<_> = aimable_entries(&details.faults).map(|it| it.kind.clone()).collect();
+    let entries = aimable_entries(&details, scenario.cluster.hosts);
     if scenario.shows.is_some() {
         Err("`[shows]` describes the effect of the scenario's own faults")
     } else if !details.keys.check.steady_from.is_zero() {
         Err("`check.steady_from` requires service under the scenario's own faults")
-    } else if kinds.is_empty() || scenario.swarm.disables_all_faults() {
-        Err("the scenario injects none")
+    } else if entries.is_empty() || scenario.swarm.disables_all_faults() {
+        Err("it needs an enabled `[[fault]]` whose `on` is `one`, a role or the names of hosts")
     } else {
-        Ok(kinds)
+        Ok(entries.iter().map(|entry| entry.kind.clone()).collect())
     }
 }
 

@@ -21,6 +21,8 @@ struct SiteTrigger {
     site: SiteId,
     /// The plan entry that has to be triggered first.
     follows: Option<usize>,
+    /// The fault's hosts, if it names them. The last visit must be by one of them.
+    targets: Option<Vec<usize>>,
     countdown: Countdown,
 }
 
@@ -102,8 +104,14 @@ impl SiteLog {
         if *count < RESUMING_MESSAGES { SiteKind::Resume } else { SiteKind::Receive }
     }
 
-    pub fn add_trigger(&mut self, site: SiteId, follows: Option<usize>, countdown: Countdown) {
-        self.triggers.push(SiteTrigger { site, follows, countdown });
+    pub fn add_trigger(
+        &mut self,
+        site: SiteId,
+        follows: Option<usize>,
+        targets: Option<Vec<usize>>,
+        countdown: Countdown,
+    ) {
+        self.triggers.push(SiteTrigger { site, follows, targets, countdown });
     }
 
     /// Prevents all waiting faults from firing.
@@ -177,8 +185,9 @@ impl SiteLog {
 
     fn fire_triggers(&mut self, id: SiteId, host: usize) -> Vec<(usize, Time)> {
         let mut fired = Vec::new();
-        self.triggers.retain_mut(|SiteTrigger { site, follows, countdown }| {
-            if *site == id && follows.is_none() && countdown.count_occurrence(host) {
+        self.triggers.retain_mut(|SiteTrigger { site, follows, targets, countdown }| {
+            let counts = countdown.left > 1 || targets.as_ref().is_none_or(|it| it.contains(&host));
+            if *site == id && follows.is_none() && counts && countdown.count_occurrence(host) {
                 fired.push((countdown.plan_entry, countdown.after));
             }
             countdown.left > 0
