@@ -16,7 +16,6 @@ use host::unit::{Ratio, parse_ratio};
 use crate::Time;
 use crate::draw::{RandomStreams, hash_pair};
 use crate::plan::{DrawnFault, FaultEntry, Selector, Swarm, Timing};
-use crate::scenario::Details;
 use crate::site::SiteId;
 use crate::trigger::TriggerSource;
 
@@ -91,9 +90,12 @@ impl Aim {
 
 /// The entries from which faults can be aimed: all that a seed may draw, and whose possible targets
 /// are known.
-pub(crate) fn aimable_entries(details: &Details, host_count: u64) -> Vec<&FaultEntry> {
-    let enabled = || details.faults.iter().filter(|entry| is_enabled(entry));
-    let has_groups = details.names.settings_of_groups().next().is_some();
+pub(crate) fn aimable_entries(
+    entries: &[FaultEntry],
+    host_count: u64,
+    has_groups: bool,
+) -> Vec<&FaultEntry> {
+    let enabled = || entries.iter().filter(|entry| is_enabled(entry));
     let has_known_targets = |entry: &&FaultEntry| match (&entry.on, &entry.timing) {
         (Selector::There, Timing::At(_)) => false,
         (Selector::There, Timing::Triggered { source, on: None, .. }) if host_count > 1 => {

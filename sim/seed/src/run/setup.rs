@@ -6,7 +6,6 @@ use host::unit::nanos;
 
 use super::options::Options;
 use crate::Time;
-use crate::aim::aimable_entries;
 use crate::draw::RandomStreams;
 use crate::engine::{EngineConfig, FaultPlanEntry};
 use crate::history::ActiveCheck;
@@ -27,7 +26,7 @@ pub(super) fn plan_faults(
     let Some(plan) = &options.plan else {
         let mut drawn = draw_faults(entries, &scenario.swarm, streams);
         drawn.extend(details.keys.top_level.aim.draw(
-            &aimable_entries(details, scenario.cluster.hosts),
+            &details.aimable_entries(scenario.cluster.hosts),
             &scenario.swarm,
             streams,
             drawn.len(),

@@ -43,6 +43,14 @@ struct Attached {
 
 impl Opaque for Attached {}
 
+impl Details {
+    /// The entries from which a search can aim faults.
+    pub fn aimable_entries(&self, host_count: u64) -> Vec<&FaultEntry> {
+        let has_groups = self.names.settings_of_groups().next().is_some();
+        aimable_entries(&self.faults, host_count, has_groups)
+    }
+}
+
 impl Scenario {
     pub(super) fn with_details(mut self, details: Details) -> Scenario {
         let details = Arc::new(details);
@@ -115,7 +123,7 @@ pub fn with_sites(scenario: &Scenario, aim: Option<&Aim>) -> Scenario {
 /// The kinds of the faults that a search may add to `scenario`, or the reason why it may add none.
 pub fn aimable_fault_kinds(scenario: &Scenario) -> Result<BTreeSet<String>, &'static str> {
     let details = scenario.details();
-    let entries = aimable_entries(&details, scenario.cluster.hosts);
+    let entries = details.aimable_entries(scenario.cluster.hosts);
     if scenario.shows.is_some() {
         Err("`[shows]` describes the effect of the scenario's own faults")
     } else if !details.keys.check.steady_from.is_zero() {
