@@ -26,6 +26,8 @@ pub(super) struct Thread {
     waiting_tasks: Vec<u64>,
     /// When the thread last ran, or when its current wake-up completes.
     last_active_at: Time,
+    /// When the last wake-up completes. A task that the kernel wakes may run before that.
+    wake_ups_end_at: Time,
     wake_jitter: JitterStream,
 }
 
@@ -50,7 +52,7 @@ impl Thread {
     /// Whether a task is queued although no task holds the thread and no wake-up is under way.
     pub fn has_forgotten_task(&self, env: &Env) -> bool {
         // The event that ends a wake-up may be due, but not yet handled.
-        let is_waking = self.last_active_at >= env.now()
+        let is_waking = self.wake_ups_end_at >= env.now()
             || (!env.profile.hardware.thread_wake.is_zero() && env.scheduler.has_due_event());
         let is_live = |task: &u64| !env.scheduler.task(*task).is_done();
         self.holder.is_none() && !is_waking && self.waiting_tasks.iter().any(is_live)
@@ -112,6 +114,7 @@ impl Thread {
             let sample = self.wake_jitter.sample(&env.rng_streams, "wake", key, now);
             self.last_active_at = now.saturating_add(latency.sample_ns(sample));
         }
+        self.wake_ups_end_at = self.wake_ups_end_at.max(self.last_active_at);
         task.set_woken_by_kernel();
         Some(self.last_active_at)
     }
