@@ -4,9 +4,13 @@
 //! Each scenario's `about` text describes what goes wrong without the fix. The comment on each test
 //! gives the figures measured before the fix.
 
+use host::unit::parse_duration;
+use kernel::library::Library;
+use kernel::run::leak;
 use serde_json::Value;
 
 use crate::program::{run_json, scratch_dir};
+use crate::tank;
 
 fn run_passing_sweep(scenario: &str, seeds: &str) -> Vec<Value> {
     let out = scratch_dir(&format!("regressions-{scenario}"));
@@ -77,5 +81,24 @@ fn operation_with_a_duplicate_in_flight_is_not_reported_as_failed() {
             "no request was duplicated in seed {}",
             run["seed"]
         );
+    }
+}
+
+/// Before the fix, a search failed `converged` in 7 of 1,000 runs of `swarm_disks` and
+/// `swarm_lagging`.
+#[test]
+fn swarms_outwait_a_snapshot_whose_receiver_lost_power() {
+    let library = Library::discover(leak(tank::builtin_registry()));
+    let swarms = library.scenario_names().into_iter().filter(|name| name.starts_with("swarm"));
+    for name in swarms.filter(|name| name != "swarm_calm") {
+        let scenario = library.load(&name, &[]).unwrap();
+        let wait = scenario.head.recovery + scenario.head.settle;
+        let values_in = |table: &str| {
+            let key = format!("cluster.{table}.snapshot_stall");
+            scenario.effective.iter().find(|setting| setting.key == key)
+        };
+        for stall in values_in("draw").or(values_in("config")).unwrap().value.split(" | ") {
+            assert!(wait > parse_duration(stall).unwrap(), "{name}");
+        }
     }
 }
