@@ -36,6 +36,12 @@ thread_local! {
     static EXECUTION_CONTEXT: Cell<ExecutionContext> = const { Cell::new(ExecutionContext::Simulator) };
 }
 
+/// Whether this thread is running the code of a node or a client, as opposed to the simulator's.
+/// It neither allocates nor panics, so a libc interposer may call it on any thread.
+pub fn is_node_code_running() -> bool {
+    EXECUTION_CONTEXT.get() != ExecutionContext::Simulator
+}
+
 /// Installs the panic hook, once per process.
 pub(crate) fn install_panic_hook() {
     static INSTALL_HOOK_ONCE: Once = Once::new();
