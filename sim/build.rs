@@ -1,4 +1,4 @@
-//! Generates the list of scenario, study, profile and report files that are compiled into the
+//! Generates the list of scenario, study and report files that are compiled into the
 //! binary, so that they are available wherever it is installed. A new file needs no registration.
 //!
 //! The files are not parsed here. Errors in them are caught by tests, and reported when a file is
@@ -11,7 +11,7 @@ fn main() {
     let sim_dir =
         PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("set by cargo")).join("sim");
     let mut text = String::new();
-    for kind in ["scenarios", "studies", "profiles", "reports"] {
+    for kind in ["scenarios", "studies", "reports"] {
         let dir = sim_dir.join(kind);
         println!("cargo::rerun-if-changed={}", dir.display());
         // The name of a file in a subdirectory starts with that directory: `incidents/NAME`.

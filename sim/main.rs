@@ -34,12 +34,10 @@ pub fn builtin_registry() -> Registry {
     Registry {
         scenarios: SCENARIOS.to_vec(),
         studies: STUDIES.to_vec(),
-        profiles: PROFILES.to_vec(),
         documents: REPORTS.to_vec(),
         ..catalog::registry()
     }
 }
 
-// The files in `sim/scenarios`, `sim/studies`, `sim/profiles` and `sim/reports`, listed by
-// `build.rs`.
+// The files in `sim/scenarios`, `sim/studies` and `sim/reports`, listed by `build.rs`.
 include!(concat!(env!("OUT_DIR"), "/files.rs"));

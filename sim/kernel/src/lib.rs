@@ -56,6 +56,7 @@ pub mod changes;
 pub mod claims;
 #[cfg(not(without_compat))]
 mod compat;
+mod default_faults;
 pub mod error;
 mod external_programs;
 pub mod library;

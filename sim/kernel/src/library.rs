@@ -2,8 +2,8 @@
 //!
 //! Files are read from the nearest ancestor directory that contains `sim/scenarios` (or `scenarios`
 //! in the registry's own home directory). If there is none, or it lacks a subdirectory such as
-//! `profiles`, the copies compiled into the program are used. Studies are in `studies`, next to
-//! `scenarios`.
+//! `studies`, the copies compiled into the program are used. Studies are in `studies`, next to
+//! `scenarios`. The built-in profiles, such as `ssd_lan`, are available to every program.
 //!
 //! The `.toml` extension is case-insensitive; if two files differ only in its case, the lowercase
 //! one wins. An argument with that extension is a path. A scenario's profile, the scenario that it
@@ -256,7 +256,7 @@ impl Library {
             }
             let kind = if dir == "studies" { "study" } else { dir.trim_end_matches('s') };
             let local_file = Path::new(name).with_extension("toml");
-            let hint = if dir != "profiles" && local_file.is_file() {
+            let hint = if local_file.is_file() {
                 format!("; did you mean the file `{}`?", local_file.display())
             } else {
                 unknown_name_hint(name, &names)

@@ -12,6 +12,7 @@ use filesystem::CrashModel;
 use host::settings::suggest_spelling;
 use host::text::shell_quote;
 
+use crate::default_faults::{self, default_faults_toml};
 use crate::error::Error;
 use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
@@ -20,13 +21,6 @@ use crate::text::quote_toml_string;
 use paths::ProjectPaths;
 pub use probe::ProbeReport;
 
-const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
-/// The comment in `default.toml` that marks the start of all faults.
-const FAULTS_START_MARKER: &str = "# Faults on any number of hosts.";
-/// The comment in `default.toml` that marks the start of the faults that need several hosts.
-const CLUSTER_FAULTS_MARKER: &str = "# Faults between two or more hosts.";
-/// The comment after those. New faults go last, because `--set` refers to a fault by its position.
-const CLUSTER_FAULTS_END_MARKER: &str = "# More faults on any number of hosts.";
 /// The time from boot to the first request. `default.toml` assumes this value.
 const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
 
@@ -222,21 +216,16 @@ impl StormConfig {
 
     /// The text of the scenario.
     fn scenario_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
-        let duration = host::unit::show_duration(CLIENT_START_DELAY + self.load_duration);
-        let start_of = |marker| DEFAULT_STORM_TOML.find(marker).expect("the file has the marker");
-        let left_out = if self.final_fault_only {
-            start_of(FAULTS_START_MARKER)..DEFAULT_STORM_TOML.len()
-        } else if self.host_count == 1 {
-            start_of(CLUSTER_FAULTS_MARKER)..start_of(CLUSTER_FAULTS_END_MARKER)
-        } else {
-            0..0
-        };
-        let mut faults = DEFAULT_STORM_TOML.to_string();
-        faults.replace_range(left_out, "");
+        let load_end = CLIENT_START_DELAY + self.load_duration;
+        let duration = host::unit::show_duration(load_end);
+        let mut faults = default_faults::preamble().to_string();
+        if !self.final_fault_only {
+            faults += &default_faults_toml(self.host_count, load_end);
+        }
         Ok(format!(
             "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
             quote_toml_string(&format!("{} under the default storm faults", self.program_name())),
-            faults.replace("{duration}", &duration).trim_end(),
+            faults.trim_end(),
             self.cluster_toml(paths),
             self.workload_toml(paths)?,
             self.checks_toml()

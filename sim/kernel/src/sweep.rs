@@ -22,7 +22,6 @@
 //!     workloads: workloads::definitions(),
 //!     checks: checks::definitions(),
 //!     scenarios: vec![("election", SCENARIO)],
-//!     profiles: vec![("ssd_lan", include_str!("../../profiles/ssd_lan.toml"))],
 //!     // Where scenario files would be. Without that directory, the ones above are used.
 //!     home: "elections",
 //!     ..Registry::default()

@@ -168,7 +168,6 @@ fn run_seeds(workload: &str, check: &str, bug: &str) -> Vec<OutcomeWithEvidence>
         ],
         faults: faults::words(),
         checks: checks::definitions(),
-        profiles: vec![("ssd_lan", include_str!("../../profiles/ssd_lan.toml"))],
         ..Registry::default()
     });
     let directory = format!("own-node-{workload}-{check}-{bug}");

@@ -155,7 +155,6 @@ pub fn prepare(job: Job) -> SeedRunner {
             make: |_| Ok(Box::new(AckOrderCheck { ack_count: 0 })),
         }],
         scenarios: vec![("job", scenario_toml(job).leak())],
-        profiles: vec![("ssd_lan", include_str!("../../../profiles/ssd_lan.toml"))],
         ..Registry::default()
     });
     let scenario = Arc::new(Library::builtin(registry).load("job", &[]).expect("a scenario"));

@@ -30,7 +30,6 @@ fn main() -> ExitCode {
         faults: faults::words(),
         checks,
         scenarios: vec![("shard_swarm", include_str!("../scenarios/shard_swarm.toml"))],
-        profiles: vec![("ssd_lan", include_str!("../../../profiles/ssd_lan.toml"))],
         measures: checks::metric_descriptions(),
         home: "sim/examples/madsim_kv",
         program: "cargo run --release -p madsim-kv --",

@@ -1,5 +1,5 @@
 //! Plugs a custom system into Wavetank. The registry combines the node, workload and check in this
-//! directory with a built-in profile, the built-in faults and two generic checks. `cli::main` then
+//! directory with the built-in faults and two generic checks. `cli::main` then
 //! provides the command line, including sweeps, timelines and `verify`. See `sim/docs/your-node.md`
 //! for a walkthrough.
 
@@ -43,7 +43,6 @@ fn main() -> ExitCode {
         faults: faults::words(),
         checks,
         scenarios: BUILTIN_SCENARIOS.to_vec(),
-        profiles: vec![("ssd_lan", include_str!("../../../profiles/ssd_lan.toml"))],
         measures: checks::metric_descriptions(),
         home: "sim/examples/primary_backup",
         program: "cargo run --release -p primary-backup --",

@@ -9,8 +9,12 @@ use std::path::Path;
 
 use host::text::is_toml;
 use seed::doc::{RawValue, TomlDoc};
+use seed::registry::EmbeddedFile;
 
-use super::{Library, LoadError, error_at_key, read_text_file};
+use super::{Library, LoadError, error_at_key, read_text_file, unknown_name_hint};
+
+/// The files of `sim/profiles`, listed by `build.rs`.
+const BUILTIN_PROFILES: &[EmbeddedFile] = include!(concat!(env!("OUT_DIR"), "/profiles.rs"));
 
 /// The name prefix of files of measured CPU costs.
 pub const MEASURED_COSTS_FILE_PREFIX: &str = "measured_";
@@ -21,15 +25,32 @@ pub(super) const MEASURED_COSTS_SET_KEYS: [&str; 2] = ["measured", "profile.meas
 impl Library {
     /// Returns the names of all profiles, including files of measured costs.
     pub fn profile_names(&self) -> Vec<String> {
-        self.names_in("profiles", &self.registry.profiles)
+        let mut names = self.names_in("profiles", &[]);
+        let embedded = self.registry.profiles.iter().chain(BUILTIN_PROFILES);
+        names.extend(embedded.map(|(name, _)| name.to_string()));
+        names.sort();
+        names.dedup();
+        names
     }
 
-    /// Returns the file name and text of a profile.
+    /// Returns the file name and text of a profile: the project's, or else the registry's, or else
+    /// the built-in one.
     ///
     /// # Errors
     /// Fails if the profile does not exist or cannot be read.
     pub fn profile_text(&self, name: &str) -> Result<(String, String), LoadError> {
-        self.read_named("profiles", &self.registry.profiles, name)
+        if self.paths_by_name("profiles", &[]).contains_key(name) {
+            return self.read_named("profiles", &[], name);
+        }
+        let find = |home: &str, files: &[EmbeddedFile]| {
+            let (_, text) = files.iter().find(|(other, _)| *other == name)?;
+            Some((format!("{home}/profiles/{name}.toml"), text.to_string()))
+        };
+        let registered = find(self.registry.home(), &self.registry.profiles);
+        registered.or_else(|| find("sim", BUILTIN_PROFILES)).ok_or_else(|| {
+            let hint = unknown_name_hint(name, &self.profile_names());
+            LoadError::Usage(format!("unknown profile `{name}`{hint}"))
+        })
     }
 
     /// Loads a profile, including the measured costs that it imports, with its keys under
@@ -104,7 +125,7 @@ impl Library {
             let file = Path::new(referrer).with_file_name(name).display().to_string();
             read_text_file(Path::new(&file)).map(|text| (file, text))
         } else {
-            self.read_named("profiles", &self.registry.profiles, name)
+            self.profile_text(name)
         };
         let (file, text) = loaded.map_err(|error| match error {
             LoadError::Usage(text) => error_at_key(doc, key, text),
@@ -164,6 +185,27 @@ mod tests {
             Err(LoadError::Data(problems)) => Err(problems[0].to_string()),
             Err(other) => panic!("{other:?}"),
         }
+    }
+
+    #[test]
+    fn builtin_profiles_are_the_last_fallback() {
+        let bare = library_with_profiles(&[]);
+        assert!(load_with_profile(&bare, "profile = \"ssd_lan\"\n").is_ok());
+        assert!(bare.profile_names().iter().all(|name| bare.profile(name).is_ok()));
+        let typo = load_with_profile(&bare, "profile = \"ssd_lna\"\n").unwrap_err();
+        assert!(typo.contains("did you mean `ssd_lan`?"), "{typo}");
+
+        let root = std::env::temp_dir().join(format!("wavetank-profiles-{}", std::process::id()));
+        std::fs::create_dir_all(root.join("sim/profiles")).unwrap();
+        std::fs::write(root.join("sim/profiles/ssd_lan.toml"), "project").unwrap();
+        let mut library =
+            library_with_profiles(&[("ssd_lan", "registry"), ("election_lan", "registry")]);
+        library.root = Some(root.clone());
+        assert_eq!(library.profile_text("ssd_lan").unwrap().1, "project");
+        assert_eq!(library.profile_text("election_lan").unwrap().1, "registry");
+        assert!(library.profile("election_wan").is_ok());
+        assert_eq!(library.profile_names(), bare.profile_names());
+        std::fs::remove_dir_all(&root).unwrap();
     }
 
     #[test]
