@@ -12,9 +12,11 @@ const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// Dependencies that only some crates may have, and the directories of those crates.
 const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
     (&["madsim"], &["sim/seed"]),
-    (&["seed"], &["sim/kernel", "sim/checks", "workloads", "faults", "sim/catalog"]),
-    (&["filesystem"], &["sim/seed", "sim/programs", "sim/kernel"]),
-    (&["kernel"], &["sim/report", "sim/tune", "sim/reproduce", "sim/cli"]),
+    (&["seed"], &["sim/runner", "sim/checks", "workloads", "faults", "sim/catalog"]),
+    (&["filesystem"], &["sim/seed", "sim/programs", "sim/runner"]),
+    (&["programs"], &["sim/runner", "sim/report", "workloads", "sim/catalog", "sim/cli"]),
+    (&["runner"], &["sim/kernel", "sim/report"]),
+    (&["kernel"], &["sim/tune", "sim/reproduce", "sim/cli"]),
     (&["report"], &["sim/tune", "sim/reproduce", "sim/cli"]),
     (&["tune", "reproduce"], &["sim/cli"]),
     (&["clap"], &["sim/cli", "nodes"]),
@@ -62,7 +64,7 @@ fn crates_depend_downwards_only() {
 
 #[test]
 fn the_kernel_does_not_print() {
-    for (module, code) in read_crate_modules("sim/kernel/src") {
+    for (module, code) in read_crate_modules("sim/runner/src") {
         // A worker responds to its parent on stdout.
         let printing = ["println!", "print!", "stderr()", "stdout()"];
         let found = printing.iter().find(|word| code.contains(**word));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use programs::HistoryEvent;
+use events::HistoryEvent;
 use seed::Time;
 use seed::check::ObservedEvent;
 use seed::internal::ServiceEvent;

@@ -2,7 +2,7 @@
 //! delay the final fault until a periodic flush has run. A check that suspects this also judges the
 //! same seed without them.
 
-use programs::HistoryEvent;
+use events::HistoryEvent;
 use seed::Time;
 use seed::check::{CheckView, ObservedEvent};
 use seed::event::KernelEvent;

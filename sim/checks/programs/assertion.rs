@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use programs::{Assertion, AssertionEvent, AssertionKind};
+use events::{Assertion, AssertionEvent, AssertionKind};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::registry::CheckDefinition;

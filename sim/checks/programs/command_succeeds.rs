@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use events::{HistoryEvent, ProgramEvent};
 use judge::recorded::JepsenEventType;
-use programs::{HistoryEvent, ProgramEvent};
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};

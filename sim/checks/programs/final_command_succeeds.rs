@@ -1,7 +1,7 @@
 //! Reports the result of the workload `final_command`. The command's output is the violation. It is
 //! one of liveness if the servers did not answer.
 
-use programs::HistoryEvent;
+use events::HistoryEvent;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::evidence::{CheckEvidence, ViolationKind};
 use seed::internal::ServiceEvent;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use events::{PartialLineEvent, ProgramEvent};
 use host::LinePattern;
 use host::settings::Setting;
-use programs::{PartialLineEvent, ProgramEvent};
 use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, ViolationKind};

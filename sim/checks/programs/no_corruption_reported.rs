@@ -2,7 +2,7 @@
 //! as a failed request otherwise, and those are expected under faults. A fault that has damaged a disk
 //! excuses it.
 
-use programs::{HistoryEvent, ProgramEvent};
+use events::{HistoryEvent, ProgramEvent};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::ViolationKind;
 use seed::registry::CheckDefinition;
@@ -34,7 +34,7 @@ impl Check for NoCorruptionReported {
         }
         let Some(ProgramEvent::Unserved { why }) = observed.get() else { return Ok(()) };
         let is_damaged = |host| view.has_disk_damage(host) || view.has_silent_data_loss(host);
-        if !programs::internal::reports_corruption(why) || (0..view.node_count()).any(is_damaged) {
+        if !events::reports_corruption(why) || (0..view.node_count()).any(is_damaged) {
             return Ok(());
         }
         self.kind = Some(ViolationKind::new("corruption").with_message(why));

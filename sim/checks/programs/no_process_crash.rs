@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use events::ProgramEvent;
 use host::Event;
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
-use programs::ProgramEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::ViolationKind;
 use seed::registry::CheckDefinition;

@@ -4,7 +4,7 @@
 //!
 //! It is defined as a group of metrics, because those run in every scenario without being named.
 
-use programs::SanitizerEvent;
+use events::SanitizerEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::ViolationKind;
 use seed::registry::CheckDefinition;

@@ -4,8 +4,8 @@
 //! A client that reports no error and no write may have nothing left to write, or may hide its
 //! errors. A run without faults tells the two apart.
 
+use events::HistoryEvent;
 use host::NoteKind;
-use programs::HistoryEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::evidence::{CheckEvidence, RunNote, ViolationKind};

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use events::{AssertionEvent, HistoryEvent, ProgramEvent, Request, SanitizerEvent};
 use host::program::ReadinessEvent;
 use judge::recorded::JepsenEventType;
-use programs::{AssertionEvent, HistoryEvent, ProgramEvent, Request, SanitizerEvent};
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};

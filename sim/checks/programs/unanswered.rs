@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use programs::ProgramEvent;
+use events::ProgramEvent;
 use seed::check::{Check, CheckView, Conclusion, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
 

@@ -2,9 +2,9 @@
 //! client contacted, and recovery in a scenario that lists no checks. It runs in every scenario and
 //! never fails a run.
 
+use events::HistoryEvent;
 use host::NoteKind;
 use judge::recorded::JepsenEventType;
-use programs::HistoryEvent;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::event::ClientEvent;

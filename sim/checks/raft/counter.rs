@@ -2,8 +2,8 @@
 
 use std::any::{Any, TypeId};
 
+use events::RoleEvent;
 use host::Event;
-use programs::RoleEvent;
 use raft_driver::event::RaftEvent::{self, AppendAcked, Appended, Applied, Committed};
 use seed::check::{Check, ObservedEvent};
 use seed::event::KernelEvent;

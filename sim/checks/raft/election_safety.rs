@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use programs::RoleEvent;
+use events::RoleEvent;
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::CheckEvidence;

@@ -24,7 +24,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use programs::RoleEvent;
+use events::RoleEvent;
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use programs::RoleEvent;
+use events::RoleEvent;
 use raft_driver::event::RaftEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;

@@ -115,7 +115,7 @@ impl LeaderWithin {
 }
 
 impl Check for LeaderWithin {
-    hears!(KernelEvent, RaftEvent, programs::RoleEvent; no entries);
+    hears!(KernelEvent, RaftEvent, events::RoleEvent; no entries);
     compares!(|check| u64::from(check.reports_leaders && check.wait_tracker.healed_at.is_some()));
     violation_code!(|check| if check.wait_tracker.late_election_message().is_some() {
         "late_leader"
@@ -132,7 +132,7 @@ impl Check for LeaderWithin {
             self.wait_tracker.healed_at = Some(observed.at);
         }
         self.reports_leaders |= observed.get::<RaftEvent>().is_some()
-            || matches!(observed.get(), Some(programs::RoleEvent::Leader { .. }));
+            || matches!(observed.get(), Some(events::RoleEvent::Leader { .. }));
         let is_relevant = self.leadership.record(observed).is_some();
         if is_relevant
             && self.wait_tracker.healed_at.is_some()

@@ -74,7 +74,7 @@ impl NoNeedlessElection {
 }
 
 impl Check for NoNeedlessElection {
-    hears!(KernelEvent, RaftEvent, programs::RoleEvent);
+    hears!(KernelEvent, RaftEvent, events::RoleEvent);
     compares!(|check| check.role_change_count);
     violation_code!("needless_election");
 

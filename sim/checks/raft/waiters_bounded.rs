@@ -76,7 +76,7 @@ impl Check for WaitersBounded {
         }
         // A program is one task, whatever it does.
         let is_from_node_code = observed.get::<seed::event::KernelEvent>().is_none()
-            && observed.get::<programs::ProgramEvent>().is_none();
+            && observed.get::<events::ProgramEvent>().is_none();
         self.compared_count += u64::from(is_from_node_code);
         self.check_tasks_and_waiters(observed, view.task_count(observed.host) as u64)
     }

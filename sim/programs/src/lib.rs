@@ -56,9 +56,7 @@ mod boot;
 mod companions;
 mod context;
 mod debug;
-mod event;
 mod fd;
-mod history;
 mod inspect;
 mod launch;
 mod machine;
@@ -75,54 +73,27 @@ use std::sync::Arc;
 
 use host::Members;
 
-pub use assertions::{Assertion, AssertionEvent, AssertionKind};
 pub use boot::{run, run_with_listener};
 pub use debug::{DebugOptions, GdbOptions, GdbStop, GdbTarget, LogLine, LogSink, LogSource};
-pub use event::{PartialLineEvent, ProgramEvent, SanitizerEvent};
+pub use events::{
+    Assertion, AssertionEvent, AssertionKind, HistoryEvent, PartialLineEvent, ProgramEvent,
+    Request, RoleEvent, SanitizerEvent,
+};
 pub use fd::{Listener, OutputLine};
-pub use history::{HistoryEvent, Request};
 pub use inspect::{Gap, Report, inspect, replay_risks};
 pub use launch::{Launch, ProjectSettings, find, find_in};
 pub use node::{
-    Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleEvent, RoleSettings,
-    ServiceSettings, initial_file_contents, node, node_in_project, validate_node_settings,
+    Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleSettings, ServiceSettings,
+    initial_file_contents, node, node_in_project, validate_node_settings,
 };
 pub use syscall::table::markdown as syscall_table;
 
 /// What only Wavetank's own crates use. It may change in any version.
 #[doc(hidden)]
 pub mod internal {
+    pub use events::reports_corruption;
+
     pub use crate::net::contacts::{ServerContacts, ServerWait};
-
-    /// Whether a server's error message says that its data is corrupt. One that is only checking
-    /// its data, or that asks the client to try again, does not.
-    pub fn reports_corruption(error: &str) -> bool {
-        let error = error.to_lowercase();
-        let has_any = |words: &[&str]| words.iter().any(|word| error.contains(word));
-        let has_bad_checksum = has_any(&["checksum"])
-            && has_any(&[
-                "mismatch",
-                "not match",
-                "invalid",
-                "bad ",
-                "wrong",
-                "incorrect",
-                "failed",
-            ]);
-        (has_bad_checksum || has_any(&["corrupt", "image is malformed"]))
-            && !has_any(&["loading", "tryagain", "try again", "checking", "verifying"])
-    }
-
-    #[test]
-    fn only_errors_about_damaged_data_report_corruption() {
-        for error in ["ERR MDB_CORRUPTED: Located page was wrong type", "block checksum mismatch"] {
-            assert!(reports_corruption(error), "{error}");
-        }
-        for error in ["LOADING verifying checksums", "checking for corruption", "no checksum given"]
-        {
-            assert!(!reports_corruption(error), "{error}");
-        }
-    }
 }
 
 /// A callback for each line that a program prints. Returns `true` to keep the line out of the

@@ -5,11 +5,14 @@
 //! Chart data is embedded as JSON, and scripts insert it with `textContent`. Scripts and styles are
 //! plain JavaScript and CSS files, which are inlined unchanged.
 
+#[cfg(feature = "full")]
 mod chart;
 mod markup;
 mod page;
 
+#[cfg(feature = "full")]
 pub(crate) use chart::with_chart_assets;
+#[cfg(feature = "full")]
 pub use chart::{render_heat_map, render_scatter_plot};
 pub use markup::{Html, preformatted};
 pub(crate) use markup::{copyable_command, escaped_text, sortable_number, sortable_table};

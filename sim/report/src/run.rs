@@ -1,7 +1,9 @@
 //! Reports of a single run.
 
+#[cfg(feature = "full")]
 pub mod breakpoint;
 pub mod files;
+#[cfg(feature = "full")]
 pub mod gdb;
 mod html;
 pub(crate) mod idle;

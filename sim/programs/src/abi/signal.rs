@@ -33,12 +33,6 @@ impl Signal {
         if (0..=Signal::LAST).contains(&self.0) { Ok(()) } else { Err(Errno::EINVAL) }
     }
 
-    /// The name, or `signal N` for a signal without one.
-    pub fn long_name(self) -> String {
-        let name = self.to_string();
-        if name.starts_with("SIG") { name } else { format!("signal {name}") }
-    }
-
     /// Whether several instances of the signal can be pending.
     pub fn is_real_time(self) -> bool {
         self.0 >= Signal::FIRST_REAL_TIME

@@ -3,42 +3,12 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use events::{LogLine, LogSink, LogSource};
 use host::Host;
 
 use super::DebugOptions;
 use crate::abi::{Pid, SigInfo, WaitStatus};
 use crate::context::Context;
-
-/// Where a line comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LogSource {
-    Stdout,
-    Stderr,
-    /// A syscall, a signal or an exit, in the format of strace.
-    Syscall,
-}
-
-/// A line of a host's log.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct LogLine<'a> {
-    /// The virtual time in nanoseconds.
-    pub at_ns: u64,
-    pub host: &'a str,
-    pub pid: u32,
-    pub tid: u32,
-    pub source: LogSource,
-    pub text: &'a str,
-}
-
-/// Receives lines while the run is in progress, on the run's thread.
-pub trait LogSink: Send + Sync {
-    /// Whether to produce the host's lines from `source` at this time. Formatting a syscall takes
-    /// longer than executing it.
-    fn wants(&self, source: LogSource, host: &str, at_ns: u64) -> bool;
-    fn write(&self, line: LogLine<'_>);
-}
 
 /// A host's connection to the sink, if the run has one.
 pub struct Log {
@@ -68,14 +38,7 @@ impl Log {
 
     pub fn write(&self, source: LogSource, pid: Pid, tid: Pid, text: &str) {
         if let Some((sink, host)) = self.sink.as_ref().filter(|_| self.is_enabled(source)) {
-            sink.write(LogLine {
-                at_ns: self.time_ns.get(),
-                host: host.name(),
-                pid,
-                tid,
-                source,
-                text,
-            });
+            sink.write(LogLine::new(self.time_ns.get(), host.name(), pid, tid, source, text));
         }
     }
 

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
 pub use debugger::Debugger;
-pub use log::{Log, LogLine, LogSink, LogSource};
+pub use events::{LogLine, LogSink, LogSource};
+pub use log::Log;
 
 /// What to record about the programs of a run. See `kernel::run::run_with_attachment`.
 ///

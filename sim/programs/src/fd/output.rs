@@ -11,8 +11,8 @@ use host::Host;
 
 use crate::abi::Pid;
 use crate::debug::{Log, LogSource};
-use crate::event::{PartialLineEvent, ProgramEvent};
 use crate::process::Thread;
+use crate::{PartialLineEvent, ProgramEvent};
 
 /// A longer line is delivered in pieces.
 const LINE_BYTES_MAX: usize = 16 << 20;

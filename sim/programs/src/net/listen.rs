@@ -12,9 +12,9 @@ use super::address::ip_of_host;
 use super::ports::Claim;
 use super::socket::State;
 use super::{Address, Network, Socket, tcp};
+use crate::ProgramEvent;
 use crate::abi::{Errno, MessageFlags, SocketOption, SysResult};
 use crate::context::{Blocking, Context};
-use crate::event::ProgramEvent;
 use crate::sched::{TaskGuard, WaitQueue};
 
 /// `net.core.somaxconn`.

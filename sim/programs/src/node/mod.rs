@@ -14,7 +14,6 @@ use filesystem::device::Device;
 use host::internal::ProgramExit;
 use host::{Host, Members, NoteKind};
 
-pub use output::RoleEvent;
 pub use settings::{
     Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleSettings, ServiceSettings,
     initial_file_contents, validate_node_settings,

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use super::{Process, Thread, signal};
+use crate::ProgramEvent;
 use crate::abi::structs::robust_list_head;
 use crate::abi::{DefaultAction, Ptr, SigInfo, Signal, SysResult, WaitStatus};
 use crate::context::Context;
 use crate::debug::crash;
-use crate::event::ProgramEvent;
 use crate::machine::Machine;
 use crate::sched::futex::ANY_BITSET;
 use crate::tracer::{reap, sys};

@@ -1,8 +1,8 @@
 //! Recognises the reports of AddressSanitizer, ThreadSanitizer and their relatives in what a
 //! process writes, wherever its stderr or `log_path` leads.
 
+use crate::SanitizerEvent;
 use crate::abi::Fd;
-use crate::event::SanitizerEvent;
 
 /// The most bytes of a report that are kept.
 const REPORT_BYTES_MAX: usize = 64 << 10;

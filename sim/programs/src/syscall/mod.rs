@@ -27,11 +27,12 @@ mod time;
 
 use std::time::Duration;
 
+pub use events::syscall_name as name;
 use syscalls::Sysno;
 
+use crate::ProgramEvent;
 use crate::abi::{Errno, SysResult};
 use crate::context::Context;
-use crate::event::ProgramEvent;
 use crate::process::SyscallInProgress;
 use crate::sched::holds;
 use crate::tracer::{Resume, SyscallArgs};
@@ -40,11 +41,6 @@ use table::Support;
 
 /// The CPU time that a syscall adds to its thread's clock. Computation takes no virtual time.
 const SYSCALL_CPU_TIME: Duration = Duration::from_nanos(100);
-
-/// The name of a syscall.
-pub fn name(number: u64) -> &'static str {
-    Sysno::new(number as usize).map_or("unknown", |syscall| syscall.name())
-}
 
 /// Starts the syscall at which the thread has stopped.
 pub fn dispatch(ctx: &Context) {

@@ -2,20 +2,36 @@
 //! written while the run is in progress.
 
 mod filter;
+#[cfg(feature = "full")]
+mod pattern;
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-pub use filter::{LogFilter, LogPattern, TimeRange};
+use events::{LogLine, LogSink, LogSource};
+pub use filter::{LogFilter, TimeRange};
 use kernel::error::Error;
 use kernel::files::prepare_output_path;
 use kernel::parallel::lock_ignoring_poison;
-use programs::{LogLine, LogSink, LogSource};
+#[cfg(feature = "full")]
+pub use pattern::LogPattern;
 
 use crate::terminal::{print_stderr, print_stdout};
 use crate::text::format_instant;
+
+/// This build has no regular expressions, so a filter's pattern is always `None`.
+#[cfg(not(feature = "full"))]
+#[derive(Clone, Debug)]
+pub enum LogPattern {}
+
+#[cfg(not(feature = "full"))]
+impl LogPattern {
+    fn matches(&self, _: &str) -> bool {
+        match *self {}
+    }
+}
 
 /// Where the lines go.
 #[derive(Clone, Debug, PartialEq, Eq)]

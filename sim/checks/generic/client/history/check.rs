@@ -4,7 +4,7 @@
 //! It may ask for control runs. Two show the initial state. A third, without the new clients that
 //! test recovery, is judged too if they may have masked a loss, or made the history inconclusive.
 
-use programs::HistoryEvent;
+use events::HistoryEvent;
 use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, ViolationKind};

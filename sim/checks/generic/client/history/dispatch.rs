@@ -1,6 +1,6 @@
 //! Passes the events of each client to the check that understands them.
 
-use programs::HistoryEvent;
+use events::HistoryEvent;
 use seed::check::{
     Check, CheckSettings, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent,
 };

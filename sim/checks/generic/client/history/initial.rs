@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use events::Request;
 use judge::Datum;
 use judge::recorded::JepsenEventType;
-use programs::Request;
 
 use super::prepare::{is_register_read, observed_value, written_value};
 use super::record::{ClientHistory, HistoryPosition, RecordedOperation};

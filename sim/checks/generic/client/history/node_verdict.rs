@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use events::Request;
 use host::NoteKind;
 use judge::recorded::JepsenEventType;
 use judge::{Action, Datum, Op, Ruling, Status, Subhistory};
-use programs::Request;
 use seed::check::{CheckView, Conclusion, Finding};
 use seed::event::OpOutcome;
 use seed::evidence::{CheckEvidence, RunNote, TestMistakeKind, ViolationKind, ViolationOperation};

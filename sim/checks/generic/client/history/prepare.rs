@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use events::Request;
 use judge::Datum;
 use judge::recorded::{JepsenEvent, JepsenEventType};
-use programs::Request;
 use seed::Time;
 
 use super::record::{ClientHistory, HistoryPosition, RecordedOperation};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use events::{HistoryEvent, Request};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
-use programs::{HistoryEvent, Request};
 use seed::Time;
 
 /// A position in the history.

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
+use events::{HistoryEvent, Request};
 use judge::Datum;
 use judge::recorded::{Consistency, Dialect, JepsenEventType, Options, Recording};
-use programs::{HistoryEvent, Request};
 use proptest::prelude::*;
 use seed::check::{Check, Conclusion};
 use seed::evidence::TestMistakeKind;

@@ -1,10 +1,10 @@
 //! The verdict on one [`ClientHistory`]: passes it to `judge` at the end of the run, and converts the
 //! report to a conclusion and evidence.
 
+use events::HistoryEvent;
 use judge::Ruling;
 use judge::internal::{JudgeError, judge_recording};
 use judge::recorded::{Consistency, Dialect, JepsenEventType, Model, Options, Recording, Report};
-use programs::HistoryEvent;
 use seed::Time;
 use seed::check::{CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::ClientEvent;

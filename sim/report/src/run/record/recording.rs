@@ -8,11 +8,11 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 
+use events::ProgramEvent;
 use host::{Event, EventWeight};
 use kernel::Time;
 use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
 use kernel::outcome::Violation;
-use programs::ProgramEvent;
 use serde::Serialize;
 
 use super::buffer::{DroppedRange, RetentionPriority, TrimmedTimelineBuffer};

@@ -558,6 +558,7 @@ pub fn full_set_key(scenario: &Scenario, key: &str) -> Option<String> {
     resolve_set_key(key, &known).ok()
 }
 
+#[cfg(feature = "full")]
 #[cfg(not(without_compat))]
 #[doc(hidden)]
 pub use crate::compat::library::*;

@@ -5,10 +5,11 @@
 use host::internal::PRINTED_PREFIX;
 use host::{DigestInputBuffer, Event, EventWeight};
 
-use crate::abi::Signal;
+use crate::names::{signal_name, syscall_name};
 
 /// An event observed in a program or its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum ProgramEvent {
     /// The program printed a line.
     Printed { text: String },
@@ -75,7 +76,7 @@ impl Event for ProgramEvent {
         match self {
             ProgramEvent::Printed { text } => format!("{PRINTED_PREFIX}{text}"),
             ProgramEvent::Unanswered { call, program } => {
-                let call = crate::syscall::name(*call);
+                let call = syscall_name(*call);
                 format!("{program} makes the unsupported syscall `{call}`")
             }
             ProgramEvent::Unserved { why } => format!("gets no service: {why}"),
@@ -87,9 +88,10 @@ impl Event for ProgramEvent {
             }
             ProgramEvent::Damaged { key, value } => format!("reads {key} as {value:?}"),
             ProgramEvent::Stuck { why } => why.clone(),
-            ProgramEvent::Died { program, signal } => {
-                format!("{program} was killed by {}", Signal(*signal as i32).long_name())
-            }
+            ProgramEvent::Died { program, signal } => match signal_name(*signal as i32) {
+                Some(name) => format!("{program} was killed by {name}"),
+                None => format!("{program} was killed by signal {signal}"),
+            },
         }
     }
 

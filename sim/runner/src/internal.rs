@@ -14,6 +14,7 @@ pub use crate::default_faults::default_faults_toml;
 use crate::error::Error;
 use crate::session::Session;
 pub use crate::shrink::strategy::last_occurrence;
+#[cfg(feature = "full")]
 use crate::study::LoadedStudy;
 
 /// Runs one seed. If the run has no outcome, the error's message starts with any `context`, and its
@@ -39,6 +40,7 @@ pub fn run_seed_with_evidence(
 }
 
 /// The scenario with which `--scenario` has replaced the study's own.
+#[cfg(feature = "full")]
 pub fn scenario_override(loaded: &LoadedStudy) -> Option<&str> {
     loaded.has_other_scenario.then_some(&loaded.study.scenario)
 }

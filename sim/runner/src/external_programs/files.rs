@@ -1,6 +1,4 @@
-//! The external programs that a scenario runs. Results depend on their files as much as on the
-//! simulator's build, so a sweep must not resume after a server was rebuilt or a client script
-//! changed.
+//! Finds and hashes the files of a scenario's external programs.
 //!
 //! Not covered: files that a program only opens at run time, such as libraries and imported
 //! modules, and some of the paths that are made of several variables.
@@ -13,6 +11,7 @@ use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
 use seed::scenario::Scenario;
 
+use super::{commands, has_command, has_external_programs};
 use crate::hash::short_hash;
 
 /// The part of a node's or a workload's `params` that `S` describes.
@@ -48,15 +47,6 @@ fn project_hashes(project: &ProjectSettings, lines: &[&str]) -> String {
     contents.map(|bytes| short_hash(&bytes)).chain(names).collect()
 }
 
-/// The command lines that start a node or a client with these `params`.
-fn commands(params: &Params) -> impl Iterator<Item = &str> {
-    ["run", "others"].into_iter().filter_map(|name| params.get(name).map(String::as_str))
-}
-
-fn has_command(params: &Params) -> bool {
-    commands(params).next().is_some()
-}
-
 /// The settings that hosts of the node `program` can have. Empty for any other node.
 fn program_nodes(scenario: &Scenario) -> Vec<NodeSettings> {
     let is_program = scenario.cluster.node.0 == "program";
@@ -74,28 +64,6 @@ fn initial_files(nodes: &[NodeSettings]) -> impl Iterator<Item = Vec<u8>> {
 /// Whether any file of a new disk contains `text`.
 pub(crate) fn initial_files_contain(scenario: &Scenario, text: &str) -> bool {
     initial_files(&program_nodes(scenario)).any(|it| String::from_utf8_lossy(&it).contains(text))
-}
-
-/// Returns whether any node or client of the scenario is an external program.
-pub fn has_external_programs(scenario: &Scenario) -> bool {
-    !program_hosts(scenario).is_empty()
-}
-
-/// Returns the names of the hosts that run an external program: nodes first, then clients.
-pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
-    let mut hosts = Vec::new();
-    if node_settings(scenario).iter().any(has_command) {
-        hosts.extend((1..=scenario.cluster.hosts).map(|number| format!("n{number}")));
-    }
-    let mut first_client = 1;
-    for (workload, params) in scenario.workloads.iter().zip(workload_settings(scenario)) {
-        let clients = first_client..first_client + workload.clients();
-        first_client = clients.end;
-        if params.iter().any(has_command) {
-            hosts.extend(clients.map(|number| format!("c{number}")));
-        }
-    }
-    hosts
 }
 
 /// Hashes the commands of the `variants` of a node or a workload, and `other_lines`, in each of

@@ -24,7 +24,7 @@ mod slow_runs;
 
 use std::collections::BTreeSet;
 
-use programs::ProgramEvent;
+use events::ProgramEvent;
 use seed::Time;
 use seed::internal::TriggerSource;
 use seed::outcome::RunTraceLine;
@@ -427,6 +427,7 @@ impl ShrinkState<'_> {
 #[cfg(test)]
 mod tests;
 
+#[cfg(feature = "full")]
 #[cfg(not(without_compat))]
 #[doc(hidden)]
 pub use crate::compat::shrink_strategy::*;

@@ -1,6 +1,7 @@
 //! A sweep runs one scenario under many seeds, on all CPUs.
 //!
 //! ```
+//! # use runner as kernel;
 //! use kernel::registry::{Registry, node};
 //! use kernel::session::Session;
 //! use kernel::sweep::{ResultsDirectory, Sweep, SweepConfig};

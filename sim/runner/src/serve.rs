@@ -4,8 +4,10 @@ use host::unit::Size;
 
 use crate::error::Error;
 use crate::session::Session;
+#[cfg(feature = "full")]
+use crate::study;
+use crate::sweep;
 use crate::worker::{WORKER_ARGV0, child};
-use crate::{study, sweep};
 
 /// Runs seeds if this process was started as a worker. Otherwise returns `None` immediately.
 ///
@@ -20,6 +22,7 @@ pub fn serve_if_worker(session: &Session) -> Option<Result<(), Error>> {
     }
     let serve = match command.as_str() {
         sweep::worker::WORKER_SUBCOMMAND => sweep::worker::serve_seed_requests,
+        #[cfg(feature = "full")]
         study::worker::WORKER_SUBCOMMAND => study::worker::serve_study_requests,
         _ => return None,
     };

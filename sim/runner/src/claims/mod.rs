@@ -14,6 +14,7 @@ pub mod layout;
 
 pub use seed::claims::{ClaimRole, ClaimRow, Claims, Provenance, SimulatedQuantity, figure};
 
+#[cfg(feature = "full")]
 #[cfg(not(without_compat))]
 #[doc(hidden)]
 pub use crate::compat::claims::*;

@@ -16,6 +16,7 @@ mod tally;
 mod weights;
 
 pub use crate::aimed_run::{AIM_KEY, AimedRun};
+#[cfg(feature = "full")]
 pub(crate) use even_sample::sample_evenly;
 pub use memory::SiteMemory;
 pub use planner::Planner;

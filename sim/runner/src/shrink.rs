@@ -14,6 +14,7 @@ pub use search::{
 };
 pub use strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 
+#[cfg(feature = "full")]
 #[cfg(not(without_compat))]
 #[doc(hidden)]
 pub use crate::compat::shrink::*;

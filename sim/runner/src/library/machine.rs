@@ -160,6 +160,7 @@ pub(super) fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
     }
 }
 
+#[cfg(feature = "full")]
 #[cfg(not(without_compat))]
 #[doc(hidden)]
 pub use crate::compat::library_machine::*;

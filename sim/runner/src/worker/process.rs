@@ -16,7 +16,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::Signal;
 use seed::outcome::{FailureClass, exit};
 
 use super::child::WorkerHandshake;
@@ -256,7 +255,7 @@ fn describe_exit_status(status: ExitStatus) -> String {
     let Some(signal) = status.signal() else {
         return status.code().map_or(status.to_string(), |code| format!("exit code {code}"));
     };
-    Signal::try_from(signal)
+    events::signal_name(signal)
         .map_or(format!("signal {signal}"), |name| format!("signal {signal}: {name}"))
 }
 

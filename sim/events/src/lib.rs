@@ -1,0 +1,20 @@
+//! The events and log lines of programs and their clients, as plain data. Checks and reports read
+//! them without depending on the tracer.
+//!
+//! This crate is internal. Use its types through `programs`, which re-exports them.
+
+mod assertion;
+mod corruption;
+mod history;
+mod log;
+mod names;
+mod program;
+mod role;
+
+pub use assertion::{Assertion, AssertionEvent, AssertionKind};
+pub use corruption::reports_corruption;
+pub use history::{HistoryEvent, Request};
+pub use log::{LogLine, LogSink, LogSource};
+pub use names::{signal_name, syscall_name};
+pub use program::{PartialLineEvent, ProgramEvent, SanitizerEvent};
+pub use role::RoleEvent;

@@ -1,0 +1,54 @@
+//! The external programs that a scenario runs. Results depend on their files as much as on the
+//! simulator's build, so a sweep must not resume after a server was rebuilt or a client script
+//! changed.
+
+#[cfg(feature = "full")]
+mod files;
+
+#[cfg(feature = "full")]
+pub(crate) use files::{external_programs_hash, initial_files_contain};
+use seed::internal::{node_settings, workload_settings};
+use seed::registry::Params;
+use seed::scenario::Scenario;
+
+/// The command lines that start a node or a client with these `params`.
+fn commands(params: &Params) -> impl Iterator<Item = &str> {
+    ["run", "others"].into_iter().filter_map(|name| params.get(name).map(String::as_str))
+}
+
+fn has_command(params: &Params) -> bool {
+    commands(params).next().is_some()
+}
+
+/// Returns whether any node or client of the scenario is an external program.
+pub fn has_external_programs(scenario: &Scenario) -> bool {
+    !program_hosts(scenario).is_empty()
+}
+
+/// Returns the names of the hosts that run an external program: nodes first, then clients.
+pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
+    let mut hosts = Vec::new();
+    if node_settings(scenario).iter().any(has_command) {
+        hosts.extend((1..=scenario.cluster.hosts).map(|number| format!("n{number}")));
+    }
+    let mut first_client = 1;
+    for (workload, params) in scenario.workloads.iter().zip(workload_settings(scenario)) {
+        let clients = first_client..first_client + workload.clients();
+        first_client = clients.end;
+        if params.iter().any(has_command) {
+            hosts.extend(clients.map(|number| format!("c{number}")));
+        }
+    }
+    hosts
+}
+
+/// This build runs no external programs, so no result depends on their files.
+#[cfg(not(feature = "full"))]
+pub(crate) fn external_programs_hash(_: &Scenario) -> Option<String> {
+    None
+}
+
+#[cfg(not(feature = "full"))]
+pub(crate) fn initial_files_contain(_: &Scenario, _: &str) -> bool {
+    false
+}
