@@ -304,6 +304,17 @@ pub trait Backend: Send + Sync + 'static {
     fn limit_connections(&self, listener: ListenerId, total: u64) {
         let _ = (listener, total);
     }
+    /// Sends a datagram without a handshake. The listener at `addr` accepts one unreliable
+    /// connection for each host that sends to it. Without a listener, the datagram is lost.
+    #[doc(hidden)]
+    fn send_datagram(&self, addr: &Addr, class: IoClass, datagram: Chunks) {
+        let _ = (addr, class, datagram);
+    }
+    /// Starts an operation that takes `span` of true time, whatever the host's clock does.
+    #[doc(hidden)]
+    fn submit_delay(&self, span: Duration) -> Ticket {
+        self.submit_sleep(self.now() + span)
+    }
     /// Closes a file.
     fn close_file(&self, file: FileId);
     /// Stops listening.

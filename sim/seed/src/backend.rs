@@ -323,6 +323,16 @@ impl Backend for SimBackend {
         self.with_world(|world| world.network.limit_connections(listener, total));
     }
 
+    fn send_datagram(&self, addr: &Addr, class: IoClass, datagram: Chunks) {
+        let host = self.host_index;
+        self.with_world(|w| w.network.send_datagram(&mut w.env, host, addr, class, datagram));
+    }
+
+    fn submit_delay(&self, span: Duration) -> Ticket {
+        self.with_world(|w| w.env.scheduler.submit_delay(self.host_index, host::unit::nanos(span)))
+            .unwrap_or(NEVER_COMPLETING_TICKET)
+    }
+
     fn close_file(&self, file: FileId) {
         self.with_world(|world| world.storage.close(&mut world.env, self.host_index, file));
     }

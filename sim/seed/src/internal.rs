@@ -6,7 +6,9 @@ pub(crate) mod run_error;
 use std::any::Any;
 
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
+pub use crate::escape::report_escape;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
+pub use crate::panics::is_node_code_running;
 pub use crate::plan::losses::FinalLoss;
 pub use crate::plan::released::printed_pattern_in;
 pub use crate::run::simulate::try_run;
@@ -14,6 +16,7 @@ pub use crate::scenario::details::{
     aimable_fault_kinds, explicit_settings, node_settings, with_sites, workload_settings,
 };
 pub use crate::scenario::settings::optional_key_names;
+pub use crate::scripted::ScriptedFault;
 pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
 pub use crate::trigger::TriggerSource;
 pub use crate::world::storage::{AfterFailedFsync, IoEffect};

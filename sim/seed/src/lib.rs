@@ -58,6 +58,7 @@ mod condition;
 pub mod digest;
 pub mod draw;
 mod engine;
+mod escape;
 pub mod event;
 pub mod evidence;
 mod executor;
@@ -79,6 +80,7 @@ mod ready;
 pub mod registry;
 pub mod run;
 pub mod scenario;
+mod scripted;
 #[doc(hidden)]
 pub mod shared;
 mod site;

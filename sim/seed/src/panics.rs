@@ -14,6 +14,9 @@ use crate::evidence::ViolationKind;
 use crate::unsupported;
 use crate::world::NodeFailure;
 
+/// The start of the message with which a tokio runtime passes on the panic of one of its tasks.
+const TOKIO_TASK_PANICKED: &str = "a spawned task panicked and the runtime is configured";
+
 /// The kind of code that this thread is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ExecutionContext {
@@ -52,6 +55,8 @@ pub(crate) fn install_panic_hook() {
             _ if info.location().is_some_and(|at| at.file().contains("async-task")) => {
                 print_panic_before_abort()
             }
+            // The task's own panic has been saved, and says more.
+            _ if info.payload_as_str().is_some_and(|it| it.starts_with(TOKIO_TASK_PANICKED)) => {}
             running => {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);

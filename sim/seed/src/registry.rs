@@ -54,6 +54,7 @@ pub struct Definition<T> {
     pub(crate) default_duration_jitter: Option<&'static str>,
     /// What the load phase waits for on a host with the given settings. Only for nodes.
     pub(crate) readiness: Option<ReadinessFn>,
+    is_unmodified_code: bool,
     factory: Factory<T>,
     host_count_validator: Option<HostCountValidator>,
 }
@@ -82,6 +83,7 @@ impl<T> Definition<T> {
             promises,
             default_duration_jitter,
             readiness: None,
+            is_unmodified_code: false,
             factory,
             host_count_validator: fits,
         }
@@ -158,9 +160,29 @@ impl<T> Definition<T> {
         Definition { readiness: Some(Box::new(readiness)), ..self }
     }
 
+    /// Marks a node whose code was not written for the simulator. Like a program, it has a Linux
+    /// file system, its clients are restarted, and it may depend on the order of a `HashMap`.
+    #[doc(hidden)]
+    pub fn with_unmodified_code(self) -> Definition<T> {
+        Definition { is_unmodified_code: true, ..self }
+    }
+
     /// Sets the default `duration_jitter` for scenarios that use this node.
     pub fn with_default_duration_jitter(self, jitter: &'static str) -> Definition<T> {
         Definition { default_duration_jitter: Some(jitter), ..self }
+    }
+}
+
+impl Definition<Arc<dyn Workload>> {
+    /// Defines a workload that exists already, and has no parameters.
+    #[doc(hidden)]
+    pub fn of_workload(
+        word: &'static str,
+        about: &'static str,
+        workload: impl Workload + 'static,
+    ) -> Self {
+        let workload: Arc<dyn Workload> = Arc::new(workload);
+        Definition::new::<NoParams>(word, about, move |_| Ok(workload.clone()))
     }
 }
 
@@ -314,6 +336,12 @@ impl Registry {
     /// Looks up a node by name.
     pub fn node(&self, name: &str) -> Option<&Definition<BootFn>> {
         self.nodes.iter().find(|w| w.word == name)
+    }
+
+    /// See [`Definition::with_unmodified_code`].
+    #[doc(hidden)]
+    pub fn runs_unmodified_code(&self, node: &str) -> bool {
+        self.node(node).is_some_and(|node| node.is_unmodified_code)
     }
 
     /// Returns the name of every event that a trigger can wait for.

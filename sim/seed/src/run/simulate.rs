@@ -180,7 +180,8 @@ fn simulate<T: Send + 'static>(
     let setup = configure(EngineConfig { first_branch_entry, isolator, ..setup });
     install_panic_hook();
     let own_scenario = scenario.clone();
-    let options = options.clone();
+    let perturbed = options.perturbed && !registry.runs_unmodified_code(&scenario.cluster.node.0);
+    let options = Options { perturbed, ..options.clone() };
     let self_check = SelfCheck::current();
     let thread = std::thread::Builder::new()
         .name(format!("seed {}", options.seed))
@@ -245,7 +246,7 @@ fn run_on_this_thread(
         // The run is over, so a panic in a node's `Drop` is ignored.
         let _ = catch_node_panic(|| drop(body));
     }
-    if let Some(why) = report.scenario_error {
+    if let Some(why) = crate::escape::take_escape().or(report.scenario_error.clone()) {
         return Err(why);
     }
     if tokio_runtime.metrics().num_alive_tasks() > 0 {

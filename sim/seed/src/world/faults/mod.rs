@@ -26,11 +26,17 @@ pub(crate) use triggers::DiskEvent;
 use triggers::DiskTriggers;
 pub use triggers::EACH_OCCURRENCE;
 
+/// The faults of scripts are not in the plan, and have the indices from this one on.
+const FIRST_SCRIPTED_ENTRY: usize = 1 << 62;
+
 /// The state of the planned faults.
 #[derive(Default)]
 pub(crate) struct Faults {
     /// The number of effects of each plan entry, plus one spare slot.
     effect_counts: Vec<u64>,
+    /// The number of faults that scripts have injected, and of their effects.
+    scripted_count: usize,
+    scripted_effect_count: u64,
     /// For each fault that was active when the run branched, the random streams from before the
     /// branch.
     pre_branch_streams: BTreeMap<usize, RandomStreams>,
@@ -70,7 +76,17 @@ impl Faults {
 
     #[inline]
     pub fn add_effects(&mut self, plan_entry: usize, count: u64) {
-        self.effect_counts[plan_entry] += count;
+        if plan_entry >= FIRST_SCRIPTED_ENTRY {
+            self.scripted_effect_count += count;
+        } else {
+            self.effect_counts[plan_entry] += count;
+        }
+    }
+
+    /// Returns the index under which the next fault of a script acts.
+    pub fn add_scripted(&mut self) -> usize {
+        self.scripted_count += 1;
+        FIRST_SCRIPTED_ENTRY + self.scripted_count
     }
 
     /// Counts one effect for the plan entry, if one is given.
@@ -86,7 +102,7 @@ impl Faults {
     }
 
     pub fn any_effect(&self) -> bool {
-        self.effect_counts.iter().any(|count| *count > 0)
+        self.scripted_effect_count > 0 || self.effect_counts.iter().any(|count| *count > 0)
     }
 
     pub fn is_bug_injected(&self, name: &str) -> bool {

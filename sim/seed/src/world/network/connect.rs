@@ -27,12 +27,16 @@ use crate::world::scheduler::WaitReason;
 
 /// The internal port number of `HOST:0/udp`.
 const UDP_PORT_OFFSET: Port = 1 << 16;
+/// Added to the number of a port with the suffix `/lo`, which is one of the loopback interface.
+const LOOPBACK_PORT_OFFSET: Port = 1 << 17;
 
-fn resolve_addr(env: &Env, addr: &Addr) -> Result<(usize, Port)> {
+pub(super) fn resolve_addr(env: &Env, addr: &Addr) -> Result<(usize, Port)> {
     let bad = || Error::new(ErrorKind::InvalidInput, format!("`{addr}` is not HOST:PORT"));
     let (name, port) = addr.0.rsplit_once(':').ok_or_else(bad)?;
+    let (port, interface) =
+        port.strip_suffix("/lo").map_or((port, 0), |p| (p, LOOPBACK_PORT_OFFSET));
     let (port, base) = port.strip_suffix("/udp").map_or((port, 0), |p| (p, UDP_PORT_OFFSET));
-    let port = Port::from(port.parse::<u16>().map_err(|_| bad())?) + base;
+    let port = Port::from(port.parse::<u16>().map_err(|_| bad())?) + base + interface;
     match env.hosts.index_of(name) {
         Some(host) => Ok((host, port)),
         None => Err(Error::new(ErrorKind::NotFound, format!("no host `{name}`"))),
@@ -80,6 +84,7 @@ impl Network {
             id,
             backlog: VecDeque::new(),
             accept_waiters: VecDeque::new(),
+            datagram_senders: Default::default(),
             connection_count: 0,
             connection_limit: None,
         };

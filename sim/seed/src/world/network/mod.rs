@@ -10,6 +10,7 @@
 
 mod close;
 mod connect;
+mod datagram;
 mod endpoint;
 mod invariants;
 mod keepalive;
@@ -46,6 +47,8 @@ struct Listener {
     /// Endpoints that have not been accepted.
     backlog: VecDeque<usize>,
     accept_waiters: VecDeque<Ticket>,
+    /// By host, the endpoint through which it sends datagrams to this listener.
+    datagram_senders: BTreeMap<usize, usize>,
     /// The number of connections so far.
     connection_count: u64,
     /// The count at which the accept queue is full, if the listener has set one.

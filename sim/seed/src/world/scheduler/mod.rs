@@ -181,6 +181,13 @@ impl Scheduler {
         self.schedule_in(ns, ScheduledEvent::CompleteRequest(ticket));
     }
 
+    /// Submits a request that completes after `ns` of virtual time.
+    pub fn submit_delay(&mut self, host: usize, ns: Time) -> Ticket {
+        let ticket = self.open_request(host, WaitReason::Delay);
+        self.complete_in(ns, ticket, OpOutput::Unit);
+        ticket
+    }
+
     /// Completes a request whose delay from [`Scheduler::complete_in`] has elapsed.
     pub(super) fn complete_scheduled(&mut self, ticket: Ticket) {
         if let Some(done) = self.requests.take_scheduled_outcome(ticket) {

@@ -14,6 +14,7 @@ use crate::ready::wake_task;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitReason {
     Sleep(Mono),
+    Delay,
     Disk,
     Connect,
     Accept,
