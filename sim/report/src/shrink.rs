@@ -65,13 +65,19 @@ pub fn replay_command(program: &str, scenario: &str, saved: &SavedPlan) -> Strin
 
 /// The smallest plan, its client operations, and the `command` that replays it.
 pub fn render_smallest_plan(result: &ShrinkResult, command: &str) -> String {
-    let plan = &result.smallest_case.case.plan;
     let mut text = String::from("\n");
     if result.stopped_early {
         text.push_str(
             "  the search reached its limit; raise --budget or --runs to search further\n\n",
         );
     }
+    text + &render_plan(result, command)
+}
+
+/// Renders the smallest plan and the `command` that replays it.
+pub fn render_plan(result: &ShrinkResult, command: &str) -> String {
+    let plan = &result.smallest_case.case.plan;
+    let mut text = String::new();
     let count = |n: usize, noun: &str| format!("{n} {noun}{}", if n == 1 { "" } else { "s" });
     let (faults, ops) = result.smallest_case.size();
     let faults = count(faults, "fault");

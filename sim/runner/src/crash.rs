@@ -8,7 +8,7 @@
 //! | [`export`] | writes simulated files to a real directory |
 
 pub mod command;
-pub mod explain;
+pub use crate::loss_cause as explain;
 pub mod export;
 mod sandbox;
 pub mod scenario;

@@ -57,9 +57,22 @@ fn plan_text(plan: &impl Debug) -> String {
     STORED_NAMES.iter().fold(format!("{plan:?}"), |text, (now, stored)| text.replace(now, stored))
 }
 
+static CACHED_EXECUTABLE_HASH: OnceLock<String> = OnceLock::new();
+
+/// Makes [`executable_hash`] depend only on the file's size and time. An unoptimised test would
+/// otherwise spend seconds on its own debug information.
+#[doc(hidden)]
+pub fn identify_executable_by_metadata() {
+    if let Ok(metadata) = std::env::current_exe().and_then(std::fs::metadata) {
+        let text = format!("{} {:?}", metadata.len(), metadata.modified().ok());
+        let mut digest = Digest::default();
+        digest.add(|b| b.extend_from_slice(text.as_bytes()));
+        CACHED_EXECUTABLE_HASH.get_or_init(|| digest.hex());
+    }
+}
+
 /// A hash of this executable. The version alone does not change during development.
 pub fn executable_hash() -> io::Result<String> {
-    static CACHED_EXECUTABLE_HASH: OnceLock<String> = OnceLock::new();
     if let Some(hash) = CACHED_EXECUTABLE_HASH.get() {
         return Ok(hash.clone());
     }

@@ -76,6 +76,8 @@ pub mod internal;
 #[doc(hidden)]
 pub mod json;
 #[doc(hidden)]
+pub mod loss_cause;
+#[doc(hidden)]
 pub mod parallel;
 #[doc(hidden)]
 pub mod result_store;

@@ -54,7 +54,7 @@ fn test_cause(mut fails: impl FnMut(u64, bool) -> Option<bool>) -> Option<bool> 
 }
 
 /// Looks up the callers of the operations in `explanations`. `replay` runs with a probe.
-pub(super) fn add_callers(
+pub(crate) fn add_callers(
     host: &str,
     explanations: &mut [&mut Explanation],
     replay: impl FnOnce(Arc<Probe>) -> Result<(), Error>,
@@ -81,13 +81,15 @@ pub fn add_power_loss_note(
 ) -> Result<(), Error> {
     let Some(violation) = run.outcome.violations.first() else { return Ok(()) };
     let runs_programs = crate::program_hosts(scenario).first().is_some_and(|host| host == "n1");
+    let has_linux_files =
+        runs_programs || session.registry.runs_unmodified_code(&scenario.cluster.node.0);
     // A scenario of Rust nodes that expects the violation does not ask for its cause.
     if !runs_programs && run.outcome.class.is_none() {
         return Ok(());
     }
     let had_failed_fsync =
         run.outcome.faults.iter().any(|it| it.kind == "sync_error" && it.effects > 0);
-    if runs_programs && had_failed_fsync {
+    if has_linux_files && had_failed_fsync {
         let text = "an fsync failed in this run. Linux then marks its pages clean: they can be read, also after a \
                     restart of the process, but no later fsync writes them. Recovery has to write that data again";
         run.evidence.notes.push(RunNote::new(NoteKind::Hint, violation.at_ns, "", text));
@@ -152,7 +154,7 @@ pub fn add_power_loss_note(
             break;
         }
         let directory = scenario.config.get("folder").map_or("/data", String::as_str);
-        let directory = if runs_programs { directory } else { "/" };
+        let directory = if has_linux_files { directory } else { "/" };
         let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
         let mut is_complete = true;
         let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {

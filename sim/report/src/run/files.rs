@@ -96,7 +96,9 @@ impl<'a> RunOutputFiles<'a> {
                     recording,
                 ),
             )?;
-            print_stderr(&format!("report written to {}\n", path.display()));
+            if run_report.test_command.is_none() {
+                print_stderr(&format!("report written to {}\n", path.display()));
+            }
         }
         Ok(())
     }

@@ -80,6 +80,9 @@ fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
 }
 
 fn render_rerun_commands(report: &RunReport<'_>) -> Html {
+    if let Some(command) = report.test_command {
+        return copyable_command(command);
+    }
     let o = report.outcome;
     let program = report.registry.launch_command();
     let scenario_arg = shell_quote(report.scenario_arg);

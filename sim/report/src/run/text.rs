@@ -67,6 +67,9 @@ pub struct RunReport<'a> {
     pub with_trace: bool,
     /// Which metrics to print.
     pub metric_filter: MetricFilter,
+    /// The command that replays the run, if it belongs to a `#[test]`. The report then suggests none
+    /// of the simulator's commands and flags.
+    pub test_command: Option<&'a str>,
 }
 
 /// Which of a run's metrics are printed.
@@ -133,6 +136,7 @@ impl<'a> RunReport<'a> {
             digest_visibility: DigestVisibility::Shown,
             with_trace: false,
             metric_filter: MetricFilter::All,
+            test_command: None,
         }
     }
 
@@ -246,8 +250,9 @@ impl<'a> RunReport<'a> {
             [] => String::new(),
             many => format!("  also violated: {}\n", many.join(", ")),
         };
-        let diagnosis =
-            self.diagnosis.as_ref().map_or(String::new(), |it| wrap_text(&it.describe(), 2, 100));
+        let diagnosis = self.diagnosis.as_ref().map_or(String::new(), |it| {
+            wrap_text(&it.describe(self.test_command.is_some()), 2, 100)
+        });
         format!("{description}{}{also}{diagnosis}", violation_message(v, 2))
     }
 
@@ -356,7 +361,11 @@ impl<'a> RunReport<'a> {
         match self.outcome.trace.len() - shown {
             omitted if omitted > 0 && !self.with_trace => {
                 let more = host::human::count_with_noun(omitted, "more events");
-                let line = format!("... {more}; use --trace short to see them");
+                let hint = match self.test_command {
+                    Some(_) => "the HTML report has them",
+                    None => "use --trace short to see them",
+                };
+                let line = format!("... {more}; {hint}");
                 format!(
                     "{:2$}{}\n",
                     "",
@@ -421,6 +430,9 @@ impl<'a> RunReport<'a> {
             let separator =
                 if sometimes.iter().any(|it| it.contains('"')) { "\n             " } else { ", " };
             text.push_str(&format!("  sometimes  {}\n", sometimes.join(separator)));
+        }
+        if let Some(command) = self.test_command {
+            return format!("{text}  rerun      {command}\n");
         }
         let digest = match self.digest_visibility {
             DigestVisibility::Shown => &o.digest[..12.min(o.digest.len())],

@@ -63,6 +63,19 @@ impl SweepSummary<'_> {
         )
     }
 
+    /// Renders what a `#[test]` prints if no seed has failed: the notes, the faults and the verdict.
+    pub fn render_for_test(&self) -> String {
+        let colour = ColourMode::for_stdout();
+        let header = format!("{}   seeds {}\n", self.scenario.name, self.requested_seeds);
+        let parts = [
+            header,
+            self.render_host_notes(),
+            self.render_fault_counts(colour),
+            self.render_verdict(colour),
+        ];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+    }
+
     /// The sweep's verdict.
     pub fn verdict_label(&self) -> (VerdictSeverity, &'static str) {
         match self.exit_code() {

@@ -128,7 +128,8 @@ impl Shrinker {
             expected_program_failure: OnceLock::new(),
             original_verdict: outcome.verdict,
             deadline_ns: None,
-            has_programs: has_external_programs(scenario),
+            has_programs: has_external_programs(scenario)
+                || session.registry.runs_unmodified_code(&scenario.cluster.node.0),
             observations: Mutex::default(),
         };
         let smallest_case = runner.reproduce_failure(&exact_replay_case(options, outcome)).ok_or_else(|| {

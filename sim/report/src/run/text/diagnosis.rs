@@ -15,16 +15,22 @@ pub enum Diagnosis {
 }
 
 impl Diagnosis {
-    pub(super) fn describe(&self) -> String {
+    /// `is_test` writes the setting as a call of the test API instead of a flag.
+    pub(super) fn describe(&self, is_test: bool) -> String {
         match self {
-            Diagnosis::FinalFault(diagnosis) => describe_final_fault_rerun(diagnosis),
-            Diagnosis::Timeout(diagnosis) => describe_longer_rerun(diagnosis),
+            Diagnosis::FinalFault(diagnosis) => describe_final_fault_rerun(diagnosis, is_test),
+            Diagnosis::Timeout(diagnosis) => describe_longer_rerun(diagnosis, is_test),
         }
     }
 }
 
-fn describe_longer_rerun(diagnosis: &TimeoutDiagnosis) -> String {
-    let flag = format!("`--set settle={}`", show_duration(diagnosis.settle));
+fn describe_longer_rerun(diagnosis: &TimeoutDiagnosis, is_test: bool) -> String {
+    let settle = show_duration(diagnosis.settle);
+    let flag = if is_test {
+        format!(r#"`.set("settle", "{settle}")`"#)
+    } else {
+        format!("`--set settle={settle}`")
+    };
     match diagnosis.verdict {
         _ if diagnosis.timed_out_again => {
             format!("More time does not help: the seed also fails with {flag}.")
@@ -39,25 +45,22 @@ fn describe_longer_rerun(diagnosis: &TimeoutDiagnosis) -> String {
 }
 
 /// Describes the result of rerunning the seed without the final fault.
-fn describe_final_fault_rerun(diagnosis: &FinalFaultDiagnosis) -> String {
+fn describe_final_fault_rerun(diagnosis: &FinalFaultDiagnosis, is_test: bool) -> String {
+    let flag =
+        if is_test { r#"`.set("check.final_fault", "none")`"# } else { "`--final-fault none`" };
     let is_crash = matches!(diagnosis.final_fault, FinalFault::Crash);
     let fault = if is_crash { "crash" } else { "power loss" };
     match &diagnosis.violation_without_fault {
         Some(violation) => {
             let kind = violation.text.split(';').next().unwrap_or_default();
-            format!(
-                "The seed also fails without the final {fault}. With `--final-fault none`: {kind}."
-            )
+            format!("The seed also fails without the final {fault}. With {flag}: {kind}.")
         }
         None if diagnosis.verdict_without_fault == Verdict::Pass => {
             format!(
-                "The final {fault} of all hosts causes the failure: with `--final-fault none` \
+                "The final {fault} of all hosts causes the failure: with {flag} \
                  the seed passes."
             )
         }
-        None => format!(
-            "With `--final-fault none` the verdict is `{}`.",
-            diagnosis.verdict_without_fault.word()
-        ),
+        None => format!("With {flag} the verdict is `{}`.", diagnosis.verdict_without_fault.word()),
     }
 }
