@@ -17,11 +17,11 @@ pub struct Fault {
     pub(crate) on: Vec<String>,
     pub(crate) lasts: Option<Duration>,
     pub(crate) params: Vec<(String, String)>,
-    start: Option<FaultStart>,
+    pub(crate) start: Option<FaultStart>,
 }
 
 #[derive(Clone, Debug)]
-enum FaultStart {
+pub(crate) enum FaultStart {
     At(Duration),
     Between(Range<Duration>),
     AfterEvent { name: String, nth: u64 },

@@ -1,0 +1,187 @@
+//! Replaces functions of libc, as madsim does for the clocks. They differ from libc's only while
+//! simulated code is running. All unsafe code of the crate is in this module.
+//!
+//! The definitions are all in this file, so that they end up in the object file that has
+//! [`activate`], and the linker cannot leave them out.
+
+#![allow(unsafe_code)]
+
+pub(crate) mod metadata;
+pub(crate) mod thread;
+
+use std::cell::Cell;
+use std::ffi::{CStr, OsStr, c_char, c_int, c_long, c_uint, c_void};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
+use std::time::Duration;
+
+use crate::machine::Machine;
+use crate::machine::disk::LastLink;
+
+const USE_FS: &str = "use `tokio::fs` instead of `std::fs`";
+const USE_NET: &str = "use `tokio::net` instead of `std::net`, and give libraries their sockets \
+                       through `tokio::glue`";
+const USE_STORM: &str = "test a program that starts processes with `wavetank::Storm`";
+
+/// What happens to stdout and stderr on the thread of a run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OutputMode {
+    Unchanged,
+    Discarded,
+    Recorded,
+}
+
+thread_local! {
+    /// `None` unless this is the thread of a run.
+    static OUTPUT_MODE: Cell<Option<OutputMode>> = const { Cell::new(None) };
+}
+
+/// Enables the hooks for the run that `machine` is in.
+#[inline(never)]
+pub(crate) fn activate(machine: &Machine) {
+    OUTPUT_MODE.set(Some(if !machine.environment.captures_output {
+        OutputMode::Unchanged
+    } else if machine.output.is_recorded() {
+        OutputMode::Recorded
+    } else {
+        OutputMode::Discarded
+    }));
+}
+
+fn is_simulated() -> bool {
+    OUTPUT_MODE.get().is_some() && seed::internal::is_node_code_running()
+}
+
+/// Defines functions of libc. In simulated code, a function returns the value of its expression,
+/// unless that is `None`. Otherwise it calls libc's function.
+///
+/// A variadic function is declared with the most arguments that it takes. On Linux, integers are
+/// passed in the same way in both cases.
+macro_rules! hooks {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty = $simulated:expr;)*) => {$(
+        #[unsafe(no_mangle)]
+        unsafe extern "C" fn $name($($argument: $type),*) -> $result {
+            type Function = unsafe extern "C" fn($($type),*) -> $result;
+            // Not a `OnceLock`, which may itself call `syscall`.
+            static ORIGINAL: AtomicPtr<c_void> = AtomicPtr::new(std::ptr::null_mut());
+            // SAFETY: the caller keeps the contract of libc's function, which has this signature.
+            unsafe {
+                if is_simulated() && let Some(result) = $simulated {
+                    return result;
+                }
+                if ORIGINAL.load(Relaxed).is_null() {
+                    let name = concat!(stringify!($name), "\0").as_ptr().cast();
+                    ORIGINAL.store(libc::dlsym(libc::RTLD_NEXT, name), Relaxed);
+                }
+                let original = ORIGINAL.load(Relaxed);
+                assert!(!original.is_null(), concat!("libc has no ", stringify!($name)));
+                std::mem::transmute::<*mut c_void, Function>(original)($($argument),*)
+            }
+        }
+    )*};
+}
+
+type Text = *const c_char;
+type Opaque = *mut c_void;
+
+hooks! {
+    fn open(path: Text, flags: c_int, mode: c_uint) -> c_int = on_open(to_path(path), flags);
+    fn open64(path: Text, flags: c_int, mode: c_uint) -> c_int = on_open(to_path(path), flags);
+    fn openat(at: c_int, path: Text, flags: c_int, mode: c_uint) -> c_int =
+        on_open(to_path(path), flags);
+    fn openat64(at: c_int, path: Text, flags: c_int, mode: c_uint) -> c_int =
+        on_open(to_path(path), flags);
+    fn opendir(path: Text) -> Opaque =
+        on_open(to_path(path), libc::O_RDONLY).map(|_| std::ptr::null_mut());
+    fn mkdir(path: Text, mode: c_uint) -> c_int = refuse_file("creating", to_path(path));
+    fn rmdir(path: Text) -> c_int = refuse_file("removing", to_path(path));
+    fn unlink(path: Text) -> c_int = refuse_file("removing", to_path(path));
+    fn unlinkat(at: c_int, path: Text, flags: c_int) -> c_int =
+        refuse_file("removing", to_path(path));
+    fn rename(from: Text, to: Text) -> c_int = refuse_file("renaming", to_path(from));
+    fn linkat(from_at: c_int, from: Text, at: c_int, path: Text, flags: c_int) -> c_int =
+        refuse_file("creating", to_path(path));
+    fn symlink(target: Text, path: Text) -> c_int = refuse_file("creating", to_path(path));
+    fn chmod(path: Text, mode: c_uint) -> c_int = refuse_file("changing", to_path(path));
+    fn fsync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
+    fn fdatasync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
+    fn statx(at: c_int, path: Text, flags: c_int, mask: c_uint, out: *mut libc::statx) -> c_int =
+        metadata::simulated_statx(at, to_path(path), flags).map(|statx| {
+            out.write(statx);
+            0
+        });
+
+    fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int =
+        refuse("opening a real socket", USE_NET);
+    fn getaddrinfo(name: Text, service: Text, hints: Opaque, out: Opaque) -> c_int =
+        refuse(&format!("looking up {:?} in the real DNS", to_path(name)), USE_NET)
+            .map(|_| libc::EAI_SYSTEM);
+
+    fn fork() -> c_int = refuse("starting a process", USE_STORM);
+    fn posix_spawnp(
+        pid: Opaque, file: Text, actions: Opaque, attributes: Opaque, args: Opaque, env: Opaque
+    ) -> c_int = refuse(&format!("starting {:?}", to_path(file)), USE_STORM).map(|_| libc::EPERM);
+
+    fn nanosleep(span: *const libc::timespec, left: Opaque) -> c_int = on_sleep(&*span);
+    fn clock_nanosleep(
+        clock: c_int, flags: c_int, span: *const libc::timespec, left: Opaque
+    ) -> c_int = if flags == 0 { on_sleep(&*span) } else { None };
+
+    fn write(fd: c_int, data: *const u8, len: usize) -> isize =
+        (len > 0 && on_write(fd, std::slice::from_raw_parts(data, len))).then_some(len as isize);
+
+    // rand 0.8 seeds itself with the bare syscall, which bypasses madsim's `getrandom`.
+    fn syscall(
+        number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize
+    ) -> c_long =
+        (number == libc::SYS_getrandom).then(|| libc::getrandom(a as Opaque, b, 0) as c_long);
+}
+
+/// # Safety
+/// `text` is null, or a C string that outlives the result.
+unsafe fn to_path<'a>(text: Text) -> &'a Path {
+    // SAFETY: the caller guarantees it.
+    let text = if text.is_null() { c"" } else { unsafe { CStr::from_ptr(text) } };
+    Path::new(OsStr::from_bytes(text.to_bytes()))
+}
+
+/// Fails the call with `EPERM`, and the run with an error.
+fn refuse(action: &str, advice: &str) -> Option<c_int> {
+    let host = Machine::entered().map_or("a madsim task".into(), |it| it.host.name().to_string());
+    seed::internal::report_escape(format!("{host}: {action} escapes the simulation; {advice}"));
+    // SAFETY: each thread has its own `errno`.
+    unsafe { libc::__errno_location().write(libc::EPERM) };
+    Some(-1)
+}
+
+fn refuse_file(action: &str, path: &Path) -> Option<c_int> {
+    refuse(&format!("{action} {path:?} on the real disk"), USE_FS)
+}
+
+/// Real files may be read, as for certificates, unless the program must mean a simulated one.
+fn on_open(path: &Path, flags: c_int) -> Option<c_int> {
+    if flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) != libc::O_RDONLY {
+        return if path == "/dev/null" { None } else { refuse_file("writing to", path) };
+    }
+    Machine::entered()?.mounted_disk()?.find(path, LastLink::Follow).ok()?;
+    refuse_file("reading", path)
+}
+
+/// The thread cannot wait here, so the process is stalled once it yields.
+fn on_sleep(span: &libc::timespec) -> Option<c_int> {
+    let span = Duration::new(span.tv_sec as u64, span.tv_nsec as u32);
+    let machine = Machine::entered()?;
+    let mut unserved = machine.unserved_sleep.lock();
+    *unserved = unserved.saturating_add(span);
+    Some(0)
+}
+
+/// Returns whether the data was taken.
+fn on_write(fd: c_int, data: &[u8]) -> bool {
+    match OUTPUT_MODE.get().filter(|_| matches!(fd, libc::STDOUT_FILENO | libc::STDERR_FILENO)) {
+        None | Some(OutputMode::Unchanged) => false,
+        Some(OutputMode::Discarded) => true,
+        Some(OutputMode::Recorded) => Machine::entered().map(|it| it.output.push(data)).is_some(),
+    }
+}

@@ -1,0 +1,173 @@
+//! One simulated process: a boot of a host, or one run of a client. tokio's functions take no handle,
+//! so they find it in a thread-local.
+
+pub(crate) mod disk;
+pub(crate) mod names;
+pub(crate) mod output;
+pub(crate) mod ports;
+pub(crate) mod runtime;
+pub(crate) mod watchdog;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use filesystem::CrashModel;
+use host::backend::{Backend, OpFuture};
+use host::{Host, Mutex, Rng};
+use madsim::task::NodeId;
+use tokio::sync::{oneshot, watch};
+
+use disk::Disk;
+use names::HostNames;
+use output::Output;
+use ports::Ports;
+use watchdog::Watchdog;
+
+/// The time that a thread of the blocking pool usually takes to start a job, in nanoseconds.
+const HANDOFF_NS: (u64, u64) = (5_000, 50_000);
+/// One job in this many waits for up to [`SLOW_HANDOFF_MAX_NS`], as on a busy machine.
+const SLOW_HANDOFF_ONE_IN: u64 = 32;
+const SLOW_HANDOFF_MAX_NS: u64 = 2_000_000;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<Machine>>> = const { RefCell::new(None) };
+    /// The process that last ran on each madsim node, and so owns that node's tasks.
+    static BY_MADSIM_NODE: RefCell<BTreeMap<NodeId, Weak<Machine>>> = RefCell::default();
+}
+
+/// What all processes of a test have in common.
+#[derive(Default)]
+pub(crate) struct Environment {
+    pub names: HostNames,
+    pub allows_task_panics: bool,
+    /// Whether stdout and stderr go to the report instead of the terminal.
+    pub captures_output: bool,
+    pub watchdog: Watchdog,
+}
+
+pub(crate) struct Machine {
+    pub host: Host,
+    pub environment: Arc<Environment>,
+    pub ip: Ipv4Addr,
+    pub ports: Mutex<Ports>,
+    pub output: Output,
+    /// The signals for which the process has installed a handler.
+    pub signal_handlers: Mutex<BTreeMap<i32, watch::Sender<()>>>,
+    /// The time that `std::thread::sleep` has asked for, and that has yet to pass.
+    pub unserved_sleep: Mutex<Duration>,
+    /// Samples the scheduling of the process.
+    pub rng: Mutex<Rng>,
+    crash_model: CrashModel,
+    disk: OnceLock<Disk>,
+}
+
+impl Machine {
+    /// `run` tells apart the processes of one boot.
+    pub fn new(
+        host: Host,
+        environment: Arc<Environment>,
+        crash_model: CrashModel,
+        run: u64,
+    ) -> Arc<Machine> {
+        let mut rng = host.rng("tokio", run);
+        Arc::new(Machine {
+            ip: names::ip_of(host.name()),
+            ports: Mutex::new(Ports::new(&mut rng)),
+            output: Output::new(&host),
+            signal_handlers: Mutex::new(BTreeMap::new()),
+            unserved_sleep: Mutex::new(Duration::ZERO),
+            rng: Mutex::new(rng),
+            disk: OnceLock::new(),
+            crash_model,
+            environment,
+            host,
+        })
+    }
+
+    /// The process whose code is running, unless that code is a madsim task.
+    pub fn entered() -> Option<Arc<Machine>> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    /// The process whose code is running.
+    pub fn current() -> Arc<Machine> {
+        let of_madsim_task = || {
+            let node = seed::internal::is_node_code_running().then(madsim::plugin::node)?;
+            BY_MADSIM_NODE.with_borrow(|machines| machines.get(&node)?.upgrade())
+        };
+        Machine::entered().or_else(of_madsim_task).expect(
+            "in a build with `--cfg madsim`, tokio's `net`, `fs` and `signal` work only on the hosts \
+             of a `Sim`; build other tests and binaries without that flag",
+        )
+    }
+
+    /// Runs code of this process.
+    pub fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+        struct Exit<'a>(&'a Machine, Option<Arc<Machine>>);
+
+        impl Drop for Exit<'_> {
+            fn drop(&mut self) {
+                CURRENT.set(self.1.take());
+                self.0.output.report_lines(&self.0.host);
+            }
+        }
+
+        let _exit = Exit(self, CURRENT.replace(Some(self.clone())));
+        // The run's thread is inside a tokio runtime that only seeds tokio's generator, and runtimes
+        // cannot nest.
+        self.environment.watchdog.watch(self.ip, || tokio::task::block_in_place(work))
+    }
+
+    /// Makes this process the owner of the madsim tasks that the current poll spawns.
+    fn claim_madsim_node(self: &Arc<Self>) {
+        let node = madsim::plugin::node();
+        BY_MADSIM_NODE.with_borrow_mut(|machines| {
+            if machines.get(&node).is_none_or(|owner| owner.as_ptr() != Arc::as_ptr(self)) {
+                machines.insert(node, Arc::downgrade(self));
+            }
+        });
+    }
+
+    pub fn backend(&self) -> &Arc<dyn Backend> {
+        host::internal::backend(&self.host)
+    }
+
+    pub fn disk(&self) -> &Disk {
+        self.disk.get_or_init(|| Disk::mount(&self.host, self.crash_model))
+    }
+
+    /// The disk, which a server mounts at boot and a client at its first use.
+    pub fn mounted_disk(&self) -> Option<&Disk> {
+        self.disk.get()
+    }
+
+    /// Completes after `span`, whatever the host's clock does.
+    pub fn delay(&self, span: Duration) -> OpFuture {
+        host::internal::delay(&self.host, span)
+    }
+
+    /// Completes after the time that a thread takes to get a CPU.
+    pub fn handoff(&self) -> OpFuture {
+        let mut rng = self.rng.lock();
+        let is_slow = rng.below(SLOW_HANDOFF_ONE_IN) == 0;
+        let max_ns = if is_slow { SLOW_HANDOFF_MAX_NS } else { HANDOFF_NS.1 };
+        self.delay(Duration::from_nanos(rng.between(HANDOFF_NS.0, max_ns)))
+    }
+
+    /// Runs `job` as tokio's blocking pool does: a little later, and even if the result is dropped.
+    pub fn spawn_blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl Future<Output = T> + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (sender, receiver) = oneshot::channel();
+        let machine = self.clone();
+        self.host.thread("blocking").spawn("blocking", async move {
+            _ = machine.handoff().await;
+            _ = sender.send(job.await);
+        });
+        receiver
+    }
+}

@@ -1,0 +1,40 @@
+//! The names and addresses of hosts. As for programs, `n3` is 10.0.0.3 and `c3` is 10.1.0.3.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+/// The hosts of a test.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct HostNames {
+    /// The name that the test has given to each server, from `n1` on.
+    pub servers: Vec<String>,
+    pub client_count: u64,
+}
+
+impl HostNames {
+    /// The simulator's name for a host, if it exists.
+    pub fn canonical(&self, name: &str) -> Option<String> {
+        if let Some(index) = self.servers.iter().position(|it| it.eq_ignore_ascii_case(name)) {
+            return Some(format!("n{}", index + 1));
+        }
+        self.host_at(ip_of(name).into()).filter(|found| found == name)
+    }
+
+    /// The simulator's name for the host that has this address.
+    pub fn host_at(&self, ip: IpAddr) -> Option<String> {
+        let IpAddr::V4(ip) = ip.to_canonical() else { return None };
+        let (prefix, count, number) = match ip.octets() {
+            [10, 0, high, low] => ('n', self.servers.len() as u64, [high, low]),
+            [10, 1, high, low] => ('c', self.client_count, [high, low]),
+            _ => return None,
+        };
+        let number = u16::from_be_bytes(number);
+        (1..=count).contains(&number.into()).then(|| format!("{prefix}{number}"))
+    }
+}
+
+/// The address of the host that the simulator calls `name`.
+pub(crate) fn ip_of(name: &str) -> Ipv4Addr {
+    let number: u16 = name.get(1..).and_then(|number| number.parse().ok()).unwrap_or(0);
+    let [high, low] = number.to_be_bytes();
+    Ipv4Addr::new(10, u8::from(!name.starts_with('n')), high, low)
+}

@@ -1,0 +1,221 @@
+//! Drives a real tokio runtime from one task of a simulated host.
+//!
+//! The runtime's clock is paused, and is advanced to the host's `CLOCK_MONOTONIC` before each turn.
+//! Between turns the host task waits for a wakeup, or for the runtime's next timer, so idle time
+//! costs nothing.
+//!
+//! One thread never interleaves tasks at an `.await` that is ready, but tokio's worker threads do. To
+//! find those races, some polls start with most of their cooperative budget spent. The task then
+//! yields at one of its next locks, channels or sockets, and other requests get time to arrive.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use host::backend::OpFuture;
+use host::{Alarm, Mono, Mutex, NoteKind};
+use send_wrapper::SendWrapper;
+use tokio::runtime::event_loop::{LocalEventLoop, Unparker};
+use tokio::runtime::{Builder, LocalOptions, RngSeed, UnhandledPanic};
+use tokio::task::coop;
+
+use super::Machine;
+
+/// The most polls in one turn.
+const TURN_POLLS_MAX: usize = 64;
+/// The number of operations after which tokio makes a task yield.
+const COOP_BUDGET: u64 = 128;
+/// Each boot of a server preempts one of these shares of its polls, in parts per million.
+const PREEMPTION_PPM: [u32; 3] = [0, 30_000, 250_000];
+/// A preempted task completes at most this many operations.
+const PREEMPTED_OPERATIONS_MAX: u64 = 6;
+const PREEMPTION_MAX_NS: u64 = 500_000;
+/// After this many turns in a row with work left, a turn takes time, so that a task that waits by
+/// yielding does not stop the clock.
+const FREE_BUSY_TURNS: u64 = 16;
+const BUSY_TURN_MAX: Duration = Duration::from_millis(1);
+const SPINNING_TURNS: u64 = 2_000;
+
+/// Only the tasks of a server are preempted, and only they can be allowed to panic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Server,
+    Client,
+}
+
+/// Runs the future that `main` returns on a new runtime. Its other tasks end with it.
+pub(crate) fn run_main<F: Future + 'static>(
+    machine: Arc<Machine>,
+    role: Role,
+    main: impl FnOnce() -> F + 'static,
+) -> impl Future<Output = F::Output> + Send {
+    SendWrapper::new(async move {
+        let mut runtime = HostRuntime::new(machine, role);
+        let mut main = runtime.event_loop().spawn_local(async move { main().await });
+        poll_fn(|cx| {
+            _ = runtime.poll_turn(cx);
+            if main.is_finished() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        (&mut main).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+    })
+}
+
+/// What the runtime's callbacks share with its driver.
+struct Signals {
+    host_task: Mutex<Waker>,
+    is_in_turn: AtomicBool,
+    has_preempted: AtomicBool,
+}
+
+struct HostRuntime {
+    machine: Arc<Machine>,
+    /// `None` only during the drop.
+    event_loop: Option<LocalEventLoop>,
+    unparker: Unparker,
+    signals: Arc<Signals>,
+    /// The reading of the host's clock that the runtime's clock has.
+    synced_at: Mono,
+    next_timer: Alarm,
+    /// No turn starts before this completes.
+    stall: Option<OpFuture>,
+    busy_turns: u64,
+}
+
+impl HostRuntime {
+    fn new(machine: Arc<Machine>, role: Role) -> HostRuntime {
+        let signals = Arc::new(Signals {
+            host_task: Mutex::new(Waker::noop().clone()),
+            is_in_turn: AtomicBool::new(false),
+            has_preempted: AtomicBool::new(false),
+        });
+        let mut builder = Builder::new_current_thread();
+        builder.enable_time().start_paused(true);
+        builder.rng_seed(RngSeed::from_bytes(&machine.rng.lock().bits().to_le_bytes()));
+        if role == Role::Client || !machine.environment.allows_task_panics {
+            builder.unhandled_panic(UnhandledPanic::ShutdownRuntime);
+        }
+        let on_wakeup = signals.clone();
+        builder.on_work_available(move || {
+            if !on_wakeup.is_in_turn.load(Relaxed) {
+                on_wakeup.host_task.lock().wake_by_ref();
+            }
+        });
+        if role == Role::Server {
+            add_preemption(&mut builder, machine.clone(), signals.clone());
+        }
+        let event_loop = builder.build_local_event_loop(LocalOptions::default());
+        let event_loop = event_loop.expect("a runtime without I/O needs no resources");
+        HostRuntime {
+            unparker: event_loop.unparker(),
+            event_loop: Some(event_loop),
+            signals,
+            synced_at: machine.backend().awake(),
+            next_timer: machine.host.clock().alarm(),
+            stall: None,
+            busy_turns: 0,
+            machine,
+        }
+    }
+
+    fn event_loop(&mut self) -> &mut LocalEventLoop {
+        self.event_loop.as_mut().expect("the runtime is running")
+    }
+
+    /// Runs one turn unless the process is stalled, and arranges for the next.
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(stall) = &mut self.stall {
+            _ = ready!(Pin::new(stall).poll(cx));
+            self.stall = None;
+        }
+        self.signals.host_task.lock().clone_from(cx.waker());
+        self.machine.claim_madsim_node();
+        self.signals.is_in_turn.store(true, Relaxed);
+        let sleep = self.machine.clone().enter(|| self.turn());
+        self.signals.is_in_turn.store(false, Relaxed);
+
+        let is_busy = sleep == Some(Duration::ZERO);
+        let stall = self.sample_stall(is_busy);
+        let is_due = if !stall.is_zero() {
+            Pin::new(self.stall.insert(self.machine.delay(stall))).poll(cx).is_ready()
+        } else if is_busy {
+            true
+        } else {
+            self.next_timer.set(sleep.map_or(Mono::NEVER, |it| self.machine.host.now() + it));
+            self.next_timer.poll_wait(cx).is_ready()
+        };
+        if is_due {
+            cx.waker().wake_by_ref();
+        }
+        Poll::Ready(())
+    }
+
+    /// Fires the due timers and polls the ready tasks. Returns the time until there is more to do.
+    fn turn(&mut self) -> Option<Duration> {
+        let now = self.machine.backend().awake().max(self.synced_at);
+        let elapsed = now.since(std::mem::replace(&mut self.synced_at, now));
+        // Otherwise an idle runtime would move its paused clock to its next timer.
+        self.unparker.unpark();
+        let event_loop = self.event_loop();
+        event_loop.tick_with(TURN_POLLS_MAX, || {
+            // The first poll moves the clock. The rest of the future only yields.
+            _ = pin!(tokio::time::advance(elapsed)).poll(&mut Context::from_waker(Waker::noop()));
+        });
+        event_loop.next_sleep()?;
+        // Only a running clock reveals the next timer. Virtual time does not pass meanwhile.
+        let context = event_loop.enter();
+        tokio::time::resume();
+        let sleep = event_loop.next_sleep();
+        tokio::time::pause();
+        drop(context);
+        // `pause` has used up the one call of `on_work_available` that follows a turn.
+        event_loop.park(Some(Duration::ZERO));
+        sleep
+    }
+
+    /// The time that the last turn takes.
+    fn sample_stall(&mut self, is_busy: bool) -> Duration {
+        let mut stall = std::mem::take(&mut *self.machine.unserved_sleep.lock());
+        self.busy_turns = if is_busy { self.busy_turns + 1 } else { 0 };
+        if self.signals.has_preempted.swap(false, Relaxed) && is_busy {
+            stall += Duration::from_nanos(self.machine.rng.lock().below(PREEMPTION_MAX_NS));
+        }
+        if self.busy_turns == SPINNING_TURNS {
+            let text = "a task has run for over a second without waiting; look for a loop that \
+                        ignores the end of a stream or a closed channel";
+            self.machine.host.note(NoteKind::Warning, text);
+        }
+        let excess_turns = self.busy_turns.saturating_sub(FREE_BUSY_TURNS);
+        stall + Duration::from_micros(excess_turns).min(BUSY_TURN_MAX)
+    }
+}
+
+impl Drop for HostRuntime {
+    fn drop(&mut self) {
+        let event_loop = self.event_loop.take();
+        self.machine.enter(|| drop(event_loop));
+    }
+}
+
+fn add_preemption(builder: &mut Builder, machine: Arc<Machine>, signals: Arc<Signals>) {
+    let mut rng = machine.rng.lock();
+    let share_ppm = PREEMPTION_PPM[rng.below(PREEMPTION_PPM.len() as u64) as usize];
+    // I/O wakes tasks through the global queue, so this lets them overtake a preempted task.
+    builder.global_queue_interval(rng.between(1, 3) as u32);
+    drop(rng);
+    builder.on_before_task_poll(move |_| {
+        let mut rng = machine.rng.lock();
+        if !rng.chance(share_ppm) {
+            return;
+        }
+        signals.has_preempted.store(true, Relaxed);
+        for _ in rng.between(0, PREEMPTED_OPERATIONS_MAX)..COOP_BUDGET {
+            if let Poll::Ready(unit) = coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {
+                unit.made_progress();
+            }
+        }
+    });
+}

@@ -1,0 +1,8 @@
+//! The halves of a TCP stream.
+
+mod connection;
+pub(super) mod listener;
+pub(super) mod socket;
+pub(super) mod stream;
+
+pub use stream::{OwnedReadHalf, OwnedWriteHalf, ReadHalf, ReuniteError, WriteHalf};

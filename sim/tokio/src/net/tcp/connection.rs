@@ -1,0 +1,230 @@
+//! An established TCP socket, with nonblocking operations. Source: tcp(7).
+//!
+//! A write goes to the network immediately, in bursts of segments, and a read returns all that has
+//! arrived. So reads are split and joined as on a real network.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use host::Mutex;
+use host::backend::{Backend, CloseMode, ConnId, OpOutput};
+use host::tcp::{Keepalive, TcpSetting};
+use rustix::io::Errno;
+
+use crate::net::IO_CLASS;
+use crate::net::port::BoundPort;
+use crate::net::request::{Request, Waiters, would_block};
+
+/// The socket options. Only `linger` and `keepalive` have an effect.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Options {
+    pub nodelay: bool,
+    pub keepalive: bool,
+    pub linger: Option<Duration>,
+}
+
+pub(super) struct Connection {
+    pub local: SocketAddr,
+    pub peer: SocketAddr,
+    pub options: Mutex<Options>,
+    pub readers: Waiters,
+    pub writers: Waiters,
+    backend: Arc<dyn Backend>,
+    id: ConnId,
+    state: Mutex<State>,
+    /// The port of the side that has connected.
+    pub own_port: Option<BoundPort>,
+}
+
+struct State {
+    receive: Request,
+    received: VecDeque<Bytes>,
+    received_bytes: usize,
+    has_fin: bool,
+    /// The burst that waits for the peer's window.
+    send: Request,
+    is_shut_down: bool,
+    has_failed: bool,
+    /// The first read or write after a failure returns it.
+    unreported_error: Option<Errno>,
+}
+
+impl State {
+    fn fail(&mut self, error: Errno) {
+        if !std::mem::replace(&mut self.has_failed, true) {
+            self.unreported_error = Some(if self.has_fin { Errno::PIPE } else { error });
+        }
+    }
+}
+
+impl Connection {
+    pub fn new(
+        backend: &Arc<dyn Backend>,
+        id: ConnId,
+        local: SocketAddr,
+        peer: SocketAddr,
+        options: Options,
+    ) -> Connection {
+        backend.set_tcp(id, TcpSetting::GracefulOnKill(true));
+        if options.keepalive {
+            let defaults = Keepalive::new(Duration::from_secs(7_200), Duration::from_secs(75), 9);
+            backend.set_tcp(id, TcpSetting::Keepalive(Some(defaults)));
+        }
+        let state = State {
+            receive: Request::new(backend),
+            received: VecDeque::new(),
+            received_bytes: 0,
+            has_fin: false,
+            send: Request::new(backend),
+            is_shut_down: false,
+            has_failed: false,
+            unreported_error: None,
+        };
+        Connection {
+            local,
+            peer,
+            options: Mutex::new(options),
+            readers: Waiters::default(),
+            writers: Waiters::default(),
+            backend: backend.clone(),
+            id,
+            state: Mutex::new(state),
+            own_port: None,
+        }
+    }
+
+    /// Takes what has arrived, until more than `wanted` bytes are buffered. The rest keeps the peer's
+    /// window closed. Fails if a read would block.
+    fn receive(&self, state: &mut State, wanted: usize) -> io::Result<()> {
+        while state.received_bytes <= wanted && !state.has_fin {
+            match state.receive.poll(&mut self.readers.context(), |it| it.submit_recv(self.id)) {
+                Poll::Ready(Ok(OpOutput::Frame(Some(burst)))) => {
+                    state.received_bytes += burst.len() as usize;
+                    state.received.push_back(burst.to_bytes());
+                }
+                Poll::Ready(Ok(_)) => state.has_fin = true,
+                Poll::Ready(Err(error)) => {
+                    state.fail(error);
+                    break;
+                }
+                Poll::Pending if state.received_bytes == 0 => return would_block(),
+                Poll::Pending => break,
+            }
+        }
+        Ok(())
+    }
+
+    pub fn try_readable(&self) -> io::Result<()> {
+        self.receive(&mut self.state.lock(), 0)
+    }
+
+    /// Whether a read has found the end of the stream.
+    pub fn is_read_closed(&self) -> bool {
+        let state = self.state.lock();
+        state.has_fin || state.has_failed
+    }
+
+    pub fn try_peek(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+        self.copy_received(&mut self.state.lock(), buffer)
+    }
+
+    fn copy_received(&self, state: &mut State, buffer: &mut impl BufMut) -> io::Result<usize> {
+        self.receive(state, buffer.remaining_mut())?;
+        if let Some(error) = state.unreported_error.take_if(|_| state.received_bytes == 0) {
+            return Err(error.into());
+        }
+        let len = state.received_bytes.min(buffer.remaining_mut());
+        for burst in &state.received {
+            buffer.put_slice(&burst[..burst.len().min(buffer.remaining_mut())]);
+        }
+        Ok(len)
+    }
+
+    pub fn try_read(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+        let state = &mut *self.state.lock();
+        let len = self.copy_received(state, buffer)?;
+        state.received_bytes -= len;
+        let mut left = len;
+        while let Some(burst) = state.received.pop_front_if(|burst| burst.len() <= left) {
+            left -= burst.len();
+        }
+        match state.received.front_mut() {
+            Some(burst) => burst.advance(left),
+            None => self.backend.set_tcp(self.id, TcpSetting::AllRead),
+        }
+        Ok(len)
+    }
+
+    /// Fails if a write would block.
+    fn finish_send(&self, state: &mut State) -> io::Result<()> {
+        let Some(ticket) = state.send.ticket else { return Ok(()) };
+        match state.send.poll(&mut self.writers.context(), |_| ticket) {
+            Poll::Pending => return would_block(),
+            Poll::Ready(Err(error)) => state.fail(error),
+            Poll::Ready(Ok(_)) => {}
+        }
+        Ok(())
+    }
+
+    pub fn try_writable(&self) -> io::Result<()> {
+        self.finish_send(&mut self.state.lock())
+    }
+
+    pub fn try_write(&self, data: &[u8]) -> io::Result<usize> {
+        let state = &mut *self.state.lock();
+        if state.is_shut_down {
+            return Err(Errno::PIPE.into());
+        }
+        self.finish_send(state)?;
+        // If a fault resets the connection here, the send fails.
+        self.backend.reset_at_write(self.id);
+        let mut sent = 0;
+        while sent < data.len() && !state.has_failed {
+            let len = self.backend.next_burst_len(self.id, data.len() - sent);
+            let burst = Bytes::copy_from_slice(&data[sent..][..len]);
+            state.send.ticket = self.backend.submit_send(self.id, IO_CLASS, burst.into());
+            sent += len;
+            if self.finish_send(state).is_err() {
+                break;
+            }
+        }
+        if state.has_failed {
+            return Err(state.unreported_error.take().unwrap_or(Errno::PIPE).into());
+        }
+        Ok(sent)
+    }
+
+    /// Sends a FIN after the data.
+    pub fn shut_down(&self) {
+        self.state.lock().is_shut_down = true;
+        self.backend.close(self.id, CloseMode::Half);
+    }
+
+    pub fn take_error(&self) -> Option<io::Error> {
+        _ = self.try_readable();
+        self.state.lock().unreported_error.take().map(Into::into)
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        _ = self.try_readable();
+        let has_unread_data = self.state.lock().received_bytes > 0;
+        if has_unread_data || self.options.lock().linger == Some(Duration::ZERO) {
+            return self.backend.close(self.id, CloseMode::Abort);
+        }
+        self.backend.close(self.id, CloseMode::Half);
+        self.backend.close(self.id, CloseMode::Reader);
+    }
+}
+
+impl std::fmt::Debug for Connection {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} to {}", self.local, self.peer)
+    }
+}

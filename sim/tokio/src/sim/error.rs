@@ -1,0 +1,46 @@
+//! The results of hosts, clients and scripts.
+
+use std::fmt::{self, Debug, Display};
+use std::panic::Location;
+use std::pin::Pin;
+use std::sync::Arc;
+
+/// The result of a client or a script.
+pub type Result<T = ()> = std::result::Result<T, Error>;
+
+/// An async function of the test.
+pub(super) type UserFn<A> = Arc<dyn Fn(A) -> Pin<Box<dyn Future<Output = Result>>> + Send + Sync>;
+
+/// The message of any error, with the place of the `?` that has returned it.
+pub struct Error(pub(super) String);
+
+impl<E: Display> From<E> for Error {
+    #[track_caller]
+    fn from(error: E) -> Error {
+        Error(format!("{error:#} ({})", Location::caller()))
+    }
+}
+
+impl Debug for Error {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+/// What the `main` of a host may return: `()`, or any `Result`.
+pub trait HostResult {
+    #[doc(hidden)]
+    fn into_result(self) -> Result;
+}
+
+impl HostResult for () {
+    fn into_result(self) -> Result {
+        Ok(())
+    }
+}
+
+impl<T, E: Debug> HostResult for std::result::Result<T, E> {
+    fn into_result(self) -> Result {
+        self.map(drop).map_err(|error| Error(format!("{error:?}")))
+    }
+}

@@ -1,0 +1,184 @@
+//! Reports one run of a test: its explanation, its files, and its smallest failing plan.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use events::ProgramEvent;
+use host::text::shell_quote;
+use report::run::files::RunOutputFiles;
+use report::run::text::{Diagnosis, DigestVisibility, MetricFilter, RunReport};
+use runner::changes::RunOverrides;
+use runner::diagnosis::{replay_with_longer_settle, replay_without_final_fault};
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::internal::{run_seed_attached, run_seed_with_evidence};
+use runner::loss_cause::add_power_loss_note;
+use runner::replay::save_shrunk_plan;
+use runner::search::AimedRun;
+use runner::seeds::parse_seed;
+use runner::session::Session;
+use runner::shrink::{FailureIdentity, ShrinkBudget, Shrinker};
+use seed::history::Trace;
+use seed::internal::format_seconds;
+use seed::observe::RunObservers;
+use seed::outcome::{Outcome, OutcomeWithEvidence, exit};
+use seed::run::Options;
+use seed::scenario::Scenario;
+
+use crate::machine::output::RecordOutput;
+
+pub(super) const SEED_VARIABLE: &str = "MADSIM_TEST_SEED";
+pub(super) const PLAN_VARIABLE: &str = "WAVETANK_PLAN";
+const SHRINK_TIME: Duration = Duration::from_secs(10);
+
+/// The text to print if the test has passed, or else its panic message.
+pub(super) type TestResult = Result<String, String>;
+
+pub(super) struct Test {
+    pub session: Session,
+    /// The name of its scenario.
+    pub name: String,
+    /// Its name in the test harness, if it runs in one.
+    pub test_name: Option<String>,
+    /// Where its files go.
+    pub directory: PathBuf,
+}
+
+/// One run, and how the user asks for it.
+struct Run {
+    scenario: Arc<Scenario>,
+    overrides: RunOverrides,
+    options: Options,
+    command: String,
+}
+
+impl Test {
+    /// Reports a seed that a sweep has found, and shrinks it.
+    pub fn explain_seed(&self, seed: &str) -> Result<TestResult, Error> {
+        let run = self.run_of_seed(seed)?;
+        let report = self.report(&run)?;
+        let shrunk =
+            self.shrink(&run).unwrap_or_else(|it| format!("  not shrunk: {}\n", it.message));
+        Ok(report.map_err(|report| report + &shrunk))
+    }
+
+    pub fn replay_seed(&self, seed: &str) -> Result<TestResult, Error> {
+        self.report(&self.run_of_seed(seed)?)
+    }
+
+    pub fn replay_plan(&self, path: PathBuf) -> Result<TestResult, Error> {
+        let command = self.command(PLAN_VARIABLE, &path.to_string_lossy());
+        let mut overrides = RunOverrides::default();
+        overrides.plan_path = Some(path);
+        overrides.merge_plan_settings();
+        self.report(&self.prepare(None, overrides, command)?)
+    }
+
+    /// `text` is a number, or `SEED/AIM` for a run with aimed faults.
+    fn run_of_seed(&self, text: &str) -> Result<Run, Error> {
+        let invalid = |why| Error::usage(format!("{SEED_VARIABLE}: {why}"));
+        let mut overrides = RunOverrides::default();
+        let seed = if text.contains('/') {
+            let aimed = AimedRun::parse(text).map_err(invalid)?;
+            overrides.settings.push(aimed.setting());
+            aimed.seed()
+        } else {
+            parse_seed(text).map_err(invalid)?
+        };
+        self.prepare(Some(seed), overrides, self.command(SEED_VARIABLE, text))
+    }
+
+    fn prepare(
+        &self,
+        seed: Option<u64>,
+        overrides: RunOverrides,
+        command: String,
+    ) -> Result<Run, Error> {
+        let scenario = self.session.load_scenario(&self.name, &overrides.settings)?;
+        let options = self.session.run_options(&scenario, seed, &overrides, Trace::Ops)?;
+        Ok(Run { scenario, overrides, options, command })
+    }
+
+    fn command(&self, variable: &str, value: &str) -> String {
+        let cargo = self.test_name.as_ref().map(|name| format!("test {name} -- --exact"));
+        format!("{variable}={} cargo {}", shell_quote(value), cargo.as_deref().unwrap_or("run"))
+    }
+
+    fn report(&self, run: &Run) -> Result<TestResult, Error> {
+        let Run { scenario, options, command, .. } = run;
+        let mut plain = run_seed_with_evidence(&self.session, scenario, options, command)?;
+        add_power_loss_note(&self.session, scenario, options, &mut plain)?;
+
+        std::fs::create_dir_all(&self.directory).map_err(|it| Error::io(&self.directory, &it))?;
+        let path = self.directory.join(format!("{}-{}.html", self.name, options.seed));
+        let mut files = RunOutputFiles::open(Some(&path), None, None)?;
+        let observers = RunObservers { observer: files.observer(), reached_ns: None };
+        let options = &Options { trace: Trace::Short, ..options.clone() };
+        let mut shown =
+            run_seed_attached(&self.session, scenario, options, observers, Arc::new(RecordOutput))?;
+        files.finish(&mut shown)?;
+        shown.evidence.notes.clone_from(&plain.evidence.notes);
+        let report = RunReport {
+            evidence: &shown.evidence,
+            diagnosis: self.diagnose(run, &plain)?,
+            digest_visibility: DigestVisibility::Masked,
+            metric_filter: MetricFilter::Listed,
+            test_command: Some(command),
+            ..RunReport::new(&self.session, &self.name, scenario, &shown.outcome)
+        };
+        files.write_html_report(&report)?;
+        let mut text = format!("{}  report     {}\n", report.render(), path.display());
+        let output = printed_lines(&shown.outcome);
+        if !output.is_empty() {
+            let path = path.with_extension("log");
+            write_atomically(&path, &output)?;
+            text += &format!("  output     {}\n", path.display());
+        }
+        Ok(if plain.outcome.exit_code() == exit::OK { Ok(text) } else { Err(text) })
+    }
+
+    fn diagnose(
+        &self,
+        run: &Run,
+        failed: &OutcomeWithEvidence,
+    ) -> Result<Option<Diagnosis>, Error> {
+        let Test { session, name, .. } = self;
+        let replay =
+            &|scenario: &_, options: &_| run_seed_with_evidence(session, scenario, options, "");
+        if let Some(it) = replay_with_longer_settle(session, name, &run.overrides, failed, replay)?
+        {
+            return Ok(Some(Diagnosis::Timeout(it)));
+        }
+        let diagnosis = replay_without_final_fault(session, name, &run.overrides, failed, replay)?;
+        Ok(diagnosis.map(Diagnosis::FinalFault))
+    }
+
+    /// Returns nothing if the run has neither planned faults nor runs of clients to leave out.
+    fn shrink(&self, Run { scenario, options, .. }: &Run) -> Result<String, Error> {
+        let outcome = run_seed_with_evidence(&self.session, scenario, options, "")?.outcome;
+        let can_shrink =
+            !outcome.fired.is_empty() || self.session.registry.workload("clients").is_some();
+        let Some(failure) = FailureIdentity::of(&outcome, scenario).filter(|_| can_shrink) else {
+            return Ok(String::new());
+        };
+        let budget = ShrinkBudget::new(SHRINK_TIME, runner::parallel::jobs_or_cpu_count(None));
+        let shrinker = Shrinker::new(&self.session, scenario, options, &outcome, failure)?;
+        let result = shrinker.run(budget, &|| false, &mut |_| {});
+        // The plan has the aimed faults, so it needs no overrides.
+        let directory = &self.directory;
+        let saved =
+            save_shrunk_plan(directory, Some(directory), &RunOverrides::default(), &result)?;
+        let command = self.command(PLAN_VARIABLE, &saved.path.to_string_lossy());
+        Ok(format!("\n{}", report::shrink::render_plan(&result, &command)))
+    }
+}
+
+/// What the hosts and clients have printed, with the time and the host of each line.
+fn printed_lines(outcome: &Outcome) -> String {
+    let lines = outcome.trace.iter().filter_map(|event| {
+        let line = ProgramEvent::printed_line_in(&event.text)?;
+        Some(format!("{:>10} {:<3} {line}\n", format_seconds(event.at), event.host))
+    });
+    lines.collect()
+}

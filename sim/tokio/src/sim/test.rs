@@ -1,0 +1,149 @@
+//! Runs a test as a sweep that ends at its first failure, or replays one of its runs.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use report::sweep::SweepSummary;
+use runner::error::Error;
+use runner::internal::run_seed;
+use runner::library::Library;
+use runner::seeds::parse_seed;
+use runner::session::Session;
+use runner::sweep::{ResultsDirectory, Sweep, SweepConfig, SweepEvent, SweepResult};
+use seed::outcome::{Verdict, exit};
+use seed::run::Options;
+
+use super::explain::{PLAN_VARIABLE, SEED_VARIABLE, Test, TestResult};
+use super::scenario;
+use super::spec::Spec;
+use crate::libc_hooks::thread::spawn_uncaptured;
+use crate::machine::Environment;
+
+const COUNT_VARIABLE: &str = "MADSIM_TEST_NUM";
+const DETERMINISM_VARIABLE: &str = "MADSIM_TEST_CHECK_DETERMINISM";
+/// The seconds of real time for which code may run without yielding.
+const HANG_SECONDS: u32 = 30;
+const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `static`, or a value that \
+    the test's closures have captured. A `thread_local!` is separate for each run.";
+
+pub(super) fn run(spec: Spec) -> TestResult {
+    let environment = Arc::new(Environment { captures_output: true, ..spec.environment() });
+    let test_name = std::thread::current().name().filter(|it| *it != "main").map(String::from);
+    let name = test_name.as_deref().unwrap_or("test").replace("::", "-");
+    let registry = seed::run::leak(scenario::registry(&spec, &name, &environment)?);
+    let mut session = Session::new(registry);
+    session.library = Library::builtin(registry);
+    let test = Test { session, name, test_name, directory: output_directory() };
+    runner::hash::identify_executable_by_metadata();
+
+    let (sender, result) = mpsc::channel();
+    let work = move || _ = sender.send(run_requested_seeds(&test, &spec));
+    spawn_uncaptured(work).map_err(|error| format!("cannot start a thread: {error}"))?;
+    loop {
+        match result.recv_timeout(Duration::from_secs(1)) {
+            Ok(result) => return result.map_err(|error| format!("error: {}\n", error.message))?,
+            Err(RecvTimeoutError::Disconnected) => return Err("the simulator has panicked".into()),
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+        if let Some((run, ip)) = environment.watchdog.inspect(HANG_SECONDS) {
+            return Err(format!(
+                "{run}: {} has not yielded for {HANG_SECONDS} s of real time. All hosts share one \
+                 thread, so look for a loop without `.await`, a `std::sync` lock that is held across \
+                 one, or a `spawn_blocking` that waits for a task.\n",
+                environment.names.host_at(ip.into()).unwrap_or_default()
+            ));
+        }
+    }
+}
+
+/// `wavetank/TEST_BINARY` in cargo's target directory.
+fn output_directory() -> PathBuf {
+    let executable = std::env::current_exe().unwrap_or_default();
+    let target = executable.ancestors().find(|directory| directory.join("CACHEDIR.TAG").exists());
+    let binary = executable.file_name().unwrap_or_default().to_string_lossy();
+    let without_hash = binary.rsplit_once('-').map_or(&*binary, |(name, _)| name);
+    target.map_or_else(std::env::temp_dir, Path::to_path_buf).join("wavetank").join(without_hash)
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn run_requested_seeds(test: &Test, spec: &Spec) -> Result<TestResult, Error> {
+    let number = |name| {
+        let parsed = variable(name).map(|value| parse_seed(&value)).transpose();
+        parsed.map_err(|why| Error::usage(format!("{name}: {why}")))
+    };
+    // Libraries draw random numbers when they initialise their statics, which would make the first
+    // run of a process differ from its replay.
+    let scenario = test.session.load_scenario(&test.name, &[])?;
+    run_seed(&test.session, &scenario, &Options::seed(0), "")?;
+
+    if let Some(path) = variable(PLAN_VARIABLE) {
+        return test.replay_plan(path.into());
+    }
+    let seeds = match (variable(SEED_VARIABLE), number(COUNT_VARIABLE)?) {
+        (Some(seed), None | Some(1)) => return test.replay_seed(&seed),
+        (_, Some(count)) => {
+            let first = number(SEED_VARIABLE)?.unwrap_or(spec.seeds().start);
+            first..first.saturating_add(count)
+        }
+        (None, None) => spec.seeds(),
+    };
+    if variable(DETERMINISM_VARIABLE).is_some() {
+        for seed in seeds.clone() {
+            let run = || run_seed(&test.session, &scenario, &Options::seed(seed), "");
+            if run()?.digest != run()?.digest {
+                return Ok(Err(describe_nondeterminism(&seed.to_string())));
+            }
+        }
+    }
+    conclude(test, &sweep(test, seeds, spec.has_default_faults())?)
+}
+
+fn describe_nondeterminism(seed: &str) -> String {
+    format!("seed {seed} is not deterministic: two runs of it differ. {NONDETERMINISM_ADVICE}\n")
+}
+
+fn sweep(test: &Test, seeds: Range<u64>, aims_faults: bool) -> Result<SweepResult, Error> {
+    static SWEEP_COUNT: AtomicU64 = AtomicU64::new(0);
+    // Results are never reused, because a test's closures may depend on anything.
+    let unique = format!("sweep-{}-{}", std::process::id(), SWEEP_COUNT.fetch_add(1, Relaxed));
+    let directory = test.directory.join(unique);
+    _ = std::fs::remove_dir_all(&directory);
+    let mut config = SweepConfig::new(&test.name);
+    config.seeds = Some(seeds);
+    config.run_spec.search = aims_faults;
+    config.results_dir = ResultsDirectory::At(directory.clone());
+    let sweep = Sweep::new(&test.session, config)?;
+    let locked = sweep.open()?;
+    let handle = locked.shared_handle();
+    let has_failed = Arc::new(AtomicBool::new(false));
+    let on_failure = has_failed.clone();
+    // Results are reported in order, so the lowest failing seed is found whatever the timing.
+    let observer = move |event: SweepEvent<'_>| {
+        if let SweepEvent::NextSeedResult { result, .. } = event {
+            on_failure.fetch_or(matches!(result.verdict, Verdict::Fail | Verdict::Flaky), Relaxed);
+        }
+    };
+    let finished = locked.run(&|| has_failed.load(Relaxed), observer);
+    let result = handle.close_and_collect(None);
+    _ = std::fs::remove_dir_all(&directory);
+    finished.map(|()| result)
+}
+
+fn conclude(test: &Test, result: &SweepResult) -> Result<TestResult, Error> {
+    let Some(failed) = result.tally.listed_failures.first() else {
+        let summary = SweepSummary(result).render_for_test();
+        return Ok(if result.exit_code() == exit::OK { Ok(summary) } else { Err(summary) });
+    };
+    let seed = result.tally.search.seed_argument(failed.seed);
+    if failed.class == Verdict::Flaky.word() {
+        return Ok(Err(describe_nondeterminism(&seed)));
+    }
+    Ok(Err(test.explain_seed(&seed)?.err().unwrap_or_else(|| describe_nondeterminism(&seed))))
+}

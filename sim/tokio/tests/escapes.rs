@@ -1,0 +1,48 @@
+//! What would leave the simulation is an error, even if the code ignores the result of its call.
+
+use crate::support::{assert_fails, on_host};
+
+fn real_path() -> std::path::PathBuf {
+    std::env::temp_dir().join(format!("escape-{}", std::process::id()))
+}
+
+#[test]
+fn changes_to_real_files_are_errors() {
+    let expected = ["n1:", "escape-", "use `tokio::fs`"];
+    assert_fails(on_host(|| async { _ = std::fs::write(real_path(), "") }), &expected);
+    assert_fails(on_host(|| async { _ = std::fs::create_dir_all(real_path()) }), &expected);
+    assert_fails(on_host(|| async { _ = std::fs::remove_file(real_path()) }), &expected);
+    let in_job = || async {
+        _ = wavetank_tokio::task::spawn_blocking(|| std::fs::File::create(real_path())).await
+    };
+    assert_fails(on_host(in_job), &expected);
+    assert!(!real_path().exists());
+}
+
+#[test]
+fn real_files_can_be_read_unless_a_simulated_one_is_meant() {
+    on_host(|| async { assert!(std::fs::read("Cargo.toml").unwrap().starts_with(b"[package]")) })
+        .run();
+    let sim = on_host(|| async {
+        wavetank_tokio::fs::write("log", "entry").await.unwrap();
+        _ = std::fs::read("log");
+    });
+    assert_fails(sim, &["reading \"log\""]);
+}
+
+#[test]
+fn real_sockets_threads_and_processes_are_errors() {
+    assert_fails(on_host(|| async { _ = std::net::UdpSocket::bind("127.0.0.1:0") }), &["socket"]);
+    let of_dependency = || async { _ = tokio::net::TcpListener::bind("127.0.0.1:0").await };
+    assert_fails(on_host(of_dependency), &["socket", "glue"]);
+    assert_fails(on_host(|| async { _ = std::process::Command::new("true").status() }), &["Storm"]);
+    let thread =
+        on_host(|| async { drop(tokio::spawn(async { drop(std::thread::spawn(|| {})) })) });
+    assert_fails(thread.allow_task_panics(), &["thread"]);
+}
+
+#[test]
+#[should_panic(expected = "only on the hosts of a `Sim`")]
+fn simulated_io_outside_a_test_names_the_flag() {
+    _ = crate::support::really(wavetank_tokio::fs::read("file"));
+}

@@ -1,0 +1,82 @@
+//! What a user sees of a test in its own process. The ignored tests are the subjects.
+
+use std::process::Command;
+
+use crate::register::{Bug, client, server};
+use crate::support::on_host;
+
+#[test]
+#[ignore = "another test runs it"]
+fn failing() {
+    server(Bug::NoDirectorySync).client(client).run();
+}
+
+#[test]
+#[ignore = "another test runs it"]
+fn passing() {
+    server(Bug::None).client(client).run();
+}
+
+#[test]
+#[ignore = "another test runs it"]
+fn exiting() {
+    on_host(|| async { std::process::exit(0) }).run();
+}
+
+#[test]
+#[ignore = "another test runs it"]
+fn deadlocked() {
+    on_host(|| async { std::thread::park() }).run();
+}
+
+/// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
+fn run(subject: &str, variables: &str) -> (bool, String) {
+    let line =
+        format!("{variables} \"$0\" --ignored --exact --show-output harness::{subject} 2>&1");
+    let test = std::env::current_exe().unwrap();
+    let output = Command::new("sh").args(["-c", &line]).arg(test).output().unwrap();
+    (output.status.success(), String::from_utf8_lossy(&output.stdout).into())
+}
+
+fn values<'a>(output: &'a str, label: &str) -> Vec<&'a str> {
+    output.lines().filter_map(|line| line.trim().strip_prefix(label)).map(str::trim).collect()
+}
+
+#[test]
+fn printed_commands_replay_the_failure_and_its_files_exist() {
+    let (passed, output) = run("failing", "");
+    assert!(!passed && !output.contains("\nstored "), "{output}");
+    let read = |label| std::fs::read_to_string(values(&output, label)[0]).unwrap();
+    assert!(read("report  ").contains("MADSIM_TEST_SEED="));
+    assert!(read("output  ").contains("n1  stored 1\n"));
+    let [seed, plan] = values(&output, "rerun  ")[..] else { panic!("{output}") };
+    let replay = |command: &str| {
+        run("failing", command.strip_suffix("cargo test harness::failing -- --exact").unwrap()).1
+    };
+    let report = |output: &str| {
+        output.split("test failed").nth(1).unwrap().split("rerun  ").next().unwrap().to_string()
+    };
+    assert_eq!(report(&replay(seed)), report(&output));
+    assert!(replay(plan).contains("power loss on n1"));
+}
+
+#[test]
+fn variables_choose_the_seeds() {
+    let (passed, output) = run("passing", "MADSIM_TEST_SEED=70 MADSIM_TEST_NUM=3");
+    assert!(passed && output.contains("seeds 70..73") && output.contains("0 of 3"), "{output}");
+    for invalid in ["MADSIM_TEST_SEED=x", "MADSIM_TEST_NUM=0"] {
+        assert!(!run("passing", invalid).0, "{invalid}");
+    }
+}
+
+#[test]
+fn exit_with_zero_does_not_pass() {
+    let (passed, output) = run("exiting", "");
+    assert!(!passed && output.contains("process::exit"), "{output}");
+}
+
+#[test]
+fn code_that_never_yields_fails_instead_of_hanging() {
+    let (passed, output) = run("deadlocked", "");
+    assert!(!passed && output.contains("seed 0: n1 has not yielded"), "{output}");
+}

@@ -1,0 +1,11 @@
+//! Tests of the simulated tokio, through its public API.
+
+mod escapes;
+mod files;
+mod harness;
+mod network;
+mod register;
+mod runtime;
+mod scripts;
+mod support;
+mod verdicts;

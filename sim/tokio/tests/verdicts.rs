@@ -1,0 +1,125 @@
+//! Clients under random faults: correct code passes, and bugs and empty tests do not.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use wavetank_tokio::net::{TcpListener, TcpStream};
+use wavetank_tokio::sim::{Fault, Sim};
+use wavetank_tokio::time::sleep;
+
+use crate::register::{Bug, client, read, server, write};
+use crate::support::{assert_fails, ms};
+
+#[test]
+fn correct_server_passes() {
+    server(Bug::None).clients(2, client).run();
+}
+
+#[test]
+fn lost_rename_is_found_explained_and_shrunk() {
+    let expected =
+        ["power loss on n1", "rename", "MADSIM_TEST_SEED=", "smallest", "WAVETANK_PLAN="];
+    assert_fails(server(Bug::NoDirectorySync).client(client), &expected);
+}
+
+#[test]
+fn stale_read_is_found_unless_it_is_allowed() {
+    let sim = || server(Bug::CachedRead).client(client).seeds(0..5);
+    assert_fails(sim(), &["linearizable"]);
+    sim().set("check.allow_stale_reads", true).run();
+}
+
+#[test]
+fn stuck_server_is_found() {
+    for bug in [Bug::LeftoverFile, Bug::LeakedLock] {
+        assert_fails(
+            server(bug).clients(2, client),
+            &["service_recovers", "had no write acknowledged"],
+        );
+    }
+}
+
+#[test]
+fn client_that_ignores_errors_does_not_hide_a_stuck_server() {
+    let sim = server(Bug::LeftoverFile).client(|it| async { client(it).await.or(Ok(())) });
+    assert_fails(sim, &["service_recovers"]);
+}
+
+#[test]
+fn added_fault_is_injected() {
+    let sim = || server(Bug::LeftoverFile).client(client).without_default_faults().seeds(0..3);
+    sim().run();
+    let crash = Fault::crash().on("server").after_event("syncing", 3);
+    assert_fails(sim().fault(crash), &["service_recovers"]);
+}
+
+#[test]
+fn client_that_overwrites_before_it_reads_back_is_a_mistake() {
+    let sim = server(Bug::NoDirectorySync).without_default_faults().client(|client| async move {
+        let mut stream = TcpStream::connect("server:7000").await?;
+        write(&client, &mut stream).await?;
+        read(&client, &mut stream).await
+    });
+    assert_fails(sim, &["never read back"]);
+}
+
+#[test]
+fn unreachable_server_is_a_mistake_that_names_its_address() {
+    let serve = |_| async { TcpListener::bind("127.0.0.1:7000").await?.accept().await };
+    let expected = ["no client succeeded", "Connection refused", "127.0.0.1:7000 (loopback"];
+    assert_fails(Sim::new().host("server", serve).client(client), &expected);
+}
+
+#[test]
+fn invalid_tests_name_their_mistake() {
+    assert_fails(Sim::new().client(client), &["no host"]);
+    assert_fails(server(Bug::None), &["checks nothing"]);
+    let valid = || server(Bug::None).client(client);
+    assert_fails(valid().host("server", |_| async {}), &["cannot be called `server`"]);
+    assert_fails(valid().set("setle", "1s"), &["settle"]);
+    assert_fails(valid().fault(Fault::new("crsh")), &["crash"]);
+    assert_fails(valid().seeds(3..3), &["3..3"]);
+}
+
+#[test]
+fn state_that_outlives_a_run_is_reported() {
+    static RUNS: AtomicU64 = AtomicU64::new(0);
+    let sim = server(Bug::None).seeds(0..3).script(|_| async {
+        sleep(ms(RUNS.fetch_add(1, Ordering::Relaxed))).await;
+        Ok(())
+    });
+    assert_fails(sim, &["not deterministic", "static"]);
+}
+
+#[test]
+fn setup_runs_before_the_clients_and_must_succeed() {
+    thread_local!(static ATTEMPTS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
+    let sim = || {
+        server(Bug::None).seeds(0..3).client(|it| {
+            assert_eq!(ATTEMPTS.get(), 3);
+            client(it)
+        })
+    };
+    let succeeds_third = |_| async {
+        ATTEMPTS.set(ATTEMPTS.get() + 1);
+        if ATTEMPTS.get() < 3 { Err("not yet".into()) } else { Ok(()) }
+    };
+    sim().setup(succeeds_third).run();
+    assert_fails(sim().setup(|_| async { Err("no table".into()) }), &["setup", "no table"]);
+}
+
+#[test]
+fn script_and_clients_can_be_mixed() {
+    let sim = |bug| {
+        let sim = server(bug).client(client).set("check.final_fault", "none");
+        sim.script(|cluster| async move {
+            // This is after the clients' own duration.
+            sleep(ms(7_000)).await;
+            cluster.power_loss("server");
+            cluster.restart("server").await;
+            Ok(())
+        })
+    };
+    sim(Bug::None).run();
+    sim(Bug::None).with_default_faults().seeds(0..20).run();
+    assert_fails(sim(Bug::NoDirectorySync), &["power loss on n1"]);
+}
