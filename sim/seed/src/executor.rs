@@ -7,15 +7,17 @@
 //! pass through its executor. So a run has two modes:
 //!
 //! - It starts in `direct` mode, where a single madsim task polls every task.
-//! - The first `madsim::task::spawn` moves it to `per_host` mode, where each host is a madsim node,
-//!   which is paused and killed with the host.
+//! - The first `madsim::task::spawn`, madsim socket or madsim file moves it to `per_host` mode,
+//!   where each host is a madsim node, which is paused, partitioned and killed with the host.
 //!
-//! `crate::madsim_clock` keeps madsim's clock equal to the world's, and `crate::unsupported`
-//! explains why madsim's network and files are disabled.
+//! `crate::madsim_clock` keeps madsim's clock equal to the world's.
 
 mod direct;
+mod madsim_net;
 mod nodes;
 mod per_host;
+
+use std::sync::Arc;
 
 use madsim::runtime::Runtime;
 
@@ -25,8 +27,10 @@ use crate::madsim_clock::FOREVER;
 use crate::panics::catch_node_panic;
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 use crate::shared::RunHandle;
+use crate::unsupported::CREATE_NODE_UNSUPPORTED;
 use crate::world::World;
-use nodes::{create_madsim_node, disable_net_and_fs, kill_node_tasks};
+use madsim_net::MadsimNet;
+use nodes::{create_madsim_node, finish_node_creation, has_foreign_nodes, kill_node_process};
 
 /// Runs until the engine returns its report, then kills every madsim task. `seed` determines the
 /// schedule.
@@ -38,26 +42,40 @@ pub(crate) fn run_to_completion(
 ) -> (World, History, EngineReport) {
     CURRENT_RUN_QUEUE.set(RunQueue::new(seed));
     let first = create_madsim_node(runtime);
-    disable_net_and_fs(runtime, shared);
-    let (mut report, nodes) = match direct::run_direct_mode(runtime, &first, shared, engine) {
-        direct::DirectModeExit::RunFinished(report) => (report, vec![first.id()]),
-        direct::DirectModeExit::MadsimTaskSpawned(spawned) => {
-            per_host::run_in_per_host_mode(runtime, first, shared, spawned)
-        }
-    };
+    let net =
+        Arc::new(finish_node_creation(runtime, shared, || MadsimNet::configure(&shared.world())));
+    let (mut report, nodes) =
+        match direct::run_direct_mode(runtime, &first, net.clone(), shared, engine) {
+            direct::DirectModeExit::RunFinished(report) => (report, vec![first.id()]),
+            direct::DirectModeExit::NeedsNodePerHost(handover) => {
+                per_host::run_in_per_host_mode(runtime, first, net.clone(), shared, handover)
+            }
+        };
+    // The tasks of foreign nodes cannot be killed, and would run for as long as timers fire.
+    let may_fire_timers = !has_foreign_nodes(runtime, &nodes);
+    if !may_fire_timers {
+        report.scenario_error = Some(CREATE_NODE_UNSUPPORTED.to_string());
+    }
     if let Some(stall) = report.suspected_deadlock.take()
+        && may_fire_timers
         && !any_task_waits_for_madsim_timer(runtime)
     {
         report.failure_class = Some(stall.confirm_as_deadlock(&mut shared.history()));
     }
-    let (world, history) = shared.take_state();
+    let (mut world, history) = shared.take_state();
+    if net.message_count() > 0 {
+        world.madsim_usage.is_net_used = true;
+        world.env.add_to_digest("madsim_messages", net.message_count(), 0);
+    }
     for node in nodes {
-        kill_node_tasks(runtime.handle(), node);
+        kill_node_process(runtime.handle(), &net, node);
     }
     // madsim drops a killed task the next time that it would poll it.
     let _ = catch_node_panic(|| runtime.block_on(async {}));
     // A pending timer whose waker holds the clock would keep all timers from being freed.
-    fire_all_timers(runtime);
+    if may_fire_timers {
+        fire_all_timers(runtime);
+    }
     (world, history, *report)
 }
 

@@ -9,6 +9,7 @@ mod disks;
 mod hosts;
 mod links;
 mod messages;
+mod unmapped;
 
 pub use changes::NodeSettingOverrides;
 pub use control::FaultControl;

@@ -11,8 +11,9 @@ use host::internal::invariants::{SelfCheck, record_violation, take_violation};
 use madsim::task::NodeId;
 
 use crate::evidence::ViolationKind;
+use crate::shared::world_if_available;
 use crate::unsupported;
-use crate::world::NodeFailure;
+use crate::world::{MadsimFsState, NodeFailure, OptionalObserver};
 
 /// The start of the message with which a tokio runtime passes on the panic of one of its tasks.
 const TOKIO_TASK_PANICKED: &str = "a spawned task panicked and the runtime is configured";
@@ -60,7 +61,10 @@ pub(crate) fn install_panic_hook() {
             running => {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
-                let failure = failure_of(info);
+                let mut failure = failure_of(info);
+                if info.location().is_some_and(|at| is_in_madsim_fs(at.file())) {
+                    failure.is_unsupported_api = request_madsim_fs();
+                }
                 if info.location().is_some_and(|at| is_in_disk_model(at.file())) {
                     record_violation(&failure.text);
                 }
@@ -68,6 +72,21 @@ pub(crate) fn install_panic_hook() {
             }
         }));
     });
+}
+
+fn is_in_madsim_fs(file: &str) -> bool {
+    file.contains("madsim") && file.ends_with("/src/sim/fs.rs")
+}
+
+/// Asks for a second attempt at the seed, with `madsim::fs`. Returns false if this is that attempt.
+fn request_madsim_fs() -> bool {
+    let Some(mut world) = world_if_available() else { return false };
+    if world.madsim_usage.fs == MadsimFsState::Disabled {
+        world.madsim_usage.fs = MadsimFsState::Requested { first_use_at: world.now() };
+        // The attempts differ from here on, beginning with the destructors that this panic runs.
+        world.env.observer = OptionalObserver::default();
+    }
+    world.madsim_usage.fs_enabled_at().is_none()
 }
 
 /// Prints the saved panic before the process aborts. madsim's task library aborts if a task panics

@@ -5,6 +5,7 @@ mod fault_effects;
 mod isolated;
 mod metrics;
 mod options;
+mod resumable;
 mod setup;
 pub(crate) mod simulate;
 mod tokio_rng;

@@ -112,6 +112,13 @@ impl RunHandle {
     }
 }
 
+/// Borrows this thread's world, unless there is none or it is already borrowed. Unlike
+/// [`RunHandle::try_world`], this never panics, and does not update the world's time.
+pub(crate) fn world_if_available() -> Option<RunStateGuard<World>> {
+    let world = ManuallyDrop::into_inner(CURRENT_WORLD.take())?;
+    Some(RunStateGuard { state: Some(world), not_send: PhantomData })
+}
+
 /// A piece of thread-local run state: the world or the history.
 pub(crate) trait RunState: Sized + 'static {
     const SLOT: LocalKey<RunStateSlot<Self>>;

@@ -1,22 +1,16 @@
-//! APIs that node code cannot use. `madsim::net` and `madsim::fs` would bypass the modelled links
-//! and disks. No partition would break a connection and no power loss would lose a write, so a PASS
-//! would mean nothing.
-//!
-//! madsim cannot be built without these modules, so they are replaced with instances that contain
-//! none of our nodes. Their first use then panics inside madsim. The panic hook recognises that
-//! panic by its location, and the run ends with an error instead of a verdict.
+//! APIs that node code cannot use. Most of them panic inside madsim or the standard library. The
+//! panic hook recognises such a panic by its location, and the run ends with an error instead of a
+//! verdict.
 
 use std::panic::Location;
 
-const NET_UNSUPPORTED: &str = "\
-    `madsim::net` (madsim-tokio's `tokio::net`) is not supported in Wavetank, because no network \
-    fault would reach it; use `host.net()`";
-const FS_UNSUPPORTED: &str = "\
-    `madsim::fs` is not supported in Wavetank, because no disk fault or power loss would reach it; \
-    use `host.disk()`";
+const SOCKET_UNSUPPORTED: &str = "\
+    this part of `madsim::net` (Unix sockets, raw fds) is not supported in Wavetank, because madsim \
+    does not implement it; use TCP or UDP";
 const THREAD_UNSUPPORTED: &str = "\
-    starting a thread (`std::thread`, `tokio::fs`) is not supported in Wavetank, because threads \
-    are not deterministic; use `host.thread(..)` and `host.disk()`";
+    starting a thread (`std::thread`, the `tokio::fs` of tokio and madsim-tokio) is not supported \
+    in Wavetank, because threads are not deterministic; use `tokio::fs` and `spawn_blocking` of the \
+    crate `wavetank-tokio`, or `host.disk()` and `host.thread(..)`";
 const RUNTIME_UNSUPPORTED: &str = "\
     this part of `tokio::runtime` is not supported in Wavetank, because a node already runs inside \
     a runtime; use `tokio::spawn`";
@@ -28,16 +22,19 @@ pub(crate) const THREAD_RUN_UNSUPPORTED: &str = "\
 /// generator.
 pub(crate) const TOKIO_SPAWN_UNSUPPORTED: &str = "\
     the real `tokio::spawn` is not supported in Wavetank: its task never ran. Depend on \
-    `madsim-tokio` instead of `tokio`, or use `Thread::spawn`";
+    `wavetank-tokio` or `madsim-tokio` instead of `tokio`, or use `Thread::spawn`";
+/// The message for a madsim node that is not a host.
+pub(crate) const CREATE_NODE_UNSUPPORTED: &str = "\
+    madsim's `Handle::create_node` is not supported in Wavetank, because no fault would reach that \
+    node; run its code as a node or a client of the cluster";
 
 /// Returns the message for a panic that was caused by an unsupported API, or `None` for other
 /// panics.
 pub(crate) fn unsupported_api_message(location: &Location<'_>, text: &str) -> Option<&'static str> {
     let file = location.file();
-    if file.contains("madsim") && file.contains("/src/sim/net/") {
-        Some(NET_UNSUPPORTED)
-    } else if file.contains("madsim") && file.ends_with("/src/sim/fs.rs") {
-        Some(FS_UNSUPPORTED)
+    let is_in_madsim_net = file.contains("madsim") && file.contains("/src/sim/net/");
+    if is_in_madsim_net && text.starts_with("not yet implemented") {
+        Some(SOCKET_UNSUPPORTED)
     } else if file.contains("madsim-tokio") && text.starts_with("not implemented") {
         Some(RUNTIME_UNSUPPORTED)
     } else if file.contains("/std/src/sys/") && file.contains("thread") {

@@ -1,16 +1,18 @@
 //! Direct mode: a single madsim task polls every task, and yields to madsim only to wait for a
 //! distant timer. `madsim::time` and `madsim::rand` already work here.
 //!
-//! The mode ends after the first poll that spawns a madsim task. All tasks on this madsim node then
-//! come from that one poll, so the node can be assigned to the polled task's host.
+//! The mode ends after the first poll that creates a madsim task, socket or file. Everything on this
+//! madsim node then comes from that one poll, so the node can be assigned to the polled task's host.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 
 use host::model_bug;
 
+use super::madsim_net::MadsimNet;
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
@@ -31,27 +33,28 @@ const EXACT_JUMP_MAX_NS: Time = 100;
 /// Why direct mode ended.
 pub(super) enum DirectModeExit {
     RunFinished(Box<EngineReport>),
-    MadsimTaskSpawned(PerHostModeHandover),
+    NeedsNodePerHost(PerHostModeHandover),
 }
 
-/// A run in which a madsim task has been spawned and not yet polled.
+/// A run that has just created its first madsim task, socket or file.
 pub(super) struct PerHostModeHandover {
     pub engine: Box<Engine>,
     pub clock: MadsimClock,
-    /// The task that spawned the madsim task, or `None` if a `Drop` did while the engine ran.
-    pub spawning_task: Option<u64>,
+    /// The task that created it, or `None` if a `Drop` did while the engine ran.
+    pub last_task: Option<u64>,
 }
 
 /// Polls tasks on `node` until direct mode ends, and leaves that node paused.
 pub(super) fn run_direct_mode(
     runtime: &Runtime,
     node: &NodeHandle,
+    net: Arc<MadsimNet>,
     shared: RunHandle,
     engine: Engine,
 ) -> DirectModeExit {
     let id = node.id();
     let task = node.spawn(async move {
-        let exit = direct_mode_loop(shared, engine).await;
+        let exit = direct_mode_loop(&net, shared, engine).await;
         // Otherwise `block_on` would run the spawned tasks before it returns.
         Handle::current().pause(id);
         exit
@@ -59,12 +62,17 @@ pub(super) fn run_direct_mode(
     runtime.block_on(task).expect("nothing cancels the executor")
 }
 
-async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeExit {
+async fn direct_mode_loop(
+    net: &MadsimNet,
+    shared: RunHandle,
+    mut engine: Engine,
+) -> DirectModeExit {
     let metrics = Handle::current().metrics();
     let mut madsim = MadsimTimers { clock: MadsimClock::starting_now(), now: 0, are_used: false };
+    let first_fs_use_at = shared.world().madsim_usage.fs_enabled_at().unwrap_or(Time::MAX);
     let mut now = 0;
     let mut needs_engine = true;
-    let spawning_task = loop {
+    let last_task = loop {
         if needs_engine {
             if let Some(mut report) = engine.poll() {
                 report.suspected_deadlock.take_if(|_| madsim.are_used);
@@ -82,7 +90,7 @@ async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeEx
             let mut world = shared.world();
             world.env.scheduler.advance_to(now);
             needs_engine = world.needs_engine() || engine.is_over_poll_limit(&world);
-            if metrics.num_tasks() > 1 {
+            if metrics.num_tasks() > 1 || net.has_sockets() || now > first_fs_use_at {
                 break Some(turn.task);
             }
             continue;
@@ -100,11 +108,7 @@ async fn direct_mode_loop(shared: RunHandle, mut engine: Engine) -> DirectModeEx
     };
     engine.forget_suspected_deadlock();
     let engine = Box::new(engine);
-    DirectModeExit::MadsimTaskSpawned(PerHostModeHandover {
-        engine,
-        clock: madsim.clock,
-        spawning_task,
-    })
+    DirectModeExit::NeedsNodePerHost(PerHostModeHandover { engine, clock: madsim.clock, last_task })
 }
 
 /// Moves madsim's clock along with the world's, which fires madsim's timers. They cannot be

@@ -1,4 +1,4 @@
-//! Per-host mode: each host is a madsim node, so that madsim tasks pause and die with their host.
+//! Per-host mode: each host is a madsim node, which owns its madsim tasks, sockets and files.
 //!
 //! Each node has one worker, a madsim task that polls that host's tasks, so whatever they spawn
 //! belongs to the node. After a poll the worker picks the next runner, the engine or a task, and
@@ -19,7 +19,10 @@ use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::NodeId;
 
 use super::direct::PerHostModeHandover;
-use super::nodes::{create_madsim_node, disable_net_and_fs, kill_node_tasks};
+use super::madsim_net::{MadsimNet, PartitionMirror};
+use super::nodes::{
+    create_madsim_node, finish_node_creation, has_foreign_nodes, kill_node_process, wipe_node_files,
+};
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
@@ -38,17 +41,23 @@ use spin::LivelockDetector;
 pub(super) fn run_in_per_host_mode(
     runtime: &Runtime,
     first: NodeHandle,
+    net: Arc<MadsimNet>,
     shared: RunHandle,
-    spawned: PerHostModeHandover,
+    handover: PerHostModeHandover,
 ) -> (Box<EngineReport>, Vec<NodeId>) {
     let hosts = shared.world().env.hosts.len();
     let mut ids: Vec<NodeId> = (0..=hosts).map(|_| create_madsim_node(runtime).id()).collect();
-    let owner =
-        spawned.spawning_task.map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
+    let owner = handover.last_task.map_or(hosts, |id| shared.world().env.scheduler.task(id).host());
     ids.insert(owner, first.id());
-    disable_net_and_fs(runtime, shared);
+    shared.world().madsim_usage.host_nodes = ids[..hosts].to_vec();
+    finish_node_creation(runtime, shared, || {
+        // A foreign node may have taken a host's address. Such a run ends with an error anyway.
+        if !has_foreign_nodes(runtime, &ids) {
+            net.assign_addresses(&shared.world());
+        }
+    });
     runtime.handle().resume(first.id());
-    let dispatcher = PerHostDispatcher::start(runtime.handle(), shared, spawned, &ids);
+    let dispatcher = PerHostDispatcher::start(runtime.handle(), net, shared, handover, &ids);
     loop {
         let finished = poll_fn(|cx| {
             let mut dispatcher = dispatcher.lock().expect("a panic in a worker ends the run");
@@ -112,6 +121,8 @@ struct MadsimNode {
 struct PerHostDispatcher {
     weak_self: Weak<Mutex<PerHostDispatcher>>,
     runtime_handle: Handle,
+    net: Arc<MadsimNet>,
+    partitions: PartitionMirror,
     run_handle: RunHandle,
     engine: Box<Engine>,
     clock: MadsimClock,
@@ -130,6 +141,7 @@ struct PerHostDispatcher {
 impl PerHostDispatcher {
     fn start(
         handle: &Handle,
+        net: Arc<MadsimNet>,
         run_handle: RunHandle,
         PerHostModeHandover { engine, clock, .. }: PerHostModeHandover,
         ids: &[NodeId],
@@ -150,6 +162,8 @@ impl PerHostDispatcher {
             Mutex::new(PerHostDispatcher {
                 weak_self: this.clone(),
                 runtime_handle: handle.clone(),
+                net,
+                partitions: PartitionMirror::default(),
                 run_handle,
                 engine,
                 spin_detector: LivelockDetector::new(clock.clone()),
@@ -164,7 +178,7 @@ impl PerHostDispatcher {
         {
             let mut this = dispatcher.lock().expect("not shared yet");
             (0..ids.len()).for_each(|node| this.spawn_worker(node));
-            // The poll that spawned the madsim task may also have stopped its host.
+            // The poll that ended direct mode may also have stopped its host.
             run_handle.world().env.hosts.request_madsim_sync();
             this.sync_nodes_with_hosts();
             run_handle.world().env.scheduler.replace_madsim_clock(Some(this.clock.clone()));
@@ -216,6 +230,7 @@ impl PerHostDispatcher {
             }
             self.sync_nodes_with_hosts();
         }
+        self.sync_links_and_files();
         if node == self.timekeeper_node_index() {
             self.detect_livelock();
         }
@@ -298,8 +313,17 @@ impl PerHostDispatcher {
         self.restart_node(self.engine_node_index());
     }
 
+    /// Applies the faults that madsim's network and file system can express.
+    fn sync_links_and_files(&mut self) {
+        let mut world = self.run_handle.world();
+        self.partitions.sync(&self.net, &mut world);
+        while let Some(host) = world.madsim_usage.pending_wipes.pop() {
+            wipe_node_files(self.nodes[host].id);
+        }
+    }
+
     fn restart_node(&mut self, node: usize) {
-        kill_node_tasks(&self.runtime_handle, self.nodes[node].id);
+        kill_node_process(&self.runtime_handle, &self.net, self.nodes[node].id);
         self.nodes[node].is_paused = false;
         self.spawn_worker(node);
     }

@@ -8,6 +8,7 @@ use super::control::FaultControl;
 use crate::internal::IoEffect;
 use crate::model::latent::{DamageCause, DamageKind};
 use crate::model::tolerance::Budget;
+use crate::world::MadsimApi;
 
 pub use crate::model::latent::DamageOnset;
 pub use crate::world::IoFaultKind;
@@ -15,6 +16,7 @@ pub use crate::world::IoFaultKind;
 impl FaultControl<'_> {
     /// Stalls the host's disk device. If the device is shared, all of its hosts stall.
     pub fn stall_disk(&mut self, host: usize) {
+        self.cannot_reach(MadsimApi::Fs);
         self.world.storage.first_device_mut(host).stall(
             &mut self.world.env,
             host,
@@ -25,6 +27,7 @@ impl FaultControl<'_> {
     /// Slows the host's disk device down by `factor`. If several faults overlap, the largest factor
     /// applies.
     pub fn slow_disk(&mut self, host: usize, factor: u64) {
+        self.cannot_reach(MadsimApi::Fs);
         self.world.storage.set_slowdown(
             &mut self.world.env,
             host,
@@ -40,6 +43,7 @@ impl FaultControl<'_> {
 
     /// Fills the host's disk so that only `free` bytes remain.
     pub fn fill_disk(&mut self, host: usize, free: Size) {
+        self.cannot_reach(MadsimApi::Fs);
         self.world.storage.disk_mut(host).limit_free_space(self.plan_entry_index, free);
     }
 
@@ -69,6 +73,7 @@ impl FaultControl<'_> {
     /// Like [`Self::inject_io_fault`], for the kinds that only Wavetank's own faults can use.
     #[doc(hidden)]
     pub fn inject_io_effect(&mut self, host: usize, prefix: &str, io_fault: IoEffect) -> bool {
+        self.cannot_reach(MadsimApi::Fs);
         if io_fault.loses_data_silently() && !self.try_admit_to_budget(host, Budget::Forgets) {
             return false;
         }
@@ -97,6 +102,7 @@ impl FaultControl<'_> {
         location_count: u64,
         spec: CorruptionSpec,
     ) -> u64 {
+        self.cannot_reach(MadsimApi::Fs);
         let sectors = self.world.storage.disk(host).corruptible_files(prefix, spec.spares_end);
         if sectors.is_empty() || !self.try_admit_to_budget(host, Budget::Damages) {
             return 0;
@@ -130,6 +136,9 @@ impl FaultControl<'_> {
         let has_files = self.world.storage.disk(host).files().used_bytes() > 0;
         let had_effect = self.world.env.hosts[host].has_process() || has_files;
         self.world.replace_disk(host, None);
+        if self.world.uses(MadsimApi::Fs) {
+            self.world.madsim_usage.pending_wipes.push(host);
+        }
         self.world.storage.disk_mut(host).mark_wipe_active(self.plan_entry_index);
         self.add_effects(u64::from(had_effect));
         true
@@ -145,7 +154,9 @@ impl FaultControl<'_> {
     /// Saves a copy of the durable contents of the host's disk. Returns false if `[tolerates]`
     /// spares the host.
     pub fn snapshot_disk(&mut self, host: usize) -> bool {
-        let admitted = self.try_admit_to_budget(host, Budget::Forgets);
+        self.cannot_reach(MadsimApi::Fs);
+        let admitted =
+            !self.has_only_madsim_files(host) && self.try_admit_to_budget(host, Budget::Forgets);
         if admitted {
             self.world.storage.disk_mut(host).save_pre_fault_copy(self.plan_entry_index);
         }

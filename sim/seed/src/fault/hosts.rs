@@ -8,7 +8,7 @@ use host::unit::Ratio;
 use super::control::FaultControl;
 use crate::Time;
 use crate::model::files::survivors_on;
-use crate::world::{CpuStealSpec, HoldRule, PowerLossSpec, TornWriteParams};
+use crate::world::{CpuStealSpec, HoldRule, MadsimApi, PowerLossSpec, TornWriteParams};
 
 impl FaultControl<'_> {
     /// Undoes this fault's `steal_cores`.
@@ -142,6 +142,10 @@ impl FaultControl<'_> {
     /// probability `garbage`. Each torn sector counts as one effect, and so does the power loss
     /// itself.
     pub fn torn_power_loss(&mut self, host: usize, sector: u64, missing: Ratio, garbage: Ratio) {
+        self.cannot_reach(MadsimApi::Fs);
+        if self.has_only_madsim_files(host) {
+            return;
+        }
         let params = TornWriteParams {
             sector_bytes: sector,
             missing_ratio: missing,

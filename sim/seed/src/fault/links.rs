@@ -4,7 +4,7 @@
 use host::unit::{Rate, Ratio};
 
 use super::control::FaultControl;
-use crate::world::LinkSlowdown;
+use crate::world::{LinkSlowdown, MadsimApi};
 
 impl FaultControl<'_> {
     /// Partitions the link, so that messages from `from` no longer reach `to`. Partitions nest.
@@ -20,6 +20,7 @@ impl FaultControl<'_> {
     /// Holds messages from `from` to `to` in transit until every fault that holds the link has
     /// released it.
     pub fn hold_link(&mut self, from: usize, to: usize) {
+        self.cannot_reach(MadsimApi::Net);
         self.world.network.hold_link(&mut self.world.env, (from, to), self.plan_entry_index);
     }
 
@@ -32,6 +33,7 @@ impl FaultControl<'_> {
     /// Blackholes the traffic from `from` to `to` on existing connections. New connections still
     /// work.
     pub fn blackhole_connections(&mut self, from: usize, to: usize) {
+        self.cannot_reach(MadsimApi::Net);
         self.world.network.begin_blackhole(&mut self.world.env, (from, to), self.plan_entry_index);
     }
 
@@ -53,6 +55,7 @@ impl FaultControl<'_> {
     /// Resets the fraction `share` of the stream connections that `from` opened to `to`. Both ends
     /// see the reset immediately, and data in flight is lost.
     pub fn reset_connections(&mut self, from: usize, to: usize, share: Ratio) {
+        self.cannot_reach(MadsimApi::Net);
         self.world.network.reset_connections(
             &mut self.world.env,
             (from, to),
@@ -71,6 +74,7 @@ impl FaultControl<'_> {
     /// (zero leaves it unchanged). If several faults overlap, the latencies add up and the lowest
     /// bandwidth applies.
     pub fn slow_link(&mut self, from: usize, to: usize, adds_ns: u64, bandwidth: Rate) {
+        self.cannot_reach(MadsimApi::Net);
         self.world.network.begin_slowdown(
             (from, to),
             self.plan_entry_index,
@@ -81,6 +85,7 @@ impl FaultControl<'_> {
     /// Drops messages from `from` to `to` with probability `loss`. If several faults overlap, the
     /// highest probability applies.
     pub fn lose_frames(&mut self, from: usize, to: usize, loss: Ratio) {
+        self.cannot_reach(MadsimApi::Net);
         self.world.network.begin_loss(
             (from, to),
             self.plan_entry_index,

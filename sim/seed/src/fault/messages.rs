@@ -5,12 +5,13 @@
 use host::unit::{Rate, Ratio};
 
 use super::control::FaultControl;
-use crate::world::{MessageFault, MessageFaultKind};
+use crate::world::{MadsimApi, MessageFault, MessageFaultKind};
 
 impl FaultControl<'_> {
     /// Limits the rate at which the host's process reads from its connections. A rate of zero stops
     /// reads. If several faults overlap, the lowest rate applies.
     pub fn slow_reader(&mut self, host: usize, rate: Rate) {
+        self.cannot_reach(MadsimApi::Net);
         self.world.network.set_read_rate(
             &mut self.world.env,
             host,
@@ -31,6 +32,7 @@ impl FaultControl<'_> {
     }
 
     fn begin_message_fault(&mut self, from: usize, to: usize, kind: MessageFaultKind) {
+        self.cannot_reach(MadsimApi::Net);
         let fault =
             MessageFault { plan_entry: self.plan_entry_index, rng_key: self.stream_key, kind };
         self.world.network.begin_message_fault((from, to), fault);

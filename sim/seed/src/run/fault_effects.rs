@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 
 use crate::engine::{EngineReport, FaultPlanEntry};
+use crate::evidence::{NoteKind, RunNote};
 use crate::history::History;
 use crate::outcome::{FaultTally, IneffectiveFault, NoEffectReason};
 use crate::plan::{FiredFault, Timing};
 use crate::trigger::TriggerSource;
-use crate::world::{FaultFiring, World};
+use crate::world::{FaultFiring, MadsimApi, World};
 
 /// Returns the counters for each kind of fault.
 pub(super) fn tally_faults(
@@ -27,12 +28,40 @@ pub(super) fn tally_faults(
             out.len() - 1
         });
         out[i].drawn += 1;
+        if inapplicable_to(index, world).is_some() {
+            continue;
+        }
         out[i].fired +=
             report.fired_faults.iter().filter(|(l, f)| *l == index && !f.hosts.is_empty()).count()
                 as u64;
         out[i].effects += world.env.faults.effect_count(index);
     }
     out
+}
+
+/// Returns the part of madsim that a fault could not reach, unless it had an effect elsewhere.
+fn inapplicable_to(index: usize, world: &World) -> Option<MadsimApi> {
+    let mut missed = world.madsim_usage.missed_faults(world.now());
+    let (_, api) = missed.find(|(plan_entry, _)| *plan_entry == index)?;
+    (world.env.faults.effect_count(index) == 0).then_some(api)
+}
+
+/// Returns notes on what was not tested because madsim carried the traffic or kept the files. They
+/// are the same in all seeds, so that a sweep shows each once.
+pub(super) fn madsim_notes(world: &World) -> Vec<RunNote> {
+    let mut notes = Vec::new();
+    if let Some(at_ns) = world.madsim_usage.fs_enabled_at() {
+        let text = "durability was not tested: `madsim::fs` keeps every write, with or without fsync, \
+                    and `disk_wiped` is the only disk fault that applies to it; use `wavetank-tokio` \
+                    or `host.disk()`";
+        notes.push(RunNote::new(NoteKind::Warning, at_ns, "", text));
+    }
+    if world.madsim_usage.missed_faults(world.now()).any(|(_, api)| api == MadsimApi::Net) {
+        let text = "network faults other than partitions, which do not apply to `madsim::net`; use \
+                    `wavetank-tokio` or `host.net()`";
+        notes.push(RunNote::new(NoteKind::Unchecked, world.now(), "", text));
+    }
+    notes
 }
 
 /// Returns each pattern that a planned fault waits for, with the number of faults that it fired.
@@ -121,6 +150,8 @@ fn explain_no_effect(
     if fired.hosts.is_empty() {
         let on = on.map_or("the plan".to_string(), |on| format!("`{on}`"));
         (NoEffectReason::Nobody, format!("{on} matched no host at that time"))
+    } else if let Some(api) = inapplicable_to(index, world) {
+        (NoEffectReason::Unmet, format!("it does not apply to `{}`", api.path()))
     } else if let Some((_, budget)) = spared.first() {
         let mut names: Vec<&str> =
             spared.iter().map(|(host, _)| world.env.hosts[*host].name()).collect();

@@ -17,9 +17,11 @@ use host::internal::invariants::SelfCheck;
 use madsim::runtime::Runtime;
 
 use super::options::Options;
+use super::resumable::ResumableObserver;
 use super::setup::{build_active_checks, build_run_setup, plan_faults};
 use super::verdict::{self, FinishedRun};
 use super::{build, fault_effects, isolated, tokio_rng};
+use crate::Time;
 use crate::check::FinalFault;
 use crate::draw::RandomStreams;
 use crate::engine::{Engine, EngineConfig};
@@ -36,16 +38,18 @@ use crate::registry::{Registry, unknown_name_error};
 use crate::scenario::Scenario;
 use crate::shared::MadsimPlugin;
 use crate::unsupported;
+use crate::world::MadsimFsState;
 
 /// Like [`super::run_with_attachment`], with a typed error.
 pub fn try_run(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    observers: RunObservers,
+    mut observers: RunObservers,
     attachment: Option<Attachment>,
 ) -> Result<OutcomeWithEvidence, RunError> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
+    observers.observer = observers.observer.map(ResumableObserver::wrap);
     let attach = |config| EngineConfig { observers, attachment, ..config };
     let mut run = run_once(scenario, registry, options, attach)?;
     let ends_at_first_write = !run.has_failed_setup;
@@ -79,7 +83,7 @@ fn run_once(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    configure: impl FnOnce(EngineConfig) -> EngineConfig,
+    configure: impl FnOnce(EngineConfig) -> EngineConfig + Clone,
 ) -> Result<OutcomeWithEvidence, RunError> {
     simulate(scenario, registry, options, configure, move |scenario, options, run| {
         let run_control = |control| run_control(scenario, registry, options, control);
@@ -137,7 +141,9 @@ fn run_isolated(scenario: &Arc<Scenario>, registry: &'static Registry, request: 
     let reply = request.reply.clone();
     let configure = |config| isolated::configure(config, request);
     let finish = |_: &Arc<Scenario>, _: &Options, run| Ok(isolated::is_unremarkable(&run));
-    _ = reply.send(simulate(scenario, registry, &options, configure, finish).unwrap_or(false));
+    let attempt =
+        run_attempt(scenario, registry, &options, MadsimFsState::Disabled, configure, finish);
+    _ = reply.send(matches!(attempt, Ok(Attempt::Finished(true))));
 }
 
 /// Tells the waiting thread that the run is over, however it ends.
@@ -149,14 +155,43 @@ impl Drop for EndsRequests {
     }
 }
 
-/// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.
+/// How an attempt at a seed ended. See [`MadsimFsState`].
+enum Attempt<T> {
+    Finished(T),
+    NeedsMadsimFs { first_use_at: Time },
+}
+
+/// Runs the seed, and starts it again if it turns out to use `madsim::fs`.
 fn simulate<T: Send + 'static>(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
+    configure: impl FnOnce(EngineConfig) -> EngineConfig + Clone,
+    finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String>
+    + Copy
+    + Send
+    + 'static,
+) -> Result<T, RunError> {
+    let mut madsim_fs = MadsimFsState::Disabled;
+    loop {
+        match run_attempt(scenario, registry, options, madsim_fs, configure.clone(), finish)? {
+            Attempt::Finished(result) => return Ok(result),
+            Attempt::NeedsMadsimFs { first_use_at } => {
+                madsim_fs = MadsimFsState::Enabled { first_use_at }
+            }
+        }
+    }
+}
+
+/// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.
+fn run_attempt<T: Send + 'static>(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    madsim_fs: MadsimFsState,
     configure: impl FnOnce(EngineConfig) -> EngineConfig,
     finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String> + Send + 'static,
-) -> Result<T, RunError> {
+) -> Result<Attempt<T>, RunError> {
     let streams = RandomStreams::new(options.seed);
     let boot = scenario.node_boot_fn(registry, &streams)?;
     let details = scenario.details();
@@ -190,9 +225,22 @@ fn simulate<T: Send + 'static>(
             let _ends_requests = ends_requests;
             let scenario = own_scenario;
             with_self_check(self_check, || {
-                let run =
-                    run_on_this_thread(&scenario, &options, streams, setup, active_checks, plan)?;
-                finish(&scenario, &options, run)
+                let run = run_on_this_thread(
+                    &scenario,
+                    &options,
+                    streams,
+                    setup,
+                    active_checks,
+                    plan,
+                    madsim_fs,
+                );
+                if let MadsimFsState::Requested { first_use_at } = run.world.madsim_usage.fs {
+                    return Ok(Attempt::NeedsMadsimFs { first_use_at });
+                }
+                if let Some(why) = run.report.scenario_error {
+                    return Err(why);
+                }
+                finish(&scenario, &options, run).map(Attempt::Finished)
             })
         })
         .map_err(RunError::ThreadSpawn)?;
@@ -214,7 +262,8 @@ fn run_on_this_thread(
     setup: EngineConfig,
     active_checks: Vec<ActiveCheck>,
     plan: Plan,
-) -> Result<FinishedRun, String> {
+    madsim_fs: MadsimFsState,
+) -> FinishedRun {
     let faults = setup.fault_plan.iter().map(|(entry, _)| entry.clone()).collect();
     if options.perturbed {
         // Make the thread take its hash keys from the OS before the runtime can seed them.
@@ -229,7 +278,8 @@ fn run_on_this_thread(
         let before = hash_keys_fingerprint();
         let shared =
             runtime.block_on(async { *madsim::plugin::simulator::<MadsimPlugin>().shared });
-        let world = build::build_world(scenario, options, streams, &setup, plan.sky);
+        let mut world = build::build_world(scenario, options, streams, &setup, plan.sky);
+        world.madsim_usage.fs = madsim_fs;
         let mut history = History::new(active_checks, world.env.hosts.len(), options.trace);
         history.target_sometimes_check = options.explore.as_ref().map(|(word, _)| word.clone());
         history.awaited_writes = setup.ends_at_first_write.then(Default::default);
@@ -240,20 +290,18 @@ fn run_on_this_thread(
         (world, history, report, (before, hash_keys_fingerprint()))
     };
     // Use the handle, because the runtime's own `block_on` would never resume after a yield.
-    let (mut world, history, report, canary) =
+    let (mut world, history, mut report, canary) =
         tokio_runtime.handle().block_on(tokio_real::task::unconstrained(main));
     for body in world.env.scheduler.drain_futures() {
         // The run is over, so a panic in a node's `Drop` is ignored.
         let _ = catch_node_panic(|| drop(body));
     }
-    if let Some(why) = crate::escape::take_escape().or(report.scenario_error.clone()) {
-        return Err(why);
-    }
+    report.scenario_error = report.scenario_error.or(crate::escape::take_escape());
     if tokio_runtime.metrics().num_alive_tasks() > 0 {
-        return Err(unsupported::TOKIO_SPAWN_UNSUPPORTED.to_string());
+        report.scenario_error.get_or_insert(unsupported::TOKIO_SPAWN_UNSUPPORTED.to_string());
     }
     let faults = fault_effects::with_repeated_faults(faults, &world);
-    Ok(FinishedRun { plan, faults, world, history, report, canary })
+    FinishedRun { plan, faults, world, history, report, canary }
 }
 
 /// Returns a fingerprint of this thread's hash keys. It depends only on the seed and on the number

@@ -163,6 +163,7 @@ fn collect_evidence(
     let mut evidence = history.collect_evidence(world);
     evidence.vacuity_reasons.extend(report.untested_reasons.iter().cloned());
     evidence.notes.splice(..0, world.env.notes.iter().cloned());
+    evidence.notes.extend(fault_effects::madsim_notes(world));
     evidence.is_complete = report.completed_all_phases;
     let wants_leader = |on: &Selector| match on {
         Selector::Named(names) => names.iter().any(|name| name == "leader"),

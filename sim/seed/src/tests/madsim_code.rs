@@ -220,11 +220,18 @@ fn waiting_for_a_madsim_timer_is_not_a_deadlock() {
 fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
     async fn call_unsupported_api(host: Host, api: &str) -> io::Result<()> {
         match api {
-            "madsim::net" if host.name() == "n1" => {
-                drop(madsim::net::TcpStream::connect("n2:7000").await?)
+            "Unix sockets" => _ = madsim::net::UnixDatagram::bind("socket")?,
+            "create_node" => {
+                let ticker = || async {
+                    let mut ticks = interval(10 * MS);
+                    loop {
+                        ticks.tick().await;
+                    }
+                };
+                let handle = madsim::runtime::Handle::current();
+                // This is also the address of n1.
+                handle.create_node().ip([10, 0, 0, 1].into()).init(ticker).build();
             }
-            "madsim::net" => drop(madsim::net::TcpListener::bind("0.0.0.0:7000").await?),
-            "madsim::fs" => drop(madsim::fs::File::create("log").await?),
             "Thread::run_job" => {
                 host.thread("main").run_job(Work { kind: "any", bytes: 1 }, || ()).await
             }
@@ -233,7 +240,7 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
         }
         pending().await
     }
-    let everywhere = ["madsim::net", "madsim::fs", "std::thread", "tokio::spawn"];
+    let everywhere = ["Unix sockets", "create_node", "std::thread", "tokio::spawn"];
     let cases = everywhere.iter().flat_map(|api| [(*api, false), (*api, true)]);
     for (api, spawned) in cases.chain([("Thread::run_job", true)]) {
         let registry = leak(registry_with_node(move |host, _| async move {

@@ -8,6 +8,7 @@ mod durability;
 mod edited_scenarios;
 mod invariants;
 mod madsim_code;
+mod madsim_io;
 mod overlapping_faults;
 mod plans;
 mod resets;

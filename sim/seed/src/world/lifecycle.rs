@@ -13,7 +13,7 @@ use host::unit::nanos;
 use super::World;
 use super::scheduled_event::EngineEvent;
 use super::status::NodeFailure;
-use super::{DiskImage, PowerLossSpec};
+use super::{DiskImage, MadsimApi, PowerLossSpec};
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::model::files::Survivor;
@@ -67,6 +67,10 @@ impl World {
             env.hosts.request_madsim_sync();
             self.cpus.freeze(env, host);
             env.event_outbox.push(host, KernelEvent::Paused);
+            // madsim does not show which of its tasks the pause delays.
+            if self.uses(MadsimApi::Net) || self.uses(MadsimApi::Fs) {
+                self.env.faults.add_effects(plan_entry, 1);
+            }
         }
     }
 

@@ -9,6 +9,7 @@
 //! | `clocks` | each host's clocks and timers |
 //! | `memory` | heaps and garbage collections |
 //! | `run_status` | the phases that have passed and the state of the clients |
+//! | `madsim_usage` | whether madsim's network and files are used, and the faults that miss them |
 //!
 //! The services that all components need are in `env`, which is passed to their methods: the
 //! scheduler, the hosts, fault accounting, statistics, the digest and the random streams. A fault's
@@ -25,6 +26,7 @@ mod error_grace;
 mod faults;
 mod hosts;
 mod lifecycle;
+mod madsim_usage;
 mod memory;
 mod network;
 mod observation;
@@ -55,6 +57,8 @@ pub(crate) use env::Env;
 pub(crate) use faults::Countdown;
 pub(crate) use faults::{DiskEvent, FaultFiring, Faults};
 pub use faults::{EACH_OCCURRENCE, FaultRecurrence, RetryOverride, RetryOverrides};
+use madsim_usage::MadsimUsage;
+pub(crate) use madsim_usage::{MadsimApi, MadsimFsState};
 use memory::Memory;
 use network::Network;
 pub(crate) use network::{LinkSlowdown, MessageFault, MessageFaultKind};
@@ -80,6 +84,7 @@ pub struct World {
     pub(crate) clocks: Clocks,
     pub(crate) memory: Memory,
     pub(crate) run_status: RunStatus,
+    pub(crate) madsim_usage: MadsimUsage,
 }
 
 impl World {
@@ -93,6 +98,7 @@ impl World {
             clocks: Clocks::new(&env, wall_base_ns),
             memory: Memory::new(&env),
             run_status: RunStatus::default(),
+            madsim_usage: MadsimUsage::default(),
             env,
         }
     }
@@ -101,6 +107,11 @@ impl World {
     #[inline]
     pub fn now(&self) -> Time {
         self.env.now()
+    }
+
+    /// Whether node code has used `api` so far.
+    pub(crate) fn uses(&self, api: MadsimApi) -> bool {
+        self.madsim_usage.is_used(api, self.now())
     }
 
     /// The bytes that count towards `limits.memory`: file contents, buffered messages and the

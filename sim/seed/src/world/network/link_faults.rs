@@ -29,13 +29,25 @@ fn emit_link_event(env: &mut Env, (from, to): HostPair, event: fn(usize, String)
 impl Network {
     pub fn cut_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         self.links[route].cut(plan_entry);
+        self.repartitioned_links.insert(route);
         emit_link_event(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
     }
 
     pub fn heal_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         if self.links[route].heal(plan_entry) {
+            self.repartitioned_links.insert(route);
             self.emit_if_healed(env, route);
         }
+    }
+
+    /// Returns a link that has been cut or healed since it was last returned.
+    pub fn pop_repartitioned_link(&mut self) -> Option<HostPair> {
+        self.repartitioned_links.pop_first()
+    }
+
+    /// Counts one effect for the fault that has cut the link.
+    pub fn count_partition_effect(&self, env: &mut Env, route: HostPair) {
+        self.links[route].count_blocked_packet(env, None);
     }
 
     fn emit_if_healed(&self, env: &mut Env, route: HostPair) {

@@ -26,7 +26,7 @@ mod send;
 mod sites;
 mod tcp;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{Error, ErrorKind};
 
 use host::backend::Ticket;
@@ -72,7 +72,9 @@ pub(crate) struct Network {
     message_classes: Vec<String>,
     buffered_bytes: u64,
     /// The hosts to which a client has sent a SYN.
-    contacted_by_clients: std::collections::BTreeSet<usize>,
+    contacted_by_clients: BTreeSet<usize>,
+    /// The links that were cut or healed since the executor last told madsim.
+    repartitioned_links: BTreeSet<HostPair>,
 }
 
 impl Network {
