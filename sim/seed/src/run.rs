@@ -1,6 +1,7 @@
 //! Runs one scenario with one seed and returns its outcome. No state survives a run.
 
 mod build;
+mod exit_guard;
 mod fault_effects;
 mod isolated;
 mod metrics;

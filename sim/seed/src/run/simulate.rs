@@ -20,7 +20,7 @@ use super::options::Options;
 use super::resumable::ResumableObserver;
 use super::setup::{build_active_checks, build_run_setup, plan_faults};
 use super::verdict::{self, FinishedRun};
-use super::{build, fault_effects, isolated, tokio_rng};
+use super::{build, exit_guard, fault_effects, isolated, tokio_rng};
 use crate::Time;
 use crate::check::FinalFault;
 use crate::draw::RandomStreams;
@@ -285,6 +285,7 @@ fn run_on_this_thread(
         history.awaited_writes = setup.ends_at_first_write.then(Default::default);
         history.last_events_by_host = options.look_at.map(|_| Default::default());
         shared.install_state(world, history);
+        exit_guard::install(options.seed);
         let (world, history, report) =
             executor::run_to_completion(&runtime, shared, Engine::new(shared, setup), seed);
         (world, history, report, (before, hash_keys_fingerprint()))

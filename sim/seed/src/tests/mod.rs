@@ -11,6 +11,7 @@ mod madsim_code;
 mod madsim_io;
 mod overlapping_faults;
 mod plans;
+mod process_exit;
 mod resets;
 mod threads;
 mod timers;
