@@ -31,10 +31,14 @@ mod client;
 #[cfg(not(without_compat))]
 #[path = "storm/compat.rs"]
 mod compat;
+#[path = "storm/fault.rs"]
+mod fault;
 #[path = "storm/replay.rs"]
 mod replay;
 #[path = "storm/runtime.rs"]
 mod runtime;
+#[path = "storm/setup.rs"]
+mod setup;
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -47,6 +51,7 @@ use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 pub use client::{Client, Operation};
+pub use fault::Fault;
 use replay::{Role, StormInTest};
 
 const HOSTS_ENV_VAR: &str = "WAVETANK_HOSTS";
@@ -57,6 +62,8 @@ const FAILURE_HEADLINE: &str = "storm test failed";
 /// The options of `wavetank storm` that configure the program. Others, such as `--jobs`, may depend
 /// on environment variables, which a re-executed test does not have.
 const PROGRAM_OPTIONS: [&str; 3] = ["--env", "--others", "--set"];
+/// When a fault without a time starts: while the clients run. The simulator expands `{duration}`.
+const DEFAULT_FAULT_TIME: &str = "1s..{duration}";
 
 /// Placeholders for a host's identity, for use in [`Storm::args`]. The simulator expands them on
 /// each host, so they can be embedded in arguments but not parsed or computed with.
@@ -100,6 +107,17 @@ impl<E: Debug> ClientReturnValue for Result<(), E> {
 
 type ClientFn = Box<dyn Fn(Client) -> Pin<Box<dyn Future<Output = Option<String>>>>>;
 
+fn box_client_fn<F>(work: impl Fn(Client) -> F + 'static) -> ClientFn
+where
+    F: Future + 'static,
+    F::Output: ClientReturnValue,
+{
+    Box::new(move |client| {
+        let work = work(client);
+        Box::pin(async move { work.await.failure() })
+    })
+}
+
 enum ProgramUnderTest {
     Program(PathBuf),
     MainFunction(Box<dyn Fn() + Send>),
@@ -111,7 +129,10 @@ pub struct Storm {
     program_args: Vec<String>,
     host_count: u64,
     client_fn: Option<ClientFn>,
-    /// Where the test called `of` and `client`.
+    setup_fn: Option<ClientFn>,
+    faults: Vec<Fault>,
+    has_default_faults: bool,
+    /// Where the test called `of`, `client` and `setup`.
     closure_sites: Vec<&'static Location<'static>>,
     seeds: Range<u64>,
     simulator_args: Vec<String>,
@@ -137,6 +158,9 @@ impl Storm {
             program_args: Vec::new(),
             host_count: 1,
             client_fn: None,
+            setup_fn: None,
+            faults: Vec::new(),
+            has_default_faults: true,
             closure_sites: Vec::new(),
             seeds: 0..20,
             simulator_args: Vec::new(),
@@ -167,13 +191,36 @@ impl Storm {
         F: Future + 'static,
         F::Output: ClientReturnValue,
     {
-        let work = move |client| {
-            let work = work(client);
-            Box::pin(async move { work.await.failure() })
-                as Pin<Box<dyn Future<Output = Option<String>>>>
-        };
         self.closure_sites.push(Location::caller());
-        Storm { client_fn: Some(Box::new(work)), ..self }
+        Storm { client_fn: Some(box_client_fn(work)), ..self }
+    }
+
+    /// Sets a step that prepares the service, for example by creating a table. It runs like a client,
+    /// once per seed, before the clients and the faults. If it fails or takes about 30 s of virtual
+    /// time, the test fails. Operations that it records are ignored: its data is the initial state.
+    ///
+    /// It starts 1 s after boot. For a program that starts more slowly, add
+    /// `.option("--set", "ready=port:8080")`.
+    #[track_caller]
+    pub fn setup<F>(mut self, work: impl Fn(Client) -> F + 'static) -> Storm
+    where
+        F: Future + 'static,
+        F::Output: ClientReturnValue,
+    {
+        self.closure_sites.push(Location::caller());
+        Storm { setup_fn: Some(box_client_fn(work)), ..self }
+    }
+
+    /// Adds a fault to every seed, besides the default ones. Its time counts from boot, or from the
+    /// end of [`Storm::setup`]. The clients start at 1 s.
+    pub fn fault(mut self, fault: Fault) -> Storm {
+        self.faults.push(fault);
+        self
+    }
+
+    /// Injects only the faults of [`Storm::fault`], and the final power loss.
+    pub fn without_default_faults(self) -> Storm {
+        Storm { has_default_faults: false, ..self }
     }
 
     /// Sets the seeds. Each seed is a separate run with its own faults. The default is `0..20`.
@@ -223,7 +270,7 @@ impl Storm {
         replay::fingerprint(&self.closure_sites, settings.map(String::as_str))
     }
 
-    /// Runs the client or the program in a re-executed test, and exits.
+    /// Runs the client, the setup or the program in a re-executed test, and exits.
     fn run_in_role(self, role: Role) -> ! {
         // End the line that the test harness has started.
         println!();
@@ -233,6 +280,11 @@ impl Storm {
                 replay::mark_reached();
                 let failure = runtime::block_on(|| work(Client::from_env()));
                 failure.inspect(|why| println!("{why}")).map_or(0, |_| 1)
+            }
+            (Role::Setup, _) => {
+                let work = self.setup_fn.expect("the setup role requires `Storm::setup`");
+                replay::mark_reached();
+                setup::run(|| runtime::block_on(|| work(Client::from_env())))
             }
             (Role::Host, ProgramUnderTest::MainFunction(main)) => {
                 runtime::call_main(main);
@@ -267,10 +319,20 @@ impl Storm {
             name += &format!("-{}", storm.position + 1);
         }
         command.arg("--save").arg(scenario_dir.join(format!("{name}.toml")));
+        let command_line = |role| {
+            storm.command(role).iter().map(|arg| shell_quote(arg)).collect::<Vec<_>>().join(" ")
+        };
         if self.client_fn.is_some() {
-            let client_args: Vec<String> =
-                storm.command(Role::Client).iter().map(|arg| shell_quote(arg)).collect();
-            command.args(["--client", &client_args.join(" ")]);
+            command.args(["--client", &command_line(Role::Client)]);
+        }
+        if self.setup_fn.is_some() {
+            command.args(["--setup-command", &command_line(Role::Setup)]);
+        }
+        for fault in &self.faults {
+            command.args(["--fault-table", &fault.to_toml(DEFAULT_FAULT_TIME)]);
+        }
+        if !self.has_default_faults && !self.simulator_args.iter().any(|arg| arg == "--calm") {
+            command.arg("--calm");
         }
         command.args(&self.simulator_args).arg("--");
         match &self.program_under_test {

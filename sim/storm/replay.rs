@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::HOSTS_ENV_VAR;
 
-/// The role of a re-executed test: `client` or `host`.
+/// The role of a re-executed test: `client`, `setup` or `host`.
 const ROLE_ENV_VAR: &str = "WAVETANK_ROLE";
 /// The id of the storm that a re-executed test belongs to.
 const STORM_ENV_VAR: &str = "WAVETANK_STORM";
@@ -38,6 +38,7 @@ struct StartedStorm {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Client,
+    Setup,
     Host,
 }
 
@@ -45,12 +46,13 @@ impl Role {
     /// The role of this process, if it is a re-executed test.
     pub(crate) fn of_process() -> Option<Role> {
         let name = std::env::var(ROLE_ENV_VAR).ok()?;
-        [Role::Client, Role::Host].into_iter().find(|role| role.name() == name)
+        [Role::Client, Role::Setup, Role::Host].into_iter().find(|role| role.name() == name)
     }
 
     fn name(self) -> &'static str {
         match self {
             Role::Client => "client",
+            Role::Setup => "setup",
             Role::Host => "host",
         }
     }
@@ -129,7 +131,7 @@ impl StormInTest {
         ];
         let flags = ["--exact", "--include-ignored", "--nocapture", "--test-threads=1"];
         command.extend(flags.map(String::from));
-        if role == Role::Client {
+        if role != Role::Host {
             // The test harness also exits with 0 if the test returns early or does not exist. The
             // shell turns that into a failure, and uses only builtins to do so.
             let script = format!(

@@ -72,6 +72,12 @@ pub struct StormConfig {
     pub allow_stale_reads: bool,
     /// Keys of `[check]` with their values.
     pub check_table_entries: Vec<(&'static str, String)>,
+    /// More `[[fault]]` tables, in which `{duration}` expands as in `default.toml`.
+    #[doc(hidden)]
+    pub fault_tables: Vec<String>,
+    /// A command that runs once, before the clients and the faults.
+    #[doc(hidden)]
+    pub setup_command: Option<String>,
     /// What the built-in clients may do besides small puts and gets.
     probe_report: ProbeReport,
 }
@@ -127,6 +133,8 @@ impl StormConfig {
             final_fault_only: false,
             allow_stale_reads: false,
             check_table_entries: Vec::new(),
+            fault_tables: Vec::new(),
+            setup_command: None,
             probe_report: ProbeReport::default(),
         }
     }
@@ -222,12 +230,16 @@ impl StormConfig {
         if !self.final_fault_only {
             faults += &default_faults_toml(self.host_count, load_end);
         }
+        for table in &self.fault_tables {
+            faults = format!("{}\n\n{}", faults.trim_end(), table.replace("{duration}", &duration));
+        }
+        let which = if self.fault_tables.is_empty() { "the default storm" } else { "a test's" };
         Ok(format!(
             "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
-            quote_toml_string(&format!("{} under the default storm faults", self.program_name())),
+            quote_toml_string(&format!("{} under {which} faults", self.program_name())),
             faults.trim_end(),
             self.cluster_toml(paths),
-            self.workload_toml(paths)?,
+            self.workload_toml(paths)? + &self.setup_toml(paths),
             self.checks_toml()
         ))
     }
@@ -303,6 +315,14 @@ impl StormConfig {
         Ok(format!(
             "[[workload]]\n{kind_keys}clients = {clients}\ndelay = \"{delay}\"\ncount = 1000000\n"
         ))
+    }
+
+    /// It follows the clients' workload, which keeps its position and its host names.
+    fn setup_toml(&self, paths: &ProjectPaths) -> String {
+        let Some(command) = &self.setup_command else { return String::new() };
+        let run = quote_toml_string(&paths.command_line(command));
+        let project = self.project_toml(paths);
+        format!("\n[[workload]]\nkind = \"setup\"\nrun = {run}\n{project}retry = false\n")
     }
 
     fn checks_toml(&self) -> String {

@@ -64,12 +64,42 @@ fn a_client_that_is_not_reached_fails_the_storm() {
     assert_passes("on_a_named_thread", &["--exact"]);
 }
 
+#[test]
+fn added_faults_are_injected() {
+    assert_passes("boots_without_faults", &[]);
+    assert_passes("boots_with_faults", &[]);
+    assert_fails_with("misspelt_fault", &["did you mean `disk_full`"]);
+}
+
+#[test]
+fn the_setup_runs_once_before_clients_and_faults() {
+    assert_passes("setup_comes_first", &[]);
+}
+
+#[test]
+fn a_failed_setup_fails_the_test_with_its_cause() {
+    assert_fails_with("setup_returns_an_error", &["setup command", "no such table"]);
+    assert_fails_with("setup_panics", &["setup command", "no such table"]);
+}
+
+#[test]
+fn the_saved_scenario_has_the_faults_and_the_setup() {
+    assert_passes("besides_default_faults", &[]);
+    let name = "programs.storm_api.fixtures.besides_default_faults.toml";
+    let path = format!("{}/../storms/{name}", env!("CARGO_TARGET_TMPDIR"));
+    let scenario = std::fs::read_to_string(path).unwrap();
+    let added = "on = \"n1,n2\"\nwhen = \"1s..1200ms\"\nlasts = \"50ms\"\nleaves = \"1KiB\"\n";
+    for part in ["kind = \"disk_stall\"", added, "kind = \"setup\""] {
+        assert!(scenario.contains(part), "{part} is not in {scenario}");
+    }
+}
+
 mod fixtures {
     use std::io::{Read, Write};
     use std::time::Duration;
 
     use tokio_real::io::AsyncReadExt;
-    use wavetank::{Client, Storm};
+    use wavetank::{Client, Fault, Storm};
 
     fn shortened(storm: Storm) -> Storm {
         storm.flag("--calm").option("--duration", "500ms").option("--jobs", "1").seeds(0..1)
@@ -183,5 +213,111 @@ mod fixtures {
     fn on_a_named_thread() {
         let thread = std::thread::Builder::new().name("helper".into()).spawn(|| storm(0).run());
         thread.unwrap().join().unwrap();
+    }
+
+    /// A server with a durable journal. It appends `b` at each boot, and then what each connection
+    /// sends, and replies with the whole journal.
+    fn journal_server() {
+        let mut file = std::fs::File::options().create(true).append(true).open("journal").unwrap();
+        let mut append = |bytes: &[u8]| file.write_all(bytes).and_then(|()| file.sync_all());
+        append(b"b").unwrap();
+        for stream in std::net::TcpListener::bind("0.0.0.0:7000").unwrap().incoming() {
+            let _ = stream.and_then(|mut stream| {
+                append(std::io::read_to_string(&stream)?.as_bytes())?;
+                stream.write_all(&std::fs::read("journal")?)
+            });
+        }
+    }
+
+    fn append_to_journal(client: &Client, text: &str) -> std::io::Result<String> {
+        let mut stream = std::net::TcpStream::connect(client.first_host_address(7000))?;
+        stream.write_all(text.as_bytes())?;
+        stream.shutdown(std::net::Shutdown::Write)?;
+        std::io::read_to_string(stream)
+    }
+
+    /// A storm whose journal must be `expected` in the end. The client's first run appends `c`.
+    fn journal_storm(expected: &'static str) -> Storm {
+        let client = move |client: Client| async move {
+            let journal = append_to_journal(&client, if client.run == 0 { "c" } else { "" })?;
+            assert!(!client.after || journal == expected, "the journal is {journal}");
+            std::io::Result::Ok(())
+        };
+        let storm = Storm::of(journal_server).client(client).without_default_faults();
+        storm.option("--duration", "2s").option("--jobs", "1").seeds(0..1)
+    }
+
+    const OUTAGE: Duration = Duration::from_millis(50);
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn boots_without_faults() {
+        journal_storm("bcb").seeds(0..3).run();
+    }
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn boots_with_faults() {
+        journal_storm("bbbcbb")
+            .fault(Fault::crash().after_event("listens", 1).lasts(OUTAGE))
+            .fault(Fault::power_loss().on("n1").at(Duration::from_millis(500)).lasts(OUTAGE))
+            .fault(Fault::crash())
+            .run();
+    }
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn misspelt_fault() {
+        storm(0).without_default_faults().fault(Fault::new("disk_ful")).run();
+    }
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn setup_comes_first() {
+        let setup = |client| async move {
+            std::thread::sleep(Duration::from_secs(3));
+            append_to_journal(&client, "s").map(drop)
+        };
+        journal_storm("bsbcb")
+            .setup(setup)
+            .fault(Fault::crash().at(Duration::ZERO).lasts(OUTAGE))
+            .run();
+    }
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn setup_returns_an_error() {
+        // A second attempt would succeed.
+        let setup = |client| async move {
+            let journal = append_to_journal(&client, "s").unwrap();
+            if journal == "bs" { Err("no such table") } else { Ok(()) }
+        };
+        journal_storm("bsscb").setup(setup).run();
+    }
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn setup_panics() {
+        storm(0)
+            .setup(|client| async move { assert_eq!(client.hosts.len(), 2, "no such table") })
+            .run();
+    }
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn besides_default_faults() {
+        let times = Duration::from_secs(1)..Duration::from_millis(1200);
+        let full = Fault::new("disk_full").on("n1").on("n2").between(times).lasts(OUTAGE);
+        Storm::new("sleep")
+            .args(|_| ["1000"])
+            .hosts(2)
+            .setup(|_| async {})
+            .client(|_| async {})
+            .fault(full.set("leaves", "1KiB"))
+            .fault(Fault::partition())
+            .fault(Fault::pause())
+            .option("--duration", "500ms")
+            .seeds(0..1)
+            .run();
     }
 }

@@ -133,6 +133,12 @@ pub struct StormArgs {
     /// Inject only the final fault (see --final-fault).
     #[arg(long)]
     pub calm: bool,
+    /// A `[[fault]]` table to add, for `Storm::fault`.
+    #[arg(long = "fault-table", value_name = "TOML", hide = true)]
+    pub fault_tables: Vec<String>,
+    /// A command that runs before the clients and the faults, for `Storm::setup`.
+    #[arg(long, value_name = "COMMAND", hide = true)]
+    pub setup_command: Option<String>,
     /// Where to save the generated scenario [default: under target/ or ~/.local/state/wavetank].
     #[arg(long, value_name = "FILE")]
     pub save: Option<PathBuf>,
@@ -189,6 +195,8 @@ impl StormArgs {
         storm.spread_clients = self.spread_clients;
         storm.load_duration = self.duration;
         storm.final_fault_only = self.calm;
+        storm.fault_tables = self.fault_tables.clone();
+        storm.setup_command = self.setup_command.clone();
         storm.allow_stale_reads = self.checks.allow_stale_reads;
         for (key, value) in self.checks.scenario_settings() {
             storm.check_table_entries.extend(value.map(|value| (key, value)));
