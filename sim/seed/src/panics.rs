@@ -62,6 +62,10 @@ pub(crate) fn install_panic_hook() {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
                 let mut failure = failure_of(info);
+                // The code, or its runtime, may catch the panic.
+                if failure.is_unsupported_api {
+                    crate::escape::report_escape(failure.text.clone());
+                }
                 if info.location().is_some_and(|at| is_in_madsim_fs(at.file())) {
                     failure.is_unsupported_api = request_madsim_fs();
                 }

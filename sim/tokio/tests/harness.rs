@@ -29,6 +29,12 @@ fn deadlocked() {
     on_host(|| async { std::thread::park() }).run();
 }
 
+#[test]
+#[ignore = "another test runs it"]
+fn with_madsim_files() {
+    crate::madsim_code::boot_counter().run();
+}
+
 /// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
 fn run(subject: &str, variables: &str) -> (bool, String) {
     let line =
@@ -79,4 +85,10 @@ fn exit_with_zero_does_not_pass() {
 fn code_that_never_yields_fails_instead_of_hanging() {
     let (passed, output) = run("deadlocked", "");
     assert!(!passed && output.contains("seed 0: n1 has not yielded"), "{output}");
+}
+
+#[test]
+fn test_with_madsim_files_warns_that_durability_was_not_tested() {
+    let (passed, output) = run("with_madsim_files", "");
+    assert!(passed && output.contains("durability was not tested"), "{output}");
 }

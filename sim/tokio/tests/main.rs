@@ -3,6 +3,7 @@
 mod escapes;
 mod files;
 mod harness;
+mod madsim_code;
 mod network;
 mod register;
 mod runtime;

@@ -48,7 +48,7 @@ fn client_that_ignores_errors_does_not_hide_a_stuck_server() {
 fn added_fault_is_injected() {
     let sim = || server(Bug::LeftoverFile).client(client).without_default_faults().seeds(0..3);
     sim().run();
-    let crash = Fault::crash().on("server").after_event("syncing", 3);
+    let crash = Fault::crash().on("server").after_event("syncing", 4);
     assert_fails(sim().fault(crash), &["service_recovers"]);
 }
 

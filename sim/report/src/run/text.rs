@@ -291,8 +291,11 @@ impl<'a> RunReport<'a> {
         let noun = if planned == 1 { "fault" } else { "faults" };
         let injected = o.fired.iter().enumerate().filter(|(_, f)| !f.hosts.is_empty());
         let rows: Vec<Vec<String>> = injected.map(|(at, line)| self.fault_row(at, line)).collect();
-        let mut text = format!("  plan   {planned} {noun}, {} fired", rows.len());
-        match o.idle.iter().filter(|idle| !idle.hosts.is_empty()).count() {
+        // A fault that cannot apply has a row, but has not fired.
+        let fired = o.faults.iter().map(|f| f.fired as usize).sum::<usize>();
+        let inapplicable = rows.len().saturating_sub(fired);
+        let mut text = format!("  plan   {planned} {noun}, {fired} fired");
+        match o.idle.iter().filter(|idle| !idle.hosts.is_empty()).skip(inapplicable).count() {
             0 => {}
             ineffective => text.push_str(&format!(" ({ineffective} with no effect)")),
         }

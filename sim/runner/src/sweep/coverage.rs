@@ -26,7 +26,8 @@ pub type StateFaultPair = (String, String);
 /// a short trace.
 pub fn state_fault_pairs(outcome: &Outcome) -> BTreeMap<StateFaultPair, Time> {
     let mut pairs = BTreeMap::new();
-    for fault in &outcome.fired {
+    let is_inapplicable = |kind| outcome.faults.iter().any(|it| it.kind == kind && it.fired == 0);
+    for fault in outcome.fired.iter().filter(|fault| !is_inapplicable(fault.kind.as_str())) {
         let before = &outcome.trace[..outcome.trace.partition_point(|line| line.at <= fault.at)];
         let before = &before[..before
             .iter()

@@ -240,7 +240,10 @@ fn forward_stderr(stderr: impl Read, notes: fn(&str)) -> Option<DeathCause> {
         let Ok(line) = line else { break };
         let line = String::from_utf8_lossy(&line);
         reason = parse_death_cause(&line).or(reason);
-        notes(&format!("{line}\n"));
+        // madsim prints this at a panic, also at the one that only reveals a use of `madsim::fs`.
+        if !line.starts_with("context: node=") {
+            notes(&format!("{line}\n"));
+        }
     }
     reason
 }

@@ -13,6 +13,7 @@ use seed::registry::{BootFn, Definition, define_node};
 
 use super::error::UserFn;
 use crate::libc_hooks;
+use crate::machine::names::ip_of;
 use crate::machine::runtime::{Role, run_main};
 use crate::machine::{Environment, Machine};
 
@@ -94,6 +95,9 @@ pub(super) fn definition(
 async fn boot(machine: Arc<Machine>, id: u64, main: UserFn<Host>) -> io::Result<()> {
     libc_hooks::activate(&machine);
     machine.disk();
+    for (number, name) in (1..).zip(&machine.environment.names.servers) {
+        madsim::net::NetSim::current().add_dns_record(name, ip_of(&format!("n{number}")).into());
+    }
     LATEST_BOOTS.with_borrow_mut(|boots| boots.insert(machine.host.name().into(), machine.clone()));
     let name = machine.environment.names.servers[id as usize - 1].clone();
     let host = Host { id, name, machine: machine.clone() };

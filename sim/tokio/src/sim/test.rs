@@ -94,12 +94,12 @@ fn run_requested_seeds(test: &Test, spec: &Spec) -> Result<TestResult, Error> {
         }
         (None, None) => spec.seeds(),
     };
-    if variable(DETERMINISM_VARIABLE).is_some() {
-        for seed in seeds.clone() {
-            let run = || run_seed(&test.session, &scenario, &Options::seed(seed), "");
-            if run()?.digest != run()?.digest {
-                return Ok(Err(describe_nondeterminism(&seed.to_string())));
-            }
+    // A sweep repeats one seed in twenty, which may be none of a small test.
+    let repeat_count = if variable(DETERMINISM_VARIABLE).is_some() { usize::MAX } else { 1 };
+    for seed in seeds.clone().take(repeat_count) {
+        let run = || run_seed(&test.session, &scenario, &Options::seed(seed), "");
+        if run()?.digest != run()?.digest {
+            return Ok(Err(describe_nondeterminism(&seed.to_string())));
         }
     }
     conclude(test, &sweep(test, seeds, spec.has_default_faults())?)

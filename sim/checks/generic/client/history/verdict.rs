@@ -334,8 +334,8 @@ fn describe_unread_writes(
         }
     };
     format!(
-        "{} of {} acknowledged writes were never read back, first {}; with WAVETANK_PHASE=after a client \
-         must {advice}",
+        "{} of {} acknowledged writes were never read back, first {}; with WAVETANK_PHASE=after \
+         (`Client::after` in Rust) a client must {advice}",
         counts.writes_acknowledged.saturating_sub(counts.writes_read_back),
         counts.writes_acknowledged,
         explainer.describe_operation(write)

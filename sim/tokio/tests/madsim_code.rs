@@ -1,0 +1,66 @@
+//! Code that is written for madsim, in a `Sim`.
+
+use std::io;
+
+use madsim::net::{TcpListener, TcpStream};
+use madsim::time::{sleep, timeout};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use wavetank_tokio::sim::Sim;
+
+use crate::support::{assert_fails, ms, on_host};
+
+/// Tells each client how often the host has booted.
+async fn count_boots() -> io::Result<()> {
+    let count = madsim::fs::read("boots").await.map_or(0, |bytes| bytes[0]) + 1;
+    madsim::fs::File::create("boots").await?.write_all_at(&[count], 0).await?;
+    let listener = TcpListener::bind("0.0.0.0:7").await?;
+    loop {
+        let (mut stream, _) = listener.accept().await?;
+        madsim::task::spawn(async move {
+            stream.write_u8(count).await?;
+            stream.flush().await?;
+            stream.read_u8().await
+        });
+    }
+}
+
+async fn ask() -> io::Result<u8> {
+    timeout(ms(100), async { TcpStream::connect("server:7").await?.read_u8().await }).await?
+}
+
+pub fn boot_counter() -> Sim {
+    Sim::new().host("server", |_| count_boots()).script(|cluster| async move {
+        assert_eq!(ask().await?, 1);
+        cluster.partition("script", "server");
+        assert!(ask().await.is_err());
+        cluster.heal();
+        cluster.crash("server");
+        assert!(ask().await.is_err());
+        cluster.restart("server").await;
+        assert_eq!(ask().await?, 2);
+        Ok(())
+    })
+}
+
+#[test]
+fn madsim_sockets_and_files_get_the_faults_of_a_script() {
+    boot_counter().run();
+}
+
+#[test]
+fn madsim_server_recovers_from_the_default_faults() {
+    let sim = Sim::new().host("server", |_| count_boots());
+    sim.client(|_| async { Ok(ask().await.map(drop)?) }).seeds(0..30).run();
+}
+
+#[test]
+fn madsim_task_uses_the_disk_of_its_host_and_cannot_escape() {
+    on_host(|| async {
+        madsim::task::spawn(wavetank_tokio::fs::write("log", "entry"));
+        sleep(ms(100)).await;
+        assert_eq!(wavetank_tokio::fs::read("log").await.unwrap(), b"entry");
+    })
+    .run();
+    let escapes = || async { drop(madsim::task::spawn(async { std::fs::remove_file("log") })) };
+    assert_fails(on_host(escapes), &["escapes the simulation"]);
+}
