@@ -11,20 +11,20 @@ const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Dependencies that only some crates may have, and the directories of those crates.
 const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
-    (&["madsim"], &["sim/seed"]),
-    (&["seed"], &["sim/runner", "sim/checks", "workloads", "faults", "sim/catalog"]),
-    (&["filesystem"], &["sim/seed", "sim/programs", "sim/runner"]),
+    (&["madsim"], &["sim/seed", "sim/tokio"]),
+    (&["seed"], &["sim/runner", "sim/checks", "workloads", "faults", "sim/catalog", "sim/tokio"]),
+    (&["filesystem"], &["sim/seed", "sim/programs", "sim/runner", "sim/tokio"]),
     (&["programs"], &["sim/runner", "sim/report", "workloads", "sim/catalog", "sim/cli"]),
-    (&["runner"], &["sim/kernel", "sim/report"]),
+    (&["runner"], &["sim/kernel", "sim/report", "sim/tokio"]),
     (&["kernel"], &["sim/tune", "sim/reproduce", "sim/cli"]),
-    (&["report"], &["sim/tune", "sim/reproduce", "sim/cli"]),
+    (&["report"], &["sim/tune", "sim/reproduce", "sim/cli", "sim/tokio"]),
     (&["tune", "reproduce"], &["sim/cli"]),
     (&["clap"], &["sim/cli", "nodes"]),
     (
         &["raft-driver", "store", "broker", "grid", "elector"],
         &["nodes", "sim/checks", "workloads", "sim/catalog"],
     ),
-    (&["checks", "workloads", "faults"], &["sim/catalog"]),
+    (&["checks", "workloads", "faults"], &["sim/catalog", "sim/tokio"]),
     (&["cli", "catalog"], &[]),
 ];
 

@@ -11,6 +11,7 @@ mod on_madsim;
 mod on_moonpool;
 mod on_turmoil;
 mod on_wavetank;
+mod service;
 
 use std::time::Duration;
 
@@ -39,20 +40,25 @@ fn process_cpu_time() -> Duration {
     Duration::new(t.tv_sec as u64, t.tv_nsec as u32)
 }
 
-fn median_cpu_times(job: Job) -> [Duration; 4] {
-    let runs = SIMULATORS.map(|(name, prepare)| (name, prepare(job)));
-    let mut times = [const { Vec::new() }; 4];
+/// Prints the median CPU time of each run, divided by `divisor`. The runs are in the order of
+/// [`SIMULATORS`], and may leave out the last ones.
+fn print_row(label: &str, runs: &[SeedRunner], op_count: u64, divisor: u64) {
+    let mut times = vec![Vec::new(); runs.len()];
     for seed in 0..SEED_COUNT {
-        for ((name, run), times) in runs.iter().zip(&mut times) {
+        for ((run, times), (name, _)) in runs.iter().zip(&mut times).zip(SIMULATORS) {
             let before = process_cpu_time();
-            assert_eq!(run(seed), job.op_count(), "{job:?} on {name}, seed {seed}");
+            assert_eq!(run(seed), op_count, "{label} on {name}, seed {seed}");
             times.push(process_cpu_time() - before);
         }
     }
-    times.map(|mut times| {
-        times.sort();
-        times[times.len() / 2]
-    })
+    times.iter_mut().for_each(|times| times.sort());
+    let medians: Vec<_> = times.iter().map(|times| times[times.len() / 2]).collect();
+    let fastest_other = medians[1..].iter().min().expect("there are other simulators");
+    let mut cells: Vec<_> =
+        medians.iter().map(|it| format!("{:.2?}", *it / divisor as u32)).collect();
+    cells.resize(SIMULATORS.len(), "-".into());
+    let ratio = fastest_other.div_duration_f64(medians[0]);
+    println!("| {label} | {} | {ratio:.2} |", cells.join(" | "));
 }
 
 fn main() {
@@ -65,12 +71,13 @@ fn main() {
         (Job::StartupTeardown, "start and end of five nodes", 1),
         (Job::PrimaryBackup, "1,000 puts to a primary and its backup, one crash", 1),
     ] {
-        let times = median_cpu_times(job);
-        let fastest_other = times[1..].iter().min().expect("there are three other simulators");
-        let cells = times.map(|time| format!("{:.2?}", time / divisor as u32)).join(" | ");
-        println!(
-            "| {label} | {cells} | {:.2} |",
-            fastest_other.as_secs_f64() / times[0].as_secs_f64()
-        );
+        print_row(label, &SIMULATORS.map(|(_, prepare)| prepare(job)), job.op_count(), divisor);
     }
+    let runs = [
+        service::on_wavetank::prepare(),
+        Box::new(service::on_madsim::run),
+        Box::new(service::on_turmoil::run),
+    ];
+    let label = "an operation of a tokio service with three replicas";
+    print_row(label, &runs, service::OP_COUNT, service::OP_COUNT);
 }

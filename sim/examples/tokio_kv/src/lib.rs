@@ -1,5 +1,5 @@
-//! A replicated key-value store without a leader (Attiya, Bar-Noy and Dolev). Any node serves
-//! `PUT key value` and `GET key`, through a majority of the replicas. It is plain tokio code.
+// A replicated key-value store without a leader (Attiya, Bar-Noy and Dolev). Any node serves
+// `PUT key value` and `GET key`, through a majority of the replicas. It is plain tokio code.
 
 use std::collections::HashMap;
 use std::io::{Error, ErrorKind, Result};
