@@ -33,6 +33,8 @@ pub(crate) struct CaughtPanic {
     pub failure: NodeFailure,
     /// The madsim node, if a madsim task panicked.
     pub madsim_node: Option<NodeId>,
+    /// Whether it is ending a tokio runtime. Panics in the drops of other tasks are then its effects.
+    is_fatal: bool,
 }
 
 thread_local! {
@@ -57,7 +59,10 @@ pub(crate) fn install_panic_hook() {
                 print_panic_before_abort()
             }
             // The task's own panic has been saved, and says more.
-            _ if info.payload_as_str().is_some_and(|it| it.starts_with(TOKIO_TASK_PANICKED)) => {}
+            _ if info.payload_as_str().is_some_and(|it| it.starts_with(TOKIO_TASK_PANICKED)) => {
+                LAST_PANIC.with_borrow_mut(|it| it.iter_mut().for_each(|it| it.is_fatal = true));
+            }
+            _ if LAST_PANIC.with_borrow(|it| it.as_ref().is_some_and(|it| it.is_fatal)) => {}
             running => {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
@@ -72,7 +77,7 @@ pub(crate) fn install_panic_hook() {
                 if info.location().is_some_and(|at| is_in_disk_model(at.file())) {
                     record_violation(&failure.text);
                 }
-                LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node }));
+                LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node, is_fatal: false }));
             }
         }));
     });

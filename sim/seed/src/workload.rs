@@ -255,6 +255,12 @@ impl Client {
         crate::blocked::record_blocked_threads(self.run_handle);
     }
 
+    /// Kills the client's madsim tasks after this poll.
+    #[doc(hidden)]
+    pub fn end_madsim_tasks(&self) {
+        self.run_handle.world().env.hosts.count_client_exit(self.host_index);
+    }
+
     /// Whether the plan skips operation `op`, as the plan of a shrunk artifact may.
     pub fn skips_op(&self, op: u64) -> bool {
         self.run_handle.notify_observer(ObservedActivity::SkippableOp { client: self.number, op });

@@ -11,8 +11,8 @@
 //!
 //! # Supported API
 //!
-//! Everything in these docs. The simulated types have the methods of their namesakes in tokio, which
-//! documents them, except for those that expose a file descriptor.
+//! Everything in these docs. The simulated types have the common methods of their namesakes in tokio,
+//! which documents them. They have no file descriptor.
 //!
 //! # Example
 //!

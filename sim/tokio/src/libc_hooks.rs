@@ -7,14 +7,15 @@
 #![allow(unsafe_code)]
 
 pub(crate) mod metadata;
+mod stdio;
 pub(crate) mod thread;
 
 use std::cell::Cell;
 use std::ffi::{CStr, OsStr, c_char, c_int, c_long, c_uint, c_void};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
-use std::time::Duration;
 
 use crate::machine::Machine;
 use crate::machine::disk::LastLink;
@@ -24,33 +25,19 @@ const USE_NET: &str = "use `tokio::net` instead of `std::net`, and give librarie
                        through `tokio::glue`";
 const USE_STORM: &str = "test a program that starts processes with `wavetank::Storm`";
 
-/// What happens to stdout and stderr on the thread of a run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum OutputMode {
-    Unchanged,
-    Discarded,
-    Recorded,
-}
-
 thread_local! {
-    /// `None` unless this is the thread of a run.
-    static OUTPUT_MODE: Cell<Option<OutputMode>> = const { Cell::new(None) };
+    static IS_THREAD_OF_RUN: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Enables the hooks for the run that `machine` is in.
 #[inline(never)]
 pub(crate) fn activate(machine: &Machine) {
-    OUTPUT_MODE.set(Some(if !machine.environment.captures_output {
-        OutputMode::Unchanged
-    } else if machine.output.is_recorded() {
-        OutputMode::Recorded
-    } else {
-        OutputMode::Discarded
-    }));
+    IS_THREAD_OF_RUN.set(true);
+    stdio::configure(machine);
 }
 
 fn is_simulated() -> bool {
-    OUTPUT_MODE.get().is_some() && seed::internal::is_node_code_running()
+    IS_THREAD_OF_RUN.get() && seed::internal::is_node_code_running()
 }
 
 /// Defines functions of libc. In simulated code, a function returns the value of its expression,
@@ -107,9 +94,12 @@ hooks! {
     fn fsync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
     fn fdatasync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
     fn statx(at: c_int, path: Text, flags: c_int, mask: c_uint, out: *mut libc::statx) -> c_int =
-        metadata::simulated_statx(at, to_path(path), flags).map(|statx| {
-            out.write(statx);
-            0
+        metadata::simulated_statx(at, to_path(path), flags).map(|result| match result {
+            Ok(statx) => {
+                out.write(statx);
+                0
+            }
+            Err(error) => fail_with(error.raw_os_error().unwrap_or(libc::ENOENT)),
         });
 
     fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int =
@@ -123,13 +113,13 @@ hooks! {
         pid: Opaque, file: Text, actions: Opaque, attributes: Opaque, args: Opaque, env: Opaque
     ) -> c_int = refuse(&format!("starting {:?}", to_path(file)), USE_STORM).map(|_| libc::EPERM);
 
-    fn nanosleep(span: *const libc::timespec, left: Opaque) -> c_int = on_sleep(&*span);
-    fn clock_nanosleep(
-        clock: c_int, flags: c_int, span: *const libc::timespec, left: Opaque
-    ) -> c_int = if flags == 0 { on_sleep(&*span) } else { None };
+    fn nanosleep(span: Opaque, left: Opaque) -> c_int = on_sleep();
+    fn clock_nanosleep(clock: c_int, flags: c_int, span: Opaque, left: Opaque) -> c_int = on_sleep();
 
     fn write(fd: c_int, data: *const u8, len: usize) -> isize =
-        (len > 0 && on_write(fd, std::slice::from_raw_parts(data, len))).then_some(len as isize);
+        (len > 0 && stdio::on_write(fd, std::slice::from_raw_parts(data, len)))
+            .then_some(len as isize);
+    fn abort() -> () = stdio::on_abort();
 
     // rand 0.8 seeds itself with the bare syscall, which bypasses madsim's `getrandom`.
     fn syscall(
@@ -148,11 +138,15 @@ unsafe fn to_path<'a>(text: Text) -> &'a Path {
 
 /// Fails the call with `EPERM`, and the run with an error.
 fn refuse(action: &str, advice: &str) -> Option<c_int> {
-    let host = Machine::entered().map_or("a madsim task".into(), |it| it.host.name().to_string());
+    let host = caller().map_or("a madsim task".into(), |it| it.host.name().to_string());
     seed::internal::report_escape(format!("{host}: {action} escapes the simulation; {advice}"));
+    Some(fail_with(libc::EPERM))
+}
+
+fn fail_with(errno: c_int) -> c_int {
     // SAFETY: each thread has its own `errno`.
-    unsafe { libc::__errno_location().write(libc::EPERM) };
-    Some(-1)
+    unsafe { libc::__errno_location().write(errno) };
+    -1
 }
 
 fn refuse_file(action: &str, path: &Path) -> Option<c_int> {
@@ -164,24 +158,22 @@ fn on_open(path: &Path, flags: c_int) -> Option<c_int> {
     if flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) != libc::O_RDONLY {
         return if path == "/dev/null" { None } else { refuse_file("writing to", path) };
     }
-    Machine::entered()?.mounted_disk()?.find(path, LastLink::Follow).ok()?;
+    caller()?.mounted_disk()?.find(path, LastLink::Follow).ok()?;
     refuse_file("reading", path)
 }
 
-/// The thread cannot wait here, so the process is stalled once it yields.
-fn on_sleep(span: &libc::timespec) -> Option<c_int> {
-    let span = Duration::new(span.tv_sec as u64, span.tv_nsec as u32);
-    let machine = Machine::entered()?;
-    let mut unserved = machine.unserved_sleep.lock();
-    *unserved = unserved.saturating_add(span);
-    Some(0)
+/// Virtual time cannot pass inside a call. The standard library panics if a sleep fails.
+fn on_sleep() -> Option<c_int> {
+    refuse("`std::thread::sleep`", "use `tokio::time::sleep`").map(|_| 0)
 }
 
-/// Returns whether the data was taken.
-fn on_write(fd: c_int, data: &[u8]) -> bool {
-    match OUTPUT_MODE.get().filter(|_| matches!(fd, libc::STDOUT_FILENO | libc::STDERR_FILENO)) {
-        None | Some(OutputMode::Unchanged) => false,
-        Some(OutputMode::Discarded) => true,
-        Some(OutputMode::Recorded) => Machine::entered().map(|it| it.output.push(data)).is_some(),
-    }
+/// The process whose code is running. Unlike [`Machine::current`], this never panics.
+fn caller() -> Option<Arc<Machine>> {
+    Machine::entered().or_else(|| {
+        // madsim drops killed tasks outside any node, and only its `gethostname` can tell.
+        let mut name = [0u8; 64];
+        // SAFETY: the buffer has that length.
+        unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len()) };
+        name.starts_with(b"wavetank\0").then(Machine::of_madsim_task)?
+    })
 }

@@ -5,12 +5,15 @@ pub(crate) mod disk;
 pub(crate) mod names;
 pub(crate) mod output;
 pub(crate) mod ports;
+pub(crate) mod resource;
 pub(crate) mod runtime;
 pub(crate) mod watchdog;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -24,6 +27,7 @@ use disk::Disk;
 use names::HostNames;
 use output::Output;
 use ports::Ports;
+use resource::Resources;
 use watchdog::Watchdog;
 
 /// The time that a thread of the blocking pool usually takes to start a job, in nanoseconds.
@@ -56,8 +60,9 @@ pub(crate) struct Machine {
     pub output: Output,
     /// The signals for which the process has installed a handler.
     pub signal_handlers: Mutex<BTreeMap<i32, watch::Sender<()>>>,
-    /// The time that `std::thread::sleep` has asked for, and that has yet to pass.
-    pub unserved_sleep: Mutex<Duration>,
+    pub resources: Arc<Resources>,
+    /// The number of jobs in the blocking pool.
+    job_count: AtomicU64,
     /// Samples the scheduling of the process.
     pub rng: Mutex<Rng>,
     crash_model: CrashModel,
@@ -78,7 +83,8 @@ impl Machine {
             ports: Mutex::new(Ports::new(&mut rng)),
             output: Output::new(&host),
             signal_handlers: Mutex::new(BTreeMap::new()),
-            unserved_sleep: Mutex::new(Duration::ZERO),
+            resources: Arc::default(),
+            job_count: AtomicU64::new(0),
             rng: Mutex::new(rng),
             disk: OnceLock::new(),
             crash_model,
@@ -89,16 +95,19 @@ impl Machine {
 
     /// The process whose code is running, unless that code is a madsim task.
     pub fn entered() -> Option<Arc<Machine>> {
-        CURRENT.with_borrow(Clone::clone)
+        // `process::exit` destroys thread-locals while simulated code is running.
+        CURRENT.try_with(|current| current.borrow().clone()).ok()?
+    }
+
+    /// The process that owns the madsim task that is running.
+    pub fn of_madsim_task() -> Option<Arc<Machine>> {
+        let node = seed::internal::is_node_code_running().then(madsim::plugin::node)?;
+        BY_MADSIM_NODE.try_with(|machines| machines.borrow().get(&node)?.upgrade()).ok()?
     }
 
     /// The process whose code is running.
     pub fn current() -> Arc<Machine> {
-        let of_madsim_task = || {
-            let node = seed::internal::is_node_code_running().then(madsim::plugin::node)?;
-            BY_MADSIM_NODE.with_borrow(|machines| machines.get(&node)?.upgrade())
-        };
-        Machine::entered().or_else(of_madsim_task).expect(
+        Machine::entered().or_else(Machine::of_madsim_task).expect(
             "in a build with `--cfg madsim`, tokio's `net`, `fs` and `signal` work only on the hosts \
              of a `Sim`; build other tests and binaries without that flag",
         )
@@ -110,6 +119,10 @@ impl Machine {
 
         impl Drop for Exit<'_> {
             fn drop(&mut self) {
+                if self.0.output.is_recorded() {
+                    // All hosts share stdout's buffer for an unfinished line.
+                    _ = std::io::stdout().flush();
+                }
                 CURRENT.set(self.1.take());
                 self.0.output.report_lines(&self.0.host);
             }
@@ -163,11 +176,23 @@ impl Machine {
         job: impl Future<Output = T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
+        if self.resources.is_exiting() {
+            return receiver;
+        }
+        self.job_count.fetch_add(1, Relaxed);
         let machine = self.clone();
         self.host.thread("blocking").spawn("blocking", async move {
             _ = machine.handoff().await;
             _ = sender.send(job.await);
+            machine.job_count.fetch_sub(1, Relaxed);
         });
         receiver
+    }
+
+    /// Waits for the blocking pool, as the drop of a runtime does.
+    async fn finish_jobs(&self) {
+        while self.job_count.load(Relaxed) > 0 {
+            _ = self.delay(Duration::from_millis(1)).await;
+        }
     }
 }

@@ -14,6 +14,16 @@ macro_rules! ignored_options {
     )*};
 }
 
+/// Defines `from_std`, so that code compiles that calls it only in production.
+macro_rules! from_std {
+    ($socket:ty) => {
+        /// Fails the test, because the socket is real.
+        pub fn from_std(_: $socket) -> std::io::Result<Self> {
+            Err(crate::net::request::unsupported("a socket of `std::net`"))
+        }
+    };
+}
+
 mod address;
 mod port;
 mod request;

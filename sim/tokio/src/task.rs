@@ -1,13 +1,14 @@
 //! tokio's tasks. Only the functions that need another thread are replaced.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 
 use tokio::runtime::Handle;
 pub use tokio::task::*;
 
 use crate::machine::Machine;
 
-/// Runs `work` a little later, outside the runtime. It runs in one piece, so it may sleep but cannot
+/// Runs `work` a little later, outside the runtime. It runs in one piece, so it cannot sleep or
 /// wait for another task.
 #[track_caller]
 pub fn spawn_blocking<F, R>(work: F) -> JoinHandle<R>
@@ -16,20 +17,35 @@ where
     R: Send + 'static,
 {
     let Some(machine) = Machine::entered() else { return tokio::task::spawn_blocking(work) };
-    let runtime = Handle::current();
-    let result = machine.clone().spawn_blocking(async move {
-        let result = machine.enter(|| {
-            let _context = runtime.enter();
-            catch_unwind(AssertUnwindSafe(work))
-        });
-        let sleep = std::mem::take(&mut *machine.unserved_sleep.lock());
-        _ = machine.delay(sleep).await;
-        result
+    let mut job = Job { machine: machine.clone(), runtime: Handle::current(), work: Some(work) };
+    let result = machine.spawn_blocking(async move {
+        job.consume(|work| catch_unwind(AssertUnwindSafe(work))).expect("the job runs once")
     });
     spawn(async move {
         let result = result.await.expect("the job ends only with its process");
         result.unwrap_or_else(|panic| resume_unwind(panic))
     })
+}
+
+/// A closure that is called, or dropped in a crash, in the context of its process.
+struct Job<F> {
+    machine: Arc<Machine>,
+    runtime: Handle,
+    work: Option<F>,
+}
+
+impl<F> Job<F> {
+    fn consume<T>(&mut self, consume: impl FnOnce(F) -> T) -> Option<T> {
+        let work = self.work.take()?;
+        let _context = self.runtime.enter();
+        Some(self.machine.enter(|| consume(work)))
+    }
+}
+
+impl<F> Drop for Job<F> {
+    fn drop(&mut self) {
+        self.consume(drop);
+    }
 }
 
 /// Calls `work`, which cannot wait for another task.

@@ -23,6 +23,7 @@ fn changes_to_real_files_are_errors() {
 fn real_files_can_be_read_unless_a_simulated_one_is_meant() {
     on_host(|| async { assert!(std::fs::read("Cargo.toml").unwrap().starts_with(b"[package]")) })
         .run();
+    on_host(|| async { assert!(!std::path::Path::new("src").exists()) }).run();
     let sim = on_host(|| async {
         wavetank_tokio::fs::write("log", "entry").await.unwrap();
         _ = std::fs::read("log");
@@ -36,6 +37,8 @@ fn real_sockets_threads_and_processes_are_errors() {
     let of_dependency = || async { _ = tokio::net::TcpListener::bind("127.0.0.1:0").await };
     assert_fails(on_host(of_dependency), &["socket", "glue"]);
     assert_fails(on_host(|| async { _ = std::process::Command::new("true").status() }), &["Storm"]);
+    let sleep = on_host(|| async { std::thread::sleep(crate::support::ms(1)) });
+    assert_fails(sleep, &["tokio::time::sleep", "MADSIM_TEST_SEED=0"]);
     let thread =
         on_host(|| async { drop(tokio::spawn(async { drop(std::thread::spawn(|| {})) })) });
     assert_fails(thread.allow_task_panics(), &["thread"]);

@@ -152,3 +152,19 @@ fn unsynced_data_survives_a_crash_and_not_a_power_loss() {
     survival(libc::O_DSYNC, Fault::power_loss).run();
     assert_fails(survival(0, Fault::power_loss), &["the entry is gone"]);
 }
+
+#[test]
+fn write_in_flight_completes_when_main_returns() {
+    let main = |_| async {
+        if let Ok(contents) = fs::read("state").await {
+            assert_eq!(contents, b"saved");
+            return crate::support::echo().await;
+        }
+        fs::File::create("state").await?.write_all(b"saved").await
+    };
+    let sim = Sim::new().host("server", main).script(|cluster| async move {
+        cluster.restart("server").await;
+        Ok(wavetank_tokio::net::TcpStream::connect("server:7").await.map(drop)?)
+    });
+    sim.run();
+}

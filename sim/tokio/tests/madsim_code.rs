@@ -58,9 +58,20 @@ fn madsim_task_uses_the_disk_of_its_host_and_cannot_escape() {
     on_host(|| async {
         madsim::task::spawn(wavetank_tokio::fs::write("log", "entry"));
         sleep(ms(100)).await;
+        assert!(madsim::task::spawn(async { std::path::Path::new("log").exists() }).await.unwrap());
         assert_eq!(wavetank_tokio::fs::read("log").await.unwrap(), b"entry");
     })
     .run();
     let escapes = || async { drop(madsim::task::spawn(async { std::fs::remove_file("log") })) };
     assert_fails(on_host(escapes), &["escapes the simulation"]);
+}
+
+#[test]
+fn madsim_tasks_of_a_client_end_with_its_run() {
+    let sim = Sim::new().host("server", |_| count_boots()).seeds(0..3).client(|_| async {
+        let listener = TcpListener::bind("0.0.0.0:9").await.expect("the port is free again");
+        madsim::task::spawn(async move { listener.accept().await.is_ok() });
+        Ok(ask().await.map(drop)?)
+    });
+    sim.run();
 }

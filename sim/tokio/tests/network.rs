@@ -167,3 +167,18 @@ fn datagrams_are_lost_only_during_a_fault() {
     });
     sim.run();
 }
+
+#[test]
+fn connect_that_is_cancelled_late_closes_its_connection() {
+    with_echo(|_| async {
+        let listener = wavetank_tokio::net::TcpListener::bind("0.0.0.0:9").await?;
+        let mut connect = Box::pin(TcpStream::connect("localhost:9"));
+        let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+        assert!(connect.as_mut().poll(&mut cx).is_pending());
+        sleep(ms(50)).await;
+        drop(connect);
+        assert!(listener.accept().await?.0.read_u8().await.is_err());
+        Ok(())
+    })
+    .run();
+}

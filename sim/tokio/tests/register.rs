@@ -19,6 +19,8 @@ pub enum Bug {
     LeakedLock,
     /// A read returns what its connection has seen first.
     CachedRead,
+    /// One write never gets a reply.
+    LostRequest,
 }
 
 async fn store(value: u64, bug: Bug) -> io::Result<()> {
@@ -37,6 +39,9 @@ async fn handle(mut stream: TcpStream, register: &Mutex<u64>, bug: Bug) -> io::R
     let mut first = None;
     loop {
         let request = stream.read_u64().await?;
+        if bug == Bug::LostRequest && request == 201 {
+            continue;
+        }
         let mut value = register.lock().await;
         if request != 0 {
             store(request, bug).await?;

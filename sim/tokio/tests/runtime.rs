@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep, timeout};
+use wavetank_tokio::net::TcpStream;
 use wavetank_tokio::sim::{Fault, Sim};
 use wavetank_tokio::task::spawn_blocking;
 
-use crate::support::{assert_fails, ms, on_host};
+use crate::support::{assert_fails, echo, ms, on_host};
 
 thread_local! {
     static COUNT: Cell<u64> = const { Cell::new(0) };
@@ -98,19 +99,43 @@ fn task_that_waits_by_yielding_does_not_stop_time() {
 }
 
 #[test]
-fn blocking_work_sleeps_in_virtual_time_and_uses_channels() {
+fn blocking_work_runs_outside_the_runtime() {
     on_host(|| async {
         let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
-        let start = Instant::now();
-        let work = spawn_blocking(move || {
-            std::thread::sleep(ms(8_000));
-            sender.blocking_send(5).unwrap();
-        });
-        work.await.unwrap();
-        assert!(start.elapsed() > ms(7_990));
+        drop(spawn_blocking(move || sender.blocking_send(5)));
         assert_eq!(receiver.recv().await, Some(5));
     })
     .run();
+}
+
+#[test]
+fn tasks_that_end_with_their_runtime_keep_a_seed_deterministic() {
+    let sim = Sim::new().host("server", |_| echo()).seeds(0..20).client(|_| async {
+        for _ in 0..5 {
+            let mut halves = TcpStream::connect("server:7").await?.into_split();
+            tokio::spawn(async move { tokio::io::copy(&mut halves.0, &mut halves.1).await });
+        }
+        Ok(())
+    });
+    sim.run();
+}
+
+#[test]
+fn first_panic_is_reported_and_not_those_that_it_causes() {
+    struct PanicsOnDrop;
+
+    impl Drop for PanicsOnDrop {
+        fn drop(&mut self) {
+            panic!("the effect");
+        }
+    }
+
+    let sim = on_host(|| async {
+        let _guard = PanicsOnDrop;
+        tokio::spawn(async { panic!("the cause") });
+        std::future::pending().await
+    });
+    assert_fails(sim, &["n1: the cause"]);
 }
 
 #[test]

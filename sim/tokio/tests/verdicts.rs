@@ -123,3 +123,9 @@ fn script_and_clients_can_be_mixed() {
     sim(Bug::None).with_default_faults().seeds(0..20).run();
     assert_fails(sim(Bug::NoDirectorySync), &["power loss on n1"]);
 }
+
+#[test]
+fn request_that_is_lost_without_a_fault_is_found() {
+    let expected = ["\"201\" has had no answer", "0/no-faults"];
+    assert_fails(server(Bug::LostRequest).client(client), &expected);
+}

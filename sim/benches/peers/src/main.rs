@@ -40,24 +40,28 @@ fn process_cpu_time() -> Duration {
     Duration::new(t.tv_sec as u64, t.tv_nsec as u32)
 }
 
-/// Prints the median CPU time of each run, divided by `divisor`. The runs are in the order of
-/// [`SIMULATORS`], and may leave out the last ones.
-fn print_row(label: &str, runs: &[SeedRunner], op_count: u64, divisor: u64) {
-    let mut times = vec![Vec::new(); runs.len()];
+/// The median CPU time of each run, divided by `divisor`.
+fn median_cpu_times(runs: [SeedRunner; 4], op_count: u64, divisor: u64) -> [Duration; 4] {
+    let mut times = [const { Vec::new() }; 4];
     for seed in 0..SEED_COUNT {
-        for ((run, times), (name, _)) in runs.iter().zip(&mut times).zip(SIMULATORS) {
+        for (column, run) in runs.iter().enumerate() {
             let before = process_cpu_time();
-            assert_eq!(run(seed), op_count, "{label} on {name}, seed {seed}");
-            times.push(process_cpu_time() - before);
+            assert_eq!(run(seed), op_count, "column {column}, seed {seed}");
+            times[column].push(process_cpu_time() - before);
         }
     }
-    times.iter_mut().for_each(|times| times.sort());
-    let medians: Vec<_> = times.iter().map(|times| times[times.len() / 2]).collect();
-    let fastest_other = medians[1..].iter().min().expect("there are other simulators");
-    let mut cells: Vec<_> =
-        medians.iter().map(|it| format!("{:.2?}", *it / divisor as u32)).collect();
+    times.map(|mut times| {
+        times.sort();
+        times[times.len() / 2] / divisor as u32
+    })
+}
+
+/// The times are in the order of [`SIMULATORS`], and may leave out the last ones.
+fn print_row(label: &str, times: &[Duration]) {
+    let fastest_other = times[1..].iter().min().expect("there are other simulators");
+    let mut cells: Vec<_> = times.iter().map(|time| format!("{time:.2?}")).collect();
     cells.resize(SIMULATORS.len(), "-".into());
-    let ratio = fastest_other.div_duration_f64(medians[0]);
+    let ratio = fastest_other.div_duration_f64(times[0]);
     println!("| {label} | {} | {ratio:.2} |", cells.join(" | "));
 }
 
@@ -71,13 +75,16 @@ fn main() {
         (Job::StartupTeardown, "start and end of five nodes", 1),
         (Job::PrimaryBackup, "1,000 puts to a primary and its backup, one crash", 1),
     ] {
-        print_row(label, &SIMULATORS.map(|(_, prepare)| prepare(job)), job.op_count(), divisor);
+        let runs = SIMULATORS.map(|(_, prepare)| prepare(job));
+        print_row(label, &median_cpu_times(runs, job.op_count(), divisor));
     }
     let runs = [
         service::on_wavetank::prepare(),
         Box::new(service::on_madsim::run),
         Box::new(service::on_turmoil::run),
+        Box::new(service::without_simulator::run),
     ];
-    let label = "an operation of a tokio service with three replicas";
-    print_row(label, &runs, service::OP_COUNT, service::OP_COUNT);
+    let [times @ .., floor] = median_cpu_times(runs, service::OP_COUNT, service::OP_COUNT);
+    print_row("an operation of a tokio service with three replicas", &times);
+    println!("\nThat operation without a simulator: {floor:.2?}");
 }

@@ -4,6 +4,7 @@
 pub mod on_madsim;
 pub mod on_turmoil;
 pub mod on_wavetank;
+pub mod without_simulator;
 
 const PORT: u16 = 7000;
 const NODE_COUNT: u64 = 3;

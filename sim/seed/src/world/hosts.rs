@@ -94,7 +94,14 @@ impl Hosts {
     /// A counter that changes when a host's madsim tasks must be killed: at a node's next boot, or
     /// when the clients are stopped.
     pub fn task_generation(&self, host: usize) -> u32 {
-        if self.is_node(host) { self.hosts[host].boot_number } else { self.client_generation }
+        let Host { boot_number, client_exit_count, .. } = self.hosts[host];
+        if self.is_node(host) { boot_number } else { self.client_generation + client_exit_count }
+    }
+
+    /// Records that one client's process has exited.
+    pub fn count_client_exit(&mut self, host: usize) {
+        self.hosts[host].client_exit_count += 1;
+        self.needs_madsim_sync = true;
     }
 
     /// Records that the tasks of all clients have been cancelled.
@@ -145,6 +152,7 @@ pub(crate) struct Host {
     name: String,
     /// The number of the current or last boot (1 = first).
     boot_number: u32,
+    client_exit_count: u32,
     has_process: bool,
     powered: bool,
     /// The planned faults that keep the host down.

@@ -20,12 +20,15 @@ use tokio::sync::{Mutex, oneshot};
 use super::description::{Description, change_mode};
 use super::job;
 use crate::libc_hooks::metadata::metadata_of;
+use crate::machine::resource::Resource;
 
 /// tokio's default limit for one read or write.
 const BUFFER_BYTES_MAX: usize = 2 << 20;
 
+type SharedDescription = Arc<Resource<Description>>;
+
 pub struct File {
-    description: Arc<Description>,
+    description: SharedDescription,
     state: Mutex<State>,
     buffer_bytes_max: usize,
 }
@@ -84,12 +87,12 @@ impl File {
         OpenOptions::new()
     }
 
-    fn new(description: Arc<Description>) -> File {
+    fn new(description: SharedDescription) -> File {
         File { description, state: Mutex::default(), buffer_bytes_max: BUFFER_BYTES_MAX }
     }
 
     /// Runs a job after the one in flight.
-    async fn run_next<T, F>(&self, job: impl FnOnce(Arc<Description>) -> F) -> io::Result<T>
+    async fn run_next<T, F>(&self, job: impl FnOnce(SharedDescription) -> F) -> io::Result<T>
     where
         T: Send + 'static,
         F: Future<Output = io::Result<T>> + Send + 'static,
@@ -247,8 +250,9 @@ impl OpenOptions {
         let path = path.as_ref().to_owned();
         let flags = self.flags()?;
         let mode = self.mode.unwrap_or(0o666);
-        let opened =
-            job::run(|machine| async move { Description::open(machine, &path, flags, mode) });
+        let opened = job::run(|machine| async move {
+            Ok(machine.resources.add(Description::open(machine.clone(), &path, flags, mode)?))
+        });
         Ok(File::new(Arc::new(opened.await?)))
     }
 

@@ -8,7 +8,6 @@ use std::path::Path;
 
 use filesystem::{FileType, InodeNumber, PAGE_BYTES, SECTOR_BYTES};
 
-use crate::machine::Machine;
 use crate::machine::disk::{Disk, LastLink};
 
 thread_local! {
@@ -23,14 +22,19 @@ pub(crate) fn metadata_of(disk: &Disk, inode: InodeNumber) -> Metadata {
     metadata.expect("the prepared call succeeds")
 }
 
-/// `None` if the file is not on the simulated disk.
-pub(super) fn simulated_statx(at: c_int, path: &Path, flags: c_int) -> Option<libc::statx> {
-    PREPARED.take().or_else(|| {
-        let machine = Machine::entered().filter(|_| at == libc::AT_FDCWD)?;
+/// `None` leaves it to the real disk: the path is absolute, and not in a simulated directory.
+pub(super) fn simulated_statx(
+    at: c_int,
+    path: &Path,
+    flags: c_int,
+) -> Option<std::io::Result<libc::statx>> {
+    PREPARED.take().map(Ok).or_else(|| {
+        let machine = super::caller().filter(|_| at == libc::AT_FDCWD)?;
         let disk = machine.mounted_disk()?;
         let follows = flags & libc::AT_SYMLINK_NOFOLLOW == 0;
-        let inode = disk.find(path, if follows { LastLink::Follow } else { LastLink::Keep });
-        Some(statx_of(disk, inode.ok()?))
+        let last = if follows { LastLink::Follow } else { LastLink::Keep };
+        let is_simulated = path.is_relative() || disk.resolve(path, last).is_ok();
+        is_simulated.then(|| Ok(statx_of(disk, disk.find(path, last)?)))
     })
 }
 

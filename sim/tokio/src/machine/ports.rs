@@ -18,7 +18,7 @@ pub(crate) enum Protocol {
 }
 
 pub(crate) struct Ports {
-    bound: BTreeMap<(Protocol, u16), IpAddr>,
+    bound: BTreeMap<(Protocol, u16), Vec<IpAddr>>,
     next_ephemeral: u16,
     /// The number of sockets that have begun to listen on a port of the program's choice.
     pub service_count: usize,
@@ -32,7 +32,15 @@ impl Ports {
 
     /// Takes the port of `address`, or any free one if that is 0.
     pub fn bind(&mut self, protocol: Protocol, mut address: SocketAddr) -> io::Result<SocketAddr> {
-        let is_free = |port: &u16| !self.bound.contains_key(&(protocol, *port));
+        let ip = address.ip();
+        let is_other_interface = |other: &IpAddr| {
+            other.is_loopback() != ip.is_loopback()
+                && !other.is_unspecified()
+                && !ip.is_unspecified()
+        };
+        let is_free = |port: &u16| {
+            self.bound.get(&(protocol, *port)).is_none_or(|ips| ips.iter().all(is_other_interface))
+        };
         if address.port() == 0 {
             let mut ports = (self.next_ephemeral..=*EPHEMERAL.end()).chain(EPHEMERAL);
             address.set_port(ports.find(is_free).ok_or(Errno::ADDRINUSE)?);
@@ -40,16 +48,16 @@ impl Ports {
         } else if !is_free(&address.port()) {
             return Err(Errno::ADDRINUSE.into());
         }
-        self.bound.insert((protocol, address.port()), address.ip());
+        self.bound.entry((protocol, address.port())).or_default().push(ip);
         Ok(address)
     }
 
-    pub fn release(&mut self, protocol: Protocol, port: u16) {
-        self.bound.remove(&(protocol, port));
+    pub fn release(&mut self, protocol: Protocol, address: SocketAddr) {
+        self.bound.entry((protocol, address.port())).or_default().retain(|ip| *ip != address.ip());
     }
 
-    /// The address to which the port is bound.
+    /// An address to which the port is bound.
     pub fn ip_of(&self, protocol: Protocol, port: u16) -> Option<IpAddr> {
-        self.bound.get(&(protocol, port)).copied()
+        self.bound.get(&(protocol, port))?.first().copied()
     }
 }

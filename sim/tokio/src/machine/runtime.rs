@@ -11,7 +11,7 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -19,17 +19,19 @@ use host::backend::OpFuture;
 use host::{Alarm, Mono, Mutex, NoteKind};
 use send_wrapper::SendWrapper;
 use tokio::runtime::event_loop::{LocalEventLoop, Unparker};
-use tokio::runtime::{Builder, LocalOptions, RngSeed, UnhandledPanic};
+use tokio::runtime::{Builder, LocalOptions, RngSeed, RuntimeMetrics, UnhandledPanic};
 use tokio::task::coop;
 
 use super::Machine;
 
 /// The most polls in one turn.
 const TURN_POLLS_MAX: usize = 64;
+/// The resolution of tokio's timers.
+const TICK_NS: u64 = 1_000_000;
 /// The number of operations after which tokio makes a task yield.
 const COOP_BUDGET: u64 = 128;
-/// Each boot of a server preempts one of these shares of its polls, in parts per million.
-const PREEMPTION_PPM: [u32; 3] = [0, 30_000, 250_000];
+/// Each boot of a server has one of these mean numbers of polls between two preemptions.
+const PREEMPTION_INTERVALS: [u64; 3] = [4, 50, 1_000];
 /// A preempted task completes at most this many operations.
 const PREEMPTED_OPERATIONS_MAX: u64 = 6;
 const PREEMPTION_MAX_NS: u64 = 500_000;
@@ -53,14 +55,17 @@ pub(crate) fn run_main<F: Future + 'static>(
     main: impl FnOnce() -> F + 'static,
 ) -> impl Future<Output = F::Output> + Send {
     SendWrapper::new(async move {
-        let mut runtime = HostRuntime::new(machine, role);
-        let mut main = runtime.event_loop().spawn_local(async move { main().await });
+        let mut runtime = HostRuntime::new(machine.clone(), role);
+        let main = runtime.event_loop().spawn_local(async move { main().await });
         poll_fn(|cx| {
             _ = runtime.poll_turn(cx);
             if main.is_finished() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
-        (&mut main).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+        let output = main.await.unwrap_or_else(|it| std::panic::resume_unwind(it.into_panic()));
+        drop(runtime);
+        machine.finish_jobs().await;
+        output
     })
 }
 
@@ -76,6 +81,10 @@ struct HostRuntime {
     /// `None` only during the drop.
     event_loop: Option<LocalEventLoop>,
     unparker: Unparker,
+    metrics: RuntimeMetrics,
+    /// The waker in `signals`.
+    host_task: Waker,
+    started_at: Mono,
     signals: Arc<Signals>,
     /// The reading of the host's clock that the runtime's clock has.
     synced_at: Mono,
@@ -111,6 +120,9 @@ impl HostRuntime {
         let event_loop = event_loop.expect("a runtime without I/O needs no resources");
         HostRuntime {
             unparker: event_loop.unparker(),
+            metrics: event_loop.handle().metrics(),
+            host_task: Waker::noop().clone(),
+            started_at: machine.backend().awake(),
             event_loop: Some(event_loop),
             signals,
             synced_at: machine.backend().awake(),
@@ -131,7 +143,10 @@ impl HostRuntime {
             _ = ready!(Pin::new(stall).poll(cx));
             self.stall = None;
         }
-        self.signals.host_task.lock().clone_from(cx.waker());
+        if !self.host_task.will_wake(cx.waker()) {
+            self.host_task = cx.waker().clone();
+            *self.signals.host_task.lock() = cx.waker().clone();
+        }
         self.machine.claim_madsim_node();
         self.signals.is_in_turn.store(true, Relaxed);
         let sleep = self.machine.clone().enter(|| self.turn());
@@ -159,11 +174,27 @@ impl HostRuntime {
         let elapsed = now.since(std::mem::replace(&mut self.synced_at, now));
         // Otherwise an idle runtime would move its paused clock to its next timer.
         self.unparker.unpark();
+        let poll_count = self
+            .event_loop()
+            .tick_with(TURN_POLLS_MAX, || {
+                // The first poll moves the clock. The rest of the future only yields.
+                _ = pin!(tokio::time::advance(elapsed))
+                    .poll(&mut Context::from_waker(Waker::noop()));
+            })
+            .0;
+        if self.metrics.worker_local_queue_depth(0) + self.metrics.global_queue_depth() > 0 {
+            return Some(Duration::ZERO);
+        }
+        // Finding the next timer costs more than a turn. An active process probably has another turn
+        // before the next tick, and no timer can fire earlier.
+        if poll_count > 0 && elapsed < Duration::from_nanos(TICK_NS / 4) {
+            return Some(Duration::from_nanos(TICK_NS - (now.0 - self.started_at.0) % TICK_NS));
+        }
+        self.time_to_next_timer()
+    }
+
+    fn time_to_next_timer(&mut self) -> Option<Duration> {
         let event_loop = self.event_loop();
-        event_loop.tick_with(TURN_POLLS_MAX, || {
-            // The first poll moves the clock. The rest of the future only yields.
-            _ = pin!(tokio::time::advance(elapsed)).poll(&mut Context::from_waker(Waker::noop()));
-        });
         event_loop.next_sleep()?;
         // Only a running clock reveals the next timer. Virtual time does not pass meanwhile.
         let context = event_loop.enter();
@@ -178,7 +209,7 @@ impl HostRuntime {
 
     /// The time that the last turn takes.
     fn sample_stall(&mut self, is_busy: bool) -> Duration {
-        let mut stall = std::mem::take(&mut *self.machine.unserved_sleep.lock());
+        let mut stall = Duration::ZERO;
         self.busy_turns = if is_busy { self.busy_turns + 1 } else { 0 };
         if self.signals.has_preempted.swap(false, Relaxed) && is_busy {
             stall += Duration::from_nanos(self.machine.rng.lock().below(PREEMPTION_MAX_NS));
@@ -196,21 +227,23 @@ impl HostRuntime {
 impl Drop for HostRuntime {
     fn drop(&mut self) {
         let event_loop = self.event_loop.take();
-        self.machine.enter(|| drop(event_loop));
+        self.machine.enter(|| self.machine.resources.exit(event_loop));
     }
 }
 
 fn add_preemption(builder: &mut Builder, machine: Arc<Machine>, signals: Arc<Signals>) {
     let mut rng = machine.rng.lock();
-    let share_ppm = PREEMPTION_PPM[rng.below(PREEMPTION_PPM.len() as u64) as usize];
+    let interval = PREEMPTION_INTERVALS[rng.below(PREEMPTION_INTERVALS.len() as u64) as usize];
     // I/O wakes tasks through the global queue, so this lets them overtake a preempted task.
     builder.global_queue_interval(rng.between(1, 3) as u32);
     drop(rng);
+    let polls_until_preemption = AtomicU64::new(0);
     builder.on_before_task_poll(move |_| {
-        let mut rng = machine.rng.lock();
-        if !rng.chance(share_ppm) {
-            return;
+        if let Some(left) = polls_until_preemption.load(Relaxed).checked_sub(1) {
+            return polls_until_preemption.store(left, Relaxed);
         }
+        let mut rng = machine.rng.lock();
+        polls_until_preemption.store(rng.below(2 * interval), Relaxed);
         signals.has_preempted.store(true, Relaxed);
         for _ in rng.between(0, PREEMPTED_OPERATIONS_MAX)..COOP_BUDGET {
             if let Poll::Ready(unit) = coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {

@@ -14,12 +14,14 @@ use super::request::Request;
 use crate::machine::Machine;
 use crate::machine::names::ip_of;
 use crate::machine::ports::Protocol;
+use crate::machine::resource::Resource;
 
 /// A port that is taken until this is dropped.
 pub(super) struct BoundPort {
     pub machine: Arc<Machine>,
     pub address: SocketAddr,
     protocol: Protocol,
+    is_ephemeral: bool,
 }
 
 /// Whether a packet to `ip` goes through the loopback interface. Source: ip(7).
@@ -38,8 +40,9 @@ impl BoundPort {
         if !is_local(address.ip()) && address.ip().to_canonical() != machine.ip {
             return Err(Errno::ADDRNOTAVAIL.into());
         }
+        let is_ephemeral = address.port() == 0;
         let address = machine.ports.lock().bind(protocol, address)?;
-        Ok(BoundPort { machine, address, protocol })
+        Ok(BoundPort { machine, address, protocol, is_ephemeral })
     }
 
     /// The port of the simulated network that `to` leads to, if there is such a host.
@@ -60,8 +63,7 @@ impl BoundPort {
         Addr(format!("{host}:{port}{protocol}{interface}"))
     }
 
-    /// `is_service` is false if the system has chosen the port.
-    pub fn listen(self, is_service: bool) -> io::Result<ListeningPort> {
+    pub fn listen(self) -> io::Result<Resource<ListeningPort>> {
         let host = &self.machine.host;
         let only_here = self.address.ip().is_loopback();
         let addr = self.network_address(host.name(), self.address.port(), only_here);
@@ -72,17 +74,18 @@ impl BoundPort {
         let Poll::Ready(OpOutput::Number(id)) = listening else {
             return Err(Errno::NETDOWN.into());
         };
-        if is_service {
+        if !self.is_ephemeral {
             self.machine.ports.lock().service_count += 1;
             host.emit(ProgramEvent::Listens { address: self.address.to_string(), only_here });
         }
-        Ok(ListeningPort { port: self, id, accept: Mutex::new(request) })
+        let resources = self.machine.resources.clone();
+        Ok(resources.add(ListeningPort { port: self, id, accept: Mutex::new(request) }))
     }
 }
 
 impl Drop for BoundPort {
     fn drop(&mut self) {
-        self.machine.ports.lock().release(self.protocol, self.address.port());
+        self.machine.ports.lock().release(self.protocol, self.address);
     }
 }
 
@@ -106,11 +109,6 @@ impl ListeningPort {
 
 impl Drop for ListeningPort {
     fn drop(&mut self) {
-        let backend = self.port.machine.backend();
-        // The request in flight may hold a connection that is no longer in the accept queue.
-        if let Some((id, _)) = self.try_accept(&mut Context::from_waker(Waker::noop())) {
-            backend.close(id, host::backend::CloseMode::Abort);
-        }
-        backend.close_listener(self.id);
+        self.port.machine.backend().close_listener(self.id);
     }
 }

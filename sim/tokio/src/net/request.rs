@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use host::Mutex;
-use host::backend::{Backend, OpOutput, Ticket};
+use host::backend::{Backend, CloseMode, OpOutput, Ticket};
 use rustix::io::Errno;
 
 /// At most one request in flight.
@@ -41,7 +41,13 @@ impl Request {
 
 impl Drop for Request {
     fn drop(&mut self) {
-        self.ticket.iter().for_each(|ticket| self.backend.forget(*ticket));
+        let Some(ticket) = self.ticket else { return };
+        match self.backend.poll(ticket, &mut Context::from_waker(Waker::noop())) {
+            // A connect or an accept has completed, and no socket owns the connection.
+            Poll::Ready(Ok(OpOutput::Conn(id, _))) => self.backend.close(id, CloseMode::Abort),
+            Poll::Ready(_) => {}
+            Poll::Pending => self.backend.forget(ticket),
+        }
     }
 }
 
@@ -56,6 +62,10 @@ struct WakerList(Mutex<Vec<Waker>>);
 
 impl Wake for WakerList {
     fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
         self.0.lock().drain(..).for_each(Waker::wake);
     }
 }
@@ -96,4 +106,10 @@ impl Waiters {
 
 pub(super) fn would_block<T>() -> io::Result<T> {
     Err(ErrorKind::WouldBlock.into())
+}
+
+/// Ends the run with an error, so that the code under test is not blamed for what the model lacks.
+pub(super) fn unsupported(feature: &str) -> io::Error {
+    seed::internal::report_escape(format!("{feature} is not supported on the simulated network"));
+    ErrorKind::Unsupported.into()
 }

@@ -16,14 +16,15 @@ use tokio::io::ReadBuf;
 use super::IO_CLASS;
 use super::address::{ToSocketAddrs, try_each};
 use super::port::{BoundPort, ListeningPort, source_ip};
-use super::request::{Request, Waiters, would_block};
+use super::request::{Request, Waiters, unsupported, would_block};
 use crate::machine::ports::Protocol;
+use crate::machine::resource::Resource;
 
 /// The largest payload of an IPv4 datagram.
 const PAYLOAD_BYTES_MAX: usize = 65_507;
 
 pub struct UdpSocket {
-    listening: ListeningPort,
+    listening: Resource<ListeningPort>,
     waiters: Waiters,
     state: Mutex<State>,
 }
@@ -50,9 +51,8 @@ fn decode(mut datagram: Bytes) -> Option<(SocketAddr, Bytes)> {
 
 impl UdpSocket {
     pub async fn bind<A: ToSocketAddrs>(addresses: A) -> io::Result<UdpSocket> {
-        let listening = try_each(addresses, |address| {
-            BoundPort::bind(Protocol::Udp, address)?.listen(address.port() != 0)
-        })?;
+        let listening =
+            try_each(addresses, |address| BoundPort::bind(Protocol::Udp, address))?.listen()?;
         Ok(UdpSocket { listening, waiters: Waiters::default(), state: Mutex::default() })
     }
 
@@ -85,7 +85,7 @@ impl UdpSocket {
         if port.address.ip().is_loopback() && !source_ip(&port.machine, to.ip()).is_loopback() {
             return Err(Errno::INVAL.into());
         }
-        if let Some(route) = port.route(to) {
+        if let Some(route) = port.route(to).filter(|_| !port.machine.resources.is_exiting()) {
             let datagram = encode(self.source_for(to), payload);
             port.machine.backend().send_datagram(&route, IO_CLASS, datagram.into());
         }
@@ -198,6 +198,15 @@ impl UdpSocket {
         self.peek_from(&mut []).await.map(drop)
     }
 
+    pub fn try_recv_buf<B: BufMut>(&self, buffer: &mut B) -> io::Result<usize> {
+        Ok(self.try_recv_buf_from(buffer)?.0)
+    }
+
+    pub fn set_broadcast(&self, is_enabled: bool) -> io::Result<()> {
+        if is_enabled { Err(unsupported("UDP broadcast")) } else { Ok(()) }
+    }
+
+    from_std!(std::net::UdpSocket);
     ignored_options!(set_ttl: u32);
 }
 

@@ -6,11 +6,12 @@ use seed::check::{
     Check, CheckView, Conclusion, EventFilter, Finding, ObservedEvent, PropertyKind,
 };
 use seed::evidence::{CheckEvidence, ViolationKind};
+use seed::internal::{ServiceEvent, format_seconds};
 use seed::registry::CheckDefinition;
 
 pub(super) const CHECK: CheckDefinition = CheckDefinition {
     word: "returns_ok",
-    about: "each script returns `Ok`, and so does each client after all hosts have restarted",
+    about: "scripts return `Ok`; clients are answered without faults, and return `Ok` at the end",
     claim: PropertyKind::Always,
     make: |_| Ok(Box::<ReturnsOk>::default()),
 };
@@ -39,16 +40,28 @@ host::events! {
 struct ReturnsOk {
     script_count: u64,
     result_count: u64,
-    read_back_failure: Option<Finding>,
+    failure: Option<(Finding, ViolationKind)>,
 }
 
 impl Check for ReturnsOk {
     fn hears(&self) -> EventFilter {
-        EventFilter::Only(const { &[TypeId::of::<TestEvent>()] })
+        EventFilter::Only(const { &[TypeId::of::<TestEvent>(), TypeId::of::<ServiceEvent>()] })
     }
 
-    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        self.result_count += 1;
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if let Some(ServiceEvent::StayedBlocked { request, waited_ns, .. }) = observed.get()
+            && !view.faults_had_effect()
+        {
+            let waited = format_seconds(*waited_ns);
+            let text = format!("{request} has had no answer for {waited}, without any fault");
+            let kind = ViolationKind::new("unanswered").timed_out_at(observed.at);
+            self.failure.get_or_insert((Finding::on_host(observed.host, text), kind));
+        }
+        self.result_count += u64::from(observed.get::<TestEvent>().is_some());
         match observed.get() {
             Some(TestEvent::ScriptPassed) => self.script_count += 1,
             Some(TestEvent::ScriptFailed { why }) => {
@@ -56,23 +69,21 @@ impl Check for ReturnsOk {
             }
             Some(TestEvent::ReadBackFailed { why }) => {
                 let text = format!("a client keeps failing after all hosts have restarted: {why}");
-                self.read_back_failure.get_or_insert(Finding::on_host(observed.host, text));
+                let kind = ViolationKind::new("client").after_retries();
+                self.failure.get_or_insert((Finding::on_host(observed.host, text), kind));
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// A failed read-back is reported only now, after any data loss that has caused it.
+    /// A client's failure is reported only now, after any data loss that has caused it.
     fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
-        self.read_back_failure.clone().map_or(Conclusion::Holds, Conclusion::Violated)
+        self.failure.clone().map_or(Conclusion::Holds, |(finding, _)| Conclusion::Violated(finding))
     }
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        Some(match self.read_back_failure {
-            Some(_) => ViolationKind::new("client").after_retries(),
-            None => ViolationKind::new("script"),
-        })
+        Some(self.failure.clone().map_or_else(|| ViolationKind::new("script"), |(_, kind)| kind))
     }
 
     fn compared(&self, _: &CheckView<'_>) -> Option<u64> {

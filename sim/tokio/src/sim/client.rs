@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 
 use super::error::{Result, UserFn};
 use crate::libc_hooks;
+use crate::machine::resource::Resource;
 use crate::machine::runtime::{Role, run_main};
 use crate::machine::{Environment, Machine};
 
@@ -68,7 +69,9 @@ fn datum(text: Option<&str>) -> Datum {
 /// An operation in progress. If it is dropped, for example after a timeout or by `?`, its outcome
 /// is unknown: it may take effect at any later time, or never.
 #[must_use = "an operation that is dropped has an unknown outcome"]
-pub struct Operation {
+pub struct Operation(Resource<OpenOperation>);
+
+struct OpenOperation {
     process: Arc<ClientProcess>,
     id: u64,
     request: Arc<Request>,
@@ -78,24 +81,24 @@ impl Operation {
     /// Records that the service acknowledged the write or the swap.
     #[track_caller]
     pub fn ok(self) {
-        assert!(!self.request.is_read(), "complete a read with `found`, not with `ok`");
-        self.process.complete(self.id, JepsenEventType::Ok, None);
+        assert!(!self.0.request.is_read(), "complete a read with `found`, not with `ok`");
+        self.0.process.complete(self.0.id, JepsenEventType::Ok, None);
     }
 
     /// Records the value that the read returned, or `None` if the key is missing.
     #[track_caller]
     pub fn found(self, value: Option<&str>) {
-        assert!(self.request.is_read(), "complete a write with `ok`, not with `found`");
-        self.process.complete(self.id, JepsenEventType::Ok, Some(datum(value)));
+        assert!(self.0.request.is_read(), "complete a write with `ok`, not with `found`");
+        self.0.process.complete(self.0.id, JepsenEventType::Ok, Some(datum(value)));
     }
 
     /// Records that the operation definitely had no effect.
     pub fn fail(self) {
-        self.process.complete(self.id, JepsenEventType::Fail, None);
+        self.0.process.complete(self.0.id, JepsenEventType::Fail, None);
     }
 }
 
-impl Drop for Operation {
+impl Drop for OpenOperation {
     fn drop(&mut self) {
         self.process.complete(self.id, JepsenEventType::Info, None);
     }
@@ -180,8 +183,11 @@ impl ClientProcess {
         });
     }
 
-    /// Tells the checks that the run has ended, and so has no write left that it has not recorded.
-    pub fn record_exit(&self, result: &Result) {
+    /// Ends what is left of the run, and tells the checks.
+    pub fn exit(&self, result: &Result) {
+        self.engine.end_madsim_tasks();
+        let open: Vec<u64> = self.activity.lock().open.keys().copied().collect();
+        open.into_iter().for_each(|id| self.complete(id, JepsenEventType::Info, None));
         if self.activity.lock().is_announced {
             self.engine.host.emit(HistoryEvent::RunExited { code: result.is_err().into() });
         }
@@ -222,7 +228,7 @@ impl ClientProcess {
                 id,
             );
         }
-        Operation { process: self.clone(), id, request }
+        Operation(self.machine.resources.add(OpenOperation { process: self.clone(), id, request }))
     }
 
     /// Does nothing if the operation is complete. The output of a write is its input.

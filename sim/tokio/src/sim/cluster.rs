@@ -20,7 +20,7 @@ pub(super) const SCRIPT_HOST: &str = "script";
 const OUTAGES: [&str; 3] = ["crash", "power_loss", "stop"];
 /// How long [`Cluster::restart`] waits for a host that listened on any port, and for one that did not.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(20);
-const BOOT_TIME: Duration = Duration::from_millis(100);
+const BOOT_TIME: Duration = Duration::from_secs(1);
 const RESTART_POLL: Duration = Duration::from_millis(1);
 
 /// What a script gets: control of the hosts, and the methods of a [`Client`].
@@ -112,7 +112,11 @@ impl Cluster {
             assert!(host.starts_with('n'), "`{kind}`: `{name}` is a client, and not a server");
             hosts.push(host);
         }
-        self.begin(kind, action, hosts, fault.lasts.filter(|lasts| !lasts.is_zero()));
+        let lasts = fault.lasts.filter(|lasts| !lasts.is_zero());
+        // Each host can be restarted alone.
+        for hosts in hosts.chunks(if OUTAGES.contains(&kind.as_str()) { 1 } else { hosts.len() }) {
+            self.begin(kind, action.clone(), hosts.to_vec(), lasts);
+        }
     }
 
     /// Ends the script's faults, except that hosts that are down wait for [`Cluster::restart`].
@@ -121,7 +125,8 @@ impl Cluster {
     }
 
     /// Boots a host, after killing its process if the script has not taken it down. The result
-    /// completes once the host listens again, or after 20 s.
+    /// completes once the host listens on as many ports as before, or after 20 s. For a host that
+    /// had none, or that uses `madsim::net`, it waits 1 s at most.
     #[track_caller]
     pub fn restart(&self, host: &str) -> impl Future<Output = ()> + Send + use<> {
         let host = self.resolve(host);
@@ -135,7 +140,7 @@ impl Cluster {
         let is_listening = move || {
             let is_new = |boot: &_| old_boot.as_ref().is_none_or(|old| !Arc::ptr_eq(old, boot));
             let boot = latest_boot(&host).filter(is_new);
-            boot.is_some_and(|boot| boot.ports.lock().service_count > 0)
+            boot.is_some_and(|boot| boot.ports.lock().service_count >= services.max(1))
         };
         let process = self.process.clone();
         let deadline =

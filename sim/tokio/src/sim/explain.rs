@@ -30,6 +30,8 @@ use crate::machine::output::RecordOutput;
 
 pub(super) const SEED_VARIABLE: &str = "MADSIM_TEST_SEED";
 pub(super) const PLAN_VARIABLE: &str = "WAVETANK_PLAN";
+/// Follows the number of a seed that runs without its planned faults.
+pub(super) const WITHOUT_FAULTS: &str = "/no-faults";
 const SHRINK_TIME: Duration = Duration::from_secs(10);
 
 /// The text to print if the test has passed, or else its panic message.
@@ -63,6 +65,17 @@ impl Test {
         Ok(report.map_err(|report| report + &shrunk))
     }
 
+    /// Runs a seed without reporting it.
+    pub fn outcome_of(&self, seed: &str) -> Result<Outcome, Error> {
+        Ok(self.execute(&self.run_of_seed(seed)?)?.outcome)
+    }
+
+    fn execute(&self, run: &Run) -> Result<OutcomeWithEvidence, Error> {
+        run_seed_with_evidence(&self.session, &run.scenario, &run.options, "").map_err(|error| {
+            Error::new(error.exit_code, format!("{}\n  rerun      {}", error.message, run.command))
+        })
+    }
+
     pub fn replay_seed(&self, seed: &str) -> Result<TestResult, Error> {
         self.report(&self.run_of_seed(seed)?)
     }
@@ -75,11 +88,14 @@ impl Test {
         self.report(&self.prepare(None, overrides, command)?)
     }
 
-    /// `text` is a number, or `SEED/AIM` for a run with aimed faults.
+    /// `text` is a number, which may be followed by `/AIM` or by [`WITHOUT_FAULTS`].
     fn run_of_seed(&self, text: &str) -> Result<Run, Error> {
         let invalid = |why| Error::usage(format!("{SEED_VARIABLE}: {why}"));
         let mut overrides = RunOverrides::default();
-        let seed = if text.contains('/') {
+        let seed = if let Some(number) = text.strip_suffix(WITHOUT_FAULTS) {
+            overrides.settings.push(("swarm.kinds_off".into(), "100%".into()));
+            parse_seed(number).map_err(invalid)?
+        } else if text.contains('/') {
             let aimed = AimedRun::parse(text).map_err(invalid)?;
             overrides.settings.push(aimed.setting());
             aimed.seed()
@@ -107,7 +123,9 @@ impl Test {
 
     fn report(&self, run: &Run) -> Result<TestResult, Error> {
         let Run { scenario, options, command, .. } = run;
-        let mut plain = run_seed_with_evidence(&self.session, scenario, options, command)?;
+        // The first run may initialise statics of libraries, and so differ from the later ones.
+        self.execute(run)?;
+        let mut plain = self.execute(run)?;
         add_power_loss_note(&self.session, scenario, options, &mut plain)?;
 
         std::fs::create_dir_all(&self.directory).map_err(|it| Error::io(&self.directory, &it))?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use events::ProgramEvent;
 use host::unit::show_duration;
 use host::{Mutex, NoteKind};
-use seed::internal::{ProbeStage, ServiceEvent};
+use seed::internal::{OpenRequest, ProbeStage, ServiceEvent};
 use seed::workload::{Client as EngineClient, ClientFuture, Workload, WorkloadRun};
 
 use super::check::{CHECK, TestEvent};
@@ -98,7 +98,7 @@ impl Load {
                 process.engine.host.emit(ProgramEvent::Unserved { why: why.clone() });
             }
         }
-        process.record_exit(&result);
+        process.exit(&result);
         result
     }
 
@@ -151,14 +151,15 @@ impl Load {
     }
 }
 
-/// Fails once an operation has waited for `limit`.
+/// Fails once an operation has waited for `limit`, if a fault may be the reason. Otherwise the client
+/// keeps waiting, and the engine reports a request that is never answered.
 async fn operation_timeout(process: &ClientProcess, limit: Duration) -> Result {
     let mut waited = Duration::ZERO;
-    while waited < limit {
-        _ = process.machine.delay(limit - waited).await;
+    while waited < limit || !process.engine.inspector().faults_had_effect() {
+        _ = process.machine.delay(limit.saturating_sub(waited).max(RETRY_PAUSE)).await;
         waited = process.oldest_open_operation().unwrap_or_default().1;
     }
-    Err(describe_timeout(process, limit))
+    Err(describe_timeout(process, waited))
 }
 
 fn describe_timeout(process: &ClientProcess, limit: Duration) -> Error {
@@ -226,6 +227,13 @@ impl WorkloadRun for Load {
                 Err(Error(why)) => TestEvent::ReadBackFailed { why },
             });
         })
+    }
+
+    fn open_request(&self, client_number: u64, _: u64) -> Option<OpenRequest> {
+        // The clients are the scenario's first workload, so their numbers are their indices.
+        let process = self.habits.lock().get(&client_number)?.latest.clone()?;
+        let (text, waited) = process.oldest_open_operation()?;
+        Some(OpenRequest { text, waited_ns: host::unit::nanos(waited) })
     }
 
     /// The engine must not give up before the last attempt does.

@@ -17,7 +17,7 @@ use super::spec::{START_DELAY, Spec};
 use crate::machine::Environment;
 
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
-const SETUP_RETRY_PAUSE: Duration = Duration::from_millis(500);
+const SETUP_PAUSE: Duration = Duration::from_millis(500);
 
 thread_local! {
     /// The number of scripts that have finished in this thread's run.
@@ -69,7 +69,7 @@ impl WorkloadRun for Scripts {
                     show_duration(limit)
                 ))),
             };
-            process.record_exit(&result);
+            process.exit(&result);
             process.record_outcome(&result);
             FINISHED_COUNT.set(FINISHED_COUNT.get() + 1);
             engine.host.emit(match result {
@@ -121,13 +121,10 @@ impl Setup {
             let Some(step) = steps.peek() else { return };
             let client = Client::new(engine, &self.environment, Phase::Load, run);
             let result = client.process.run(step, client.clone()).await;
-            client.process.record_exit(&result);
+            client.process.exit(&result);
             *error = result.err();
-            if error.is_some() {
-                _ = delay(&engine.host, SETUP_RETRY_PAUSE).await;
-            } else {
-                steps.next();
-            }
+            steps.next_if(|_| error.is_none());
+            _ = delay(&engine.host, SETUP_PAUSE).await;
         }
     }
 }

@@ -9,15 +9,13 @@ use std::time::Duration;
 
 use report::sweep::SweepSummary;
 use runner::error::Error;
-use runner::internal::run_seed;
 use runner::library::Library;
 use runner::seeds::parse_seed;
 use runner::session::Session;
 use runner::sweep::{ResultsDirectory, Sweep, SweepConfig, SweepEvent, SweepResult};
 use seed::outcome::{Verdict, exit};
-use seed::run::Options;
 
-use super::explain::{PLAN_VARIABLE, SEED_VARIABLE, Test, TestResult};
+use super::explain::{PLAN_VARIABLE, SEED_VARIABLE, Test, TestResult, WITHOUT_FAULTS};
 use super::scenario;
 use super::spec::Spec;
 use crate::libc_hooks::thread::spawn_uncaptured;
@@ -27,6 +25,8 @@ const COUNT_VARIABLE: &str = "MADSIM_TEST_NUM";
 const DETERMINISM_VARIABLE: &str = "MADSIM_TEST_CHECK_DETERMINISM";
 /// The seconds of real time for which code may run without yielding.
 const HANG_SECONDS: u32 = 30;
+/// How often a sweep starts again because only the first run of a seed has differed.
+const SWEEP_RETRIES_MAX: u32 = 2;
 const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `static`, or a value that \
     the test's closures have captured. A `thread_local!` is separate for each run.";
 
@@ -78,11 +78,6 @@ fn run_requested_seeds(test: &Test, spec: &Spec) -> Result<TestResult, Error> {
         let parsed = variable(name).map(|value| parse_seed(&value)).transpose();
         parsed.map_err(|why| Error::usage(format!("{name}: {why}")))
     };
-    // Libraries draw random numbers when they initialise their statics, which would make the first
-    // run of a process differ from its replay.
-    let scenario = test.session.load_scenario(&test.name, &[])?;
-    run_seed(&test.session, &scenario, &Options::seed(0), "")?;
-
     if let Some(path) = variable(PLAN_VARIABLE) {
         return test.replay_plan(path.into());
     }
@@ -94,15 +89,47 @@ fn run_requested_seeds(test: &Test, spec: &Spec) -> Result<TestResult, Error> {
         }
         (None, None) => spec.seeds(),
     };
+    // Few seeds have no fault, and only such a run can show that the service loses a request.
+    let calm = format!("{}{WITHOUT_FAULTS}", seeds.start);
+    if spec.has_default_faults() && test.outcome_of(&calm)?.verdict == Verdict::Fail {
+        return explain(test, &calm);
+    }
     // A sweep repeats one seed in twenty, which may be none of a small test.
     let repeat_count = if variable(DETERMINISM_VARIABLE).is_some() { usize::MAX } else { 1 };
-    for seed in seeds.clone().take(repeat_count) {
-        let run = || run_seed(&test.session, &scenario, &Options::seed(seed), "");
-        if run()?.digest != run()?.digest {
-            return Ok(Err(describe_nondeterminism(&seed.to_string())));
+    for seed in seeds.clone().take(repeat_count).map(|seed| seed.to_string()) {
+        if !is_deterministic(test, &seed)? {
+            return Ok(Err(describe_nondeterminism(&seed)));
         }
     }
-    conclude(test, &sweep(test, seeds, spec.has_default_faults())?)
+    let mut retries = 0..SWEEP_RETRIES_MAX;
+    loop {
+        let result = sweep(test, seeds.clone(), spec.has_default_faults())?;
+        let Some(failed) = result.tally.listed_failures.first() else {
+            let summary = SweepSummary(&result).render_for_test();
+            return Ok(if result.exit_code() == exit::OK { Ok(summary) } else { Err(summary) });
+        };
+        let seed = result.tally.search.seed_argument(failed.seed);
+        if failed.class != Verdict::Flaky.word() {
+            return explain(test, &seed);
+        }
+        if retries.next().is_none() || !is_deterministic(test, &seed)? {
+            return Ok(Err(describe_nondeterminism(&seed)));
+        }
+    }
+}
+
+/// Libraries draw random numbers when they initialise their statics, so the first run that reaches
+/// one may differ from all later ones.
+fn is_deterministic(test: &Test, seed: &str) -> Result<bool, Error> {
+    let first = test.outcome_of(seed)?.digest;
+    let second = test.outcome_of(seed)?.digest;
+    Ok(first == second || second == test.outcome_of(seed)?.digest)
+}
+
+fn explain(test: &Test, seed: &str) -> Result<TestResult, Error> {
+    let is_replayable = is_deterministic(test, seed)?;
+    let explanation = if is_replayable { test.explain_seed(seed)?.err() } else { None };
+    Ok(Err(explanation.unwrap_or_else(|| describe_nondeterminism(seed))))
 }
 
 fn describe_nondeterminism(seed: &str) -> String {
@@ -134,16 +161,4 @@ fn sweep(test: &Test, seeds: Range<u64>, aims_faults: bool) -> Result<SweepResul
     let result = handle.close_and_collect(None);
     _ = std::fs::remove_dir_all(&directory);
     finished.map(|()| result)
-}
-
-fn conclude(test: &Test, result: &SweepResult) -> Result<TestResult, Error> {
-    let Some(failed) = result.tally.listed_failures.first() else {
-        let summary = SweepSummary(result).render_for_test();
-        return Ok(if result.exit_code() == exit::OK { Ok(summary) } else { Err(summary) });
-    };
-    let seed = result.tally.search.seed_argument(failed.seed);
-    if failed.class == Verdict::Flaky.word() {
-        return Ok(Err(describe_nondeterminism(&seed)));
-    }
-    Ok(Err(test.explain_seed(&seed)?.err().unwrap_or_else(|| describe_nondeterminism(&seed))))
 }

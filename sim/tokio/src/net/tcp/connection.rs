@@ -16,6 +16,8 @@ use host::backend::{Backend, CloseMode, ConnId, OpOutput};
 use host::tcp::{Keepalive, TcpSetting};
 use rustix::io::Errno;
 
+use crate::machine::Machine;
+use crate::machine::resource::Resources;
 use crate::net::IO_CLASS;
 use crate::net::port::BoundPort;
 use crate::net::request::{Request, Waiters, would_block};
@@ -24,6 +26,7 @@ use crate::net::request::{Request, Waiters, would_block};
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Options {
     pub nodelay: bool,
+    pub reuseport: bool,
     pub keepalive: bool,
     pub linger: Option<Duration>,
 }
@@ -35,6 +38,7 @@ pub(super) struct Connection {
     pub readers: Waiters,
     pub writers: Waiters,
     backend: Arc<dyn Backend>,
+    resources: Arc<Resources>,
     id: ConnId,
     state: Mutex<State>,
     /// The port of the side that has connected.
@@ -64,12 +68,13 @@ impl State {
 
 impl Connection {
     pub fn new(
-        backend: &Arc<dyn Backend>,
+        machine: &Machine,
         id: ConnId,
         local: SocketAddr,
         peer: SocketAddr,
         options: Options,
     ) -> Connection {
+        let backend = machine.backend();
         backend.set_tcp(id, TcpSetting::GracefulOnKill(true));
         if options.keepalive {
             let defaults = Keepalive::new(Duration::from_secs(7_200), Duration::from_secs(75), 9);
@@ -92,6 +97,7 @@ impl Connection {
             readers: Waiters::default(),
             writers: Waiters::default(),
             backend: backend.clone(),
+            resources: machine.resources.clone(),
             id,
             state: Mutex::new(state),
             own_port: None,
@@ -177,7 +183,7 @@ impl Connection {
 
     pub fn try_write(&self, data: &[u8]) -> io::Result<usize> {
         let state = &mut *self.state.lock();
-        if state.is_shut_down {
+        if state.is_shut_down || self.resources.is_exiting() {
             return Err(Errno::PIPE.into());
         }
         self.finish_send(state)?;
@@ -202,7 +208,9 @@ impl Connection {
     /// Sends a FIN after the data.
     pub fn shut_down(&self) {
         self.state.lock().is_shut_down = true;
-        self.backend.close(self.id, CloseMode::Half);
+        if !self.resources.is_exiting() {
+            self.backend.close(self.id, CloseMode::Half);
+        }
     }
 
     pub fn take_error(&self) -> Option<io::Error> {

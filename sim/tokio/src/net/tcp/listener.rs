@@ -8,12 +8,13 @@ use std::task::{Context, Poll};
 use super::connection::{Connection, Options};
 use super::stream::TcpStream;
 use crate::machine::ports::Protocol;
+use crate::machine::resource::Resource;
 use crate::net::address::{ToSocketAddrs, try_each};
 use crate::net::port::{BoundPort, ListeningPort, source_ip};
 use crate::net::request::{Waiters, would_block};
 
 pub struct TcpListener {
-    listening: ListeningPort,
+    listening: Resource<ListeningPort>,
     /// The options that accepted sockets inherit.
     options: Options,
     waiters: Waiters,
@@ -26,7 +27,7 @@ impl TcpListener {
     }
 
     pub(super) fn listen(port: BoundPort, options: Options) -> io::Result<TcpListener> {
-        Ok(TcpListener { listening: port.listen(true)?, options, waiters: Waiters::default() })
+        Ok(TcpListener { listening: port.listen()?, options, waiters: Waiters::default() })
     }
 
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
@@ -45,8 +46,8 @@ impl TcpListener {
             let peer_ip = own_ip.filter(|_| host_ip == machine.ip).unwrap_or(host_ip.into());
             let peer = SocketAddr::new(peer_ip, peer_port);
             let local = SocketAddr::new(source_ip(machine, peer_ip), address.port());
-            let connection = Connection::new(machine.backend(), id, local, peer, self.options);
-            Ok((TcpStream(Box::new(connection)), peer))
+            let connection = Connection::new(machine, id, local, peer, self.options);
+            Ok((TcpStream(machine.resources.add(connection)), peer))
         })
     }
 
@@ -54,6 +55,7 @@ impl TcpListener {
         Ok(self.listening.port.address)
     }
 
+    from_std!(std::net::TcpListener);
     ignored_options!(set_ttl: u32);
 }
 

@@ -11,6 +11,7 @@ use super::listener::TcpListener;
 use super::stream::TcpStream;
 use crate::machine::ports::Protocol;
 use crate::net::port::BoundPort;
+use crate::net::request::unsupported;
 
 pub struct TcpSocket {
     /// The address before `bind`.
@@ -37,7 +38,14 @@ impl TcpSocket {
         if port.is_some() {
             return Err(Errno::INVAL.into());
         }
-        *port = Some(BoundPort::bind(Protocol::Tcp, address)?);
+        *port = match BoundPort::bind(Protocol::Tcp, address) {
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrInUse && self.options.lock().reuseport =>
+            {
+                return Err(unsupported("sharing a port through `SO_REUSEPORT`"));
+            }
+            bound => Some(bound?),
+        };
         Ok(())
     }
 
@@ -67,7 +75,12 @@ impl TcpSocket {
         Ok(())
     }
 
-    ignored_options!(set_reuseaddr: bool, set_reuseport: bool);
+    pub fn set_reuseport(&self, reuseport: bool) -> io::Result<()> {
+        self.options.lock().reuseport = reuseport;
+        Ok(())
+    }
+
+    ignored_options!(set_reuseaddr: bool);
     ignored_options!(set_send_buffer_size: u32, set_recv_buffer_size: u32);
 }
 

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use super::connection::{Connection, Options};
 use crate::machine::Machine;
 use crate::machine::ports::Protocol;
+use crate::machine::resource::Resource;
 use crate::net::address::{ToSocketAddrs, no_address};
 use crate::net::port::{BoundPort, source_ip};
 use crate::net::request::Request;
@@ -26,7 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(127);
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
-pub struct TcpStream(pub(super) Box<Connection>);
+pub struct TcpStream(pub(super) Resource<Connection>);
 
 #[derive(Debug)]
 pub struct ReadHalf<'a>(&'a TcpStream);
@@ -70,16 +71,17 @@ impl TcpStream {
             _ = machine.delay(UNREACHABLE_TIMEOUT).await;
             return Err(Errno::HOSTUNREACH.into());
         };
-        let mut dial = Request::new(machine.backend());
+        let dial = machine.resources.add(host::Mutex::new(Request::new(machine.backend())));
         let dialed = poll_fn(|cx| {
-            dial.poll(cx, |backend| backend.submit_dial_from(local.port(), &to, CONNECT_TIMEOUT))
+            dial.lock()
+                .poll(cx, |backend| backend.submit_dial_from(local.port(), &to, CONNECT_TIMEOUT))
         });
         let OpOutput::Conn(id, _) = dialed.await? else {
             unreachable!("a dial gives a connection")
         };
-        let mut connection = Connection::new(machine.backend(), id, local, peer, options);
+        let mut connection = Connection::new(&machine, id, local, peer, options);
         connection.own_port = Some(port);
-        Ok(TcpStream(Box::new(connection)))
+        Ok(TcpStream(machine.resources.add(connection)))
     }
 
     pub fn split(&mut self) -> (ReadHalf<'_>, WriteHalf<'_>) {
@@ -136,6 +138,7 @@ impl TcpStream {
         self.set_linger(Some(Duration::ZERO))
     }
 
+    from_std!(std::net::TcpStream);
     ignored_options!(set_quickack: bool, set_ttl: u32);
 }
 
