@@ -196,11 +196,8 @@ impl Storm {
     }
 
     /// Sets a step that prepares the service, for example by creating a table. It runs like a client,
-    /// once per seed, before the clients and the faults. If it fails or takes about 30 s of virtual
-    /// time, the test fails. Operations that it records are ignored: its data is the initial state.
-    ///
-    /// It starts 1 s after boot. For a program that starts more slowly, add
-    /// `.option("--set", "ready=port:8080")`.
+    /// before the clients and the faults, and is repeated until it succeeds, for up to 30 s. Operations
+    /// that it records are ignored: its data is the initial state.
     #[track_caller]
     pub fn setup<F>(mut self, work: impl Fn(Client) -> F + 'static) -> Storm
     where

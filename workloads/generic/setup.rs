@@ -1,6 +1,6 @@
 //! A command that prepares the cluster, for example by creating a table or joining the members. It
 //! runs on a client's host once the cluster is ready, before any other workload or fault, and is
-//! by default repeated until it succeeds. If it never does, the run is vacuous.
+//! repeated until it succeeds. If it never does, the run is vacuous.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,8 @@ host::settings! {
     pub struct SetupParams {
         /// The command to run. `{hosts}` and `{hosts:PORT}` expand to the hosts that are in no group.
         run: Text = "";
-        /// The time within which it must exit with 0.
+        /// The time within which it must exit with 0. Until then it is started again if it fails.
         within: Duration = "30s", "1ms..1h";
-        /// Whether to start it again if it fails.
-        retry: bool = "on";
     }
 }
 
@@ -61,15 +59,15 @@ impl Workload for Setup {
 }
 
 impl Setup {
-    /// Returns the exit code of the last attempt, and keeps that of the one before in `exit_code`.
-    async fn repeat(&self, client: &Client, exit_code: &mut Option<i32>) -> Result<i32, String> {
+    /// Repeats the command until it exits with 0, and keeps the last other code in `exit_code`.
+    async fn repeat(&self, client: &Client, exit_code: &mut Option<i32>) -> Result<(), String> {
         let mut launch =
             Launch::on_host(&self.params.run.0, &client.host, &client.members, &self.project)?;
         launch.program.ends_with_first = true;
         loop {
             let exit = run_with_listener(client.host.clone(), launch.clone(), Arc::new(|_| false));
             match exit.await.map_err(|error| error.to_string())? {
-                code if code == 0 || !self.params.retry => return Ok(code),
+                0 => return Ok(()),
                 code => *exit_code = Some(code),
             }
             launch.program.run += 1;
@@ -87,8 +85,7 @@ impl WorkloadRun for Setup {
             let result = client.host.clock().timeout(within, attempts).await;
             let within = show_duration(within);
             let why = match (result, exit_code) {
-                (Some(Ok(0)), _) => return,
-                (Some(Ok(code)), _) => format!("ran the setup command; it exited with {code}"),
+                (Some(Ok(())), _) => return,
                 (Some(Err(why)), _) => format!("cannot run the setup command: {why}"),
                 (None, Some(code)) => {
                     format!("repeated the setup command for {within}; it exited with {code}")

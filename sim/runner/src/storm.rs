@@ -322,7 +322,7 @@ impl StormConfig {
         let Some(command) = &self.setup_command else { return String::new() };
         let run = quote_toml_string(&paths.command_line(command));
         let project = self.project_toml(paths);
-        format!("\n[[workload]]\nkind = \"setup\"\nrun = {run}\n{project}retry = false\n")
+        format!("\n[[workload]]\nkind = \"setup\"\nrun = {run}\n{project}")
     }
 
     fn checks_toml(&self) -> String {

@@ -287,12 +287,7 @@ mod fixtures {
     #[test]
     #[ignore = "a fixture"]
     fn setup_returns_an_error() {
-        // A second attempt would succeed.
-        let setup = |client| async move {
-            let journal = append_to_journal(&client, "s").unwrap();
-            if journal == "bs" { Err("no such table") } else { Ok(()) }
-        };
-        journal_storm("bsscb").setup(setup).run();
+        storm(0).setup(|_| async { Err("no such table") }).run();
     }
 
     #[test]
