@@ -75,7 +75,7 @@ pub struct StormConfig {
     /// More `[[fault]]` tables, in which `{duration}` expands as in `default.toml`.
     #[doc(hidden)]
     pub fault_tables: Vec<String>,
-    /// A command that runs once, before the clients and the faults.
+    /// A command that must succeed before the clients and the faults.
     #[doc(hidden)]
     pub setup_command: Option<String>,
     /// What the built-in clients may do besides small puts and gets.

@@ -15,9 +15,6 @@ use crate::shared::world_if_available;
 use crate::unsupported;
 use crate::world::{MadsimFsState, NodeFailure, OptionalObserver};
 
-/// The start of the message with which a tokio runtime passes on the panic of one of its tasks.
-const TOKIO_TASK_PANICKED: &str = "a spawned task panicked and the runtime is configured";
-
 /// The kind of code that this thread is running.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ExecutionContext {
@@ -33,12 +30,12 @@ pub(crate) struct CaughtPanic {
     pub failure: NodeFailure,
     /// The madsim node, if a madsim task panicked.
     pub madsim_node: Option<NodeId>,
-    /// Whether it is ending a tokio runtime. Panics in the drops of other tasks are then its effects.
-    is_fatal: bool,
 }
 
 thread_local! {
     static LAST_PANIC: RefCell<Option<CaughtPanic>> = const { RefCell::new(None) };
+    /// Whether later panics are taken to be effects of the one in `LAST_PANIC`.
+    static KEEPS_FIRST_PANIC: Cell<bool> = const { Cell::new(false) };
     static EXECUTION_CONTEXT: Cell<ExecutionContext> = const { Cell::new(ExecutionContext::Simulator) };
 }
 
@@ -58,11 +55,10 @@ pub(crate) fn install_panic_hook() {
             _ if info.location().is_some_and(|at| at.file().contains("async-task")) => {
                 print_panic_before_abort()
             }
-            // The task's own panic has been saved, and says more.
-            _ if info.payload_as_str().is_some_and(|it| it.starts_with(TOKIO_TASK_PANICKED)) => {
-                LAST_PANIC.with_borrow_mut(|it| it.iter_mut().for_each(|it| it.is_fatal = true));
+            _ if info.payload_as_str() == Some("panic in a destructor during cleanup") => {
+                print_panic_before_abort()
             }
-            _ if LAST_PANIC.with_borrow(|it| it.as_ref().is_some_and(|it| it.is_fatal)) => {}
+            _ if KEEPS_FIRST_PANIC.get() && LAST_PANIC.with_borrow(Option::is_some) => {}
             running => {
                 let madsim_node =
                     (running == ExecutionContext::MadsimTask).then(madsim::plugin::node);
@@ -77,7 +73,7 @@ pub(crate) fn install_panic_hook() {
                 if info.location().is_some_and(|at| is_in_disk_model(at.file())) {
                     record_violation(&failure.text);
                 }
-                LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node, is_fatal: false }));
+                LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node }));
             }
         }));
     });
@@ -99,10 +95,10 @@ fn request_madsim_fs() -> bool {
 }
 
 /// Prints the saved panic before the process aborts. madsim's task library aborts if a task panics
-/// while it is being dropped, and the original panic would otherwise never be printed.
+/// while it is being dropped, and Rust does if two destructors panic.
 fn print_panic_before_abort() {
     if let Some(CaughtPanic { failure: NodeFailure { text, .. }, .. }) = LAST_PANIC.take() {
-        eprintln!("error: a madsim task panicked in `Drop`, which aborts the process: {text}");
+        eprintln!("error: a task panicked in `Drop`, which aborts the process: {text}");
     }
 }
 
@@ -127,8 +123,22 @@ pub(crate) fn catch_node_panic<T>(work: impl FnOnce() -> T) -> Result<T, Box<Nod
     result.map_err(take_panic)
 }
 
+/// Runs a part of a host task in which panics are caught, as a tokio runtime does. Afterwards, the
+/// first of them continues to unwind.
+pub fn propagate_caught_panic<T>(work: impl FnOnce() -> T) -> T {
+    LAST_PANIC.set(None);
+    KEEPS_FIRST_PANIC.set(true);
+    let result = work();
+    if LAST_PANIC.with_borrow(Option::is_some) {
+        resume_unwind(Box::new(()));
+    }
+    KEEPS_FIRST_PANIC.set(false);
+    result
+}
+
 #[cold]
 fn take_panic(_payload: Box<dyn std::any::Any + Send>) -> Box<NodeFailure> {
+    KEEPS_FIRST_PANIC.set(false);
     Box::new(LAST_PANIC.take().unwrap_or_default().failure)
 }
 

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
 
 use crate::machine::Machine;
-use crate::machine::disk::LastLink;
+use crate::machine::disk::{LastLink, WORKING_DIRECTORY};
 
 const USE_FS: &str = "use `tokio::fs` instead of `std::fs`";
 const USE_NET: &str = "use `tokio::net` instead of `std::net`, and give libraries their sockets \
@@ -101,6 +101,12 @@ hooks! {
             }
             Err(error) => fail_with(error.raw_os_error().unwrap_or(libc::ENOENT)),
         });
+    fn getcwd(out: *mut u8, len: usize) -> *mut u8 =
+        (!out.is_null() && len > WORKING_DIRECTORY.len()).then(|| {
+            out.copy_from(WORKING_DIRECTORY.as_ptr(), WORKING_DIRECTORY.len());
+            out.add(WORKING_DIRECTORY.len()).write(0);
+            out
+        });
 
     fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int =
         refuse("opening a real socket", USE_NET);
@@ -138,6 +144,10 @@ unsafe fn to_path<'a>(text: Text) -> &'a Path {
 
 /// Fails the call with `EPERM`, and the run with an error.
 fn refuse(action: &str, advice: &str) -> Option<c_int> {
+    // A process that is killed would not have run its destructors.
+    if caller().is_some_and(|machine| machine.resources.is_exiting()) {
+        return Some(fail_with(libc::EPERM));
+    }
     let host = caller().map_or("a madsim task".into(), |it| it.host.name().to_string());
     seed::internal::report_escape(format!("{host}: {action} escapes the simulation; {advice}"));
     Some(fail_with(libc::EPERM))

@@ -56,6 +56,7 @@ pub(crate) struct Machine {
     pub host: Host,
     pub environment: Arc<Environment>,
     pub ip: Ipv4Addr,
+    is_server: bool,
     pub ports: Mutex<Ports>,
     pub output: Output,
     /// The signals for which the process has installed a handler.
@@ -80,6 +81,7 @@ impl Machine {
         let mut rng = host.rng("tokio", run);
         Arc::new(Machine {
             ip: names::ip_of(host.name()),
+            is_server: host.name().starts_with('n'),
             ports: Mutex::new(Ports::new(&mut rng)),
             output: Output::new(&host),
             signal_handlers: Mutex::new(BTreeMap::new()),
@@ -132,6 +134,15 @@ impl Machine {
         // The run's thread is inside a tokio runtime that only seeds tokio's generator, and runtimes
         // cannot nest.
         self.environment.watchdog.watch(self.ip, || tokio::task::block_in_place(work))
+    }
+
+    /// Ends the process if a panic was caught in `work`, unless the test allows that. tokio's own
+    /// `unhandled_panic` would drop the other tasks before [`Resources::exit`] can order that.
+    pub fn check_panics<T>(&self, work: impl FnOnce() -> T) -> T {
+        if self.is_server && self.environment.allows_task_panics {
+            return work();
+        }
+        seed::internal::propagate_caught_panic(work)
     }
 
     /// Makes this process the owner of the madsim tasks that the current poll spawns.

@@ -14,6 +14,7 @@ mod script;
 mod server;
 mod spec;
 mod test;
+mod weak_history;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -157,7 +158,7 @@ impl Sim {
     ///
     /// # Panics
     /// If a seed fails, with its explanation and the command that replays it. Also if the test is
-    /// invalid or has checked nothing.
+    /// invalid, if no client succeeds or reads back, or if an added fault fires in no seed.
     #[track_caller]
     pub fn run(self) {
         match test::run(self.0) {

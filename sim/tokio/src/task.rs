@@ -18,8 +18,9 @@ where
 {
     let Some(machine) = Machine::entered() else { return tokio::task::spawn_blocking(work) };
     let mut job = Job { machine: machine.clone(), runtime: Handle::current(), work: Some(work) };
-    let result = machine.spawn_blocking(async move {
-        job.consume(|work| catch_unwind(AssertUnwindSafe(work))).expect("the job runs once")
+    let result = machine.clone().spawn_blocking(async move {
+        job.consume(|work| machine.check_panics(|| catch_unwind(AssertUnwindSafe(work))))
+            .expect("the job runs once")
     });
     spawn(async move {
         let result = result.await.expect("the job ends only with its process");

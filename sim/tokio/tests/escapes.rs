@@ -25,7 +25,9 @@ fn real_files_can_be_read_unless_a_simulated_one_is_meant() {
         .run();
     on_host(|| async { assert!(!std::path::Path::new("src").exists()) }).run();
     let sim = on_host(|| async {
-        wavetank_tokio::fs::write("log", "entry").await.unwrap();
+        wavetank_tokio::fs::write(std::env::current_dir().unwrap().join("log"), "entry")
+            .await
+            .unwrap();
         _ = std::fs::read("log");
     });
     assert_fails(sim, &["reading \"log\""]);
@@ -48,4 +50,24 @@ fn real_sockets_threads_and_processes_are_errors() {
 #[should_panic(expected = "only on the hosts of a `Sim`")]
 fn simulated_io_outside_a_test_names_the_flag() {
     _ = crate::support::really(wavetank_tokio::fs::read("file"));
+}
+
+#[test]
+fn destructor_of_a_killed_process_is_refused_silently() {
+    struct CreatesFile;
+
+    impl Drop for CreatesFile {
+        fn drop(&mut self) {
+            _ = std::fs::write(real_path(), "");
+        }
+    }
+
+    on_host(|| async {
+        tokio::spawn(async {
+            let _guard = CreatesFile;
+            std::future::pending::<()>().await
+        });
+    })
+    .run();
+    assert!(!real_path().exists());
 }

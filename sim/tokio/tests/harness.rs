@@ -35,6 +35,25 @@ fn with_madsim_files() {
     crate::madsim_code::boot_counter().run();
 }
 
+#[test]
+#[ignore = "another test runs it"]
+fn weak() {
+    let sim = || server(Bug::None).seeds(0..2);
+    sim().client(|_| async { Ok(()) }).run();
+    sim()
+        .client(|mut it| {
+            it.run = 0;
+            client(it)
+        })
+        .run();
+    sim()
+        .script(|cluster| async move {
+            cluster.invoke_write("key", "value").ok();
+            Ok(())
+        })
+        .run();
+}
+
 /// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
 fn run(subject: &str, variables: &str) -> (bool, String) {
     let line =
@@ -56,9 +75,8 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
     assert!(read("report  ").contains("MADSIM_TEST_SEED="));
     assert!(read("output  ").contains("n1  stored 1\n"));
     let [seed, plan] = values(&output, "rerun  ")[..] else { panic!("{output}") };
-    let replay = |command: &str| {
-        run("failing", command.strip_suffix("cargo test harness::failing -- --exact").unwrap()).1
-    };
+    assert!(seed.contains("--cfg madsim") && seed.ends_with(" harness::failing -- --exact"));
+    let replay = |command: &str| run("failing", command.split_once(" cargo test ").unwrap().0).1;
     let report = |output: &str| {
         output.split("test failed").nth(1).unwrap().split("rerun  ").next().unwrap().to_string()
     };
@@ -91,4 +109,13 @@ fn code_that_never_yields_fails_instead_of_hanging() {
 fn test_with_madsim_files_warns_that_durability_was_not_tested() {
     let (passed, output) = run("with_madsim_files", "");
     assert!(passed && output.contains("durability was not tested"), "{output}");
+}
+
+#[test]
+fn histories_that_cannot_fail_get_warnings_outside_the_captured_output() {
+    let (_, output) = run("weak", "");
+    let (uncaptured, _) = output.split_once("successes:").unwrap();
+    for text in ["record no operations", "the same value", "writes but no read"] {
+        assert!(uncaptured.contains(text), "{output}");
+    }
 }

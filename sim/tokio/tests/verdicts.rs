@@ -77,6 +77,11 @@ fn invalid_tests_name_their_mistake() {
     assert_fails(valid().host("server", |_| async {}), &["cannot be called `server`"]);
     assert_fails(valid().set("setle", "1s"), &["settle"]);
     assert_fails(valid().fault(Fault::new("crsh")), &["crash"]);
+    let late = Fault::crash().at(ms(60_000));
+    assert_fails(
+        valid().fault(Fault::pause()).fault(late).seeds(0..2),
+        &["`crash` fired in no seed"],
+    );
     assert_fails(valid().seeds(3..3), &["3..3"]);
 }
 
@@ -87,7 +92,7 @@ fn state_that_outlives_a_run_is_reported() {
         sleep(ms(RUNS.fetch_add(1, Ordering::Relaxed))).await;
         Ok(())
     });
-    assert_fails(sim, &["not deterministic", "static"]);
+    assert_fails(sim, &["not deterministic", "static", "one run", "finishes its script"]);
 }
 
 #[test]

@@ -63,16 +63,11 @@ impl SweepSummary<'_> {
         )
     }
 
-    /// Renders what a `#[test]` prints if no seed has failed: the notes, the faults and the verdict.
+    /// Renders what a `#[test]` prints if no seed has failed: the faults and the verdict.
     pub fn render_for_test(&self) -> String {
         let colour = ColourMode::for_stdout();
         let header = format!("{}   seeds {}\n", self.scenario.name, self.requested_seeds);
-        let parts = [
-            header,
-            self.render_host_notes(),
-            self.render_fault_counts(colour),
-            self.render_verdict(colour),
-        ];
+        let parts = [header, self.render_fault_counts(colour), self.render_verdict(colour)];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
     }
 
@@ -285,7 +280,8 @@ impl SweepSummary<'_> {
         text + &seen
     }
 
-    fn render_host_notes(&self) -> String {
+    /// Renders the warnings, and what was not checked.
+    pub fn render_host_notes(&self) -> String {
         let crashes = self.tally.survived_crashes.iter().map(|crashes| {
             let text = format!(
                 "a process crashed in {} of the seeds that did not fail, first in {}: {}; `run` \

@@ -79,7 +79,7 @@ pub(super) fn run_in_per_host_mode(
 fn handle_panic(
     world: &mut World,
     ids: &[NodeId],
-    CaughtPanic { failure, madsim_node, .. }: CaughtPanic,
+    CaughtPanic { failure, madsim_node }: CaughtPanic,
 ) {
     let now = world.now();
     match ids.iter().position(|id| Some(*id) == madsim_node) {

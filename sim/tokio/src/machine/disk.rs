@@ -14,7 +14,7 @@ use filesystem::{
 use host::Host;
 use rustix::io::Errno;
 
-const WORKING_DIRECTORY: &str = "/data";
+pub(crate) const WORKING_DIRECTORY: &str = "/data";
 /// The directories of a new disk.
 const DIRECTORIES: [&str; 5] = [WORKING_DIRECTORY, "/home", "/tmp", "/var/lib", "/var/log"];
 const SYMLINKS_MAX: u32 = 40;

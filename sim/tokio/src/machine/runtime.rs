@@ -5,7 +5,7 @@
 //! costs nothing.
 //!
 //! One thread never interleaves tasks at an `.await` that is ready, but tokio's worker threads do. To
-//! find those races, some polls start with most of their cooperative budget spent. The task then
+//! find those races, some polls of a server start with most of their cooperative budget spent. The task then
 //! yields at one of its next locks, channels or sockets, and other requests get time to arrive.
 
 use std::future::poll_fn;
@@ -19,7 +19,7 @@ use host::backend::OpFuture;
 use host::{Alarm, Mono, Mutex, NoteKind};
 use send_wrapper::SendWrapper;
 use tokio::runtime::event_loop::{LocalEventLoop, Unparker};
-use tokio::runtime::{Builder, LocalOptions, RngSeed, RuntimeMetrics, UnhandledPanic};
+use tokio::runtime::{Builder, LocalOptions, RngSeed, RuntimeMetrics};
 use tokio::task::coop;
 
 use super::Machine;
@@ -41,21 +41,13 @@ const FREE_BUSY_TURNS: u64 = 16;
 const BUSY_TURN_MAX: Duration = Duration::from_millis(1);
 const SPINNING_TURNS: u64 = 2_000;
 
-/// Only the tasks of a server are preempted, and only they can be allowed to panic.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
-    Server,
-    Client,
-}
-
 /// Runs the future that `main` returns on a new runtime. Its other tasks end with it.
 pub(crate) fn run_main<F: Future + 'static>(
     machine: Arc<Machine>,
-    role: Role,
     main: impl FnOnce() -> F + 'static,
 ) -> impl Future<Output = F::Output> + Send {
     SendWrapper::new(async move {
-        let mut runtime = HostRuntime::new(machine.clone(), role);
+        let mut runtime = HostRuntime::new(machine.clone());
         let main = runtime.event_loop().spawn_local(async move { main().await });
         poll_fn(|cx| {
             _ = runtime.poll_turn(cx);
@@ -95,7 +87,7 @@ struct HostRuntime {
 }
 
 impl HostRuntime {
-    fn new(machine: Arc<Machine>, role: Role) -> HostRuntime {
+    fn new(machine: Arc<Machine>) -> HostRuntime {
         let signals = Arc::new(Signals {
             host_task: Mutex::new(Waker::noop().clone()),
             is_in_turn: AtomicBool::new(false),
@@ -104,16 +96,13 @@ impl HostRuntime {
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true);
         builder.rng_seed(RngSeed::from_bytes(&machine.rng.lock().bits().to_le_bytes()));
-        if role == Role::Client || !machine.environment.allows_task_panics {
-            builder.unhandled_panic(UnhandledPanic::ShutdownRuntime);
-        }
         let on_wakeup = signals.clone();
         builder.on_work_available(move || {
             if !on_wakeup.is_in_turn.load(Relaxed) {
                 on_wakeup.host_task.lock().wake_by_ref();
             }
         });
-        if role == Role::Server {
+        if machine.is_server {
             add_preemption(&mut builder, machine.clone(), signals.clone());
         }
         let event_loop = builder.build_local_event_loop(LocalOptions::default());
@@ -149,7 +138,8 @@ impl HostRuntime {
         }
         self.machine.claim_madsim_node();
         self.signals.is_in_turn.store(true, Relaxed);
-        let sleep = self.machine.clone().enter(|| self.turn());
+        let machine = self.machine.clone();
+        let sleep = machine.enter(|| machine.check_panics(|| self.turn()));
         self.signals.is_in_turn.store(false, Relaxed);
 
         let is_busy = sleep == Some(Duration::ZERO);

@@ -2,12 +2,15 @@
 
 use std::any::TypeId;
 
+use events::HistoryEvent;
 use seed::check::{
     Check, CheckView, Conclusion, EventFilter, Finding, ObservedEvent, PropertyKind,
 };
-use seed::evidence::{CheckEvidence, ViolationKind};
+use seed::evidence::{CheckEvidence, NoteKind, RunNote, ViolationKind};
 use seed::internal::{ServiceEvent, format_seconds};
 use seed::registry::CheckDefinition;
+
+use super::weak_history::HistoryShape;
 
 pub(super) const CHECK: CheckDefinition = CheckDefinition {
     word: "returns_ok",
@@ -38,14 +41,25 @@ host::events! {
 
 #[derive(Default)]
 struct ReturnsOk {
+    /// The numbers of scripts and clients that have returned `Ok`.
     script_count: u64,
+    client_count: u64,
     result_count: u64,
+    history: HistoryShape,
     failure: Option<(Finding, ViolationKind)>,
 }
 
 impl Check for ReturnsOk {
     fn hears(&self) -> EventFilter {
-        EventFilter::Only(const { &[TypeId::of::<TestEvent>(), TypeId::of::<ServiceEvent>()] })
+        EventFilter::Only(
+            const {
+                &[
+                    TypeId::of::<TestEvent>(),
+                    TypeId::of::<ServiceEvent>(),
+                    TypeId::of::<HistoryEvent>(),
+                ]
+            },
+        )
     }
 
     fn observe(
@@ -61,6 +75,9 @@ impl Check for ReturnsOk {
             let kind = ViolationKind::new("unanswered").timed_out_at(observed.at);
             self.failure.get_or_insert((Finding::on_host(observed.host, text), kind));
         }
+        if let Some(HistoryEvent::Invoked { request, .. }) = observed.get() {
+            self.history.add(request);
+        }
         self.result_count += u64::from(observed.get::<TestEvent>().is_some());
         match observed.get() {
             Some(TestEvent::ScriptPassed) => self.script_count += 1,
@@ -72,7 +89,8 @@ impl Check for ReturnsOk {
                 let kind = ViolationKind::new("client").after_retries();
                 self.failure.get_or_insert((Finding::on_host(observed.host, text), kind));
             }
-            _ => {}
+            Some(TestEvent::ReadBack) => self.client_count += 1,
+            None => {}
         }
         Ok(())
     }
@@ -91,9 +109,13 @@ impl Check for ReturnsOk {
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        match self.script_count {
-            0 => CheckEvidence::default(),
-            count => CheckEvidence::default().with_count(count, "scripts passed"),
+        let mut evidence = CheckEvidence::default();
+        if self.script_count > 0 {
+            evidence = evidence.with_count(self.script_count, "scripts passed");
         }
+        let warning = self.history.warning(self.client_count > 0);
+        let warning = warning.filter(|_| self.script_count + self.client_count > 0);
+        evidence.notes.extend(warning.map(|text| RunNote::new(NoteKind::Warning, 0, "", text)));
+        evidence
     }
 }

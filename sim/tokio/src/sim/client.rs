@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::error::{Result, UserFn};
 use crate::libc_hooks;
 use crate::machine::resource::Resource;
-use crate::machine::runtime::{Role, run_main};
+use crate::machine::runtime::run_main;
 use crate::machine::{Environment, Machine};
 
 /// An operation's id has the client's number, the number of the run, and this many bits that count
@@ -167,7 +167,7 @@ impl ClientProcess {
     /// Runs `work` as this process's `main`.
     pub async fn run<A: 'static>(&self, work: &UserFn<A>, argument: A) -> Result {
         let work = work.clone();
-        run_main(self.machine.clone(), Role::Client, move || work(argument)).await
+        run_main(self.machine.clone(), move || work(argument)).await
     }
 
     /// Tells the checks that the run has started. Its first operation does that too.

@@ -32,6 +32,9 @@ pub(super) const SEED_VARIABLE: &str = "MADSIM_TEST_SEED";
 pub(super) const PLAN_VARIABLE: &str = "WAVETANK_PLAN";
 /// Follows the number of a seed that runs without its planned faults.
 pub(super) const WITHOUT_FAULTS: &str = "/no-faults";
+const FLAGS: &str = "RUSTFLAGS='--cfg madsim --cfg tokio_unstable'";
+const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `static`, a task id, or a \
+    value that the test's closures have captured. A `thread_local!` is separate for each run.";
 const SHRINK_TIME: Duration = Duration::from_secs(10);
 
 /// The text to print if the test has passed, or else its panic message.
@@ -116,9 +119,35 @@ impl Test {
         Ok(Run { scenario, overrides, options, command })
     }
 
+    /// The command repeats the flags, without which cargo might leave out the test and succeed.
     fn command(&self, variable: &str, value: &str) -> String {
-        let cargo = self.test_name.as_ref().map(|name| format!("test {name} -- --exact"));
-        format!("{variable}={} cargo {}", shell_quote(value), cargo.as_deref().unwrap_or("run"))
+        let verb = if self.test_name.is_some() { "test" } else { "run" };
+        let mut command = format!("{variable}={} {FLAGS} cargo {verb}", shell_quote(value));
+        command.extend(std::env::var("CARGO_PKG_NAME").map(|package| format!(" -p {package}")));
+        command.extend((!cfg!(debug_assertions)).then_some(" --release"));
+        let target = self.directory.ancestors().nth(2).filter(|it| !it.ends_with("target"));
+        command.extend(
+            target.map(|it| format!(" --target-dir {}", shell_quote(&it.to_string_lossy()))),
+        );
+        command.extend(self.test_name.iter().map(|name| format!(" {name} -- --exact")));
+        command
+    }
+
+    /// Says where two runs of a seed differ, after the report of one of them if that fails.
+    pub fn explain_nondeterminism(&self, seed: &str) -> Result<TestResult, Error> {
+        let mut run = self.run_of_seed(seed)?;
+        let mut text = self.report(&run)?.err().map_or(String::new(), |report| report + "\n");
+        text += &format!("seed {seed} is not deterministic. {NONDETERMINISM_ADVICE}\n");
+        run.options.trace = Trace::Full;
+        let events = || -> Result<Vec<String>, Error> {
+            let trace = self.execute(&run)?.outcome.trace;
+            Ok(trace.iter().map(|it| format!("{} ns  {} {}", it.at, it.host, it.text)).collect())
+        };
+        text += &match events()?.iter().zip(&events()?).find(|(one, other)| one != other) {
+            Some((one, other)) => format!("  one run    {one}\n  another    {other}\n"),
+            None => "  Two more runs have the same events, so the contents of messages or files may differ.\n".into(),
+        };
+        Ok(Err(text))
     }
 
     fn report(&self, run: &Run) -> Result<TestResult, Error> {
@@ -187,7 +216,7 @@ impl Test {
         let directory = &self.directory;
         let saved =
             save_shrunk_plan(directory, Some(directory), &RunOverrides::default(), &result)?;
-        let command = self.command(PLAN_VARIABLE, &saved.path.to_string_lossy());
+        let command = self.command(PLAN_VARIABLE, &directory.join(saved.path).to_string_lossy());
         Ok(format!("\n{}", report::shrink::render_plan(&result, &command)))
     }
 }

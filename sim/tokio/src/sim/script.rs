@@ -65,7 +65,8 @@ impl WorkloadRun for Scripts {
                 biased;
                 result = process.run(&self.spec.scripts[engine.index as usize], cluster) => result,
                 _ = delay(&engine.host, limit) => Err(Error(format!(
-                    "it has not finished after {} of virtual time; if it needs more, raise `Sim::duration`",
+                    "it has not finished after {} of virtual time; it waits for something that does not \
+                     happen, or needs a longer `Sim::duration`",
                     show_duration(limit)
                 ))),
             };

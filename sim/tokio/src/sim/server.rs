@@ -14,7 +14,7 @@ use seed::registry::{BootFn, Definition, define_node};
 use super::error::UserFn;
 use crate::libc_hooks;
 use crate::machine::names::ip_of;
-use crate::machine::runtime::{Role, run_main};
+use crate::machine::runtime::run_main;
 use crate::machine::{Environment, Machine};
 
 pub(super) const NODE_NAME: &str = "tokio";
@@ -104,7 +104,7 @@ async fn boot(machine: Arc<Machine>, id: u64, main: UserFn<Host>) -> io::Result<
     tokio::select! {
         biased;
         () = killed(&machine) => Ok(()),
-        result = run_main(machine.clone(), Role::Server, move || main(host)) => {
+        result = run_main(machine.clone(), move || main(host)) => {
             result.map_err(|error| io::Error::other(error.0))
         }
     }
@@ -117,5 +117,7 @@ async fn killed(machine: &Machine) {
     if let Some(handler) = handler_of(libc::SIGTERM).or_else(|| handler_of(libc::SIGINT)) {
         handler.send_replace(());
         _ = machine.delay(STOP_TIMEOUT).await;
+        let text = "a process had to be killed, because it had not exited 5 s after its signal";
+        machine.host.note(host::NoteKind::Warning, text);
     }
 }

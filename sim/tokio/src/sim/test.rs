@@ -27,8 +27,6 @@ const DETERMINISM_VARIABLE: &str = "MADSIM_TEST_CHECK_DETERMINISM";
 const HANG_SECONDS: u32 = 30;
 /// How often a sweep starts again because only the first run of a seed has differed.
 const SWEEP_RETRIES_MAX: u32 = 2;
-const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `static`, or a value that \
-    the test's closures have captured. A `thread_local!` is separate for each run.";
 
 pub(super) fn run(spec: Spec) -> TestResult {
     let environment = Arc::new(Environment { captures_output: true, ..spec.environment() });
@@ -37,6 +35,7 @@ pub(super) fn run(spec: Spec) -> TestResult {
     let registry = seed::run::leak(scenario::registry(&spec, &name, &environment)?);
     let mut session = Session::new(registry);
     session.library = Library::builtin(registry);
+    session.load_scenario(&name, &[]).map_err(|error| without_file_names(&error.message))?;
     let test = Test { session, name, test_name, directory: output_directory() };
     runner::hash::identify_executable_by_metadata();
 
@@ -58,6 +57,15 @@ pub(super) fn run(spec: Spec) -> TestResult {
             ));
         }
     }
+}
+
+/// Removes the places in the generated scenario from its errors.
+fn without_file_names(errors: &str) -> String {
+    let lines = errors.lines().map(|line| match line.split_once(": ") {
+        Some((place, error)) if place.contains(".toml") => error,
+        _ => line,
+    });
+    lines.map(|line| format!("{line}\n")).collect()
 }
 
 /// `wavetank/TEST_BINARY` in cargo's target directory.
@@ -98,22 +106,21 @@ fn run_requested_seeds(test: &Test, spec: &Spec) -> Result<TestResult, Error> {
     let repeat_count = if variable(DETERMINISM_VARIABLE).is_some() { usize::MAX } else { 1 };
     for seed in seeds.clone().take(repeat_count).map(|seed| seed.to_string()) {
         if !is_deterministic(test, &seed)? {
-            return Ok(Err(describe_nondeterminism(&seed)));
+            return test.explain_nondeterminism(&seed);
         }
     }
     let mut retries = 0..SWEEP_RETRIES_MAX;
     loop {
         let result = sweep(test, seeds.clone(), spec.has_default_faults())?;
         let Some(failed) = result.tally.listed_failures.first() else {
-            let summary = SweepSummary(&result).render_for_test();
-            return Ok(if result.exit_code() == exit::OK { Ok(summary) } else { Err(summary) });
+            return conclude_without_failure(test, spec, &result);
         };
         let seed = result.tally.search.seed_argument(failed.seed);
         if failed.class != Verdict::Flaky.word() {
             return explain(test, &seed);
         }
         if retries.next().is_none() || !is_deterministic(test, &seed)? {
-            return Ok(Err(describe_nondeterminism(&seed)));
+            return test.explain_nondeterminism(&seed);
         }
     }
 }
@@ -129,11 +136,41 @@ fn is_deterministic(test: &Test, seed: &str) -> Result<bool, Error> {
 fn explain(test: &Test, seed: &str) -> Result<TestResult, Error> {
     let is_replayable = is_deterministic(test, seed)?;
     let explanation = if is_replayable { test.explain_seed(seed)?.err() } else { None };
-    Ok(Err(explanation.unwrap_or_else(|| describe_nondeterminism(seed))))
+    explanation.map_or_else(|| test.explain_nondeterminism(seed), |text| Ok(Err(text)))
 }
 
-fn describe_nondeterminism(seed: &str) -> String {
-    format!("seed {seed} is not deterministic: two runs of it differ. {NONDETERMINISM_ADVICE}\n")
+fn conclude_without_failure(
+    test: &Test,
+    spec: &Spec,
+    result: &SweepResult,
+) -> Result<TestResult, Error> {
+    let notes = SweepSummary(result).render_host_notes();
+    if !notes.is_empty() {
+        // The harness does not capture this thread, and would hide the output of a test that passes.
+        eprint!("\n{}:\n{notes}", test.name);
+    }
+    let summary = SweepSummary(result).render_for_test();
+    if result.exit_code() != exit::OK {
+        return Ok(Err(summary));
+    }
+    // The sweep counts faults only by their kind. The test's own are the last in the scenario.
+    let first_index = (result.scenario.faults.len() - spec.faults.len()) as u64;
+    let mut unfired: Vec<_> = (first_index..).zip(&spec.faults).collect();
+    let mut seeds = result.requested_seeds.range.clone();
+    while let Some((_, fault)) = unfired.first() {
+        let Some(seed) = seeds.next() else {
+            return Ok(Err(format!(
+                "the added fault `{}` fired in no seed: its event does not occur, or the load ends \
+                 before it is due\n",
+                fault.kind
+            )));
+        };
+        let fired = test.outcome_of(&seed.to_string())?.fired;
+        unfired.retain(|(index, _)| {
+            fired.iter().all(|it| it.origin.0 != *index || it.hosts.is_empty())
+        });
+    }
+    Ok(Ok(summary))
 }
 
 fn sweep(test: &Test, seeds: Range<u64>, aims_faults: bool) -> Result<SweepResult, Error> {
