@@ -113,6 +113,13 @@ fn keys_toml(spec: &Spec) -> String {
         keys.insert("check.always", r#"["acked_durable", "linearizable"]"#.into());
         keys.insert("check.service_recovers", "true".into());
     }
+    // The loader rejects a variable that no key mentions, and cannot see calls of `Host::variable`.
+    let variables = spec.settings.keys().filter_map(|key| key.strip_prefix("vars."));
+    let placeholders: Vec<_> = variables.map(|name| format!("{{{name}}}")).collect();
+    if !placeholders.is_empty() {
+        let about = format!("The hosts can read {}.", placeholders.join(", "));
+        keys.insert("about", quote_toml_string(&about));
+    }
     keys.extend(spec.settings.iter().map(|(key, value)| {
         (
             key.as_str(),
