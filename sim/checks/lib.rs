@@ -45,6 +45,10 @@ mod optional;
 
 #[cfg(feature = "broker")]
 mod broker;
+#[cfg(all(feature = "elections", not(feature = "raft")))]
+#[allow(dead_code, reason = "the other checks of `raft` use the rest")]
+#[path = "raft/elections.rs"]
+mod elections;
 mod generic;
 #[cfg(feature = "grid")]
 mod grid;
@@ -63,6 +67,8 @@ pub fn definitions() -> Vec<CheckDefinition> {
         generic::client::definitions(),
         generic::resources::definitions(),
         programs::definitions(),
+        #[cfg(all(feature = "elections", not(feature = "raft")))]
+        vec![CheckDefinition { word: "elections", ..elections::CHECK_DEFINITION }],
         #[cfg(feature = "raft")]
         raft::definitions(),
         #[cfg(feature = "store")]

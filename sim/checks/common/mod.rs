@@ -6,7 +6,7 @@ pub(crate) mod cut_off;
 pub(crate) mod entry;
 pub(crate) mod evidence;
 pub(crate) mod masking;
-#[cfg(feature = "raft")]
+#[cfg(feature = "elections")]
 pub(crate) mod node;
 pub(crate) mod operation;
 pub(crate) mod phase;

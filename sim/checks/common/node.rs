@@ -4,6 +4,7 @@ use seed::check::ObservedEvent;
 use seed::event::KernelEvent;
 
 /// Returns the name of the node with index `host`: `n1` for 0.
+#[cfg(feature = "raft")]
 pub(crate) fn node_name(host: usize) -> String {
     format!("n{}", host + 1)
 }

@@ -25,6 +25,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use events::RoleEvent;
+#[cfg(feature = "raft")]
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
@@ -34,6 +35,7 @@ use seed::registry::CheckDefinition;
 use crate::common::cut_off::{LAST_INSTANT_NS, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::node::termination_cause;
+#[cfg(feature = "raft")]
 use crate::raft::configs::MembershipTracker;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
@@ -63,6 +65,7 @@ pub(crate) struct GroupLeadership {
     pub(crate) roles_by_host: BTreeMap<usize, RoleAndTerm>,
     last_leader: Option<usize>,
     /// The group's membership.
+    #[cfg(feature = "raft")]
     membership: MembershipTracker,
     /// The target of a leadership transfer, and the term that it should win.
     transfer_target: Option<(usize, u64)>,
@@ -146,16 +149,20 @@ impl GroupLeadership {
         let is_leader = |(host, state): (&usize, &RoleAndTerm)| {
             let later = |h: usize| self.roles_by_host.get(&h).is_some_and(|s| s.term > state.term);
             let follows = |h: usize| h < nodes && connected(*host, h) && !later(h);
-            state.role == "leader"
-                && connected(*host, *host)
-                && match (self.membership.for_host(*host), &self.program_voters) {
-                    (Some(config), _) => config.has_quorum(follows),
-                    (None, Some((voters, needs_majority))) => {
-                        let followers = voters.iter().filter(|h| follows(**h)).count();
-                        !needs_majority || followers > voters.len() / 2
-                    }
-                    (None, None) => has_majority(nodes, follows),
+            if state.role != "leader" || !connected(*host, *host) {
+                return false;
+            }
+            #[cfg(feature = "raft")]
+            if let Some(config) = self.membership.for_host(*host) {
+                return config.has_quorum(follows);
+            }
+            match &self.program_voters {
+                Some((voters, needs_majority)) => {
+                    let followers = voters.iter().filter(|h| follows(**h)).count();
+                    !needs_majority || followers > voters.len() / 2
                 }
+                None => has_majority(nodes, follows),
+            }
         };
         self.roles_by_host.iter().any(is_leader)
     }
@@ -183,7 +190,19 @@ impl LeadershipTracker {
         if let Some(event) = observed.get() {
             return Some(self.groups.entry(0).or_default().on_program_role(host, event));
         }
-        let event = observed.get::<RaftEvent>()?;
+        #[cfg(feature = "raft")]
+        if let Some(event) = observed.get() {
+            return self.record_raft_event(observed, event);
+        }
+        None
+    }
+
+    #[cfg(feature = "raft")]
+    fn record_raft_event(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        event: &RaftEvent,
+    ) -> Option<LeadershipTransition> {
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
             self.groups.entry(event.group()).or_default().membership.observe(observed, event);
             return Some(LeadershipTransition::default());
@@ -202,7 +221,7 @@ impl LeadershipTracker {
             _ => return None,
         };
         let group = self.groups.entry(event.group()).or_default();
-        Some(group.set_role(host, role, term))
+        Some(group.set_role(observed.host, role, term))
     }
 
     /// Whether every group that ever had a leader has one now.
@@ -300,7 +319,11 @@ impl ElectionGracePeriod {
 /// Whether the event can cause an election: a failure, the end of a failure, or a leadership
 /// transfer.
 fn can_cause_election(observed: &ObservedEvent<'_>) -> bool {
-    let by_kernel = matches!(
+    #[cfg(feature = "raft")]
+    if let Some(RaftEvent::TransferStarted { .. }) = observed.get() {
+        return true;
+    }
+    matches!(
         observed.get(),
         Some(
             KernelEvent::Booted { .. }
@@ -317,8 +340,7 @@ fn can_cause_election(observed: &ObservedEvent<'_>) -> bool {
                 | KernelEvent::LinkForgot { .. }
                 | KernelEvent::LinkRemembers { .. }
         )
-    );
-    by_kernel || matches!(observed.get(), Some(RaftEvent::TransferStarted { .. }))
+    )
 }
 
 struct ElectionMetrics {
@@ -395,6 +417,9 @@ impl ElectionMetrics {
 }
 
 impl Check for ElectionMetrics {
+    #[cfg(not(feature = "raft"))]
+    hears!(KernelEvent, RoleEvent);
+    #[cfg(feature = "raft")]
     hears!(KernelEvent, RaftEvent, RoleEvent; no entries);
 
     fn observe(
@@ -440,6 +465,7 @@ impl Check for ElectionMetrics {
 }
 
 #[cfg(test)]
+#[cfg(feature = "raft")]
 mod tests {
     use super::*;
     use crate::raft::configs::RaftMembership;
