@@ -61,7 +61,11 @@ fn fault_with_several_actions_runs_them_all() {
     });
     sim.host("counter", |_| {
         BOOTS.set(BOOTS.get() + 1);
-        std::future::pending::<()>()
+        async {
+            loop {
+                sleep(ms(1_000)).await
+            }
+        }
     })
     .run();
 }

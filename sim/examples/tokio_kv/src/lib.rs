@@ -117,7 +117,7 @@ impl Node {
     /// Sends a request to all replicas, and returns the newest entry in the replies of a majority.
     async fn ask_majority(&self, request: String) -> Result<Versioned> {
         let (sender, mut replies) = mpsc::unbounded_channel();
-        for replica in self.replicas.iter().cloned() {
+        for replica in self.replicas.clone() {
             let sender = sender.clone();
             let request = request.clone();
             tokio::spawn(async move {

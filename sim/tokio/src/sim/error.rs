@@ -39,6 +39,21 @@ impl HostResult for () {
     }
 }
 
+/// Names `!`, the type of an endless loop, which stable Rust accepts only as a return type.
+pub trait Function {
+    type Output;
+}
+
+impl<T> Function for fn() -> T {
+    type Output = T;
+}
+
+impl HostResult for <fn() -> ! as Function>::Output {
+    fn into_result(self) -> Result {
+        self
+    }
+}
+
 impl<T, E: Debug> HostResult for std::result::Result<T, E> {
     fn into_result(self) -> Result {
         self.map(drop).map_err(|error| Error(format!("{error:?}")))

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use events::ProgramEvent;
 use host::text::shell_quote;
@@ -35,7 +35,10 @@ pub(super) const WITHOUT_FAULTS: &str = "/no-faults";
 const FLAGS: &str = "RUSTFLAGS='--cfg madsim --cfg tokio_unstable'";
 const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `static`, a task id, or a \
     value that the test's closures have captured. A `thread_local!` is separate for each run.";
-const SHRINK_TIME: Duration = Duration::from_secs(10);
+/// The shrinker gets the time of this many runs of the seed, within limits.
+const SHRINK_RUNS: u32 = 30;
+const SHRINK_TIME_MIN: Duration = Duration::from_secs(10);
+const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The text to print if the test has passed, or else its panic message.
 pub(super) type TestResult = Result<String, String>;
@@ -203,13 +206,15 @@ impl Test {
 
     /// Returns nothing if the run has neither planned faults nor runs of clients to leave out.
     fn shrink(&self, Run { scenario, options, .. }: &Run) -> Result<String, Error> {
+        let started_at = Instant::now();
         let outcome = run_seed_with_evidence(&self.session, scenario, options, "")?.outcome;
         let can_shrink =
             !outcome.fired.is_empty() || self.session.registry.workload("clients").is_some();
         let Some(failure) = FailureIdentity::of(&outcome, scenario).filter(|_| can_shrink) else {
             return Ok(String::new());
         };
-        let budget = ShrinkBudget::new(SHRINK_TIME, runner::parallel::jobs_or_cpu_count(None));
+        let time = (SHRINK_RUNS * started_at.elapsed()).clamp(SHRINK_TIME_MIN, SHRINK_TIME_MAX);
+        let budget = ShrinkBudget::new(time, runner::parallel::jobs_or_cpu_count(None));
         let shrinker = Shrinker::new(&self.session, scenario, options, &outcome, failure)?;
         let result = shrinker.run(budget, &|| false, &mut |_| {});
         // The plan has the aimed faults, so it needs no overrides.
@@ -217,7 +222,12 @@ impl Test {
         let saved =
             save_shrunk_plan(directory, Some(directory), &RunOverrides::default(), &result)?;
         let command = self.command(PLAN_VARIABLE, &directory.join(saved.path).to_string_lossy());
-        Ok(format!("\n{}", report::shrink::render_plan(&result, &command)))
+        let limit = if result.stopped_early {
+            "  shrinking ran out of time, so a smaller plan may exist\n"
+        } else {
+            ""
+        };
+        Ok(format!("\n{limit}{}", report::shrink::render_plan(&result, &command)))
     }
 }
 
