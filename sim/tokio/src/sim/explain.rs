@@ -127,7 +127,7 @@ impl Test {
         let verb = if self.test_name.is_some() { "test" } else { "run" };
         let mut command = format!("{variable}={} {FLAGS} cargo {verb}", shell_quote(value));
         command.extend(std::env::var("CARGO_PKG_NAME").map(|package| format!(" -p {package}")));
-        command.extend((!cfg!(debug_assertions)).then_some(" --release"));
+        command.extend(is_release_build().then_some(" --release"));
         let target = self.directory.ancestors().nth(2).filter(|it| !it.ends_with("target"));
         command.extend(
             target.map(|it| format!(" --target-dir {}", shell_quote(&it.to_string_lossy()))),
@@ -229,6 +229,12 @@ impl Test {
         };
         Ok(format!("\n{limit}{}", report::shrink::render_plan(&result, &command)))
     }
+}
+
+/// The profile may have debug assertions, so this goes by cargo's directory.
+pub(super) fn is_release_build() -> bool {
+    let executable = std::env::current_exe().unwrap_or_default();
+    executable.ancestors().take(3).any(|directory| directory.ends_with("release"))
 }
 
 /// What the hosts and clients have printed, with the time and the host of each line.

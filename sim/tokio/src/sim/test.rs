@@ -1,11 +1,12 @@
 //! Runs a test as a sweep that ends at its first failure, or replays one of its runs.
 
+use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
+use std::sync::{Arc, Once};
+use std::time::{Duration, Instant};
 
 use report::sweep::SweepSummary;
 use runner::error::Error;
@@ -15,7 +16,9 @@ use runner::session::Session;
 use runner::sweep::{ResultsDirectory, Sweep, SweepConfig, SweepEvent, SweepResult};
 use seed::outcome::{Verdict, exit};
 
-use super::explain::{PLAN_VARIABLE, SEED_VARIABLE, Test, TestResult, WITHOUT_FAULTS};
+use super::explain::{
+    PLAN_VARIABLE, SEED_VARIABLE, Test, TestResult, WITHOUT_FAULTS, is_release_build,
+};
 use super::scenario;
 use super::spec::Spec;
 use crate::libc_hooks::thread::spawn_uncaptured;
@@ -25,6 +28,7 @@ const COUNT_VARIABLE: &str = "MADSIM_TEST_NUM";
 const DETERMINISM_VARIABLE: &str = "MADSIM_TEST_CHECK_DETERMINISM";
 /// The seconds of real time for which code may run without yielding.
 const HANG_SECONDS: u32 = 30;
+const SLOW_TEST: Duration = Duration::from_secs(20);
 /// How often a sweep starts again because only the first run of a seed has differed.
 const SWEEP_RETRIES_MAX: u32 = 2;
 
@@ -42,11 +46,15 @@ pub(super) fn run(spec: Spec) -> TestResult {
     let (sender, result) = mpsc::channel();
     let work = move || _ = sender.send(run_requested_seeds(&test, &spec));
     spawn_uncaptured(work).map_err(|error| format!("cannot start a thread: {error}"))?;
+    let started_at = Instant::now();
     loop {
         match result.recv_timeout(Duration::from_secs(1)) {
             Ok(result) => return result.map_err(|error| format!("error: {}\n", error.message))?,
             Err(RecvTimeoutError::Disconnected) => return Err("the simulator has panicked".into()),
             Err(RecvTimeoutError::Timeout) => {}
+        }
+        if started_at.elapsed() > SLOW_TEST && cfg!(debug_assertions) && !is_release_build() {
+            suggest_optimisation();
         }
         if let Some((run, ip)) = environment.watchdog.inspect(HANG_SECONDS) {
             return Err(format!(
@@ -57,6 +65,13 @@ pub(super) fn run(spec: Spec) -> TestResult {
             ));
         }
     }
+}
+
+fn suggest_optimisation() {
+    static ONCE: Once = Once::new();
+    let text = b"\nwavetank: this is a debug build; seeds run much faster with `--release`\n";
+    // Bypass `eprintln!`, whose output the test harness captures.
+    ONCE.call_once(|| _ = std::io::stderr().write_all(text));
 }
 
 /// Removes the places in the generated scenario from its errors.
