@@ -53,10 +53,6 @@ compile_error!(
 #[cfg(any(feature = "axum", feature = "hyper"))]
 pub mod glue;
 
-#[cfg(not(madsim))]
-#[path = "sim_disabled.rs"]
-pub mod sim;
-
 #[cfg(all(madsim, tokio_unstable))]
 pub mod fs;
 #[cfg(all(madsim, tokio_unstable))]
@@ -67,7 +63,8 @@ mod machine;
 pub mod net;
 #[cfg(all(madsim, tokio_unstable))]
 pub mod signal;
+// The compiler quotes these two lines to a test that is built without the flags.
 #[cfg(all(madsim, tokio_unstable))]
-pub mod sim;
+pub mod sim; // This needs a build with RUSTFLAGS='--cfg madsim --cfg tokio_unstable'.
 #[cfg(all(madsim, tokio_unstable))]
 pub mod task;
