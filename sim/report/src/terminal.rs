@@ -8,6 +8,7 @@
 use std::borrow::Cow;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 
+use kernel::internal::exit_process;
 use kernel::outcome::exit;
 
 /// Writes results to stdout.
@@ -18,10 +19,10 @@ pub fn print_stdout(text: &str) {
         .and_then(|()| stdout.flush());
     match written {
         Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => std::process::exit(exit::OK),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => exit_process(exit::OK),
         Err(error) => {
             print_stderr(&format!("error: cannot write to stdout: {error}\n"));
-            std::process::exit(exit::IO);
+            exit_process(exit::IO);
         }
     }
 }

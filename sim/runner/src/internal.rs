@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use host::backend::Attachment;
 use seed::internal::try_run;
-pub use seed::internal::{FinalLoss, IDLE_GAP_NS, SiteId, explicit_settings, with_sites};
+pub use seed::internal::{
+    FinalLoss, IDLE_GAP_NS, SiteId, exit_process, explicit_settings, with_sites,
+};
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;

@@ -45,6 +45,12 @@ pub fn is_node_code_running() -> bool {
     EXECUTION_CONTEXT.get() != ExecutionContext::Simulator
 }
 
+/// Exits on the simulator's own behalf. It may be inside a call of node code, which may not exit.
+pub fn exit_process(code: i32) -> ! {
+    EXECUTION_CONTEXT.set(ExecutionContext::Simulator);
+    std::process::exit(code)
+}
+
 /// Installs the panic hook, once per process.
 pub(crate) fn install_panic_hook() {
     static INSTALL_HOOK_ONCE: Once = Once::new();
