@@ -78,7 +78,7 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
     assert!(seed.contains("--cfg madsim") && seed.ends_with(" harness::failing -- --exact"));
     let replay = |command: &str| run("failing", command.split_once(" cargo test ").unwrap().0).1;
     let report = |output: &str| {
-        output.split("test failed").nth(1).unwrap().split("rerun  ").next().unwrap().to_string()
+        output.split("  timeline  ").nth(1).unwrap().split("rerun  ").next().unwrap().to_string()
     };
     assert_eq!(report(&replay(seed)), report(&output));
     assert!(replay(plan).contains("power loss on n1"));

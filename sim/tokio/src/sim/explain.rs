@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use events::ProgramEvent;
+use host::NoteKind;
 use host::text::shell_quote;
 use report::run::files::RunOutputFiles;
-use report::run::text::{Diagnosis, DigestVisibility, MetricFilter, RunReport};
+use report::run::text::{Diagnosis, DigestVisibility, MetricFilter, RunReport, format_labelled};
 use runner::changes::RunOverrides;
 use runner::diagnosis::{replay_with_longer_settle, replay_without_final_fault};
 use runner::error::Error;
@@ -59,15 +60,17 @@ struct Run {
     overrides: RunOverrides,
     options: Options,
     command: String,
+    /// Whether its smallest plan has explained the power loss, which is quicker and more exact.
+    is_loss_explained: bool,
 }
 
 impl Test {
     /// Reports a seed that a sweep has found, and shrinks it.
     pub fn explain_seed(&self, seed: &str) -> Result<TestResult, Error> {
-        let run = self.run_of_seed(seed)?;
-        let report = self.report(&run)?;
+        let mut run = self.run_of_seed(seed)?;
         let shrunk =
-            self.shrink(&run).unwrap_or_else(|it| format!("  not shrunk: {}\n", it.message));
+            self.shrink(&mut run).unwrap_or_else(|it| format!("  not shrunk: {}\n", it.message));
+        let report = self.report(&run)?;
         Ok(report.map_err(|report| report + &shrunk))
     }
 
@@ -87,11 +90,15 @@ impl Test {
     }
 
     pub fn replay_plan(&self, path: PathBuf) -> Result<TestResult, Error> {
+        self.report(&self.run_of_plan(path)?)
+    }
+
+    fn run_of_plan(&self, path: PathBuf) -> Result<Run, Error> {
         let command = self.command(PLAN_VARIABLE, &path.to_string_lossy());
         let mut overrides = RunOverrides::default();
         overrides.plan_path = Some(path);
         overrides.merge_plan_settings();
-        self.report(&self.prepare(None, overrides, command)?)
+        self.prepare(None, overrides, command)
     }
 
     /// `text` is a number, which may be followed by `/AIM` or by [`WITHOUT_FAULTS`].
@@ -119,7 +126,7 @@ impl Test {
     ) -> Result<Run, Error> {
         let scenario = self.session.load_scenario(&self.name, &overrides.settings)?;
         let options = self.session.run_options(&scenario, seed, &overrides, Trace::Ops)?;
-        Ok(Run { scenario, overrides, options, command })
+        Ok(Run { scenario, overrides, options, command, is_loss_explained: false })
     }
 
     /// The command repeats the flags, without which cargo might leave out the test and succeed.
@@ -158,7 +165,9 @@ impl Test {
         // The first run may initialise statics of libraries, and so differ from the later ones.
         self.execute(run)?;
         let mut plain = self.execute(run)?;
-        add_power_loss_note(&self.session, scenario, options, &mut plain)?;
+        if !run.is_loss_explained {
+            add_power_loss_note(&self.session, scenario, options, &mut plain)?;
+        }
 
         std::fs::create_dir_all(&self.directory).map_err(|it| Error::io(&self.directory, &it))?;
         let path = self.directory.join(format!("{}-{}.html", self.name, options.seed));
@@ -205,7 +214,8 @@ impl Test {
     }
 
     /// Returns nothing if the run has neither planned faults nor runs of clients to leave out.
-    fn shrink(&self, Run { scenario, options, .. }: &Run) -> Result<String, Error> {
+    fn shrink(&self, run: &mut Run) -> Result<String, Error> {
+        let Run { scenario, options, .. } = run;
         let started_at = Instant::now();
         let outcome = run_seed_with_evidence(&self.session, scenario, options, "")?.outcome;
         let can_shrink =
@@ -221,13 +231,21 @@ impl Test {
         let directory = &self.directory;
         let saved =
             save_shrunk_plan(directory, Some(directory), &RunOverrides::default(), &result)?;
-        let command = self.command(PLAN_VARIABLE, &directory.join(saved.path).to_string_lossy());
-        let limit = if result.stopped_early {
-            "  shrinking ran out of time, so a smaller plan may exist\n"
-        } else {
-            ""
-        };
-        Ok(format!("\n{limit}{}", report::shrink::render_plan(&result, &command)))
+        let smallest = self.run_of_plan(directory.join(saved.path))?;
+        let mut text = String::from("\n");
+        if result.stopped_early {
+            text += "  shrinking ran out of time, so a smaller plan may exist\n";
+        }
+        text += &report::shrink::render_plan(&result, &smallest.command);
+        let mut replay = self.execute(&smallest)?;
+        add_power_loss_note(&self.session, &smallest.scenario, &smallest.options, &mut replay)?;
+        if let Some(note) = replay.evidence.notes.iter().find(|it| it.kind == NoteKind::PowerLoss) {
+            run.is_loss_explained = true;
+            text += "\n";
+            text +=
+                &format_labelled(&format!("power loss on {} in that plan", note.host), &note.text);
+        }
+        Ok(text)
     }
 }
 
