@@ -37,7 +37,7 @@ const FLAGS: &str = "RUSTFLAGS='--cfg madsim --cfg tokio_unstable'";
 const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `static`, a task id, or a \
     value that the test's closures have captured. A `thread_local!` is separate for each run.";
 /// The shrinker gets the time of this many runs of the seed, within limits.
-const SHRINK_RUNS: u32 = 30;
+const SHRINK_RUNS: u32 = 300;
 const SHRINK_TIME_MIN: Duration = Duration::from_secs(10);
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 
