@@ -92,7 +92,7 @@ fn state_that_outlives_a_run_is_reported() {
         sleep(ms(RUNS.fetch_add(1, Ordering::Relaxed))).await;
         Ok(())
     });
-    assert_fails(sim, &["not deterministic", "static", "one run", "finishes its script"]);
+    assert_fails(sim, &["not deterministic", "static", "one run", "another"]);
 }
 
 #[test]
