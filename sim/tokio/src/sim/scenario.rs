@@ -109,6 +109,7 @@ fn keys_toml(spec: &Spec) -> String {
         defaults.iter().map(|(key, value)| (*key, quote_toml_string(value))).collect();
     if spec.clients.is_empty() {
         keys.insert("check.final_fault", quote_toml_string("none"));
+        keys.insert("check.service_recovers", "false".into());
     } else {
         keys.insert("check.always", r#"["acked_durable", "linearizable"]"#.into());
         keys.insert("check.service_recovers", "true".into());
