@@ -148,9 +148,7 @@ pub fn add_power_loss_note(
             // A run that has a branch already cannot get another.
             None
         } else {
-            // A torn record may need a second rare event to show. As for programs, it is then
-            // reported as unconfirmed.
-            test_other_runs(number, power_loss).filter(|is_cause| *is_cause || !has_linux_files)
+            test_other_runs(number, power_loss)
         };
         if is_cause == Some(false) {
             break;
