@@ -30,7 +30,7 @@ use spec::{Spec, erase};
 /// A builder for a simulation test.
 ///
 /// Its closures are called in every seed, and seeds run in parallel. State that hosts and clients
-/// share within one seed belongs in a `thread_local!`, because each run has a thread of its own.
+/// share within one seed belongs in a `thread_local!`, because each run has a dedicated thread.
 #[derive(Default)]
 #[must_use = "a test does nothing until `run` is called"]
 pub struct Sim(Spec);
@@ -71,7 +71,7 @@ impl Sim {
         })
     }
 
-    /// Adds a client, on a host of its own. It runs repeatedly while faults are injected, and may
+    /// Adds a client, on a separate host. It runs repeatedly while faults are injected, and may
     /// return errors then. It must succeed after the faults are healed, and again after all hosts
     /// have lost power, when [`Client::after`] tells it to read back. A panic always fails the test.
     pub fn client<F>(self, work: impl Fn(Client) -> F + Send + Sync + 'static) -> Sim

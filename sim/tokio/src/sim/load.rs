@@ -21,7 +21,7 @@ use crate::machine::Environment;
 /// The pause between two runs of a client, in milliseconds.
 const PAUSE_MS: (u64, u64) = (10, 100);
 /// A client is restarted once an operation has waited for this fraction of the load. Without a
-/// timeout of its own, it would spend the rest of the seed on a connection to a dead host.
+/// timeout, it would spend the rest of the seed on a connection to a dead host.
 const OPERATION_TIMEOUT_DIVISOR: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 

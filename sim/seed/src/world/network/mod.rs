@@ -73,7 +73,7 @@ pub(crate) struct Network {
     buffered_bytes: u64,
     /// The hosts to which a client has sent a SYN.
     contacted_by_clients: BTreeSet<usize>,
-    /// The links that were cut or healed since the executor last told madsim.
+    /// The links that were cut or healed since the executor last updated madsim.
     repartitioned_links: BTreeSet<HostPair>,
 }
 
