@@ -77,6 +77,7 @@ fn invalid_tests_name_their_mistake() {
     assert_fails(valid().host("server", |_| async {}), &["cannot be called `server`"]);
     assert_fails(valid().set("setle", "1s"), &["settle"]);
     assert_fails(valid().fault(Fault::new("crsh")), &["crash"]);
+    assert_fails(valid().set("check.never_printed", "stored"), &["cannot see"]);
     let late = Fault::crash().at(ms(60_000));
     assert_fails(
         valid().fault(Fault::pause()).fault(late).seeds(0..2),
