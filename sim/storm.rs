@@ -39,6 +39,8 @@ mod replay;
 mod runtime;
 #[path = "storm/setup.rs"]
 mod setup;
+#[path = "storm/target_directory.rs"]
+mod target_directory;
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -304,11 +306,8 @@ impl Storm {
         let mut command = Command::new(simulator_binary());
         command.args(["storm", "--hosts", &self.host_count.to_string()]);
         command.args(["--seeds", &format!("{}..{}", self.seeds.start, self.seeds.end)]);
-        // Find cargo's target directory, which is marked by `CACHEDIR.TAG`.
         let exe = std::env::current_exe().unwrap_or_default();
-        let target_dir = exe.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
-        let scenario_dir =
-            target_dir.map_or_else(std::env::temp_dir, Path::to_path_buf).join("storms");
+        let scenario_dir = target_directory::target_directory(&exe).join("storms");
         std::fs::create_dir_all(&scenario_dir)
             .expect("failed to create the directory for the scenario");
         let mut name = storm.test.replace("::", ".");

@@ -13,6 +13,8 @@ mod scenario;
 mod script;
 mod server;
 mod spec;
+#[path = "../../storm/target_directory.rs"]
+mod target_directory;
 mod test;
 mod weak_history;
 

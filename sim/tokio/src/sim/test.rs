@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Once};
@@ -21,6 +21,7 @@ use super::explain::{
 };
 use super::scenario;
 use super::spec::Spec;
+use super::target_directory::target_directory;
 use crate::libc_hooks::thread::spawn_uncaptured;
 use crate::machine::Environment;
 
@@ -86,10 +87,9 @@ fn without_file_names(errors: &str) -> String {
 /// `wavetank/TEST_BINARY` in cargo's target directory.
 fn output_directory() -> PathBuf {
     let executable = std::env::current_exe().unwrap_or_default();
-    let target = executable.ancestors().find(|directory| directory.join("CACHEDIR.TAG").exists());
     let binary = executable.file_name().unwrap_or_default().to_string_lossy();
     let without_hash = binary.rsplit_once('-').map_or(&*binary, |(name, _)| name);
-    target.map_or_else(std::env::temp_dir, Path::to_path_buf).join("wavetank").join(without_hash)
+    target_directory(&executable).join("wavetank").join(without_hash)
 }
 
 fn variable(name: &str) -> Option<String> {
