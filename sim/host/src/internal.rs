@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Host;
-use crate::backend::{Backend, OpFuture};
 use crate::doc::TomlDoc;
 pub use crate::note::Refusal;
 
@@ -22,16 +21,6 @@ pub const SYSCALL_WORK: &str = "system_calls";
 /// Adds a refusal to the report of a simulated run.
 pub fn note_refusal(host: &Host, refusal: Refusal) {
     host.backend.note_refusal(refusal);
-}
-
-/// The backend of a host, for adapters that poll its requests themselves.
-pub fn backend(host: &Host) -> &Arc<dyn Backend> {
-    &host.backend
-}
-
-/// Completes after `span` of true time, which no clock fault changes.
-pub fn delay(host: &Host, span: Duration) -> OpFuture {
-    OpFuture::from_ticket(host.backend.clone(), host.backend.submit_delay(span))
 }
 
 /// What a host does in a run of its own.

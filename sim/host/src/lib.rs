@@ -237,6 +237,18 @@ impl Host {
         self.backend.virtual_time_ns()
     }
 
+    /// The backend, for adapters that poll its requests themselves.
+    #[doc(hidden)]
+    pub fn raw_backend(&self) -> &Arc<dyn Backend> {
+        &self.backend
+    }
+
+    /// Completes after `span` of true time, which no clock fault changes.
+    #[doc(hidden)]
+    pub fn true_delay(&self, span: Duration) -> OpFuture {
+        OpFuture::from_ticket(self.backend.clone(), self.backend.submit_delay(span))
+    }
+
     fn op_future(&self, op: Op) -> impl Future<Output = std::io::Result<OpOutput>> + Send + use<> {
         OpFuture::new(self.backend.clone(), op)
     }

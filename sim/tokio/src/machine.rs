@@ -156,7 +156,7 @@ impl Machine {
     }
 
     pub fn backend(&self) -> &Arc<dyn Backend> {
-        host::internal::backend(&self.host)
+        self.host.raw_backend()
     }
 
     pub fn disk(&self) -> &Disk {
@@ -170,7 +170,7 @@ impl Machine {
 
     /// Completes after `span`, whatever the host's clock does.
     pub fn delay(&self, span: Duration) -> OpFuture {
-        host::internal::delay(&self.host, span)
+        self.host.true_delay(span)
     }
 
     /// Completes after the time that a thread takes to get a CPU.

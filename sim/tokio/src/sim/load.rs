@@ -179,10 +179,10 @@ fn error_of(process: &ClientProcess, result: &Result) -> Option<String> {
 impl WorkloadRun for Load {
     fn load(self: Arc<Self>, engine: EngineClient) -> ClientFuture {
         Box::pin(async move {
-            _ = host::internal::delay(&engine.host, START_DELAY).await;
+            _ = engine.host.true_delay(START_DELAY).await;
             // With a script the load phase is long, and ends when the clients do.
             let scripts_done = async {
-                _ = host::internal::delay(&engine.host, self.spec.duration()).await;
+                _ = engine.host.true_delay(self.spec.duration()).await;
                 script::all_finished(&engine, &self.spec).await;
             };
             tokio::select! {

@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::internal::delay;
 use host::program::ReadinessEvent;
 use host::unit::show_duration;
 use seed::workload::{Client as EngineClient, ClientFuture, Workload, WorkloadRun};
@@ -53,7 +52,7 @@ impl Workload for Scripts {
 impl WorkloadRun for Scripts {
     fn load(self: Arc<Self>, engine: EngineClient) -> ClientFuture {
         Box::pin(async move {
-            _ = delay(&engine.host, START_DELAY).await;
+            _ = engine.host.true_delay(START_DELAY).await;
             let client = Client::new(&engine, &self.environment, Phase::Load, 0);
             let process = client.process.clone();
             // Because this precedes the history, a script in which no operation succeeds does not
@@ -64,7 +63,7 @@ impl WorkloadRun for Scripts {
             let result = tokio::select! {
                 biased;
                 result = process.run(&self.spec.scripts[engine.index as usize], cluster) => result,
-                _ = delay(&engine.host, limit) => Err(Error(format!(
+                _ = engine.host.true_delay(limit) => Err(Error(format!(
                     "it has not finished after {} of virtual time; it waits for something that does not \
                      happen, or needs a longer `Sim::duration`",
                     show_duration(limit)
@@ -125,7 +124,7 @@ impl Setup {
             client.process.exit(&result);
             *error = result.err();
             steps.next_if(|_| error.is_none());
-            _ = delay(&engine.host, SETUP_PAUSE).await;
+            _ = engine.host.true_delay(SETUP_PAUSE).await;
         }
     }
 }
@@ -133,7 +132,7 @@ impl Setup {
 impl WorkloadRun for Setup {
     fn load(self: Arc<Self>, engine: EngineClient) -> ClientFuture {
         Box::pin(async move {
-            _ = delay(&engine.host, START_DELAY).await;
+            _ = engine.host.true_delay(START_DELAY).await;
             let mut error = None;
             let steps = self.run_steps(&engine, &mut error);
             if engine.host.clock().timeout(SETUP_TIMEOUT, steps).await.is_none() {
