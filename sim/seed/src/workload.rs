@@ -255,6 +255,14 @@ impl Client {
         crate::blocked::record_blocked_threads(self.run_handle);
     }
 
+    /// Ends the load phase as its deadline would.
+    #[doc(hidden)]
+    pub fn end_load_phase(&self) {
+        let mut world = self.run_handle.world();
+        world.run_status.is_load_cut_short = true;
+        world.env.scheduler.wake_engine();
+    }
+
     /// Kills the client's madsim tasks after this poll.
     #[doc(hidden)]
     pub fn end_madsim_tasks(&self) {

@@ -135,3 +135,9 @@ fn request_that_is_lost_without_a_fault_is_found() {
     let expected = ["\"201\" has had no answer", "0/no-faults"];
     assert_fails(server(Bug::LostRequest).client(client), &expected);
 }
+
+#[test]
+fn script_does_not_hide_a_lost_request() {
+    let sim = server(Bug::LostRequest).client(client).script(|_| async { Ok(()) });
+    assert_fails(sim, &["\"201\" has had no answer"]);
+}

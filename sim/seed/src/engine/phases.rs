@@ -44,12 +44,13 @@ impl Engine {
 
     /// Advances to the next phase if the current one is finished.
     pub(super) fn advance_phase_if_done(&mut self) {
-        let (now, stop, clients_left) = {
+        let (now, stop, clients_left, is_cut_short) = {
             let world = self.run_handle.world();
             (
                 world.now(),
                 world.env.termination.is_stop_requested(),
                 world.run_status.unfinished_clients(),
+                world.run_status.is_load_cut_short,
             )
         };
         if stop || self.config.stop_at.is_some_and(|until| now >= until) {
@@ -67,7 +68,7 @@ impl Engine {
                         .to_string(),
                 );
             }
-            RunPhase::Load { deadline } if clients_left == 0 || now >= deadline => {
+            RunPhase::Load { deadline } if clients_left == 0 || is_cut_short || now >= deadline => {
                 self.heal_all_faults(now)
             }
             RunPhase::Recovery { deadline } if clients_left == 0 || now >= deadline => {

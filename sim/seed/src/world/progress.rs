@@ -13,6 +13,8 @@ pub(crate) struct RunStatus {
     /// When the read-back began, or a client last reported progress in it.
     pub read_back_progress_at: Time,
     unfinished_clients: usize,
+    /// Whether a client has ended the load phase before its deadline.
+    pub is_load_cut_short: bool,
     /// The new clients that have neither been served nor given up.
     pub waiting_new_clients: BTreeSet<u64>,
     declared_topics: BTreeSet<String>,

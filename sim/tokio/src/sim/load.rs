@@ -180,16 +180,16 @@ impl WorkloadRun for Load {
     fn load(self: Arc<Self>, engine: EngineClient) -> ClientFuture {
         Box::pin(async move {
             _ = engine.host.true_delay(START_DELAY).await;
-            // With a script the load phase is long, and ends when the clients do.
-            let scripts_done = async {
-                _ = engine.host.true_delay(self.spec.duration()).await;
-                script::all_finished(&engine, &self.spec).await;
+            // With a script, the deadline of the load phase is only a limit. The client keeps
+            // running, so that the engine sees a request that is still open.
+            let end_after_scripts = async {
+                if !self.spec.scripts.is_empty() {
+                    _ = engine.host.true_delay(self.spec.duration()).await;
+                    script::all_finished(&engine, &self.spec).await;
+                    engine.end_load_phase();
+                }
             };
-            tokio::select! {
-                biased;
-                () = self.run_repeatedly(&engine) => {}
-                () = scripts_done, if !self.spec.scripts.is_empty() => {}
-            }
+            tokio::join!(biased; self.run_repeatedly(&engine), end_after_scripts);
         })
     }
 
