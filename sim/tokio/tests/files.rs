@@ -68,6 +68,7 @@ macro_rules! define_interpreter {
                     // Only the flush reports the error of the write.
                     18 | 19 => show((
                         file.write_all(&data).await.is_ok(),
+                        file.metadata().await?.len(),
                         file.sync_data().await.is_ok(),
                         file.flush().await.is_ok(),
                     )),

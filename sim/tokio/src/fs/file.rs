@@ -118,15 +118,15 @@ impl File {
         self.run_next(|file| async move { Ok(File::new(file)) }).await
     }
 
-    /// As in tokio, this does not wait for a write in flight.
     pub async fn metadata(&self) -> io::Result<Metadata> {
-        let file = self.description.clone();
-        job::run(|_| async move { Ok(metadata_of(file.disk(), file.inode)) }).await
+        self.run_next(|file| async move { Ok(metadata_of(file.disk(), file.inode)) }).await
     }
 
     pub async fn set_permissions(&self, permissions: Permissions) -> io::Result<()> {
-        let file = self.description.clone();
-        job::run(|_| async move { change_mode(file.disk(), file.inode, permissions.mode()) }).await
+        self.run_next(
+            |file| async move { change_mode(file.disk(), file.inode, permissions.mode()) },
+        )
+        .await
     }
 
     pub fn max_buf_size(&self) -> usize {
