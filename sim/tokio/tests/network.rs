@@ -66,6 +66,21 @@ macro_rules! define_observations {
             }
             see("write after reset", client.write(b"x").await);
 
+            for has_fin in [false, true] {
+                let (mut client, mut server) = pair().await?;
+                server.write_all(b"reply").await?;
+                let server = (!has_fin).then_some(server);
+                settle().await;
+                client.write_all(b"unread").await?;
+                settle().await;
+                drop(server);
+                settle().await;
+                for _ in 0..2 {
+                    see("read of data before a reset", client.read(buffer).await);
+                }
+                see("write after that reset", client.write(b"x").await);
+            }
+
             let (client, mut server) = pair().await?;
             let (_reader, writer) = client.into_split();
             drop(writer);

@@ -102,7 +102,7 @@ impl Network {
         }
     }
 
-    /// Drops the endpoint's queued data, and fails its pending and future requests with `kind`.
+    /// Drops the endpoint's unsent data, and fails its pending and future requests with `kind`.
     pub(super) fn fail_endpoint(&mut self, env: &mut Env, end: usize, kind: ErrorKind) {
         self.schedule_connection_replay(env, end);
         let e = &mut self.endpoints[end];
@@ -117,10 +117,17 @@ impl Network {
             );
             self.buffered_bytes -= packet.payload_len();
         }
-        env.observer.report_unread_lost(env.now(), end, e.inbox.len());
-        if !model_bug!("reset_keeps_inbox") {
+        // A socket of Linux keeps its receive queue until it is closed. Source: `tcp_reset`.
+        e.is_draining = e.is_graceful_on_kill && kind != ErrorKind::ConnectionAborted;
+        if !e.is_draining && !model_bug!("reset_keeps_inbox") {
+            env.observer.report_unread_lost(env.now(), end, e.inbox.len());
             self.buffered_bytes -= e.inbox.drain(..).map(|body| body.len()).sum::<u64>();
         }
+        if e.is_draining {
+            // A slow reader may be waiting although it has data.
+            self.complete_pending_recv(env, end);
+        }
+        let e = &mut self.endpoints[end];
         let receivers = e.pending_recv.take().into_iter().chain(e.failure_waiter.take());
         for ticket in receivers.chain(senders.into_iter().flatten()) {
             env.scheduler.complete_request(ticket, Err(kind.into()));

@@ -59,6 +59,8 @@ pub(super) struct Endpoint {
     pub gap_after_next_packet: Time,
 
     pub inbox: VecDeque<Chunks>,
+    /// Whether the connection has failed, and what arrived earlier is read before the error.
+    pub is_draining: bool,
     /// The number of messages in the inbox that a slow reader may already read.
     pub readable_message_count: usize,
     /// When the node last read a message, or when the first message in the inbox arrived.

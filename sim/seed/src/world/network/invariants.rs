@@ -22,7 +22,9 @@ impl Network {
             let is_reading = end.pending_recv.is_some_and(|it| env.scheduler.is_pending(it));
             if !end.is_alive_without_error() {
                 invariant!(
-                    end.inbox.is_empty() && end.send_queue.is_empty() && !is_reading,
+                    (end.inbox.is_empty() || end.is_draining)
+                        && end.send_queue.is_empty()
+                        && !is_reading,
                     "endpoint {index} has failed, but still has data or a reader"
                 );
             } else if is_reading && !end.read_closed {

@@ -117,7 +117,9 @@ impl Network {
     /// Submits a request for the next message.
     pub fn submit_recv(&mut self, env: &mut Env, host: usize, end: usize) -> Ticket {
         let e = &mut self.endpoints[end];
-        let may_read = e.readable_message_count > 0 || !self.read_throttles[e.host].is_limited();
+        let may_read = e.is_draining
+            || e.readable_message_count > 0
+            || !self.read_throttles[e.host].is_limited();
         if let Some(body) = e.inbox.pop_front_if(|_| may_read) {
             e.readable_message_count = e.readable_message_count.saturating_sub(1);
             e.has_unread_data = true;
@@ -126,7 +128,7 @@ impl Network {
             self.open_window(env, end, bytes);
             return env.scheduler.open_completed_request(host, Ok(OpOutput::Frame(Some(body))));
         }
-        if let Some(kind) = e.error {
+        if let Some(kind) = e.error.filter(|_| !(e.is_draining && e.eof)) {
             return env.scheduler.open_completed_request(host, Err(kind.into()));
         }
         if e.eof && e.inbox.is_empty() {
@@ -149,7 +151,7 @@ impl Network {
     }
 
     /// Gives the first message of the inbox to the task that waits for it.
-    fn complete_pending_recv(&mut self, env: &mut Env, end: usize) {
+    pub(super) fn complete_pending_recv(&mut self, env: &mut Env, end: usize) {
         let e = &mut self.endpoints[end];
         let Some(ticket) = e.pending_recv else { return };
         let Some(body) = e.inbox.pop_front() else { return };

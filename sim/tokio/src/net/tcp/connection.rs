@@ -141,7 +141,8 @@ impl Connection {
 
     fn copy_received(&self, state: &mut State, buffer: &mut impl BufMut) -> io::Result<usize> {
         self.receive(state, buffer.remaining_mut())?;
-        if let Some(error) = state.unreported_error.take_if(|_| state.received_bytes == 0) {
+        let is_at_failure = state.received_bytes == 0 && !state.has_fin;
+        if let Some(error) = state.unreported_error.take_if(|_| is_at_failure) {
             return Err(error.into());
         }
         let len = state.received_bytes.min(buffer.remaining_mut());
@@ -171,7 +172,11 @@ impl Connection {
         let Some(ticket) = state.send.ticket else { return Ok(()) };
         match state.send.poll(&mut self.writers.context(), |_| ticket) {
             Poll::Pending => return would_block(),
-            Poll::Ready(Err(error)) => state.fail(error),
+            Poll::Ready(Err(error)) => {
+                // The errno depends on whether a FIN has come first.
+                _ = self.receive(state, usize::MAX);
+                state.fail(error);
+            }
             Poll::Ready(Ok(_)) => {}
         }
         Ok(())
