@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
-use std::sync::Once;
+use std::sync::{Arc, Once};
 
 use host::internal::invariants::{SelfCheck, record_violation, take_violation};
 use madsim::task::NodeId;
@@ -36,6 +36,7 @@ thread_local! {
     static LAST_PANIC: RefCell<Option<CaughtPanic>> = const { RefCell::new(None) };
     /// Whether later panics are taken to be effects of the one in `LAST_PANIC`.
     static KEEPS_FIRST_PANIC: Cell<bool> = const { Cell::new(false) };
+    static IS_INSTALLING_HOOK: Cell<bool> = const { Cell::new(false) };
     static EXECUTION_CONTEXT: Cell<ExecutionContext> = const { Cell::new(ExecutionContext::Simulator) };
 }
 
@@ -54,10 +55,30 @@ pub fn exit_process(code: i32) -> ! {
 /// Installs the panic hook, once per process.
 pub(crate) fn install_panic_hook() {
     static INSTALL_HOOK_ONCE: Once = Once::new();
-    INSTALL_HOOK_ONCE.call_once(|| {
-        let previous_hook = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |info| match EXECUTION_CONTEXT.get() {
-            ExecutionContext::Simulator => previous_hook(info),
+    INSTALL_HOOK_ONCE.call_once(|| PanicHook::install(std::panic::take_hook().into()));
+}
+
+type HookFn = dyn Fn(&PanicHookInfo<'_>) + Send + Sync;
+
+/// A hook that comes back when another replaces it. Without it, a panic that a runtime catches
+/// would pass.
+struct PanicHook {
+    /// Handles the panics of all but node code.
+    fallback: Arc<HookFn>,
+}
+
+impl PanicHook {
+    fn install(fallback: Arc<HookFn>) {
+        let hook = PanicHook { fallback };
+        // Another thread may have just installed one, which this call drops.
+        IS_INSTALLING_HOOK.set(true);
+        std::panic::set_hook(Box::new(move |info| hook.on_panic(info)));
+        IS_INSTALLING_HOOK.set(false);
+    }
+
+    fn on_panic(&self, info: &PanicHookInfo<'_>) {
+        match EXECUTION_CONTEXT.get() {
+            ExecutionContext::Simulator => (self.fallback)(info),
             _ if info.location().is_some_and(|at| at.file().contains("async-task")) => {
                 print_panic_before_abort()
             }
@@ -81,8 +102,22 @@ pub(crate) fn install_panic_hook() {
                 }
                 LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node }));
             }
-        }));
-    });
+        }
+    }
+}
+
+impl Drop for PanicHook {
+    fn drop(&mut self) {
+        if IS_INSTALLING_HOOK.get() || std::thread::panicking() {
+            return;
+        }
+        // A node's hook is meant for its simulated process, and not for the simulator.
+        if is_node_code_running() {
+            PanicHook::install(self.fallback.clone());
+        } else {
+            PanicHook::install(std::panic::take_hook().into());
+        }
+    }
 }
 
 fn is_in_madsim_fs(file: &str) -> bool {

@@ -54,6 +54,16 @@ fn weak() {
         .run();
 }
 
+#[test]
+#[ignore = "another test runs it"]
+fn with_panic_hook() {
+    on_host(|| async {
+        std::panic::set_hook(Box::new(|_| {}));
+        drop(tokio::spawn(async { panic!("broken invariant") }));
+    })
+    .run();
+}
+
 /// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
 fn run(subject: &str, variables: &str) -> (bool, String) {
     let line =
@@ -118,4 +128,10 @@ fn histories_that_cannot_fail_get_warnings_outside_the_captured_output() {
     for text in ["record no operations", "the same value", "writes but no read"] {
         assert!(uncaptured.contains(text), "{output}");
     }
+}
+
+#[test]
+fn panic_hook_of_a_service_hides_no_panic() {
+    let (passed, output) = run("with_panic_hook", "");
+    assert!(!passed && output.contains("n1: broken invariant"), "{output}");
 }
