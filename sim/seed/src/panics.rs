@@ -4,6 +4,7 @@
 //! thread-local flag.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
 use std::sync::{Arc, Once};
 
@@ -36,6 +37,7 @@ thread_local! {
     static LAST_PANIC: RefCell<Option<CaughtPanic>> = const { RefCell::new(None) };
     /// Whether later panics are taken to be effects of the one in `LAST_PANIC`.
     static KEEPS_FIRST_PANIC: Cell<bool> = const { Cell::new(false) };
+    static PANIC_LOCATIONS: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
     static IS_INSTALLING_HOOK: Cell<bool> = const { Cell::new(false) };
     static EXECUTION_CONTEXT: Cell<ExecutionContext> = const { Cell::new(ExecutionContext::Simulator) };
 }
@@ -100,6 +102,8 @@ impl PanicHook {
                 if info.location().is_some_and(|at| is_in_disk_model(at.file())) {
                     record_violation(&failure.text);
                 }
+                PANIC_LOCATIONS
+                    .with_borrow_mut(|all| all.extend(info.location().map(|at| at.to_string())));
                 LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node }));
             }
         }
@@ -175,6 +179,12 @@ pub fn propagate_caught_panic<T>(work: impl FnOnce() -> T) -> T {
     }
     KEEPS_FIRST_PANIC.set(false);
     result
+}
+
+/// Runs a part of a host task, and returns the source locations of the panics that it has caught.
+pub fn locate_caught_panics<T>(work: impl FnOnce() -> T) -> (T, BTreeSet<String>) {
+    PANIC_LOCATIONS.take();
+    (work(), PANIC_LOCATIONS.take())
 }
 
 #[cold]

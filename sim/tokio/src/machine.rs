@@ -140,7 +140,12 @@ impl Machine {
     /// `unhandled_panic` would drop the other tasks before [`Resources::exit`] can order that.
     pub fn check_panics<T>(&self, work: impl FnOnce() -> T) -> T {
         if self.is_server && self.environment.allows_task_panics {
-            return work();
+            let (result, locations) = seed::internal::locate_caught_panics(work);
+            for location in locations {
+                let text = format!("`allow_task_panics` ignores a panic at {location}");
+                self.host.note(host::NoteKind::Warning, &text);
+            }
+            return result;
         }
         seed::internal::propagate_caught_panic(work)
     }

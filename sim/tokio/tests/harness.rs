@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::register::{Bug, client, server};
-use crate::support::on_host;
+use crate::support::{ms, on_host};
 
 #[test]
 #[ignore = "another test runs it"]
@@ -62,6 +62,17 @@ fn with_panic_hook() {
         drop(tokio::spawn(async { panic!("broken invariant") }));
     })
     .run();
+}
+
+#[test]
+#[ignore = "another test runs it"]
+fn lenient() {
+    on_host(|| async { drop(tokio::spawn(async { panic!("two leaders") })) })
+        .allow_task_panics()
+        .run();
+    server(Bug::None).script(|_| async { Ok(()) }).with_default_faults().seeds(0..20).run();
+    let impatient = |it| async { tokio::time::timeout(ms(500), client(it)).await? };
+    server(Bug::LostRequest).client(impatient).without_default_faults().seeds(0..2).run();
 }
 
 /// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
@@ -134,4 +145,12 @@ fn histories_that_cannot_fail_get_warnings_outside_the_captured_output() {
 fn panic_hook_of_a_service_hides_no_panic() {
     let (passed, output) = run("with_panic_hook", "");
     assert!(!passed && output.contains("n1: broken invariant"), "{output}");
+}
+
+#[test]
+fn what_a_test_tolerates_or_misses_gets_a_warning() {
+    let (passed, output) = run("lenient", "");
+    for text in ["ignores a panic at", "the scripts end before", "a client that had succeeded"] {
+        assert!(passed && output.contains(text), "{output}");
+    }
 }

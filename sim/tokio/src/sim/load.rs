@@ -104,6 +104,7 @@ impl Load {
 
     async fn run_repeatedly(&self, engine: &EngineClient) {
         let timeout = self.spec.duration() / OPERATION_TIMEOUT_DIVISOR;
+        let mut has_succeeded = false;
         loop {
             let client = self.next_run(engine, Phase::Load);
             let process = &client.process;
@@ -112,6 +113,12 @@ impl Load {
                 engine.record_invocation(process.id, "run", "", 0);
                 let result = self.run(&client, operation_timeout(process, timeout)).await;
                 process.record_outcome(&result);
+                // The service may reject requests by design, so this is not a failure.
+                if has_succeeded && result.is_err() && !engine.inspector().faults_had_effect() {
+                    let text = "a client that had succeeded returned an error before any fault";
+                    engine.host.note(NoteKind::Warning, text);
+                }
+                has_succeeded |= result.is_ok();
             }
             let pause = engine.host.rng("pause", client.run).between(PAUSE_MS.0, PAUSE_MS.1);
             _ = process.machine.delay(Duration::from_millis(pause)).await;

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::NoteKind;
 use host::program::ReadinessEvent;
 use host::unit::show_duration;
 use seed::workload::{Client as EngineClient, ClientFuture, Workload, WorkloadRun};
@@ -49,6 +50,15 @@ impl Workload for Scripts {
     }
 }
 
+impl Scripts {
+    /// Whether the load ends with the script that has just finished, and too early.
+    fn misses_most_faults(&self, elapsed: Duration) -> bool {
+        let spec = &self.spec;
+        let ends_load = spec.clients.is_empty() && FINISHED_COUNT.get() == spec.scripts.len();
+        ends_load && spec.has_default_faults() && elapsed < spec.duration() / 2
+    }
+}
+
 impl WorkloadRun for Scripts {
     fn load(self: Arc<Self>, engine: EngineClient) -> ClientFuture {
         Box::pin(async move {
@@ -60,6 +70,7 @@ impl WorkloadRun for Scripts {
             engine.record_invocation(process.id, "run", "", 0);
             let (cluster, _ends_faults) = Cluster::new(client);
             let limit = self.spec.script_time_limit();
+            let started_at = engine.host.now();
             let result = tokio::select! {
                 biased;
                 result = process.run(&self.spec.scripts[engine.index as usize], cluster) => result,
@@ -72,6 +83,11 @@ impl WorkloadRun for Scripts {
             process.exit(&result);
             process.record_outcome(&result);
             FINISHED_COUNT.set(FINISHED_COUNT.get() + 1);
+            if result.is_ok() && self.misses_most_faults(engine.host.now().since(started_at)) {
+                let text = "the scripts end before most of the default faults are due; let them \
+                            run for the whole `Sim::duration`, or shorten that";
+                engine.host.note(NoteKind::Warning, text);
+            }
             engine.host.emit(match result {
                 Ok(()) => TestEvent::ScriptPassed,
                 Err(Error(why)) => TestEvent::ScriptFailed { why },
