@@ -16,6 +16,7 @@ mod spec;
 #[path = "../../storm/target_directory.rs"]
 mod target_directory;
 mod test;
+mod unwritten_keys;
 mod weak_history;
 
 use std::ops::Range;

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use wavetank_tokio::io::{AsyncReadExt, AsyncWriteExt};
 use wavetank_tokio::net::{TcpListener, TcpStream};
 use wavetank_tokio::sim::{Fault, Sim};
 use wavetank_tokio::time::sleep;
@@ -140,4 +141,24 @@ fn request_that_is_lost_without_a_fault_is_found() {
 fn script_does_not_hide_a_lost_request() {
     let sim = server(Bug::LostRequest).client(client).script(|_| async { Ok(()) });
     assert_fails(sim, &["\"201\" has had no answer"]);
+}
+
+#[test]
+fn loss_of_a_key_that_only_the_setup_has_written_is_found() {
+    let sim = |bug| {
+        let sim = server(bug).setup(|client| async move {
+            let mut stream = TcpStream::connect("server:7000").await?;
+            read(&client, &mut stream).await?;
+            stream.write_u64(7).await?;
+            Ok(stream.read_u64().await.map(drop)?)
+        });
+        sim.script(|cluster| async move {
+            read(&cluster, &mut TcpStream::connect("server:7000").await?).await?;
+            cluster.power_loss("server");
+            cluster.restart("server").await;
+            read(&cluster, &mut TcpStream::connect("server:7000").await?).await
+        })
+    };
+    sim(Bug::None).run();
+    assert_fails(sim(Bug::NoDirectorySync), &["without a recorded write", "-> \"7\""]);
 }

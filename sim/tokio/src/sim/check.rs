@@ -4,17 +4,19 @@ use std::any::TypeId;
 
 use events::HistoryEvent;
 use seed::check::{
-    Check, CheckView, Conclusion, EventFilter, Finding, ObservedEvent, PropertyKind,
+    Check, CheckSettings, CheckView, Conclusion, EventFilter, Finding, ObservedEvent, PropertyKind,
 };
 use seed::evidence::{CheckEvidence, NoteKind, RunNote, ViolationKind};
 use seed::internal::{ServiceEvent, format_seconds};
 use seed::registry::CheckDefinition;
 
+use super::unwritten_keys::UnwrittenKeys;
 use super::weak_history::HistoryShape;
 
 pub(super) const CHECK: CheckDefinition = CheckDefinition {
     word: "returns_ok",
-    about: "scripts return `Ok`; clients are answered without faults, and return `Ok` at the end",
+    about: "scripts return `Ok`; clients are answered without faults, and return `Ok` at the end; \
+            keys without a write keep their values",
     claim: PropertyKind::Always,
     make: |_| Ok(Box::<ReturnsOk>::default()),
 };
@@ -46,6 +48,8 @@ struct ReturnsOk {
     client_count: u64,
     result_count: u64,
     history: HistoryShape,
+    /// `None` if reads may be stale.
+    unwritten_keys: Option<UnwrittenKeys>,
     failure: Option<(Finding, ViolationKind)>,
 }
 
@@ -60,6 +64,16 @@ impl Check for ReturnsOk {
                 ]
             },
         )
+    }
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        if settings.never_printed.is_some() {
+            return Err("`check.never_printed` cannot see a test's output; assert instead".into());
+        }
+        let is_strict = !settings.allows_stale_reads
+            && settings.consistency.as_deref().is_none_or(|level| level == "linearizable");
+        self.unwritten_keys = is_strict.then(UnwrittenKeys::default);
+        Ok(())
     }
 
     fn observe(
@@ -77,6 +91,9 @@ impl Check for ReturnsOk {
         }
         if let Some(HistoryEvent::Invoked { request, .. }) = observed.get() {
             self.history.add(request);
+        }
+        if let Some(keys) = &mut self.unwritten_keys {
+            keys.observe(observed, view.phase_times().load_began.is_none());
         }
         self.result_count += u64::from(observed.get::<TestEvent>().is_some());
         match observed.get() {
@@ -97,6 +114,9 @@ impl Check for ReturnsOk {
 
     /// A client's failure is reported only now, after any data loss that has caused it.
     fn conclude(&mut self, _: &CheckView<'_>) -> Conclusion {
+        if let Some(finding) = self.unwritten_keys.as_ref().and_then(UnwrittenKeys::violation) {
+            self.failure = Some((finding, ViolationKind::new("unwritten_key")));
+        }
         self.failure.clone().map_or(Conclusion::Holds, |(finding, _)| Conclusion::Violated(finding))
     }
 

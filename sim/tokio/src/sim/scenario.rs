@@ -69,9 +69,6 @@ fn validate(spec: &Spec, names: &HostNames) -> Result<(), String> {
     if spec.clients.is_empty() && spec.scripts.is_empty() {
         return Err("the test checks nothing; call `Sim::client` or `Sim::script`".into());
     }
-    if spec.settings.contains_key("check.never_printed") {
-        return Err("`check.never_printed` cannot see a test's output; assert instead".into());
-    }
     let unnamed = HostNames { servers: vec![String::new(); names.servers.len()], ..*names };
     for (number, name) in (1..).zip(&names.servers) {
         let is_other_host = |names: &HostNames| {
