@@ -33,6 +33,19 @@ pub fn default_faults_toml(host_count: u64, duration: Duration) -> String {
         .replace("{duration}", &host::unit::show_duration(duration))
 }
 
+/// The tables of [`default_faults_toml`] whose kind is wanted.
+pub fn selected_default_faults_toml(
+    host_count: u64,
+    duration: Duration,
+    is_wanted: fn(&str) -> bool,
+) -> String {
+    let mut all: toml::Table =
+        default_faults_toml(host_count, duration).parse().expect("the file is valid");
+    let faults = all["fault"].as_array_mut().expect("the file has faults");
+    faults.retain(|fault| fault["kind"].as_str().is_some_and(is_wanted));
+    all.to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,7 +12,7 @@ use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-pub use crate::default_faults::default_faults_toml;
+pub use crate::default_faults::selected_default_faults_toml;
 use crate::error::Error;
 use crate::session::Session;
 pub use crate::shrink::strategy::last_occurrence;

@@ -1,6 +1,7 @@
 //! Simulation tests. A [`Sim`] starts hosts from async functions, and then runs a script against
 //! them, or clients under random faults, or both.
 
+mod applicable;
 mod check;
 mod client;
 mod cluster;

@@ -5,7 +5,7 @@ use std::io;
 use madsim::net::{TcpListener, TcpStream};
 use madsim::time::{sleep, timeout};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use wavetank_tokio::sim::Sim;
+use wavetank_tokio::sim::{Fault, Sim};
 
 use crate::support::{assert_fails, ms, on_host};
 
@@ -74,4 +74,12 @@ fn madsim_tasks_of_a_client_end_with_its_run() {
         Ok(ask().await.map(drop)?)
     });
     sim.run();
+}
+
+#[test]
+fn added_fault_that_cannot_apply_does_not_count() {
+    let sim = Sim::new().host("server", |_| count_boots()).seeds(0..5);
+    let sim = sim.client(|_| async { Ok(ask().await.map(drop)?) });
+    let loss = Fault::new("link_lossy").set("others", "all");
+    assert_fails(sim.fault(loss), &["`link_lossy` fired in no seed"]);
 }

@@ -79,6 +79,13 @@ fn invalid_tests_name_their_mistake() {
     assert_fails(valid().set("setle", "1s"), &["settle"]);
     assert_fails(valid().fault(Fault::new("crsh")), &["crash"]);
     assert_fails(valid().set("check.never_printed", "stored"), &["cannot see"]);
+    let step = || Fault::new("clock_step").on("server");
+    assert_fails(valid().fault(step()), &["`clock_step` cannot apply"]);
+    let scripted = server(Bug::None).script(move |cluster| async move {
+        cluster.fault(step());
+        Ok(())
+    });
+    assert_fails(scripted, &["`clock_step` cannot apply"]);
     let late = Fault::crash().at(ms(60_000));
     assert_fails(
         valid().fault(Fault::pause()).fault(late).seeds(0..2),

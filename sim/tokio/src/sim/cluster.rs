@@ -10,6 +10,7 @@ use seed::fault::FaultControl;
 use seed::internal::ScriptedFault;
 use seed::registry::unknown_name_error;
 
+use super::applicable::check_applies;
 use super::client::Client;
 use super::fault::Fault;
 use super::server::latest_boot;
@@ -98,6 +99,9 @@ impl Cluster {
         let kind = &fault.kind;
         assert!(!fault.on.is_empty(), "`{kind}`: in a script, name the host with `Fault::on`");
         assert!(fault.start.is_none(), "`{kind}`: in a script, a fault starts now; sleep instead");
+        if let Err(why) = check_applies(kind) {
+            panic!("{why}");
+        }
         let definitions = faults::words();
         let Some(definition) = definitions.iter().find(|it| it.word == kind) else {
             panic!("{}", unknown_name_error("fault", kind, definitions.iter().map(|it| it.word)));

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use host::unit::show_duration;
-use runner::internal::default_faults_toml;
+use runner::internal::selected_default_faults_toml;
 use runner::text::quote_toml_string;
 use seed::registry::{Definition, Registry};
 
+use super::applicable::check_applies;
 use super::check::CHECK;
 use super::cluster::SCRIPT_HOST;
 use super::load::Clients;
@@ -17,9 +18,7 @@ use super::spec::{START_DELAY, Spec};
 use crate::machine::Environment;
 use crate::machine::names::HostNames;
 
-/// The default faults that need a program's threads or a wall clock of the host.
-const INAPPLICABLE_FAULTS: [&str; 2] = ["kind = \"thread_holds\"", "kind = \"clock_step\""];
-/// The default fault that acts on `tokio::time` instead.
+/// Replaces the default fault `clock_step`.
 const CLOCK_FAULT: &str = r#"
 [[fault]]
 kind = "clock_drift"
@@ -53,7 +52,7 @@ pub(super) fn registry(
     Ok(Registry {
         nodes: vec![server::definition(spec.mains.clone(), environment.clone())],
         workloads,
-        faults: faults::words(),
+        faults: faults::words().into_iter().filter(|it| check_applies(it.word).is_ok()).collect(),
         checks: checks::definitions().into_iter().chain([CHECK]).collect(),
         measures: checks::metric_descriptions(),
         scenarios: vec![(name.to_string().leak(), text.leak())],
@@ -69,6 +68,7 @@ fn validate(spec: &Spec, names: &HostNames) -> Result<(), String> {
     if spec.clients.is_empty() && spec.scripts.is_empty() {
         return Err("the test checks nothing; call `Sim::client` or `Sim::script`".into());
     }
+    spec.faults.iter().try_for_each(|fault| check_applies(&fault.kind))?;
     let unnamed = HostNames { servers: vec![String::new(); names.servers.len()], ..*names };
     for (number, name) in (1..).zip(&names.servers) {
         let is_other_host = |names: &HostNames| {
@@ -135,9 +135,8 @@ fn faults_toml(spec: &Spec, names: &HostNames) -> String {
     let when = format!("{}..{}", show_duration(START_DELAY), show_duration(end));
     let mut text = String::new();
     if spec.has_default_faults() {
-        let all = default_faults_toml(spec.mains.len() as u64, end);
-        let applies = |table: &&str| !INAPPLICABLE_FAULTS.iter().any(|kind| table.contains(kind));
-        text = all.split("[[fault]]").filter(applies).collect::<Vec<_>>().join("[[fault]]");
+        let applies = |kind: &str| check_applies(kind).is_ok();
+        text = selected_default_faults_toml(spec.mains.len() as u64, end, applies);
         text += &format!("{CLOCK_FAULT}when = \"{when}\"\n");
     }
     for mut fault in spec.faults.iter().cloned() {

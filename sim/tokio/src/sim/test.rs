@@ -175,14 +175,16 @@ fn conclude_without_failure(
     while let Some((_, fault)) = unfired.first() {
         let Some(seed) = seeds.next() else {
             return Ok(Err(format!(
-                "the added fault `{}` fired in no seed: its event does not occur, or the load ends \
-                 before it is due\n",
+                "the added fault `{}` fired in no seed: its event does not occur, the load ends \
+                 before it is due, or it cannot apply to `madsim::net` or `madsim::fs`\n",
                 fault.kind
             )));
         };
-        let fired = test.outcome_of(&seed.to_string())?.fired;
-        unfired.retain(|(index, _)| {
-            fired.iter().all(|it| it.origin.0 != *index || it.hosts.is_empty())
+        let outcome = test.outcome_of(&seed.to_string())?;
+        unfired.retain(|(index, fault)| {
+            // Only the tally leaves out the faults that could not apply.
+            outcome.faults.iter().all(|it| it.kind != fault.kind || it.fired == 0)
+                || outcome.fired.iter().all(|it| it.origin.0 != *index || it.hosts.is_empty())
         });
     }
     Ok(Ok(summary))
