@@ -169,3 +169,16 @@ fn loss_of_a_key_that_only_the_setup_has_written_is_found() {
     sim(Bug::None).run();
     assert_fails(sim(Bug::NoDirectorySync), &["without a recorded write", "-> \"7\""]);
 }
+
+#[test]
+fn failure_that_does_not_replay_is_reported() {
+    // The first two runs precede the sweep.
+    for failing_run in [0, 2] {
+        let runs = AtomicU64::new(0);
+        let sim = server(Bug::None).seeds(0..1).script(move |_| {
+            let fails = runs.fetch_add(1, Ordering::Relaxed) == failing_run;
+            async move { if fails { Err("cold cache".into()) } else { Ok(()) } }
+        });
+        assert_fails(sim, &["does not replay", "cold cache"]);
+    }
+}

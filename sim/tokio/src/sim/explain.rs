@@ -144,7 +144,7 @@ impl Test {
     }
 
     /// Says where two runs of a seed differ, after the report of one of them if that fails.
-    pub fn explain_nondeterminism(&self, seed: &str) -> Result<TestResult, Error> {
+    pub fn explain_nondeterminism(&self, seed: &str) -> Result<String, Error> {
         let mut run = self.run_of_seed(seed)?;
         let mut text = self.report(&run)?.err().map_or(String::new(), |report| report + "\n");
         text += &format!("seed {seed} is not deterministic. {NONDETERMINISM_ADVICE}\n");
@@ -157,7 +157,7 @@ impl Test {
             Some((one, other)) => format!("  one run    {one}\n  another    {other}\n"),
             None => "  Two more runs have the same events, so the contents of messages or files may differ.\n".into(),
         };
-        Ok(Err(text))
+        Ok(text)
     }
 
     fn report(&self, run: &Run) -> Result<TestResult, Error> {

@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use report::sweep::SweepSummary;
@@ -14,7 +14,7 @@ use runner::library::Library;
 use runner::seeds::parse_seed;
 use runner::session::Session;
 use runner::sweep::{ResultsDirectory, Sweep, SweepConfig, SweepEvent, SweepResult};
-use seed::outcome::{Verdict, exit};
+use seed::outcome::{Outcome, Verdict, exit};
 
 use super::explain::{
     PLAN_VARIABLE, SEED_VARIABLE, Test, TestResult, WITHOUT_FAULTS, is_release_build,
@@ -114,44 +114,78 @@ fn run_requested_seeds(test: &Test, spec: &Spec) -> Result<TestResult, Error> {
     };
     // Few seeds have no fault, and only such a run can show that the service loses a request.
     let calm = format!("{}{WITHOUT_FAULTS}", seeds.start);
-    if spec.has_default_faults() && test.outcome_of(&calm)?.verdict == Verdict::Fail {
-        return explain(test, &calm);
+    if spec.has_default_faults() {
+        let first = FirstRun::of(test.outcome_of(&calm)?);
+        if first.failure.is_some() {
+            return explain(test, &calm, &first);
+        }
     }
     // A sweep repeats one seed in twenty, which may be none of a small test.
     let repeat_count = if variable(DETERMINISM_VARIABLE).is_some() { usize::MAX } else { 1 };
     for seed in seeds.clone().take(repeat_count).map(|seed| seed.to_string()) {
-        if !is_deterministic(test, &seed)? {
-            return test.explain_nondeterminism(&seed);
+        if let Some(text) = nondeterminism(test, &seed, &FirstRun::of(test.outcome_of(&seed)?))? {
+            return Ok(Err(text));
         }
     }
     let mut retries = 0..SWEEP_RETRIES_MAX;
     loop {
-        let result = sweep(test, seeds.clone(), spec.has_default_faults())?;
+        let (result, first) = sweep(test, seeds.clone(), spec.has_default_faults())?;
         let Some(failed) = result.tally.listed_failures.first() else {
             return conclude_without_failure(test, spec, &result);
         };
         let seed = result.tally.search.seed_argument(failed.seed);
-        if failed.class != Verdict::Flaky.word() {
-            return explain(test, &seed);
+        // A mistake in the test is listed as a failure too, but does not end the sweep.
+        let Some(first) = first.filter(|first| first.seed == failed.seed) else {
+            return explain(test, &seed, &FirstRun::of(test.outcome_of(&seed)?));
+        };
+        if failed.class != Verdict::Flaky.word()
+            || first.failure.is_some()
+            || retries.next().is_none()
+        {
+            return explain(test, &seed, &first);
         }
-        if retries.next().is_none() || !is_deterministic(test, &seed)? {
-            return test.explain_nondeterminism(&seed);
+        if let Some(text) = nondeterminism(test, &seed, &first)? {
+            return Ok(Err(text));
         }
     }
 }
 
 /// Libraries draw random numbers when they initialise their statics, so the first run that reaches
-/// one may differ from all later ones.
-fn is_deterministic(test: &Test, seed: &str) -> Result<bool, Error> {
-    let first = test.outcome_of(seed)?.digest;
-    let second = test.outcome_of(seed)?.digest;
-    Ok(first == second || second == test.outcome_of(seed)?.digest)
+/// one may differ from all later ones. That is forgiven unless it has failed.
+fn nondeterminism(test: &Test, seed: &str, first: &FirstRun) -> Result<Option<String>, Error> {
+    let second = test.outcome_of(seed)?;
+    if let Some(failure) = first.failure.as_ref().filter(|_| second.verdict != Verdict::Fail) {
+        let explanation = test.explain_nondeterminism(seed)?;
+        return Ok(Some(format!("a failure does not replay: {failure}\n{explanation}")));
+    }
+    if first.digest != second.digest && second.digest != test.outcome_of(seed)?.digest {
+        return test.explain_nondeterminism(seed).map(Some);
+    }
+    Ok(None)
 }
 
-fn explain(test: &Test, seed: &str) -> Result<TestResult, Error> {
-    let is_replayable = is_deterministic(test, seed)?;
-    let explanation = if is_replayable { test.explain_seed(seed)?.err() } else { None };
-    explanation.map_or_else(|| test.explain_nondeterminism(seed), |text| Ok(Err(text)))
+/// What is known of the first run of a seed.
+#[derive(Clone)]
+struct FirstRun {
+    seed: u64,
+    digest: String,
+    failure: Option<String>,
+}
+
+impl FirstRun {
+    fn of(outcome: Outcome) -> FirstRun {
+        let failure = (outcome.verdict == Verdict::Fail)
+            .then(|| outcome.violations.first().map_or(String::new(), |it| it.text.clone()));
+        FirstRun { seed: outcome.seed, digest: outcome.digest, failure }
+    }
+}
+
+fn explain(test: &Test, seed: &str, first: &FirstRun) -> Result<TestResult, Error> {
+    if let Some(text) = nondeterminism(test, seed, first)? {
+        return Ok(Err(text));
+    }
+    let explanation = test.explain_seed(seed)?.err();
+    explanation.map_or_else(|| test.explain_nondeterminism(seed), Ok).map(Err)
 }
 
 fn conclude_without_failure(
@@ -190,7 +224,12 @@ fn conclude_without_failure(
     Ok(Ok(summary))
 }
 
-fn sweep(test: &Test, seeds: Range<u64>, aims_faults: bool) -> Result<SweepResult, Error> {
+/// Also returns the run that has ended the sweep early.
+fn sweep(
+    test: &Test,
+    seeds: Range<u64>,
+    aims_faults: bool,
+) -> Result<(SweepResult, Option<FirstRun>), Error> {
     static SWEEP_COUNT: AtomicU64 = AtomicU64::new(0);
     // Results are never reused, because a test's closures may depend on anything.
     let unique = format!("sweep-{}-{}", std::process::id(), SWEEP_COUNT.fetch_add(1, Relaxed));
@@ -203,16 +242,25 @@ fn sweep(test: &Test, seeds: Range<u64>, aims_faults: bool) -> Result<SweepResul
     let sweep = Sweep::new(&test.session, config)?;
     let locked = sweep.open()?;
     let handle = locked.shared_handle();
-    let has_failed = Arc::new(AtomicBool::new(false));
-    let on_failure = has_failed.clone();
+    let failed = Arc::new(OnceLock::new());
+    let on_failure = failed.clone();
     // Results are reported in order, so the lowest failing seed is found whatever the timing.
     let observer = move |event: SweepEvent<'_>| {
-        if let SweepEvent::NextSeedResult { result, .. } = event {
-            on_failure.fetch_or(matches!(result.verdict, Verdict::Fail | Verdict::Flaky), Relaxed);
+        if let SweepEvent::NextSeedResult { result, .. } = event
+            && matches!(result.verdict, Verdict::Fail | Verdict::Flaky)
+        {
+            // A flaky result lists the difference before the violations of its first run.
+            let violation = result.violations.get(usize::from(result.verdict == Verdict::Flaky));
+            let failure = violation.map(|it| it.text.clone());
+            _ = on_failure.set(FirstRun {
+                seed: result.seed,
+                digest: result.digest.clone(),
+                failure,
+            });
         }
     };
-    let finished = locked.run(&|| has_failed.load(Relaxed), observer);
+    let finished = locked.run(&|| failed.get().is_some(), observer);
     let result = handle.close_and_collect(None);
     _ = std::fs::remove_dir_all(&directory);
-    finished.map(|()| result)
+    finished.map(|()| (result, failed.get().cloned()))
 }
