@@ -109,8 +109,8 @@ fn describe_client(client: &ClientActivity) -> String {
     let mut parts = Vec::new();
     if client.command_runs > 0 {
         let runs = count_with_noun(client.command_runs, "runs");
-        let printed = operations.map(|text| format!(", printing {text}")).unwrap_or_default();
-        parts.push(format!("{runs} of its command{printed}"));
+        let printed = operations.map(|text| format!(", with {text}")).unwrap_or_default();
+        parts.push(format!("{runs}{printed}"));
     } else {
         parts.extend(operations);
     }

@@ -71,7 +71,7 @@ fn faults_and_duration_are_reduced_first_and_the_plan_replays() {
 #[test]
 fn program_client_is_described_by_the_runs_of_its_command() {
     let text = shrink_text(&write_stale_scenario("shrink-runs"));
-    let client = "    client c1: 3 runs of its command, printing 3 writes and 1 read of \"k\"; \
+    let client = "    client c1: 3 runs, with 3 writes and 1 read of \"k\"; \
                   1 run to read back\n";
     assert!(text.contains(client), "{text}");
 }

@@ -96,7 +96,8 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
     assert!(read("report  ").contains("MADSIM_TEST_SEED="));
     assert!(read("output  ").contains("n1  stored 1\n"));
     let [seed, plan] = values(&output, "rerun  ")[..] else { panic!("{output}") };
-    assert!(seed.contains("--cfg madsim") && seed.ends_with(" harness::failing -- --exact"));
+    assert!(seed.contains("--cfg madsim"));
+    assert!(seed.ends_with(" harness::failing -- --exact --include-ignored"));
     let replay = |command: &str| run("failing", command.split_once(" cargo test ").unwrap().0).1;
     let report = |output: &str| {
         output.split("  timeline  ").nth(1).unwrap().split("rerun  ").next().unwrap().to_string()

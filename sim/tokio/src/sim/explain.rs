@@ -134,13 +134,26 @@ impl Test {
         let verb = if self.test_name.is_some() { "test" } else { "run" };
         let mut command = format!("{variable}={} {FLAGS} cargo {verb}", shell_quote(value));
         command.extend(std::env::var("CARGO_PKG_NAME").map(|package| format!(" -p {package}")));
+        command.extend(self.integration_test().map(|name| format!(" --test {name}")));
         command.extend(is_release_build().then_some(" --release"));
         let target = self.directory.ancestors().nth(2).filter(|it| !it.ends_with("target"));
         command.extend(
             target.map(|it| format!(" --target-dir {}", shell_quote(&it.to_string_lossy()))),
         );
-        command.extend(self.test_name.iter().map(|name| format!(" {name} -- --exact")));
+        command.extend(
+            self.test_name.iter().map(|name| format!(" {name} -- --exact --include-ignored")),
+        );
         command
+    }
+
+    /// The name of this binary, if it is an integration test. The package's other tests may not
+    /// compile with the flags.
+    fn integration_test(&self) -> Option<&str> {
+        let name = self.test_name.as_ref().and(self.directory.file_name())?.to_str()?;
+        let is_library = std::env::var("CARGO_PKG_NAME").ok()?.replace('-', "_") == name;
+        let path = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR")?).join("tests").join(name);
+        let exists = path.with_extension("rs").exists() || path.join("main.rs").exists();
+        (exists && !is_library).then_some(name)
     }
 
     /// Says where two runs of a seed differ, after the report of one of them if that fails.
