@@ -81,16 +81,33 @@ hooks! {
         on_open(to_path(path), flags);
     fn opendir(path: Text) -> Opaque =
         on_open(to_path(path), libc::O_RDONLY).map(|_| std::ptr::null_mut());
+    fn fopen(path: Text, mode: Text) -> Opaque = on_fopen(to_path(path), CStr::from_ptr(mode));
+    fn fopen64(path: Text, mode: Text) -> Opaque = on_fopen(to_path(path), CStr::from_ptr(mode));
+    fn readlink(path: Text, out: Opaque, len: usize) -> isize =
+        on_open(to_path(path), libc::O_RDONLY).map(|_| -1);
+    fn creat(path: Text, mode: c_uint) -> c_int = refuse_file("creating", to_path(path));
+    fn creat64(path: Text, mode: c_uint) -> c_int = refuse_file("creating", to_path(path));
+    fn mkstemp(path: Text) -> c_int = refuse_file("creating", to_path(path));
+    fn mkstemp64(path: Text) -> c_int = refuse_file("creating", to_path(path));
+    fn mkdirat(at: c_int, path: Text, mode: c_uint) -> c_int =
+        refuse_file("creating", to_path(path));
     fn mkdir(path: Text, mode: c_uint) -> c_int = refuse_file("creating", to_path(path));
     fn rmdir(path: Text) -> c_int = refuse_file("removing", to_path(path));
     fn unlink(path: Text) -> c_int = refuse_file("removing", to_path(path));
     fn unlinkat(at: c_int, path: Text, flags: c_int) -> c_int =
         refuse_file("removing", to_path(path));
     fn rename(from: Text, to: Text) -> c_int = refuse_file("renaming", to_path(from));
+    fn renameat(from_at: c_int, from: Text, at: c_int, to: Text) -> c_int =
+        refuse_file("renaming", to_path(from));
+    fn remove(path: Text) -> c_int = refuse_file("removing", to_path(path));
+    fn link(from: Text, path: Text) -> c_int = refuse_file("creating", to_path(path));
     fn linkat(from_at: c_int, from: Text, at: c_int, path: Text, flags: c_int) -> c_int =
         refuse_file("creating", to_path(path));
     fn symlink(target: Text, path: Text) -> c_int = refuse_file("creating", to_path(path));
     fn chmod(path: Text, mode: c_uint) -> c_int = refuse_file("changing", to_path(path));
+    fn truncate(path: Text, len: c_long) -> c_int = refuse_file("changing", to_path(path));
+    fn truncate64(path: Text, len: i64) -> c_int = refuse_file("changing", to_path(path));
+    fn chdir(path: Text) -> c_int = refuse("changing the working directory", "join paths instead");
     fn fsync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
     fn fdatasync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
     fn statx(at: c_int, path: Text, flags: c_int, mask: c_uint, out: *mut libc::statx) -> c_int =
@@ -134,6 +151,38 @@ hooks! {
         (number == libc::SYS_getrandom).then(|| libc::getrandom(a as Opaque, b, 0) as c_long);
 }
 
+/// Not in [`hooks`], because before glibc 2.36 `dlsym` finds a version that rejects a null `out`.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn realpath(path: Text, out: *mut c_char) -> *mut c_char {
+    unsafe extern "C" {
+        fn canonicalize_file_name(path: Text) -> *mut c_char;
+    }
+
+    // SAFETY: `path` is a C string, and `out` is null or has room for `PATH_MAX` bytes.
+    unsafe {
+        let resolved =
+            match is_simulated().then(|| metadata::simulated_realpath(to_path(path))).flatten() {
+                None => canonicalize_file_name(path),
+                Some(Ok(path)) => libc::strndup(path.as_bytes().as_ptr().cast(), path.len()),
+                Some(Err(error)) => {
+                    fail_with(error.raw_os_error().unwrap_or(libc::ENOENT));
+                    std::ptr::null_mut()
+                }
+            };
+        if resolved.is_null() || out.is_null() {
+            return resolved;
+        }
+        let result = if libc::strlen(resolved) < libc::PATH_MAX as usize {
+            libc::strcpy(out, resolved)
+        } else {
+            fail_with(libc::ENAMETOOLONG);
+            std::ptr::null_mut()
+        };
+        libc::free(resolved.cast());
+        result
+    }
+}
+
 /// # Safety
 /// `text` is null, or a C string that outlives the result.
 unsafe fn to_path<'a>(text: Text) -> &'a Path {
@@ -170,6 +219,11 @@ fn on_open(path: &Path, flags: c_int) -> Option<c_int> {
     }
     caller()?.mounted_disk()?.find(path, LastLink::Follow).ok()?;
     refuse_file("reading", path)
+}
+
+fn on_fopen(path: &Path, mode: &CStr) -> Option<Opaque> {
+    let writes = mode.to_bytes().iter().any(|letter| b"wa+".contains(letter));
+    on_open(path, if writes { libc::O_RDWR } else { libc::O_RDONLY }).map(|_| std::ptr::null_mut())
 }
 
 /// Virtual time cannot pass inside a call. The standard library panics if a sleep fails.

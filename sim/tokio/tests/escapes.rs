@@ -71,3 +71,16 @@ fn destructor_of_a_killed_process_is_refused_silently() {
     .run();
     assert!(!real_path().exists());
 }
+
+#[test]
+fn paths_resolve_on_the_simulated_disk() {
+    assert_eq!(std::fs::canonicalize(".").unwrap(), std::env::current_dir().unwrap());
+    on_host(|| async {
+        wavetank_tokio::fs::create_dir("db").await.unwrap();
+        assert_eq!(std::fs::canonicalize("db/.").unwrap().as_os_str(), "/data/db");
+        assert!(std::fs::canonicalize("src").is_err());
+    })
+    .run();
+    assert_fails(on_host(|| async { _ = std::env::set_current_dir(".") }), &["working directory"]);
+    assert_fails(on_host(|| async { _ = std::fs::read_link("/data") }), &["reading \"/data\""]);
+}

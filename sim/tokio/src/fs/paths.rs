@@ -80,16 +80,7 @@ pub async fn set_permissions(path: impl AsRef<Path>, permissions: Permissions) -
 }
 
 pub async fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
-    at_path(path, |disk, path| {
-        let place = disk.resolve(path, Follow)?;
-        let inode = place.inode.ok_or(Errno::NOENT)?;
-        let path_of = |inode| disk.files().tree().path_of(inode).ok_or(Errno::NOENT);
-        Ok(match place.dentry {
-            Some(dentry) => path_of(dentry.directory)?.join(dentry.name),
-            None => path_of(inode)?,
-        })
-    })
-    .await
+    at_path(path, |disk, path| disk.canonicalize(path)).await
 }
 
 pub async fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {

@@ -1,8 +1,8 @@
-//! Answers `statx` from the simulated disk. That makes `Path::exists` work, and it is the only way
-//! to create the `std::fs::Metadata` that `tokio::fs` returns.
+//! Answers `statx` and `realpath` from the simulated disk. That makes `Path::exists` work, and it is
+//! the only way to create the `std::fs::Metadata` that `tokio::fs` returns.
 
 use std::cell::Cell;
-use std::ffi::c_int;
+use std::ffi::{OsString, c_int};
 use std::fs::Metadata;
 use std::path::Path;
 
@@ -36,6 +36,13 @@ pub(super) fn simulated_statx(
         let is_simulated = path.is_relative() || disk.resolve(path, last).is_ok();
         is_simulated.then(|| Ok(statx_of(disk, disk.find(path, last)?)))
     })
+}
+
+pub(super) fn simulated_realpath(path: &Path) -> Option<std::io::Result<OsString>> {
+    let machine = super::caller()?;
+    let disk = machine.mounted_disk()?;
+    let is_simulated = path.is_relative() || disk.resolve(path, LastLink::Follow).is_ok();
+    is_simulated.then(|| Ok(disk.canonicalize(path)?.into()))
 }
 
 fn statx_of(disk: &Disk, number: InodeNumber) -> libc::statx {

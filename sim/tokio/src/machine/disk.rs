@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
 use std::time::UNIX_EPOCH;
 
@@ -88,6 +88,16 @@ impl Disk {
     /// The inode at `path`, which must exist.
     pub fn find(&self, path: &Path, last: LastLink) -> io::Result<InodeNumber> {
         Ok(self.resolve(path, last)?.inode.ok_or(Errno::NOENT)?)
+    }
+
+    pub fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
+        let place = self.resolve(path, LastLink::Follow)?;
+        let inode = place.inode.ok_or(Errno::NOENT)?;
+        let path_of = |inode| self.files().tree().path_of(inode).ok_or(Errno::NOENT);
+        Ok(match place.dentry {
+            Some(dentry) => path_of(dentry.directory)?.join(dentry.name),
+            None => path_of(inode)?,
+        })
     }
 
     pub fn file_type(&self, inode: InodeNumber) -> FileType {
