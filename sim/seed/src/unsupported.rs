@@ -14,6 +14,12 @@ const THREAD_UNSUPPORTED: &str = "\
 const RUNTIME_UNSUPPORTED: &str = "\
     this part of `tokio::runtime` is not supported in Wavetank, because a node already runs inside \
     a runtime; use `tokio::spawn`";
+const LOGGER_UNSUPPORTED: &str = "\
+    installing a global logger at each boot is not supported in Wavetank, because all hosts and \
+    seeds share one process; call `try_init` instead of `init`, and ignore its error";
+const BLOCK_IN_PLACE_UNSUPPORTED: &str = "\
+    the `block_in_place` of the real tokio is not supported in Wavetank, because a host has no \
+    other thread to take over its tasks";
 /// The message for a call to `Thread::run_job` or `Thread::block_on` from a madsim task.
 pub(crate) const THREAD_RUN_UNSUPPORTED: &str = "\
     calling `Thread::run_job` or `Thread::block_on` from a madsim task is not supported in \
@@ -39,6 +45,10 @@ pub(crate) fn unsupported_api_message(location: &Location<'_>, text: &str) -> Op
         Some(RUNTIME_UNSUPPORTED)
     } else if file.contains("/std/src/sys/") && file.contains("thread") {
         Some(THREAD_UNSUPPORTED)
+    } else if text.contains("SetGlobalDefaultError") || text.contains("SetLoggerError") {
+        Some(LOGGER_UNSUPPORTED)
+    } else if text.starts_with("cannot call `block_in_place` from a `current_thread`") {
+        Some(BLOCK_IN_PLACE_UNSUPPORTED)
     } else {
         (text == THREAD_RUN_UNSUPPORTED).then_some(THREAD_RUN_UNSUPPORTED)
     }

@@ -144,11 +144,14 @@ hooks! {
             .then_some(len as isize);
     fn abort() -> () = stdio::on_abort();
 
-    // rand 0.8 seeds itself with the bare syscall, which bypasses madsim's `getrandom`.
     fn syscall(
         number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize
-    ) -> c_long =
-        (number == libc::SYS_getrandom).then(|| libc::getrandom(a as Opaque, b, 0) as c_long);
+    ) -> c_long = match number {
+        // rand 0.8 seeds itself with the bare syscall, which bypasses madsim's `getrandom`.
+        libc::SYS_getrandom => Some(libc::getrandom(a as Opaque, b, 0) as c_long),
+        libc::SYS_futex => on_futex(b as c_int, d != 0),
+        _ => None,
+    };
 }
 
 /// Not in [`hooks`], because before glibc 2.36 `dlsym` finds a version that rejects a null `out`.
@@ -229,6 +232,16 @@ fn on_fopen(path: &Path, mode: &CStr) -> Option<Opaque> {
 /// Virtual time cannot pass inside a call. The standard library panics if a sleep fails.
 fn on_sleep() -> Option<c_int> {
     refuse("`std::thread::sleep`", "use `tokio::time::sleep`").map(|_| 0)
+}
+
+/// No task can run during a timed wait, so it would always expire.
+fn on_futex(operation: c_int, has_timeout: bool) -> Option<c_long> {
+    let waits =
+        matches!(operation & libc::FUTEX_CMD_MASK, libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET);
+    (waits && has_timeout).then(|| {
+        refuse("blocking a thread with a timeout", "use `tokio::sync` and `tokio::time::timeout`");
+        fail_with(libc::ETIMEDOUT).into()
+    })
 }
 
 /// The process whose code is running. Unlike [`Machine::current`], this never panics.

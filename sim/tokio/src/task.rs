@@ -1,6 +1,6 @@
 //! tokio's tasks. Only the functions that need another thread are replaced.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::panic::{AssertUnwindSafe, Location, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
@@ -52,5 +52,20 @@ impl<F> Drop for Job<F> {
 /// Calls `work`, which cannot wait for another task.
 #[track_caller]
 pub fn block_in_place<F: FnOnce() -> R, R>(work: F) -> R {
-    if Machine::entered().is_some() { work() } else { tokio::task::block_in_place(work) }
+    if Machine::entered().is_none() {
+        return tokio::task::block_in_place(work);
+    }
+    let caller = Location::caller();
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        // `work` is still inside the runtime, so tokio rejects calls that are valid in production.
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
+        if text.is_some_and(|text| text.contains("from within a runtime")) {
+            seed::internal::report_escape(format!(
+                "waiting for async code in `block_in_place` ({caller}) is not supported in \
+                 Wavetank; use `.await`, or test the program with `wavetank::Storm`"
+            ));
+        }
+        resume_unwind(panic)
+    })
 }

@@ -84,3 +84,18 @@ fn paths_resolve_on_the_simulated_disk() {
     assert_fails(on_host(|| async { _ = std::env::set_current_dir(".") }), &["working directory"]);
     assert_fails(on_host(|| async { _ = std::fs::read_link("/data") }), &["reading \"/data\""]);
 }
+
+#[test]
+fn valid_code_that_cannot_be_simulated_is_an_error_and_not_a_panic() {
+    use wavetank_tokio::task::block_in_place;
+
+    let expected = ["error:", "not supported"];
+    let locks = || async { block_in_place(|| *tokio::sync::Mutex::new(()).blocking_lock()) };
+    assert_fails(on_host(locks), &expected);
+    let awaits =
+        || async { block_in_place(|| tokio::runtime::Handle::current().block_on(async {})) };
+    assert_fails(on_host(awaits), &expected);
+    assert_fails(on_host(|| async { tokio::task::block_in_place(|| {}) }), &expected);
+    let waits = || async { std::thread::park_timeout(crate::support::ms(1)) };
+    assert_fails(on_host(waits), &["blocking a thread with a timeout"]);
+}

@@ -75,6 +75,12 @@ fn lenient() {
     server(Bug::LostRequest).client(impatient).without_default_faults().seeds(0..2).run();
 }
 
+#[test]
+#[ignore = "another test runs it"]
+fn with_logger() {
+    on_host(|| async { tracing_subscriber::fmt().init() }).run();
+}
+
 /// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
 fn run(subject: &str, variables: &str) -> (bool, String) {
     let line =
@@ -154,4 +160,10 @@ fn what_a_test_tolerates_or_misses_gets_a_warning() {
     for text in ["ignores a panic at", "the scripts end before", "a client that had succeeded"] {
         assert!(passed && output.contains(text), "{output}");
     }
+}
+
+#[test]
+fn logger_of_each_boot_is_an_error_with_advice() {
+    let (passed, output) = run("with_logger", "");
+    assert!(!passed && output.contains("call `try_init`"), "{output}");
 }
