@@ -7,6 +7,7 @@ use std::any::Any;
 
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
 pub use crate::escape::report_escape;
+pub use crate::heartbeat::MadsimHeartbeat;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
 pub use crate::panics::{
     exit_process, is_node_code_running, locate_caught_panics, propagate_caught_panic,

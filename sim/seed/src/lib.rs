@@ -63,6 +63,7 @@ pub mod event;
 pub mod evidence;
 mod executor;
 pub mod fault;
+mod heartbeat;
 pub mod history;
 #[doc(hidden)]
 pub mod internal;

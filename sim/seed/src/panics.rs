@@ -12,6 +12,7 @@ use host::internal::invariants::{SelfCheck, record_violation, take_violation};
 use madsim::task::NodeId;
 
 use crate::evidence::ViolationKind;
+use crate::heartbeat::MadsimHeartbeat;
 use crate::shared::world_if_available;
 use crate::unsupported;
 use crate::world::{MadsimFsState, NodeFailure, OptionalObserver};
@@ -197,7 +198,9 @@ fn take_panic(_payload: Box<dyn std::any::Any + Send>) -> Box<NodeFailure> {
 /// [`run_as_simulator_code`] continues to unwind.
 pub(crate) fn catch_madsim_task_panic<T>(block_on: impl FnOnce() -> T) -> Result<T, CaughtPanic> {
     EXECUTION_CONTEXT.set(ExecutionContext::MadsimTask);
+    MadsimHeartbeat::set_in_madsim(true);
     let result = catch_unwind(AssertUnwindSafe(block_on));
+    MadsimHeartbeat::set_in_madsim(false);
     let running = EXECUTION_CONTEXT.replace(ExecutionContext::Simulator);
     result.map_err(|payload| match running {
         ExecutionContext::Simulator => resume_unwind(payload),
@@ -208,7 +211,9 @@ pub(crate) fn catch_madsim_task_panic<T>(block_on: impl FnOnce() -> T) -> Result
 /// Runs the simulator's own code from within a madsim task.
 pub(crate) fn run_as_simulator_code(work: impl FnOnce()) {
     let before = EXECUTION_CONTEXT.replace(ExecutionContext::Simulator);
+    MadsimHeartbeat::set_in_madsim(false);
     work();
+    MadsimHeartbeat::set_in_madsim(before == ExecutionContext::MadsimTask);
     EXECUTION_CONTEXT.set(before);
 }
 

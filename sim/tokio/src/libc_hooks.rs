@@ -17,8 +17,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
 
-use crate::machine::Machine;
 use crate::machine::disk::{LastLink, WORKING_DIRECTORY};
+use crate::machine::{Machine, watchdog};
 
 const USE_FS: &str = "use `tokio::fs` instead of `std::fs`";
 const USE_NET: &str = "use `tokio::net` instead of `std::net`, and give libraries their sockets \
@@ -201,7 +201,9 @@ fn refuse(action: &str, advice: &str) -> Option<c_int> {
         return Some(fail_with(libc::EPERM));
     }
     let host = caller().map_or("a madsim task".into(), |it| it.host.name().to_string());
-    seed::internal::report_escape(format!("{host}: {action} escapes the simulation; {advice}"));
+    let message = format!("{host}: {action} escapes the simulation; {advice}");
+    watchdog::record_escape(&message);
+    seed::internal::report_escape(message);
     Some(fail_with(libc::EPERM))
 }
 

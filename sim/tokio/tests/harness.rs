@@ -81,6 +81,23 @@ fn with_logger() {
     on_host(|| async { tracing_subscriber::fmt().init() }).run();
 }
 
+#[test]
+#[ignore = "another test runs it"]
+fn deadlocked_in_madsim() {
+    on_host(|| async { drop(madsim::task::spawn(async { std::thread::park() })) }).run();
+}
+
+#[test]
+#[ignore = "another test runs it"]
+fn polling() {
+    on_host(|| async {
+        loop {
+            std::thread::sleep(ms(1))
+        }
+    })
+    .run();
+}
+
 /// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
 fn run(subject: &str, variables: &str) -> (bool, String) {
     let line =
@@ -129,8 +146,19 @@ fn exit_with_zero_does_not_pass() {
 
 #[test]
 fn code_that_never_yields_fails_instead_of_hanging() {
-    let (passed, output) = run("deadlocked", "");
-    assert!(!passed && output.contains("seed 0: n1 has not yielded"), "{output}");
+    let cases = [
+        ("deadlocked", "seed 0: n1 has not yielded"),
+        ("deadlocked_in_madsim", "seed 0: a madsim task has not yielded"),
+        ("polling", "seed 0: n1: `std::thread::sleep` escapes"),
+    ];
+    std::thread::scope(|scope| {
+        for (subject, text) in cases {
+            scope.spawn(move || {
+                let (passed, output) = run(subject, "");
+                assert!(!passed && output.contains(text), "{output}");
+            });
+        }
+    });
 }
 
 #[test]

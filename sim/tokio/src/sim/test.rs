@@ -27,8 +27,6 @@ use crate::machine::Environment;
 
 const COUNT_VARIABLE: &str = "MADSIM_TEST_NUM";
 const DETERMINISM_VARIABLE: &str = "MADSIM_TEST_CHECK_DETERMINISM";
-/// The seconds of real time for which code may run without yielding.
-const HANG_SECONDS: u32 = 30;
 const SLOW_TEST: Duration = Duration::from_secs(20);
 /// How often a sweep starts again because only the first run of a seed has differed.
 const SWEEP_RETRIES_MAX: u32 = 2;
@@ -57,13 +55,8 @@ pub(super) fn run(spec: Spec) -> TestResult {
         if started_at.elapsed() > SLOW_TEST && cfg!(debug_assertions) && !is_release_build() {
             suggest_optimisation();
         }
-        if let Some((run, ip)) = environment.watchdog.inspect(HANG_SECONDS) {
-            return Err(format!(
-                "{run}: {} has not yielded for {HANG_SECONDS} s of real time. All hosts share one \
-                 thread, so look for a loop without `.await`, a `std::sync` lock that is held across \
-                 one, or a `spawn_blocking` that waits for a task.\n",
-                environment.names.host_at(ip.into()).unwrap_or_default()
-            ));
+        if let Some(hang) = environment.watchdog.inspect(&environment.names) {
+            return Err(format!("error: {hang}\n"));
         }
     }
 }
