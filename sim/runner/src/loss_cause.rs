@@ -12,6 +12,7 @@ use filesystem::crash::{Explanation, Probe, RecordedPowerLoss, Reducer};
 use seed::branch::Branch;
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
+use seed::internal::format_seconds;
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;
@@ -31,6 +32,8 @@ const BRANCH_COUNT: u64 = 8;
 /// With the loss, this many must fail. Later writes can hide it in the others. An unrelated failure
 /// meets both conditions with a probability below 4%, whatever its frequency.
 const FAILING_BRANCHES_MIN: usize = 3;
+/// The most torn writes that a hint lists.
+const TORN_WRITES_MAX: usize = 3;
 
 /// Whether a loss is the cause of a failure. Any change to a power loss shifts the rest of the run,
 /// so an unrelated failure can disappear by chance; a cause also decides other continuations.
@@ -129,6 +132,8 @@ pub fn add_power_loss_note(
         return Ok(());
     }
     let power_losses = std::mem::take(&mut probe.observed().power_losses);
+    let directory = scenario.config.get("folder").map_or("/data", String::as_str);
+    let directory = if has_linux_files { directory } else { "/" };
     let is_suspect = |it: &RecordedPowerLoss| !it.loss.is_empty() && it.at_ns <= violated_at;
     for (number, power_loss) in
         power_losses.iter().enumerate().rev().filter(|(_, it)| is_suspect(it))
@@ -153,8 +158,6 @@ pub fn add_power_loss_note(
         if is_cause == Some(false) {
             break;
         }
-        let directory = scenario.config.get("folder").map_or("/data", String::as_str);
-        let directory = if has_linux_files { directory } else { "/" };
         let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
         let mut is_complete = true;
         let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {
@@ -184,9 +187,37 @@ pub fn add_power_loss_note(
             &power_loss.host,
             text,
         ));
-        break;
+        return Ok(());
+    }
+    if has_linux_files && !runs_programs && violation.check == "acked_durable" {
+        let suspects = power_losses.iter().filter(|it| is_suspect(it));
+        let hint = torn_write_hint(suspects, Path::new(directory));
+        run.evidence
+            .notes
+            .extend(hint.map(|text| RunNote::new(NoteKind::Hint, violated_at, "", text)));
     }
     Ok(())
+}
+
+/// A torn log on one replica loses a write only if other faults keep that write from another
+/// replica. That is too rare for replays to confirm, so this states only what happened.
+fn torn_write_hint<'a>(
+    power_losses: impl Iterator<Item = &'a RecordedPowerLoss>,
+    directory: &Path,
+) -> Option<String> {
+    let describe = |it: &RecordedPowerLoss| {
+        let write =
+            Reducer::new(&it.recording, it.model, directory).describe_torn_write(&it.loss)?;
+        Some(format!("on {} at {}, {write} persisted", it.host, format_seconds(it.at_ns)))
+    };
+    let torn: Vec<String> = power_losses.filter_map(describe).take(TORN_WRITES_MAX).collect();
+    (!torn.is_empty()).then(|| {
+        format!(
+            "no single power loss was confirmed as the cause, but a write was torn: {}. Check \
+             that recovery removes a torn record before it appends",
+            torn.join("; ")
+        )
+    })
 }
 
 #[cfg(test)]

@@ -133,6 +133,12 @@ impl<'a> Reducer<'a> {
         Some(Explanation { cause: self.cause_of(&loss, persisted), models })
     }
 
+    /// Describes the first write that `loss` tears, as ``only bytes 0..512 of `write(..)` ``.
+    pub fn describe_torn_write(&self, loss: &Loss) -> Option<String> {
+        let Cause::Torn { write, part } = self.cause_of(loss, None) else { return None };
+        Some(format!("{part} `{}`", write.text))
+    }
+
     /// Finds a part of `loss` that still fails, and from which no operation can be removed. Source:
     /// Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002.
     fn minimise(&self, loss: &Loss, fails: &mut dyn FnMut(&Loss) -> Option<bool>) -> Loss {
