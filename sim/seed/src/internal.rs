@@ -11,6 +11,7 @@ pub use crate::heartbeat::MadsimHeartbeat;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
 pub use crate::panics::{
     exit_process, is_node_code_running, locate_caught_panics, propagate_caught_panic,
+    restore_panic_hook,
 };
 pub use crate::plan::losses::FinalLoss;
 pub use crate::plan::released::printed_pattern_in;

@@ -6,7 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Mutex, Once};
 
 use host::internal::invariants::{SelfCheck, record_violation, take_violation};
 use madsim::task::NodeId;
@@ -58,27 +58,39 @@ pub fn exit_process(code: i32) -> ! {
 /// Installs the panic hook, once per process.
 pub(crate) fn install_panic_hook() {
     static INSTALL_HOOK_ONCE: Once = Once::new();
-    INSTALL_HOOK_ONCE.call_once(|| PanicHook::install(std::panic::take_hook().into()));
+    INSTALL_HOOK_ONCE.call_once(wrap_current_hook);
+}
+
+fn wrap_current_hook() {
+    let current = std::panic::take_hook().into();
+    let _previous = FALLBACK_HOOK.lock().expect("nothing panics under the lock").replace(current);
+    restore_panic_hook();
+}
+
+/// Removes any hook that node code has installed. That one is meant for a simulated process, and
+/// often ends it.
+pub fn restore_panic_hook() {
+    let fallback = FALLBACK_HOOK.lock().expect("nothing panics under the lock").clone();
+    let Some(fallback) = fallback.filter(|_| !std::thread::panicking()) else { return };
+    let hook = PanicHook { fallback };
+    // This drops the previous `PanicHook`.
+    IS_INSTALLING_HOOK.set(true);
+    std::panic::set_hook(Box::new(move |info| hook.on_panic(info)));
+    IS_INSTALLING_HOOK.set(false);
 }
 
 type HookFn = dyn Fn(&PanicHookInfo<'_>) + Send + Sync;
 
+/// Handles the panics of all but node code.
+static FALLBACK_HOOK: Mutex<Option<Arc<HookFn>>> = Mutex::new(None);
+
 /// A hook that comes back when another replaces it. Without it, a panic that a runtime catches
 /// would pass.
 struct PanicHook {
-    /// Handles the panics of all but node code.
     fallback: Arc<HookFn>,
 }
 
 impl PanicHook {
-    fn install(fallback: Arc<HookFn>) {
-        let hook = PanicHook { fallback };
-        // Another thread may have just installed one, which this call drops.
-        IS_INSTALLING_HOOK.set(true);
-        std::panic::set_hook(Box::new(move |info| hook.on_panic(info)));
-        IS_INSTALLING_HOOK.set(false);
-    }
-
     fn on_panic(&self, info: &PanicHookInfo<'_>) {
         match EXECUTION_CONTEXT.get() {
             ExecutionContext::Simulator => (self.fallback)(info),
@@ -116,12 +128,7 @@ impl Drop for PanicHook {
         if IS_INSTALLING_HOOK.get() || std::thread::panicking() {
             return;
         }
-        // A node's hook is meant for its simulated process, and not for the simulator.
-        if is_node_code_running() {
-            PanicHook::install(self.fallback.clone());
-        } else {
-            PanicHook::install(std::panic::take_hook().into());
-        }
+        if is_node_code_running() { restore_panic_hook() } else { wrap_current_hook() }
     }
 }
 

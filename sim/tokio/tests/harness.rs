@@ -58,8 +58,10 @@ fn weak() {
 #[ignore = "another test runs it"]
 fn with_panic_hook() {
     on_host(|| async {
-        std::panic::set_hook(Box::new(|_| {}));
-        drop(tokio::spawn(async { panic!("broken invariant") }));
+        drop(tokio::spawn(async {
+            std::panic::set_hook(Box::new(|_| {}));
+            panic!("broken invariant")
+        }));
     })
     .run();
 }
@@ -94,6 +96,20 @@ fn polling() {
         loop {
             std::thread::sleep(ms(1))
         }
+    })
+    .run();
+}
+
+#[test]
+#[ignore = "another test runs it"]
+fn with_exiting_panic_hook() {
+    on_host(|| async {
+        let previous = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |info| {
+            previous(info);
+            std::process::exit(1)
+        }));
+        drop(tokio::spawn(async { panic!("broken invariant") }));
     })
     .run();
 }
@@ -178,8 +194,11 @@ fn histories_that_cannot_fail_get_warnings_outside_the_captured_output() {
 
 #[test]
 fn panic_hook_of_a_service_hides_no_panic() {
-    let (passed, output) = run("with_panic_hook", "");
-    assert!(!passed && output.contains("n1: broken invariant"), "{output}");
+    for subject in ["with_panic_hook", "with_exiting_panic_hook"] {
+        // One seed, because a parallel one could have its hook installed at the moment of the panic.
+        let (passed, output) = run(subject, "MADSIM_TEST_SEED=0");
+        assert!(!passed && output.contains("n1: broken invariant"), "{output}");
+    }
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -104,10 +106,27 @@ async fn boot(machine: Arc<Machine>, id: u64, main: UserFn<Host>) -> io::Result<
     tokio::select! {
         biased;
         () = killed(&machine) => Ok(()),
-        result = run_main(machine.clone(), move || main(host)) => {
+        result = run_main(machine.clone(), move || without_panic_hook(main(host))) => {
             result.map_err(|error| io::Error::other(error.0))
         }
     }
+}
+
+/// Removes a panic hook that `main` installs before it listens. A hook that wraps the simulator's
+/// cannot be detected, and commonly exits the process before the panic is reported.
+async fn without_panic_hook<F: Future>(main: F) -> F::Output {
+    let machine = Machine::current();
+    let mut main = pin!(main);
+    let mut is_starting = true;
+    poll_fn(|cx| {
+        let poll = main.as_mut().poll(cx);
+        if is_starting {
+            seed::internal::restore_panic_hook();
+            is_starting = machine.ports.lock().service_count == 0;
+        }
+        poll
+    })
+    .await
 }
 
 /// Delivers a request to stop as a signal, and completes when that kills the process.
