@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use wavetank_tokio::net::{TcpStream, UdpSocket, lookup_host};
 use wavetank_tokio::sim::Sim;
 
-use crate::support::{ms, really, with_echo};
+use crate::support::{assert_fails, ms, really, with_echo};
 
 /// Defines a function that uses sockets in many ways, and returns what it has seen.
 macro_rules! define_observations {
@@ -196,4 +196,26 @@ fn connect_that_is_cancelled_late_closes_its_connection() {
         Ok(())
     })
     .run();
+}
+
+#[test]
+fn default_faults_delay_datagrams_to_clients() {
+    thread_local!(static START: std::time::Instant = std::time::Instant::now());
+    let now_ms = || START.with(|start| start.elapsed().as_millis());
+    let serve = move |_| async move {
+        let socket = UdpSocket::bind("0.0.0.0:7").await.unwrap();
+        while let Ok((_, from)) = socket.recv_from(&mut [0]).await {
+            // No fault can come between reading the clock and sending.
+            _ = socket.try_send_to(&now_ms().to_le_bytes(), from);
+        }
+    };
+    let sim = Sim::new().host("server", serve).client(move |_| async move {
+        let socket = UdpSocket::bind("0.0.0.0:0").await?;
+        socket.send_to(&[0], "server:7").await?;
+        let mut sent_at = [0; 16];
+        timeout(ms(1_000), socket.recv_from(&mut sent_at)).await??;
+        assert!(now_ms() < u128::from_le_bytes(sent_at) + 100, "the reply is old");
+        Ok(())
+    });
+    assert_fails(sim, &["the reply is old", "link_slow"]);
 }

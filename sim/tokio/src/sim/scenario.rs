@@ -29,6 +29,18 @@ direction = "fast|slow"
 chance = "40%"
 "#;
 
+/// Makes replies arrive after a client's timeout. The other default faults delay only what servers
+/// send to each other.
+const LATE_REPLY_FAULT: &str = r#"
+[[fault]]
+kind = "link_slow"
+on = "one"
+others = "clients"
+lasts = "100ms..2s"
+adds = "1ms..500ms"
+chance = "25%"
+"#;
+
 pub(super) fn registry(
     spec: &Spec,
     name: &str,
@@ -137,7 +149,7 @@ fn faults_toml(spec: &Spec, names: &HostNames) -> String {
     if spec.has_default_faults() {
         let applies = |kind: &str| check_applies(kind).is_ok();
         text = selected_default_faults_toml(spec.mains.len() as u64, end, applies);
-        text += &format!("{CLOCK_FAULT}when = \"{when}\"\n");
+        text.extend([CLOCK_FAULT, LATE_REPLY_FAULT].map(|it| format!("{it}when = \"{when}\"\n")));
     }
     for mut fault in spec.faults.iter().cloned() {
         fault.on =
