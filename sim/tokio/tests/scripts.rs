@@ -7,7 +7,7 @@ use wavetank_tokio::net::TcpStream;
 use wavetank_tokio::sim::Fault;
 use wavetank_tokio::time::{sleep, timeout};
 
-use crate::register::{Bug, read, server, write};
+use crate::register::{Bug, client, read, server, write};
 use crate::support::{assert_fails, ms, ping, with_echo};
 
 #[test]
@@ -105,4 +105,34 @@ fn script_fails_by_error_by_panic_and_by_hanging() {
         Ok(())
     });
     assert_fails(typo, &["`sever`", "`server`", "scripts.rs"]);
+}
+
+#[test]
+fn fault_outlasts_its_script_while_clients_run() {
+    // The second one starts after the clients' own duration.
+    for (start, fault) in [(500, Fault::pause()), (7_000, Fault::pause().lasts(ms(1_000)))] {
+        let sim = with_echo(move |cluster| {
+            let fault = fault.clone();
+            async move {
+                sleep(ms(start)).await;
+                cluster.fault(fault.on("server"));
+                Ok(())
+            }
+        });
+        let sim = sim.client(|_| async {
+            ping(&mut TcpStream::connect("server:7").await?).await.expect("the server is paused");
+            Ok(())
+        });
+        assert_fails(sim, &["the server is paused"]);
+    }
+}
+
+#[test]
+fn host_that_a_script_leaves_down_restarts_after_the_load() {
+    let sim = server(Bug::None).client(client).script(|cluster| async move {
+        sleep(ms(1_000)).await;
+        cluster.power_loss("server");
+        Ok(())
+    });
+    sim.script(|_| async { Ok(()) }).run();
 }

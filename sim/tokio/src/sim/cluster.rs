@@ -26,7 +26,7 @@ const RESTART_POLL: Duration = Duration::from_millis(1);
 
 /// What a script gets: control of the hosts, and the methods of a [`Client`].
 ///
-/// A fault takes effect immediately, and ends with the script at the latest. To advance time, sleep.
+/// A fault takes effect immediately, and ends with the load at the latest. To advance time, sleep.
 /// Each method panics if there is no host of the given name.
 #[derive(Clone)]
 pub struct Cluster {
@@ -39,10 +39,19 @@ struct ActiveFault {
     kind: String,
     hosts: Vec<String>,
     fault: ScriptedFault,
+    ends_at: Option<u64>,
 }
 
 /// Ends all faults of a script when it is dropped.
 pub(super) struct EndsFaults(Cluster);
+
+impl EndsFaults {
+    /// The time until the faults that have a duration are over.
+    pub fn time_left(&self) -> Duration {
+        let last = self.0.faults.lock().iter().flatten().filter_map(|fault| fault.ends_at).max();
+        Duration::from_nanos(last.unwrap_or(0).saturating_sub(self.0.process.now_ns()))
+    }
+}
 
 impl Drop for EndsFaults {
     fn drop(&mut self) {
@@ -180,7 +189,7 @@ impl Cluster {
         let ends_at = lasts.map(|lasts| self.process.now_ns().saturating_add(nanos(lasts)));
         let thread = self.process.engine.host.thread("main");
         thread.spawn("fault", self.clone().continue_fault(faults.len(), ends_at));
-        faults.push(Some(ActiveFault { kind: kind.to_string(), hosts, fault }));
+        faults.push(Some(ActiveFault { kind: kind.to_string(), hosts, fault, ends_at }));
     }
 
     /// Runs the later actions of a fault, and ends it when its time is up.

@@ -14,7 +14,6 @@ use seed::workload::{Client as EngineClient, ClientFuture, Workload, WorkloadRun
 use super::check::{CHECK, TestEvent};
 use super::client::{Client, ClientProcess, Phase};
 use super::error::{Error, Result};
-use super::script;
 use super::spec::{START_DELAY, Spec};
 use crate::machine::Environment;
 
@@ -187,16 +186,7 @@ impl WorkloadRun for Load {
     fn load(self: Arc<Self>, engine: EngineClient) -> ClientFuture {
         Box::pin(async move {
             _ = engine.host.true_delay(START_DELAY).await;
-            // With a script, the deadline of the load phase is only a limit. The client keeps
-            // running, so that the engine sees a request that is still open.
-            let end_after_scripts = async {
-                if !self.spec.scripts.is_empty() {
-                    _ = engine.host.true_delay(self.spec.duration()).await;
-                    script::all_finished(&engine, &self.spec).await;
-                    engine.end_load_phase();
-                }
-            };
-            tokio::join!(biased; self.run_repeatedly(&engine), end_after_scripts);
+            self.run_repeatedly(&engine).await;
         })
     }
 

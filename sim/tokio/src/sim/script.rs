@@ -24,12 +24,6 @@ thread_local! {
     static FINISHED_COUNT: Cell<usize> = const { Cell::new(0) };
 }
 
-pub(super) async fn all_finished(engine: &EngineClient, spec: &Spec) {
-    while FINISHED_COUNT.get() < spec.scripts.len() {
-        engine.wait_for_event(TestEvent::WORDS).await;
-    }
-}
-
 #[derive(Clone)]
 pub(super) struct Scripts {
     pub spec: Arc<Spec>,
@@ -68,7 +62,8 @@ impl WorkloadRun for Scripts {
             // Because this precedes the history, a script in which no operation succeeds does not
             // count as a mistake in the setup.
             engine.record_invocation(process.id, "run", "", 0);
-            let (cluster, _ends_faults) = Cluster::new(client);
+            let (cluster, faults) = Cluster::new(client);
+            let clients_are_done = engine.host.true_delay(self.spec.duration());
             let limit = self.spec.script_time_limit();
             let started_at = engine.host.now();
             let result = tokio::select! {
@@ -82,6 +77,11 @@ impl WorkloadRun for Scripts {
             };
             process.exit(&result);
             process.record_outcome(&result);
+            let has_clients = !self.spec.clients.is_empty();
+            if has_clients && result.is_ok() {
+                _ = clients_are_done.await;
+                _ = engine.host.true_delay(faults.time_left()).await;
+            }
             FINISHED_COUNT.set(FINISHED_COUNT.get() + 1);
             if result.is_ok() && self.misses_most_faults(engine.host.now().since(started_at)) {
                 let text = "the scripts end before most of the default faults are due; let them \
@@ -92,6 +92,14 @@ impl WorkloadRun for Scripts {
                 Ok(()) => TestEvent::ScriptPassed,
                 Err(Error(why)) => TestEvent::ScriptFailed { why },
             });
+            while FINISHED_COUNT.get() < self.spec.scripts.len() {
+                engine.wait_for_event(TestEvent::WORDS).await;
+            }
+            drop(faults);
+            // The clients keep running, so that the engine sees a request that is still open.
+            if has_clients {
+                engine.end_load_phase();
+            }
         })
     }
 
