@@ -169,3 +169,21 @@ fn write_in_flight_completes_when_main_returns() {
     });
     sim.run();
 }
+
+#[test]
+fn host_that_exits_on_a_full_disk_restarts() {
+    let main = |_| async {
+        tokio::time::sleep(ms(1_500)).await;
+        fs::write("log", [1; 9_000]).await?;
+        crate::support::echo().await
+    };
+    let sim = Sim::new().host("server", main).script(|cluster| async move {
+        let connect = || wavetank_tokio::net::TcpStream::connect("server:7");
+        cluster.fault(Fault::new("disk_full").on("server").lasts(ms(1_000)));
+        tokio::time::sleep(ms(1_000)).await;
+        assert!(connect().await.is_err());
+        tokio::time::sleep(ms(5_000)).await;
+        Ok(connect().await.map(drop)?)
+    });
+    sim.run();
+}

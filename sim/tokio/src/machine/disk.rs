@@ -75,6 +75,7 @@ impl Disk {
         }
         if matches!(result, Err(Errno::NOSPC)) {
             self.device.on_out_of_space();
+            self.device.on_write_error_reported();
         }
         Ok(result?)
     }
