@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use wavetank_tokio::sim::Client;
+
 use crate::register::{Bug, client, server};
 use crate::support::{ms, on_host};
 
@@ -73,6 +75,11 @@ fn lenient() {
         .allow_task_panics()
         .run();
     server(Bug::None).script(|_| async { Ok(()) }).with_default_faults().seeds(0..20).run();
+    thread_local!(static HAS_COMPLAINED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
+    let complains_once = |it: Client| async move {
+        if it.after && !HAS_COMPLAINED.replace(true) { Err("went back".into()) } else { Ok(()) }
+    };
+    server(Bug::None).client(complains_once).without_default_faults().seeds(0..2).run();
     let impatient = |it| async { tokio::time::timeout(ms(500), client(it)).await? };
     server(Bug::LostRequest).client(impatient).without_default_faults().seeds(0..2).run();
 }
@@ -204,7 +211,10 @@ fn panic_hook_of_a_service_hides_no_panic() {
 #[test]
 fn what_a_test_tolerates_or_misses_gets_a_warning() {
     let (passed, output) = run("lenient", "");
-    for text in ["ignores a panic at", "the scripts end before", "a client that had succeeded"] {
+    let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
+    for text in
+        ["ignores a panic at", "the scripts end before", "deadline has elapsed", "went back"]
+    {
         assert!(passed && output.contains(text), "{output}");
     }
 }

@@ -97,7 +97,7 @@ fn script_may_expect_all_of_its_writes_to_fail() {
 #[test]
 fn script_fails_by_error_by_panic_and_by_hanging() {
     let error = with_echo(|_| async { Ok(TcpStream::connect("server:8").await.map(drop)?) });
-    assert_fails(error, &["Connection refused", "scripts.rs"]);
+    assert_fails(error, &["Connection refused", "scripts.rs", "`Sim::setup`"]);
     assert_fails(with_echo(|_| async { panic!("wrong sum") }), &["wrong sum", "scripts.rs"]);
     assert_fails(with_echo(|_| std::future::pending()), &["has not finished"]);
     let typo = with_echo(|cluster| async move {

@@ -27,6 +27,11 @@ impl Debug for Error {
     }
 }
 
+/// Whether the error quotes `ECONNREFUSED`. Only its message is known, so this is good only for advice.
+pub(super) fn is_refusal(result: &Result) -> bool {
+    result.as_ref().is_err_and(|error| error.0.contains("Connection refused"))
+}
+
 /// What the `main` of a host may return: `()`, or any `Result`.
 pub trait HostResult {
     #[doc(hidden)]

@@ -13,7 +13,7 @@ use seed::workload::{Client as EngineClient, ClientFuture, Workload, WorkloadRun
 
 use super::check::{CHECK, TestEvent};
 use super::client::{Client, ClientProcess, Phase};
-use super::error::{Error, Result};
+use super::error::{Error, Result, is_refusal};
 use super::spec::{START_DELAY, Spec};
 use crate::machine::Environment;
 
@@ -59,6 +59,7 @@ struct Habits {
     /// Whether a run before the latest has attempted a write.
     has_written: bool,
     reported_error: String,
+    has_warned: bool,
 }
 
 impl Habits {
@@ -101,9 +102,19 @@ impl Load {
         result
     }
 
+    /// An error may be the service's way to reject a request, or the client's way to report a bug.
+    fn warn_of_error(&self, engine: &EngineClient, result: &Result, when: &str) {
+        if let Err(Error(why)) = result
+            && !self.with_habits(engine, |habits| std::mem::replace(&mut habits.has_warned, true))
+        {
+            let text =
+                format!("a client's error {when} was ignored; panic if it shows a bug: {why}");
+            engine.host.note(NoteKind::Warning, &text);
+        }
+    }
+
     async fn run_repeatedly(&self, engine: &EngineClient) {
         let timeout = self.spec.duration() / OPERATION_TIMEOUT_DIVISOR;
-        let mut has_succeeded = false;
         loop {
             let client = self.next_run(engine, Phase::Load);
             let process = &client.process;
@@ -112,12 +123,9 @@ impl Load {
                 engine.record_invocation(process.id, "run", "", 0);
                 let result = self.run(&client, operation_timeout(process, timeout)).await;
                 process.record_outcome(&result);
-                // The service may reject requests by design, so this is not a failure.
-                if has_succeeded && result.is_err() && !engine.inspector().faults_had_effect() {
-                    let text = "a client that had succeeded returned an error before any fault";
-                    engine.host.note(NoteKind::Warning, text);
+                if !engine.inspector().faults_had_effect() {
+                    self.warn_of_error(engine, &result, "before any fault");
                 }
-                has_succeeded |= result.is_ok();
             }
             let pause = engine.host.rng("pause", client.run).between(PAUSE_MS.0, PAUSE_MS.1);
             _ = process.machine.delay(Duration::from_millis(pause)).await;
@@ -151,6 +159,13 @@ impl Load {
             let result = self.run(&client, interrupt).await;
             if time_left.is_zero() || is_served(process, &result) {
                 return (client.process, result);
+            }
+            // Without a history, nothing else can notice a loss.
+            if phase == Phase::ReadBack
+                && !is_refusal(&result)
+                && !self.with_habits(engine, |it| it.writes())
+            {
+                self.warn_of_error(engine, &result, "in the read-back");
             }
             _ = process.machine.delay(RETRY_PAUSE).await;
         }

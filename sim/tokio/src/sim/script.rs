@@ -12,7 +12,7 @@ use seed::workload::{Client as EngineClient, ClientFuture, Workload, WorkloadRun
 use super::check::{CHECK, TestEvent};
 use super::client::{Client, Phase};
 use super::cluster::Cluster;
-use super::error::{Error, UserFn};
+use super::error::{Error, UserFn, is_refusal};
 use super::spec::{START_DELAY, Spec};
 use crate::machine::Environment;
 
@@ -75,6 +75,11 @@ impl WorkloadRun for Scripts {
                     show_duration(limit)
                 ))),
             };
+            if is_refusal(&result) && !engine.inspector().faults_had_effect() {
+                let text = "scripts start 1 s after the boot; to wait for a slower server, connect \
+                            to it in `Sim::setup`";
+                engine.host.note(NoteKind::Hint, text);
+            }
             process.exit(&result);
             process.record_outcome(&result);
             let has_clients = !self.spec.clients.is_empty();

@@ -31,8 +31,8 @@ impl HistoryShape {
         let has_write = !self.first_values.is_empty();
         if has_clients && !has_write && !self.has_read {
             Some(
-                "the clients record no operations, so lost and stale data is found only by their own \
-                 assertions; see `Client::invoke_write`",
+                "the clients record no operations, so lost and stale data is found only if they \
+                 panic; see `Client::invoke_write`",
             )
         } else if !has_clients && has_write && !self.has_read {
             Some("the script records writes but no read, so a lost write is not noticed")
