@@ -171,19 +171,23 @@ fn write_in_flight_completes_when_main_returns() {
 }
 
 #[test]
-fn host_that_exits_on_a_full_disk_restarts() {
+fn exit_on_a_full_disk_fails_unless_the_fault_allows_it() {
     let main = |_| async {
         tokio::time::sleep(ms(1_500)).await;
         fs::write("log", [1; 9_000]).await?;
         crate::support::echo().await
     };
-    let sim = Sim::new().host("server", main).script(|cluster| async move {
-        let connect = || wavetank_tokio::net::TcpStream::connect("server:7");
-        cluster.fault(Fault::new("disk_full").on("server").lasts(ms(1_000)));
-        tokio::time::sleep(ms(1_000)).await;
-        assert!(connect().await.is_err());
-        tokio::time::sleep(ms(5_000)).await;
-        Ok(connect().await.map(drop)?)
-    });
-    sim.run();
+    let sim = |may_exit: &'static str| {
+        Sim::new().host("server", main).script(move |cluster| async move {
+            let connect = || wavetank_tokio::net::TcpStream::connect("server:7");
+            let full = Fault::new("disk_full").set("may_exit", may_exit);
+            cluster.fault(full.on("server").lasts(ms(1_000)));
+            tokio::time::sleep(ms(1_000)).await;
+            assert!(connect().await.is_err());
+            tokio::time::sleep(ms(5_000)).await;
+            Ok(connect().await.map(drop)?)
+        })
+    };
+    sim("on").run();
+    assert_fails(sim("off"), &["n1 gave up", "StorageFull"]);
 }

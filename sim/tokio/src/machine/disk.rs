@@ -75,7 +75,6 @@ impl Disk {
         }
         if matches!(result, Err(Errno::NOSPC)) {
             self.device.on_out_of_space();
-            self.device.on_write_error_reported();
         }
         Ok(result?)
     }
