@@ -6,8 +6,9 @@
 //! write counts as an effect. So does each query of the free space that finds the disk more than half
 //! full or less than 1 MiB free, because a node may then stop writing.
 //!
-//! Not modelled: space used by directory entries and empty files, write-back that fails long after
-//! the write was accepted (delayed allocation), and quotas.
+//! A program also gets SIGBUS for a store to a hole in a mapping, and may fail to create a file.
+//!
+//! Not modelled: write-back that runs out of space (delayed allocation), and quotas.
 
 use host::unit::{Size, show_size};
 use seed::fault::Fault;

@@ -11,8 +11,11 @@
 //! retried fsync. A node that exits because of the error does not fail the run, and its supervisor
 //! restarts it with the same page cache. Each failed fsync counts as an effect.
 //!
-//! Not modelled: failures of directory fsyncs. Source: Rebello et al., USENIX ATC 2020 (ext4 and
-//! XFS: `clean`; Btrfs: `reverts`).
+//! For programs and tokio tests, background write-back, `sync` and `syncfs` fail in the same way,
+//! and the file's next fsync reports it. A directory's fsync can fail too, and its changes then stay
+//! pending.
+//!
+//! Source: Rebello et al., USENIX ATC 2020 (ext4 and XFS: `clean`; Btrfs: `reverts`).
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};

@@ -12,6 +12,8 @@
 //!
 //! Source: Bairavasundaram et al., FAST 2008 (latent sector errors, misdirected and lost writes).
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::extents::ExtentList;
@@ -131,6 +133,10 @@ impl LatentDamage {
     /// Removes and returns the damage that becomes visible by `onset`.
     pub fn take_visible(&mut self, onset: DamageOnset) -> Vec<LatentDamageRange> {
         self.0.extract_if(.., |l| l.cause.shows <= onset).collect()
+    }
+
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = Range<u64>> + '_ {
+        self.0.iter().map(|it| it.offset..it.end())
     }
 }
 

@@ -20,6 +20,9 @@ use crate::persistence::{SyncRequest, SyncScope};
 use crate::ranges::{RangeSet, round_out};
 use crate::recording::Step;
 
+/// In place of an inode, selects the write errors of all files. No file has this number.
+pub const SUPERBLOCK: InodeNumber = 1;
+
 /// The number of a file's write errors that an open file description has reported.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ErrorCursor(u64);
@@ -68,8 +71,10 @@ impl FileDamage {
 impl FileSystem {
     /// Completes a sync of a file with an error. Its pages count as clean, but are not on the
     /// disk. With `reverts`, the cache also loses them. Returns the bytes that were not written.
+    /// The changes to a directory stay pending.
     pub fn fail_sync(&mut self, request: &SyncRequest, reverts: bool) -> RangeSet {
         let SyncScope::Data { inode, range, .. } = &request.scope else {
+            request.scope.inode().into_iter().for_each(|inode| self.add_write_error(inode));
             return RangeSet::default();
         };
         let pages = round_out(range, PAGE_BYTES);
@@ -100,11 +105,25 @@ impl FileSystem {
         failed
     }
 
-    /// Records an error that every open description of the file reports once.
+    /// Records an error that every open description of the file reports once, and `syncfs` too.
     pub fn add_write_error(&mut self, inode: InodeNumber) {
-        let damage = self.damage.entry(inode).or_default();
-        damage.error_count += 1;
-        damage.has_unreported_error = true;
+        self.damage_count += 1;
+        for inode in [inode, SUPERBLOCK] {
+            let damage = self.damage.entry(inode).or_default();
+            damage.error_count += 1;
+            damage.has_unreported_error = true;
+        }
+    }
+
+    /// The bytes of a file that count as clean although the device has other data.
+    pub fn stale_on_device(&self, inode: InodeNumber) -> RangeSet {
+        let damage = self.damage.get(&inode).into_iter();
+        damage.flat_map(|it| it.unwritten.iter().chain(it.latent.ranges())).collect()
+    }
+
+    /// A number that increases whenever [`FileSystem::stale_on_device`] may have grown for any file.
+    pub fn damage_count(&self) -> u64 {
+        self.damage_count
     }
 
     /// The cursor of a new description. It gets only an error that no other one has reported.
@@ -149,6 +168,7 @@ impl FileSystem {
         contents: DeviceContents,
         cause: DamageCause,
     ) {
+        self.damage_count += 1;
         let len = range.end - range.start;
         let latent = LatentDamageRange { offset: range.start, len, contents, cause };
         self.damage.entry(inode).or_default().latent.insert(latent);

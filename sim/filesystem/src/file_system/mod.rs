@@ -7,12 +7,13 @@ mod durability;
 pub mod flat;
 mod invariants;
 mod names;
+mod reused_numbers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rustix::io::Errno;
 
-pub use damage::ErrorCursor;
+pub use damage::{ErrorCursor, SUPERBLOCK};
 pub use data::FILE_BYTES_MAX;
 pub use names::RenameMode;
 
@@ -25,6 +26,7 @@ use crate::recording::{Label, Recording, Step};
 use crate::tree::Tree;
 use damage::FileDamage;
 use durability::{FakedSync, SyncedSizes};
+use reused_numbers::ReusedNumbers;
 
 type Result<T = ()> = std::result::Result<T, Errno>;
 
@@ -47,6 +49,9 @@ pub struct FileSystem {
     /// The files that have never had a name, and may get one.
     linkable: BTreeSet<InodeNumber>,
     damage: BTreeMap<InodeNumber, FileDamage>,
+    damage_count: u64,
+    /// `None` if every file shows its own number.
+    reused_numbers: Option<ReusedNumbers>,
     faked_syncs: Vec<FakedSync>,
     synced_sizes: BTreeMap<InodeNumber, SyncedSizes>,
     recording: Option<Recording>,
@@ -75,6 +80,8 @@ impl FileSystem {
             truncated: BTreeSet::new(),
             linkable: BTreeSet::new(),
             damage: BTreeMap::new(),
+            damage_count: 0,
+            reused_numbers: None,
             faked_syncs: Vec::new(),
             synced_sizes: BTreeMap::new(),
             recording: None,
@@ -172,6 +179,7 @@ impl FileSystem {
             return;
         }
         self.cached.delete(inode);
+        self.reused_numbers.iter_mut().for_each(|numbers| numbers.on_deleted(inode));
         self.truncated.remove(&inode);
         self.linkable.remove(&inode);
         self.synced_sizes.remove(&inode);
@@ -184,6 +192,7 @@ impl FileSystem {
     pub fn create_unnamed(&mut self, inode: Inode, is_linkable: bool) -> InodeNumber {
         let number = self.next_inode;
         self.next_inode += 1;
+        self.reused_numbers.iter_mut().for_each(|numbers| numbers.on_created(number));
         self.linkable.extend(is_linkable.then_some(number));
         self.record(|_| Step::NewInode { number, inode: inode.clone(), name: None });
         if let Some(persistence) = &mut self.persistence {
@@ -266,6 +275,8 @@ impl FileSystem {
             next_inode: self.next_inode,
             next_operation: self.next_operation,
             damage: damage.collect(),
+            damage_count: self.damage_count,
+            reused_numbers: self.reused_numbers.as_ref().map(|it| it.after_power_loss(&tree)),
             synced_sizes: synced_sizes.collect(),
             ..FileSystem::on_disk(tree, persistence.model, self.capacity_bytes)
         };

@@ -7,8 +7,7 @@
 //! millisecond. An operation checks the faults on its file in the order in which they began, and
 //! the first hit applies. An injected error excuses a node that exits within a second.
 //!
-//! Not modelled: errors from open, list, rename and directory fsync; the time that a device spends
-//! on retries.
+//! Not modelled: errors from open, list and rename; the time that a device spends on retries.
 
 use std::collections::BTreeMap;
 use std::io::{Error, Result};
@@ -247,11 +246,13 @@ impl IoFaults {
         })
     }
 
-    /// Decides the outcome of an fsync that the device has finished.
+    /// Decides the outcome of a sync that the device has finished. A lie is an effect only if a caller
+    /// waits for the sync (`is_awaited`).
     pub fn sample_fsync_fate(
         &mut self,
         env: &mut Env,
         file: FileNo,
+        is_awaited: bool,
         path: impl FnOnce() -> String,
     ) -> FsyncFate {
         let boot = env.hosts[self.host].boot_number();
@@ -270,7 +271,7 @@ impl IoFaults {
             return FsyncFate::Durable;
         };
         if let IoEffect::FsyncLies(delay) = kind {
-            env.faults.add_effects(plan_entry, 1);
+            env.faults.add_effects(plan_entry, u64::from(is_awaited));
             env.add_to_digest("sync_lies", env.hosts.rng_key(self.host), file);
             return FsyncFate::lie(env, delay);
         }
@@ -284,8 +285,8 @@ impl IoFaults {
         }
     }
 
-    /// The outcome of any other sync. It cannot fail, but it can be faked.
-    pub fn background_sync_fate(&self, env: &Env, path: impl Fn() -> String) -> FsyncFate {
+    /// The outcome of a sync that cannot fail. It can still be faked.
+    pub fn infallible_sync_fate(&self, env: &Env, path: impl Fn() -> String) -> FsyncFate {
         let lie = |fault: &IoFault| match fault.kind {
             IoEffect::FsyncLies(delay) if has_prefix(&path(), &fault.path_prefix) => {
                 Some(FsyncFate::lie(env, delay))

@@ -188,22 +188,57 @@ impl HostDisk {
         }
     }
 
-    /// Completes a sync that the device has finished, and returns whether it reports success. Only a
-    /// sync of data that a caller waits for (`is_awaited`) can fail.
+    /// The inode whose sync can fail. For a node that is not on Linux, that is only a file that it
+    /// fsyncs.
+    fn fallible_inode(&self, scope: &SyncScope, is_awaited: bool) -> Option<FileNo> {
+        match *scope {
+            SyncScope::Data { inode, .. } if is_awaited => Some(inode),
+            _ if !self.has_linux_tree => None,
+            SyncScope::Data { inode, .. } => {
+                (!persistence(&self.files()).dirty_ranges(inode).is_empty()).then_some(inode)
+            }
+            SyncScope::Directory(inode) => Some(inode),
+            SyncScope::Metadata | SyncScope::Everything => None,
+        }
+    }
+
+    /// Lets faults fail the write-back of each file that a sync of everything covers.
+    fn fail_some_files(&mut self, env: &mut Env, everything: &SyncRequest) {
+        let dirty_files = persistence(&self.files()).dirty_files();
+        for file in dirty_files {
+            let name = || name_of(&self.shared, file);
+            match self.io_faults.sample_fsync_fate(env, file, false, name) {
+                FsyncFate::Fails { reverts } => {
+                    let mut request = everything.clone();
+                    request.scope = SyncScope::fdatasync(file);
+                    self.files().fail_sync(&request, reverts);
+                }
+                FsyncFate::KeepsFailing => self.files().add_write_error(file),
+                FsyncFate::Durable | FsyncFate::Lies { .. } => {}
+            }
+        }
+    }
+
+    /// Completes a sync that the device has finished, and returns whether it reports success.
+    /// `is_awaited` says whether a caller waits for it.
     pub(in crate::world::storage) fn finish_sync(
         &mut self,
         env: &mut Env,
         request: SyncRequest,
         is_awaited: bool,
     ) -> bool {
+        if self.has_linux_tree && request.scope == SyncScope::Everything {
+            self.fail_some_files(env, &request);
+        }
         let name = || request.scope.inode().map(|it| name_of(&self.shared, it)).unwrap_or_default();
         let fsynced_file = match request.scope {
             SyncScope::Data { inode, .. } if is_awaited => Some(inode),
             _ => None,
         };
-        let fate = match fsynced_file {
-            Some(file) => self.io_faults.sample_fsync_fate(env, file, name),
-            None => self.io_faults.background_sync_fate(env, name),
+        let fallible_inode = self.fallible_inode(&request.scope, is_awaited);
+        let fate = match fallible_inode {
+            Some(inode) => self.io_faults.sample_fsync_fate(env, inode, is_awaited, name),
+            None => self.io_faults.infallible_sync_fate(env, name),
         };
         let mut files = self.shared.borrow();
         let covers_names =
@@ -211,7 +246,7 @@ impl HostDisk {
         match fate {
             FsyncFate::Fails { reverts } => _ = files.fail_sync(&request, reverts),
             FsyncFate::KeepsFailing => {
-                fsynced_file.into_iter().for_each(|it| files.add_write_error(it))
+                fallible_inode.into_iter().for_each(|it| files.add_write_error(it))
             }
             FsyncFate::Lies { durable_at } => files.fake_sync(request, durable_at, is_awaited),
             FsyncFate::Durable => {
