@@ -60,6 +60,7 @@ cfg_if! {
         mod clock_step;
         mod clock_strobe;
         mod clock_suspended;
+        mod compute_slow;
         mod connection_reset;
         mod cpu_steal;
         mod crash;

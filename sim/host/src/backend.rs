@@ -305,10 +305,42 @@ pub trait Backend: Send + Sync + 'static {
         let _ = (listener, total);
     }
     /// Sends a datagram without a handshake. The listener at `addr` accepts one unreliable
-    /// connection for each host that sends to it. Without a listener, the datagram is lost.
+    /// connection for each host that sends to it. Without a listener, the datagram is lost, and the
+    /// result is the time after which an ICMP error arrives, if one does.
     #[doc(hidden)]
-    fn send_datagram(&self, addr: &Addr, class: IoClass, datagram: Chunks) {
+    fn send_datagram(&self, addr: &Addr, class: IoClass, datagram: Chunks) -> Option<Duration> {
         let _ = (addr, class, datagram);
+        None
+    }
+    /// Starts an operation that completes when the wall clock is stepped, or a suspend ends.
+    #[doc(hidden)]
+    fn submit_wait_for_clock_jump(&self) -> Ticket {
+        self.submit_sleep(Mono::NEVER)
+    }
+    /// Samples how long a program computes before its next syscall. It is zero without a fault.
+    #[doc(hidden)]
+    fn sample_compute_time(&self) -> Duration {
+        Duration::ZERO
+    }
+    /// Like [`Backend::draw_key`], for a stream that is the same in every boot of the host.
+    #[doc(hidden)]
+    fn draw_key_for_all_boots(&self, stream: &'static str) -> [u8; 32] {
+        self.draw_key(stream, 0)
+    }
+    /// Whether the host has not been restarted in this run.
+    #[doc(hidden)]
+    fn is_first_boot(&self) -> bool {
+        true
+    }
+    /// The scenario's `limits.memory`.
+    #[doc(hidden)]
+    fn run_memory_bytes_max(&self) -> Option<u64> {
+        None
+    }
+    /// Ends the run with the class `memory`.
+    #[doc(hidden)]
+    fn abort_run_for_memory(&self, why: &str) {
+        let _ = why;
     }
     /// Starts an operation that takes `span` of true time, whatever the host's clock does.
     #[doc(hidden)]

@@ -2,6 +2,7 @@
 //! change in any version.
 
 pub mod invariants;
+pub mod nagle;
 
 use std::any::Any;
 use std::pin::Pin;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::backend::{Backend, CloseMode, ConnId, OpFuture};
+use crate::internal::nagle::Coalescing;
 use crate::net::expect_conn;
 use crate::{Addr, Conn, Listener, Net};
 
@@ -44,6 +45,12 @@ pub enum TcpSetting {
     AllRead,
     /// The most bytes that the peer may send ahead of `recv`, if that is less than the link's window.
     ReceiveWindow(u64),
+    /// When partial segments wait for more data.
+    #[doc(hidden)]
+    Coalescing(Coalescing),
+    /// `TCP_QUICKACK`.
+    #[doc(hidden)]
+    QuickAck,
 }
 
 /// A handle to the socket of a connection. It does not keep the connection open.

@@ -323,9 +323,32 @@ impl Backend for SimBackend {
         self.with_world(|world| world.network.limit_connections(listener, total));
     }
 
-    fn send_datagram(&self, addr: &Addr, class: IoClass, datagram: Chunks) {
+    fn send_datagram(&self, addr: &Addr, class: IoClass, datagram: Chunks) -> Option<Duration> {
         let host = self.host_index;
-        self.with_world(|w| w.network.send_datagram(&mut w.env, host, addr, class, datagram));
+        self.with_world(|w| w.network.send_datagram(&mut w.env, host, addr, class, datagram))?
+    }
+
+    fn submit_wait_for_clock_jump(&self) -> Ticket {
+        self.with_world(|w| w.clocks[self.host_index].submit_wait_for_jump(&mut w.env))
+            .unwrap_or(NEVER_COMPLETING_TICKET)
+    }
+
+    fn sample_compute_time(&self) -> Duration {
+        let host = self.host_index;
+        self.with_world(|w| w.cpus.program_holds(host).sample_compute_time(&mut w.env, host))
+            .unwrap_or_default()
+    }
+
+    fn is_first_boot(&self) -> bool {
+        self.boot_number == 1
+    }
+
+    fn run_memory_bytes_max(&self) -> Option<u64> {
+        self.with_world(|world| world.env.memory_bytes_max)?
+    }
+
+    fn abort_run_for_memory(&self, why: &str) {
+        self.with_world(|world| world.env.termination.set_out_of_memory(why.into()));
     }
 
     fn submit_delay(&self, span: Duration) -> Ticket {
@@ -350,6 +373,11 @@ impl Backend for SimBackend {
             }
             None => [0; 32],
         }
+    }
+
+    fn draw_key_for_all_boots(&self, stream: &'static str) -> [u8; 32] {
+        self.with_world(|w| w.env.rng_streams.key(stream, w.env.hosts.rng_key(self.host_index), 0))
+            .unwrap_or_default()
     }
 
     fn memory(&self, op: MemoryOp) -> io::Result<u64> {

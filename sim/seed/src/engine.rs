@@ -415,7 +415,9 @@ impl Engine {
         let EngineConfig { polls_max, memory_bytes_max: bytes_max, .. } = self.config;
         let mut failure = None;
         let mut kind = None;
-        if let Some(text) = world.env.termination.take_livelock() {
+        if let Some(text) = world.env.termination.take_out_of_memory() {
+            failure = Some((FailureClass::Memory, text));
+        } else if let Some(text) = world.env.termination.take_livelock() {
             failure = Some((FailureClass::Livelock, text));
         } else if let Some(panic) = world.env.termination.take_panic() {
             failure = Some((FailureClass::Panic, panic.text));

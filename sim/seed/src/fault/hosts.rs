@@ -42,6 +42,13 @@ impl FaultControl<'_> {
         self.begin_holds(host, HoldRule::Random { share, longest_ns });
     }
 
+    /// Makes the host's programs compute for up to `longest_ns` before each syscall.
+    /// [`Self::unstall_thread`] ends that.
+    #[doc(hidden)]
+    pub fn slow_computation(&mut self, host: usize, longest_ns: Time) {
+        self.begin_holds(host, HoldRule::Computation { longest_ns });
+    }
+
     fn begin_holds(&mut self, host: usize, rule: HoldRule) {
         let env = &self.world.env;
         let rng = env.rng_streams.stream("holds", self.stream_key, env.hosts.rng_key(host));
@@ -67,18 +74,18 @@ impl FaultControl<'_> {
 
     /// Steps the host's wall clock by `ns` nanoseconds.
     pub fn step_clock(&mut self, host: usize, ns: i64) {
-        self.world.clocks[host].step_wall(self.plan_entry_index, ns);
+        self.world.clocks[host].step_wall(&mut self.world.env, self.plan_entry_index, ns);
     }
 
     /// Steps the host's wall clock back by the amount that this fault stepped it.
     pub fn unstep_clock(&mut self, host: usize) {
-        self.world.clocks[host].undo_wall_step(self.plan_entry_index);
+        self.world.clocks[host].undo_wall_step(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Toggles a step of the host's wall clock: steps it by `ns` nanoseconds, or back if this fault
     /// has already stepped it.
     pub fn strobe_clock(&mut self, host: usize, ns: i64) {
-        self.world.clocks[host].toggle_wall_step(self.plan_entry_index, ns);
+        self.world.clocks[host].toggle_wall_step(&mut self.world.env, self.plan_entry_index, ns);
     }
 
     /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.

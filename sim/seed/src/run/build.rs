@@ -38,6 +38,7 @@ pub(super) fn build_world(
         env.sites = SiteLog::recording(nodes, options.trace == Trace::Full);
     }
     env.scenario_names = details.names.for_programs(&streams);
+    env.memory_bytes_max = Some(scenario.limits.memory.0);
     env.disk_model = details.keys.node_keys_of_seed(&streams).crash_model;
     for host in env.hosts.node_indices() {
         let settings = details.names.group_settings(env.hosts[host].name());

@@ -95,6 +95,8 @@ pub(crate) struct Clock {
     fault_delay_jitter: JitterStream,
     /// Samples the lateness that the profile adds to every timer.
     lateness_jitter: JitterStream,
+    /// The requests that wait for a step of the wall clock, or for the end of a suspend.
+    jump_waiters: Vec<Ticket>,
 }
 
 /// Readings and timers.
@@ -161,6 +163,20 @@ impl Clock {
         let at = self.sample_timer_delivery(env, self.timer_expiry(now, until).max(now));
         env.scheduler.schedule(at, ScheduledEvent::Timer(ticket));
         ticket
+    }
+
+    /// Submits a request that completes when a clock jumps relative to the one that timers use.
+    pub fn submit_wait_for_jump(&mut self, env: &mut Env) -> Ticket {
+        self.jump_waiters.retain(|ticket| env.scheduler.is_pending(*ticket));
+        let ticket = env.scheduler.open_request(self.host, WaitReason::ClockJump);
+        self.jump_waiters.push(ticket);
+        ticket
+    }
+
+    fn announce_jump(&mut self, env: &mut Env) {
+        for ticket in self.jump_waiters.drain(..) {
+            env.scheduler.complete_request(ticket, Ok(OpOutput::Unit));
+        }
     }
 
     /// Returns the delivery time of a timer that expires at `at`. Takes no random sample if neither
@@ -269,23 +285,25 @@ impl Clock {
         self.reschedule_sleeps(env)
     }
 
-    pub fn step_wall(&mut self, plan_entry: usize, ns: i64) {
+    pub fn step_wall(&mut self, env: &mut Env, plan_entry: usize, ns: i64) {
         self.wall_steps_ns.put(plan_entry, ns);
         self.full_resolution.step_wall(ns);
+        self.announce_jump(env);
     }
 
-    pub fn undo_wall_step(&mut self, plan_entry: usize) {
+    pub fn undo_wall_step(&mut self, env: &mut Env, plan_entry: usize) {
         if let Some(ns) = self.wall_steps_ns.take(plan_entry) {
             self.full_resolution.step_wall(-ns);
+            self.announce_jump(env);
         }
     }
 
     /// Steps the wall clock by `ns`, or undoes the step if this plan entry has already applied one.
-    pub fn toggle_wall_step(&mut self, plan_entry: usize, ns: i64) {
+    pub fn toggle_wall_step(&mut self, env: &mut Env, plan_entry: usize, ns: i64) {
         if self.wall_steps_ns.has(plan_entry) {
-            self.undo_wall_step(plan_entry)
+            self.undo_wall_step(env, plan_entry)
         } else {
-            self.step_wall(plan_entry, ns)
+            self.step_wall(env, plan_entry, ns)
         }
     }
 
@@ -315,6 +333,7 @@ impl Clock {
         self.suspend_faults.take(plan_entry);
         if self.suspend_faults.is_empty() {
             self.full_resolution.resume_from_suspend(env.now());
+            self.announce_jump(env);
         }
         self.reschedule_sleeps(env);
     }

@@ -47,6 +47,8 @@ pub(crate) struct Env {
     pub scenario_names: ScenarioNames,
     /// The rules of a disk until a program formats it.
     pub disk_model: PersistenceModel,
+    /// The scenario's `limits.memory`.
+    pub memory_bytes_max: Option<u64>,
     pub notes: Vec<RunNote>,
     /// By host. Only hosts that run programs have one.
     pub thread_inspectors: BTreeMap<usize, ThreadInspector>,
@@ -81,6 +83,7 @@ impl Env {
             isolator: None,
             scenario_names: ScenarioNames::default(),
             disk_model: PersistenceModel::Strict,
+            memory_bytes_max: None,
             notes: Vec::new(),
             thread_inspectors: BTreeMap::new(),
             blocked_threads: None,

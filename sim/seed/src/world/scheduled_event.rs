@@ -59,6 +59,10 @@ pub(crate) enum NetworkEvent {
         endpoint: usize,
         packet: Packet,
     },
+    /// A delayed ACK or the end of a cork releases a partial segment.
+    HeldSegmentDue {
+        endpoint: usize,
+    },
     /// The retransmission timer expires.
     Retransmit {
         endpoint: usize,

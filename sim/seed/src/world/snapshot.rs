@@ -51,6 +51,7 @@ fn describe_wait(world: &World, request: PendingRequest) -> String {
         }
         WaitReason::Join(task) => format!("task {}", world.env.scheduler.task_name(task)),
         WaitReason::Sleep(_) => "a timer".into(),
+        WaitReason::ClockJump => "a step of the clock".into(),
         WaitReason::Delay => "a delay".into(),
         WaitReason::Disk => "the disk".into(),
         WaitReason::Connect => "a connection".into(),

@@ -38,6 +38,7 @@ impl NodeFailure {
 pub(crate) struct RunStopState {
     stop_requested: bool,
     livelock_message: Option<String>,
+    out_of_memory_message: Option<String>,
     panic: Option<NodeFailure>,
     tolerates_node_failures: bool,
 }
@@ -52,10 +53,20 @@ impl RunStopState {
         self.stop_requested
     }
 
-    /// Whether a livelock or a panic waits to be reported.
+    /// Whether a livelock, a panic or an exceeded limit waits to be reported.
     #[inline]
     pub fn has_failure(&self) -> bool {
-        self.livelock_message.is_some() || self.panic.is_some()
+        self.livelock_message.is_some()
+            || self.panic.is_some()
+            || self.out_of_memory_message.is_some()
+    }
+
+    pub fn set_out_of_memory(&mut self, text: String) {
+        self.out_of_memory_message.get_or_insert(text);
+    }
+
+    pub fn take_out_of_memory(&mut self) -> Option<String> {
+        self.out_of_memory_message.take()
     }
 
     pub fn has_livelock(&self) -> bool {

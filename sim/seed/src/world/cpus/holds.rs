@@ -16,6 +16,10 @@ use crate::Time;
 const RECHECK_NS: Time = 5_000_000;
 /// `HoldRule::Any` picks the thread of each syscall with a probability of 1 in this.
 const STALL_CANDIDATES: u64 = 64;
+/// The shortest computation between two syscalls.
+const COMPUTATION_MIN_NS: Time = 1_000;
+/// A generous estimate of the syscalls between an error and the exit that it causes.
+const SYSCALLS_PER_EXIT: u64 = 1_000;
 /// The shortest random hold.
 const HOLD_MIN_NS: Time = 1_000_000;
 /// After a hold, its site is not held for up to this many times as long. A frequent site therefore
@@ -33,6 +37,8 @@ pub(crate) enum HoldRule {
     /// Any thread, at a random `share` of the call sites. Holding all sites would slow down all
     /// threads equally, but a race needs one thread to get ahead of another.
     Random { share: Ratio, longest_ns: Time },
+    /// Every thread before every syscall, for the time of a computation.
+    Computation { longest_ns: Time },
 }
 
 impl HoldRule {
@@ -42,6 +48,7 @@ impl HoldRule {
         match self {
             HoldRule::Named(_) | HoldRule::Any => Time::MAX,
             HoldRule::Random { longest_ns, .. } => longest_ns.saturating_mul(2),
+            HoldRule::Computation { longest_ns } => longest_ns.saturating_mul(SYSCALLS_PER_EXIT),
         }
     }
 }
@@ -63,6 +70,7 @@ impl HoldFault {
     fn begin_hold(&mut self, now: Time, thread: ProgramThread<'_>) -> Option<Time> {
         let site = thread.call_site?;
         match self.rule {
+            HoldRule::Computation { .. } => None,
             HoldRule::Named(ref stalled) => (stalled == thread.name).then_some(Time::MAX),
             HoldRule::Any => (self.held_until.is_empty() && self.rng.below(STALL_CANDIDATES) == 0)
                 .then_some(Time::MAX),
@@ -74,7 +82,7 @@ impl HoldFault {
                 if now < *site_due_at || now < *thread_due_at || self.rng.below(2) == 0 {
                     return None;
                 }
-                let hold_ns = sample_hold_ns(&mut self.rng, longest_ns);
+                let hold_ns = sample_hold_ns(&mut self.rng, HOLD_MIN_NS, longest_ns);
                 *site_due_at = now + self.rng.between(hold_ns, SITE_REST_FACTOR * hold_ns);
                 *thread_due_at =
                     now.saturating_sub(HOLD_CREDIT_MAX_NS).max(*thread_due_at) + 2 * hold_ns;
@@ -85,10 +93,10 @@ impl HoldFault {
 }
 
 /// Samples a duration for which each doubling is equally likely.
-fn sample_hold_ns(rng: &mut Rng, longest_ns: Time) -> Time {
-    let doublings = (longest_ns / HOLD_MIN_NS).max(1).ilog2();
+fn sample_hold_ns(rng: &mut Rng, shortest_ns: Time, longest_ns: Time) -> Time {
+    let doublings = (longest_ns / shortest_ns).max(1).ilog2();
     let upper_ns = longest_ns >> rng.between(0, u64::from(doublings.saturating_sub(1)));
-    rng.between((upper_ns / 2).max(HOLD_MIN_NS).min(upper_ns), upper_ns)
+    rng.between((upper_ns / 2).max(shortest_ns).min(upper_ns), upper_ns)
 }
 
 /// The active faults of one host.
@@ -115,7 +123,7 @@ impl ProgramHolds {
         self.faults.retain(|fault| fault.plan_entry != plan_entry);
     }
 
-    /// Forgets the held threads, because the next boot reuses their tids.
+    /// Forgets the held threads, because the next boot may reuse their tids.
     pub fn end_process(&mut self) {
         for fault in &mut self.faults {
             fault.held_until.clear();
@@ -125,6 +133,19 @@ impl ProgramHolds {
 
     pub fn is_active(&self) -> bool {
         !self.faults.is_empty()
+    }
+
+    /// Samples how long a thread computes before its syscall. Overlapping faults add up.
+    pub fn sample_compute_time(&mut self, env: &mut Env, host: usize) -> Duration {
+        let now = env.now();
+        let mut total_ns = 0;
+        for fault in &mut self.faults {
+            let HoldRule::Computation { longest_ns } = fault.rule else { continue };
+            total_ns += sample_hold_ns(&mut fault.rng, COMPUTATION_MIN_NS, longest_ns);
+            env.faults.add_effects(fault.plan_entry, 1);
+            env.hosts[host].extend_error_grace(now..now + total_ns, fault.rule.exit_delay_max_ns());
+        }
+        Duration::from_nanos(total_ns)
     }
 
     /// How long the thread waits before it asks again, if a fault holds it.
@@ -162,10 +183,10 @@ mod tests {
         let mut rng = Rng::from_key([1; 32]);
         let mut counts = [0u32; 4];
         for _ in 0..4000 {
-            counts[(sample_hold_ns(&mut rng, 16 * HOLD_MIN_NS) / HOLD_MIN_NS).ilog2() as usize] +=
-                1;
+            counts[(sample_hold_ns(&mut rng, HOLD_MIN_NS, 16 * HOLD_MIN_NS) / HOLD_MIN_NS).ilog2()
+                as usize] += 1;
         }
         assert!(counts.iter().all(|count| count.abs_diff(1000) < 100), "{counts:?}");
-        assert_eq!(sample_hold_ns(&mut rng, HOLD_MIN_NS), HOLD_MIN_NS);
+        assert_eq!(sample_hold_ns(&mut rng, HOLD_MIN_NS, HOLD_MIN_NS), HOLD_MIN_NS);
     }
 }

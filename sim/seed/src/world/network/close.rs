@@ -42,6 +42,7 @@ impl Network {
     }
 
     fn close_write(&mut self, env: &mut Env, end: usize) {
+        self.send_held_segment(env, end);
         let e = &mut self.endpoints[end];
         if std::mem::replace(&mut e.write_closed, true) || e.error.is_some() {
             return;
@@ -107,6 +108,7 @@ impl Network {
         self.schedule_connection_replay(env, end);
         let e = &mut self.endpoints[end];
         e.error = Some(kind);
+        e.nagle = None;
         e.readable_message_count = 0;
         let (senders, unsent): (Vec<_>, Vec<_>) = e.send_queue.drain(..).unzip();
         for packet in e.retransmit_queue.drain(..).chain(unsent) {

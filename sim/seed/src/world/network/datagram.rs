@@ -1,13 +1,18 @@
 //! Connectionless datagrams. They travel on an unreliable connection that is established without a
 //! handshake, so that only the link from the sender to the receiver decides whether one arrives.
 
+use std::time::Duration;
+
 use host::{Addr, Chunks, DeliveryMode, IoClass};
 
 use super::Network;
 use super::connect::resolve_addr;
+use super::link::HostPair;
+use crate::model::link::TransmitOutcome;
 use crate::world::env::Env;
 
 impl Network {
+    /// If the port is closed, returns the time after which an ICMP error arrives, if one does.
     pub fn send_datagram(
         &mut self,
         env: &mut Env,
@@ -15,9 +20,15 @@ impl Network {
         addr: &Addr,
         class: IoClass,
         datagram: Chunks,
-    ) {
-        let Ok((to_host, port)) = resolve_addr(env, addr) else { return };
-        let Some(listener) = self.listeners.get(&(to_host, port)) else { return };
+    ) -> Option<Duration> {
+        let (to_host, port) = resolve_addr(env, addr).ok()?;
+        if !env.hosts.is_node(host) {
+            self.contacted_by_clients.insert(to_host);
+        }
+        let Some(listener) = self.listeners.get(&(to_host, port)) else {
+            let there = self.sample_transit_time(env, (host, to_host), datagram.len())?;
+            return Some(there + self.sample_transit_time(env, (to_host, host), 0)?);
+        };
         let is_intact = |end: &usize| {
             let ends = [*end, self.endpoints[*end].peer_endpoint];
             ends.iter().all(|end| self.endpoints[*end].is_alive_without_error())
@@ -30,5 +41,23 @@ impl Network {
             end
         });
         self.try_send(env, end, class, datagram).expect("an intact link takes any datagram");
+        None
+    }
+
+    /// `None` if the packet is lost.
+    fn sample_transit_time(
+        &mut self,
+        env: &mut Env,
+        route: HostPair,
+        bytes: u64,
+    ) -> Option<Duration> {
+        if !self.is_reachable(env, route) {
+            self.links[route].count_blocked_packet(env, None);
+            return None;
+        }
+        match self.links[route].transmit_datagram(env, route, bytes) {
+            TransmitOutcome::Arrives(at) => Some(Duration::from_nanos(at - env.now())),
+            TransmitOutcome::Held | TransmitOutcome::Lost => None,
+        }
     }
 }

@@ -9,6 +9,7 @@ use host::{Chunks, DeliveryMode, IoClass};
 
 use super::keepalive::KeepaliveTimer;
 use super::link::HostPair;
+use super::nagle::Nagle;
 use crate::Time;
 use crate::model::overlaps::ActiveFaultValues;
 use crate::observe::{DeliveryStep, ObservedActivity};
@@ -70,6 +71,8 @@ pub(super) struct Endpoint {
     pub read_closed: bool,
 
     pub write_closed: bool,
+    /// `None` if partial segments never wait.
+    pub nagle: Option<Box<Nagle>>,
     /// Packets that wait for the window, with the requests that sent them.
     pub send_queue: VecDeque<(Option<Ticket>, Packet)>,
     /// A lost packet and all packets that follow it.

@@ -17,6 +17,7 @@ mod keepalive;
 mod link;
 mod link_faults;
 mod message_faults;
+mod nagle;
 mod per_link;
 mod reader;
 mod receive;
@@ -71,7 +72,7 @@ pub(crate) struct Network {
     /// The message classes that these faults refer to, indexed by class id.
     message_classes: Vec<String>,
     buffered_bytes: u64,
-    /// The hosts to which a client has sent a SYN.
+    /// The hosts to which a client has sent a SYN or a datagram.
     contacted_by_clients: BTreeSet<usize>,
     /// The links that were cut or healed since the executor last updated madsim.
     repartitioned_links: BTreeSet<HostPair>,
@@ -118,6 +119,9 @@ impl Network {
             NetworkEvent::Retransmit { endpoint } => self.on_retransmit_timer(env, endpoint),
             NetworkEvent::ZeroWindowTimeout { endpoint } => {
                 self.on_zero_window_timeout(env, endpoint)
+            }
+            NetworkEvent::HeldSegmentDue { endpoint } => {
+                self.send_held_segment_if_due(env, endpoint)
             }
             NetworkEvent::Keepalive { endpoint } => self.on_keepalive_timer(env, endpoint),
             NetworkEvent::Reset { endpoint } => self.on_reset(env, endpoint),

@@ -74,6 +74,10 @@ impl Network {
                 if env.sites.watches(e.host) {
                     self.visit_receive_site(env, end, bytes);
                 }
+                let sender = self.endpoints[end].peer_endpoint;
+                self.update_coalescer(env, sender, |coalescer, now| {
+                    coalescer.on_arrival(now, bytes)
+                });
                 self.on_message_arrival(env, end, body, bytes);
             }
         }

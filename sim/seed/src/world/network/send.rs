@@ -1,6 +1,7 @@
 //! The sending side of connections: from a node's message through the window onto the link.
 
 use host::backend::{OpOutput, Ticket};
+use host::internal::nagle::Coalescer;
 use host::{Chunks, DeliveryMode, IoClass, TrySendError};
 
 use super::Network;
@@ -79,6 +80,10 @@ impl Network {
             self.transmit_datagram(env, end, packet);
             return None;
         }
+        if e.nagle.is_some() && self.hold_partial_segment(env, end, class, &body) {
+            return None;
+        }
+        let e = &self.endpoints[end];
         if !e.send_queue.is_empty() || !e.window_has_room(env, body.len()) {
             return Some(body);
         }
@@ -105,11 +110,14 @@ impl Network {
 
     /// Charges a packet to the window, and sends it.
     pub(super) fn send_on_stream(&mut self, env: &mut Env, end: usize, packet: Packet) {
-        self.endpoints[end].window_used_bytes += packet.payload_len();
+        let bytes = packet.payload_len();
+        self.endpoints[end].window_used_bytes += bytes;
         if self.endpoints[end].saved_for_replay.is_some() {
             self.capture_for_replay(end, &packet);
         }
         self.transmit_in_order(env, end, packet);
+        self.update_coalescer(env, end, |coalescer, _| coalescer.on_send(bytes));
+        self.update_coalescer(env, self.endpoints[end].peer_endpoint, Coalescer::on_reply);
     }
 
     /// Transmits a packet of a stream, or queues it after those that wait for retransmission.

@@ -1,7 +1,7 @@
 //! The parts of TCP that only programs see: socket settings, and the segments into which a write is
 //! cut. See [`host::tcp`].
 //!
-//! Not modelled: congestion control, Nagle's algorithm and delayed acknowledgements.
+//! Not modelled: congestion control.
 
 use host::backend::Ticket;
 use host::tcp::TcpSetting;
@@ -13,7 +13,7 @@ use crate::world::scheduler::WaitReason;
 
 /// The payload of a full segment: a 1,500-byte MTU less the IP and TCP headers and the timestamp
 /// option.
-const SEGMENT_BYTES: usize = 1448;
+pub(super) const SEGMENT_BYTES: usize = 1448;
 /// The most segments that arrive together. Source: the initial window of RFC 6928.
 const BURST_SEGMENTS_MAX: u64 = 10;
 
@@ -29,6 +29,11 @@ impl Network {
                 let peer = e.peer_endpoint;
                 self.endpoints[peer].peer_window_bytes = Some(bytes);
                 self.flush_send_queue(env, peer);
+            }
+            TcpSetting::Coalescing(mode) => self.set_coalescing(env, end, mode),
+            TcpSetting::QuickAck => {
+                let peer = e.peer_endpoint;
+                self.update_coalescer(env, peer, |coalescer, _| coalescer.stop_delaying_acks());
             }
             other => panic!("the network does not model {other:?}"),
         }

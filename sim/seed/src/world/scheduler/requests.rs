@@ -15,6 +15,7 @@ use crate::ready::wake_task;
 pub(crate) enum WaitReason {
     Sleep(Mono),
     Delay,
+    ClockJump,
     Disk,
     Connect,
     Accept,
