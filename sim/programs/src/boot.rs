@@ -26,6 +26,7 @@ use crate::net::{Network, PortHistory};
 use crate::process::{Process, exit, signal, spawn};
 use crate::sched::{BootTime, Clocks, Tasks, turn};
 use crate::tracer::affinity;
+use crate::variation::{Installation, PowerCycle};
 use crate::vfs::{TmpfsContents, Vfs};
 
 /// The number of turns that are charged together.
@@ -73,7 +74,7 @@ pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -
 #[derive(Clone)]
 struct KernelMemory {
     boot_time: BootTime,
-    boot_id: [u8; 16],
+    power_cycle: PowerCycle,
     tmpfs: TmpfsContents,
     ports: PortHistory,
 }
@@ -96,7 +97,7 @@ impl Drop for Boot {
         machine.vfs.mappings.drop_unmapped(machine);
         machine.host.retain_for_next_boot(KernelMemory {
             boot_time: machine.clocks.boot_time,
-            boot_id: machine.boot_id,
+            power_cycle: machine.power_cycle(),
             tmpfs: self.tmpfs.clone(),
             ports: machine.network.ports.history(),
         });
@@ -106,19 +107,19 @@ impl Drop for Boot {
 impl Boot {
     fn start(host: Host, launch: &Launch) -> io::Result<Boot> {
         let memory = host.take_retained().unwrap_or_else(|| {
-            let mut boot_id = [0; 16];
-            host.rng("boot_id", 0).fill(&mut boot_id);
+            let power_cycle = PowerCycle::sample(&host);
             KernelMemory {
-                boot_time: BootTime::now(&host.clock()),
-                boot_id,
+                boot_time: BootTime::now(&host.clock(), power_cycle.uptime),
+                power_cycle,
                 tmpfs: TmpfsContents::new(&host, launch),
-                ports: PortHistory::default(),
+                ports: PortHistory::new(power_cycle.ephemeral_port_count),
             }
         });
-        let KernelMemory { boot_time, boot_id, tmpfs, ports } = memory;
-        let clocks = Clocks { host: host.clock(), boot_time };
+        let KernelMemory { boot_time, power_cycle, tmpfs, ports } = memory;
+        let installation = Installation::of(&host);
         let tasks = Rc::<Tasks>::default();
-        let vfs = Vfs::mount(&host, launch, &tmpfs)?;
+        let clocks = Clocks::new(&host, tasks.clone(), boot_time, installation.tick);
+        let vfs = Vfs::mount(&host, launch, &tmpfs, &installation)?;
         let network = Network::new(
             host.clone(),
             tasks.clone(),
@@ -127,8 +128,9 @@ impl Boot {
             launch.contacts.clone(),
         );
         let program = launch.with_simulated_paths(launch.program.clone());
-        let mut machine = Machine::new(host, program, clocks, tasks, vfs, network, boot_id)?;
+        let mut machine = Machine::new(host, program, clocks, tasks, vfs, network, power_cycle)?;
         machine.ignored_assertions = launch.ignored_assertions.clone();
+        machine.has_read_identity = launch.has_read_identity.clone();
         let machine = Rc::new(machine);
         machine.host.set_thread_inspector(blocked::inspector(&machine));
         Ok(Boot { machine, tmpfs })

@@ -5,14 +5,13 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use host::Mono;
 use host::internal::Refusal;
 
 use crate::abi::{ClockId, Errno, Fd, SysResult};
 use crate::fd::{FileKind, OpenFile};
 use crate::machine::Machine;
 use crate::process::{Process, Thread};
-use crate::sched::{WaitQueue, any_notified};
+use crate::sched::{Deadline, WaitQueue, any_notified};
 use crate::tracer::Memory;
 
 /// The longest that one unsuccessful poll takes.
@@ -29,7 +28,7 @@ pub struct Context {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocking {
     Never,
-    Until(Mono),
+    Until(Deadline),
     Indefinitely,
 }
 
@@ -93,19 +92,17 @@ impl Context {
     pub async fn wait(
         &self,
         queues: impl IntoIterator<Item = Rc<WaitQueue>>,
-        deadline: Option<Mono>,
+        deadline: Option<Deadline>,
     ) -> SysResult<Wakeup> {
         if self.thread.deliverable_signal().is_some() {
             return Err(Errno::ERESTARTSYS);
         }
-        let notified = any_notified(queues.into_iter().chain([self.thread.wakeups.clone()]));
+        let queues = queues.into_iter().chain([self.thread.wakeups.clone()]);
         let Some(deadline) = deadline else {
-            notified.await;
+            any_notified(queues).await;
             return Ok(Wakeup::Notified);
         };
-        let clock = &self.machine.clocks.host;
-        let timeout = deadline.since(clock.now());
-        if timeout.is_zero() || clock.timeout(timeout, notified).await.is_none() {
+        if self.machine.clocks.wait_until(deadline, queues).await {
             return Ok(Wakeup::TimedOut);
         }
         Ok(Wakeup::Notified)
@@ -164,7 +161,7 @@ impl Context {
     /// a thread that waits for a time by polling would need a thousand turns per millisecond.
     pub async fn back_off(&self) {
         self.thread.idle_polls.update(|polls| polls.saturating_add(1));
-        let delay = self.last_back_off();
+        let delay = self.last_back_off().max(self.machine.clocks.lead());
         self.machine.clocks.host.sleep(delay).await;
         self.add_cpu_time(delay);
     }
@@ -176,9 +173,14 @@ impl Context {
 
     /// Charges CPU time to the thread, which may expire CPU timers.
     pub fn add_cpu_time(&self, time: Duration) {
+        self.count_cpu_time(time);
+        self.process().timers.expire_cpu_timers(self);
+    }
+
+    /// Advances the CPU clocks without looking at their timers.
+    pub fn count_cpu_time(&self, time: Duration) {
         self.thread.cpu_time.update(|total| total + time);
         self.process().cpu_time.update(|total| total + time);
-        self.process().timers.expire_cpu_timers(self);
     }
 
     /// Reads any clock, including CPU clocks.

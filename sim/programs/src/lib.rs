@@ -8,6 +8,7 @@
 //! | `launch` | turns a command line into a program, as the user's shell would |
 //! | `node` | the node that runs a scenario's command; its settings, files and log patterns |
 //! | `boot`, `companions`, `machine` | run one boot of a host with its sidecars, and hold the simulated kernel's state |
+//! | `variation` | samples what differs between real hosts |
 //! | `assertions` | reads the output of the Antithesis SDKs |
 //! | `tracer` | controls the real processes |
 //! | `sched` | chooses the next thread; wait queues, futexes, clocks and timers |
@@ -66,6 +67,7 @@ mod process;
 mod sched;
 mod syscall;
 mod tracer;
+mod variation;
 mod vfs;
 
 use std::collections::BTreeMap;

@@ -4,6 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use host::{Host, LinePattern, Rng};
 
@@ -15,17 +17,17 @@ use crate::process::Process;
 use crate::sched::futex::Futexes;
 use crate::sched::{Clocks, Scheduler, Tasks, Watchdog};
 use crate::tracer::SharedPages;
+use crate::variation::{Installation, PID_AFTER_WRAP, PID_MAX, PowerCycle};
 use crate::vfs::Vfs;
 
 /// The memory that programs see.
 pub const MEMORY_BYTES: u64 = 8 << 30;
 pub const KERNEL_RELEASE: &str = "6.1.0";
-const FIRST_PID: Pid = 100;
 
 pub struct Machine {
     pub host: Host,
     pub program: Program,
-    pub clocks: Clocks,
+    pub clocks: Rc<Clocks>,
     pub shared_pages: SharedPages,
     pub tasks: Rc<Tasks>,
     pub scheduler: Scheduler,
@@ -38,8 +40,10 @@ pub struct Machine {
     pub debugger: Debugger,
     /// Matches the messages of the assertions that are not reported.
     pub ignored_assertions: LinePattern,
-    /// Random bytes that change when the host is powered on.
-    pub boot_id: [u8; 16],
+    pub installation: Installation,
+    power_cycle: PowerCycle,
+    /// Set when a program reads the machine id or the boot id.
+    pub has_read_identity: Arc<AtomicBool>,
     /// The number of turns so far, and of syscalls on the fast path. No thread has run while it
     /// stays the same.
     pub turns: Cell<u64>,
@@ -50,20 +54,23 @@ pub struct Machine {
     /// A process that has exited stays here until its parent has waited for it.
     processes: RefCell<BTreeMap<Pid, Weak<Process>>>,
     next_id: Cell<Pid>,
+    /// The number of processes that have been created.
+    spawn_count: Cell<u64>,
 }
 
 impl Machine {
     pub fn new(
         host: Host,
         program: Program,
-        clocks: Clocks,
+        clocks: Rc<Clocks>,
         tasks: Rc<Tasks>,
         vfs: Vfs,
         network: Rc<Network>,
-        boot_id: [u8; 16],
+        power_cycle: PowerCycle,
     ) -> io::Result<Machine> {
+        let installation = Installation::of(&host);
         Ok(Machine {
-            shared_pages: SharedPages::new()?,
+            shared_pages: SharedPages::new(host.rng("clock reads", program.run))?,
             scheduler: Scheduler::new(tasks.clone(), host.rng("turns", program.run)),
             watchdog: Watchdog::new(host.rng("spin", program.run)),
             hold_rng: RefCell::new(host.rng("hold steps", program.run)),
@@ -74,20 +81,34 @@ impl Machine {
             has_changed_disk: Cell::new(false),
             unsupported_syscalls: RefCell::default(),
             processes: RefCell::default(),
-            next_id: Cell::new(FIRST_PID),
+            next_id: Cell::new(installation.fixed_first_pid.unwrap_or(power_cycle.next_pid)),
+            spawn_count: Cell::new(0),
+            has_read_identity: Arc::default(),
             host,
             program,
             clocks,
             tasks,
             vfs,
             network,
-            boot_id,
+            installation,
+            power_cycle,
         })
     }
 
     /// Allocates a pid or tid.
     pub fn allocate_id(&self) -> Pid {
-        self.next_id.replace(self.next_id.get() + 1)
+        loop {
+            let id = self.next_id.get();
+            self.next_id.set(if id + 1 < PID_MAX { id + 1 } else { PID_AFTER_WRAP });
+            if self.process(id).is_none() && self.scheduler.thread(id).is_none() {
+                return id;
+            }
+        }
+    }
+
+    /// The kernel's state as the next program finds it, unless the power fails.
+    pub fn power_cycle(&self) -> PowerCycle {
+        PowerCycle { next_pid: self.next_id.get(), ..self.power_cycle }
     }
 
     pub fn add_process(&self, process: &Rc<Process>) {
@@ -109,8 +130,9 @@ impl Machine {
         self.processes().into_iter().filter(|process| !process.has_exited()).collect()
     }
 
-    /// The stream from which a process gets `getrandom`, `/dev/urandom` and `rdrand`.
-    pub fn process_rng(&self, pid: Pid) -> Rng {
-        self.host.rng("process", self.program.run ^ u64::from(pid) << 48)
+    /// The stream from which a new process gets `getrandom`, `/dev/urandom` and `rdrand`.
+    pub fn next_process_rng(&self) -> Rng {
+        self.spawn_count.update(|count| count + 1);
+        self.host.rng("process", self.program.run ^ self.spawn_count.get().reverse_bits())
     }
 }

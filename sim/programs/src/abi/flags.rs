@@ -129,7 +129,7 @@ flags! {
         CLONE_NEWPID CLONE_NEWNET
     }
     WaitOptions { WNOHANG WUNTRACED WEXITED WCONTINUED WNOWAIT }
-    TimerFlags { TIMER_ABSTIME }
+    TimerFlags { TIMER_ABSTIME TFD_TIMER_CANCEL_ON_SET }
 }
 
 constants! {

@@ -11,7 +11,7 @@ mod table;
 mod timerfd;
 mod transfer;
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 pub use epoll::Epoll;
@@ -55,6 +55,7 @@ pub struct OpenFile {
     /// The access mode and the status flags.
     pub flags: Cell<OpenFlags>,
     pub offset: Cell<u64>,
+    inode_number: OnceCell<u64>,
 }
 
 impl OpenFile {
@@ -69,7 +70,12 @@ impl OpenFile {
             | OpenFlags::O_PATH
             | OpenFlags::O_TMPFILE
             | OpenFlags::O_NOFOLLOW;
-        Rc::new(OpenFile { kind, flags: Cell::new(flags & kept), offset: Cell::new(0) })
+        Rc::new(OpenFile {
+            kind,
+            flags: Cell::new(flags & kept),
+            offset: Cell::new(0),
+            inode_number: OnceCell::new(),
+        })
     }
 
     pub fn has_flag(&self, flag: OpenFlags) -> bool {
@@ -94,6 +100,14 @@ impl OpenFile {
     /// The file's inode, if it is on a mount.
     pub fn node_id(&self) -> Option<NodeId> {
         Some(self.location()?.handle.as_ref()?.node.id())
+    }
+
+    /// The `st_ino` of a file that no path leads to, once it has been asked for.
+    pub fn anonymous_inode_number(&self) -> &OnceCell<u64> {
+        match &self.kind {
+            FileKind::Pipe(pipe) => pipe.inode_number(),
+            _ => &self.inode_number,
+        }
     }
 
     /// The file, as if a path had led to it.

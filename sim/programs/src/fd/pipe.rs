@@ -1,6 +1,6 @@
 //! Pipes, and named pipes (FIFOs). Source: pipe(7), fifo(7).
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
@@ -30,6 +30,7 @@ struct Pipe {
     capacity: Cell<Option<usize>>,
     reader: Side,
     writer: Side,
+    inode_number: OnceCell<u64>,
 }
 
 impl Pipe {
@@ -90,6 +91,10 @@ impl PipeEnd {
 
     pub fn wait_queues(&self) -> Vec<Rc<WaitQueue>> {
         self.sides().map(|(side, _)| side.waiters.clone()).collect()
+    }
+
+    pub(super) fn inode_number(&self) -> &OnceCell<u64> {
+        &self.pipe.inode_number
     }
 
     pub fn buffered_bytes(&self) -> usize {

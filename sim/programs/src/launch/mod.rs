@@ -11,6 +11,8 @@ mod visibility;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use filesystem::device::SharedFileSystem;
 use filesystem::{CrashModel, Inode, Timestamp, Tree};
@@ -124,6 +126,8 @@ pub struct Launch {
     pub(crate) companions: Companions,
     pub(crate) ignored_assertions: LinePattern,
     pub(crate) contacts: Option<ServerContacts>,
+    /// Set when the program reads an id of its host that depends on the seed.
+    pub(crate) has_read_identity: Arc<AtomicBool>,
 }
 
 impl Launch {
@@ -164,6 +168,7 @@ impl Launch {
             companions: Companions::default(),
             ignored_assertions: LinePattern::default(),
             contacts: None,
+            has_read_identity: Arc::default(),
         }
     }
 

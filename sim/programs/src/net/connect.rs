@@ -144,7 +144,8 @@ impl Socket {
             return self.connect_datagrams(ctx, address).await;
         }
         self.check_family(&address)?;
-        let blocking = self.blocking(blocking, MessageFlags::empty(), SocketOption::SO_SNDTIMEO);
+        let blocking =
+            self.blocking(ctx, blocking, MessageFlags::empty(), SocketOption::SO_SNDTIMEO);
         let was_pending = self.is_connect_pending.get();
         match (self.state(), address) {
             _ if was_pending => {}

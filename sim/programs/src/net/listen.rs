@@ -45,7 +45,6 @@ impl AcceptQueue {
 /// The TCP sockets that listen on one port.
 #[derive(Default)]
 pub(super) struct PortListeners {
-    /// Sockets that share an address get connections in turn.
     sockets: VecDeque<Weak<Socket>>,
     remote: Option<RemoteListener>,
 }
@@ -142,7 +141,8 @@ impl Socket {
         if self.is_datagram() {
             return Err(Errno::EOPNOTSUPP);
         }
-        let blocking = self.blocking(blocking, MessageFlags::empty(), SocketOption::SO_RCVTIMEO);
+        let blocking =
+            self.blocking(ctx, blocking, MessageFlags::empty(), SocketOption::SO_RCVTIMEO);
         let take = || {
             let queue = self.accept_queue().ok_or(Errno::EINVAL)?;
             let child = queue.sockets.borrow_mut().pop_front().ok_or(Errno::EAGAIN)?;
@@ -181,13 +181,12 @@ pub(super) fn free_slots(listener: &Socket) -> usize {
 impl Network {
     /// Chooses the listener for a connection to `address`. Its queue is full only if all are.
     pub(super) fn choose_listener(&self, address: SocketAddr) -> Option<Rc<Socket>> {
-        let mut listeners = self.tcp_listeners.borrow_mut();
-        let port = listeners.get_mut(&address.port())?;
-        let matching = port.matching(address.ip());
-        let chosen = matching.iter().find(|socket| free_slots(socket) > 0).or(matching.first())?;
-        port.sockets.retain(|socket| socket.as_ptr() != Rc::as_ptr(chosen));
-        port.sockets.push_back(Rc::downgrade(chosen));
-        Some(chosen.clone())
+        let mut matching = self.tcp_listeners.borrow().get(&address.port())?.matching(address.ip());
+        if matching.len() > 1 {
+            let first = self.reuse_port_rng.borrow_mut().below(matching.len() as u64);
+            matching.rotate_left(first as usize);
+        }
+        matching.iter().find(|socket| free_slots(socket) > 0).or(matching.first()).cloned()
     }
 
     async fn listen_for_other_hosts(self: &Rc<Self>, port: u16) -> SysResult {

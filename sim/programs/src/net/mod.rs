@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
-use host::{Host, IoClass};
+use host::{Host, IoClass, Rng};
 
 pub use address::Address;
 pub use ancillary::ControlMessage;
@@ -54,6 +54,8 @@ pub struct Network {
     /// Set for a client's command.
     contacts: Option<ServerContacts>,
     next_socket_id: Cell<u64>,
+    /// Stands for the hash by which Linux spreads connections over the listeners of a port.
+    reuse_port_rng: RefCell<Rng>,
 }
 
 impl Network {
@@ -75,6 +77,7 @@ impl Network {
             tcp_listeners: RefCell::default(),
             udp_receivers: RefCell::default(),
             next_socket_id: Cell::new(0),
+            reuse_port_rng: RefCell::new(host.rng("reuse port", 0)),
             host,
             tasks,
             is_framed,

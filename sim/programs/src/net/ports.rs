@@ -75,12 +75,18 @@ pub(super) enum UnixName {
 }
 
 /// What the kernel remembers about ports after their processes are gone.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct PortHistory {
     /// When each closed connection leaves TIME_WAIT, by port.
     time_wait: BTreeMap<u16, BTreeMap<Claim, Mono>>,
     /// The number of ephemeral ports that have been tried.
     ephemeral_count: usize,
+}
+
+impl PortHistory {
+    pub fn new(ephemeral_count: u16) -> PortHistory {
+        PortHistory { time_wait: BTreeMap::new(), ephemeral_count: ephemeral_count.into() }
+    }
 }
 
 type SocketsById = BTreeMap<u64, Weak<Socket>>;

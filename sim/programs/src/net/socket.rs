@@ -163,6 +163,7 @@ impl Socket {
     /// Applies `MSG_DONTWAIT`, and the timeout in `SO_RCVTIMEO` or `SO_SNDTIMEO`.
     pub(super) fn blocking(
         &self,
+        ctx: &Context,
         file: Blocking,
         flags: MessageFlags,
         timeout: SocketOption,
@@ -171,7 +172,7 @@ impl Socket {
             return Blocking::Never;
         }
         let timeout = self.options.borrow().timeout(timeout);
-        timeout.map_or(file, |timeout| Blocking::Until(self.network.host.now() + timeout))
+        timeout.map_or(file, |timeout| Blocking::Until(ctx.machine.clocks.after(timeout)))
     }
 
     /// The connection. Fails with `EAGAIN` while it is being established.
@@ -194,7 +195,7 @@ impl Socket {
         if !unsupported.is_empty() {
             return Err(ctx.refuse(format_args!("send({unsupported})"), Errno::EOPNOTSUPP));
         }
-        let blocking = self.blocking(blocking, flags, SocketOption::SO_SNDTIMEO);
+        let blocking = self.blocking(ctx, blocking, flags, SocketOption::SO_SNDTIMEO);
         if self.is_datagram() {
             return self.send_datagram(ctx, message, blocking).await;
         }
@@ -230,7 +231,7 @@ impl Socket {
         if flags.contains(MessageFlags::MSG_ERRQUEUE) && !self.is_unix() {
             return Err(Errno::EAGAIN);
         }
-        let blocking = self.blocking(blocking, flags, SocketOption::SO_RCVTIMEO);
+        let blocking = self.blocking(ctx, blocking, flags, SocketOption::SO_RCVTIMEO);
         let peek = flags.contains(MessageFlags::MSG_PEEK);
         let queues = std::slice::from_ref(&self.waiters);
         if self.is_datagram() {

@@ -2,10 +2,11 @@
 //! host itself only waits as long and prints the same. A seed is therefore the same whether or not an
 //! earlier one has filled the cache.
 //!
-//! The host runs `init` itself if a fault could hit it, or if it fails, uses the network or does
-//! anything else that is reported.
+//! The host runs `init` itself if a fault could hit it, or if it fails, uses the network, reads the
+//! machine id or the boot id, or does anything else that is reported.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -109,6 +110,7 @@ async fn run(host: Host, mut launch: Launch) -> Option<InitResult> {
     launch.scratch_disk = Some(scratch.clone());
     let contacts = ServerContacts::default();
     launch.record_contacts(&contacts);
+    let has_read_identity = launch.has_read_identity.clone();
     let lines = Arc::new(Mutex::new(Vec::new()));
     let printed = lines.clone();
     let listener = Arc::new(move |line: OutputLine<'_>| {
@@ -122,5 +124,6 @@ async fn run(host: Host, mut launch: Launch) -> Option<InitResult> {
     let lines = std::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
     let tree = scratch.borrow().tree().clone();
     let result = InitResult { tree, duration: host.now().since(started_at), lines };
-    (exit.status == WaitStatus::Exited(0) && contacts.is_empty()).then_some(result)
+    let suits_all_seeds = contacts.is_empty() && !has_read_identity.load(Ordering::Relaxed);
+    (exit.status == WaitStatus::Exited(0) && suits_all_seeds).then_some(result)
 }

@@ -29,6 +29,7 @@ pub use thread::{NAME_BYTES_MAX, SyscallInProgress, Thread};
 use crate::abi::{Fd, OpenFlags, Pid, Signal, SysResult, WaitStatus};
 use crate::assertions::AssertionOutput;
 use crate::fd::{FdTable, FileKind, OpenFile};
+use crate::machine::Machine;
 use crate::sched::WaitQueue;
 use crate::tracer::{HostPid, Memory};
 use crate::vfs::Location;
@@ -76,6 +77,8 @@ pub struct Process {
     pub timers: Timers,
     /// The id of the real timer that `sched::watchdog` has created.
     pub watchdog_timer: Cell<i32>,
+    /// The uptime at which the process was created.
+    pub start_time: Duration,
     pub cpu_time: Cell<Duration>,
     /// The CPU time of the children that have been waited for.
     pub children_cpu_time: Cell<Duration>,
@@ -102,7 +105,7 @@ impl Process {
         address_space: Rc<AddressSpace>,
         files: Rc<FdTable>,
         working_directory: Rc<Location>,
-        rng: Rng,
+        machine: &Machine,
     ) -> Process {
         Process {
             pid,
@@ -127,7 +130,8 @@ impl Process {
             children_cpu_time: Cell::default(),
             sanitizer_output: RefCell::default(),
             assertion_output: RefCell::default(),
-            rng: RefCell::new(rng),
+            rng: RefCell::new(machine.next_process_rng()),
+            start_time: machine.clocks.uptime(),
             exit_status: Cell::new(None),
             is_stopped: Cell::new(false),
             unreported_change: Cell::new(None),

@@ -35,7 +35,7 @@ pub fn start_process(
         Rc::new(AddressSpace::new(pid.into(), SimulatorPages::before_first_exec(&mut scratch))),
         Rc::new(FdTable::with_standard_streams(machine, listener)),
         Rc::new(Location::of_handle(Handle::new(machine.vfs.disk.root(), None), "/".into())),
-        machine.process_rng(pid),
+        machine,
     ));
     machine.add_process(&process);
     let thread = Thread::add(machine, &process, pid, tracee);
@@ -142,7 +142,7 @@ fn add_child(ctx: &Context, pid: Pid, host_pid: HostPid, flags: CloneFlags) -> R
         umask: Cell::new(parent.umask.get()),
         limits: parent.limits.clone(),
         signals: parent.signals.for_child(),
-        ..Process::new(pid, host_pid, address_space, files, directory, ctx.machine.process_rng(pid))
+        ..Process::new(pid, host_pid, address_space, files, directory, &ctx.machine)
     });
     parent.children.borrow_mut().push(child.clone());
     ctx.machine.add_process(&child);

@@ -12,7 +12,7 @@ use super::{Process, signal};
 use crate::abi::{ClockId, Errno, IntervalTimerKind, Pid, SigInfo, Signal, SysResult};
 use crate::context::Context;
 use crate::machine::Machine;
-use crate::sched::{Schedule, Timer};
+use crate::sched::{Clocks, Deadline, Schedule, Timer, TimerClock};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimerId {
@@ -33,6 +33,19 @@ pub struct Notification {
 pub struct TimerSetting {
     pub value: Duration,
     pub interval: Duration,
+}
+
+impl TimerSetting {
+    /// The first expiration of a timer on `clock`, unless this setting disarms it.
+    pub fn deadline(
+        self,
+        clocks: &Clocks,
+        clock: ClockId,
+        is_absolute: bool,
+    ) -> SysResult<Option<Deadline>> {
+        let clock = TimerClock::of(clock, is_absolute)?;
+        Ok((!self.value.is_zero()).then(|| clocks.deadline(clock, self.value, is_absolute)))
+    }
 }
 
 pub struct ProcessTimer {
@@ -122,7 +135,7 @@ impl ProcessTimer {
         if self.counts_cpu_time() {
             Mono(0) + ctx.read_clock(self.clock).unwrap_or_default()
         } else {
-            ctx.machine.clocks.now()
+            self.timer.now(&ctx.machine.clocks)
         }
     }
 
@@ -139,25 +152,19 @@ impl ProcessTimer {
         is_absolute: bool,
     ) -> SysResult<TimerSetting> {
         let previous = self.setting(ctx);
-        let elapsed = if is_absolute { ctx.read_clock(self.clock)? } else { Duration::ZERO };
-        let next = self.now(ctx) + setting.value.saturating_sub(elapsed);
-        let next = (!setting.value.is_zero()).then_some(next);
-        let schedule = Schedule { next, interval: setting.interval };
         if self.counts_cpu_time() {
-            self.timer.set(schedule);
+            let origin = if is_absolute { Mono(0) } else { self.now(ctx) };
+            let next = (!setting.value.is_zero()).then_some(origin + setting.value);
+            self.timer.set(Schedule { next, interval: setting.interval });
             return Ok(previous);
         }
         let timer = Rc::downgrade(self);
         let machine = ctx.machine.clone();
         let process = ctx.process().clone();
-        self.timer.start(
-            schedule,
-            &ctx.machine.tasks,
-            ctx.machine.clocks.host.clone(),
-            move |count| {
-                timer.upgrade().inspect(|timer| timer.notify(&machine, &process, count));
-            },
-        );
+        let first = setting.deadline(&ctx.machine.clocks, self.clock, is_absolute)?;
+        self.timer.start(&ctx.machine, first, setting.interval, move |count| {
+            timer.upgrade().inspect(|timer| timer.notify(&machine, &process, count));
+        });
         Ok(previous)
     }
 

@@ -1,4 +1,5 @@
-//! Holds threads for the faults `thread_stall` and `thread_holds`, which decide when and for how long.
+//! Holds threads for the faults `thread_stall`, `thread_holds` and `compute_slow`, which decide when
+//! and for how long.
 //!
 //! A hold that begins after a syscall may be moved up to [`STEPS_MAX`] instructions further, by
 //! single-stepping. That opens races whose window has no syscall. The number of steps comes from the
@@ -22,6 +23,15 @@ const HOLDS_PER_UNMOVED_HOLD: u64 = 8;
 
 /// Waits before a syscall while a fault holds the thread.
 pub async fn before_syscall(ctx: &Context, number: u64) {
+    if !ctx.machine.host.has_thread_fault() {
+        return;
+    }
+    let computation = ctx.machine.host.raw_backend().sample_compute_time();
+    if !computation.is_zero() {
+        let _ = ctx.machine.host.true_delay(computation).await;
+        // CPU timers expire after the syscall, because their signal could end the thread.
+        ctx.count_cpu_time(computation);
+    }
     if begins_hold(ctx, number, false) {
         wait(ctx).await;
     }

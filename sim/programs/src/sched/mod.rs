@@ -13,7 +13,7 @@ pub mod turn;
 mod wait;
 mod watchdog;
 
-pub use clock::{BootTime, Clocks};
+pub use clock::{BootTime, Clocks, Deadline, TimerClock, round_down};
 pub use scheduler::Scheduler;
 pub use tasks::{LocalFuture, TaskGuard, Tasks};
 pub use timer::{Schedule, Timer};

@@ -4,11 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use host::{Clock, Mono};
+use host::Mono;
 
-use super::{TaskGuard, Tasks};
+use super::{Clocks, Deadline, TaskGuard, TimerClock};
+use crate::machine::Machine;
 
-/// When a timer expires. For a CPU timer, `Mono` holds CPU time.
+/// When a timer expires. `Mono` holds a reading of the timer's clock.
 #[derive(Clone, Copy, Default)]
 pub struct Schedule {
     /// The next expiration, or `None` if the timer is disarmed.
@@ -36,6 +37,8 @@ impl Schedule {
 #[derive(Default)]
 pub struct Timer {
     schedule: Rc<Cell<Schedule>>,
+    /// The clock of the last [`Timer::start`].
+    clock: Cell<TimerClock>,
     task: RefCell<Option<TaskGuard>>,
 }
 
@@ -54,24 +57,34 @@ impl Timer {
         take_expirations(&self.schedule, now)
     }
 
-    /// Replaces the schedule, and calls `on_expiry` with the number of expirations when any are due.
+    /// Reads the clock of a timer that was started.
+    pub fn now(&self, clocks: &Clocks) -> Mono {
+        Mono(0) + clocks.time(self.clock.get())
+    }
+
+    /// Arms the timer for `first`, or disarms it. Calls `on_expiry` with the number of expirations when
+    /// any are due.
     pub fn start(
         &self,
-        schedule: Schedule,
-        tasks: &Rc<Tasks>,
-        clock: Clock,
+        machine: &Machine,
+        first: Option<Deadline>,
+        interval: Duration,
         on_expiry: impl Fn(u64) + 'static,
     ) {
-        self.set(schedule);
+        self.set(Schedule { next: first.map(|first| Mono(0) + first.time), interval });
+        let Some(Deadline { clock, .. }) = first else { return };
+        self.clock.set(clock);
         let schedule = self.schedule.clone();
+        let clocks = machine.clocks.clone();
         let run = async move {
             while let Some(next) = schedule.get().next {
-                clock.sleep_until(next).await;
-                // A coarse clock may still show a time before the deadline.
-                on_expiry(take_expirations(&schedule, clock.now().max(next)));
+                if clocks.wait_until(Deadline { clock, time: next.since(Mono(0)) }, []).await {
+                    // A coarse clock may still show a time before the deadline.
+                    on_expiry(take_expirations(&schedule, next.max(Mono(0) + clocks.time(clock))));
+                }
             }
         };
-        self.task.replace(Some(tasks.spawn(run)));
+        self.task.replace(Some(machine.tasks.spawn(run)));
     }
 }
 

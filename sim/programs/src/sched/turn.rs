@@ -15,8 +15,9 @@ use crate::tracer::instructions::Trap;
 use crate::tracer::spin::{Hit, SpinLoop};
 use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL, affinity};
 
-/// After this many `rdtsc` in a turn, the thread is assumed to wait for time to pass.
-const CLOCK_TRAPS_PER_TURN: u32 = 16;
+/// After this many `rdtsc` in a turn, the thread is assumed to wait for time to pass. It is odd, so
+/// that the wait does not always fall between two measurements.
+const CLOCK_TRAPS_PER_TURN: u32 = 17;
 /// The same for other emulated instructions. The dynamic loader executes hundreds of `cpuid`.
 const OTHER_TRAPS_PER_TURN: u32 = 4096;
 /// A spinning thread runs again after this time even if nothing has changed, because it may have
@@ -53,12 +54,13 @@ enum TurnEnd {
 pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     let Context { machine, thread } = ctx;
     machine.debugger.before_turn(machine);
-    machine.shared_pages.publish_time(machine.clocks.now().0, || machine.clocks.by_id());
+    machine.clocks.publish(&machine.shared_pages);
     if thread.idle_polls.get() > 0 {
         machine.shared_pages.allow_time_stamp_reads(ctx.last_back_off());
     }
     fast_path::prepare(ctx);
     let end = run_until_end(ctx, resume)?;
+    machine.clocks.count_reads(&machine.shared_pages);
     thread.is_held_in_code.set(matches!(end, TurnEnd::Held));
     if fast_path::replay(ctx)? > 0 || matches!(end, TurnEnd::Syscall) {
         thread.spin_pause.take();
@@ -97,7 +99,7 @@ fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
         decision = Decision::Handle(stop);
     }
     let is_same_loop = matches!(decision, Decision::Spinning(_));
-    let mut watch = TurnWatch::default();
+    let mut watch = TurnWatch::new(machine);
     let mut traps = 0;
     loop {
         let stop = match std::mem::replace(&mut decision, Decision::Continue) {
@@ -255,7 +257,7 @@ fn pause(ctx: &Context, duration: Duration) {
         let clocks = &waiting.machine.clocks;
         let start = clocks.now();
         // A signal ends the pause, and the thread receives it when it continues.
-        let wakeup = waiting.wait([], Some(start + duration)).await;
+        let wakeup = waiting.wait([], Some(clocks.after(duration))).await;
         waiting.thread.was_pause_cut_short.set(wakeup == Ok(Wakeup::Notified));
         waiting.machine.watchdog.spinning.borrow_mut().remove(&waiting.thread.tid);
         waiting.add_cpu_time(clocks.now().since(start));

@@ -21,6 +21,7 @@ use crate::abi::structs::{SigEvent, itimerspec, timespec};
 use crate::abi::time::TimeValue;
 use crate::abi::{Pid, Ptr, SysResult};
 use crate::context::Context;
+use crate::machine::Machine;
 use crate::process::Thread;
 use crate::syscall::fast_path;
 use crate::tracer::instructions::register_values;
@@ -44,6 +45,8 @@ const REPROOF_EXTRA_STEPS: usize = 32;
 const PREEMPT_AFTER: Duration = Duration::from_secs(2);
 /// The time slice of a thread that has been preempted since its last syscall.
 const PREEMPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// A loop that doubles its work has read the clock at least this often before it takes seconds.
+const CLOCK_READS_OF_CALIBRATION: u64 = 16;
 /// The run is abandoned if no thread of the host makes a syscall for this much CPU time.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
@@ -76,9 +79,24 @@ pub struct TurnWatch {
     /// A hash of the registers at each tick.
     states: BTreeSet<u64>,
     has_repeated_state: bool,
+    /// The host's budget of clock reads at the start.
+    clock_reads_left: u64,
 }
 
 impl TurnWatch {
+    pub fn new(machine: &Machine) -> TurnWatch {
+        TurnWatch {
+            clock_reads_left: machine.shared_pages.clock_reads_left(),
+            ..TurnWatch::default()
+        }
+    }
+
+    /// Whether the thread seems to time its computation, which then ends only if time passes.
+    fn is_timing_itself(&self, machine: &Machine) -> bool {
+        self.clock_reads_left.saturating_sub(machine.shared_pages.clock_reads_left())
+            >= CLOCK_READS_OF_CALIBRATION
+    }
+
     fn record_state(&mut self, registers: &Registers, vector_registers: &[u8]) {
         let mut hasher = DefaultHasher::new();
         (registers.rip, register_values(*registers), vector_registers).hash(&mut hasher);
@@ -154,7 +172,7 @@ impl Watchdog {
     pub fn on_tick(&self, ctx: &Context, watch: &mut TurnWatch) -> io::Result<Decision> {
         let fast_path_calls = fast_path::calls_in_this_turn(ctx);
         if fast_path_calls != watch.fast_path_calls {
-            *watch = TurnWatch { fast_path_calls, ..TurnWatch::default() };
+            *watch = TurnWatch { fast_path_calls, ..TurnWatch::new(&ctx.machine) };
             self.on_syscall();
         }
         let registers = ctx.thread.tracee.registers()?;
@@ -171,7 +189,7 @@ impl Watchdog {
         watch.record_state(&registers, &sys::vector_registers(ctx.thread.tracee.host_tid)?);
         let is_stationary = registers.rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES;
         match watch.step_budget(elapsed, is_stationary) {
-            0 => self.last_resort(ctx, elapsed),
+            0 => self.last_resort(ctx, watch, elapsed),
             budget => self.probe(ctx, Start::Arbitrary, budget),
         }
     }
@@ -231,7 +249,12 @@ impl Watchdog {
         })
     }
 
-    fn last_resort(&self, ctx: &Context, elapsed: Duration) -> io::Result<Decision> {
+    fn last_resort(
+        &self,
+        ctx: &Context,
+        watch: &TurnWatch,
+        elapsed: Duration,
+    ) -> io::Result<Decision> {
         let program = &ctx.process().image().path;
         if self.unexplained_cpu_time.get() >= GIVE_UP_AFTER {
             return Err(io::Error::other(format!(
@@ -241,9 +264,11 @@ impl Watchdog {
         }
         let was_preempted = ctx.thread.was_preempted.get();
         let time_slice = if was_preempted { PREEMPT_AGAIN_AFTER } else { PREEMPT_AFTER };
-        let has_others =
-            ctx.machine.scheduler.thread_count() > 1 || ctx.process().timers.any_armed();
-        if elapsed < time_slice || !has_others {
+        let needs_time = was_preempted
+            || ctx.machine.scheduler.thread_count() > 1
+            || ctx.process().timers.any_armed()
+            || watch.is_timing_itself(&ctx.machine);
+        if elapsed < time_slice || !needs_time {
             return Ok(Decision::Continue);
         }
         if !was_preempted {
@@ -255,7 +280,7 @@ impl Watchdog {
         }
         let rip = ctx.thread.tracee.registers()?.rip;
         let stub = ctx.process().address_space().rdtsc_sites.borrow().return_address(rip);
-        if stub.is_some() || fast_path::is_running_in(ctx)? {
+        if stub.is_some() || ctx.process().address_space().pages.code().contains(&rip) {
             return Ok(Decision::Continue);
         }
         let text = format!(

@@ -2,14 +2,13 @@
 //!
 //! Not modelled: priority inheritance beyond plain locking.
 
-use host::Mono;
-
 use super::argument::{Address, Out};
 use crate::abi::structs::{robust_list_head, timespec};
 use crate::abi::time::TimeValue;
-use crate::abi::{ClockId, Errno, FutexCommand, FutexOperation, Pid, Ptr, SysResult};
+use crate::abi::{Errno, FutexCommand, FutexOperation, Pid, Ptr, SysResult};
 use crate::context::{Context, Wakeup};
 use crate::sched::futex::{ANY_BITSET, FutexKey};
+use crate::sched::{Deadline, TimerClock};
 
 /// `timeout` is a count for the operations that do not wait. The man page then calls it `val2`.
 pub async fn futex(
@@ -107,21 +106,20 @@ fn deadline(
     ctx: &Context,
     futex_op: FutexOperation,
     timeout: Ptr<timespec>,
-) -> SysResult<Option<Mono>> {
+) -> SysResult<Option<Deadline>> {
     let Some(timeout) = ctx.memory().read_if_not_null(timeout)? else { return Ok(None) };
     let clocks = &ctx.machine.clocks;
     let time = timeout.to_duration()?;
     let is_realtime =
         futex_op.uses_realtime_clock || futex_op.command == FutexCommand::FUTEX_LOCK_PI;
-    match futex_op.command {
-        FutexCommand::FUTEX_WAIT => Ok(clocks.after(time)),
-        _ if is_realtime => clocks.deadline_at(ClockId::CLOCK_REALTIME, time),
-        _ => clocks.deadline_at(ClockId::CLOCK_MONOTONIC, time),
-    }
-    .map(Some)
+    Ok(Some(match futex_op.command {
+        FutexCommand::FUTEX_WAIT => clocks.after(time),
+        _ if is_realtime => Deadline { clock: TimerClock::Realtime, time },
+        _ => Deadline { clock: TimerClock::Monotonic, time },
+    }))
 }
 
-async fn wait(ctx: &Context, key: FutexKey, bitset: u32, deadline: Option<Mono>) -> SysResult {
+async fn wait(ctx: &Context, key: FutexKey, bitset: u32, deadline: Option<Deadline>) -> SysResult {
     let queued = ctx.machine.futexes.enqueue(key, bitset);
     loop {
         let wakeup = ctx.wait([queued.waiter.queue.clone()], deadline).await;

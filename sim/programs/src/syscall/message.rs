@@ -210,7 +210,7 @@ pub async fn recvmmsg(
     let clocks = &ctx.machine.clocks;
     let deadline = read_timeout(ctx, timeout)?.map(|timeout| clocks.after(timeout));
     let receive = async |index, msg| {
-        if index > 0 && deadline.is_some_and(|deadline| clocks.now() >= deadline) {
+        if index > 0 && deadline.is_some_and(|deadline| clocks.is_due(deadline)) {
             return Err(Errno::EAGAIN);
         }
         let has_waited = index > 0 && flags.contains(MessageFlags::MSG_WAITFORONE);

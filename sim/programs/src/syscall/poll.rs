@@ -122,7 +122,7 @@ async fn writing_remaining_time<T: TimeValue + crate::abi::structs::ToUser>(
     let result = wait.await;
     if let Some(deadline) = deadline {
         // The timeout may be in read-only memory.
-        let _ = ctx.memory().write(pointer, T::from_duration(deadline.since(clocks.now())));
+        let _ = ctx.memory().write(pointer, T::from_duration(clocks.remaining(deadline)));
     }
     result
 }

@@ -15,7 +15,7 @@ use crate::abi::{
 use crate::context::{BACK_OFF_MAX, Context, Wakeup};
 use crate::fd::{FileKind, OpenFile, TimerFd};
 use crate::process::timers::{Notification, TimerId, TimerSetting};
-use crate::sched::Schedule;
+use crate::sched::TimerClock;
 
 /// The unit of `times`. `sysconf(_SC_CLK_TCK)` is 100.
 const CLOCK_TICK: Duration = Duration::from_millis(10);
@@ -35,7 +35,10 @@ pub async fn clock_gettime(ctx: &Context, clockid: ClockId, tp: Out<timespec>) -
 
 pub fn clock_getres(ctx: &Context, clockid: ClockId, res: Out<timespec>) -> SysResult {
     ctx.read_clock(clockid)?;
-    ctx.memory().write_if_not_null(res.0, timespec::from_duration(Duration::from_nanos(1)))
+    let is_coarse =
+        matches!(clockid, ClockId::CLOCK_REALTIME_COARSE | ClockId::CLOCK_MONOTONIC_COARSE);
+    let resolution = if is_coarse { ctx.machine.clocks.tick } else { Duration::from_nanos(1) };
+    ctx.memory().write_if_not_null(res.0, timespec::from_duration(resolution))
 }
 
 /// The time zone is UTC.
@@ -47,7 +50,7 @@ pub async fn gettimeofday(ctx: &Context, tv: Out<timeval>, tz: Out<[i32; 2]>) ->
 
 pub async fn time(ctx: &Context, tloc: Out<i64>) -> SysResult<i64> {
     ctx.back_off().await;
-    let seconds = ctx.machine.clocks.realtime().as_secs() as i64;
+    let seconds = ctx.machine.clocks.read(ClockId::CLOCK_REALTIME_COARSE)?.as_secs() as i64;
     ctx.memory().write_if_not_null(tloc.0, seconds)?;
     Ok(seconds)
 }
@@ -78,21 +81,23 @@ pub async fn clock_nanosleep(
     let clocks = &ctx.machine.clocks;
     let time = ctx.memory().read(t)?.to_duration()?;
     let is_absolute = flags.contains(TimerFlags::TIMER_ABSTIME);
-    let mut deadline =
-        if is_absolute { clocks.deadline_at(clockid, time)? } else { clocks.after(time) };
-    if !is_absolute || deadline > clocks.now() {
-        deadline = deadline.max(clocks.after(shortest_sleep(ctx, deadline.since(clocks.now()))));
+    let clock = TimerClock::of(clockid, is_absolute)
+        .map_err(|errno| ctx.refuse(format_args!("clock_nanosleep({clockid})"), errno))?;
+    let mut deadline = clocks.deadline(clock, time, is_absolute);
+    let requested = if is_absolute { clocks.remaining(deadline) } else { time };
+    if !is_absolute || !requested.is_zero() {
+        deadline.time += shortest_sleep(ctx, requested).saturating_sub(requested);
     }
     loop {
         match ctx.wait([], Some(deadline)).await {
             Ok(Wakeup::Notified) => {}
             Ok(Wakeup::TimedOut) => return Ok(()),
-            Err(_) if deadline <= clocks.now() => return Ok(()),
+            Err(_) if clocks.is_due(deadline) => return Ok(()),
             Err(_) if is_absolute => return Err(Errno::EINTR),
             Err(_) => {
                 ctx.memory().write_if_not_null(
                     remain.0,
-                    timespec::from_duration(deadline.since(clocks.now()).min(time)),
+                    timespec::from_duration(clocks.remaining(deadline).min(time)),
                 )?;
                 return Err(Errno::EINTR);
             }
@@ -233,7 +238,7 @@ pub fn timer_delete(ctx: &Context, timerid: i32) -> SysResult {
 }
 
 pub fn timerfd_create(ctx: &Context, clockid: ClockId, flags: FdFlags) -> SysResult<Fd> {
-    ctx.machine.clocks.read(clockid)?;
+    TimerClock::of(clockid, true).map_err(|_| Errno::EINVAL)?;
     ctx.process()
         .open(FileKind::TimerFd(TimerFd::new(clockid)), flags.with_access(OpenFlags::O_RDWR))
 }
@@ -245,7 +250,7 @@ fn as_timerfd(file: &OpenFile) -> SysResult<&TimerFd> {
 fn timerfd_setting(ctx: &Context, timerfd: &TimerFd) -> itimerspec {
     let schedule = timerfd.timer.schedule();
     TimerSetting {
-        value: schedule.remaining(ctx.machine.clocks.now()),
+        value: schedule.remaining(timerfd.timer.now(&ctx.machine.clocks)),
         interval: schedule.interval,
     }
     .to_itimerspec()
@@ -261,15 +266,22 @@ pub fn timerfd_settime(
     let file = ctx.file(fd)?;
     let timerfd = as_timerfd(&file)?;
     let new = ctx.memory().read(new_value)?;
-    let TimerSetting { value, interval } = TimerSetting::parse(new.it_value, new.it_interval)?;
-    let clocks = &ctx.machine.clocks;
-    let next = if flags.contains(TimerFlags::TIMER_ABSTIME) {
-        clocks.deadline_at(timerfd.clock, value)?
-    } else {
-        clocks.after(value)
-    };
+    let setting = TimerSetting::parse(new.it_value, new.it_interval)?;
+    if !TimerFlags::all().contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+    let first = setting.deadline(
+        &ctx.machine.clocks,
+        timerfd.clock,
+        flags.contains(TimerFlags::TIMER_ABSTIME),
+    )?;
     let old = timerfd_setting(ctx, timerfd);
-    timerfd.set(&ctx.machine, Schedule { next: (!value.is_zero()).then_some(next), interval });
+    timerfd.set(&ctx.machine, first, setting.interval);
+    if timerfd.clock == ClockId::CLOCK_REALTIME
+        && flags.contains(TimerFlags::TIMER_ABSTIME | TimerFlags::TFD_TIMER_CANCEL_ON_SET)
+    {
+        timerfd.cancel_when_clock_is_set(&ctx.machine);
+    }
     ctx.memory().write_if_not_null(old_value.0, old)
 }
 

@@ -3,35 +3,43 @@
 //!
 //! `rdtsc` has two bytes and a jump has five. The last three bytes of the jump are therefore those
 //! of the next instruction, which stays intact, and the stub must be placed where they point. This
-//! is known as instruction punning (Chamith et al., PLDI 2017).
+//! is known as instruction punning (Chamith et al., PLDI 2017). A prefix before the jump shifts it
+//! by a byte, which gives a second place to try.
 #![allow(unsafe_code)]
 
 use std::collections::BTreeMap;
 use std::io;
 use std::mem::offset_of;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use bytemuck::{Pod, Zeroable};
+use host::Rng;
 use syscalls::Sysno;
 
 use super::instructions::INT3;
 use super::jump::{JMP_REL32, JUMP_BYTES, Jump};
 use super::vdso::SimulatorPages;
 use super::{Memory, Tracee, maps};
-use crate::abi::PAGE_BYTES;
+use crate::abi::{PAGE_BYTES, Ptr};
 
-/// The least advance of the time stamp counter between two reads, about what `rdtsc` takes.
-pub const TICKS_PER_READ: u64 = 8;
+/// What a read takes. It varies, because entropy sources such as that of AWS-LC reject a regular clock.
+const TICKS_PER_READ: RangeInclusive<u64> = 8..=23;
 /// The reads that stubs serve until the time advances. The next one traps, so that a polling thread
 /// lets time pass.
 pub const STUB_READS_PER_UPDATE: u64 = 64;
 /// A thread that keeps reading pauses for longer and longer, and gets one more read for this much of
 /// each pause. Otherwise a computation that times its steps would take seconds of virtual time. The
-/// counter runs ahead of the clock by at most an eighth of a pause.
-pub const PAUSE_NS_PER_READ: u64 = 8 * TICKS_PER_READ;
+/// counter runs ahead of the clock by about a quarter of a pause.
+pub const PAUSE_NS_PER_READ: u64 = 64;
 /// A site is redirected after this many traps. Redirecting costs about as much as that many.
 const TRAPS_BEFORE_REDIRECT: u32 = 32;
 const RDTSC: [u8; 2] = [0x0f, 0x31];
+/// A prefix that has no effect on a jump.
+const REX_W: u8 = 0x48;
+/// A stub above its site must leave this much room for the heap, which then continues with `mmap`.
+const HEAP_ROOM_BYTES: i32 = 256 << 20;
+/// Code from here on is a library, above which the stack grows.
+const LIBRARIES_START: u64 = 0x7000_0000_0000;
 /// The length of `mov rdx, imm64`, with which a stub begins.
 const PROLOGUE_BYTES: u64 = 10;
 
@@ -44,6 +52,29 @@ pub struct TimeStampCounter {
     pub reads_left: u64,
     /// Where a stub splits its result into halves, because a shift would change the flags.
     result: u64,
+    /// Selects the duration of a read. It advances only by operations that leave the flags alone.
+    random_state: u64,
+    ticks_by_random_byte: [u8; 256],
+}
+
+impl TimeStampCounter {
+    pub fn new(rng: &mut Rng) -> TimeStampCounter {
+        let (fewest, most) = TICKS_PER_READ.into_inner();
+        TimeStampCounter {
+            random_state: rng.bits(),
+            ticks_by_random_byte: std::array::from_fn(|_| rng.between(fewest, most) as u8),
+            ..TimeStampCounter::zeroed()
+        }
+    }
+
+    /// Does what a stub does, apart from using the budget.
+    pub fn read(&mut self) -> u64 {
+        self.random_state = self.random_state.wrapping_mul(9).wrapping_add(1).swap_bytes();
+        let ticks = self.ticks_by_random_byte[usize::from(self.random_state as u8)];
+        let result = self.next;
+        self.next = result.wrapping_add(ticks.into());
+        result
+    }
 }
 
 // The body of a stub. It starts with the address of the `TimeStampCounter` in rdx. Like `rdtsc`, it
@@ -58,10 +89,17 @@ std::arch::global_asm!(
     "jrcxz 2f",
     "lea rcx, [rcx - 1]",
     "mov [rdx + {reads_left}], rcx",
-    "mov rcx, rax",
+    "mov [rdx + {result}], rax",
+    "mov rax, [rdx + {random_state}]",
+    "lea rax, [rax + 8 * rax + 1]",
+    "bswap rax",
+    "mov [rdx + {random_state}], rax",
+    "movzx eax, al",
+    "movzx ecx, byte ptr [rdx + rax + {ticks_by_random_byte}]",
     "mov rax, [rdx + {next}]",
-    "lea rax, [rax + {ticks_per_read}]",
-    "xchg rax, [rdx + {next}]",
+    "lea rcx, [rax + rcx]",
+    "mov [rdx + {next}], rcx",
+    "mov rcx, [rdx + {result}]",
     "mov [rdx + {result}], rax",
     "mov edx, [rdx + {result} + 4]",
     "mov eax, eax",
@@ -74,7 +112,8 @@ std::arch::global_asm!(
     next = const offset_of!(TimeStampCounter, next),
     result = const offset_of!(TimeStampCounter, result),
     reads_left = const offset_of!(TimeStampCounter, reads_left),
-    ticks_per_read = const TICKS_PER_READ,
+    random_state = const offset_of!(TimeStampCounter, random_state),
+    ticks_by_random_byte = const offset_of!(TimeStampCounter, ticks_by_random_byte),
 );
 
 fn stub_body() -> &'static [u8] {
@@ -142,28 +181,26 @@ impl RdtscSites {
     ) -> io::Result<()> {
         let traps = self.traps_by_address.entry(address).or_default();
         *traps = traps.saturating_add(1);
-        if *traps != TRAPS_BEFORE_REDIRECT || self.overlaps(address..address + JUMP_BYTES as u64) {
+        if *traps != TRAPS_BEFORE_REDIRECT {
             return Ok(());
         }
         let memory = Memory(tracee.host_tid);
-        let Ok(original_code) = memory.read_bytes(address, JUMP_BYTES) else { return Ok(()) };
-        let Some(&[first, second, third]) = original_code.strip_prefix(&RDTSC) else {
+        let Ok(site) = memory.read(Ptr::<[u8; JUMP_BYTES + 1]>::new(address)) else {
             return Ok(());
         };
-        // A breakpoint would be removed later, and code that is generated at run time may be moved.
-        if original_code.contains(&INT3) || !is_in_code_of_file(memory, address) {
+        // Code that is generated at run time may be moved.
+        if !site.starts_with(&RDTSC) || !is_in_code_of_file(memory, address) {
             return Ok(());
         }
-        let Some((low_byte, stub)) = self.place_stub(address, [first, second, third]) else {
+        let has_page = |jump: &Jump| {
+            let page = jump.stub - jump.stub % PAGE_BYTES;
+            self.sites_by_stub.range(page..page + PAGE_BYTES).next().is_some()
+                || map_page(tracee, page, pages)
+        };
+        let Some(jump) = self.possible_jumps(address, site).into_iter().find(has_page) else {
             return Ok(());
         };
-        let page = stub - stub % PAGE_BYTES;
-        let is_mapped = self.sites_by_stub.range(page..page + PAGE_BYTES).next().is_some();
-        if !is_mapped && !map_page(tracee, page, pages) {
-            return Ok(());
-        }
-        let code = vec![JMP_REL32, low_byte, first, second, third];
-        let jump = Jump { address, code, original_code, stub };
+        let stub = jump.stub;
         let return_address = address + RDTSC.len() as u64;
         jump.install(memory, &stub_code(stub, return_address, pages.time_stamp_counter()))?;
         self.sites_by_stub.insert(stub, address);
@@ -171,22 +208,33 @@ impl RdtscSites {
         Ok(())
     }
 
-    /// Finds room for the stub of a jump at `address`, whose displacement ends in `high_bytes`.
-    /// Returns the displacement's first byte and the stub's address.
-    fn place_stub(&self, address: u64, high_bytes: [u8; 3]) -> Option<(u8, u64)> {
-        let [first, second, third] = high_bytes;
-        let displacement = i32::from_le_bytes([0, first, second, third]);
-        // A page above the code could be in the way of the heap or the stack.
-        if displacement >= 0 || displacement == i32::MIN {
-            return None;
-        }
-        let lowest = (address + JUMP_BYTES as u64).checked_add_signed(displacement.into())?;
-        let len = stub_bytes();
-        let is_free = |stub: u64| {
-            let mut neighbours = self.sites_by_stub.range(stub.saturating_sub(len - 1)..stub + len);
-            stub % PAGE_BYTES + len <= PAGE_BYTES && neighbours.next().is_none()
+    /// The jumps that change only the first two bytes of `site`, which is at `address`. Those that lead
+    /// downwards come first.
+    fn possible_jumps(&self, address: u64, site: [u8; JUMP_BYTES + 1]) -> Vec<Jump> {
+        let jump = |start: [u8; 2], len: usize| {
+            let code = [&start, &site[RDTSC.len()..len]].concat();
+            let end = address + len as u64;
+            let displacement = i32::from_le_bytes(*code.last_chunk()?);
+            let stub = end.checked_add_signed(displacement.into())?;
+            let is_out_of_the_way =
+                displacement < 0 || displacement >= HEAP_ROOM_BYTES && address < LIBRARIES_START;
+            let can_return = stub.abs_diff(address) + PAGE_BYTES < 1 << 31;
+            // A breakpoint would be removed later.
+            let is_patched = site[..len].contains(&INT3) || self.overlaps(address..end);
+            (is_out_of_the_way && can_return && !is_patched && self.has_room_at(stub))
+                .then(|| Jump { address, code, original_code: site[..len].to_vec(), stub })
         };
-        (0..=u8::MAX).map(|low| (low, lowest + u64::from(low))).find(|(_, stub)| is_free(*stub))
+        let plain = (0..=u8::MAX).find_map(|low_byte| jump([JMP_REL32, low_byte], JUMP_BYTES));
+        let mut jumps: Vec<_> =
+            plain.into_iter().chain(jump([REX_W, JMP_REL32], site.len())).collect();
+        jumps.sort_by_key(|jump| jump.stub > address);
+        jumps
+    }
+
+    fn has_room_at(&self, stub: u64) -> bool {
+        let len = stub_bytes();
+        let mut neighbours = self.sites_by_stub.range(stub.saturating_sub(len - 1)..stub + len);
+        stub % PAGE_BYTES + len <= PAGE_BYTES && neighbours.next().is_none()
     }
 }
 
@@ -215,8 +263,10 @@ fn stub_code(address: u64, return_address: u64, counter: u64) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// The start of `shl rdx, 32`.
-    const SHL: [u8; 3] = [0x48, 0xc1, 0xe2];
+    /// `rdtsc; shl rdx, 32`.
+    const SHL: [u8; 6] = [0x0f, 0x31, 0x48, 0xc1, 0xe2, 0x20];
+    /// `rdtsc; mov [rbp - 8], rax`, as in code that is not optimised.
+    const STORE: [u8; 6] = [0x0f, 0x31, 0x48, 0x89, 0x45, 0xf8];
     const SITE: u64 = 0x5555_5555_0000;
 
     #[test]
@@ -224,8 +274,8 @@ mod tests {
         let mut sites = RdtscSites::default();
         let mut previous_end = 0;
         for address in [SITE, SITE + 9, SITE + 18] {
-            let (low, stub) = sites.place_stub(address, SHL).unwrap();
-            let displacement = i32::from_le_bytes([low, SHL[0], SHL[1], SHL[2]]);
+            let Jump { code, stub, .. } = sites.possible_jumps(address, SHL).remove(0);
+            let displacement = i32::from_le_bytes([code[1], SHL[2], SHL[3], SHL[4]]);
             assert_eq!(
                 (address + JUMP_BYTES as u64).wrapping_add_signed(displacement.into()),
                 stub
@@ -237,9 +287,13 @@ mod tests {
     }
 
     #[test]
-    fn a_stub_is_not_placed_above_the_code_or_below_zero() {
-        let sites = RdtscSites::default();
-        assert_eq!(sites.place_stub(SITE, [0x89, 0xd2, 0x48]), None);
-        assert_eq!(sites.place_stub(0x40_0000, SHL), None);
+    fn a_stub_is_not_placed_above_a_library_or_below_zero() {
+        let are_above = |address| {
+            let jumps = RdtscSites::default().possible_jumps(address, STORE);
+            jumps.iter().map(|jump| jump.stub > address).collect::<Vec<_>>()
+        };
+        assert_eq!(are_above(SITE), [false, true]);
+        assert_eq!(are_above(0x7fff_f700_0000), [false]);
+        assert_eq!(are_above(0x40_0000), [true]);
     }
 }

@@ -3,7 +3,7 @@
 //! a time, so they need no locks, and updating them takes no syscall.
 #![allow(unsafe_code)]
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::fs::File;
 use std::io;
 use std::mem::offset_of;
@@ -11,13 +11,12 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use bytemuck::{Pod, Zeroable};
+use host::Rng;
 use memmap2::MmapRaw;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::fast_path_code::FastPathData;
-use super::rdtsc_sites::{
-    PAUSE_NS_PER_READ, STUB_READS_PER_UPDATE, TICKS_PER_READ, TimeStampCounter,
-};
+use super::rdtsc_sites::{PAUSE_NS_PER_READ, STUB_READS_PER_UPDATE, TimeStampCounter};
 use super::vdso_code::{ClockData, READS_PER_UPDATE};
 use crate::abi::PAGE_BYTES;
 
@@ -39,16 +38,20 @@ struct SharedData {
 pub struct SharedPages {
     file: File,
     mapping: RefCell<MmapRaw>,
-    /// The host's time at the last update of the clocks, in nanoseconds.
-    time_published_at: Cell<Option<u64>>,
 }
 
 impl SharedPages {
-    pub fn new() -> io::Result<SharedPages> {
+    /// `rng` determines how long each read of a clock takes.
+    pub fn new(mut rng: Rng) -> io::Result<SharedPages> {
         let file = File::from(memfd_create("wavetank", MemfdFlags::CLOEXEC)?);
         file.set_len(SHARED_BYTES)?;
         let mapping = RefCell::new(MmapRaw::map_raw(&file)?);
-        Ok(SharedPages { file, mapping, time_published_at: Cell::new(None) })
+        let pages = SharedPages { file, mapping };
+        pages.with_data(|data| {
+            data.clock.random_state = rng.bits();
+            data.time_stamp_counter = TimeStampCounter::new(&mut rng);
+        });
+        Ok(pages)
     }
 
     /// The file that processes map.
@@ -64,20 +67,26 @@ impl SharedPages {
         access(unsafe { &mut *mapping.as_mut_ptr().cast() })
     }
 
-    /// Sets the times that processes read, by clock id, and resets their budget of reads. `now_ns`
-    /// is the host's monotonic time.
-    pub fn publish_time(&self, now_ns: u64, clocks_by_id: impl FnOnce() -> [u64; 8]) {
-        // Reads advance the published time by a nanosecond each, and it must not go back.
-        if self.time_published_at.get().is_none_or(|last| now_ns > last + READS_PER_UPDATE) {
-            self.time_published_at.set(Some(now_ns));
-            let clock = ClockData { now_ns: clocks_by_id(), reads_left: READS_PER_UPDATE };
-            self.with_data(|data| {
-                data.clock = clock;
-                let counter = &mut data.time_stamp_counter;
-                counter.next = counter.next.max(clock.now_ns[libc::CLOCK_MONOTONIC as usize]);
+    /// Sets the times that processes read, by clock id, and perhaps resets their budget of reads.
+    pub fn publish_time(&self, now_ns: [u64; 8], resets_budget: bool) {
+        self.with_data(|SharedData { clock, time_stamp_counter: counter, .. }| {
+            clock.now_ns = now_ns;
+            clock.spent_ns = 0;
+            counter.next = counter.next.max(now_ns[libc::CLOCK_MONOTONIC as usize]);
+            if resets_budget {
+                clock.reads_left = READS_PER_UPDATE;
                 counter.reads_left = STUB_READS_PER_UPDATE;
-            });
-        }
+            }
+        });
+    }
+
+    /// How long the reads of the clocks have taken since they were published.
+    pub fn time_spent_on_reads(&self) -> Duration {
+        Duration::from_nanos(self.with_data(|data| data.clock.spent_ns))
+    }
+
+    pub fn clock_reads_left(&self) -> u64 {
+        self.with_data(|data| data.clock.reads_left)
     }
 
     /// Raises the budget of `rdtsc` reads for a thread that has just paused for `pause`.
@@ -90,11 +99,7 @@ impl SharedPages {
 
     /// The result of an `rdtsc` that has trapped.
     pub fn read_time_stamp(&self) -> u64 {
-        self.with_data(|SharedData { time_stamp_counter: counter, .. }| {
-            let result = counter.next;
-            counter.next = result.wrapping_add(TICKS_PER_READ);
-            result
-        })
+        self.with_data(|data| data.time_stamp_counter.read())
     }
 
     /// `access` must not resume a thread. A program's stray writes may have put anything there.

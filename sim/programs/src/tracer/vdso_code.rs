@@ -1,5 +1,9 @@
 //! The machine code that replaces the vDSO's clock functions. It is position-independent, and finds
 //! its [`ClockData`] one page after its own start. See `vdso`.
+//!
+//! A read takes 16 to 47 ns. Every 5th, 7th, 9th or 11th takes 1 to 2 us more, as if it were
+//! interrupted. The odd distances make that hit both ends of a measurement in turn, so a loop that
+//! doubles its work until it takes a microsecond (.NET has one) ends within 11 rounds.
 #![allow(unsafe_code)]
 
 use std::mem::offset_of;
@@ -21,6 +25,11 @@ pub struct ClockData {
     /// The time in nanoseconds by clock id, or 0 for a clock that needs a syscall.
     pub now_ns: [u64; 8],
     pub reads_left: u64,
+    /// The time that reads have taken since `now_ns` was set.
+    pub spent_ns: u64,
+    pub reads_until_interrupt: u64,
+    /// The state of a linear congruential generator.
+    pub random_state: u64,
 }
 
 std::arch::global_asm!(
@@ -65,7 +74,7 @@ std::arch::global_asm!(
     "ret",
     // time_t time(time_t *rdi)
     ".balign 128",
-    "xor ecx, ecx",
+    "mov ecx, {realtime_coarse}",
     "call .Lread_clock",
     "jz 2f",
     "test rdi, rdi",
@@ -83,11 +92,32 @@ std::arch::global_asm!(
     "jz 2f",
     "cmp qword ptr [r8 + {reads_left}], 0",
     "jz 2f",
-    // Each read is one nanosecond later than the last.
     "dec qword ptr [r8 + {reads_left}]",
-    "add rax, {reads_per_update}",
-    "sub rax, [r8 + {reads_left}]",
-    "xor edx, edx",
+    // The multiplier is that of Knuth's MMIX. Only the high bits are random enough.
+    "mov r9, 6364136223846793005",
+    "imul r9, [r8 + {random_state}]",
+    "inc r9",
+    "mov [r8 + {random_state}], r9",
+    "mov rdx, r9",
+    "shr rdx, 59",
+    "add rdx, 16",
+    "sub qword ptr [r8 + {reads_until_interrupt}], 1",
+    "ja 3f",
+    "shr r9, 40",
+    "mov r10d, r9d",
+    "and r10d, 6",
+    "add r10d, 5",
+    "mov [r8 + {reads_until_interrupt}], r10",
+    "shr r9d, 3",
+    "and r9d, 1023",
+    "lea rdx, [rdx + r9 + 1024]",
+    "3: add [r8 + {spent_ns}], rdx",
+    // The two coarse clocks do not show it.
+    "sub ecx, {realtime_coarse}",
+    "cmp ecx, 1",
+    "jbe 4f",
+    "add rax, [r8 + {spent_ns}]",
+    "4: xor edx, edx",
     "mov ecx, 1000000000",
     "div rcx",
     "test ecx, ecx",
@@ -95,7 +125,10 @@ std::arch::global_asm!(
     "wavetank_vdso_end:",
     ".popsection",
     reads_left = const offset_of!(ClockData, reads_left),
-    reads_per_update = const READS_PER_UPDATE,
+    spent_ns = const offset_of!(ClockData, spent_ns),
+    reads_until_interrupt = const offset_of!(ClockData, reads_until_interrupt),
+    random_state = const offset_of!(ClockData, random_state),
+    realtime_coarse = const libc::CLOCK_REALTIME_COARSE,
     sys_clock_gettime = const libc::SYS_clock_gettime,
     sys_gettimeofday = const libc::SYS_gettimeofday,
     sys_time = const libc::SYS_time,

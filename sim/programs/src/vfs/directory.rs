@@ -2,14 +2,18 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::path::{Entry, Place};
+use super::real::inode_number;
 use super::{Handle, Metadata};
 use crate::abi::structs::DirentHeader;
 use crate::abi::{Errno, InotifyMask, SysResult};
 use crate::context::Context;
+use crate::variation::DirectoryOrder;
 
 /// A place that a process keeps, such as its working directory. It follows renames.
 #[derive(Clone)]
@@ -114,7 +118,24 @@ impl Directory {
     }
 }
 
-/// The entries of a directory in order of name, after `.` and `..`.
+/// The key by which an entry is sorted in a listing.
+fn position(order: DirectoryOrder, name: &OsStr, place: &Place) -> u64 {
+    // The model numbers files in the order of their creation. That of real files is unknown.
+    let creation = || {
+        place
+            .entry
+            .node()
+            .map_or_else(|| inode_number(&place.path.to_string_lossy()), |node| node.number)
+    };
+    match order {
+        DirectoryOrder::Hashed(seed) => xxh3_64_with_seed(name.as_encoded_bytes(), seed),
+        _ if name == "." || name == ".." => 0,
+        DirectoryOrder::OldestFirst => creation(),
+        DirectoryOrder::NewestFirst => !creation(),
+    }
+}
+
+/// The entries of a directory, in the host's order.
 fn list(ctx: &Context, directory: &Place) -> Vec<DirectoryEntry> {
     let real = &ctx.machine.vfs.real;
     let mut names = BTreeSet::<OsString>::new();
@@ -137,5 +158,12 @@ fn list(ctx: &Context, directory: &Place) -> Vec<DirectoryEntry> {
             file_type: (metadata.mode >> 12) as u8,
         })
     };
-    dots.into_iter().chain(children).filter_map(entry).collect()
+    let mut entries: Vec<(OsString, Place)> = dots.into_iter().chain(children).collect();
+    if directory.path.starts_with("/proc") {
+        entries.sort_by_cached_key(|(name, _)| name.to_str()?.parse::<u32>().ok());
+    } else {
+        let order = ctx.machine.installation.directory_order;
+        entries.sort_by_cached_key(|(name, place)| position(order, name, place));
+    }
+    entries.into_iter().filter_map(entry).collect()
 }

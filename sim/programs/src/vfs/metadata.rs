@@ -64,6 +64,7 @@ impl Metadata {
 
     fn of_node(node: &Node) -> Metadata {
         let link_count = node.link_count();
+        let inode_number = node.mount.files().st_ino(node.number);
         node.with(|inode| {
             let file_type = match inode.file_type() {
                 FileType::Regular => libc::S_IFREG,
@@ -74,7 +75,7 @@ impl Metadata {
             };
             Metadata {
                 device: node.mount.id,
-                inode_number: node.number,
+                inode_number,
                 mode: file_type | inode.attributes.permissions,
                 link_count,
                 size: inode.size(),
@@ -110,7 +111,15 @@ impl Metadata {
                 _ => (libc::S_IFCHR | 0o666, 0),
             },
         };
-        Ok(Metadata::synthetic(mode, size, Timestamp::default()))
+        let inode_number = match &place.entry {
+            Entry::Anonymous(file) => *file.anonymous_inode_number().get_or_init(|| {
+                let count = &ctx.machine.vfs.anonymous_inode_count;
+                count.update(|count| count + 1);
+                count.get()
+            }),
+            _ => inode_number(&place.path.to_string_lossy()),
+        };
+        Ok(Metadata { inode_number, ..Metadata::synthetic(mode, size, Timestamp::default()) })
     }
 
     pub fn to_stat(&self) -> stat {

@@ -20,11 +20,12 @@ mod real;
 mod regular;
 mod shm;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
 use filesystem::device::{Device as BlockDevice, SharedFileSystem};
 use filesystem::{FileSystem, Tree};
@@ -43,6 +44,7 @@ pub use regular::{RegularFile, truncate};
 use crate::fd::Fifos;
 use crate::launch::Launch;
 use crate::machine::MEMORY_BYTES;
+use crate::variation::Installation;
 
 /// Where a tmpfs is mounted.
 const TMPFS_MOUNT_POINTS: [&str; 2] = ["/dev/shm", "/run"];
@@ -96,11 +98,18 @@ pub struct Vfs {
     /// Whether `crash` runs the program. Stores to mappings are then collected before every syscall,
     /// so that a recording has them in order with all other operations.
     pub is_crash_test: bool,
+    /// The number of pipes, sockets and the like that have been given an inode number.
+    anonymous_inode_count: Cell<u64>,
 }
 
 impl Vfs {
     /// Mounts the file systems. The first boot also fills the disk.
-    pub fn mount(host: &Host, launch: &Launch, tmpfs: &TmpfsContents) -> io::Result<Vfs> {
+    pub fn mount(
+        host: &Host,
+        launch: &Launch,
+        tmpfs: &TmpfsContents,
+        installation: &Installation,
+    ) -> io::Result<Vfs> {
         let now = mount::now(&host.clock());
         let device = host.service::<Box<dyn BlockDevice>>();
         let device = device.filter(|_| launch.scratch_disk.is_none());
@@ -111,14 +120,24 @@ impl Vfs {
             // A real host has no simulated disk, so the files last as long as the program.
             None => in_memory(disk_tree(launch, now)?),
         };
+        let is_crash_test = launch.disk_image.is_some();
+        // A crash test and `init` pass on only their trees, which do not have the reused numbers.
+        if installation.reuses_inode_numbers && device.is_some() && !is_crash_test {
+            disk.borrow().reuse_inode_numbers();
+        }
+        // A crash test has one seed, and its commands take almost no time.
+        let is_coarse = installation.has_coarse_file_times && !is_crash_test;
+        let resolution = if is_coarse { installation.tick } else { Duration::from_nanos(1) };
+        let mount =
+            |point: &str, id, files, device| Mount::new(host, point, id, files, device, resolution);
         let tmpfs_mounts = TMPFS_MOUNT_POINTS.iter().zip(&tmpfs.0).zip(FIRST_TMPFS_DEVICE..);
         let tmpfs_mounts = tmpfs_mounts
-            .map(|((point, files), id)| Mount::new(host, point, id, files.clone(), None))
+            .map(|((point, files), id)| mount(point, id, files.clone(), None))
             .collect();
         Ok(Vfs {
-            disk: Mount::new(host, "/", DISK_DEVICE, disk, device),
+            disk: mount("/", DISK_DEVICE, disk, device),
             tmpfs_mounts,
-            memfd_mount: Mount::new(host, "/", MEMFD_DEVICE, in_memory(Tree::new(now)), None),
+            memfd_mount: mount("/", MEMFD_DEVICE, in_memory(Tree::new(now)), None),
             real: real::RealFiles::new(launch.project.clone(), launch.program.shown.clone()),
             mappings: mappings::Mappings::default(),
             locks: locks::Locks::default(),
@@ -126,7 +145,8 @@ impl Vfs {
             shm: shm::Segments::default(),
             adopted_directories: RefCell::default(),
             starts_in_copy: launch.copies_project,
-            is_crash_test: launch.disk_image.is_some(),
+            is_crash_test,
+            anonymous_inode_count: Cell::new(0),
         })
     }
 

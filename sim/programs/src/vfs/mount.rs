@@ -16,6 +16,7 @@ use super::inotify::Watches;
 use crate::abi::{AccessMode, Errno, InotifyMask, SysResult};
 use crate::context::Context;
 use crate::debug::backtrace;
+use crate::sched::round_down;
 
 pub(super) fn now(clock: &Clock) -> Timestamp {
     Duration::from_nanos(clock.wall().0).into()
@@ -33,6 +34,7 @@ pub struct Mount {
     /// The names by which files are open.
     open_names: RefCell<BTreeMap<Dentry, Weak<OpenName>>>,
     clock: Clock,
+    time_resolution: Duration,
     probe: Option<Arc<Probe>>,
 }
 
@@ -43,6 +45,7 @@ impl Mount {
         id: u64,
         files: SharedFileSystem,
         device: Option<Box<dyn Device>>,
+        time_resolution: Duration,
     ) -> Rc<Mount> {
         Rc::new(Mount {
             point: point.into(),
@@ -53,6 +56,7 @@ impl Mount {
             watches: Watches::default(),
             open_names: RefCell::default(),
             clock: host.clock(),
+            time_resolution,
         })
     }
 
@@ -62,7 +66,7 @@ impl Mount {
     }
 
     pub fn now(&self) -> Timestamp {
-        now(&self.clock)
+        round_down(Duration::from_nanos(self.clock.wall().0), self.time_resolution).into()
     }
 
     pub fn node(self: &Rc<Self>, number: InodeNumber) -> Node {
@@ -148,7 +152,7 @@ impl Mount {
     }
 }
 
-/// Identifies an inode among all mounts: `st_dev` and `st_ino`.
+/// Identifies an inode among all mounts. Unlike `st_ino`, it is never reused.
 pub type NodeId = (u64, InodeNumber);
 
 /// An inode of a mount. It is valid until the thread blocks; a [`Handle`] keeps it alive.

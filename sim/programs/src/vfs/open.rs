@@ -5,10 +5,11 @@ use std::path::Path;
 use filesystem::{Dentry, FileType};
 
 use super::path::{self, Entry, LastLink, Place};
+use super::real::inode_number;
 use super::{Directory, Handle, Location, ReadOnlyFile, RegularFile, namespace};
 use crate::abi::{AccessMode, Errno, Fd, Mode, OpenFlags, SysResult};
 use crate::context::Context;
-use crate::fd::FileKind;
+use crate::fd::{FileKind, OpenFile};
 
 /// Opens a file, as `openat` does.
 pub async fn open(
@@ -52,6 +53,14 @@ pub async fn open(
         _ if is_unnamed => FileKind::Regular(create_unnamed(ctx, &place, flags, mode)?),
         Entry::Anonymous(file) => {
             return ctx.process().add_fd(file.clone(), flags.contains(OpenFlags::O_CLOEXEC), Fd(0));
+        }
+        Entry::Generated(generate) => {
+            let file =
+                OpenFile::new(FileKind::ReadOnly(ReadOnlyFile::Generated(generate(ctx))), flags);
+            // `cp` checks that `fstat` agrees with `stat`.
+            file.anonymous_inode_number()
+                .get_or_init(|| inode_number(&place.path.to_string_lossy()));
+            return ctx.process().add_fd(file, flags.contains(OpenFlags::O_CLOEXEC), Fd(0));
         }
         _ => open_existing(ctx, place, flags).await?,
     };
@@ -97,9 +106,7 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
             let file = std::fs::File::open(&real.real_path)?;
             return Ok(FileKind::ReadOnly(ReadOnlyFile::Real(file, real.clone())));
         }
-        Entry::Generated(generate) => {
-            return Ok(FileKind::ReadOnly(ReadOnlyFile::Generated(generate(ctx))));
-        }
+
         Entry::Device(device) => return Ok(FileKind::Device(*device)),
         _ => return Err(Errno::ENXIO),
     };

@@ -4,6 +4,7 @@
 //! Not modelled: load, memory use and other statistics.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use super::path::Entry;
 use super::real::is_at_or_below;
@@ -16,6 +17,7 @@ use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
 use crate::net::address::hosts_file;
 use crate::process::{NAME_BYTES_MAX, Process};
 use crate::tracer::maps;
+use crate::variation::PID_MAX;
 
 const MOUNTS: &str =
     "disk / ext4 rw,noatime 0 0\ntmpfs /dev/shm tmpfs rw 0 0\ntmpfs /run tmpfs rw 0 0\n";
@@ -27,7 +29,7 @@ const SYSTEM_FILES: &[SystemFile] = &[
     ("/etc/group", |_| format!("root:x:0:\nuser:x:{USER_ID}:\n")),
     ("/etc/hostname", |ctx| format!("{}\n", ctx.machine.host.name())),
     ("/etc/hosts", |ctx| hosts_file(ctx.machine.host.name(), &ctx.machine.program.members)),
-    ("/etc/machine-id", |_| "00000000000000000000000000000001\n".into()),
+    ("/etc/machine-id", |ctx| hex(&identity(ctx, ctx.machine.installation.machine_id)) + "\n"),
     ("/etc/mtab", |_| MOUNTS.into()),
     ("/etc/nsswitch.conf", |_| {
         "passwd: files\ngroup: files\nhosts: files\nservices: files\n".into()
@@ -47,8 +49,10 @@ const SYSTEM_FILES: &[SystemFile] = &[
     ("/proc/stat", system_stat),
     ("/proc/sys/fs/file-max", |_| "1048576\n".into()),
     ("/proc/sys/kernel/osrelease", |_| format!("{KERNEL_RELEASE}\n")),
-    ("/proc/sys/kernel/pid_max", |_| "4194304\n".into()),
-    ("/proc/sys/kernel/random/boot_id", |ctx| uuid(&ctx.machine.boot_id)),
+    ("/proc/sys/kernel/pid_max", |_| format!("{PID_MAX}\n")),
+    ("/proc/sys/kernel/random/boot_id", |ctx| {
+        uuid(&identity(ctx, ctx.machine.power_cycle().boot_id))
+    }),
     ("/proc/sys/kernel/random/uuid", |ctx| uuid(&ctx.process().random_bytes(16))),
     ("/proc/sys/net/core/somaxconn", |_| format!("{}\n", crate::net::BACKLOG_MAX)),
     ("/proc/sys/vm/max_map_count", |_| "262144\n".into()),
@@ -181,9 +185,19 @@ fn system_stat(ctx: &Context) -> String {
     )
 }
 
+/// Records that the program learns `id`, and returns it.
+fn identity(ctx: &Context, id: [u8; 16]) -> [u8; 16] {
+    ctx.machine.has_read_identity.store(true, Ordering::Relaxed);
+    id
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Source: RFC 9562, version 4.
 fn uuid(random_bytes: &[u8]) -> String {
-    let hex: String = random_bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex(random_bytes);
     format!("{}-{}-4{}-a{}-{}\n", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }
 
@@ -230,10 +244,11 @@ fn process_stat(_: &Context, process: &Process) -> Vec<u8> {
     let relatives =
         format!("{} {} {}", process.parent_pid(), process.group.get(), process.session.get());
     let user_ticks = process.cpu_time.get().as_millis() / 10;
+    let start_ticks = process.start_time.as_millis() / 10;
     let threads = process.threads.borrow().len();
     // The terminal, flags and page faults; times; priorities, threads and start time; memory.
     let statistics = format!(
-        "0 -1 0 0 0 0 0 {user_ticks} 0 0 0 20 0 {threads} 0 100 40960000 5000 {}",
+        "0 -1 0 0 0 0 0 {user_ticks} 0 0 0 20 0 {threads} 0 {start_ticks} 40960000 5000 {}",
         u64::MAX
     );
     format!("{identity} {relatives} {statistics}{}\n", " 0".repeat(27)).into_bytes()
