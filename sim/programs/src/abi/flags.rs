@@ -163,12 +163,13 @@ constants! {
     SocketOption {
         SO_REUSEADDR SO_TYPE SO_ERROR SO_BROADCAST SO_SNDBUF SO_RCVBUF SO_KEEPALIVE SO_LINGER
         SO_REUSEPORT SO_PASSCRED SO_PEERCRED SO_RCVLOWAT SO_RCVTIMEO SO_SNDTIMEO SO_ACCEPTCONN
-        SO_PROTOCOL SO_DOMAIN
+        SO_PROTOCOL SO_DOMAIN SO_BINDTODEVICE SO_MARK SO_RCVBUFFORCE SO_SNDBUFFORCE SO_TIMESTAMP
+        SO_TIMESTAMPNS SO_TIMESTAMPING
     }
     /// The options at level `IPPROTO_TCP`.
     TcpOption {
         TCP_NODELAY TCP_MAXSEG TCP_CORK TCP_KEEPIDLE TCP_KEEPINTVL TCP_KEEPCNT TCP_DEFER_ACCEPT
-        TCP_INFO TCP_QUICKACK TCP_USER_TIMEOUT TCP_FASTOPEN
+        TCP_INFO TCP_QUICKACK TCP_USER_TIMEOUT TCP_FASTOPEN TCP_SYNCNT TCP_NOTSENT_LOWAT TCP_ULP TCP_INQ
     }
     IdType { P_ALL P_PID P_PGID P_PIDFD }
     Resource {
@@ -189,6 +190,17 @@ impl OpenFlags {
 
     pub fn is_writable(self) -> bool {
         self.intersects(OpenFlags::O_WRONLY | OpenFlags::O_RDWR)
+    }
+}
+
+impl OptionLevel {
+    /// The name of an option at this level, or else its number.
+    pub fn option_name(self, option: i32) -> String {
+        match self {
+            OptionLevel::SOL_SOCKET => SocketOption(option).to_string(),
+            OptionLevel::IPPROTO_TCP => TcpOption(option).to_string(),
+            _ => option.to_string(),
+        }
     }
 }
 

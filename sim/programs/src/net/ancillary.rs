@@ -1,10 +1,11 @@
-//! The fields of a datagram's IP header that programs set and read as ancillary data. Between
-//! hosts, they arrive with their default values. Source: ip(7), RFC 3542.
+//! The fields of a datagram's IP header that programs set and read as ancillary data. Source:
+//! ip(7), RFC 3542.
 
 use std::net::IpAddr;
 
 use super::Socket;
 use super::interfaces::{ETHERNET_INDEX, LOOPBACK_INDEX};
+use super::options::Options;
 use crate::abi::structs::{FromUser, ToUser};
 use crate::abi::{Domain, Errno, OptionLevel, SysResult};
 
@@ -18,35 +19,69 @@ pub struct ControlMessage {
     pub data: Vec<u8>,
 }
 
+impl ControlMessage {
+    /// Whether sending it has the effect that it has on Linux.
+    pub fn is_supported(&self) -> bool {
+        let kinds: &[i32] = match self.level {
+            // No receiver can ask for credentials, and a host has one source address for each peer.
+            OptionLevel::SOL_SOCKET => &[libc::SCM_RIGHTS, libc::SCM_CREDENTIALS],
+            OptionLevel::IPPROTO_IP => &[libc::IP_TTL, libc::IP_TOS, libc::IP_PKTINFO],
+            OptionLevel::IPPROTO_IPV6 => {
+                &[libc::IPV6_HOPLIMIT, libc::IPV6_TCLASS, libc::IPV6_PKTINFO, libc::IPV6_DONTFRAG]
+            }
+            OptionLevel::IPPROTO_UDP => &[libc::UDP_SEGMENT],
+            // Linux skips the messages of other protocols.
+            _ => return true,
+        };
+        kinds.contains(&self.kind)
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct IpHeader {
-    destination: IpAddr,
-    hop_limit: u8,
-    traffic_class: u8,
+    pub destination: IpAddr,
+    pub hop_limit: u8,
+    pub traffic_class: u8,
 }
 
 impl IpHeader {
     /// The header of a datagram that is sent with the ancillary data `control`.
-    pub fn new(destination: IpAddr, control: &[ControlMessage]) -> SysResult<IpHeader> {
-        let mut header = IpHeader::with_defaults(destination);
-        for message in control {
-            let field = match (message.level, message.kind) {
-                (OptionLevel::IPPROTO_IP, libc::IP_TTL)
-                | (OptionLevel::IPPROTO_IPV6, libc::IPV6_HOPLIMIT) => &mut header.hop_limit,
-                (OptionLevel::IPPROTO_IPV6, libc::IPV6_TCLASS) => &mut header.traffic_class,
+    pub fn new(
+        destination: IpAddr,
+        options: &Options,
+        control: &[ControlMessage],
+    ) -> SysResult<IpHeader> {
+        let (level, hop_option, hop_message, class) = match destination {
+            IpAddr::V4(_) => (OptionLevel::IPPROTO_IP, libc::IP_TTL, libc::IP_TTL, libc::IP_TOS),
+            IpAddr::V6(_) => (
+                OptionLevel::IPPROTO_IPV6,
+                libc::IPV6_UNICAST_HOPS,
+                libc::IPV6_HOPLIMIT,
+                libc::IPV6_TCLASS,
+            ),
+        };
+        let option = |name| u8::try_from(options.int((level, name))).ok();
+        let mut header = IpHeader {
+            destination,
+            hop_limit: option(hop_option).unwrap_or(DEFAULT_HOP_LIMIT),
+            traffic_class: option(class).unwrap_or(0),
+        };
+        for message in control.iter().filter(|message| message.level == level) {
+            let field = match message.kind {
+                kind if kind == hop_message => &mut header.hop_limit,
+                kind if kind == class => &mut header.traffic_class,
                 _ => continue,
             };
-            let value = i32::from_prefix(&message.data).filter(|_| message.data.len() == 4);
+            let value = match message.data[..] {
+                [byte] if message.kind == libc::IP_TOS => Some(byte.into()),
+                _ => i32::from_prefix(&message.data).filter(|_| message.data.len() == 4),
+            };
             match value.ok_or(Errno::EINVAL)? {
                 -1 => {}
                 value => *field = u8::try_from(value).map_err(|_| Errno::EINVAL)?,
             }
         }
         Ok(header)
-    }
-
-    pub fn with_defaults(destination: IpAddr) -> IpHeader {
-        IpHeader { destination, hop_limit: DEFAULT_HOP_LIMIT, traffic_class: 0 }
     }
 
     /// The ancillary data that the receiver's options ask for.

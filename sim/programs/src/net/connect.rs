@@ -19,14 +19,13 @@ use super::socket::State;
 use super::stream::Stream;
 use super::{Address, Network, Socket, tcp};
 use crate::abi::{
-    AccessMode, Domain, Errno, Fd, MessageFlags, Pid, SocketOption, SocketType, SysResult,
+    AccessMode, Domain, Errno, Fd, MessageFlags, OptionLevel, Pid, SocketOption, SocketType,
+    SysResult,
 };
 use crate::context::{Blocking, Context};
 use crate::vfs::namespace;
 use crate::vfs::path::{self, LastLink};
 
-/// When a connection attempt fails. Source: tcp(7), with `tcp_syn_retries` = 6.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(127);
 /// The delay before the first retransmission of a SYN. It doubles each time.
 const SYN_RETRANSMIT: Duration = Duration::from_secs(1);
 
@@ -65,8 +64,9 @@ impl Socket {
         {
             return Err(Errno::EINVAL);
         }
+        let is_free = self.options.borrow().is_enabled(OptionLevel::IPPROTO_IP, libc::IP_FREEBIND);
         match address {
-            Address::Inet(address) if !self.network.is_local(address.ip()) => {
+            Address::Inet(address) if !self.network.is_local(address.ip()) && !is_free => {
                 Err(Errno::EADDRNOTAVAIL)
             }
             Address::Inet(address) => {
@@ -221,7 +221,7 @@ impl Socket {
         self.local.replace(Address::Inet(self.source_for(to.ip())));
         self.error.set(None);
         self.is_connect_pending.set(true);
-        let timeout = self.options.borrow().user_timeout().unwrap_or(CONNECT_TIMEOUT);
+        let timeout = self.options.borrow().connect_timeout();
         let socket = Rc::downgrade(self);
         let attempt = match remote_host {
             Some(host) => {
@@ -290,6 +290,7 @@ impl Socket {
 fn join(one: &Socket, other: &Socket) {
     for (socket, stream) in [one, other].into_iter().zip(Stream::pair([one, other])) {
         socket.state.replace(State::Connected(stream));
+        socket.apply_options();
         socket.waiters.notify();
     }
 }

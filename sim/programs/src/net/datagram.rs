@@ -8,9 +8,9 @@ use std::rc::{Rc, Weak};
 use bytes::Bytes;
 
 use super::address::destination;
-use super::ancillary::{ControlMessage, IpHeader};
+use super::ancillary::IpHeader;
+use super::icmp::RefusedDatagram;
 use super::ports::Claim;
-use super::udp::UdpLinks;
 use super::{Address, Incoming, Network, Outgoing, Socket, interfaces};
 use crate::abi::{Domain, Errno, Events, SocketType, SysResult};
 use crate::context::{Blocking, Context};
@@ -18,9 +18,7 @@ use crate::fd::OpenFile;
 use crate::sched::WaitQueue;
 
 /// The most datagrams that wait in a receive queue. UDP drops any more, and Unix senders block.
-const QUEUE_LEN_MAX: usize = 1024;
-/// The largest payload of UDP over IPv4.
-const UDP_PAYLOAD_BYTES_MAX: usize = 65_507;
+pub(super) const QUEUE_LEN_MAX: usize = 1024;
 
 struct Datagram {
     from: Address,
@@ -40,7 +38,8 @@ pub(super) struct DatagramState {
     pub unix_peer: RefCell<Weak<Socket>>,
     /// The local IP address before `connect` made it specific.
     ip_before_connect: Cell<Option<IpAddr>>,
-    pub links: UdpLinks,
+    /// What `MSG_ERRQUEUE` reads.
+    pub error_queue: RefCell<VecDeque<RefusedDatagram>>,
 }
 
 impl DatagramState {
@@ -100,9 +99,9 @@ impl Socket {
         let data = Bytes::copy_from_slice(message.data);
         match self.domain {
             Domain::AF_NETLINK => {
-                let response =
-                    interfaces::respond_to_netlink(self.network.ip, ctx.process().pid, &data)?;
-                self.deliver(Address::Netlink(0), response.into(), Vec::new(), None);
+                for response in interfaces::respond_to_netlink(ctx, &data)? {
+                    self.deliver(Address::Netlink(0), response.into(), Vec::new(), None);
+                }
             }
             Domain::AF_UNIX => {
                 self.send_unix(ctx, message.to, data, message.files, blocking).await?
@@ -110,7 +109,7 @@ impl Socket {
             _ => {
                 let to = message.to.or_else(|| self.peer.borrow().clone());
                 let to = to.and_then(|to| to.as_inet()).ok_or(Errno::EDESTADDRREQ)?;
-                self.send_udp(destination(to), data, &message.control).await?;
+                self.send_udp(ctx, destination(to), data, &message.control).await?;
             }
         }
         Ok(message.data.len())
@@ -149,40 +148,6 @@ impl Socket {
             Ok(())
         };
         ctx.retry(&room, blocking, attempt).await
-    }
-
-    async fn send_udp(
-        self: &Rc<Self>,
-        to: SocketAddr,
-        data: Bytes,
-        control: &[ControlMessage],
-    ) -> SysResult {
-        let header = IpHeader::new(to.ip(), control)?;
-        if data.len() > UDP_PAYLOAD_BYTES_MAX {
-            return Err(Errno::EMSGSIZE);
-        }
-        self.prepare_udp(to).await?;
-        let from = self.source_for(to.ip());
-        if !self.network.is_local(to.ip()) {
-            return self.datagrams.links.send(&self.network, from.port(), to, &data);
-        }
-        // Only a connected socket learns that the port is unreachable.
-        if !self.network.deliver_udp(from, to, header, data)
-            && *self.peer.borrow() == Some(Address::Inet(to))
-        {
-            self.error.set(Some(Errno::ECONNREFUSED));
-            self.waiters.notify();
-        }
-        Ok(())
-    }
-
-    /// Checks that there is a route to `to`, and gives the socket a port if it has none.
-    async fn prepare_udp(self: &Rc<Self>, to: SocketAddr) -> SysResult {
-        if to.is_ipv6() && !self.network.is_local(to.ip()) {
-            return Err(Errno::ENETUNREACH);
-        }
-        self.network.ports.bind_automatically(self)?;
-        self.start_receiving_udp().await
     }
 
     /// Queues a datagram for the program, unless the queue is full.
@@ -253,6 +218,7 @@ impl Socket {
         let pair =
             peer.filter(|peer| std::ptr::eq(peer.datagrams.unix_peer.borrow().as_ptr(), self));
         Events::EPOLLIN.when(is_read_shut_down || !state.queue.borrow().is_empty())
+            | Events::EPOLLERR.when(!state.error_queue.borrow().is_empty())
             | Events::EPOLLRDHUP.when(is_read_shut_down)
             | Events::EPOLLHUP.when(is_read_shut_down && state.write_shut_down.get())
             | Events::EPOLLOUT.when(pair.is_none_or(|peer| !peer.datagrams.is_full()))

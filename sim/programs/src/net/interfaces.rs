@@ -1,7 +1,7 @@
 //! Queries about the host's two network interfaces, through `ioctl` or `rtnetlink` (which
 //! `getifaddrs` and `if_nameindex` use). Source: rtnetlink(7), netdevice(7).
 //!
-//! Not supported: routes and neighbours (there are none), and configuration changes.
+//! Not supported: listing routes and neighbours (both lists are empty), and any other request.
 
 use std::net::Ipv4Addr;
 
@@ -9,10 +9,15 @@ use super::{Address, Network};
 use crate::abi::structs::{
     FromUser, IfConf, IfReq, ToUser, ifaddrmsg, ifinfomsg, nlmsghdr, rtattr,
 };
-use crate::abi::{Domain, Errno, IoctlRequest, Pid, Ptr, SysResult, field};
+use crate::abi::{Domain, Errno, IoctlRequest, Ptr, SysResult, field};
+use crate::context::Context;
 use crate::tracer::Memory;
 
 const PREFIX_LEN: u8 = 8;
+/// The size of `struct rtmsg`.
+const ROUTE_HEADER_BYTES: usize = 12;
+pub(super) const LOOPBACK_MTU: u32 = 65_536;
+pub(super) const ETHERNET_MTU: u32 = 1_500;
 
 pub(super) const LOOPBACK_INDEX: i32 = 1;
 pub(super) const ETHERNET_INDEX: i32 = 2;
@@ -39,7 +44,7 @@ fn interfaces(ip: Ipv4Addr) -> [Interface; 2] {
             flags: up | libc::IFF_LOOPBACK,
             hardware_type: libc::ARPHRD_LOOPBACK,
             hardware_address: [0; 6],
-            mtu: 65_536,
+            mtu: LOOPBACK_MTU,
         },
         Interface {
             index: ETHERNET_INDEX,
@@ -48,7 +53,7 @@ fn interfaces(ip: Ipv4Addr) -> [Interface; 2] {
             flags: up | libc::IFF_BROADCAST | libc::IFF_MULTICAST,
             hardware_type: libc::ARPHRD_ETHER,
             hardware_address: [2, 0, a, b, c, d],
-            mtu: 1_500,
+            mtu: ETHERNET_MTU,
         },
     ]
 }
@@ -102,6 +107,30 @@ impl Interface {
         [header.to_bytes(), attributes.concat()].concat()
     }
 
+    /// The body of `RTM_NEWROUTE`, for a single destination.
+    fn route_message(&self, destination: Ipv4Addr) -> Vec<u8> {
+        let header: [u8; ROUTE_HEADER_BYTES] = [
+            libc::AF_INET as u8,
+            32,
+            0,
+            0,
+            libc::RT_TABLE_MAIN,
+            0,
+            0,
+            libc::RTN_UNICAST,
+            0,
+            0,
+            0,
+            0,
+        ];
+        let attributes = [
+            attribute(libc::RTA_DST, &destination.octets()),
+            attribute(libc::RTA_OIF, &self.index.to_bytes()),
+            attribute(libc::RTA_PREFSRC, &self.ip.octets()),
+        ];
+        [header.to_vec(), attributes.concat()].concat()
+    }
+
     fn ifreq(&self, value: &[u8]) -> IfReq {
         let mut request = IfReq::default();
         request.ifr_name[..self.name.len()].copy_from_slice(self.name.as_bytes());
@@ -110,25 +139,58 @@ impl Interface {
     }
 }
 
-/// Returns the kernel's response to a netlink request from the process `pid`.
-pub(super) fn respond_to_netlink(ip: Ipv4Addr, pid: Pid, request: &[u8]) -> SysResult<Vec<u8>> {
-    let request = nlmsghdr::from_prefix(request).ok_or(Errno::EINVAL)?;
+/// The IPv4 address for which `RTM_GETROUTE` asks.
+fn route_destination(request: &[u8]) -> Option<Ipv4Addr> {
+    let mut rest = request.get(size_of::<nlmsghdr>() + ROUTE_HEADER_BYTES..)?;
+    loop {
+        let rtattr { rta_len, rta_type } = rtattr::from_prefix(rest)?;
+        let content = rest.get(size_of::<rtattr>()..rta_len.into())?;
+        if rta_type == libc::RTA_DST {
+            return <[u8; 4]>::try_from(content).ok().map(Ipv4Addr::from);
+        }
+        rest = rest.get(usize::from(rta_len).next_multiple_of(4)..)?;
+    }
+}
+
+/// Returns the datagrams with which the kernel responds to a netlink request.
+pub(super) fn respond_to_netlink(ctx: &Context, bytes: &[u8]) -> SysResult<Vec<Vec<u8>>> {
+    let request = nlmsghdr::from_prefix(bytes).ok_or(Errno::EINVAL)?;
+    let ip = ctx.machine.network.ip;
+    // Types come in fours: new, delete, get and set. Only for `get` do these flags mean a dump.
+    let is_dump = request.nlmsg_flags & libc::NLM_F_DUMP as u16 != 0
+        && request.nlmsg_type % 4 == libc::RTM_GETLINK % 4;
     let message = |nlmsg_type: u16, body: Vec<u8>| {
         let header = nlmsghdr {
             nlmsg_len: (size_of::<nlmsghdr>() + body.len()) as u32,
             nlmsg_type,
-            nlmsg_flags: libc::NLM_F_MULTI as u16,
+            nlmsg_flags: if is_dump { libc::NLM_F_MULTI as u16 } else { 0 },
             nlmsg_seq: request.nlmsg_seq,
-            nlmsg_pid: pid,
+            nlmsg_pid: ctx.process().pid,
         };
         [header.to_bytes(), body].concat()
     };
+    if !is_dump {
+        let status = |errno: i32| {
+            message(libc::NLMSG_ERROR as u16, [(-errno).to_bytes(), request.to_bytes()].concat())
+        };
+        let Some(destination) =
+            route_destination(bytes).filter(|_| request.nlmsg_type == libc::RTM_GETROUTE)
+        else {
+            let call = format!("rtnetlink request {}", request.nlmsg_type);
+            return Ok(vec![status(ctx.refuse(call, Errno::EOPNOTSUPP).0)]);
+        };
+        let [loopback, ethernet] = interfaces(ip);
+        let interface = if destination.is_loopback() { loopback } else { ethernet };
+        let route = message(libc::RTM_NEWROUTE, interface.route_message(destination));
+        let wants_ack = request.nlmsg_flags & libc::NLM_F_ACK as u16 != 0;
+        return Ok([route].into_iter().chain(wants_ack.then(|| status(0))).collect());
+    }
     let entries = interfaces(ip).map(|interface| match request.nlmsg_type {
         libc::RTM_GETLINK => message(libc::RTM_NEWLINK, interface.link_message()),
         libc::RTM_GETADDR => message(libc::RTM_NEWADDR, interface.address_message()),
         _ => Vec::new(),
     });
-    Ok([entries.concat(), message(libc::NLMSG_DONE as u16, vec![0; 4])].concat())
+    Ok(vec![[entries.concat(), message(libc::NLMSG_DONE as u16, vec![0; 4])].concat()])
 }
 
 /// Handles an `ioctl` on a socket. Fails with `ENOTTY` for any other request than these.

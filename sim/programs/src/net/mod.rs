@@ -1,7 +1,7 @@
 //! Sockets: TCP and UDP within a host and between hosts, Unix sockets, and `rtnetlink` queries.
 //!
 //! Traffic between hosts goes through the simulated network, so programs see its latency, loss and
-//! partitions. Traffic within a host is immediate and never fails.
+//! partitions. Traffic within a host has no latency and never fails.
 //!
 //! Not supported: urgent data, raw sockets, SCTP, multicast, and IPv6 between hosts.
 
@@ -10,8 +10,11 @@ mod ancillary;
 mod connect;
 pub mod contacts;
 mod datagram;
+mod icmp;
 pub mod interfaces;
 mod listen;
+mod loopback;
+mod option_support;
 mod options;
 mod ports;
 mod socket;

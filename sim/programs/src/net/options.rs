@@ -1,19 +1,23 @@
 //! Socket options. Source: socket(7), tcp(7), ip(7), ipv6(7).
 //!
-//! An option that is not interpreted here is stored and read back, and has no other effect.
+//! `option_support` lists the options that exist.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use host::internal::nagle::Coalescing;
 use host::tcp::{Keepalive, TcpSetting};
 
 use super::Socket;
+use super::interfaces::{ETHERNET_MTU, LOOPBACK_MTU};
+use super::option_support::OptionSupport;
 use super::socket::State;
 use crate::abi::structs::{FromUser, ToUser, linger, timeval, ucred};
 use crate::abi::time::TimeValue;
 use crate::abi::{
     Domain, Errno, OptionLevel, SocketOption, SocketType, SysResult, TcpOption, USER_ID,
 };
+use crate::context::Context;
 
 /// The default size of each buffer, and the largest that a program can request. Source:
 /// `net.core.wmem_default` and `wmem_max`.
@@ -51,7 +55,7 @@ impl Options {
         self.0.get(&key).cloned().unwrap_or_else(|| default_value(key))
     }
 
-    fn int(&self, key: Key) -> i32 {
+    pub fn int(&self, key: Key) -> i32 {
         i32::from_prefix(&self.get(key)).unwrap_or(0)
     }
 
@@ -102,7 +106,30 @@ impl Options {
         })
     }
 
-    pub fn user_timeout(&self) -> Option<Duration> {
+    pub fn coalescing(&self) -> Coalescing {
+        if self.int(tcp_level(TcpOption::TCP_CORK)) != 0 {
+            Coalescing::Cork
+        } else if self.int(tcp_level(TcpOption::TCP_NODELAY)) != 0 {
+            Coalescing::NoDelay
+        } else {
+            Coalescing::Nagle
+        }
+    }
+
+    /// `SO_RCVLOWAT`, as far as the buffer allows.
+    pub fn low_water_bytes(&self) -> usize {
+        (self.int(socket_level(SocketOption::SO_RCVLOWAT)) as usize)
+            .clamp(1, self.receive_buffer_bytes() / 2)
+    }
+
+    /// When a connection attempt fails. The delay of a SYN starts at 1 s, and doubles up to 120 s.
+    pub fn connect_timeout(&self) -> Duration {
+        let delays =
+            (0..=self.int(tcp_level(TcpOption::TCP_SYNCNT))).map(|n| (1 << n.min(7)).min(120));
+        self.user_timeout().unwrap_or(Duration::from_secs(delays.sum()))
+    }
+
+    fn user_timeout(&self) -> Option<Duration> {
         let millis = self.int(tcp_level(TcpOption::TCP_USER_TIMEOUT));
         (millis > 0).then(|| Duration::from_millis(millis as u64))
     }
@@ -124,6 +151,11 @@ fn default_value((level, name): Key) -> Vec<u8> {
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPIDLE) => 7200,
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPINTVL) => 75,
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPCNT) => 9,
+        (OptionLevel::IPPROTO_TCP, libc::TCP_SYNCNT) => 6,
+        (OptionLevel::IPPROTO_TCP, libc::TCP_QUICKACK) => 1,
+        (OptionLevel::IPPROTO_TCP, libc::TCP_CONGESTION) => return b"cubic\0".into(),
+        (OptionLevel::IPPROTO_IP, libc::IP_MTU_DISCOVER) => libc::IP_PMTUDISC_WANT,
+        (OptionLevel::IPPROTO_IPV6, libc::IPV6_MTU) => LOOPBACK_MTU as i32,
         _ => 0,
     };
     value.to_bytes()
@@ -143,13 +175,18 @@ fn normalise(key: Key, value: Vec<u8>) -> SysResult<Vec<u8>> {
         (OptionLevel::SOL_SOCKET, libc::SO_SNDBUF) => buffer(SEND_BUFFER_BYTES_MIN),
         (OptionLevel::SOL_SOCKET, libc::SO_RCVBUF) => buffer(RECEIVE_BUFFER_BYTES_MIN),
         (OptionLevel::SOL_SOCKET, libc::SO_REUSEADDR | libc::SO_REUSEPORT | libc::SO_KEEPALIVE)
-        | (OptionLevel::IPPROTO_TCP, libc::TCP_NODELAY) => Ok(i32::from(int()? != 0).to_bytes()),
+        | (OptionLevel::IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_CORK) => {
+            Ok(i32::from(int()? != 0).to_bytes())
+        }
         (OptionLevel::SOL_SOCKET, libc::SO_RCVTIMEO | libc::SO_SNDTIMEO) => {
             let timeout = timeval::from_prefix(&value).ok_or(Errno::EINVAL)?;
             if (0..1_000_000).contains(&timeout.tv_usec) { Ok(value) } else { Err(Errno::EDOM) }
         }
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPIDLE | libc::TCP_KEEPINTVL) => int_in(1..=32_767),
-        (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPCNT) => int_in(1..=127),
+        (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPCNT | libc::TCP_SYNCNT) => int_in(1..=127),
+        (OptionLevel::IPPROTO_UDP, libc::UDP_SEGMENT) => int_in(0..=u16::MAX.into()),
+        // The options of IPv4 also take a single byte.
+        (OptionLevel::IPPROTO_IP, _) if let [byte] = value[..] => Ok(i32::from(byte).to_bytes()),
         (OptionLevel::IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => int_in(0..=i32::MAX),
         (
             OptionLevel::SOL_SOCKET | OptionLevel::IPPROTO_TCP,
@@ -167,6 +204,7 @@ impl Socket {
             OptionLevel::SOL_SOCKET => Ok(()),
             _ if self.is_unix() => Err(Errno::EOPNOTSUPP),
             OptionLevel::IPPROTO_IPV6 if self.domain != Domain::AF_INET6 => Err(Errno::ENOPROTOOPT),
+            OptionLevel::IPPROTO_UDP if !self.is_datagram() => Err(Errno::ENOPROTOOPT),
             OptionLevel::IPPROTO_TCP if self.kind != SocketType::SOCK_STREAM => {
                 Err(Errno::ENOPROTOOPT)
             }
@@ -174,15 +212,39 @@ impl Socket {
         }
     }
 
-    pub fn set_option(&self, level: OptionLevel, name: i32, value: Vec<u8>) -> SysResult {
+    pub fn set_option(
+        &self,
+        ctx: &Context,
+        level: OptionLevel,
+        name: i32,
+        value: Vec<u8>,
+    ) -> SysResult {
         self.check_level(level)?;
+        OptionSupport::of(level, name).check_set(&value).map_err(|errno| {
+            ctx.refuse(format_args!("setsockopt({level}, {})", level.option_name(name)), errno)
+        })?;
         self.options.borrow_mut().0.insert((level, name), normalise((level, name), value)?);
         self.apply_options();
+        if (level, name) == tcp_level(TcpOption::TCP_QUICKACK)
+            && self.options.borrow().is_enabled(level, name)
+            && let State::Connected(stream) = self.state()
+        {
+            stream.stop_delaying_acks();
+        }
         Ok(())
     }
 
-    pub fn get_option(&self, level: OptionLevel, name: i32) -> SysResult<Vec<u8>> {
+    pub fn get_option(&self, ctx: &Context, level: OptionLevel, name: i32) -> SysResult<Vec<u8>> {
         self.check_level(level)?;
+        if let OptionSupport::Refused(_) = OptionSupport::of(level, name) {
+            let call = format!("getsockopt({level}, {})", level.option_name(name));
+            return Err(ctx.refuse(call, Errno::ENOPROTOOPT));
+        }
+        if (level, name) == (OptionLevel::IPPROTO_IP, libc::IP_MTU) {
+            let peer = self.peer_address()?.as_inet().ok_or(Errno::ENOTCONN)?;
+            let mtu = if self.network.is_local(peer.ip()) { u16::MAX.into() } else { ETHERNET_MTU };
+            return Ok(mtu.to_bytes());
+        }
         if (level, name) == tcp_level(TcpOption::TCP_INFO) {
             return Ok(self.tcp_info());
         }
@@ -226,6 +288,10 @@ impl Socket {
         stream.send_buffer_bytes.set(options.send_buffer_bytes());
         stream.receive_buffer_bytes.set(options.receive_buffer_bytes());
         stream.drained.notify();
+        stream.set_coalescing(options.coalescing());
+        if stream.low_water_bytes.replace(options.low_water_bytes()) > options.low_water_bytes() {
+            self.waiters.notify();
+        }
         if let Some(tcp) = stream.remote() {
             tcp.socket.set(TcpSetting::Keepalive(options.keepalive()));
             tcp.socket.set(TcpSetting::UserTimeout(options.user_timeout()));

@@ -4,6 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use host::internal::nagle::Coalescing;
+
 use super::address::format_endpoint;
 use super::ancillary::ControlMessage;
 use super::datagram::DatagramState;
@@ -83,6 +85,8 @@ pub struct Socket {
     /// The error of a failed connect or a refused datagram, until the program takes it.
     pub(super) error: Cell<Option<Errno>>,
     pub(super) options: RefCell<Options>,
+    /// Whether the last send had `MSG_MORE`.
+    has_announced_more: Cell<bool>,
     pub(super) datagrams: DatagramState,
     /// The process that created the socket, and the one that created its peer (`SO_PEERCRED`).
     pub(super) creator: Pid,
@@ -109,6 +113,7 @@ impl Socket {
             is_connect_pending: Cell::new(false),
             error: Cell::new(None),
             options: RefCell::default(),
+            has_announced_more: Cell::new(false),
             datagrams: DatagramState::default(),
             creator,
             peer_creator: Cell::new(0),
@@ -191,7 +196,10 @@ impl Socket {
         flags: MessageFlags,
         blocking: Blocking,
     ) -> SysResult<usize> {
-        let unsupported = flags & (MessageFlags::MSG_OOB | MessageFlags::MSG_FASTOPEN);
+        let mut unsupported = flags & (MessageFlags::MSG_OOB | MessageFlags::MSG_FASTOPEN);
+        if self.is_datagram() && !self.is_unix() {
+            unsupported |= flags & MessageFlags::MSG_MORE;
+        }
         if !unsupported.is_empty() {
             return Err(ctx.refuse(format_args!("send({unsupported})"), Errno::EOPNOTSUPP));
         }
@@ -206,7 +214,15 @@ impl Socket {
             if rest.len() < message.data.len() && stream.has_error() {
                 return Err(Errno::EPIPE);
             }
-            stream.write(rest, &mut message.files)
+            if flags.contains(MessageFlags::MSG_MORE) {
+                self.has_announced_more.set(true);
+                stream.set_coalescing(Coalescing::Cork);
+            }
+            let written = stream.write(rest, &mut message.files);
+            if !flags.contains(MessageFlags::MSG_MORE) && self.has_announced_more.take() {
+                stream.set_coalescing(self.options.borrow().coalescing());
+            }
+            written
         };
         let sent =
             ctx.write_all(std::slice::from_ref(&self.waiters), blocking, message.data, write).await;
@@ -229,7 +245,7 @@ impl Socket {
             return Err(Errno::EINVAL);
         }
         if flags.contains(MessageFlags::MSG_ERRQUEUE) && !self.is_unix() {
-            return Err(Errno::EAGAIN);
+            return self.take_queued_error(limit);
         }
         let blocking = self.blocking(ctx, blocking, flags, SocketOption::SO_RCVTIMEO);
         let peek = flags.contains(MessageFlags::MSG_PEEK);
@@ -241,7 +257,15 @@ impl Socket {
         let waits_for_all =
             flags.contains(MessageFlags::MSG_WAITALL) && self.kind == SocketType::SOCK_STREAM;
         let read = || self.stream(if_unconnected)?.read(limit, peek);
-        let mut incoming = ctx.retry(queues, blocking, read).await?;
+        let read_enough = || match self.state() {
+            State::Connected(stream) if stream.is_below_low_water(limit) => Err(Errno::EAGAIN),
+            _ => read(),
+        };
+        let mut incoming = match ctx.retry(queues, blocking, read_enough).await {
+            // A read that cannot wait any longer takes what there is.
+            Err(_) if self.readable_bytes() > 0 => read()?,
+            result => result?,
+        };
         if waits_for_all && peek && !self.is_unix() {
             let stream = self.stream(if_unconnected)?;
             let is_complete = || stream.unread_bytes() >= limit || stream.is_at_end();

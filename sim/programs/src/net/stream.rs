@@ -7,7 +7,10 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 use bytes::{Buf, BufMut, Bytes};
+use host::internal::nagle::Coalescing;
+use host::tcp::TcpSetting;
 
+use super::loopback::LoopbackSender;
 use super::options::TcpState;
 use super::tcp::TcpConnection;
 use super::{Incoming, Preview, Socket};
@@ -23,8 +26,8 @@ struct Segment {
 
 /// How data reaches the other end.
 pub(super) enum Transport {
-    /// The peer is on this host. It is gone once its socket is closed.
-    Local(Weak<Stream>),
+    /// The peer is on this host. It is gone once its socket is closed. Only TCP has a sender.
+    Local(Weak<Stream>, Option<Rc<LoopbackSender>>),
     Remote(TcpConnection),
 }
 
@@ -38,6 +41,10 @@ pub(super) struct Stream {
     keeps_boundaries: bool,
     pub send_buffer_bytes: Cell<usize>,
     pub receive_buffer_bytes: Cell<usize>,
+    /// `SO_RCVLOWAT`.
+    pub low_water_bytes: Cell<usize>,
+    /// What the transport was last told.
+    coalescing: Cell<Option<Coalescing>>,
 
     received: RefCell<VecDeque<Segment>>,
     unread_bytes: Cell<usize>,
@@ -66,6 +73,8 @@ impl Stream {
             keeps_boundaries: socket.kind == SocketType::SOCK_SEQPACKET,
             send_buffer_bytes: Cell::new(options.send_buffer_bytes()),
             receive_buffer_bytes: Cell::new(options.receive_buffer_bytes()),
+            low_water_bytes: Cell::new(1),
+            coalescing: Cell::new(None),
             received: RefCell::default(),
             unread_bytes: Cell::new(0),
             has_blocked_writer: Cell::new(false),
@@ -81,17 +90,58 @@ impl Stream {
     /// Creates the two ends of a connection within the host.
     pub fn pair(sockets: [&Socket; 2]) -> [Rc<Stream>; 2] {
         let [one, other] = sockets.map(Stream::new);
-        one.transport.get_or_init(|| Transport::Local(Rc::downgrade(&other)));
-        other.transport.get_or_init(|| Transport::Local(Rc::downgrade(&one)));
+        for (end, peer) in [(&one, &other), (&other, &one)] {
+            let sender = end.is_tcp.then(|| LoopbackSender::new(&sockets[0].network, peer));
+            end.transport.get_or_init(|| Transport::Local(Rc::downgrade(peer), sender));
+        }
         [one, other]
     }
 
     fn local_peer(&self) -> Option<Rc<Stream>> {
-        if let Some(Transport::Local(peer)) = self.transport.get() { peer.upgrade() } else { None }
+        if let Some(Transport::Local(peer, _)) = self.transport.get() {
+            peer.upgrade()
+        } else {
+            None
+        }
+    }
+
+    pub fn loopback(&self) -> Option<&Rc<LoopbackSender>> {
+        if let Some(Transport::Local(_, sender)) = self.transport.get() {
+            sender.as_ref()
+        } else {
+            None
+        }
     }
 
     pub fn remote(&self) -> Option<&TcpConnection> {
         if let Some(Transport::Remote(tcp)) = self.transport.get() { Some(tcp) } else { None }
+    }
+
+    pub fn set_coalescing(&self, mode: Coalescing) {
+        if self.coalescing.replace(Some(mode)) == Some(mode) {
+            return;
+        }
+        self.loopback().inspect(|sender| sender.update(|coalescer, _| coalescer.mode = mode));
+        // The messages of a framed connection must stay apart.
+        if let Some(tcp) = self.remote().filter(|tcp| !tcp.is_framed()) {
+            tcp.socket.set(TcpSetting::Coalescing(mode));
+        }
+    }
+
+    /// `TCP_QUICKACK`.
+    pub fn stop_delaying_acks(&self) {
+        self.remote().inspect(|tcp| tcp.socket.set(TcpSetting::QuickAck));
+        if let Some(peer) = self.local_peer() {
+            peer.loopback().inspect(|sender| sender.update(|it, _| it.stop_delaying_acks()));
+        }
+    }
+
+    /// Whether a blocking read of `limit` bytes has to wait for more than has arrived.
+    pub fn is_below_low_water(&self, limit: usize) -> bool {
+        let wanted = limit.min(self.low_water_bytes.get());
+        (1..wanted).contains(&self.unread_bytes.get())
+            && !self.keeps_boundaries
+            && !self.is_at_end()
     }
 
     pub fn unread_bytes(&self) -> usize {
@@ -175,7 +225,7 @@ impl Stream {
     /// See [`Socket::preview`].
     pub fn preview(&self, buffer: &mut [u8]) -> Option<Preview> {
         let is_open = !self.is_at_end() && !self.write_shut_down.get() && !self.has_error();
-        let tcp = self.remote().filter(|_| is_open)?;
+        let tcp = self.remote().filter(|_| is_open && self.low_water_bytes.get() == 1)?;
         if tcp.is_framed() || self.has_blocked_writer.get() || tcp.socket.may_reset_at_write() {
             return None;
         }
@@ -259,6 +309,7 @@ impl Stream {
         }
         let data = Bytes::copy_from_slice(&data[..len]);
         match (self.local_peer(), self.remote()) {
+            (Some(_), _) if let Some(sender) = self.loopback() => sender.send(data),
             (Some(peer), _) => peer.on_data(data, std::mem::take(files)),
             (None, Some(tcp)) => tcp.send(data),
             // The peer has closed its socket, and responds with a reset.
@@ -287,6 +338,7 @@ impl Stream {
 
     /// Sends a FIN, once.
     fn finish_writing(&self) {
+        self.loopback().inspect(|sender| sender.flush());
         if !self.write_shut_down.replace(true) {
             self.finished_first.set(!self.peer_finished.get());
             self.remote().inspect(|tcp| tcp.finish());
@@ -350,7 +402,9 @@ impl Stream {
 
     pub fn readiness(&self) -> Events {
         let is_write_shut_down = self.write_shut_down.get();
-        Events::EPOLLIN.when(self.is_at_end() || !self.received.borrow().is_empty())
+        let has_too_little =
+            self.received.borrow().is_empty() || self.is_tcp && self.is_below_low_water(usize::MAX);
+        Events::EPOLLIN.when(self.is_at_end() || !has_too_little)
             | Events::EPOLLRDHUP.when(self.is_at_end())
             | Events::EPOLLOUT.when(is_write_shut_down || self.is_writable())
             | Events::EPOLLHUP.when(self.is_at_end() && is_write_shut_down)

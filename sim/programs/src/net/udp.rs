@@ -1,129 +1,111 @@
-//! Carries UDP between hosts. The simulated network has only connections, so a socket opens one
-//! unreliable link for each destination, and the first datagrams wait for it. Each datagram is
-//! prefixed with its source port.
+//! Sends UDP datagrams, and receives those from other hosts. The simulated network delivers those on
+//! one unreliable link per sending host, without a handshake. Each starts with its source port, hop
+//! limit and traffic class.
 //!
-//! Not modelled: ICMP errors from other hosts, broadcast and multicast.
+//! Not supported: broadcast and multicast.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use host::{Addr, Conn, DeliveryMode, Host, Receiver, Sender};
+use host::{Addr, Conn};
 
 use super::address::{host_with_ip, ip_of_host};
-use super::ancillary::IpHeader;
+use super::ancillary::{ControlMessage, IpHeader};
+use super::icmp::RefusedDatagram;
+use super::interfaces::ETHERNET_MTU;
 use super::ports::Claim;
 use super::{IO_CLASS, Network, Socket};
-use crate::abi::{Errno, SocketType, SysResult};
+use crate::abi::structs::FromUser;
+use crate::abi::{Errno, OptionLevel, SocketType, SysResult};
+use crate::context::Context;
 use crate::sched::TaskGuard;
 
-/// How long datagrams wait for their link before they are lost.
-const LINK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most datagrams that wait for a link.
-const WAITING_MAX: usize = 1024;
-/// With this many links, a socket closes those that are open. A server may answer each peer once.
-const LINKS_MAX: usize = 64;
+/// The headers of IPv4 and UDP.
+const HEADER_BYTES: usize = 28;
+const PAYLOAD_BYTES_MAX: usize = u16::MAX as usize - HEADER_BYTES;
+/// The most datagrams that one send makes with `UDP_SEGMENT`. `UDP_MAX_SEGMENTS`.
+const SEGMENTS_MAX: usize = 64;
 
-enum Link {
-    Opening(Waiting),
-    Open { sender: Sender, _receiver: Receiver },
-    Failed,
-}
-
-/// The datagrams that wait for a link.
-struct Waiting {
-    host: Host,
-    address: Addr,
-    datagrams: Vec<Bytes>,
-}
-
-async fn open_link(host: &Host, address: &Addr) -> Option<(Sender, Receiver)> {
-    host.net().dial(address, LINK_TIMEOUT, DeliveryMode::Datagram).await.ok().map(Conn::split)
-}
-
-fn send_all(sender: &mut Sender, datagrams: Vec<Bytes>) {
-    for datagram in datagrams {
-        let _ = sender.try_send(IO_CLASS, datagram.into());
-    }
-}
-
-impl Drop for Waiting {
-    /// The program has ended, but it had already sent these datagrams.
-    fn drop(&mut self) {
-        let datagrams = std::mem::take(&mut self.datagrams);
-        if datagrams.is_empty() {
-            return;
+/// Sending.
+impl Socket {
+    /// Checks that there is a route to `to`, and gives the socket a port if it has none.
+    pub(super) async fn prepare_udp(self: &Rc<Self>, to: SocketAddr) -> SysResult {
+        if to.is_ipv6() && !self.network.is_local(to.ip()) {
+            return Err(Errno::ENETUNREACH);
         }
-        let host = self.host.clone();
-        let address = self.address.clone();
-        self.host.thread("main").spawn("datagrams", async move {
-            if let Some((mut sender, _receiver)) = open_link(&host, &address).await {
-                send_all(&mut sender, datagrams);
-            }
-        });
+        self.network.ports.bind_automatically(self)?;
+        self.start_receiving_udp().await
     }
-}
 
-/// The links of a socket, by destination.
-#[derive(Default)]
-pub(super) struct UdpLinks(RefCell<BTreeMap<SocketAddr, Rc<RefCell<Link>>>>);
-
-impl UdpLinks {
-    pub fn send(
-        &self,
-        network: &Network,
-        from_port: u16,
+    pub(super) async fn send_udp(
+        self: &Rc<Self>,
+        ctx: &Context,
         to: SocketAddr,
-        data: &[u8],
+        mut data: Bytes,
+        control: &[ControlMessage],
     ) -> SysResult {
-        let peer = host_with_ip(to.ip()).ok_or(Errno::ENETUNREACH)?;
-        network.contacts.iter().for_each(|log| log.on_datagram_sent(to));
-        let datagram = Bytes::from([&from_port.to_be_bytes(), data].concat());
-        let mut links = self.0.borrow_mut();
-        if links.get(&to).is_some_and(|link| link.borrow_mut().try_send(&datagram)) {
-            return Ok(());
+        let header = IpHeader::new(to.ip(), &self.options.borrow(), control)?;
+        let datagram_bytes = self.datagram_bytes(to, data.len(), control)?;
+        self.prepare_udp(to).await?;
+        if !self.network.is_local(to.ip()) && host_with_ip(to.ip()).is_none() {
+            return Err(ctx.refuse(format_args!("sendto({})", to.ip()), Errno::ENETUNREACH));
         }
-        if links.len() >= LINKS_MAX {
-            links.retain(|_, link| matches!(*link.borrow(), Link::Opening(_)));
-        }
-        let host = network.host.clone();
-        let address = Addr(format!("{peer}:{}/udp", to.port()));
-        let waiting =
-            Waiting { host: host.clone(), address: address.clone(), datagrams: vec![datagram] };
-        let link = Rc::new(RefCell::new(Link::Opening(waiting)));
-        links.insert(to, link.clone());
-        network.tasks.spawn_detached(async move {
-            let halves = open_link(&host, &address).await;
-            link.borrow_mut().finish_opening(halves);
-        });
-        Ok(())
-    }
-}
-
-impl Link {
-    /// Returns `false` if the link is no longer usable.
-    fn try_send(&mut self, datagram: &Bytes) -> bool {
-        match self {
-            Link::Opening(waiting) => {
-                let has_room = waiting.datagrams.len() < WAITING_MAX;
-                waiting.datagrams.extend(has_room.then(|| datagram.clone()));
-                true
+        loop {
+            self.transmit(to, header, data.split_to(datagram_bytes.min(data.len())));
+            if data.is_empty() {
+                return Ok(());
             }
-            Link::Open { sender, .. } => sender.try_send(IO_CLASS, datagram.clone().into()).is_ok(),
-            Link::Failed => false,
         }
     }
 
-    fn finish_opening(&mut self, halves: Option<(Sender, Receiver)>) {
-        let Link::Opening(waiting) = self else { return };
-        let datagrams = std::mem::take(&mut waiting.datagrams);
-        *self = halves.map_or(Link::Failed, |(mut sender, receiver)| {
-            send_all(&mut sender, datagrams);
-            Link::Open { sender, _receiver: receiver }
-        });
+    /// The size of the datagrams into which a send of `len` bytes is cut. Fails if they are too large.
+    fn datagram_bytes(
+        &self,
+        to: SocketAddr,
+        len: usize,
+        control: &[ControlMessage],
+    ) -> SysResult<usize> {
+        let options = self.options.borrow();
+        let key = (OptionLevel::IPPROTO_UDP, libc::UDP_SEGMENT);
+        let segment_bytes = match control.iter().find(|it| (it.level, it.kind) == key) {
+            Some(message) => u16::from_prefix(&message.data).ok_or(Errno::EINVAL)?.into(),
+            None => options.int(key) as usize,
+        };
+        let is_segmented = (1..len).contains(&segment_bytes);
+        let bytes = if is_segmented { segment_bytes } else { len };
+        let discovery = options.int((OptionLevel::IPPROTO_IP, libc::IP_MTU_DISCOVER));
+        let must_fit =
+            is_segmented || [libc::IP_PMTUDISC_DO, libc::IP_PMTUDISC_PROBE].contains(&discovery);
+        let fits = self.network.is_local(to.ip()) || HEADER_BYTES + bytes <= ETHERNET_MTU as usize;
+        if len > PAYLOAD_BYTES_MAX || must_fit && !fits {
+            return Err(Errno::EMSGSIZE);
+        }
+        if len > SEGMENTS_MAX * bytes { Err(Errno::EINVAL) } else { Ok(bytes) }
+    }
+
+    fn transmit(self: &Rc<Self>, to: SocketAddr, header: IpHeader, data: Bytes) {
+        let network = &self.network;
+        let from = self.source_for(to.ip());
+        let Some(peer) = host_with_ip(to.ip()).filter(|_| !network.is_local(to.ip())) else {
+            if !network.deliver_udp(from, to, header, data.clone()) {
+                self.on_port_unreachable(RefusedDatagram { to, data });
+            }
+            return;
+        };
+        network.contacts.iter().for_each(|log| log.on_datagram_sent(to));
+        let fields = [header.hop_limit, header.traffic_class];
+        let packet = Bytes::from([&from.port().to_be_bytes(), &fields, &data[..]].concat());
+        let address = Addr(format!("{peer}:{}/udp", to.port()));
+        let backend = network.host.raw_backend();
+        if let Some(round_trip) = backend.send_datagram(&address, IO_CLASS, packet.into()) {
+            let arrival = network.host.true_delay(round_trip);
+            let socket = Rc::downgrade(self);
+            network.tasks.spawn_detached(async move {
+                let _ = arrival.await;
+                socket.upgrade().inspect(|it| it.on_port_unreachable(RefusedDatagram { to, data }));
+            });
+        }
     }
 }
 
@@ -132,6 +114,7 @@ pub(super) struct UdpReceiver {
     _task: TaskGuard,
 }
 
+/// Receiving.
 impl Socket {
     /// Lets a UDP socket that has a port receive datagrams from other hosts.
     pub(super) async fn start_receiving_udp(&self) -> SysResult {
@@ -145,8 +128,10 @@ impl Socket {
         let listener =
             network.host.net().listen(&Addr(format!("{}:{port}/udp", network.host.name()))).await?;
         let task = self.network.tasks.spawn(async move {
+            // The links close with the port.
+            let mut links = Vec::new();
             while let Ok(conn) = listener.accept().await {
-                network.tasks.spawn_detached(receive_from_link(network.clone(), port, conn));
+                links.push(network.tasks.spawn(receive_from_link(network.clone(), port, conn)));
             }
         });
         self.network.udp_receivers.borrow_mut().insert(port, UdpReceiver { _task: task });
@@ -167,19 +152,17 @@ async fn receive_from_link(network: Rc<Network>, port: u16, conn: Conn) {
     let (_sender, mut receiver) = conn.split();
     while let Ok(Some(message)) = receiver.recv().await {
         let message = message.to_bytes();
-        let Some(from_port) = message.first_chunk().map(|port| u16::from_be_bytes(*port)) else {
+        let Some((&[high, low, hop_limit, traffic_class], data)) = message.split_first_chunk()
+        else {
             continue;
         };
-        let from = (peer_ip, from_port).into();
+        let from = (peer_ip, u16::from_be_bytes([high, low])).into();
         network.contacts.iter().for_each(|log| log.on_datagram_received(from));
         network.deliver_udp(
             from,
             (network.ip, port).into(),
-            IpHeader::with_defaults(network.ip.into()),
-            message.slice(2..),
+            IpHeader { destination: network.ip.into(), hop_limit, traffic_class },
+            message.slice_ref(data),
         );
-        if !network.udp_receivers.borrow().contains_key(&port) {
-            return;
-        }
     }
 }

@@ -250,6 +250,10 @@ impl InSockaddr {
 }
 
 impl OutSockaddr {
+    pub fn non_null(self) -> SysResult<OutSockaddr> {
+        if self.0 == 0 { Err(Errno::EFAULT) } else { Ok(self) }
+    }
+
     /// Writes as much of `sockaddr` as fits, and its full length, unless the pointer is null.
     pub fn write(self, ctx: &Context, len: Ptr<i32>, sockaddr: &[u8]) -> SysResult {
         if self.0 == 0 {

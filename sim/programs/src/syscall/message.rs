@@ -76,6 +76,9 @@ pub async fn sendmsg(
     }
     let control = ctx.memory().read_bytes(header.msg_control as u64, header.msg_controllen)?;
     let control = parse_control(&control)?;
+    if let Some(ControlMessage { level, kind, .. }) = control.iter().find(|it| !it.is_supported()) {
+        return Err(ctx.refuse(format_args!("sendmsg(cmsg {level}, {kind})"), Errno::EINVAL));
+    }
     let files = passed_files(ctx, &socket, &control)?;
     let to = InSockaddr(header.msg_name as u64).read_if_not_null(ctx, header.msg_namelen as u32)?;
     let data =
@@ -148,7 +151,7 @@ pub async fn recvmsg(
     memory.write_bytes(header.msg_control as u64, &control)?;
     memory.write(field!(msg.0, msghdr.msg_controllen), control.len())?;
 
-    let mut result_flags = flags & MessageFlags::MSG_CMSG_CLOEXEC;
+    let mut result_flags = flags & (MessageFlags::MSG_CMSG_CLOEXEC | MessageFlags::MSG_ERRQUEUE);
     result_flags.set(MessageFlags::MSG_TRUNC, incoming.truncated_bytes > 0);
     result_flags
         .set(MessageFlags::MSG_CTRUNC, is_control_truncated || fds.len() < incoming.files.len());

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use super::argument::{Argument, InBuffer, InSockaddr, Out, OutSockaddr, Surroundings};
 use super::descriptor::open_pair;
 use crate::abi::{
-    Domain, Errno, Fd, FdFlags, OpenFlags, OptionLevel, Ptr, ShutdownHow, SocketOption, SocketType,
-    SocketTypeAndFlags, SysResult, TcpOption,
+    Domain, Errno, Fd, FdFlags, OpenFlags, OptionLevel, Ptr, ShutdownHow, SocketType,
+    SocketTypeAndFlags, SysResult,
 };
 use crate::context::{Blocking, Context};
 use crate::fd::FileKind;
@@ -126,12 +126,12 @@ pub fn shutdown(ctx: &Context, sockfd: Fd, how: ShutdownHow) -> SysResult {
 
 pub fn getsockname(ctx: &Context, sockfd: Fd, addr: OutSockaddr, addrlen: Ptr<i32>) -> SysResult {
     let (socket, _) = lookup(ctx, sockfd)?;
-    addr.write(ctx, addrlen, &socket.local_address().to_bytes(socket.domain))
+    addr.non_null()?.write(ctx, addrlen, &socket.local_address().to_bytes(socket.domain))
 }
 
 pub fn getpeername(ctx: &Context, sockfd: Fd, addr: OutSockaddr, addrlen: Ptr<i32>) -> SysResult {
     let (socket, _) = lookup(ctx, sockfd)?;
-    addr.write(ctx, addrlen, &socket.peer_address()?.to_bytes(socket.domain))
+    addr.non_null()?.write(ctx, addrlen, &socket.peer_address()?.to_bytes(socket.domain))
 }
 
 /// The number of a socket option, whose name depends on the level before it.
@@ -144,11 +144,7 @@ impl Argument for OptionName {
     }
 
     fn describe(self, call: &Surroundings) -> Option<String> {
-        Some(match OptionLevel::from_register(call.previous) {
-            OptionLevel::SOL_SOCKET => SocketOption(self.0).to_string(),
-            OptionLevel::IPPROTO_TCP => TcpOption(self.0).to_string(),
-            _ => self.0.to_string(),
-        })
+        Some(OptionLevel::from_register(call.previous).option_name(self.0))
     }
 }
 
@@ -161,16 +157,11 @@ pub fn setsockopt(
     optlen: u32,
 ) -> SysResult {
     let (socket, _) = lookup(ctx, sockfd)?;
-    let ignored = match (level, optname.0) {
-        (OptionLevel::SOL_SOCKET, libc::SO_RCVLOWAT) => Some("SO_RCVLOWAT"),
-        (OptionLevel::IPPROTO_TCP, libc::TCP_CORK) => Some("TCP_CORK"),
-        (OptionLevel::IPPROTO_TCP, libc::TCP_DEFER_ACCEPT) => Some("TCP_DEFER_ACCEPT"),
-        (OptionLevel::IPPROTO_IP, libc::IP_ADD_MEMBERSHIP) => Some("IP_ADD_MEMBERSHIP"),
-        (OptionLevel::IPPROTO_IPV6, libc::IPV6_ADD_MEMBERSHIP) => Some("IPV6_ADD_MEMBERSHIP"),
-        _ => None,
-    };
-    ignored.inspect(|name| ctx.ignore(format_args!("setsockopt({name})")));
+    if (optlen as i32) < 0 {
+        return Err(Errno::EINVAL);
+    }
     socket.set_option(
+        ctx,
         level,
         optname.0,
         ctx.memory().read_bytes(optval.0, (optlen as usize).min(OPTION_BYTES_MAX))?,
@@ -187,7 +178,7 @@ pub fn getsockopt(
 ) -> SysResult {
     let (socket, _) = lookup(ctx, sockfd)?;
     let capacity = usize::try_from(ctx.memory().read(optlen)?).map_err(|_| Errno::EINVAL)?;
-    let mut value = socket.get_option(level, optname.0)?;
+    let mut value = socket.get_option(ctx, level, optname.0)?;
     value.truncate(capacity);
     ctx.memory().write_bytes(optval.0.address, &value)?;
     ctx.memory().write(optlen, value.len() as i32)
