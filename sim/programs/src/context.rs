@@ -75,11 +75,6 @@ impl Context {
         errno
     }
 
-    /// Notes for the report that `what` succeeds without the effect that it has on Linux.
-    pub fn ignore(&self, what: impl Display) {
-        self.note_refusal(format_args!("{what} has no effect"), false);
-    }
-
     fn note_refusal(&self, call: impl Display, changes_real_file: bool) {
         let program = self.process().image().name().to_string();
         let refusal = Refusal { program, call: call.to_string(), changes_real_file };
@@ -108,6 +103,18 @@ impl Context {
         Ok(Wakeup::Notified)
     }
 
+    /// Like [`Self::wait`], for the syscalls that fail with `EINTR` after any handler, and even after
+    /// the process was stopped and continued. Source: signal(7).
+    pub async fn wait_without_restart(
+        &self,
+        queues: impl IntoIterator<Item = Rc<WaitQueue>>,
+        deadline: Option<Deadline>,
+    ) -> SysResult<Wakeup> {
+        let stop_count = self.process().stop_count.get();
+        let wakeup = self.wait(queues, deadline).await.map_err(Errno::without_restart)?;
+        if self.process().stop_count.get() == stop_count { Ok(wakeup) } else { Err(Errno::EINTR) }
+    }
+
     /// Repeats `attempt` whenever one of `queues` is notified, until it returns something other than
     /// `EAGAIN` or may block no longer. With a deadline, a signal never restarts the syscall.
     pub async fn retry<T>(
@@ -125,7 +132,7 @@ impl Context {
             let wakeup = match blocking {
                 Blocking::Never => Wakeup::TimedOut,
                 Blocking::Until(deadline) => {
-                    self.wait(queues, Some(deadline)).await.map_err(Errno::without_restart)?
+                    self.wait_without_restart(queues, Some(deadline)).await?
                 }
                 Blocking::Indefinitely => self.wait(queues, None).await?,
             };

@@ -10,6 +10,7 @@ use std::rc::{Rc, Weak};
 use super::{FileKind, OpenFile};
 use crate::abi::structs::epoll_event;
 use crate::abi::{Errno, Events, Fd, SysResult};
+use crate::process::Thread;
 use crate::sched::{Subscriber, WaitQueue};
 
 struct Interest {
@@ -21,8 +22,8 @@ struct Interest {
 }
 
 impl Interest {
-    fn ready_events(&self) -> Events {
-        self.file.upgrade().map_or(Events::empty(), |file| file.readiness() & self.events)
+    fn ready_events(&self, poller: &Thread) -> Events {
+        self.file.upgrade().map_or(Events::empty(), |file| file.readiness(poller) & self.events)
     }
 }
 
@@ -77,7 +78,13 @@ impl Epoll {
                 .any(|file| matches!(&file.kind, FileKind::Epoll(epoll) if epoll.reaches(other)))
     }
 
-    pub fn add(self: &Rc<Self>, fd: Fd, file: &Rc<OpenFile>, event: epoll_event) -> SysResult {
+    pub fn add(
+        self: &Rc<Self>,
+        poller: &Thread,
+        fd: Fd,
+        file: &Rc<OpenFile>,
+        event: epoll_event,
+    ) -> SysResult {
         if self.find(fd, file).is_some() {
             return Err(Errno::EEXIST);
         }
@@ -93,32 +100,38 @@ impl Epoll {
         };
         self.interests.borrow_mut().insert(key, interest);
         self.keys_by_fd.borrow_mut().entry(fd).or_default().push(key);
-        for queue in file.wait_queues() {
+        for queue in file.wait_queues(poller) {
             queue.subscribe(self.as_subscriber(), key);
         }
-        self.modify(fd, file, event)
+        self.modify(poller, fd, file, event)
     }
 
     fn as_subscriber(self: &Rc<Self>) -> Weak<dyn Subscriber> {
         Rc::<Epoll>::downgrade(self)
     }
 
-    pub fn modify(&self, fd: Fd, file: &Rc<OpenFile>, event: epoll_event) -> SysResult {
+    pub fn modify(
+        &self,
+        poller: &Thread,
+        fd: Fd,
+        file: &Rc<OpenFile>,
+        event: epoll_event,
+    ) -> SysResult {
         let key = self.find(fd, file).ok_or(Errno::ENOENT)?;
         let events = Events::from_bits_retain(event.events) | Events::EPOLLERR | Events::EPOLLHUP;
         self.interests.borrow_mut().entry(key).and_modify(|interest| {
             interest.events = events;
             interest.data = event.data;
         });
-        if file.readiness().intersects(events) {
+        if file.readiness(poller).intersects(events) {
             self.on_notify(key);
         }
         Ok(())
     }
 
-    pub fn remove(self: &Rc<Self>, fd: Fd, file: &Rc<OpenFile>) -> SysResult {
+    pub fn remove(self: &Rc<Self>, poller: &Thread, fd: Fd, file: &Rc<OpenFile>) -> SysResult {
         let key = self.find(fd, file).ok_or(Errno::ENOENT)?;
-        for queue in file.wait_queues() {
+        for queue in file.wait_queues(poller) {
             queue.unsubscribe(&self.as_subscriber(), key);
         }
         self.interests.borrow_mut().remove(&key);
@@ -127,7 +140,7 @@ impl Epoll {
     }
 
     /// Takes up to `limit` events.
-    pub fn take_events(&self, limit: usize) -> Vec<epoll_event> {
+    pub fn take_events(&self, poller: &Thread, limit: usize) -> Vec<epoll_event> {
         let mut interests = self.interests.borrow_mut();
         let mut ready_list = self.ready_list.borrow_mut();
         let mut events = Vec::new();
@@ -136,7 +149,7 @@ impl Epoll {
             let Some(key) = ready_list.pop_front() else { break };
             let Some(interest) = interests.get_mut(&key) else { continue };
             interest.is_on_ready_list = false;
-            let ready = interest.ready_events();
+            let ready = interest.ready_events(poller);
             if ready.is_empty() {
                 continue;
             }
@@ -157,10 +170,10 @@ impl Epoll {
         self.interests.borrow().values().filter_map(|interest| interest.file.upgrade()).collect()
     }
 
-    pub fn has_events(&self) -> bool {
+    pub fn has_events(&self, poller: &Thread) -> bool {
         let interests = self.interests.borrow();
         let ready_list = self.ready_list.borrow();
         let mut listed = ready_list.iter().filter_map(|key| interests.get(key));
-        listed.any(|interest| !interest.ready_events().is_empty())
+        listed.any(|interest| !interest.ready_events(poller).is_empty())
     }
 }

@@ -6,6 +6,7 @@ mod epoll;
 mod eventfd;
 mod output;
 mod pipe;
+mod sigio;
 mod signalfd;
 mod table;
 mod timerfd;
@@ -25,6 +26,7 @@ pub use timerfd::TimerFd;
 use crate::abi::{Events, OpenFlags};
 use crate::context::{Blocking, Context};
 use crate::net::Socket;
+use crate::process::Thread;
 use crate::sched::WaitQueue;
 use crate::vfs::inotify::Inotify;
 use crate::vfs::path::{Entry, Place};
@@ -56,6 +58,7 @@ pub struct OpenFile {
     pub flags: Cell<OpenFlags>,
     pub offset: Cell<u64>,
     inode_number: OnceCell<u64>,
+    pub sigio: sigio::SignalDrivenIo,
 }
 
 impl OpenFile {
@@ -75,6 +78,7 @@ impl OpenFile {
             flags: Cell::new(flags & kept),
             offset: Cell::new(0),
             inode_number: OnceCell::new(),
+            sigio: Default::default(),
         })
     }
 
@@ -93,6 +97,15 @@ impl OpenFile {
             FileKind::Directory(directory) => Some(&directory.location),
             FileKind::Path(location) => Some(location),
             FileKind::Pipe(pipe) => pipe.fifo.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The size of a regular file.
+    pub fn size(&self) -> Option<u64> {
+        match &self.kind {
+            FileKind::Regular(file) => Some(file.size()),
+            FileKind::ReadOnly(file) => Some(file.size()),
             _ => None,
         }
     }
@@ -133,27 +146,28 @@ impl OpenFile {
     }
 
     /// The queues that are notified when [`OpenFile::readiness`] may have changed.
-    pub fn wait_queues(&self) -> Vec<Rc<WaitQueue>> {
+    pub fn wait_queues(&self, poller: &Thread) -> Vec<Rc<WaitQueue>> {
         match &self.kind {
             FileKind::Pipe(pipe) => pipe.wait_queues(),
             FileKind::Socket(socket) => vec![socket.waiters.clone()],
             FileKind::Epoll(epoll) => vec![epoll.waiters.clone()],
             FileKind::EventFd(eventfd) => vec![eventfd.waiters.clone()],
             FileKind::TimerFd(timerfd) => vec![timerfd.waiters.clone()],
-            FileKind::SignalFd(signalfd) => vec![signalfd.waiters.clone()],
+            FileKind::SignalFd(_) => vec![poller.process.signals.arrivals.clone()],
             FileKind::Inotify(inotify) => vec![inotify.waiters.clone()],
             _ => Vec::new(),
         }
     }
 
-    pub fn readiness(&self) -> Events {
+    /// That of a signalfd depends on the thread that asks.
+    pub fn readiness(&self, poller: &Thread) -> Events {
         let events = match &self.kind {
             FileKind::Pipe(pipe) => pipe.readiness(),
             FileKind::Socket(socket) => socket.readiness(),
-            FileKind::Epoll(epoll) => Events::EPOLLIN.when(epoll.has_events()),
+            FileKind::Epoll(epoll) => Events::EPOLLIN.when(epoll.has_events(poller)),
             FileKind::EventFd(eventfd) => eventfd.readiness(),
             FileKind::TimerFd(timerfd) => Events::EPOLLIN.when(timerfd.has_expired()),
-            FileKind::SignalFd(signalfd) => Events::EPOLLIN.when(signalfd.has_signal()),
+            FileKind::SignalFd(signalfd) => Events::EPOLLIN.when(signalfd.has_signal(poller)),
             FileKind::Inotify(inotify) => Events::EPOLLIN.when(inotify.has_events()),
             FileKind::Output(_) => Events::EPOLLOUT,
             _ => Events::EPOLLIN | Events::EPOLLOUT,

@@ -119,13 +119,45 @@ impl PipeEnd {
         Ok(capacity)
     }
 
-    pub fn read(&self, limit: usize) -> SysResult<Vec<u8>> {
+    /// The number of bytes that fit.
+    pub fn room(&self) -> usize {
+        self.capacity().saturating_sub(self.buffered_bytes())
+    }
+
+    pub fn shares_pipe_with(&self, other: &PipeEnd) -> bool {
+        Rc::ptr_eq(&self.pipe, &other.pipe)
+    }
+
+    /// Like [`PipeEnd::read`], but the data stays in the pipe.
+    pub fn peek(&self, limit: usize) -> SysResult<Vec<u8>> {
         let len = self.buffered_bytes().min(limit);
         if len == 0 && self.pipe.writer.open_count.get() > 0 {
             return Err(Errno::EAGAIN);
         }
+        let buffer = self.pipe.buffer.borrow();
+        let (front, back) = buffer.as_slices();
+        Ok([&front[..len.min(front.len())], &back[..len.saturating_sub(front.len())]].concat())
+    }
+
+    /// Undoes the read of `data`.
+    pub fn put_back(&self, data: &[u8]) {
+        if !data.is_empty() {
+            self.append(data);
+            self.pipe.buffer.borrow_mut().rotate_right(data.len());
+        }
+    }
+
+    /// Adds `data` even if it does not fit, and returns its length.
+    pub fn append(&self, data: &[u8]) -> usize {
+        self.pipe.buffer.borrow_mut().extend(data);
+        self.pipe.reader.waiters.notify();
+        data.len()
+    }
+
+    pub fn read(&self, limit: usize) -> SysResult<Vec<u8>> {
+        let data = self.peek(limit)?;
         let was_writable = self.pipe.is_writable();
-        let data = self.pipe.buffer.borrow_mut().drain(..len).collect();
+        self.pipe.buffer.borrow_mut().drain(..data.len());
         if !was_writable {
             self.pipe.writer.waiters.notify();
         }
@@ -141,13 +173,11 @@ impl PipeEnd {
         if self.pipe.reader.open_count.get() == 0 {
             return Err(Errno::EPIPE);
         }
-        let len = data.len().min(self.capacity() - self.buffered_bytes());
+        let len = data.len().min(self.room());
         if len == 0 || (len < data.len() && total_len <= libc::PIPE_BUF) {
             return Err(Errno::EAGAIN);
         }
-        self.pipe.buffer.borrow_mut().extend(&data[..len]);
-        self.pipe.reader.waiters.notify();
-        Ok(len)
+        Ok(self.append(&data[..len]))
     }
 
     pub fn readiness(&self) -> Events {

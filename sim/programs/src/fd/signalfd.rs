@@ -1,31 +1,20 @@
 //! `signalfd`: pending signals as readable records. Source: signalfd(2).
 
 use std::cell::Cell;
-use std::rc::{Rc, Weak};
 
 use crate::abi::structs::{SignalFdInfo, ToUser};
 use crate::abi::{Errno, SigSet, SysResult};
 use crate::context::Context;
-use crate::process::{Process, signal};
-use crate::sched::WaitQueue;
+use crate::process::{Thread, signal};
 
+/// It has no signals of its own, and shows each thread those that are pending for it.
 pub struct SignalFd {
-    pub waiters: Rc<WaitQueue>,
     pub mask: Cell<SigSet>,
-    /// The process that created the descriptor. Its signals decide readiness.
-    process: Weak<Process>,
 }
 
 impl SignalFd {
-    pub fn new(process: &Rc<Process>, mask: SigSet) -> SignalFd {
-        let waiters = process.signals.arrivals.clone();
-        SignalFd { waiters, mask: Cell::new(mask), process: Rc::downgrade(process) }
-    }
-
-    pub fn has_signal(&self) -> bool {
-        self.process
-            .upgrade()
-            .is_some_and(|process| process.signals.is_any_pending(self.mask.get()))
+    pub fn has_signal(&self, thread: &Thread) -> bool {
+        thread.process.signals.pending_for(thread.tid).0 & self.mask.get().0 != 0
     }
 
     /// Takes as many of the calling thread's signals as fit in `limit` bytes.

@@ -1,6 +1,6 @@
 //! The file descriptor table of a process.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
@@ -18,7 +18,11 @@ struct Descriptor {
 }
 
 #[derive(Clone, Default)]
-pub struct FdTable(RefCell<BTreeMap<Fd, Descriptor>>);
+pub struct FdTable {
+    descriptors: RefCell<BTreeMap<Fd, Descriptor>>,
+    /// No descriptor below this one is free.
+    search_start: Cell<i32>,
+}
 
 impl FdTable {
     /// A table in which stdin is `/dev/null`, and stdout and stderr go to the host's output.
@@ -36,46 +40,63 @@ impl FdTable {
 
     /// A copy without the descriptors that have `FD_CLOEXEC`, and the files of those.
     pub fn split_for_exec(&self) -> (FdTable, Vec<Rc<OpenFile>>) {
-        let mut kept = self.0.borrow().clone();
+        let mut kept = self.descriptors.borrow().clone();
         let closed = kept
             .extract_if(.., |_, descriptor| descriptor.cloexec)
             .map(|(_, descriptor)| descriptor.file)
             .collect();
-        (FdTable(RefCell::new(kept)), closed)
+        (FdTable { descriptors: RefCell::new(kept), search_start: Cell::new(0) }, closed)
     }
 
     pub fn get(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
-        self.0.borrow().get(&fd).map(|descriptor| descriptor.file.clone()).ok_or(Errno::EBADF)
+        self.descriptors
+            .borrow()
+            .get(&fd)
+            .map(|descriptor| descriptor.file.clone())
+            .ok_or(Errno::EBADF)
     }
 
     pub fn lowest_free(&self, range: Range<Fd>) -> SysResult<Fd> {
-        let descriptors = self.0.borrow();
-        let used = descriptors.range(range.start..).map(|(fd, _)| fd.0);
-        let consecutive = used.zip(range.start.0..).take_while(|(used, next)| used == next).count();
-        let fd = Fd(range.start.0 + consecutive as i32);
+        let descriptors = self.descriptors.borrow();
+        let start = range.start.0.max(self.search_start.get());
+        let used = descriptors.range(Fd(start)..).map(|(fd, _)| fd.0);
+        let consecutive = used.zip(start..).take_while(|(used, next)| used == next).count();
+        let fd = Fd(start + consecutive as i32);
+        if start == self.search_start.get() {
+            self.search_start.set(fd.0);
+        }
         if fd < range.end { Ok(fd) } else { Err(Errno::EMFILE) }
     }
 
     /// Makes `fd` refer to `file`, and returns what it referred to before.
     pub fn replace(&self, fd: Fd, file: Rc<OpenFile>, cloexec: bool) -> Option<Rc<OpenFile>> {
-        self.0.borrow_mut().insert(fd, Descriptor { file, cloexec }).map(|old| old.file)
+        self.descriptors.borrow_mut().insert(fd, Descriptor { file, cloexec }).map(|old| old.file)
     }
 
     pub fn remove(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
-        self.0.borrow_mut().remove(&fd).map(|descriptor| descriptor.file).ok_or(Errno::EBADF)
+        self.search_start.update(|start| start.min(fd.0.max(0)));
+        self.descriptors
+            .borrow_mut()
+            .remove(&fd)
+            .map(|descriptor| descriptor.file)
+            .ok_or(Errno::EBADF)
     }
 
     pub fn cloexec(&self, fd: Fd) -> SysResult<bool> {
-        self.0.borrow().get(&fd).map(|descriptor| descriptor.cloexec).ok_or(Errno::EBADF)
+        self.descriptors.borrow().get(&fd).map(|descriptor| descriptor.cloexec).ok_or(Errno::EBADF)
     }
 
     pub fn set_cloexec(&self, fd: Fd, cloexec: bool) -> SysResult {
-        self.0.borrow_mut().get_mut(&fd).ok_or(Errno::EBADF)?.cloexec = cloexec;
+        self.descriptors.borrow_mut().get_mut(&fd).ok_or(Errno::EBADF)?.cloexec = cloexec;
         Ok(())
+    }
+
+    pub fn has_file(&self, is_wanted: impl Fn(&OpenFile) -> bool) -> bool {
+        self.descriptors.borrow().values().any(|descriptor| is_wanted(&descriptor.file))
     }
 
     /// The descriptors in use, in ascending order.
     pub fn fds(&self) -> Vec<Fd> {
-        self.0.borrow().keys().copied().collect()
+        self.descriptors.borrow().keys().copied().collect()
     }
 }

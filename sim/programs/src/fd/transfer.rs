@@ -31,7 +31,7 @@ impl OpenFile {
         if !self.flags.get().is_readable() {
             return Err(Errno::EBADF);
         }
-        let queues = self.wait_queues();
+        let queues = self.wait_queues(&ctx.thread);
         let blocking = self.blocking();
         let counter = |count: u64| count.to_ne_bytes().to_vec();
         match &self.kind {
@@ -95,7 +95,7 @@ impl OpenFile {
         if !self.flags.get().is_writable() {
             return Err(Errno::EBADF);
         }
-        let queues = self.wait_queues();
+        let queues = self.wait_queues(&ctx.thread);
         let blocking = self.blocking();
         match &self.kind {
             FileKind::Regular(file) => {

@@ -128,7 +128,7 @@ impl Socket {
         self.kind == SocketType::SOCK_DGRAM
     }
 
-    pub(super) fn is_unix(&self) -> bool {
+    pub fn is_unix(&self) -> bool {
         self.domain == Domain::AF_UNIX
     }
 

@@ -10,11 +10,12 @@ use host::{Host, NoteKind};
 
 use crate::tracer::call_sites::CallSites;
 use crate::tracer::instructions::{INT3, Patches};
+use crate::tracer::maps::{self, Mapping};
 use crate::tracer::rdtsc_sites::RdtscSites;
 use crate::tracer::spin::LoopBreakpoints;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::write_tracker::WriteTracker;
-use crate::tracer::{CodeScan, Memory};
+use crate::tracer::{CodeScan, HostPid, Memory};
 
 /// An address space. A child of `vfork` shares its parent's until it calls `execve`.
 #[derive(Clone)]
@@ -30,6 +31,8 @@ pub struct AddressSpace {
     pub has_mapped_shadow: Cell<bool>,
     /// The addresses of the shared mappings of such files. Some may have been unmapped since.
     pub shared_ranges: RefCell<RangeSet>,
+    /// All shared mappings, unless they may have changed.
+    shared_mappings: RefCell<Option<Rc<[Mapping]>>>,
     pub write_tracker: RefCell<Option<Rc<WriteTracker>>>,
     /// The code of the files that contain the runtime of a sanitizer.
     pub sanitizer_code: RefCell<Vec<Range<u64>>>,
@@ -49,11 +52,28 @@ impl AddressSpace {
             rdtsc_sites: RefCell::default(),
             has_mapped_shadow: Cell::new(false),
             shared_ranges: RefCell::default(),
+            shared_mappings: RefCell::new(Some(Rc::default())),
             write_tracker: RefCell::default(),
             sanitizer_code: RefCell::default(),
             generates_code: Cell::new(false),
             has_go_runtime: Cell::new(false),
         }
+    }
+
+    /// The shared mappings of `process`, which has this address space. Their permissions may be stale.
+    pub fn shared_mappings(&self, process: HostPid) -> Rc<[Mapping]> {
+        let read = || maps::read(process).into_iter().filter(Mapping::is_shared).collect();
+        self.shared_mappings.borrow_mut().get_or_insert_with(read).clone()
+    }
+
+    pub fn on_shared_memory_mapped(&self) {
+        self.shared_mappings.take();
+    }
+
+    /// Records that `range` is unmapped, moved or replaced.
+    pub fn on_unmap(&self, range: &Range<u64>) {
+        let overlaps = |it: &Mapping| it.range.start < range.end && range.start < it.range.end;
+        self.shared_mappings.borrow_mut().take_if(|mappings| mappings.iter().any(overlaps));
     }
 
     /// Whether a breakpoint at `address` would corrupt the jump of a redirected instruction.

@@ -15,6 +15,7 @@ use std::rc::Rc;
 use super::{AddressSpace, Image, Thread, exit};
 use crate::abi::{AccessMode, Errno, Fd, Ptr, Signal, SysResult, USER_ID, WaitStatus};
 use crate::context::Context;
+use crate::fd::OpenFile;
 use crate::launch::Shebang;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::{SCRATCH_BYTES, SimulatorPages};
@@ -113,6 +114,15 @@ fn open_executable(ctx: &Context, entry: &Entry) -> SysResult<File> {
         Entry::Real(file) if file.is_executable_file() => Ok(File::open(&file.real_path)?),
         Entry::Mounted(handle) => {
             handle.node.check_access(AccessMode::X_OK)?;
+            let writes = |file: &OpenFile| {
+                file.flags.get().is_writable() && file.node_id() == Some(handle.node.id())
+            };
+            // The descriptor that `memfd_create` returns does not count as a writer.
+            if handle.node.mount.id != ctx.machine.vfs.memfd_mount.id
+                && ctx.machine.processes().iter().any(|process| process.files().has_file(writes))
+            {
+                return Err(Errno::ETXTBSY);
+            }
             ctx.machine.vfs.mappings.collect(&ctx.machine, &handle.node);
             let copy = |contents| Ok(copy_to_memory_file(maps::EXECUTABLE_COPY, contents)?);
             let files = handle.node.mount.files();

@@ -9,7 +9,7 @@ use crate::abi::{DefaultAction, Ptr, SigInfo, Signal, SysResult, WaitStatus};
 use crate::context::Context;
 use crate::debug::crash;
 use crate::machine::Machine;
-use crate::sched::futex::ANY_BITSET;
+use crate::sched::futex::{ANY_BITSET, FutexKey};
 use crate::tracer::{reap, sys};
 
 /// The most entries of a robust list that are followed. Source: `ROBUST_LIST_LIMIT` in futex.h.
@@ -29,7 +29,7 @@ pub fn exit_thread(ctx: &Context, code: u8) -> SysResult {
     release_robust_futexes(machine, thread);
     let tid_word = thread.clear_child_tid.get();
     if !tid_word.is_null() && ctx.memory().write(tid_word, 0).is_ok() {
-        let key = machine.vfs.mappings.futex_key(ctx.process(), tid_word.address, false);
+        let key = FutexKey::of(ctx.process(), tid_word.address, false);
         machine.futexes.wake(key, ANY_BITSET, usize::MAX);
     }
     thread.remove(machine);
@@ -77,13 +77,25 @@ pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitSt
     drop(process.files.take());
     machine.vfs.locks.changes.notify();
     process.exec_or_exit.notify();
+    let mut ancestors = std::iter::successors(process.live_parent(), |it| it.live_parent());
+    let subreaper = ancestors.find(|ancestor| ancestor.is_subreaper.get());
     for child in process.children.take() {
+        if let Some(subreaper) = &subreaper {
+            child.parent.replace(Rc::downgrade(subreaper));
+            subreaper.children.borrow_mut().push(child.clone());
+            child.exit_status.get().inspect(|status| report_exit(machine, &child, *status));
+        }
         let signal = child.parent_death_signal.get();
         if signal != Signal::NONE {
             let info = SigInfo::from_process(signal, libc::SI_USER, process.pid);
             signal::send_to_process(machine, &child, info);
         }
     }
+    report_exit(machine, process, status);
+}
+
+/// Tells the parent of an exit, and reaps the process if the parent does not wait for children.
+fn report_exit(machine: &Rc<Machine>, process: &Process, status: WaitStatus) {
     if let Some(parent) = process.live_parent().filter(|parent| parent.signals.ignores_children()) {
         parent.children.borrow_mut().retain(|child| child.pid != process.pid);
     }
@@ -109,7 +121,7 @@ fn release_robust_futexes(machine: &Machine, thread: &Thread) {
         if value & libc::FUTEX_TID_MASK == thread.tid {
             let _ = memory.write(word, value & libc::FUTEX_WAITERS | libc::FUTEX_OWNER_DIED);
             for is_private in [false, true] {
-                let key = machine.vfs.mappings.futex_key(&thread.process, word.address, is_private);
+                let key = FutexKey::of(&thread.process, word.address, is_private);
                 machine.futexes.wake(key, ANY_BITSET, 1);
             }
         }

@@ -36,8 +36,12 @@ impl Limits {
         Ok(())
     }
 
+    pub fn soft(&self, resource: Resource) -> u64 {
+        self.get(resource).map_or(0, |limit| limit.rlim_cur)
+    }
+
     /// The lowest file descriptor that the process cannot have.
     pub fn fd_limit(&self) -> Fd {
-        Fd(self.get(Resource::RLIMIT_NOFILE).map_or(0, |limit| limit.rlim_cur as i32))
+        Fd(self.soft(Resource::RLIMIT_NOFILE) as i32)
     }
 }

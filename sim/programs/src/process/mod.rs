@@ -26,7 +26,7 @@ pub use limits::Limits;
 pub use sanitizer::SanitizerOutput;
 pub use thread::{NAME_BYTES_MAX, SyscallInProgress, Thread};
 
-use crate::abi::{Fd, OpenFlags, Pid, Signal, SysResult, WaitStatus};
+use crate::abi::{Fd, OpenFlags, Pid, PrctlOption, Signal, SysResult, WaitStatus};
 use crate::assertions::AssertionOutput;
 use crate::fd::{FdTable, FileKind, OpenFile};
 use crate::machine::Machine;
@@ -58,7 +58,11 @@ pub struct Process {
     pub host_pid: HostPid,
     /// The real process group, which all processes of a boot share.
     pub host_group: HostPid,
-    pub parent: Weak<Process>,
+    parent: RefCell<Weak<Process>>,
+    /// What the parent gets when the process exits.
+    exit_signal: Signal,
+    /// Whether it adopts its orphaned descendants.
+    pub is_subreaper: Cell<bool>,
     /// The children, until they have been waited for.
     pub children: RefCell<Vec<Rc<Process>>>,
     pub threads: RefCell<BTreeMap<Pid, Rc<Thread>>>,
@@ -74,6 +78,8 @@ pub struct Process {
     pub signals: SignalState,
     /// The signal of `PR_SET_PDEATHSIG`.
     pub parent_death_signal: Cell<Signal>,
+    /// The values of `prctl` that have no effect.
+    pub stored_options: RefCell<BTreeMap<PrctlOption, u64>>,
     pub timers: Timers,
     /// The id of the real timer that `sched::watchdog` has created.
     pub watchdog_timer: Cell<i32>,
@@ -89,6 +95,8 @@ pub struct Process {
     pub exit_status: Cell<Option<WaitStatus>>,
     /// Whether a signal has stopped the process.
     pub is_stopped: Cell<bool>,
+    /// How often it has been stopped.
+    pub stop_count: Cell<u64>,
     /// A stop or continuation that the parent has not waited for.
     pub unreported_change: Cell<Option<WaitStatus>>,
     /// Notified when a child changes its state.
@@ -111,7 +119,9 @@ impl Process {
             pid,
             host_pid,
             host_group: host_pid,
-            parent: Weak::new(),
+            parent: RefCell::default(),
+            exit_signal: Signal::SIGCHLD,
+            is_subreaper: Cell::new(false),
             children: RefCell::default(),
             threads: RefCell::default(),
             group: Cell::new(pid),
@@ -124,6 +134,7 @@ impl Process {
             limits: RefCell::default(),
             signals: SignalState::default(),
             parent_death_signal: Cell::new(Signal::NONE),
+            stored_options: RefCell::default(),
             timers: Timers::default(),
             watchdog_timer: Cell::new(0),
             cpu_time: Cell::default(),
@@ -134,6 +145,7 @@ impl Process {
             start_time: machine.clocks.uptime(),
             exit_status: Cell::new(None),
             is_stopped: Cell::new(false),
+            stop_count: Cell::new(0),
             unreported_change: Cell::new(None),
             child_changes: Rc::default(),
             exec_or_exit: Rc::default(),
@@ -156,6 +168,11 @@ impl Process {
         self.files.borrow().clone()
     }
 
+    /// Stops sharing the descriptor table with other processes.
+    pub fn unshare_files(&self) {
+        Rc::make_mut(&mut self.files.borrow_mut());
+    }
+
     /// The threads in order of tid.
     pub fn threads(&self) -> Vec<Rc<Thread>> {
         self.threads.borrow().values().cloned().collect()
@@ -163,7 +180,7 @@ impl Process {
 
     /// The parent, unless it has exited.
     pub fn live_parent(&self) -> Option<Rc<Process>> {
-        self.parent.upgrade().filter(|parent| !parent.has_exited())
+        self.parent.borrow().upgrade().filter(|parent| !parent.has_exited())
     }
 
     /// The parent's pid, or 1 if the process is orphaned.

@@ -101,9 +101,9 @@ impl SignalState {
         relevant.fold(SigSet::default(), |set, (signal, _)| set.with(*signal))
     }
 
-    /// Whether a signal of `set` is pending for the process or any of its threads.
-    pub fn is_any_pending(&self, set: SigSet) -> bool {
-        self.pending.borrow().keys().any(|(signal, _)| set.contains(*signal))
+    /// The number of pending signals.
+    pub fn pending_count(&self) -> usize {
+        self.pending.borrow().values().map(VecDeque::len).sum()
     }
 
     /// Records a signal. Returns `false` if it merges with one that is already pending.
@@ -192,6 +192,7 @@ fn send(machine: &Rc<Machine>, process: &Rc<Process>, target: Option<&Rc<Thread>
         .borrow_mut()
         .retain(|(pending, _), _| !cancels(signal, *pending) && !cancels(*pending, signal));
     if signal == Signal::SIGCONT && process.is_stopped.replace(false) {
+        process.threads().iter().for_each(|thread| machine.scheduler.wake(thread));
         report_change(machine, process, WaitStatus::Continued);
     }
     let can_be_blocked = !matches!(signal, Signal::SIGKILL | Signal::SIGSTOP);
@@ -204,6 +205,12 @@ fn send(machine: &Rc<Machine>, process: &Rc<Process>, target: Option<&Rc<Thread>
         return make_pending(process, target.map(|thread| &**thread), info);
     };
     match process.signals.disposition(signal) {
+        // Only SIGKILL ends a process before it continues.
+        Disposition::Default(DefaultAction::Terminate | DefaultAction::CoreDump)
+            if process.is_stopped.get() && signal != Signal::SIGKILL =>
+        {
+            make_pending(process, Some(&thread), info)
+        }
         Disposition::Default(action) if !awaits(&thread) => {
             take_default_action(machine, &thread, action, info)
         }
@@ -247,6 +254,9 @@ fn take_default_action(
         DefaultAction::Ignore => {}
         DefaultAction::Stop => {
             if !thread.process.is_stopped.replace(true) {
+                thread.process.stop_count.update(|count| count + 1);
+                // Its waiters must not use up the wakes that are meant for running processes.
+                machine.futexes.evict_shared_waiters(thread.process.pid);
                 report_change(machine, &thread.process, WaitStatus::Stopped(info.signal()));
             }
         }
@@ -266,7 +276,11 @@ pub(super) fn notify_parent(machine: &Rc<Machine>, child: &Process, status: Wait
     let Some(parent) = child.live_parent() else { return };
     parent.child_changes.notify();
     if child.has_exited() || !parent.signals.has_flag(Signal::SIGCHLD, libc::SA_NOCLDSTOP) {
-        send_to_process(machine, &parent, SigInfo::from_child(child.pid, status));
+        let mut info = SigInfo::from_child(child.pid, status);
+        if child.has_exited() {
+            info.si_signo = child.exit_signal.0;
+        }
+        send_to_process(machine, &parent, info);
     }
 }
 

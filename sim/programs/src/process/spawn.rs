@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use super::{AddressSpace, Process, Thread, exec};
 use crate::Program;
-use crate::abi::{CloneFlags, Errno, Fd, Pid, Ptr, SysResult};
+use crate::abi::{CloneFlags, Errno, Fd, Pid, Ptr, Signal, SysResult};
 use crate::context::Context;
 use crate::fd::{FdTable, Listener};
 use crate::machine::Machine;
@@ -74,10 +74,15 @@ pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
     if flags.intersects(namespaces) {
         return Err(ctx.refuse(format_args!("clone({})", flags & namespaces), Errno::EPERM));
     }
-    if flags.contains(CloneFlags::CLONE_PIDFD) {
-        return Err(ctx.refuse("clone(CLONE_PIDFD)", Errno::EINVAL));
-    }
     let is_thread = flags.contains(CloneFlags::CLONE_THREAD);
+    let mut unsupported = flags & CloneFlags::CLONE_PIDFD;
+    if !is_thread {
+        unsupported |=
+            flags & (CloneFlags::CLONE_PARENT | CloneFlags::CLONE_FS | CloneFlags::CLONE_SIGHAND);
+    }
+    if !unsupported.is_empty() {
+        return Err(ctx.refuse(format_args!("clone({unsupported})"), Errno::EINVAL));
+    }
     // The simulated kernel blocks the parent of a vfork, and writes the simulated tids.
     let emulated = CloneFlags::CLONE_VFORK
         | CloneFlags::CLONE_UNTRACED
@@ -135,7 +140,11 @@ fn add_child(ctx: &Context, pid: Pid, host_pid: HostPid, flags: CloneFlags) -> R
     let directory = parent.working_directory.borrow().clone();
     let child = Rc::new(Process {
         host_group: parent.host_group,
-        parent: Rc::downgrade(parent),
+        parent: RefCell::new(Rc::downgrade(parent)),
+        exit_signal: Some(Signal(flags.bits() as i32 & libc::CSIGNAL))
+            .filter(|signal| signal.validate().is_ok())
+            .unwrap_or(Signal::NONE),
+        stored_options: parent.stored_options.clone(),
         group: Cell::new(parent.group.get()),
         session: Cell::new(parent.session.get()),
         image: RefCell::new(parent.image()),

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::WaitQueue;
-use crate::vfs::NodeId;
+use crate::abi::Pid;
+use crate::process::Process;
 
 /// Matches every waiter. `FUTEX_BITSET_MATCH_ANY`.
 pub const ANY_BITSET: u32 = u32::MAX;
@@ -18,18 +19,36 @@ pub enum FutexKey {
         address_space: u64,
         address: u64,
     },
-    /// In shared anonymous memory, which has the same address in a parent and its children.
-    Shared {
+    /// In private memory, but used without `FUTEX_PRIVATE_FLAG`. Linux keeps the two uses apart.
+    Unshared {
+        address_space: u64,
         address: u64,
     },
-    /// In a shared mapping of a file.
-    File {
-        file: NodeId,
+    /// In a shared mapping, which has an inode on the real machine even if it is anonymous.
+    Shared {
+        real_inode: u64,
         offset: u64,
     },
 }
 
+impl FutexKey {
+    pub fn of(process: &Process, address: u64, is_private: bool) -> FutexKey {
+        let space = process.address_space();
+        if is_private {
+            return FutexKey::Private { address_space: space.id, address };
+        }
+        match space.shared_mappings(process.host_pid).iter().find(|it| it.range.contains(&address))
+        {
+            Some(mapping) => {
+                FutexKey::Shared { real_inode: mapping.inode, offset: mapping.offset_of(address) }
+            }
+            None => FutexKey::Unshared { address_space: space.id, address },
+        }
+    }
+}
+
 pub struct Waiter {
+    pid: Pid,
     key: Cell<FutexKey>,
     bitset: u32,
     pub is_woken: Cell<bool>,
@@ -42,8 +61,9 @@ pub struct Futexes(RefCell<VecDeque<Rc<Waiter>>>);
 
 impl Futexes {
     /// Queues a waiter until the result is dropped.
-    pub fn enqueue(&self, key: FutexKey, bitset: u32) -> QueuedWaiter<'_> {
+    pub fn enqueue(&self, pid: Pid, key: FutexKey, bitset: u32) -> QueuedWaiter<'_> {
         let waiter = Rc::new(Waiter {
+            pid,
             key: Cell::new(key),
             bitset,
             is_woken: Cell::new(false),
@@ -55,9 +75,20 @@ impl Futexes {
 
     /// Wakes up to `limit` waiters, and returns their number.
     pub fn wake(&self, key: FutexKey, bitset: u32, limit: usize) -> usize {
+        self.wake_matching(limit, |waiter| waiter.key.get() == key && waiter.bitset & bitset != 0)
+    }
+
+    /// Wakes a process's waiters on shared memory spuriously, as futex(2) allows.
+    pub fn evict_shared_waiters(&self, pid: Pid) {
+        self.wake_matching(usize::MAX, |waiter| {
+            waiter.pid == pid && matches!(waiter.key.get(), FutexKey::Shared { .. })
+        });
+    }
+
+    fn wake_matching(&self, limit: usize, is_wanted: impl Fn(&Waiter) -> bool) -> usize {
         let mut woken = 0;
         self.0.borrow_mut().retain(|waiter| {
-            let matches = woken < limit && waiter.key.get() == key && waiter.bitset & bitset != 0;
+            let matches = woken < limit && is_wanted(waiter);
             if matches {
                 woken += 1;
                 waiter.is_woken.set(true);

@@ -111,9 +111,17 @@ impl Scheduler {
         }
     }
 
+    /// Makes a thread look again at what it is blocked on.
+    pub fn wake(&self, thread: &Thread) {
+        thread.wakeups.notify();
+        self.threads.borrow().get(&thread.tid).inspect(|entry| entry.waker.wake_by_ref());
+    }
+
+    /// A stopped process completes no syscall. Its threads are woken when it continues.
     fn poll_thread(&self, tid: Pid) {
+        let can_run = |entry: &&mut Entry| !entry.thread.process.is_stopped.get();
         let take = |entry: &mut Entry| Some((entry.blocked_on.take()?, entry.thread.clone()));
-        let blocked = self.threads.borrow_mut().get_mut(&tid).and_then(take);
+        let blocked = self.threads.borrow_mut().get_mut(&tid).filter(can_run).and_then(take);
         if let Some((future, thread)) = blocked {
             self.block(&thread, future);
         }

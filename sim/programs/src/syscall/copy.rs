@@ -12,38 +12,29 @@ const SENDFILE_BYTES_MAX: usize = 256 << 10;
 const COPY_BYTES_MAX: usize = 64 << 20;
 
 /// One side of a copy: a file, and a pointer to an offset. If that is null, the file offset is used.
-struct Side {
-    file: Rc<OpenFile>,
+pub(super) struct Side {
+    pub file: Rc<OpenFile>,
     offset_address: Ptr<i64>,
     offset: i64,
 }
 
 impl Side {
-    fn new(ctx: &Context, file: Rc<OpenFile>, offset_address: Ptr<i64>) -> SysResult<Side> {
+    pub fn new(ctx: &Context, file: Rc<OpenFile>, offset_address: Ptr<i64>) -> SysResult<Side> {
         let offset =
             ctx.memory().read_if_not_null(offset_address)?.unwrap_or(file.offset.get() as i64);
         Ok(Side { file, offset_address, offset })
     }
 
-    fn position(&self) -> SysResult<u64> {
+    pub fn position(&self) -> SysResult<u64> {
         u64::try_from(self.offset).map_err(|_| Errno::EINVAL)
     }
 
-    fn advance(&self, ctx: &Context, len: usize) -> SysResult {
+    pub fn advance(&self, ctx: &Context, len: usize) -> SysResult {
         let end = self.offset + len as i64;
         if self.offset_address.is_null() {
             self.file.offset.set(end as u64);
         }
         ctx.memory().write_if_not_null(self.offset_address, end)
-    }
-}
-
-/// The size of a regular file.
-fn size_of(file: &OpenFile) -> Option<u64> {
-    match &file.kind {
-        FileKind::Regular(file) => Some(file.size()),
-        FileKind::ReadOnly(file) => Some(file.size()),
-        _ => None,
     }
 }
 
@@ -66,9 +57,9 @@ pub async fn sendfile(
     if !output.flags.get().is_writable() {
         return Err(Errno::EBADF);
     }
-    let is_to_file = size_of(&output).is_some();
+    let is_to_file = output.size().is_some();
     if is_to_file && output.has_flag(OpenFlags::O_APPEND)
-        || size_of(&input.file).is_none() && count > 0
+        || input.file.size().is_none() && count > 0
     {
         return Err(Errno::EINVAL);
     }
@@ -102,7 +93,7 @@ pub async fn copy_file_range(
     if [&input, &output].iter().any(|side| matches!(side.file.kind, FileKind::Directory(_))) {
         return Err(Errno::EISDIR);
     }
-    let size = size_of(&output.file).and(size_of(&input.file)).ok_or(Errno::EINVAL)?;
+    let size = output.file.size().and(input.file.size()).ok_or(Errno::EINVAL)?;
     let may_write =
         output.file.flags.get().is_writable() && !output.file.has_flag(OpenFlags::O_APPEND);
     if !input.file.flags.get().is_readable() || !may_write {

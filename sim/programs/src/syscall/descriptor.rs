@@ -1,17 +1,18 @@
 //! Syscalls that create, duplicate, control and close file descriptors.
 
-use std::rc::Rc;
+use linux_raw_sys::general::{F_GETOWN_EX, F_OWNER_PGRP, F_OWNER_PID};
 
 use super::argument::{Address, Out};
-use crate::abi::structs::flock as Flock;
+use super::locks::record_lock;
 use crate::abi::{
-    CloseRangeFlags, Errno, EventFdFlags, FcntlCommand, Fd, FdFlags, FlockOperation, IoctlRequest,
-    OpenFlags, Ptr, SysResult, Whence, field,
+    CloseRangeFlags, Errno, EventFdFlags, FcntlCommand, Fd, FdFlags, IoctlRequest, OpenFlags, Ptr,
+    SysResult,
 };
-use crate::context::{Blocking, Context};
-use crate::fd::{EventFd, FileKind, OpenFile, PIPE_BYTES, PipeEnd};
+use crate::context::Context;
+use crate::fd::{EventFd, FileKind, PIPE_BYTES, PipeEnd};
 use crate::net::interfaces;
-use crate::vfs::locks::{Lock, LockFamily, LockMode, Owner, WHOLE_FILE};
+
+const GET_OWNER_EX: i32 = F_GETOWN_EX as i32;
 
 pub fn close(ctx: &Context, fd: Fd) -> SysResult {
     let file = ctx.process().files().remove(fd)?;
@@ -20,8 +21,11 @@ pub fn close(ctx: &Context, fd: Fd) -> SysResult {
 }
 
 pub fn close_range(ctx: &Context, first: u32, last: u32, flags: CloseRangeFlags) -> SysResult {
-    if first > last {
+    if first > last || !CloseRangeFlags::all().contains(flags) {
         return Err(Errno::EINVAL);
+    }
+    if flags.contains(CloseRangeFlags::CLOSE_RANGE_UNSHARE) {
+        ctx.process().unshare_files();
     }
     let files = ctx.process().files();
     let mut fds = files.fds().into_iter().filter(|fd| (first..=last).contains(&(fd.0 as u32)));
@@ -79,8 +83,9 @@ pub async fn fcntl(ctx: &Context, fd: Fd, op: FcntlCommand, arg: Address) -> Sys
         FcntlCommand::F_GETFL => Ok(file.flags.get().bits() as i32),
         _ if file.has_flag(OpenFlags::O_PATH) => Err(Errno::EBADF),
         FcntlCommand::F_SETFL => {
-            if int_arg & libc::O_ASYNC != 0 {
-                ctx.ignore("fcntl(F_SETFL, O_ASYNC)");
+            file.set_async(ctx, int_arg & libc::O_ASYNC != 0);
+            if int_arg & libc::O_DIRECT != 0 && matches!(file.kind, FileKind::Pipe(_)) {
+                return Err(ctx.refuse("fcntl(F_SETFL, O_DIRECT) on a pipe", Errno::EINVAL));
             }
             let mut settable = OpenFlags::O_NONBLOCK | OpenFlags::O_APPEND | OpenFlags::O_NOATIME;
             settable.set(OpenFlags::O_DIRECT, matches!(file.kind, FileKind::Regular(_)));
@@ -105,92 +110,19 @@ pub async fn fcntl(ctx: &Context, fd: Fd, op: FcntlCommand, arg: Address) -> Sys
             _ => Err(Errno::EBADF),
         }
         .map(|bytes| bytes as i32),
-        // SIGIO is never sent, and seals are not enforced.
-        FcntlCommand::F_SETOWN
-        | FcntlCommand::F_GETOWN
-        | FcntlCommand::F_ADD_SEALS
-        | FcntlCommand::F_GET_SEALS => Ok(0),
+        FcntlCommand::F_GETOWN => Ok(file.sigio.owner.get()),
+        FcntlCommand::F_SETOWN => {
+            file.sigio.owner.set(int_arg);
+            Ok(0)
+        }
+        // The C library implements `F_GETOWN` with this.
+        FcntlCommand(GET_OWNER_EX) => {
+            let owner = file.sigio.owner.get();
+            let kind = if owner < 0 { F_OWNER_PGRP } else { F_OWNER_PID };
+            ctx.memory().write(Ptr::new(arg.0), [kind, owner.unsigned_abs()]).map(|()| 0)
+        }
         _ => Err(ctx.refuse(format_args!("fcntl({op})"), Errno::EINVAL)),
     }
-}
-
-async fn record_lock(
-    ctx: &Context,
-    file: &Rc<OpenFile>,
-    op: FcntlCommand,
-    pointer: Ptr<Flock>,
-) -> SysResult {
-    let Flock { l_type, l_whence, l_start, l_len, .. } = ctx.memory().read(pointer)?;
-    let FileKind::Regular(regular) = &file.kind else { return Ok(()) };
-    let origin = match Whence(l_whence.into()) {
-        Whence::SEEK_CUR => file.offset.get(),
-        Whence::SEEK_END => regular.size(),
-        _ => 0,
-    };
-    let start = (origin as i64).checked_add(l_start).ok_or(Errno::EINVAL)?;
-    let other_end = if l_len == 0 { i64::MAX } else { start.saturating_add(l_len) };
-    let range = u64::try_from(start.min(other_end)).map_err(|_| Errno::EINVAL)?
-        ..start.max(other_end) as u64;
-    let mode = match i32::from(l_type) {
-        libc::F_RDLCK => LockMode::Shared,
-        libc::F_WRLCK => LockMode::Exclusive,
-        libc::F_UNLCK => LockMode::Unlocked,
-        _ => return Err(Errno::EINVAL),
-    };
-    let owner = match op {
-        FcntlCommand::F_GETLK | FcntlCommand::F_SETLK | FcntlCommand::F_SETLKW => {
-            Owner::Process(Rc::downgrade(ctx.process()))
-        }
-        _ => Owner::Description(Rc::downgrade(file)),
-    };
-    let request =
-        Lock { family: LockFamily::Record, file: regular.node().id(), owner, range, mode };
-    match op {
-        FcntlCommand::F_GETLK | FcntlCommand::F_OFD_GETLK => {
-            report_conflict(ctx, &request, pointer)
-        }
-        _ if mode == LockMode::Shared && !file.flags.get().is_readable() => Err(Errno::EBADF),
-        _ if mode == LockMode::Exclusive && !file.flags.get().is_writable() => Err(Errno::EBADF),
-        FcntlCommand::F_SETLK | FcntlCommand::F_OFD_SETLK => {
-            acquire(ctx, &request, Blocking::Never).await
-        }
-        _ => acquire(ctx, &request, Blocking::Indefinitely).await,
-    }
-}
-
-fn report_conflict(ctx: &Context, request: &Lock, pointer: Ptr<Flock>) -> SysResult {
-    let memory = ctx.memory();
-    let Some(Lock { owner, range, mode, .. }) = ctx.machine.vfs.locks.conflict(request) else {
-        return memory.write(field!(pointer, Flock.l_type), libc::F_UNLCK as i16);
-    };
-    let lock_type = if mode == LockMode::Shared { libc::F_RDLCK } else { libc::F_WRLCK };
-    let len = if range.end == WHOLE_FILE.end { 0 } else { range.end - range.start };
-    memory.write(field!(pointer, Flock.l_type), lock_type as i16)?;
-    memory.write(field!(pointer, Flock.l_whence), libc::SEEK_SET as i16)?;
-    memory.write(field!(pointer, Flock.l_start), range.start as i64)?;
-    memory.write(field!(pointer, Flock.l_len), len as i64)?;
-    memory.write(field!(pointer, Flock.l_pid), owner.pid().map_or(-1, |pid| pid as i32))
-}
-
-async fn acquire(ctx: &Context, request: &Lock, blocking: Blocking) -> SysResult {
-    let locks = &ctx.machine.vfs.locks;
-    ctx.retry(std::slice::from_ref(&locks.changes), blocking, || locks.apply(request)).await
-}
-
-pub async fn flock(ctx: &Context, fd: Fd, op: FlockOperation) -> SysResult {
-    let file = ctx.file(fd)?;
-    let mode = match op.difference(FlockOperation::LOCK_NB) {
-        FlockOperation::LOCK_SH => LockMode::Shared,
-        FlockOperation::LOCK_EX => LockMode::Exclusive,
-        FlockOperation::LOCK_UN => LockMode::Unlocked,
-        _ => return Err(Errno::EINVAL),
-    };
-    let Some(node) = file.node_id() else { return Ok(()) };
-    let owner = Owner::Description(Rc::downgrade(&file));
-    let request = Lock { family: LockFamily::Flock, file: node, owner, range: WHOLE_FILE, mode };
-    let blocking =
-        if op.contains(FlockOperation::LOCK_NB) { Blocking::Never } else { Blocking::Indefinitely };
-    acquire(ctx, &request, blocking).await
 }
 
 pub fn ioctl(ctx: &Context, fd: Fd, op: IoctlRequest, argp: Address) -> SysResult {
@@ -221,8 +153,9 @@ pub fn ioctl(ctx: &Context, fd: Fd, op: IoctlRequest, argp: Address) -> SysResul
         (IoctlRequest::TIOCOUTQ, FileKind::Socket(socket)) => {
             ctx.memory().write(int_arg, socket.unsent_bytes() as i32)
         }
-        // SIGIO is never sent. nginx asks for it, and does not depend on it.
-        (IoctlRequest::FIOASYNC, _) if file.is_pollable() => Ok(()),
+        (IoctlRequest::FIOASYNC, _) if file.is_pollable() => {
+            ctx.memory().read(int_arg).map(|value| file.set_async(ctx, value != 0))
+        }
         // Nothing is a terminal.
         (
             IoctlRequest::TCGETS

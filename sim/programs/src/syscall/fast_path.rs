@@ -138,7 +138,7 @@ fn is_alone(ctx: &Context) -> bool {
 fn idle_epoll(ctx: &Context) -> Option<Fd> {
     let fd = ctx.thread.recent_files.borrow().polled_epoll?;
     let FileKind::Epoll(epoll) = &ctx.file(fd).ok()?.kind else { return None };
-    (ctx.thread.idle_polls.get() == 0 && !epoll.has_events()).then_some(fd)
+    (ctx.thread.idle_polls.get() == 0 && !epoll.has_events(&ctx.thread)).then_some(fd)
 }
 
 /// Describes the thread's recent sockets, and forgets those that the fast path cannot serve.

@@ -33,6 +33,9 @@ pub async fn creat(ctx: &Context, pathname: PathPtr, mode: Mode) -> SysResult<Fd
 }
 
 pub fn memfd_create(ctx: &Context, name: PathPtr, flags: MemfdFlags) -> SysResult<Fd> {
+    if !MemfdFlags::all().contains(flags) {
+        return Err(ctx.refuse(format_args!("memfd_create({flags})"), Errno::EINVAL));
+    }
     let name = name.read(ctx)?;
     if name.as_os_str().len() > MEMFD_NAME_BYTES_MAX {
         return Err(Errno::EINVAL);

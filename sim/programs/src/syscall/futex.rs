@@ -22,9 +22,7 @@ pub async fn futex(
 ) -> SysResult<usize> {
     check_arguments(uaddr, futex_op, val3)?;
     let futexes = &ctx.machine.futexes;
-    let key_of = |address: Address| {
-        ctx.machine.vfs.mappings.futex_key(ctx.process(), address.0, futex_op.is_private)
-    };
+    let key_of = |address: Address| FutexKey::of(ctx.process(), address.0, futex_op.is_private);
     let key = key_of(uaddr);
     let word = Ptr::<u32>::new(uaddr.0);
     let expect =
@@ -45,6 +43,9 @@ pub async fn futex(
         FutexCommand::FUTEX_WAKE => Ok(futexes.wake(key, ANY_BITSET, wake_limit(val))),
         FutexCommand::FUTEX_WAKE_BITSET => Ok(futexes.wake(key, val3, wake_limit(val))),
         FutexCommand::FUTEX_REQUEUE | FutexCommand::FUTEX_CMP_REQUEUE => {
+            if !futex_op.is_private {
+                ctx.memory().read(Ptr::<u32>::new(uaddr2.0))?;
+            }
             if futex_op.command == FutexCommand::FUTEX_CMP_REQUEUE {
                 expect(val3)?;
             }
@@ -120,7 +121,7 @@ fn deadline(
 }
 
 async fn wait(ctx: &Context, key: FutexKey, bitset: u32, deadline: Option<Deadline>) -> SysResult {
-    let queued = ctx.machine.futexes.enqueue(key, bitset);
+    let queued = ctx.machine.futexes.enqueue(ctx.process().pid, key, bitset);
     loop {
         let wakeup = ctx.wait([queued.waiter.queue.clone()], deadline).await;
         match wakeup {

@@ -1,6 +1,8 @@
 //! Mappings of files and of executable memory, and System V shared memory. The real kernel handles
 //! all other memory without the simulator.
 
+use std::ops::Range;
+
 use host::NoteKind;
 
 use super::argument::{Address, Out};
@@ -11,6 +13,17 @@ use crate::context::Context;
 use crate::fd::FileKind;
 use crate::tracer::{CodeScan, maps, scan_file};
 use crate::vfs::{Device, MapRequest, ReadOnlyFile, map_real_file};
+
+/// The pages that `length` bytes from `addr` on touch. It is at least one.
+fn pages(addr: Address, length: u64) -> Range<u64> {
+    let end = addr.0.saturating_add(length.max(1)).checked_next_multiple_of(PAGE_BYTES);
+    addr.0..end.unwrap_or(u64::MAX)
+}
+
+fn before_unmap(ctx: &Context, addr: Address, length: u64) -> SysResult {
+    ctx.process().address_space().on_unmap(&pages(addr, length));
+    Ok(())
+}
 
 pub async fn mmap(
     ctx: &Context,
@@ -24,8 +37,8 @@ pub async fn mmap(
     let request = MapRequest { addr: addr.0, length, prot, flags, offset };
     let is_code = prot.contains(Protection::PROT_EXEC);
     if flags.contains(MapFlags::MAP_FIXED) {
-        let end = addr.0.saturating_add(length).checked_next_multiple_of(PAGE_BYTES);
-        ctx.process().address_space().vacate(ctx.memory(), addr.0..end.unwrap_or(u64::MAX))?;
+        before_unmap(ctx, addr, length)?;
+        ctx.process().address_space().vacate(ctx.memory(), pages(addr, length))?;
     }
     if flags.contains(MapFlags::MAP_ANONYMOUS) {
         let address = request.inject(ctx, -1)?;
@@ -83,11 +96,13 @@ pub async fn mmap(
 pub fn mremap(
     ctx: &Context,
     old_address: Address,
-    _old_size: u64,
+    old_size: u64,
     new_size: u64,
     _flags: i32,
 ) -> SysResult<Address> {
+    before_unmap(ctx, old_address, old_size)?;
     let address = pass_to_real_kernel(ctx)? as u64;
+    ctx.process().address_space().on_unmap(&pages(Address(address), new_size));
     ctx.machine.vfs.mappings.on_remap(ctx.process(), old_address.0, address..address + new_size);
     Ok(Address(address))
 }
@@ -149,8 +164,8 @@ pub fn shmctl(ctx: &Context, shmid: i32, op: ShmCommand, buf: Out<ShmInfo>) -> S
     }
 }
 
-/// Intercepted only so that threads can switch here. On Linux it waits for other CPUs, and often
-/// widens the window of a race.
-pub fn munmap(ctx: &Context, _addr: Address, _length: usize) -> SysResult<i64> {
+/// Threads can switch here. On Linux it waits for other CPUs, and often widens the window of a race.
+pub fn munmap(ctx: &Context, addr: Address, length: u64) -> SysResult<i64> {
+    before_unmap(ctx, addr, length)?;
     pass_to_real_kernel(ctx)
 }

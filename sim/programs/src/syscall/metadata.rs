@@ -12,6 +12,13 @@ const INODE_COUNT: i64 = 1 << 20;
 /// The blocks that the file system itself occupies, in addition to the capacity for data.
 const METADATA_BLOCKS: i64 = 1;
 
+const STAT_FLAGS: AtFlags = AtFlags::from_bits_retain(
+    (libc::AT_SYMLINK_NOFOLLOW
+        | libc::AT_NO_AUTOMOUNT
+        | libc::AT_EMPTY_PATH
+        | libc::AT_STATX_SYNC_TYPE) as u32,
+);
+
 pub fn stat(ctx: &Context, pathname: PathPtr, statbuf: Out<structs::stat>) -> SysResult {
     newfstatat(ctx, Fd::AT_FDCWD, pathname, statbuf, AtFlags::empty())
 }
@@ -31,6 +38,7 @@ pub fn newfstatat(
     statbuf: Out<structs::stat>,
     flags: AtFlags,
 ) -> SysResult {
+    flags.allow_only(STAT_FLAGS)?;
     ctx.memory()
         .write(statbuf.0, Metadata::of(ctx, &pathname.resolve(ctx, dirfd, flags)?)?.to_stat())
 }
@@ -43,6 +51,7 @@ pub fn statx(
     _mask: u32,
     statxbuf: Out<structs::statx>,
 ) -> SysResult {
+    flags.allow_only(STAT_FLAGS)?;
     ctx.memory()
         .write(statxbuf.0, Metadata::of(ctx, &pathname.resolve(ctx, dirfd, flags)?)?.to_statx())
 }

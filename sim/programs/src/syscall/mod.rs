@@ -13,13 +13,16 @@ mod futex;
 mod handler;
 mod inotify;
 mod io;
+mod locks;
 mod memory;
 mod message;
 mod metadata;
 mod poll;
+mod prctl;
 mod process;
 mod signal;
 mod socket;
+mod splice;
 mod strace;
 mod system;
 pub mod table;
@@ -28,6 +31,7 @@ mod time;
 use std::time::Duration;
 
 pub use events::syscall_name as name;
+use host::NoteKind;
 use syscalls::Sysno;
 
 use crate::ProgramEvent;
@@ -90,7 +94,10 @@ async fn execute(ctx: &Context, number: u64, args: SyscallArgs) -> SysResult<i64
         Some(Support::Handled(handler)) => handler.call(ctx, args).await,
         Some(Support::Native) => pass_to_real_kernel(ctx),
         Some(Support::Ignored) => Ok(0),
-        Some(Support::Refused(errno)) => Err(ctx.refuse(name(number), *errno)),
+        Some(Support::Refused(errno)) => {
+            note_fallback(ctx, number);
+            Err(ctx.refuse(name(number), *errno))
+        }
         Some(Support::Superseded) => Err(Errno::ENOSYS),
         None => {
             let mut reported = ctx.machine.unsupported_syscalls.borrow_mut();
@@ -102,6 +109,18 @@ async fn execute(ctx: &Context, number: u64, args: SyscallArgs) -> SysResult<i64
             Err(ctx.refuse(name(number), Errno::ENOSYS))
         }
     }
+}
+
+/// Tells even a passing run if a refusal makes the program do its I/O with other code than on Linux.
+fn note_fallback(ctx: &Context, number: u64) {
+    let interface = match Sysno::new(number as usize) {
+        Some(Sysno::io_uring_setup) => "io_uring",
+        Some(Sysno::io_setup) => "Linux AIO",
+        _ => return,
+    };
+    let image = ctx.process().image();
+    let text = format!("{} was refused {interface}, so the run tested its fallback", image.name());
+    ctx.machine.host.note(NoteKind::Unchecked, &text);
 }
 
 /// Lets the real kernel execute the thread's syscall unchanged.

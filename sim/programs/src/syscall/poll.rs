@@ -15,12 +15,20 @@ use crate::fd::{Epoll, FileKind, OpenFile};
 use crate::process::signal;
 use crate::sched::WaitQueue;
 
+/// What a wait does when its process is stopped and continued.
+#[derive(Clone, Copy)]
+enum AfterStop {
+    Resumes,
+    Fails,
+}
+
 /// Calls `check` until it counts a ready file or the timeout passes, with `mask` as the signal mask.
 /// `check` also returns the queues that announce a change.
 async fn wait_until_ready(
     ctx: &Context,
     timeout: Option<Duration>,
     mask: Option<SigSet>,
+    after_stop: AfterStop,
     mut check: impl FnMut() -> (usize, Vec<Rc<WaitQueue>>),
 ) -> SysResult<usize> {
     let deadline = timeout.map(|timeout| ctx.machine.clocks.after(timeout));
@@ -30,7 +38,11 @@ async fn wait_until_ready(
             if ready_count > 0 {
                 return Ok(ready_count);
             }
-            if ctx.wait(queues, deadline).await? == Wakeup::TimedOut {
+            let wakeup = match after_stop {
+                AfterStop::Resumes => ctx.wait(queues, deadline).await?,
+                AfterStop::Fails => ctx.wait_without_restart(queues, deadline).await?,
+            };
+            if wakeup == Wakeup::TimedOut {
                 return Ok(0);
             }
         }
@@ -66,8 +78,8 @@ async fn poll_entries(
                 | Events::EPOLLHUP;
             entry.revents = match ctx.file(Fd(entry.fd)) {
                 Ok(file) => {
-                    queues.append(&mut file.wait_queues());
-                    (file.readiness() & wanted).bits() as i16
+                    queues.append(&mut file.wait_queues(&ctx.thread));
+                    (file.readiness(&ctx.thread) & wanted).bits() as i16
                 }
                 Err(_) if entry.fd < 0 => 0,
                 Err(_) => libc::POLLNVAL,
@@ -75,7 +87,7 @@ async fn poll_entries(
         }
         (entries.iter().filter(|entry| entry.revents != 0).count(), queues)
     };
-    wait_until_ready(ctx, timeout, mask, check).await
+    wait_until_ready(ctx, timeout, mask, AfterStop::Resumes, check).await
 }
 
 async fn poll_array(
@@ -196,15 +208,18 @@ async fn select_sets(
     let mut ready_sets = pointers.map(|pointer| vec![0_u64; word_count(pointer)]);
     let check = || {
         let is_ready = |(_, file, set_index): &&(usize, Rc<OpenFile>, usize)| {
-            file.readiness().bits() & SELECT_EVENTS[*set_index].bits() != 0
+            file.readiness(&ctx.thread).bits() & SELECT_EVENTS[*set_index].bits() != 0
         };
         let ready = watched
             .iter()
             .filter(is_ready)
             .inspect(|(fd, _, set_index)| ready_sets[*set_index][fd / 64] |= 1 << (fd % 64));
-        (ready.count(), watched.iter().flat_map(|(_, file, _)| file.wait_queues()).collect())
+        (
+            ready.count(),
+            watched.iter().flat_map(|(_, file, _)| file.wait_queues(&ctx.thread)).collect(),
+        )
     };
-    let ready_count = wait_until_ready(ctx, timeout, mask, check).await?;
+    let ready_count = wait_until_ready(ctx, timeout, mask, AfterStop::Resumes, check).await?;
     for (pointer, words) in pointers.into_iter().zip(ready_sets) {
         ctx.memory().write_array(pointer, &words)?;
     }
@@ -241,9 +256,13 @@ pub fn epoll_ctl(
     match op {
         _ if !file.is_pollable() => Err(Errno::EPERM),
         _ if fd == epfd => Err(Errno::EINVAL),
-        EpollOperation::EPOLL_CTL_ADD => epoll.add(fd, &file, ctx.memory().read(event)?),
-        EpollOperation::EPOLL_CTL_MOD => epoll.modify(fd, &file, ctx.memory().read(event)?),
-        EpollOperation::EPOLL_CTL_DEL => epoll.remove(fd, &file),
+        EpollOperation::EPOLL_CTL_ADD => {
+            epoll.add(&ctx.thread, fd, &file, ctx.memory().read(event)?)
+        }
+        EpollOperation::EPOLL_CTL_MOD => {
+            epoll.modify(&ctx.thread, fd, &file, ctx.memory().read(event)?)
+        }
+        EpollOperation::EPOLL_CTL_DEL => epoll.remove(&ctx.thread, fd, &file),
         _ => Err(Errno::EINVAL),
     }
 }
@@ -294,12 +313,12 @@ async fn wait_for_events(
     let epoll = epoll_instance(ctx, epfd)?;
     let mut ready = Vec::new();
     let check = || {
-        ready = epoll.take_events(maxevents as usize);
+        ready = epoll.take_events(&ctx.thread, maxevents as usize);
         (ready.len(), vec![epoll.waiters.clone()])
     };
     // Unlike `ppoll`, epoll ignores pending signals if the timeout is 0. Source: `ep_poll`.
     let mask = ctx.memory().read_if_not_null(sigmask)?.filter(|_| timeout != Some(Duration::ZERO));
-    wait_until_ready(ctx, timeout, mask, check).await?;
+    wait_until_ready(ctx, timeout, mask, AfterStop::Fails, check).await?;
     ctx.memory().write_array(events.0, &ready)?;
     Ok(ready.len())
 }

@@ -4,12 +4,10 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::argument::{Address, Out, PathPtr, StringArray};
-use super::pass_to_real_kernel;
 use super::system::resource_usage;
 use crate::abi::structs::{FromUser, rusage};
 use crate::abi::{
-    AtFlags, CloneFlags, Errno, Fd, IdType, Pid, PrctlOption, Ptr, SigInfo, Signal, SysResult,
-    WaitOptions, WaitStatus,
+    AtFlags, CloneFlags, Errno, Fd, IdType, Pid, Ptr, SigInfo, SysResult, WaitOptions, WaitStatus,
 };
 use crate::context::Context;
 use crate::process::spawn::{self, CloneArgs};
@@ -223,32 +221,4 @@ pub fn setsid(ctx: &Context) -> SysResult<Pid> {
 pub fn set_tid_address(ctx: &Context, tidptr: Address) -> SysResult<Pid> {
     ctx.thread.clear_child_tid.set(Ptr::new(tidptr.0));
     Ok(ctx.thread.tid)
-}
-
-pub fn prctl(ctx: &Context, op: PrctlOption, arg2: Address) -> SysResult<i64> {
-    match op {
-        PrctlOption::PR_GET_NAME => pass_to_real_kernel(ctx),
-        PrctlOption::PR_SET_NAME => {
-            let result = pass_to_real_kernel(ctx)?;
-            let mut bytes = [0; crate::process::NAME_BYTES_MAX];
-            ctx.memory().read_into(arg2.0, &mut bytes);
-            let name = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
-            ctx.thread.name.replace(String::from_utf8_lossy(name).into_owned());
-            Ok(result)
-        }
-        PrctlOption::PR_GET_DUMPABLE => Ok(1),
-        PrctlOption::PR_SET_PDEATHSIG => {
-            let signal = Signal(arg2.0 as i32);
-            signal.validate()?;
-            ctx.process().parent_death_signal.set(signal);
-            Ok(0)
-        }
-        PrctlOption::PR_SET_SECCOMP | PrctlOption::PR_CAPBSET_READ => {
-            Err(ctx.refuse(format_args!("prctl({op})"), Errno::EINVAL))
-        }
-        _ => {
-            ctx.ignore(format_args!("prctl({op})"));
-            Ok(0)
-        }
-    }
 }

@@ -7,10 +7,12 @@ use super::pass_to_real_kernel;
 use super::process::is_selected;
 use super::time::read_timeout;
 use crate::abi::structs::{SigAction, timespec};
-use crate::abi::{Errno, Fd, FdFlags, OpenFlags, Pid, Ptr, SigInfo, SigSet, Signal, SysResult};
+use crate::abi::{
+    Errno, Fd, FdFlags, OpenFlags, Pid, Ptr, Resource, SigInfo, SigSet, Signal, SysResult,
+};
 use crate::context::{Blocking, Context};
 use crate::fd::{FileKind, SignalFd};
-use crate::process::{Thread, signal};
+use crate::process::{Process, Thread, signal};
 
 pub fn rt_sigaction(
     ctx: &Context,
@@ -79,12 +81,12 @@ pub fn signalfd4(
 ) -> SysResult<Fd> {
     let mask = ctx.memory().read(mask)?;
     if fd == Fd(-1) {
-        let signalfd = FileKind::SignalFd(SignalFd::new(ctx.process(), mask));
+        let signalfd = FileKind::SignalFd(SignalFd { mask: mask.into() });
         return ctx.process().open(signalfd, flags.with_access(OpenFlags::O_RDWR));
     }
     let FileKind::SignalFd(signalfd) = &ctx.file(fd)?.kind else { return Err(Errno::EINVAL) };
     signalfd.mask.set(mask);
-    signalfd.waiters.notify();
+    ctx.process().signals.arrivals.notify();
     Ok(fd)
 }
 
@@ -113,9 +115,18 @@ fn thread(ctx: &Context, tgid: Option<Pid>, tid: Pid) -> SysResult<Rc<Thread>> {
     thread.filter(|thread| tgid.is_none_or(|tgid| tgid == thread.process.pid)).ok_or(Errno::ESRCH)
 }
 
+/// Fails if `RLIMIT_SIGPENDING` leaves no room for a real-time signal.
+fn check_queue(process: &Process, info: SigInfo) -> SysResult {
+    let limit = process.limits.borrow().soft(Resource::RLIMIT_SIGPENDING);
+    let is_full = info.signal().is_real_time() && process.signals.pending_count() as u64 >= limit;
+    if is_full { Err(Errno::EAGAIN) } else { Ok(()) }
+}
+
 fn kill_thread(ctx: &Context, tgid: Option<Pid>, tid: Pid, info: SigInfo) -> SysResult {
     info.signal().validate()?;
-    signal::send_to_thread(&ctx.machine, &thread(ctx, tgid, tid)?, info);
+    let thread = thread(ctx, tgid, tid)?;
+    check_queue(&thread.process, info)?;
+    signal::send_to_thread(&ctx.machine, &thread, info);
     Ok(())
 }
 
@@ -136,7 +147,13 @@ fn read_info(ctx: &Context, sig: Signal, info: Ptr<SigInfo>) -> SysResult<SigInf
 
 pub fn rt_sigqueueinfo(ctx: &Context, tgid: Pid, sig: Signal, info: Ptr<SigInfo>) -> SysResult {
     let info = read_info(ctx, sig, info)?;
-    signal::send_to_process(&ctx.machine, &ctx.machine.process(tgid).ok_or(Errno::ESRCH)?, info);
+    // No process may pose as the kernel or as `kill` to another.
+    if (info.si_code >= 0 || info.si_code == libc::SI_TKILL) && tgid != ctx.thread.tid {
+        return Err(Errno::EPERM);
+    }
+    let process = ctx.machine.process(tgid).ok_or(Errno::ESRCH)?;
+    check_queue(&process, info)?;
+    signal::send_to_process(&ctx.machine, &process, info);
     Ok(())
 }
 

@@ -6,8 +6,8 @@ use syscalls::Sysno;
 
 use super::handler::{Handler, IntoHandler};
 use super::{
-    attributes, copy, descriptor, directory, file, futex, inotify, io, memory, message, metadata,
-    poll, process, signal, socket, system, time,
+    attributes, copy, descriptor, directory, file, futex, inotify, io, locks, memory, message,
+    metadata, poll, prctl, process, signal, socket, splice, system, time,
 };
 use crate::abi::Errno;
 use crate::tracer::seccomp::NATIVE_SYSCALLS;
@@ -19,7 +19,7 @@ pub enum Support {
     Handled(Handler),
     /// The real kernel executes it.
     Native,
-    /// It succeeds without an effect.
+    /// It succeeds without an effect. It is a hint, or changes the user, of which there is only one.
     Ignored,
     /// It fails as on a kernel that lacks it, or for a user without the privilege.
     Refused(Errno),
@@ -62,7 +62,7 @@ const REFUSED: &[(Errno, &[Sysno])] = &[
             futex_waitv sched_setattr sched_getattr get_mempolicy set_mempolicy mbind mincore mlock2
             pkey_alloc pkey_mprotect userfaultfd pidfd_open pidfd_send_signal pidfd_getfd kcmp ptrace
             process_vm_readv process_vm_writev io_setup io_uring_setup io_uring_enter
-            io_uring_register splice tee vmsplice openat2 fspick fanotify_init seccomp
+            io_uring_register vmsplice openat2 fspick fanotify_init seccomp
             bpf perf_event_open landlock_create_ruleset
         },
     ),
@@ -89,7 +89,7 @@ fn build() -> Vec<Option<Support>> {
         attributes: umask chmod fchmod fchmodat fchmodat2 chown lchown fchown fchownat utime utimes
             futimesat utimensat;
         copy: sendfile copy_file_range;
-        descriptor: close close_range dup dup2 dup3 fcntl flock ioctl pipe pipe2 eventfd eventfd2;
+        descriptor: close close_range dup dup2 dup3 fcntl ioctl pipe pipe2 eventfd eventfd2;
         directory: getdents64 mkdir mkdirat mknod mknodat rmdir unlink unlinkat rename renameat renameat2
             link linkat symlink symlinkat readlink readlinkat getcwd chdir fchdir;
         file: open openat creat memfd_create lseek fsync fdatasync sync syncfs sync_file_range fadvise64
@@ -97,17 +97,20 @@ fn build() -> Vec<Option<Support>> {
         futex: futex set_robust_list get_robust_list;
         inotify: inotify_init inotify_init1 inotify_add_watch inotify_rm_watch;
         io: read pread64 readv preadv preadv2 write pwrite64 writev pwritev pwritev2;
+        locks: flock;
         memory: mmap munmap mremap mprotect msync shmget shmat shmdt shmctl;
         message: sendto recvfrom sendmsg recvmsg sendmmsg recvmmsg;
         metadata: stat lstat fstat newfstatat statx access faccessat faccessat2 statfs fstatfs;
         poll: poll ppoll select pselect6 epoll_create epoll_create1 epoll_ctl epoll_wait epoll_pwait
             epoll_pwait2;
         process: clone fork vfork execve execveat exit exit_group wait4 waitid getpid gettid getppid
-            getpgrp getpgid setpgid getsid setsid set_tid_address prctl;
+            getpgrp getpgid setpgid getsid setsid set_tid_address;
+        prctl: prctl;
         signal: rt_sigaction rt_sigpending rt_sigtimedwait rt_sigsuspend pause signalfd signalfd4 kill
             tkill tgkill rt_sigqueueinfo rt_tgsigqueueinfo restart_syscall;
         socket: socket socketpair bind listen accept accept4 connect shutdown getsockname getpeername
             setsockopt getsockopt;
+        splice: splice tee;
         system: getuid[getuid geteuid getgid getegid setfsuid setfsgid] getresuid[getresuid getresgid]
             getgroups sched_yield sched_getaffinity sched_getscheduler
             sched_getparam sched_rr_get_interval

@@ -38,9 +38,13 @@ impl Filter {
             NATIVE_SYSCALLS.iter().map(|syscall| (syscall.id().into(), vec![])).collect();
         // Executable memory is intercepted, because its code may contain `rdrand`.
         let is_not_executable = || argument_bits(2, libc::PROT_EXEC, 0);
-        // `MAP_FIXED` is intercepted, because it could replace a stub of the simulator.
-        let is_anonymous =
-            argument_bits(3, libc::MAP_ANONYMOUS | libc::MAP_FIXED, libc::MAP_ANONYMOUS);
+        // `MAP_FIXED` is intercepted, because it could replace a stub of the simulator, and
+        // `MAP_SHARED` because it changes the identity of futexes.
+        let is_anonymous = argument_bits(
+            3,
+            libc::MAP_ANONYMOUS | libc::MAP_FIXED | libc::MAP_SHARED,
+            libc::MAP_ANONYMOUS,
+        );
         let rule = |conditions| vec![SeccompRule::new(conditions).expect("it has a condition")];
         allowed.insert(libc::SYS_mmap, rule(vec![is_anonymous, is_not_executable()]));
         allowed.insert(libc::SYS_mprotect, rule(vec![is_not_executable()]));

@@ -1,6 +1,6 @@
 //! inotify instances, and the watches on the inodes of a mount. Source: inotify(7).
 //!
-//! Not modelled: `IN_EXCL_UNLINK`, and limits on the numbers of instances and watches.
+//! Not modelled: limits on the numbers of instances and watches.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -199,9 +199,12 @@ impl Watches {
         watches.filter_map(|watch| Some((watch.instance.upgrade()?, watch.clone()))).collect()
     }
 
-    fn deliver(&self, inode: InodeNumber, mask: InotifyMask, cookie: u32, name: &OsStr) {
+    /// An `event` with `IN_EXCL_UNLINK` happened through a name that has been removed.
+    fn deliver(&self, inode: InodeNumber, event: InotifyMask, cookie: u32, name: &OsStr) {
+        let mask = event.difference(InotifyMask::IN_EXCL_UNLINK);
         for (instance, watch) in self.watches_of(inode) {
-            if watch.mask.intersects(mask.difference(InotifyMask::IN_ISDIR)) {
+            let is_excluded = (watch.mask & event).contains(InotifyMask::IN_EXCL_UNLINK);
+            if !is_excluded && watch.mask.intersects(mask.difference(InotifyMask::IN_ISDIR)) {
                 instance.push(Event { wd: watch.wd, mask, cookie, name: name.into() });
                 if watch.mask.contains(InotifyMask::IN_ONESHOT) {
                     let _ = instance.remove_watch(watch.wd);

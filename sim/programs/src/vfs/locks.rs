@@ -1,19 +1,22 @@
 //! File locks between the processes of a host. A process's locks are released when it closes any
 //! descriptor of the file, or exits. Locks on an open file description (`F_OFD_SETLK`, `flock`) are
 //! released when that description is closed. Source: fcntl(2), flock(2).
-//!
-//! Not modelled: deadlock detection (`EDEADLK`).
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 
-use super::NodeId;
+use super::real::inode_number;
+use super::{GENERATED_DEVICE, NodeId, REAL_DEVICE, ReadOnlyFile};
 use crate::abi::{Errno, OpenFlags, Pid, SysResult};
-use crate::fd::OpenFile;
+use crate::context::Context;
+use crate::fd::{FileKind, OpenFile};
 use crate::process::Process;
 use crate::sched::WaitQueue;
 
+/// The longest chain of waiting processes that is followed. `MAX_DEADLK_ITERATIONS` in fs/locks.c.
+const DEADLOCK_STEPS_MAX: usize = 10;
 pub const WHOLE_FILE: Range<u64> = 0..i64::MAX as u64;
 
 #[derive(Clone)]
@@ -83,17 +86,73 @@ impl Lock {
     }
 }
 
+fn id_of_path(path: &str) -> NodeId {
+    (REAL_DEVICE, inode_number(path))
+}
+
 #[derive(Default)]
 pub struct Locks {
     held: RefCell<Vec<Lock>>,
+    waiting: RefCell<Vec<Weak<Lock>>>,
+    /// The real file of each copy on the simulated disk. To a program, they are one file.
+    originals: RefCell<BTreeMap<NodeId, NodeId>>,
     /// Notified when a lock may have been released.
     pub changes: Rc<WaitQueue>,
 }
 
 impl Locks {
-    /// A lock that keeps `request` from being granted.
+    /// Identifies the file of a lock. `None` for an anonymous file that has no inode number yet.
+    fn id_of(&self, file: &OpenFile) -> Option<NodeId> {
+        if let Some(id) = file.node_id() {
+            return Some(self.originals.borrow().get(&id).copied().unwrap_or(id));
+        }
+        Some(match &file.kind {
+            FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => id_of_path(&real.path),
+            FileKind::Directory(directory) => {
+                id_of_path(&directory.location.first_path.to_string_lossy())
+            }
+            FileKind::Device(device) => id_of_path(device.path()),
+            _ => (GENERATED_DEVICE, *file.anonymous_inode_number().get()?),
+        })
+    }
+
+    pub fn id_to_lock(&self, ctx: &Context, file: &OpenFile) -> NodeId {
+        self.id_of(file)
+            .unwrap_or_else(|| (GENERATED_DEVICE, ctx.machine.vfs.anonymous_inode_number(file)))
+    }
+
+    /// Records that `copy` now stands for the real file at `path`.
+    pub(super) fn on_copy_up(&self, path: &str, copy: NodeId) {
+        self.originals.borrow_mut().insert(copy, id_of_path(path));
+    }
+
+    /// The first lock that keeps `request` from being granted.
     pub fn conflict(&self, request: &Lock) -> Option<Lock> {
-        self.held.borrow().iter().find(|lock| lock.blocks(request)).cloned()
+        let held = self.held.borrow();
+        held.iter().filter(|lock| lock.blocks(request)).min_by_key(|lock| lock.range.start).cloned()
+    }
+
+    /// Counts the owner as waiting for `request`, until the result is dropped.
+    pub fn add_waiter(&self, request: Lock) -> Rc<Lock> {
+        let request = Rc::new(request);
+        let mut waiting = self.waiting.borrow_mut();
+        waiting.retain(|other| other.strong_count() > 0);
+        waiting.push(Rc::downgrade(&request));
+        request
+    }
+
+    /// Whether the process would wait for itself, through other processes.
+    pub fn would_deadlock(&self, request: &Lock) -> bool {
+        let waiting = self.waiting.borrow();
+        let next = |blocker: &Lock| {
+            blocker.owner.pid()?;
+            let awaited =
+                waiting.iter().filter_map(Weak::upgrade).find(|it| it.owner.is(&blocker.owner))?;
+            self.conflict(&awaited)
+        };
+        let mut blockers =
+            std::iter::successors(self.conflict(request), next).take(DEADLOCK_STEPS_MAX);
+        request.owner.pid().is_some() && blockers.any(|blocker| blocker.owner.is(&request.owner))
     }
 
     /// Takes, converts or releases a lock. Fails with `EAGAIN` if another owner blocks it.
@@ -116,14 +175,27 @@ impl Locks {
                     .map(|range| Lock { range, ..old.clone() }),
             );
         }
-        held.extend((request.mode != LockMode::Unlocked).then(|| request.clone()));
+        let Range { start, end } = request.range;
+        let widened = Lock { range: start.saturating_sub(1)..end + 1, ..request.clone() };
+        let adjoins = |lock: &mut Lock| {
+            lock.mode == request.mode && lock.overlaps(&widened) && lock.owner.is(&request.owner)
+        };
+        let range = held.extract_if(.., adjoins).fold(start..end, |all, lock| {
+            all.start.min(lock.range.start)..all.end.max(lock.range.end)
+        });
+        held.extend(
+            (request.mode != LockMode::Unlocked).then(|| Lock { range, ..request.clone() }),
+        );
         self.changes.notify();
         Ok(())
     }
 
     /// Releases the process's record locks on a file of which it has closed a descriptor.
     pub fn on_close(&self, process: &Rc<Process>, file: &OpenFile) {
-        let Some(file) = file.node_id().filter(|_| !file.has_flag(OpenFlags::O_PATH)) else {
+        if self.held.borrow().is_empty() || file.has_flag(OpenFlags::O_PATH) {
+            return;
+        }
+        let Some(file) = self.id_of(file) else {
             return;
         };
         let owner = Owner::Process(Rc::downgrade(process));

@@ -112,11 +112,7 @@ impl Metadata {
             },
         };
         let inode_number = match &place.entry {
-            Entry::Anonymous(file) => *file.anonymous_inode_number().get_or_init(|| {
-                let count = &ctx.machine.vfs.anonymous_inode_count;
-                count.update(|count| count + 1);
-                count.get()
-            }),
+            Entry::Anonymous(file) => ctx.machine.vfs.anonymous_inode_number(file),
             _ => inode_number(&place.path.to_string_lossy()),
         };
         Ok(Metadata { inode_number, ..Metadata::synthetic(mode, size, Timestamp::default()) })

@@ -41,7 +41,7 @@ pub use read_only::{Device, ReadOnlyFile};
 pub use real::{PROJECT_MTIME, RealKind};
 pub use regular::{RegularFile, truncate};
 
-use crate::fd::Fifos;
+use crate::fd::{Fifos, OpenFile};
 use crate::launch::Launch;
 use crate::machine::MEMORY_BYTES;
 use crate::variation::Installation;
@@ -147,6 +147,14 @@ impl Vfs {
             starts_in_copy: launch.copies_project,
             is_crash_test,
             anonymous_inode_count: Cell::new(0),
+        })
+    }
+
+    /// The `st_ino` of a file that no path leads to.
+    fn anonymous_inode_number(&self, file: &OpenFile) -> u64 {
+        *file.anonymous_inode_number().get_or_init(|| {
+            self.anonymous_inode_count.update(|count| count + 1);
+            self.anonymous_inode_count.get()
         })
     }
 

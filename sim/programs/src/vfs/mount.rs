@@ -266,7 +266,11 @@ impl Handle {
     }
 
     /// Reports an event on the open file.
-    pub fn notify(&self, event: InotifyMask) {
+    pub fn notify(&self, mut event: InotifyMask) {
+        event.set(
+            InotifyMask::IN_EXCL_UNLINK,
+            self.name.as_ref().is_some_and(|name| name.is_removed()),
+        );
         let dentry = self.name.as_ref().map(|name| name.dentry.borrow());
         self.node.notify(dentry.as_deref(), event);
     }

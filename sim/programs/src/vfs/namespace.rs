@@ -30,6 +30,7 @@ pub fn copy_up(ctx: &Context, place: &Place) -> SysResult<Handle> {
     let dentry = Dentry::new(*number, name);
     let existing = mount.files().tree().lookup(&dentry);
     let copy = existing.unwrap_or_else(|| mount.files().install(&dentry, inode));
+    ctx.machine.vfs.locks.on_copy_up(&real.path, mount.node(copy).id());
     Ok(Handle::new(mount.node(copy), Some(dentry)))
 }
 

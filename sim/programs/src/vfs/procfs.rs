@@ -228,19 +228,29 @@ fn process_maps(ctx: &Context, process: &Process) -> Vec<u8> {
     maps::read(process.host_pid).into_iter().map(line).collect::<String>().into_bytes()
 }
 
-fn process_state(process: &Process) -> &'static str {
+fn process_state(ctx: &Context, process: &Process) -> &'static str {
     if process.has_exited() {
         "Z (zombie)"
     } else if process.is_stopped.get() {
         "T (stopped)"
+    } else if process
+        .threads()
+        .first()
+        .is_some_and(|main| main.tid == ctx.thread.tid || main.syscall_in_progress.get().is_none())
+    {
+        "R (running)"
     } else {
         "S (sleeping)"
     }
 }
 
-fn process_stat(_: &Context, process: &Process) -> Vec<u8> {
-    let identity =
-        format!("{} ({}) {}", process.pid, command_name(process), &process_state(process)[..1]);
+fn process_stat(ctx: &Context, process: &Process) -> Vec<u8> {
+    let identity = format!(
+        "{} ({}) {}",
+        process.pid,
+        command_name(process),
+        &process_state(ctx, process)[..1]
+    );
     let relatives =
         format!("{} {} {}", process.parent_pid(), process.group.get(), process.session.get());
     let user_ticks = process.cpu_time.get().as_millis() / 10;
@@ -254,13 +264,13 @@ fn process_stat(_: &Context, process: &Process) -> Vec<u8> {
     format!("{identity} {relatives} {statistics}{}\n", " 0".repeat(27)).into_bytes()
 }
 
-fn process_status(_: &Context, process: &Process) -> Vec<u8> {
+fn process_status(ctx: &Context, process: &Process) -> Vec<u8> {
     let ids = format!("\t{USER_ID}").repeat(4);
     format!(
         "Name:\t{}\nState:\t{}\nTgid:\t{pid}\nPid:\t{pid}\nPPid:\t{}\nUid:{ids}\nGid:{ids}\n\
          Threads:\t{}\nVmRSS:\t20000 kB\n",
         command_name(process),
-        process_state(process),
+        process_state(ctx, process),
         process.parent_pid(),
         process.threads.borrow().len(),
         pid = process.pid,

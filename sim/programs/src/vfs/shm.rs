@@ -86,6 +86,7 @@ impl Segments {
         segment
             .attachments
             .retain(|(process, other)| process.as_ptr() != caller || *other != address);
+        ctx.process().address_space().on_unmap(&(address..address + segment.size));
         ctx.thread.tracee.inject(Sysno::munmap, &[address, segment.size]).map(drop)
     }
 

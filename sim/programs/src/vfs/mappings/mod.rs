@@ -25,10 +25,9 @@ use crate::abi::{Errno, MapFlags, SysResult};
 use crate::context::Context;
 use crate::machine::Machine;
 use crate::process::{Process, Thread};
-use crate::sched::futex::FutexKey;
 use crate::tracer::maps::{self, Mapping};
 use crate::tracer::write_tracker::WriteTracker;
-use shadow::{Shadow, ShadowMappings, mapped_shadows};
+use shadow::{Shadow, ShadowMappings};
 
 const COLLECTION_INTERVAL: Duration = Duration::from_millis(100);
 /// Each shadow is an open file of the simulator. At this number, and each time that it doubles, the
@@ -210,23 +209,6 @@ impl Mappings {
             }
         }
         if unmapped_bytes == 0 { Ok(()) } else { Err(Errno::ENOMEM) }
-    }
-
-    /// The identity of the futex word at `address`.
-    pub fn futex_key(&self, process: &Process, address: u64, is_private: bool) -> FutexKey {
-        let space = process.address_space();
-        if is_private {
-            return FutexKey::Private { address_space: space.id, address };
-        }
-        let file_key = || {
-            let mapping =
-                mapped_shadows(process).find(|it| it.is_shared() && it.range.contains(&address))?;
-            let file = self.shadow_of(&mapping)?.handle.node.id();
-            Some(FutexKey::File { file, offset: mapping.offset_of(address) })
-        };
-        let may_be_in_file =
-            space.shared_ranges.borrow().overlaps(address..address.saturating_add(1));
-        may_be_in_file.then(file_key).flatten().unwrap_or(FutexKey::Shared { address })
     }
 }
 

@@ -27,6 +27,9 @@ pub struct MapRequest {
 impl MapRequest {
     /// Makes the thread call the real `mmap` with one of its real descriptors.
     pub fn inject(self, ctx: &Context, real_fd: i64) -> SysResult<u64> {
+        if self.flags.contains(MapFlags::MAP_SHARED) {
+            ctx.process().address_space().on_shared_memory_mapped();
+        }
         let args = [
             self.addr,
             self.length,
