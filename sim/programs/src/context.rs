@@ -12,7 +12,8 @@ use crate::fd::{FileKind, OpenFile};
 use crate::machine::Machine;
 use crate::process::{Process, Thread};
 use crate::sched::{Deadline, WaitQueue, any_notified};
-use crate::tracer::Memory;
+use crate::tracer::{Buffers, Memory};
+use crate::vfs::guards;
 
 /// The longest that one unsuccessful poll takes.
 pub const BACK_OFF_MAX: Duration = Duration::from_millis(1);
@@ -47,6 +48,12 @@ impl Context {
 
     pub fn memory(&self) -> Memory {
         self.process().memory()
+    }
+
+    /// Gives the program the data that it has read, in `buffers` that may be part of a mapped file.
+    pub fn scatter(&self, buffers: &Buffers, data: &[u8]) -> SysResult<usize> {
+        guards::admit_output(self, buffers, data.len())?;
+        buffers.scatter(data)
     }
 
     /// Looks up a file descriptor. One that was opened with `O_PATH` counts as not open.

@@ -16,6 +16,7 @@ use crate::tracer::spin::LoopBreakpoints;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::write_tracker::WriteTracker;
 use crate::tracer::{CodeScan, HostPid, Memory};
+use crate::vfs::guards::Guards;
 
 /// An address space. A child of `vfork` shares its parent's until it calls `execve`.
 #[derive(Clone)]
@@ -33,6 +34,7 @@ pub struct AddressSpace {
     pub shared_ranges: RefCell<RangeSet>,
     /// All shared mappings, unless they may have changed.
     shared_mappings: RefCell<Option<Rc<[Mapping]>>>,
+    pub guards: RefCell<Guards>,
     pub write_tracker: RefCell<Option<Rc<WriteTracker>>>,
     /// The code of the files that contain the runtime of a sanitizer.
     pub sanitizer_code: RefCell<Vec<Range<u64>>>,
@@ -53,6 +55,7 @@ impl AddressSpace {
             has_mapped_shadow: Cell::new(false),
             shared_ranges: RefCell::default(),
             shared_mappings: RefCell::new(Some(Rc::default())),
+            guards: RefCell::default(),
             write_tracker: RefCell::default(),
             sanitizer_code: RefCell::default(),
             generates_code: Cell::new(false),

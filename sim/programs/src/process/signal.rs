@@ -178,6 +178,16 @@ pub fn raise(ctx: &Context, signal: Signal) {
     send_to_thread(&ctx.machine, &ctx.thread, info);
 }
 
+/// Sends the signal of a fault to the calling thread. It is fatal unless a handler can run.
+pub fn force(ctx: &Context, info: SigInfo) {
+    let has_handler = ctx.process().signals.disposition(info.signal()) == Disposition::Handle;
+    if has_handler && !ctx.thread.blocked_signals().contains(info.signal()) {
+        send_to_thread(&ctx.machine, &ctx.thread, info);
+    } else {
+        exit::kill_by_signal(&ctx.machine, &ctx.thread, info);
+    }
+}
+
 fn send(machine: &Rc<Machine>, process: &Rc<Process>, target: Option<&Rc<Thread>>, info: SigInfo) {
     let signal = info.signal();
     if process.has_exited() || signal == Signal::NONE {

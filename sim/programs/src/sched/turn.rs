@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::holds;
 use super::watchdog::{Decision, TurnWatch, Watchdog};
-use crate::abi::{Signal, WaitStatus};
+use crate::abi::{SigInfo, Signal, WaitStatus};
 use crate::context::{Context, Wakeup};
 use crate::machine::Machine;
 use crate::process::{exit, forced_signal, signal};
@@ -14,6 +14,7 @@ use crate::syscall::{self, fast_path};
 use crate::tracer::instructions::Trap;
 use crate::tracer::spin::{Hit, SpinLoop};
 use crate::tracer::{Resume, Stop, WATCHDOG_SIGNAL, affinity};
+use crate::vfs::guards::{self, GuardedStore};
 
 /// After this many `rdtsc` in a turn, the thread is assumed to wait for time to pass. It is odd, so
 /// that the wait does not always fall between two measurements.
@@ -36,6 +37,8 @@ enum TurnEnd {
     Syscall,
     /// The real kernel is about to deliver a signal that is meant for the program.
     Signal(Signal),
+    /// An instruction fails in a way that only the simulated kernel knows of.
+    Fault(SigInfo),
     /// The thread keeps executing emulated instructions.
     Polling,
     /// `is_same_loop` says that the thread has not left the loop since its last pause.
@@ -58,6 +61,14 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     if thread.idle_polls.get() > 0 {
         machine.shared_pages.allow_time_stamp_reads(ctx.last_back_off());
     }
+    // An injected syscall would disturb the delivery of a signal.
+    let has_signal = match resume {
+        Resume::Continue(signal) => signal != Signal::NONE,
+        other => other == Resume::Return(-i64::from(libc::EINTR)),
+    };
+    if !has_signal {
+        guards::update(ctx)?;
+    }
     fast_path::prepare(ctx);
     let end = run_until_end(ctx, resume)?;
     machine.clocks.count_reads(&machine.shared_pages);
@@ -72,6 +83,10 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
         TurnEnd::Signal(signal) => {
             let signal = signal::deliver(ctx, signal)?;
             machine.scheduler.make_runnable(thread, Resume::Continue(signal));
+        }
+        TurnEnd::Fault(info) => {
+            signal::force(ctx, info);
+            machine.scheduler.make_runnable(thread, Resume::Continue(Signal::NONE));
         }
         TurnEnd::Polling => deschedule_polling(ctx),
         TurnEnd::Spinning { spin, is_same_loop } => deschedule_spinning(ctx, spin, is_same_loop),
@@ -127,7 +142,11 @@ fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
                     if fast_path::recover_from_fault(ctx, signal)? {
                         continue;
                     }
-                    return Ok(TurnEnd::Signal(signal));
+                    return Ok(match guards::on_fault(ctx, signal)? {
+                        Some(GuardedStore::Admitted) => continue,
+                        Some(GuardedStore::Failed(info)) => TurnEnd::Fault(info),
+                        None => TurnEnd::Signal(signal),
+                    });
                 };
                 traps += 1;
                 if traps >= traps_per_turn {

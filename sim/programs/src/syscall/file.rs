@@ -9,7 +9,8 @@ use crate::abi::{
 };
 use crate::context::Context;
 use crate::fd::FileKind;
-use crate::vfs::{self, Handle, RegularFile, namespace};
+use crate::vfs::path::Entry;
+use crate::vfs::{self, Handle, RegularFile, WriteErrors, namespace};
 
 /// The longest name of a memfd. `MFD_NAME_MAX_LEN`.
 const MEMFD_NAME_BYTES_MAX: usize = 249;
@@ -89,7 +90,9 @@ async fn sync_file(ctx: &Context, fd: Fd, with_attributes: bool) -> SysResult {
         FileKind::Directory(directory) => {
             let place = directory.location.place(ctx);
             let Some(node) = place.entry.node() else { return Ok(()) };
-            node.mount.sync(SyncScope::Directory(node.number)).await
+            let errors = directory.errors(node);
+            node.mount.sync(SyncScope::Directory(node.number)).await?;
+            errors.check_file()
         }
         FileKind::ReadOnly(_) => Ok(()),
         _ => Err(Errno::EINVAL),
@@ -110,9 +113,22 @@ pub async fn sync(ctx: &Context) -> SysResult {
 }
 
 pub async fn syncfs(ctx: &Context, fd: Fd) -> SysResult {
-    let place = ctx.file(fd)?.place(ctx);
-    let is_on_disk = place.entry.node().is_some_and(|node| node.mount.device.is_some());
-    if is_on_disk { sync(ctx).await } else { Ok(()) }
+    let file = ctx.file(fd)?;
+    let place = file.place(ctx);
+    // The files of the real machine appear to be on the disk.
+    let root = matches!(place.entry, Entry::Real(_)).then(|| ctx.machine.vfs.disk.root());
+    let Some(node) =
+        place.entry.node().or(root.as_ref()).filter(|node| node.mount.device.is_some())
+    else {
+        return Ok(());
+    };
+    let errors = match &file.kind {
+        FileKind::Regular(file) => &file.errors,
+        FileKind::Directory(directory) if root.is_none() => directory.errors(node),
+        _ => &WriteErrors::new(node),
+    };
+    sync(ctx).await?;
+    errors.check_file_system()
 }
 
 /// Makes nothing durable, because it writes no metadata and does not flush the device's cache.
@@ -130,7 +146,7 @@ pub fn sync_file_range(
     }
     let waits = !flags.difference(SyncRangeFlags::SYNC_FILE_RANGE_WRITE).is_empty();
     match &file.kind {
-        FileKind::Regular(file) if waits => file.take_write_error(),
+        FileKind::Regular(file) if waits => file.errors.check_file(),
         FileKind::Regular(_) | FileKind::ReadOnly(_) | FileKind::Directory(_) => Ok(()),
         _ => Err(Errno::ESPIPE),
     }

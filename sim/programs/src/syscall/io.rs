@@ -51,7 +51,8 @@ async fn read_into(
     buffers: Buffers,
     offset: Option<u64>,
 ) -> SysResult<usize> {
-    buffers.scatter(&file_for(ctx, fd, &buffers)?.read(ctx, buffers.capacity(), offset).await?)
+    let data = file_for(ctx, fd, &buffers)?.read(ctx, buffers.capacity(), offset).await?;
+    ctx.scatter(&buffers, &data)
 }
 
 async fn write_from(

@@ -12,7 +12,7 @@ use crate::abi::{Errno, Fd, MapFlags, MsyncFlags, PAGE_BYTES, Protection, ShmCom
 use crate::context::Context;
 use crate::fd::FileKind;
 use crate::tracer::{CodeScan, maps, scan_file};
-use crate::vfs::{Device, MapRequest, ReadOnlyFile, map_real_file};
+use crate::vfs::{Device, MapRequest, ReadOnlyFile, guards, map_real_file};
 
 /// The pages that `length` bytes from `addr` on touch. It is at least one.
 fn pages(addr: Address, length: u64) -> Range<u64> {
@@ -21,8 +21,11 @@ fn pages(addr: Address, length: u64) -> Range<u64> {
 }
 
 fn before_unmap(ctx: &Context, addr: Address, length: u64) -> SysResult {
+    if !addr.0.is_multiple_of(PAGE_BYTES) {
+        return Err(Errno::EINVAL);
+    }
     ctx.process().address_space().on_unmap(&pages(addr, length));
-    Ok(())
+    Ok(guards::lift(ctx, pages(addr, length))?)
 }
 
 pub async fn mmap(

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
 use super::sys::{self, HostPid};
@@ -150,6 +151,15 @@ impl Buffers {
         self.parts
             .iter()
             .all(|(address, len)| *len == 0 || (address | *len as u64).is_multiple_of(unit))
+    }
+
+    /// The addresses of the first `len` bytes.
+    pub fn ranges(&self, mut len: usize) -> impl Iterator<Item = Range<u64>> {
+        self.parts.iter().filter_map(move |&(address, capacity)| {
+            let used = capacity.min(len);
+            len -= used;
+            (used > 0).then(|| address..address.saturating_add(used as u64))
+        })
     }
 
     /// Reads the first `limit` bytes.

@@ -229,6 +229,19 @@ impl Tracee {
         Ok(result.map(drop)?)
     }
 
+    /// Like [`Tracee::inject_between_instructions`], for a thread that may also be in a syscall.
+    pub fn inject_at_any_stop(
+        &self,
+        instruction: u64,
+        number: Sysno,
+        args: &[u64],
+    ) -> io::Result<()> {
+        if self.intercepted.get().is_none() && self.syscall.get().is_none() {
+            return self.inject_between_instructions(instruction, number, args);
+        }
+        Ok(self.inject(number, args).map(drop)?)
+    }
+
     /// Injects `clone`, and returns the stopped child, which will return 0 from this thread's own
     /// syscall. `group` is the real process group if the child is a new process.
     pub fn inject_clone(&self, args: SyscallArgs, group: Option<HostPid>) -> SysResult<Tracee> {

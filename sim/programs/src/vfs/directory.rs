@@ -1,6 +1,6 @@
 //! Open directories, their listing for `getdents64`, and other long-lived references to a path.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::path::{Entry, Place};
 use super::real::inode_number;
-use super::{Handle, Metadata};
+use super::{Handle, Metadata, Node, WriteErrors};
 use crate::abi::structs::DirentHeader;
 use crate::abi::{Errno, InotifyMask, SysResult};
 use crate::context::Context;
@@ -72,6 +72,7 @@ pub struct Directory {
     pub location: Location,
     /// The entries as they were when the program last read from the beginning.
     listing: RefCell<Vec<DirectoryEntry>>,
+    errors: OnceCell<WriteErrors>,
 }
 
 impl Drop for Directory {
@@ -82,9 +83,17 @@ impl Drop for Directory {
 
 impl Directory {
     pub fn open(place: Place) -> Directory {
-        let directory = Directory { location: Location::of(place), listing: RefCell::default() };
+        let errors =
+            place.entry.node().map(WriteErrors::new).map_or_else(OnceCell::new, OnceCell::from);
+        let directory =
+            Directory { location: Location::of(place), listing: RefCell::default(), errors };
         directory.location.notify(InotifyMask::IN_OPEN);
         directory
+    }
+
+    /// `node` is the directory's inode. One of the real machine gets it when it is copied up.
+    pub fn errors(&self, node: &Node) -> &WriteErrors {
+        self.errors.get_or_init(|| WriteErrors::new(node))
     }
 
     /// Encodes the entries from index `start` on, in at most `limit` bytes. Also returns the index

@@ -19,6 +19,7 @@ mod read_only;
 mod real;
 mod regular;
 mod shm;
+mod write_errors;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -29,17 +30,18 @@ use std::time::Duration;
 
 use filesystem::device::{Device as BlockDevice, SharedFileSystem};
 use filesystem::{FileSystem, Tree};
-use host::Host;
+use host::{Host, Rng};
 
 pub use directory::{Directory, Location};
 pub use initial::disk_tree;
-pub use mappings::{MapRequest, copy_to_memory_file, map_real_file, path_for_tracees};
+pub use mappings::{MapRequest, copy_to_memory_file, guards, map_real_file, path_for_tracees};
 pub use metadata::Metadata;
 pub use mount::{Handle, Mount, Node, NodeId};
 pub use open::open;
 pub use read_only::{Device, ReadOnlyFile};
 pub use real::{PROJECT_MTIME, RealKind};
 pub use regular::{RegularFile, truncate};
+pub use write_errors::WriteErrors;
 
 use crate::fd::{Fifos, OpenFile};
 use crate::launch::Launch;
@@ -100,6 +102,8 @@ pub struct Vfs {
     pub is_crash_test: bool,
     /// The number of pipes, sockets and the like that have been given an inode number.
     anonymous_inode_count: Cell<u64>,
+    /// Decides whether a new name fits in its directory on a full disk.
+    full_disk_rng: RefCell<Rng>,
 }
 
 impl Vfs {
@@ -147,6 +151,7 @@ impl Vfs {
             starts_in_copy: launch.copies_project,
             is_crash_test,
             anonymous_inode_count: Cell::new(0),
+            full_disk_rng: RefCell::new(host.rng("full disk", launch.program.run)),
         })
     }
 

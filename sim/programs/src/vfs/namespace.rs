@@ -9,7 +9,7 @@ use filesystem::{Dentry, FileType, Inode, RenameMode};
 
 use super::path::{self, Entry, Last, Parent, Place};
 use super::{Handle, Node, RealKind};
-use crate::abi::{AccessMode, Errno, Fd, InotifyMask, SysResult};
+use crate::abi::{AccessMode, Errno, Fd, InotifyMask, PAGE_BYTES, SysResult};
 use crate::context::Context;
 
 /// Returns the file on a mount. A file or directory of the real machine is copied there first.
@@ -50,6 +50,19 @@ fn check_writable(directory: &Node) -> SysResult {
     directory.check_access(AccessMode::W_OK | AccessMode::X_OK)
 }
 
+/// Fails if a full disk has no room for a new name. A directory always needs a block. Whether anything
+/// else does depends on the file system and on the free space in the parent, so the seed decides.
+fn check_space(ctx: &Context, parent: &Node, file_type: FileType) -> SysResult {
+    let is_full = parent.mount.files().free_bytes() < PAGE_BYTES;
+    let Some(device) = parent.mount.device.as_ref().filter(|_| is_full) else { return Ok(()) };
+    if file_type != FileType::Directory && ctx.machine.vfs.full_disk_rng.borrow_mut().below(2) == 0
+    {
+        return Ok(());
+    }
+    device.on_out_of_space();
+    Err(Errno::ENOSPC)
+}
+
 /// Resolves a name that is to be created.
 pub fn resolve_new(
     ctx: &Context,
@@ -76,6 +89,7 @@ pub fn new_inode(ctx: &Context, file_type: FileType, mode: u32) -> Inode {
 pub fn create(ctx: &Context, parent: &Parent, mut inode: Inode) -> SysResult<Handle> {
     let (directory, dentry) = slot(ctx, parent)?;
     check_writable(&directory.node)?;
+    check_space(ctx, &directory.node, inode.file_type())?;
     if inode.is_directory() {
         inode.attributes.permissions |=
             directory.node.with(|it| it.attributes.permissions) & libc::S_ISGID;
@@ -93,6 +107,7 @@ pub fn link(ctx: &Context, source: &Place, parent: &Parent) -> SysResult {
     let mount = &directory.node.mount;
     let node = source.entry.node().filter(|node| node.mount.id == mount.id).ok_or(Errno::EXDEV)?;
     check_writable(&directory.node)?;
+    check_space(ctx, &directory.node, FileType::Regular)?;
     mount.change(ctx, |files, now| files.link(node.number, &dentry, now))?;
     mount.watches.notify_inode(node.number, InotifyMask::IN_ATTRIB);
     mount.watches.notify_directory(&dentry, InotifyMask::IN_CREATE, 0);

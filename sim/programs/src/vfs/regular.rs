@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use filesystem::{ErrorCursor, FileSystem, SECTOR_BYTES, SyncScope, Timestamp};
+use filesystem::{FileSystem, SECTOR_BYTES, SyncScope, Timestamp};
 
-use super::{Handle, Location, Node};
+use super::{Handle, Location, Node, WriteErrors};
 use crate::abi::{Errno, FallocateMode, InotifyMask, OpenFlags, SysResult, Whence};
 use crate::context::Context;
 
@@ -17,7 +17,7 @@ pub struct RegularFile {
     pub location: Location,
     pub handle: Handle,
     close_event: InotifyMask,
-    reported_errors: Cell<ErrorCursor>,
+    pub errors: WriteErrors,
 }
 
 impl Drop for RegularFile {
@@ -42,13 +42,13 @@ fn range_of(offset: u64, len: usize) -> SysResult<Range<u64>> {
 
 impl RegularFile {
     pub fn open(handle: Handle, path: PathBuf, flags: OpenFlags) -> RegularFile {
-        let errors = handle.node.mount.files().error_cursor(handle.node.number);
+        let errors = WriteErrors::new(&handle.node);
         handle.notify(InotifyMask::IN_OPEN);
         RegularFile {
             location: Location::of_handle(handle.clone(), path),
             handle,
             close_event: InotifyMask::close(flags),
-            reported_errors: errors.into(),
+            errors,
         }
     }
 
@@ -132,12 +132,7 @@ impl RegularFile {
     /// this description last reported that.
     pub async fn sync(&self, ctx: &Context, range: Range<u64>, with_attributes: bool) -> SysResult {
         sync_range(ctx, self.node(), range, with_attributes).await?;
-        self.take_write_error()
-    }
-
-    /// Fails once after a sync of the file has failed.
-    pub fn take_write_error(&self) -> SysResult {
-        take_write_error(self.node(), &self.reported_errors)
+        self.errors.check_file()
     }
 
     pub fn truncate(&self, ctx: &Context, size: u64) -> SysResult {
@@ -229,18 +224,4 @@ pub(super) async fn sync_range(
         ctx.machine.vfs.mappings.collect(&ctx.machine, node);
     }
     node.mount.sync(SyncScope::Data { inode: node.number, range, with_attributes }).await
-}
-
-/// Fails with `EIO` if the file has had a write error since `cursor`, and advances that.
-pub(super) fn take_write_error(node: &Node, cursor: &Cell<ErrorCursor>) -> SysResult {
-    let mut advanced = cursor.get();
-    let has_failed = node.mount.files().take_write_error(node.number, &mut advanced);
-    cursor.set(advanced);
-    if !has_failed {
-        return Ok(());
-    }
-    if let Some(device) = &node.mount.device {
-        device.on_write_error_reported();
-    }
-    Err(Errno::EIO)
 }

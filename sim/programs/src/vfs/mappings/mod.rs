@@ -5,6 +5,7 @@
 //! shadow, and become writes to the file: before a read or a sync, every 100 ms, and when the boot
 //! ends. A power loss cannot keep a store that has not been collected yet.
 
+pub mod guards;
 mod real;
 mod shadow;
 
@@ -39,6 +40,8 @@ const MANY_SHADOWS: usize = 64;
 pub struct Mappings {
     shadows: RefCell<BTreeMap<NodeId, Rc<Shadow>>>,
     is_collector_running: Cell<bool>,
+    /// Increases when a mapping may have gained pages that need [`guards`].
+    layout_version: Cell<u64>,
 }
 
 impl Mappings {
@@ -83,6 +86,7 @@ impl Mappings {
                 .borrow_mut()
                 .insert(address..address + request.length);
             self.track_writes(&ctx.thread);
+            self.layout_version.update(|version| version + 1);
         }
         Ok((address, path))
     }
@@ -102,11 +106,9 @@ impl Mappings {
 
     /// Lets the real kernel track the stores of a thread's process, if any file on the disk needs it.
     fn track_writes(&self, thread: &Thread) {
-        let needs_tracking =
-            |it: &Rc<Shadow>| it.is_writable.get() && it.handle.node.mount.device.is_some();
         let space = thread.process.address_space();
         if space.write_tracker.borrow().is_none()
-            && self.shadows.borrow().values().any(needs_tracking)
+            && self.shadows.borrow().values().any(|shadow| shadow.is_writable_on_disk())
         {
             let tracker = WriteTracker::attach(&thread.tracee, thread.process.host_pid);
             space.write_tracker.replace(tracker.map(Rc::new));
@@ -129,18 +131,26 @@ impl Mappings {
         let mut shared = space.shared_ranges.borrow_mut();
         if shared.overlaps(old_address..old_address + 1) {
             shared.insert(new_range);
+            self.layout_version.update(|version| version + 1);
             self.shadows.borrow().values().for_each(|shadow| shadow.mark_untracked(0..u64::MAX));
         }
     }
 
     /// Applies a write syscall to the file's shadow.
     pub fn on_write(&self, node: &Node, offset: u64, data: &[u8]) {
-        self.shadow(node).map(|shadow| shadow.memory.write_all_at(data, offset));
+        let Some(shadow) = self.shadow(node) else { return };
+        // A write beyond the end leaves a hole.
+        if offset + data.len() as u64 == node.with(|inode| inode.size()) {
+            self.layout_version.update(|version| version + 1);
+        }
+        let _ = shadow.memory.write_all_at(data, offset);
     }
 
     /// Gives the file's shadow the file's size.
     pub fn on_resize(&self, node: &Node) {
-        self.shadow(node).map(|shadow| shadow.memory.set_len(node.with(|inode| inode.size())));
+        let Some(shadow) = self.shadow(node) else { return };
+        self.layout_version.update(|version| version + 1);
+        let _ = shadow.memory.set_len(node.with(|inode| inode.size()));
     }
 
     pub fn on_hole(&self, node: &Node, range: Range<u64>) {
@@ -205,7 +215,7 @@ impl Mappings {
                     false,
                 )
                 .await?;
-                regular::take_write_error(node, &shadow.reported_errors)?;
+                shadow.errors.check_file()?;
             }
         }
         if unmapped_bytes == 0 { Ok(()) } else { Err(Errno::ENOMEM) }

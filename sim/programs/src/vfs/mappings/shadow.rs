@@ -13,14 +13,14 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::rc::Rc;
 
-use filesystem::{ErrorCursor, PAGE_BYTES, RangeSet};
+use filesystem::{PAGE_BYTES, RangeSet};
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 
 use super::real::copy_to_memory_file;
 use crate::machine::Machine;
 use crate::process::Process;
 use crate::tracer::maps::{self, Mapping};
-use crate::vfs::{Handle, Node};
+use crate::vfs::{Handle, Node, WriteErrors};
 
 /// The name of a shadow in `/proc/PID/maps`.
 const SHADOW_NAME: &str = "wavetank-shadow";
@@ -84,15 +84,15 @@ pub struct Shadow {
     /// The parts of the file that a mapping has covered since then, perhaps without being tracked.
     untracked: RefCell<RangeSet>,
     /// The errors that `msync` has reported.
-    pub reported_errors: Cell<ErrorCursor>,
+    pub errors: WriteErrors,
 }
 
 impl Shadow {
     pub fn new(handle: Handle) -> io::Result<Shadow> {
         let files = handle.node.mount.files();
         let memory = copy_to_memory_file(SHADOW_NAME, files.contents(handle.node.number))?;
-        let reported_errors = files.error_cursor(handle.node.number).into();
         drop(files);
+        let errors = WriteErrors::new(&handle.node);
         Ok(Shadow {
             handle,
             real_inode: memory.metadata()?.ino(),
@@ -100,12 +100,33 @@ impl Shadow {
             is_writable: Cell::new(false),
             views: RefCell::default(),
             untracked: RefCell::default(),
-            reported_errors,
+            errors,
         })
     }
 
     pub fn is_mapped_by(&self, mapping: &Mapping) -> bool {
         mapping.inode == self.real_inode && mapping.name.contains(SHADOW_NAME)
+    }
+
+    pub fn is_writable_on_disk(&self) -> bool {
+        self.is_writable.get() && self.handle.node.mount.device.is_some()
+    }
+
+    /// Makes the page at `offset` dirty without changing it. Returns `false` if there is no space for it.
+    pub fn dirty_page(&self, offset: u64) -> bool {
+        let Node { mount, number } = &self.handle.node;
+        let end = self.handle.node.with(|inode| inode.size()).min(offset + PAGE_BYTES);
+        if end <= offset {
+            return true;
+        }
+        let now = mount.now();
+        let data = mount.files().contents(*number).read(offset..end).to_bytes();
+        let written = mount.files().write(*number, offset, data, now);
+        match written {
+            Ok(bytes) => mount.on_mapped_write(*number, bytes),
+            Err(_) => mount.device.iter().for_each(|device| device.on_out_of_space()),
+        }
+        written.is_ok()
     }
 
     pub fn punch_hole(&self, range: Range<u64>) {
@@ -129,7 +150,7 @@ impl Shadow {
     }
 
     /// The pages that are not holes. Any page that a process has touched is among them.
-    fn resident_pages(&self) -> RangeSet {
+    pub fn resident_pages(&self) -> RangeSet {
         let mut pages = RangeSet::default();
         let mut offset = 0;
         while let Ok(start) = seek(&self.memory, SeekFrom::Data(offset))
