@@ -25,7 +25,7 @@ use crate::machine::Machine;
 use crate::net::{Network, PortHistory};
 use crate::process::{Process, exit, signal, spawn};
 use crate::sched::{BootTime, Clocks, Tasks, turn};
-use crate::tracer::affinity;
+use crate::tracer::{affinity, real_limits};
 use crate::variation::{Installation, PowerCycle};
 use crate::vfs::{TmpfsContents, Vfs};
 
@@ -131,6 +131,9 @@ impl Boot {
         let mut machine = Machine::new(host, program, clocks, tasks, vfs, network, power_cycle)?;
         machine.ignored_assertions = launch.ignored_assertions.clone();
         machine.has_read_identity = launch.has_read_identity.clone();
+        real_limits::prepare_simulator()
+            .iter()
+            .for_each(|name| machine.quota.note_real_limit(name));
         let machine = Rc::new(machine);
         machine.host.set_thread_inspector(blocked::inspector(&machine));
         Ok(Boot { machine, tmpfs })
@@ -166,6 +169,10 @@ impl Boot {
             };
             machine.turns.update(|turns| turns + 1);
             turn::run(&Context { machine: machine.clone(), thread }, resume)?;
+            if machine.quota.is_exceeded() {
+                // The engine ends the run, which kills the processes.
+                return std::future::pending().await;
+            }
             let uncharged_turns = machine.turns.get() - charged_turns;
             // A fault can only begin while time passes, and it must be able to separate any two changes.
             if machine.has_changed_disk.take() || uncharged_turns >= TURNS_PER_CHARGE {

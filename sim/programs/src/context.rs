@@ -189,6 +189,7 @@ impl Context {
     pub fn add_cpu_time(&self, time: Duration) {
         self.count_cpu_time(time);
         self.process().timers.expire_cpu_timers(self);
+        self.enforce_cpu_limit();
     }
 
     /// Advances the CPU clocks without looking at their timers.

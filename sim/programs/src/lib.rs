@@ -11,6 +11,7 @@
 //! | `variation` | samples what differs between real hosts |
 //! | `assertions` | reads the output of the Antithesis SDKs |
 //! | `tracer` | controls the real processes |
+//! | `quota` | limits their memory, number and output |
 //! | `sched` | chooses the next thread; wait queues, futexes, clocks and timers |
 //! | `syscall` | the table of syscalls, and their handlers |
 //! | `process`, `fd`, `vfs`, `net` | processes and signals, descriptors, files, sockets |
@@ -64,6 +65,7 @@ mod machine;
 mod net;
 mod node;
 mod process;
+mod quota;
 mod sched;
 mod syscall;
 mod tracer;
@@ -96,6 +98,7 @@ pub mod internal {
     pub use events::reports_corruption;
 
     pub use crate::net::contacts::{ServerContacts, ServerWait};
+    pub use crate::tracer::real_memory::limit_memory_of_programs;
 }
 
 /// A callback for each line that a program prints. Returns `true` to keep the line out of the

@@ -14,6 +14,7 @@ use crate::abi::Pid;
 use crate::debug::Debugger;
 use crate::net::Network;
 use crate::process::Process;
+use crate::quota::Quota;
 use crate::sched::futex::Futexes;
 use crate::sched::{Clocks, Scheduler, Tasks, Watchdog};
 use crate::tracer::SharedPages;
@@ -32,6 +33,7 @@ pub struct Machine {
     pub tasks: Rc<Tasks>,
     pub scheduler: Scheduler,
     pub watchdog: Watchdog,
+    pub quota: Quota,
     /// Chooses the instruction at which a thread is held.
     pub hold_rng: RefCell<Rng>,
     pub futexes: Futexes,
@@ -74,6 +76,7 @@ impl Machine {
             scheduler: Scheduler::new(tasks.clone(), host.rng("turns", program.run)),
             watchdog: Watchdog::new(host.rng("spin", program.run)),
             hold_rng: RefCell::new(host.rng("hold steps", program.run)),
+            quota: Quota::new(&host),
             debugger: Debugger::new(&host),
             ignored_assertions: LinePattern::default(),
             futexes: Futexes::default(),

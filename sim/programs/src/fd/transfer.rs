@@ -130,6 +130,7 @@ impl OpenFile {
                 if let Some(recording) = ctx.machine.vfs.disk.files().recording_mut() {
                     recording.add_output(output.is_stdout(), data);
                 }
+                ctx.machine.quota.count_output(ctx.process().image().name(), data);
                 output.write(&ctx.thread, data)
             }
             FileKind::Device(Device::Full) => return Err(Errno::ENOSPC),

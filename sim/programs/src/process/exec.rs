@@ -19,7 +19,7 @@ use crate::fd::OpenFile;
 use crate::launch::Shebang;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::{SCRATCH_BYTES, SimulatorPages};
-use crate::tracer::{Memory, Resume, Tracee, maps, scan_file};
+use crate::tracer::{Memory, Resume, Tracee, maps, real_memory, scan_file};
 use crate::vfs::path::{self, Entry, LastLink};
 use crate::vfs::{copy_to_memory_file, path_for_tracees};
 
@@ -63,6 +63,7 @@ pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>
             process.signals.discard_pending_for(thread.tid);
         }
     }
+    real_memory::add(process.host_pid);
     ctx.machine.debugger.on_exec(process);
     process.image.replace(Rc::new(image));
     let (kept, closed) = process.files().split_for_exec();

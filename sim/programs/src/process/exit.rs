@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::debug::crash;
 use crate::machine::Machine;
 use crate::sched::futex::{ANY_BITSET, FutexKey};
-use crate::tracer::{reap, sys};
+use crate::tracer::{real_memory, reap, sys};
 
 /// The most entries of a robust list that are followed. Source: `ROBUST_LIST_LIMIT` in futex.h.
 const ROBUST_LIST_LIMIT: usize = 2048;
@@ -72,6 +72,7 @@ pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitSt
         reap(thread.tracee.host_tid);
     }
     reap(process.host_pid);
+    real_memory::remove(process.host_pid);
     threads.iter().for_each(|thread| thread.remove(machine));
     process.timers.delete_all();
     drop(process.files.take());

@@ -8,13 +8,14 @@ use std::rc::Rc;
 
 use super::{AddressSpace, Process, Thread, exec};
 use crate::Program;
-use crate::abi::{CloneFlags, Errno, Fd, Pid, Ptr, Signal, SysResult};
+use crate::abi::{CloneFlags, Errno, Fd, Pid, Ptr, Resource, Signal, SysResult};
 use crate::context::Context;
 use crate::fd::{FdTable, Listener};
 use crate::machine::Machine;
+use crate::quota::PROCESSES_MAX;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::SimulatorPages;
-use crate::tracer::{HostPid, Resume, Tracee, seccomp, sys};
+use crate::tracer::{HostPid, Resume, Tracee, child, real_memory, seccomp};
 use crate::vfs::path::{self, LastLink};
 use crate::vfs::{Handle, Location};
 
@@ -25,7 +26,7 @@ pub fn start_process(
     listener: Option<Listener>,
 ) -> io::Result<Rc<Process>> {
     let real_directory = CString::new(machine.vfs.real.exec_directory().as_os_str().as_bytes())?;
-    let host_pid = sys::spawn(&real_directory, machine.shared_pages.file(), &seccomp::FILTER)?;
+    let host_pid = child::spawn(&real_directory, machine.shared_pages.file(), &seccomp::FILTER)?;
     let tracee = Tracee::of_spawned(host_pid)?;
     let mut scratch = Vec::new();
     let pid = machine.allocate_id();
@@ -83,6 +84,7 @@ pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
     if !unsupported.is_empty() {
         return Err(ctx.refuse(format_args!("clone({unsupported})"), Errno::EINVAL));
     }
+    check_task_limits(ctx, is_thread)?;
     // The simulated kernel blocks the parent of a vfork, and writes the simulated tids.
     let emulated = CloneFlags::CLONE_VFORK
         | CloneFlags::CLONE_UNTRACED
@@ -95,7 +97,11 @@ pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
     real_flags.set(CloneFlags::CLONE_PARENT, !is_thread);
     let real_args = [real_flags.bits().into(), stack, 0, 0, tls, 0];
     let group = (!is_thread).then_some(ctx.process().host_group);
-    let tracee = ctx.thread.tracee.inject_clone(real_args, group)?;
+    let tracee = ctx.thread.tracee.inject_clone(real_args, group).inspect_err(|errno| {
+        if matches!(*errno, Errno::EAGAIN | Errno::ENOMEM) {
+            ctx.machine.quota.note_real_limit("limit on processes or memory");
+        }
+    })?;
 
     let machine = &ctx.machine;
     let id = machine.allocate_id();
@@ -119,11 +125,25 @@ pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
     }
     if !flags.contains(CloneFlags::CLONE_VM) {
         machine.vfs.mappings.on_fork(&thread);
+        real_memory::add(process.host_pid);
+        machine.quota.check_memory(process.image().name());
     }
     if flags.contains(CloneFlags::CLONE_VFORK) {
         process.exec_or_exit.notified().await;
     }
     Ok(id)
+}
+
+fn check_task_limits(ctx: &Context, is_thread: bool) -> SysResult {
+    let threads_max = ctx.process().limits.borrow().soft(Resource::RLIMIT_NPROC);
+    let limit = if ctx.machine.scheduler.thread_count() as u64 >= threads_max {
+        format!("{threads_max} threads")
+    } else if !is_thread && ctx.machine.processes().len() >= PROCESSES_MAX {
+        format!("{PROCESSES_MAX} processes")
+    } else {
+        return Ok(());
+    };
+    Err(ctx.refuse(format_args!("clone with {limit} on the host"), Errno::EAGAIN))
 }
 
 /// Creates a child of the calling process, without threads.

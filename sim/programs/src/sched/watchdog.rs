@@ -170,6 +170,10 @@ impl Watchdog {
 
     /// Handles a tick of the timer. An error ends the run.
     pub fn on_tick(&self, ctx: &Context, watch: &mut TurnWatch) -> io::Result<Decision> {
+        ctx.machine.quota.check_memory(ctx.process().image().name());
+        if ctx.machine.quota.is_exceeded() {
+            return Ok(Decision::Preempt);
+        }
         let fast_path_calls = fast_path::calls_in_this_turn(ctx);
         if fast_path_calls != watch.fast_path_calls {
             *watch = TurnWatch { fast_path_calls, ..TurnWatch::new(&ctx.machine) };

@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use host::NoteKind;
+use syscalls::Sysno;
 
 use super::argument::{Address, Out};
 use super::pass_to_real_kernel;
@@ -122,6 +123,25 @@ pub fn mprotect(ctx: &Context, addr: Address, _len: u64, _prot: Protection) -> S
         note_generated_code(ctx);
     }
     Ok(())
+}
+
+/// The seccomp filter passes on the advice whose effect would depend on the real kernel.
+pub fn madvise(ctx: &Context, addr: Address, length: u64, advice: i32) -> SysResult<i64> {
+    use libc::*;
+    let space = ctx.process().address_space();
+    let is_in_file = space.shared_ranges.borrow().overlaps(pages(addr, length));
+    match advice {
+        _ if !addr.0.is_multiple_of(PAGE_BYTES) => Err(Errno::EINVAL),
+        // Linux frees the pages only under memory pressure.
+        MADV_FREE => {
+            ctx.thread.tracee.inject(Sysno::madvise, &[addr.0, length, MADV_DONTNEED as u64])
+        }
+        MADV_REMOVE if !is_in_file => pass_to_real_kernel(ctx),
+        MADV_REMOVE => Err(ctx.refuse("madvise(MADV_REMOVE) of a file", Errno::EOPNOTSUPP)),
+        MADV_SEQUENTIAL | MADV_WILLNEED | MADV_MERGEABLE | MADV_UNMERGEABLE | MADV_HUGEPAGE
+        | MADV_NOHUGEPAGE | MADV_COLD | MADV_PAGEOUT => Ok(0),
+        _ => Err(ctx.refuse(format_args!("madvise({advice})"), Errno::EINVAL)),
+    }
 }
 
 fn note_generated_code(ctx: &Context) {

@@ -35,7 +35,7 @@ use host::NoteKind;
 use syscalls::Sysno;
 
 use crate::ProgramEvent;
-use crate::abi::{Errno, SysResult};
+use crate::abi::{Errno, Fd, SysResult};
 use crate::context::Context;
 use crate::process::SyscallInProgress;
 use crate::sched::holds;
@@ -59,6 +59,9 @@ pub fn dispatch(ctx: &Context) {
         holds::before_syscall(&caller, number).await;
         let result = observe(&caller, number, args, execute(&caller, number, args)).await;
         caller.thread.syscall_in_progress.set(None);
+        if result == Err(Errno::EMFILE) {
+            note_lack_of_real_descriptors(&caller);
+        }
         caller.add_cpu_time(SYSCALL_CPU_TIME);
         holds::after_syscall(&caller, number).await;
         match result {
@@ -121,6 +124,18 @@ fn note_fallback(ctx: &Context, number: u64) {
     let image = ctx.process().image();
     let text = format!("{} was refused {interface}, so the run tested its fallback", image.name());
     ctx.machine.host.note(NoteKind::Unchecked, &text);
+}
+
+/// Warns if an `EMFILE` is the simulator's own. No syscall needs more than two descriptors.
+fn note_lack_of_real_descriptors(ctx: &Context) {
+    let process = ctx.process();
+    if process
+        .lowest_free_fd(Fd(0))
+        .and_then(|Fd(first)| process.lowest_free_fd(Fd(first + 1)))
+        .is_ok()
+    {
+        ctx.machine.quota.note_real_limit("`ulimit -Hn`");
+    }
 }
 
 /// Lets the real kernel execute the thread's syscall unchanged.

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use rustix::process::Resource as RealResource;
+
 use super::argument::{Out, OutBuffer};
 use super::process::process_or_self;
 use crate::abi::structs::{
@@ -12,6 +14,7 @@ use crate::abi::time::TimeValue;
 use crate::abi::{Errno, Pid, Ptr, Resource, SysResult, USER_ID};
 use crate::context::Context;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
+use crate::tracer::real_limits;
 
 /// The most that one `getrandom` returns.
 const RANDOM_BYTES_MAX: usize = 32 << 20;
@@ -148,6 +151,18 @@ pub fn prlimit64(
     let old = limits.get(resource)?;
     if let Some(new) = ctx.memory().read_if_not_null(new_limit)? {
         limits.set(resource, new)?;
+        let real = match resource {
+            Resource::RLIMIT_AS => Some(RealResource::As),
+            Resource::RLIMIT_DATA => Some(RealResource::Data),
+            Resource::RLIMIT_STACK => Some(RealResource::Stack),
+            _ => None,
+        };
+        // The real pid of a zombie may belong to another process by now.
+        if !process.has_exited()
+            && real.is_some_and(|real| !real_limits::set(process.host_pid, real, new.rlim_cur))
+        {
+            ctx.machine.quota.note_real_limit(&format!("hard {resource}"));
+        }
     }
     ctx.memory().write_if_not_null(old_limit.0, old)
 }

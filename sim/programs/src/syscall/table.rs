@@ -52,14 +52,14 @@ macro_rules! syscalls {
 const IGNORED: &[Sysno] = syscalls! {
     setuid setgid setreuid setregid setresuid setresgid setgroups capget capset
     sched_setaffinity sched_setparam sched_setscheduler
-    setpriority ioprio_set mlockall munlockall readahead
+    setpriority ioprio_set mlock mlock2 munlock mlockall munlockall readahead
 };
 
 const REFUSED: &[(Errno, &[Sysno])] = &[
     (
         Errno::ENOSYS,
         syscalls! {
-            futex_waitv sched_setattr sched_getattr get_mempolicy set_mempolicy mbind mincore mlock2
+            futex_waitv sched_setattr sched_getattr get_mempolicy set_mempolicy mbind mincore
             pkey_alloc pkey_mprotect userfaultfd pidfd_open pidfd_send_signal pidfd_getfd kcmp ptrace
             process_vm_readv process_vm_writev io_setup io_uring_setup io_uring_enter
             io_uring_register vmsplice openat2 fspick fanotify_init seccomp
@@ -98,7 +98,7 @@ fn build() -> Vec<Option<Support>> {
         inotify: inotify_init inotify_init1 inotify_add_watch inotify_rm_watch;
         io: read pread64 readv preadv preadv2 write pwrite64 writev pwritev pwritev2;
         locks: flock;
-        memory: mmap munmap mremap mprotect msync shmget shmat shmdt shmctl;
+        memory: mmap munmap mremap mprotect madvise msync shmget shmat shmdt shmctl;
         message: sendto recvfrom sendmsg recvmsg sendmmsg recvmmsg;
         metadata: stat lstat fstat newfstatat statx access faccessat faccessat2 statfs fstatfs;
         poll: poll ppoll select pselect6 epoll_create epoll_create1 epoll_ctl epoll_wait epoll_pwait

@@ -3,6 +3,7 @@
 
 pub mod affinity;
 pub mod call_sites;
+pub mod child;
 pub mod elf;
 pub mod fast_path_code;
 pub mod instructions;
@@ -11,6 +12,8 @@ pub mod maps;
 mod memory;
 mod page_ioctls;
 pub mod rdtsc_sites;
+pub mod real_limits;
+pub mod real_memory;
 mod scan;
 pub mod seccomp;
 mod shared_pages;

@@ -17,15 +17,27 @@ use syscalls::Sysno;
 /// reads a clock.
 pub const NATIVE_SYSCALLS: &[Sysno] = &[
     Sysno::brk,
-    Sysno::madvise,
-    Sysno::mlock,
-    Sysno::munlock,
     Sysno::membarrier,
     Sysno::arch_prctl,
     Sysno::sigaltstack,
     Sysno::rt_sigreturn,
     Sysno::rt_sigprocmask,
 ];
+
+/// The advice that every real kernel follows in the same way.
+const NATIVE_ADVICE: [i32; 9] = [
+    libc::MADV_DONTNEED,
+    libc::MADV_NORMAL,
+    libc::MADV_RANDOM,
+    libc::MADV_DONTFORK,
+    libc::MADV_DOFORK,
+    libc::MADV_WIPEONFORK,
+    libc::MADV_KEEPONFORK,
+    libc::MADV_DONTDUMP,
+    libc::MADV_DODUMP,
+];
+/// Whether the real kernel grants a larger mapping may depend on its memory.
+pub const NATIVE_MAPPING_BYTES_MAX: u64 = 1 << 30;
 
 /// The compiled BPF program.
 pub struct Filter(BpfProgram);
@@ -39,15 +51,27 @@ impl Filter {
         // Executable memory is intercepted, because its code may contain `rdrand`.
         let is_not_executable = || argument_bits(2, libc::PROT_EXEC, 0);
         // `MAP_FIXED` is intercepted, because it could replace a stub of the simulator, and
-        // `MAP_SHARED` because it changes the identity of futexes.
-        let is_anonymous = argument_bits(
-            3,
-            libc::MAP_ANONYMOUS | libc::MAP_FIXED | libc::MAP_SHARED,
-            libc::MAP_ANONYMOUS,
-        );
+        // `MAP_SHARED` because it changes the identity of futexes. For the rest, see
+        // `MapRequest::inject`.
+        let intercepted = libc::MAP_FIXED
+            | libc::MAP_SHARED
+            | libc::MAP_POPULATE
+            | libc::MAP_LOCKED
+            | libc::MAP_HUGETLB;
+        let is_anonymous = argument_bits(3, libc::MAP_ANONYMOUS | intercepted, libc::MAP_ANONYMOUS);
+        let is_small = SeccompCondition::new(
+            1,
+            SeccompCmpArgLen::Qword,
+            SeccompCmpOp::Le,
+            NATIVE_MAPPING_BYTES_MAX,
+        )
+        .expect("the index is below 6");
         let rule = |conditions| vec![SeccompRule::new(conditions).expect("it has a condition")];
-        allowed.insert(libc::SYS_mmap, rule(vec![is_anonymous, is_not_executable()]));
+        allowed.insert(libc::SYS_mmap, rule(vec![is_anonymous, is_small, is_not_executable()]));
         allowed.insert(libc::SYS_mprotect, rule(vec![is_not_executable()]));
+        let advice =
+            NATIVE_ADVICE.iter().flat_map(|advice| rule(vec![argument_bits(2, -1, *advice)]));
+        allowed.insert(libc::SYS_madvise, advice.collect());
         let otherwise = SeccompAction::Trace(0);
         let filter =
             SeccompFilter::new(allowed, otherwise, SeccompAction::Allow, TargetArch::x86_64);
@@ -62,7 +86,7 @@ impl Filter {
 
 /// The condition `args[index] & mask == value`.
 fn argument_bits(index: u8, mask: i32, value: i32) -> SeccompCondition {
-    let comparison = SeccompCmpOp::MaskedEq(mask as u64);
+    let comparison = SeccompCmpOp::MaskedEq((mask as u32).into());
     SeccompCondition::new(index, SeccompCmpArgLen::Dword, comparison, value as u64)
         .expect("the index is below 6")
 }

@@ -6,16 +6,14 @@
 //! (`PTRACE_O_EXITKILL`). Source: ptrace(2), seccomp(2).
 #![allow(unsafe_code)]
 
-use std::ffi::{CStr, c_int, c_uint, c_void};
+use std::ffi::{c_int, c_uint, c_void};
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::time::Duration;
 
 use bytemuck::Zeroable;
 pub use libc::user_regs_struct as Registers;
 
 use super::SyscallArgs;
-use super::seccomp::Filter;
 use crate::abi::{SigInfo, SigSet, Signal};
 
 /// A process or thread id on the real machine. Programs never see it.
@@ -52,107 +50,14 @@ const PTRACE_OPTIONS: c_int = libc::PTRACE_O_TRACESYSGOOD
     | libc::PTRACE_O_TRACEEXEC
     | libc::PTRACE_O_EXITKILL;
 
-/// Every program's stack limit. The layout of its address space depends on it.
-pub const STACK_BYTES: u64 = 8 << 20;
-/// The exit code of a new process that cannot disable address randomisation.
-const PERSONALITY_DENIED: u8 = 126;
 /// The register set of `XSAVE`. Source: elf.h.
 const NT_X86_XSTATE: usize = 0x202;
 /// An upper bound on the size of that set, including AMX tiles.
 const XSTATE_BYTES_MAX: usize = 16 << 10;
 
-/// The only real descriptor of a traced process.
-pub const INHERITED_FD: RawFd = 0;
-/// The stack of a new process until its `execve`.
-const SPAWN_STACK_BYTES: usize = 64 << 10;
-
-/// What a new process needs for [`prepare_child`].
-struct ChildSetup<'a> {
-    directory: &'a CStr,
-    inherited: RawFd,
-    filter: &'a Filter,
-}
-
-/// Starts a process that this thread traces, in a new session, with `directory` as its real working
-/// directory and `inherited` as [`INHERITED_FD`]. It is stopped at an intercepted syscall, ready for
-/// an injected `execve`, and must not run in any other way.
-///
-/// Until then it shares the simulator's memory, as a child of `posix_spawn` does. The cost of a
-/// `fork` would grow with the simulated disks.
-pub fn spawn(directory: &CStr, inherited: BorrowedFd<'_>, filter: &Filter) -> io::Result<HostPid> {
-    let setup = ChildSetup { directory, inherited: inherited.as_raw_fd(), filter };
-    let mut stack = Vec::<u128>::with_capacity(SPAWN_STACK_BYTES / size_of::<u128>());
-    let stack_top = stack.spare_capacity_mut().as_mut_ptr_range().end;
-    let flags = libc::CLONE_VM | libc::SIGCHLD;
-    // SAFETY: the child calls only async-signal-safe functions. `setup` and `stack` live until it is
-    // stopped or gone, and this thread only waits in the meantime.
-    let child = unsafe {
-        libc::clone(prepare_child, stack_top.cast(), flags, (&raw const setup).cast_mut().cast())
-    };
-    if child == -1 {
-        return Err(io::Error::last_os_error());
-    }
-    run_to_first_syscall(child).map(|()| child)
-}
-
-fn run_to_first_syscall(child: HostPid) -> io::Result<()> {
-    let unexpected = |stop| io::Error::other(format!("a new process stopped with {stop:?}"));
-    match wait(child)? {
-        Stop::Signal(Signal::SIGSTOP) => {}
-        Stop::Exited(PERSONALITY_DENIED) => {
-            return Err(io::Error::other(
-                "cannot disable address randomisation, which replay needs; in a container, allow \
-                 the `personality` syscall",
-            ));
-        }
-        other => return Err(unexpected(other)),
-    }
-    ptrace(libc::PTRACE_SETOPTIONS, child, 0, PTRACE_OPTIONS as usize)?;
-    resume(child, RunUntil::NextStop, Signal::NONE)?;
-    match wait(child)? {
-        Stop::Syscall => Ok(()),
-        other => Err(unexpected(other)),
-    }
-}
-
-/// Runs in the new process, and resets everything that a program would inherit from the simulator:
-/// open files, signal state, limits and access to the time stamp counter.
-extern "C" fn prepare_child(setup: *mut c_void) -> c_int {
-    let limit = |soft, hard| libc::rlimit { rlim_cur: soft, rlim_max: hard };
-    // SAFETY: these are syscalls with integers, or with pointers to locals and to data that `spawn`
-    // keeps alive. Nothing allocates or locks.
-    unsafe {
-        let ChildSetup { directory, inherited, filter } = *setup.cast::<ChildSetup<'_>>();
-        libc::setsid();
-        libc::chdir(directory.as_ptr());
-        libc::dup2(inherited, INHERITED_FD);
-        libc::fcntl(INHERITED_FD, libc::F_SETFD, 0);
-        libc::syscall(libc::SYS_close_range, INHERITED_FD + 1, c_uint::MAX, 0);
-        let default_action = [0_u64; 4];
-        // A failure would set `errno`, which the simulator's thread shares.
-        for signal in (1..=64).filter(|signal| ![libc::SIGKILL, libc::SIGSTOP].contains(signal)) {
-            libc::syscall(libc::SYS_rt_sigaction, signal, &default_action, 0, 8);
-        }
-        libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &0_u64, 0, 8);
-        libc::setrlimit(libc::RLIMIT_STACK, &limit(STACK_BYTES, libc::RLIM_INFINITY));
-        libc::setrlimit(libc::RLIMIT_CORE, &limit(0, 0));
-        // A sweep's worker limits its own memory, but a program must behave there as under `run`.
-        let mut data = limit(0, 0);
-        if libc::getrlimit(libc::RLIMIT_DATA, &mut data) == 0 {
-            libc::setrlimit(libc::RLIMIT_DATA, &limit(data.rlim_max, data.rlim_max));
-        }
-        if libc::personality(libc::ADDR_NO_RANDOMIZE as _) == -1 {
-            libc::_exit(PERSONALITY_DENIED.into());
-        }
-        libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV);
-        libc::ptrace(libc::PTRACE_TRACEME, 0, 0, 0);
-        libc::kill(libc::getpid(), libc::SIGSTOP);
-        if filter.apply() {
-            // Any intercepted syscall will do.
-            libc::syscall(libc::SYS_getppid);
-        }
-        libc::_exit(127)
-    }
+/// Makes a new process report the events that the tracer needs.
+pub(super) fn set_options(process: HostPid) -> io::Result<()> {
+    ptrace(libc::PTRACE_SETOPTIONS, process, 0, PTRACE_OPTIONS as usize)
 }
 
 fn ptrace(request: c_uint, thread: HostPid, address: usize, data: usize) -> io::Result<()> {

@@ -70,7 +70,7 @@ impl Tracee {
         }
     }
 
-    /// Wraps a process from [`sys::spawn`].
+    /// Wraps a process from [`super::child::spawn`].
     pub fn of_spawned(host_pid: HostPid) -> io::Result<Tracee> {
         let tracee = Tracee::new(host_pid, Some(host_pid));
         tracee.suspend_syscall(sys::registers(host_pid)?, true);

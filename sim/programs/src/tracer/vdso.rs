@@ -14,7 +14,7 @@ use object::{Object, ObjectSymbol};
 use syscalls::Sysno;
 
 use super::shared_pages::{FAST_PATH_OFFSET, SHARED_BYTES, TIME_STAMP_OFFSET};
-use super::{Memory, Tracee, fast_path_code, sys, vdso_code};
+use super::{Memory, Tracee, child, fast_path_code, vdso_code};
 use crate::abi::{Errno, PAGE_BYTES, SysResult};
 
 /// Enough for the arguments and environment of `execve`, which Linux limits to 2 MiB here.
@@ -48,7 +48,7 @@ const REPLACEMENTS: [(&str, Replacement); 6] = [
 pub struct SimulatorPages(u64);
 
 impl SimulatorPages {
-    /// The pages of a process from [`sys::spawn`], which shares the simulator's memory until its
+    /// The pages of a process from [`child::spawn`], which shares the simulator's memory until its
     /// `execve`. They consist only of `scratch`, an empty vector that must outlive their use.
     pub fn before_first_exec(scratch: &mut Vec<u8>) -> SimulatorPages {
         scratch.reserve(SCRATCH_BYTES);
@@ -61,7 +61,7 @@ impl SimulatorPages {
         let flags = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE) as u64;
         let start = tracee.inject(Sysno::mmap, &[0, len, read_write, flags, u64::MAX])? as u64;
         let flags = (libc::MAP_SHARED | libc::MAP_FIXED) as u64;
-        let shared_fd = sys::INHERITED_FD as u64;
+        let shared_fd = child::INHERITED_FD as u64;
         tracee.inject(
             Sysno::mmap,
             &[start + PAGE_BYTES, SHARED_BYTES, read_write, flags, shared_fd],

@@ -107,6 +107,8 @@ impl RegularFile {
             return Ok(0);
         }
         let start = if flags.contains(OpenFlags::O_APPEND) { self.size() } else { offset.get() };
+        let room = ctx.check_file_size(start + 1)? - start;
+        let data = &data[..data.len().min(room as usize)];
         check_alignment(flags, &range_of(start, data.len())?)?;
         mount.device.iter().try_for_each(|device| device.admit_write(*number))?;
         let write = |files: &mut FileSystem, now| {
@@ -145,6 +147,9 @@ impl RegularFile {
         let is_punch = mode.contains(FallocateMode::FALLOC_FL_PUNCH_HOLE);
         let zeroes = is_punch || mode.contains(FallocateMode::FALLOC_FL_ZERO_RANGE);
         let keeps_size = mode.contains(FallocateMode::FALLOC_FL_KEEP_SIZE);
+        if !keeps_size && range.end > self.size() {
+            ctx.check_file_size(range.end)?;
+        }
         modify(ctx, &self.handle, |files, now| {
             if !is_punch {
                 files.allocate(number, range.clone(), keeps_size, now)?;
@@ -208,6 +213,9 @@ fn modify<T>(
 
 /// Sets the size of a regular file.
 pub fn truncate(ctx: &Context, handle: &Handle, size: u64) -> SysResult {
+    if size > handle.node.with(|inode| inode.size()) {
+        ctx.check_file_size(size)?;
+    }
     modify(ctx, handle, |files, now| files.truncate(handle.node.number, size, now))?;
     ctx.machine.vfs.mappings.on_resize(&handle.node);
     Ok(())

@@ -74,7 +74,7 @@ pub fn spawn_request_reader<R: Send + 'static>(
 
 /// Limits the process's memory and disables core dumps. An allocation beyond the limit ends the
 /// process. Only the soft limits are lowered, so that the original ones can be restored for the
-/// programs under test.
+/// programs under test. Those together get the same limit.
 pub fn set_rlimits(memory: Size) -> Result<(), Error> {
     let set = |resource, requested: u64| {
         // The sweep may have been started with a lower hard limit.
@@ -84,6 +84,8 @@ pub fn set_rlimits(memory: Size) -> Result<(), Error> {
             |e| Error::new(exit::IO, format!("cannot set the worker's resource limits: {e}"));
         setrlimit(resource, Rlimit { current, maximum }).map_err(failure)
     };
+    #[cfg(feature = "full")]
+    programs::internal::limit_memory_of_programs(memory.0);
     set(Resource::Core, 0)?;
     set(Resource::Data, memory.0.saturating_add(UNTOUCHED_MEMORY_ALLOWANCE))
 }

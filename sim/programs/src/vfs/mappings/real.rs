@@ -11,8 +11,9 @@ use filesystem::Contents;
 use rustix::fs::{MemfdFlags, memfd_create};
 use syscalls::Sysno;
 
-use crate::abi::{MapFlags, Protection, SysResult};
+use crate::abi::{Errno, MapFlags, Protection, SysResult};
 use crate::context::Context;
+use crate::tracer::seccomp::NATIVE_MAPPING_BYTES_MAX;
 
 /// The arguments of `mmap`, apart from the file.
 #[derive(Clone, Copy)]
@@ -25,16 +26,25 @@ pub struct MapRequest {
 }
 
 impl MapRequest {
-    /// Makes the thread call the real `mmap` with one of its real descriptors.
+    /// Makes the thread call the real `mmap` with one of its real descriptors. The result must not
+    /// depend on the real machine's memory, and pages must not be filled before they are counted.
     pub fn inject(self, ctx: &Context, real_fd: i64) -> SysResult<u64> {
         if self.flags.contains(MapFlags::MAP_SHARED) {
             ctx.process().address_space().on_shared_memory_mapped();
+        }
+        if self.flags.contains(MapFlags::MAP_HUGETLB) {
+            // The host has no huge pages reserved, which is the default.
+            return Err(Errno::ENOMEM);
+        }
+        let mut flags = self.flags.difference(MapFlags::MAP_POPULATE | MapFlags::MAP_LOCKED);
+        if self.length > NATIVE_MAPPING_BYTES_MAX {
+            flags |= MapFlags::MAP_NORESERVE;
         }
         let args = [
             self.addr,
             self.length,
             self.prot.bits().into(),
-            self.flags.bits().into(),
+            flags.bits().into(),
             real_fd as u64,
             self.offset,
         ];
