@@ -10,6 +10,8 @@
 //! Ignored: guidance and custom events. Sources: antithesis.com/docs/using_antithesis/sdk/fallback,
 //! and version 0.4.0 of the Python and Rust SDKs (protocol 1.1.0).
 
+mod lenient;
+
 use std::path::Path;
 
 use events::{Assertion, AssertionEvent, AssertionKind};
@@ -20,6 +22,7 @@ use serde_json::Value;
 
 use crate::context::Context;
 use crate::vfs::Location;
+use lenient::to_strict_json;
 
 pub const DIRECTORY: &str = "/run/antithesis";
 const FILE: &str = "/run/antithesis/sdk.jsonl";
@@ -45,9 +48,13 @@ struct Record {
 impl Record {
     /// Whether it has an assertion whose key is missing or misspelt.
     fn has_stray_assertion(&self) -> bool {
+        // A custom event may have some of these names too.
+        let is_assertion = |value: &Value| {
+            ["assert_type", "must_hit"].iter().all(|field| value.get(field).is_some())
+        };
         self.others
             .iter()
-            .any(|(key, value)| key == "assert_type" || value.get("assert_type").is_some())
+            .any(|(key, value)| key == "assert_type" && value.is_string() || is_assertion(value))
     }
 }
 
@@ -62,8 +69,9 @@ struct AssertRecord {
     /// False for a declaration.
     hit: bool,
     must_hit: bool,
-    condition: bool,
-    message: String,
+    /// The SDKs for dynamic languages pass on whatever the program gives them.
+    condition: Value,
+    message: Value,
     #[serde(default)]
     location: Value,
     #[serde(default)]
@@ -80,16 +88,18 @@ enum AssertType {
 
 impl AssertRecord {
     fn into_event(self) -> AssertionEvent {
+        let holds = is_truthy(&self.condition);
+        let message = self.message.as_str().map_or_else(|| self.message.to_string(), String::from);
         let (kind, is_violated) = match (self.assert_type, self.must_hit) {
-            (AssertType::Always, true) => (AssertionKind::Always, !self.condition),
-            (AssertType::Always, false) => (AssertionKind::AlwaysOrUnreachable, !self.condition),
+            (AssertType::Always, true) => (AssertionKind::Always, !holds),
+            (AssertType::Always, false) => (AssertionKind::AlwaysOrUnreachable, !holds),
             (AssertType::Sometimes, _) => (AssertionKind::Sometimes, false),
             (AssertType::Reachability, true) => (AssertionKind::Reachable, false),
             (AssertType::Reachability, false) => (AssertionKind::Unreachable, true),
         };
         let location = describe_location(&self.location);
-        let assertion = Assertion::new(kind, self.message, location);
-        if !self.hit || (kind == AssertionKind::Sometimes && !self.condition) {
+        let assertion = Assertion::new(kind, message, location);
+        if !self.hit || (kind == AssertionKind::Sometimes && !holds) {
             AssertionEvent::Declared { assertion }
         } else if is_violated {
             let is_empty =
@@ -99,6 +109,18 @@ impl AssertRecord {
         } else {
             AssertionEvent::Held { assertion }
         }
+    }
+}
+
+/// As in Python. The text `false` is an exception, because a script that quotes it means it.
+fn is_truthy(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::Bool(holds) => *holds,
+        Value::Number(number) => number.as_f64() != Some(0.0),
+        Value::String(text) => !text.is_empty() && !text.eq_ignore_ascii_case("false"),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
     }
 }
 
@@ -142,7 +164,8 @@ impl AssertionOutput {
 }
 
 fn is_cut_off(text: &[u8]) -> bool {
-    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    let json = to_strict_json(text);
+    let mut values = serde_json::Deserializer::from_str(&json).into_iter::<IgnoredAny>();
     values.any(|value| value.is_err_and(|error| error.is_eof()))
 }
 
@@ -152,7 +175,7 @@ fn parse_line(line: &[u8], reports: &mut Vec<Report>) {
         let line = quote(&String::from_utf8_lossy(line));
         Report::Assertion(AssertionEvent::Rejected { why, line })
     };
-    for record in serde_json::Deserializer::from_slice(line).into_iter() {
+    for record in serde_json::Deserializer::from_str(&to_strict_json(line)).into_iter() {
         match record {
             Ok(Record { antithesis_assert: Some(record), .. }) => {
                 reports.push(Report::Assertion(record.into_event()))
@@ -238,6 +261,26 @@ mod tests {
         let misspelt = record("always", true, true, false).replace("antithesis_", "antithesis-");
         for stray in [&misspelt, "{\"assert_type\": \"always\"}\n"] {
             assert!(texts(stray)[0].contains("needs the key `antithesis_assert`"), "{stray}");
+        }
+    }
+
+    #[test]
+    fn no_details_cost_an_assertion_its_verdict() {
+        let deep = "[".repeat(500) + &"]".repeat(500);
+        for details in [r#""caf\udce9 \ud83d\ude00""#, "[NaN, -Infinity, 1e999]", "\"\t\"", &deep] {
+            for (holds, verb) in [(true, "satisfies"), (false, "violates")] {
+                let line = record("always", true, true, holds)
+                    .replace("}}", &format!(", \"details\": {details}}}}}"));
+                assert!(texts(&line)[0].starts_with(verb), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_condition_need_not_be_a_boolean() {
+        for (condition, verb) in [("[1]", "satisfies"), ("null", "violates"), ("0", "violates")] {
+            let line = record("always", true, true, false).replace("false", condition);
+            assert!(texts(&line)[0].starts_with(verb), "{line}");
         }
     }
 
