@@ -48,7 +48,7 @@ const COLOUR_ESCAPES: [&str; 6] =
 /// escapes such as `\u001b`, except for newlines, tabs and the colours of [`ColourMode`]. So does
 /// the first character of a workflow command: `::` at the start of a line, or `##[` and `##vso[`
 /// anywhere. Inside a JSON string, these escapes decode to the original text.
-fn escape_controls(text: &str, paint: ColourMode) -> Cow<'_, str> {
+pub(crate) fn escape_controls(text: &str, paint: ColourMode) -> Cow<'_, str> {
     let mut escaped = String::new();
     let mut copied = 0;
     let mut is_line_start = true;

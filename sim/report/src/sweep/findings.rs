@@ -211,6 +211,7 @@ mod tests {
             other_failure_reason: None,
         };
         let annotations = github::render_github_annotations(&suite);
+        assert!(!annotations.contains('\u{1b}'), "{annotations}");
         assert!(
             annotations.lines().count() == 1 && annotations.ends_with("%0A::error::100%25\n"),
             "{annotations}"
