@@ -3,8 +3,16 @@
 use seed::internal::{BootStage, ReachedSite, SiteKind};
 
 /// The faults that change conditions for a while. The moment at which they begin hardly matters.
-const AMBIENT_PREFIXES: [&str; 7] =
-    ["clock_", "cpu_steal", "disk_slow", "disk_fail_slow", "link_slow", "thread_holds", "timers_"];
+const AMBIENT_PREFIXES: [&str; 8] = [
+    "clock_",
+    "compute_slow",
+    "cpu_steal",
+    "disk_slow",
+    "disk_fail_slow",
+    "link_slow",
+    "thread_holds",
+    "timers_",
+];
 
 /// Zero if the fault is never aimed at the site.
 pub(super) fn weight(fault: &str, site: &ReachedSite) -> u32 {

@@ -6,7 +6,9 @@ pub(super) fn check_applies(kind: &str) -> Result<(), String> {
         "clock_step" | "clock_strobe" => {
             "`SystemTime` is one true clock; `clock_drift` and `suspend` act on `tokio::time`"
         }
-        "thread_holds" => "it needs the threads of a program; tasks are preempted without it",
+        "compute_slow" | "thread_holds" => {
+            "it needs the threads of a program; tasks are preempted without it"
+        }
         "ids_duplicated" | "retry_storm" => "it changes only the built-in clients",
         _ => return Ok(()),
     };
