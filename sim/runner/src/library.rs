@@ -10,6 +10,7 @@
 //! is `like`, and a study's scenario may be files next to the file that names them.
 
 mod copy;
+mod here;
 mod incidents;
 mod like;
 pub mod machine;
@@ -305,7 +306,8 @@ impl Library {
         let here = self.directory_of(name_or_path, &file)?;
         let doc = parse_scenario(&file, &text, &here)?;
         let variables = doc.children("vars");
-        let mut doc = self.resolve_inheritance(doc, name_or_path)?;
+        let (mut doc, mut directories) = self.resolve_inheritance(doc, name_or_path)?;
+        directories.push(here.clone());
         // `--set` may replace a value that uses a variable.
         let as_written = doc.clone();
         expand_program_shorthand(&mut doc);
@@ -341,7 +343,8 @@ impl Library {
         }
         let read = |doc: &TomlDoc| {
             let mut scenario =
-                Scenario::read(&name, doc, self.registry).map_err(LoadError::Data)?;
+                Scenario::read(&name, &here::quote_directories(doc, &directories), self.registry)
+                    .map_err(LoadError::Data)?;
             variables::reject_unused(&variables, &as_written, &scenario)?;
             if let Some(fix) = scenario.shows.as_mut().and_then(|shows| shows.cure.as_mut()) {
                 prefer_sibling_file(name_or_path, fix);

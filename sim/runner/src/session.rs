@@ -64,11 +64,15 @@ impl Session {
             let state = env_path("XDG_STATE_HOME").filter(|dir| dir.is_absolute()).or_else(home);
             state.unwrap_or_else(std::env::temp_dir).join("wavetank")
         };
-        let configured = env_path("WAVETANK_STATE").and_then(|dir| std::path::absolute(dir).ok());
+
         // The released version stored state in `./target`. Keep using it if it exists, so that
         // sweeps can resume.
         let legacy = || Some(PathBuf::from("target")).filter(|dir| dir.join(subdir).is_dir());
-        configured.or_else(project).or_else(legacy).unwrap_or_else(user_state).join(subdir)
+        configured_state_dir()
+            .or_else(project)
+            .or_else(legacy)
+            .unwrap_or_else(user_state)
+            .join(subdir)
     }
 
     /// Loads a scenario by name or path, and applies the `--set` values to it.
@@ -197,6 +201,11 @@ pub fn require_known_name<'a>(
         None => format!("; expected one of: {}", names.join(", ")),
     };
     Err(Error::usage(format!("{message} `{name}`{hint}")))
+}
+
+/// The directory in `WAVETANK_STATE`, unless that is unset or empty.
+pub(crate) fn configured_state_dir() -> Option<PathBuf> {
+    std::path::absolute(std::env::var_os("WAVETANK_STATE")?).ok()
 }
 
 #[cfg(test)]

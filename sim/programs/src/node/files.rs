@@ -7,8 +7,14 @@ use std::path::{Path, PathBuf};
 /// Parses the setting `key` into pairs of a path on the real machine and a path on the simulated
 /// disk.
 pub fn mappings(key: &str, text: &str, directory: &Path) -> Result<Vec<(PathBuf, String)>, String> {
-    if !text.is_empty() && directory.join(text).is_dir() {
-        return Ok(vec![(directory.join(text), "/".to_string())]);
+    let words = shlex::split(text);
+    // A directory may be quoted or not.
+    let name = match words.as_deref() {
+        Some([word]) => word,
+        _ => text,
+    };
+    if !name.is_empty() && directory.join(name).is_dir() {
+        return Ok(vec![(directory.join(name), "/".to_string())]);
     }
     let mapping = |word: String| {
         let Some((source, destination)) = word.rsplit_once(":/") else {
@@ -19,7 +25,7 @@ pub fn mappings(key: &str, text: &str, directory: &Path) -> Result<Vec<(PathBuf,
         }
         Ok((directory.join(source), format!("/{destination}")))
     };
-    let words = shlex::split(text).ok_or(format!("{key}: unclosed quotation mark"))?;
+    let words = words.ok_or(format!("{key}: unclosed quotation mark"))?;
     words.into_iter().map(mapping).collect()
 }
 

@@ -10,6 +10,7 @@
 //! Not supported: arbitrary paths as the base. A scenario that is loaded by path may be `like` a
 //! file next to it, or a built-in scenario.
 
+use std::cell::RefCell;
 use std::path::Path;
 
 use host::text::is_toml;
@@ -28,14 +29,16 @@ const LIKE_DEPTH_MAX: usize = 8;
 
 impl Library {
     /// Merges into `doc` everything that it inherits through `like`, or copies with `copy_from`.
+    /// Also returns the directories of the other scenarios.
     pub(super) fn resolve_inheritance(
         &self,
         doc: TomlDoc,
         name_or_path: &str,
-    ) -> Result<TomlDoc, LoadError> {
+    ) -> Result<(TomlDoc, Vec<String>), LoadError> {
+        let directories = RefCell::default();
         let with_copies = |doc, current: &str| {
             expand_copied_faults(doc, |doc, key, other| {
-                Ok(self.parse_other(doc, key, other, current)?.1)
+                Ok(self.parse_other(doc, key, other, current, &directories)?.1)
             })
         };
         let mut current = name_or_path.to_string();
@@ -48,13 +51,14 @@ impl Library {
                     format!("more than {LIKE_DEPTH_MAX} levels of `like`; check for a cycle");
                 return Err(error_at_key(derived, "like", text));
             }
-            let (base_name, base) = self.parse_other(derived, "like", other, &current)?;
+            let (base_name, base) =
+                self.parse_other(derived, "like", other, &current, &directories)?;
             current = base_name;
             layers.push(with_copies(base, &current)?);
         }
         let mut first = layers.pop().expect("there is at least one layer");
         append_extra_faults(&mut first);
-        layers.into_iter().rev().try_fold(first, |base, derived| {
+        let merged = layers.into_iter().rev().try_fold(first, |base, derived| {
             let is_missing =
                 |key: &&String| base.get(key).is_none() && base.children(key).is_empty();
             let Some(key) = without_keys(&derived).iter().find(is_missing) else {
@@ -62,17 +66,20 @@ impl Library {
             };
             let text = format!("the base scenario has no key or table `{key}`");
             Err(error_at_key(&derived, "without", text))
-        })
+        })?;
+        Ok((merged, directories.into_inner()))
     }
 
     /// Parses the scenario `other`, which `key` of `doc` names. `current` is the name or path of
     /// `doc`. Returns the name or path of the other scenario, and its keys as they are written.
+    /// Adds its directory to `directories`.
     fn parse_other(
         &self,
         doc: &TomlDoc,
         key: &str,
         other: &str,
         current: &str,
+        directories: &RefCell<Vec<String>>,
     ) -> Result<(String, TomlDoc), LoadError> {
         let file = if is_toml(other) { other.to_string() } else { format!("{other}.toml") };
         let adjacent = Path::new(current).with_file_name(file);
@@ -87,7 +94,9 @@ impl Library {
                 error_at_key(doc, key, format!("unknown scenario `{other}`{hint}"))
             })?
         };
-        let parsed = parse_scenario(&file, &text, &self.directory_of(&name_or_path, &file)?)?;
+        let directory = self.directory_of(&name_or_path, &file)?;
+        let parsed = parse_scenario(&file, &text, &directory)?;
+        directories.borrow_mut().push(directory);
         Ok((name_or_path, parsed))
     }
 }

@@ -9,6 +9,7 @@ use std::{fs, io};
 
 use super::{Library, LoadError, builtin_files};
 use crate::hash::short_hash;
+use crate::session::configured_state_dir;
 
 pub(super) const SUITES_DIR: &str = "scenarios/suites";
 /// The start of the name of a file that only has faults, which suites inherit with `like`.
@@ -37,7 +38,7 @@ impl Library {
         }
         self.extract_suites().map_err(|error| {
             LoadError::Io(format!(
-                "cannot write the suites to the cache directory (XDG_CACHE_HOME): {error}"
+                "cannot write the suites to the cache directory: {error}; set WAVETANK_STATE"
             ))
         })
     }
@@ -48,7 +49,9 @@ impl Library {
         let cache =
             std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
         let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache")));
-        let parent = cache.ok_or(io::ErrorKind::NotFound)?.join("wavetank");
+        let parent = configured_state_dir()
+            .or(cache.map(|cache| cache.join("wavetank")))
+            .ok_or(io::ErrorKind::NotFound)?;
         let directory = parent.join(format!("suites-{}", short_hash(contents.as_bytes())));
         if directory.is_dir() {
             return Ok(directory);
