@@ -1,4 +1,4 @@
-"""Prints how TCP behaves between two hosts. Run on real and on simulated hosts, it must print the same.
+"""Prints how TCP and UDP behave between two hosts. On real and on simulated hosts, it must print the same.
 
 Usage: tcp.py serve COMMAND...    COMMAND cuts the server off the network for five seconds
        tcp.py ask SERVER
@@ -20,6 +20,8 @@ from collections.abc import Callable
 
 CONTROL_PORT = 7000
 CLOSED_PORT = 7001
+IP_MTU_DISCOVER = 10
+IP_PMTUDISC_DO = 2
 OUTAGE_S = 5
 LARGE = 8 << 20
 SMALL = 16 << 10
@@ -70,6 +72,14 @@ class Server:
 
     def accept(self) -> socket.socket:
         return self.listener.accept()[0]
+
+    def nagle(self) -> None:
+        sock = self.accept()
+        while request := sock.recv(2, socket.MSG_WAITALL):
+            sock.sendall(request)
+
+    def datagrams(self) -> None:
+        """The client sends to a closed port."""
 
     def killed(self) -> None:
         self.accept().sendall(b"last")
@@ -230,6 +240,27 @@ class Client:
         self.proceed()
         print("bind in TIME_WAIT:", self.reply())
 
+    def nagle(self) -> None:
+        sock = self.connect()
+        for no_delay in [0, 1]:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, no_delay)
+            times = []
+            for _ in range(9):
+                began = time.monotonic()
+                sock.sendall(b"a")
+                sock.sendall(b"b")
+                sock.recv(2)
+                times.append(time.monotonic() - began)
+            print(f"two writes stall with TCP_NODELAY={no_delay}:", sorted(times)[4] > 0.035)
+
+    def datagrams(self) -> None:
+        sock = socket.socket(type=socket.SOCK_DGRAM)
+        sock.connect((self.host, CLOSED_PORT))
+        sock.send(b".")
+        print("datagram to a closed port:", outcome(lambda: sock.recv(1)))
+        sock.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO)
+        print("without fragmentation:", outcome(lambda: sock.send(bytes(1473))), sock.send(bytes(1472)))
+
     def outage(self) -> None:
         keepalive, impatient, patient, idle = (self.connect() for _ in range(4))
         keepalive.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -268,5 +299,6 @@ def serve() -> None:
 if sys.argv[1] == "serve":
     serve()
 elif os.environ.get("WAVETANK_PHASE") != "after":
-    for case in ["killed", "closed", "half_closed", "large", "small", "interrupted", "backlog", "time_wait", "outage"]:
+    cases = ["killed", "closed", "half_closed", "large", "small", "interrupted", "backlog", "time_wait"]
+    for case in [*cases, "nagle", "datagrams", "outage"]:
         getattr(Client(sys.argv[2], case), case)()

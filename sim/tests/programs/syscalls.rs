@@ -96,6 +96,15 @@ fn rare_syscalls_match_the_real_kernel() {
 }
 
 #[test]
+fn futexes_stops_locks_and_options_match_the_real_kernel() {
+    if !tool_works(&["python3", "--version"]) {
+        return;
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tests/programs/conform/semantics.py");
+    assert_matches_native("semantics", &["python3", script], 21);
+}
+
+#[test]
 fn spinning_thread_is_descheduled() {
     let path = write_scenario("spins", &format!("{} spins", conform_example_path().display()), "");
     assert_eq!(client_output(&path, "1"), ["seen"]);

@@ -48,7 +48,7 @@ fn tcp_between_hosts_matches_the_real_kernel() {
         .unwrap();
     assert!(real.status.success(), "{real:?}");
     let real: Vec<&str> = str::from_utf8(&real.stdout).unwrap().lines().collect();
-    assert_eq!(real.len(), 26, "{real:?}");
+    assert_eq!(real.len(), 30, "{real:?}");
 
     let script = directory.join("tcp.py").display().to_string();
     let outage = "[[fault]]\nkind = 'link_flaps'\nperiod = '1min'\non = 'n1'\nothers = 'clients'\n\
