@@ -53,7 +53,7 @@ impl Context {
     /// Gives the program the data that it has read, in `buffers` that may be part of a mapped file.
     pub fn scatter(&self, buffers: &Buffers, data: &[u8]) -> SysResult<usize> {
         guards::admit_output(self, buffers, data.len())?;
-        buffers.scatter(data)
+        buffers.scatter(data).inspect(|len| self.machine.quota.count_input(self.process(), *len))
     }
 
     /// Looks up a file descriptor. One that was opened with `O_PATH` counts as not open.

@@ -5,21 +5,27 @@ use std::cell::Cell;
 use host::unit::{Size, show_size};
 use host::{Host, NoteKind};
 
+use crate::process::Process;
 use crate::tracer::real_memory;
 
 /// The most processes on a host, including zombies.
 pub const PROCESSES_MAX: usize = 1024;
-/// The most threads on a host, which is the hard `RLIMIT_NPROC`.
+/// The most threads on a host.
 pub const THREADS_MAX: u64 = 8192;
+/// The largest allocation. Linux refuses one that is far beyond its memory, as after a corrupt length.
+pub const COMMITTED_BYTES_MAX: u64 = 256 << 30;
 /// The most that a program and its descendants may print.
 const OUTPUT_BYTES_MAX: u64 = 2 << 30;
 const OUTPUT_LINES_MAX: u64 = 20_000_000;
+/// About what a process can fill by itself in a tick of the watchdog.
+const INPUT_BYTES_PER_TICK: usize = 4 << 20;
 
 /// The limits of one boot. Exceeding one ends the run with the class `memory`.
 pub struct Quota {
     host: Host,
     output_bytes: Cell<u64>,
     output_lines: Cell<u64>,
+    unmeasured_input_bytes: Cell<usize>,
     is_exceeded: Cell<bool>,
 }
 
@@ -29,6 +35,7 @@ impl Quota {
             host: host.clone(),
             output_bytes: Cell::new(0),
             output_lines: Cell::new(0),
+            unmeasured_input_bytes: Cell::new(0),
             is_exceeded: Cell::new(false),
         }
     }
@@ -53,10 +60,23 @@ impl Quota {
 
     /// Called whenever `program` has computed for a tick, or created a process.
     pub fn check_memory(&self, program: &str) {
+        self.check_memory_after(1, program);
+    }
+
+    /// Counts the data that the simulator writes to a program's memory, on its own CPU time.
+    pub fn count_input(&self, process: &Process, len: usize) {
+        let bytes = self.unmeasured_input_bytes.get() + len;
+        self.unmeasured_input_bytes.set(bytes % INPUT_BYTES_PER_TICK);
+        if bytes >= INPUT_BYTES_PER_TICK {
+            self.check_memory_after(bytes / INPUT_BYTES_PER_TICK, process.image().name());
+        }
+    }
+
+    fn check_memory_after(&self, ticks: usize, program: &str) {
         let of_run =
             (self.host.raw_backend().run_memory_bytes_max().unwrap_or(u64::MAX), "limits.memory");
         let (bytes_max, setting) = of_run.min((real_memory::worker_bytes_max(), "--memory"));
-        if real_memory::is_over_limit_at_tick(bytes_max) {
+        if real_memory::is_over_limit_after(ticks, bytes_max) {
             self.abort_run(&format!("the programs use more real memory than the {} that `{setting}` allows; {program} on \
                  {} was running", show_size(Size(bytes_max)), self.host.name()));
         }

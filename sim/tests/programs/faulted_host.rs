@@ -80,6 +80,7 @@ fn a_full_disk_fails_stores_to_holes_and_new_files() {
         "read with space ok",
         "load 0",
         "store to a hole SIGBUS",
+        "store after mprotect SIGBUS",
         "read to a hole EFAULT",
         "store to a zeroed page ok",
         "mkdir ENOSPC",

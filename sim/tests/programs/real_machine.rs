@@ -27,6 +27,7 @@ fn the_memory_of_all_processes_counts_and_shared_pages_count_once() {
     let run = "run s.toml --set limits.memory=200MiB";
     assert_output(&leak, run, ABORTED, &["real memory", "`limits.memory`"]);
     assert_output(&leak, "sweep s.toml --seeds 0..1 --memory 200MiB", ABORTED, &["`--memory`"]);
+    assert_output(&write_faulted("leak_buffers", "leak_buffers", "", 1), run, ABORTED, &[]);
     assert_output(&write_faulted("share", "share", "", 1), run, 0, &[]);
 }
 

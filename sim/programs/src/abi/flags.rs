@@ -183,7 +183,7 @@ constants! {
         PR_CAPBSET_READ PR_SET_VMA PR_GET_PDEATHSIG PR_SET_CHILD_SUBREAPER PR_GET_CHILD_SUBREAPER
         PR_SET_TIMERSLACK PR_GET_TIMERSLACK PR_SET_THP_DISABLE PR_GET_THP_DISABLE PR_SET_KEEPCAPS
         PR_GET_KEEPCAPS PR_SET_NO_NEW_PRIVS PR_GET_NO_NEW_PRIVS PR_SET_SECUREBITS PR_GET_SECUREBITS
-        PR_SET_PTRACER PR_CAPBSET_DROP PR_CAP_AMBIENT
+        PR_SET_PTRACER PR_CAPBSET_DROP PR_CAP_AMBIENT PR_GET_SECCOMP
     }
     ShmCommand { IPC_RMID IPC_SET IPC_STAT }
 }
@@ -217,6 +217,15 @@ impl AtFlags {
 }
 
 impl FdFlags {
+    /// Fails for any flag but `O_NONBLOCK` and `O_CLOEXEC`.
+    pub fn validate(self) -> SysResult {
+        if (FdFlags::O_NONBLOCK | FdFlags::O_CLOEXEC).contains(self) {
+            Ok(())
+        } else {
+            Err(Errno::EINVAL)
+        }
+    }
+
     /// These flags with an access mode.
     pub fn with_access(self, access: OpenFlags) -> OpenFlags {
         OpenFlags::from_bits_truncate((self & FdFlags::all()).bits()) | access

@@ -139,12 +139,11 @@ impl PipeEnd {
         Ok([&front[..len.min(front.len())], &back[..len.saturating_sub(front.len())]].concat())
     }
 
-    /// Undoes the read of `data`.
+    /// Undoes the read of `data`. That is no new event for an edge-triggered poller.
     pub fn put_back(&self, data: &[u8]) {
-        if !data.is_empty() {
-            self.append(data);
-            self.pipe.buffer.borrow_mut().rotate_right(data.len());
-        }
+        let mut buffer = self.pipe.buffer.borrow_mut();
+        buffer.extend(data);
+        buffer.rotate_right(data.len());
     }
 
     /// Adds `data` even if it does not fit, and returns its length.

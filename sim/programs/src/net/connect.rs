@@ -200,7 +200,7 @@ impl Socket {
         ctx.retry(&room, blocking, attempt).await
     }
 
-    fn connect_to_local(&self, listener: &Socket, address: Address) {
+    fn connect_to_local(&self, listener: &Rc<Socket>, address: Address) {
         let child = listener.new_child(address.clone(), self.local_address());
         child.peer_creator.set(self.creator);
         self.peer_creator.set(listener.creator);

@@ -12,7 +12,7 @@ use super::ancillary::IpHeader;
 use super::icmp::RefusedDatagram;
 use super::ports::Claim;
 use super::{Address, Incoming, Network, Outgoing, Socket, interfaces};
-use crate::abi::{Domain, Errno, Events, SocketType, SysResult};
+use crate::abi::{Domain, Errno, Events, PAGE_BYTES, SocketType, SysResult};
 use crate::context::{Blocking, Context};
 use crate::fd::OpenFile;
 use crate::sched::WaitQueue;
@@ -27,8 +27,18 @@ struct Datagram {
     ip_header: Option<IpHeader>,
 }
 
+/// About the kernel memory that holds a datagram of `len` bytes, which is what `SO_RCVBUF` limits.
+fn true_size(len: usize) -> usize {
+    const HEADER_BYTES: usize = 384;
+    const SK_BUFF_BYTES: usize = 256;
+    let bytes = len + HEADER_BYTES;
+    SK_BUFF_BYTES + bytes.next_power_of_two().min(bytes.next_multiple_of(PAGE_BYTES as usize))
+}
+
 #[derive(Default)]
 pub(super) struct DatagramState {
+    /// The sum of [`true_size`] over the queue.
+    queued_bytes: Cell<usize>,
     queue: RefCell<VecDeque<Datagram>>,
     /// Notified when a full queue has room again, or is gone.
     room: Rc<WaitQueue>,
@@ -158,7 +168,12 @@ impl Socket {
         files: Vec<Rc<OpenFile>>,
         ip_header: Option<IpHeader>,
     ) {
-        if !self.datagrams.is_full() {
+        let queued_bytes = self.datagrams.queued_bytes.get() + true_size(data.len());
+        let overflows = ip_header.is_some()
+            && !self.datagrams.queue.borrow().is_empty()
+            && queued_bytes > self.options.borrow().receive_buffer_bytes();
+        if !self.datagrams.is_full() && !overflows {
+            self.datagrams.queued_bytes.set(queued_bytes);
             self.datagrams.queue.borrow_mut().push_back(Datagram { from, data, files, ip_header });
             self.waiters.notify();
         }
@@ -187,6 +202,7 @@ impl Socket {
             control: ip_header.map_or(Vec::new(), |header| header.control_messages(self)),
         };
         if !peek {
+            self.datagrams.queued_bytes.update(|bytes| bytes - true_size(data.len()));
             queue.pop_front();
         }
         drop(queue);

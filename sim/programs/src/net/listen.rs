@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use host::{Addr, Conn};
 
@@ -13,7 +14,7 @@ use super::ports::Claim;
 use super::socket::State;
 use super::{Address, Network, Socket, tcp};
 use crate::ProgramEvent;
-use crate::abi::{Errno, MessageFlags, SocketOption, SysResult};
+use crate::abi::{Errno, MessageFlags, OptionLevel, SocketOption, SysResult};
 use crate::context::{Blocking, Context};
 use crate::sched::{TaskGuard, WaitQueue};
 
@@ -126,7 +127,30 @@ impl Socket {
         child
     }
 
-    pub(super) fn enqueue(&self, child: Rc<Socket>) {
+    /// Offers a new connection to `accept`. With `TCP_DEFER_ACCEPT`, it first waits for its data.
+    pub(super) fn enqueue(self: &Rc<Self>, child: Rc<Socket>) {
+        let seconds = self.options.borrow().int((OptionLevel::IPPROTO_TCP, libc::TCP_DEFER_ACCEPT));
+        if seconds <= 0 {
+            return self.enqueue_now(child);
+        }
+        let listener = Rc::downgrade(self);
+        let first_event = child.waiters.notified();
+        self.network.tasks.spawn_detached(async move {
+            child
+                .network
+                .host
+                .clock()
+                .timeout(Duration::from_secs(seconds as u64), first_event)
+                .await;
+            match listener.upgrade() {
+                Some(listener) => listener.enqueue_now(child),
+                None => child.abort(),
+            }
+        });
+        self.on_accept_queue_changed();
+    }
+
+    fn enqueue_now(&self, child: Rc<Socket>) {
         self.accept_queue().inspect(|queue| queue.sockets.borrow_mut().push_back(child));
         self.waiters.notify();
         self.on_accept_queue_changed();

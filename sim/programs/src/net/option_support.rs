@@ -62,12 +62,12 @@ fn socket_option(name: i32) -> Option<OptionSupport> {
 fn tcp_option(name: i32) -> Option<OptionSupport> {
     Some(match name {
         TCP_NODELAY | TCP_CORK | TCP_QUICKACK | TCP_KEEPIDLE | TCP_KEEPINTVL | TCP_KEEPCNT
-        | TCP_USER_TIMEOUT | TCP_SYNCNT => Implemented,
+        | TCP_USER_TIMEOUT | TCP_SYNCNT | TCP_DEFER_ACCEPT | TCP_NOTSENT_LOWAT => Implemented,
         // With the default of `net.ipv4.tcp_fastopen`, no server hands out a cookie.
         TCP_FASTOPEN | TCP_FASTOPEN_CONNECT => Hint,
         TCP_MAXSEG | TCP_CONGESTION | TCP_WINDOW_CLAMP | TCP_LINGER2 => Hint,
         TCP_INFO => ReadOnly,
-        TCP_DEFER_ACCEPT | TCP_NOTSENT_LOWAT => AlwaysOff(Errno::ENOPROTOOPT),
+
         // The module for kernel TLS is not loaded.
         TCP_ULP => Refused(Errno::ENOENT),
         _ => return None,
@@ -93,6 +93,7 @@ fn ipv4_option(name: i32) -> Option<OptionSupport> {
         IP_MULTICAST_TTL | IP_MULTICAST_LOOP | IP_MULTICAST_IF | IP_MULTICAST_ALL => Hint,
         IP_ADD_MEMBERSHIP | IP_ADD_SOURCE_MEMBERSHIP | MCAST_JOIN_GROUP => Refused(Errno::ENODEV),
         IP_MTU => ReadOnly,
+        IP_OPTIONS => AlwaysOff(Errno::ENOPROTOOPT),
         IP_TRANSPARENT => AlwaysOff(Errno::EPERM),
         _ => return None,
     })

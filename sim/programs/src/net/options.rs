@@ -152,6 +152,7 @@ fn default_value((level, name): Key) -> Vec<u8> {
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPINTVL) => 75,
         (OptionLevel::IPPROTO_TCP, libc::TCP_KEEPCNT) => 9,
         (OptionLevel::IPPROTO_TCP, libc::TCP_SYNCNT) => 6,
+        (OptionLevel::IPPROTO_IP, libc::IP_OPTIONS) => return Vec::new(),
         (OptionLevel::IPPROTO_TCP, libc::TCP_QUICKACK) => 1,
         (OptionLevel::IPPROTO_TCP, libc::TCP_CONGESTION) => return b"cubic\0".into(),
         (OptionLevel::IPPROTO_IP, libc::IP_MTU_DISCOVER) => libc::IP_PMTUDISC_WANT,
@@ -188,10 +189,13 @@ fn normalise(key: Key, value: Vec<u8>) -> SysResult<Vec<u8>> {
         // The options of IPv4 also take a single byte.
         (OptionLevel::IPPROTO_IP, _) if let [byte] = value[..] => Ok(i32::from(byte).to_bytes()),
         (OptionLevel::IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => int_in(0..=i32::MAX),
-        (
-            OptionLevel::SOL_SOCKET | OptionLevel::IPPROTO_TCP,
-            libc::SO_BINDTODEVICE | libc::TCP_CONGESTION,
-        ) => Ok(value),
+        (OptionLevel::SOL_SOCKET, libc::SO_BINDTODEVICE) => Ok(value),
+        (OptionLevel::IPPROTO_TCP, libc::TCP_CONGESTION) => {
+            match value.split(|byte| *byte == 0).next() {
+                Some(b"cubic" | b"reno" | b"bbr") => Ok(value),
+                _ => Err(Errno::ENOENT),
+            }
+        }
         (OptionLevel::SOL_SOCKET | OptionLevel::IPPROTO_TCP, _) => int().map(|_| value.clone()),
         _ => Ok(value),
     }
@@ -224,13 +228,18 @@ impl Socket {
             ctx.refuse(format_args!("setsockopt({level}, {})", level.option_name(name)), errno)
         })?;
         self.options.borrow_mut().0.insert((level, name), normalise((level, name), value)?);
-        self.apply_options();
-        if (level, name) == tcp_level(TcpOption::TCP_QUICKACK)
+        if level == OptionLevel::IPPROTO_TCP
             && self.options.borrow().is_enabled(level, name)
             && let State::Connected(stream) = self.state()
         {
-            stream.stop_delaying_acks();
+            match TcpOption(name) {
+                TcpOption::TCP_QUICKACK => stream.stop_delaying_acks(),
+                // It flushes even a corked socket.
+                TcpOption::TCP_NODELAY => stream.set_coalescing(Coalescing::NoDelay),
+                _ => {}
+            }
         }
+        self.apply_options();
         Ok(())
     }
 
@@ -287,6 +296,7 @@ impl Socket {
         let options = self.options.borrow();
         stream.send_buffer_bytes.set(options.send_buffer_bytes());
         stream.receive_buffer_bytes.set(options.receive_buffer_bytes());
+        stream.unsent_bytes_max.set(options.int(tcp_level(TcpOption::TCP_NOTSENT_LOWAT)) as usize);
         stream.drained.notify();
         stream.set_coalescing(options.coalescing());
         if stream.low_water_bytes.replace(options.low_water_bytes()) > options.low_water_bytes() {

@@ -43,6 +43,8 @@ pub(super) struct Stream {
     pub receive_buffer_bytes: Cell<usize>,
     /// `SO_RCVLOWAT`.
     pub low_water_bytes: Cell<usize>,
+    /// `TCP_NOTSENT_LOWAT`, or 0.
+    pub unsent_bytes_max: Cell<usize>,
     /// What the transport was last told.
     coalescing: Cell<Option<Coalescing>>,
 
@@ -74,6 +76,7 @@ impl Stream {
             send_buffer_bytes: Cell::new(options.send_buffer_bytes()),
             receive_buffer_bytes: Cell::new(options.receive_buffer_bytes()),
             low_water_bytes: Cell::new(1),
+            unsent_bytes_max: Cell::new(0),
             coalescing: Cell::new(None),
             received: RefCell::default(),
             unread_bytes: Cell::new(0),
@@ -225,7 +228,8 @@ impl Stream {
     /// See [`Socket::preview`].
     pub fn preview(&self, buffer: &mut [u8]) -> Option<Preview> {
         let is_open = !self.is_at_end() && !self.write_shut_down.get() && !self.has_error();
-        let tcp = self.remote().filter(|_| is_open && self.low_water_bytes.get() == 1)?;
+        let has_low_water_mark = self.low_water_bytes.get() > 1 || self.unsent_bytes_max.get() > 0;
+        let tcp = self.remote().filter(|_| is_open && !has_low_water_mark)?;
         if tcp.is_framed() || self.has_blocked_writer.get() || tcp.socket.may_reset_at_write() {
             return None;
         }
@@ -259,6 +263,10 @@ impl Stream {
 
     /// The number of bytes that a write would accept now.
     fn send_room(&self) -> usize {
+        let limit = self.unsent_bytes_max.get();
+        if limit > 0 && self.unsent_bytes() >= limit {
+            return 0;
+        }
         let capacity = self.send_buffer_bytes.get();
         match (self.local_peer(), self.remote()) {
             (Some(peer), _) => {

@@ -7,7 +7,6 @@ use super::signal;
 use crate::abi::structs::rlimit64;
 use crate::abi::{Errno, Fd, Resource, SigInfo, Signal, SysResult};
 use crate::context::Context;
-use crate::quota::THREADS_MAX;
 use crate::tracer::real_limits::STACK_BYTES;
 
 const RESOURCE_COUNT: i32 = 16;
@@ -22,7 +21,7 @@ impl Limits {
         let (rlim_cur, rlim_max) = match resource {
             Resource::RLIMIT_STACK => (STACK_BYTES, UNLIMITED),
             Resource::RLIMIT_NOFILE => (1 << 16, 1 << 20),
-            Resource::RLIMIT_NPROC => (THREADS_MAX, THREADS_MAX),
+
             Resource::RLIMIT_CORE => (0, UNLIMITED),
             Resource(0..RESOURCE_COUNT) => (UNLIMITED, UNLIMITED),
             _ => return Err(Errno::EINVAL),

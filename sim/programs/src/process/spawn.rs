@@ -12,7 +12,7 @@ use crate::abi::{CloneFlags, Errno, Fd, Pid, Ptr, Resource, Signal, SysResult};
 use crate::context::Context;
 use crate::fd::{FdTable, Listener};
 use crate::machine::Machine;
-use crate::quota::PROCESSES_MAX;
+use crate::quota::{PROCESSES_MAX, THREADS_MAX};
 use crate::sched::Watchdog;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::{HostPid, Resume, Tracee, child, real_memory, seccomp};
@@ -135,7 +135,7 @@ pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
 }
 
 fn check_task_limits(ctx: &Context, is_thread: bool) -> SysResult {
-    let threads_max = ctx.process().limits.borrow().soft(Resource::RLIMIT_NPROC);
+    let threads_max = ctx.process().limits.borrow().soft(Resource::RLIMIT_NPROC).min(THREADS_MAX);
     let limit = if ctx.machine.scheduler.thread_count() as u64 >= threads_max {
         format!("{threads_max} threads")
     } else if !is_thread && ctx.machine.processes().len() >= PROCESSES_MAX {

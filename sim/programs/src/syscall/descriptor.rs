@@ -110,6 +110,12 @@ pub async fn fcntl(ctx: &Context, fd: Fd, op: FcntlCommand, arg: Address) -> Sys
             _ => Err(Errno::EBADF),
         }
         .map(|bytes| bytes as i32),
+        FcntlCommand::F_GET_SEALS if let FileKind::Regular(regular) = &file.kind => {
+            ctx.machine.vfs.seals.get(regular.node())
+        }
+        FcntlCommand::F_ADD_SEALS if let FileKind::Regular(regular) = &file.kind => {
+            ctx.machine.vfs.seals.add(ctx, regular.node(), int_arg).map(|()| 0)
+        }
         FcntlCommand::F_GETOWN => Ok(file.sigio.owner.get()),
         FcntlCommand::F_SETOWN => {
             file.sigio.owner.set(int_arg);
@@ -188,6 +194,7 @@ pub fn pipe2(ctx: &Context, pipefd: Out<[i32; 2]>, flags: FdFlags) -> SysResult 
     if flags.contains(FdFlags::O_DIRECT) {
         return Err(ctx.refuse("pipe2(O_DIRECT)", Errno::EINVAL));
     }
+    flags.validate()?;
     let [reader, writer] = PipeEnd::pair().map(FileKind::Pipe);
     let ends = [
         (reader, flags.with_access(OpenFlags::empty())),
@@ -215,6 +222,9 @@ pub fn eventfd(ctx: &Context, initval: u32) -> SysResult<Fd> {
 }
 
 pub fn eventfd2(ctx: &Context, initval: u32, flags: EventFdFlags) -> SysResult<Fd> {
+    if !EventFdFlags::all().contains(flags) {
+        return Err(Errno::EINVAL);
+    }
     let eventfd = EventFd::new(initval.into(), flags.contains(EventFdFlags::EFD_SEMAPHORE));
     let flags = FdFlags::from_bits_truncate(flags.bits());
     ctx.process().open(FileKind::EventFd(eventfd), flags.with_access(OpenFlags::O_RDWR))

@@ -44,6 +44,9 @@ pub fn memfd_create(ctx: &Context, name: PathPtr, flags: MemfdFlags) -> SysResul
     let mount = &ctx.machine.vfs.memfd_mount;
     let inode = Inode::new(FileType::Regular, 0o777, mount.now());
     let number = mount.files().create_unnamed(inode, false);
+    if flags.contains(MemfdFlags::MFD_ALLOW_SEALING) {
+        ctx.machine.vfs.seals.allow(&mount.node(number));
+    }
     let mut open_flags = OpenFlags::O_RDWR;
     open_flags.set(OpenFlags::O_CLOEXEC, flags.contains(MemfdFlags::MFD_CLOEXEC));
     let path = format!("/memfd:{}", name.display()).into();

@@ -15,9 +15,7 @@ pub fn inotify_init(ctx: &Context) -> SysResult<Fd> {
 }
 
 pub fn inotify_init1(ctx: &Context, flags: FdFlags) -> SysResult<Fd> {
-    if !(FdFlags::O_NONBLOCK | FdFlags::O_CLOEXEC).contains(flags) {
-        return Err(Errno::EINVAL);
-    }
+    flags.validate()?;
     ctx.process().open(FileKind::Inotify(Rc::default()), flags.with_access(OpenFlags::empty()))
 }
 

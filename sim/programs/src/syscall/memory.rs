@@ -12,21 +12,23 @@ use crate::abi::structs::ShmInfo;
 use crate::abi::{Errno, Fd, MapFlags, MsyncFlags, PAGE_BYTES, Protection, ShmCommand, SysResult};
 use crate::context::Context;
 use crate::fd::FileKind;
+use crate::quota::COMMITTED_BYTES_MAX;
+use crate::tracer::seccomp::NATIVE_MAPPING_BYTES_MAX;
 use crate::tracer::{CodeScan, maps, scan_file};
 use crate::vfs::{Device, MapRequest, ReadOnlyFile, guards, map_real_file};
 
 /// The pages that `length` bytes from `addr` on touch. It is at least one.
-fn pages(addr: Address, length: u64) -> Range<u64> {
-    let end = addr.0.saturating_add(length.max(1)).checked_next_multiple_of(PAGE_BYTES);
-    addr.0..end.unwrap_or(u64::MAX)
-}
-
-fn before_unmap(ctx: &Context, addr: Address, length: u64) -> SysResult {
+fn pages(addr: Address, length: u64) -> SysResult<Range<u64>> {
     if !addr.0.is_multiple_of(PAGE_BYTES) {
         return Err(Errno::EINVAL);
     }
-    ctx.process().address_space().on_unmap(&pages(addr, length));
-    Ok(guards::lift(ctx, pages(addr, length))?)
+    let end = addr.0.saturating_add(length.max(1)).checked_next_multiple_of(PAGE_BYTES);
+    Ok(addr.0..end.unwrap_or(u64::MAX))
+}
+
+fn before_unmap(ctx: &Context, addr: Address, length: u64) -> SysResult {
+    ctx.process().address_space().on_unmap(&pages(addr, length)?);
+    Ok(guards::lift(ctx, pages(addr, length)?)?)
 }
 
 pub async fn mmap(
@@ -42,7 +44,7 @@ pub async fn mmap(
     let is_code = prot.contains(Protection::PROT_EXEC);
     if flags.contains(MapFlags::MAP_FIXED) {
         before_unmap(ctx, addr, length)?;
-        ctx.process().address_space().vacate(ctx.memory(), pages(addr, length))?;
+        ctx.process().address_space().vacate(ctx.memory(), pages(addr, length)?)?;
     }
     if flags.contains(MapFlags::MAP_ANONYMOUS) {
         let address = request.inject(ctx, -1)?;
@@ -69,6 +71,9 @@ pub async fn mmap(
             (address, is_private_code.then(|| scan_file(&real.real_path)))
         }
         FileKind::Regular(regular) => {
+            if stores_to_file {
+                ctx.machine.vfs.seals.check_write(regular.node())?;
+            }
             let (address, content) =
                 ctx.machine.vfs.mappings.map(ctx, regular, request, access.is_writable()).await?;
             let scan = || CodeScan::of(&std::fs::read(content).unwrap_or_default()).into();
@@ -102,18 +107,27 @@ pub fn mremap(
     old_address: Address,
     old_size: u64,
     new_size: u64,
-    _flags: i32,
+    flags: i32,
 ) -> SysResult<Address> {
     before_unmap(ctx, old_address, old_size)?;
-    let address = pass_to_real_kernel(ctx)? as u64;
-    ctx.process().address_space().on_unmap(&pages(Address(address), new_size));
+    let moved = pass_to_real_kernel(ctx);
+    let is_plausible = (NATIVE_MAPPING_BYTES_MAX..COMMITTED_BYTES_MAX).contains(&new_size);
+    if moved == Err(Errno::ENOMEM) && is_plausible && flags & libc::MREMAP_MAYMOVE != 0 {
+        ctx.machine.quota.note_real_limit("amount of memory");
+    }
+    let address = moved? as u64;
+    ctx.process().address_space().on_unmap(&pages(Address(address), new_size)?);
     ctx.machine.vfs.mappings.on_remap(ctx.process(), old_address.0, address..address + new_size);
     Ok(Address(address))
 }
 
-/// The seccomp filter passes this on only with `PROT_EXEC`.
-pub fn mprotect(ctx: &Context, addr: Address, _len: u64, _prot: Protection) -> SysResult {
+/// The seccomp filter passes this on only with `PROT_EXEC`, or in a process that has had guards.
+pub fn mprotect(ctx: &Context, addr: Address, len: u64, prot: Protection) -> SysResult {
+    guards::lift(ctx, pages(addr, len)?)?;
     pass_to_real_kernel(ctx)?;
+    if !prot.contains(Protection::PROT_EXEC) {
+        return Ok(());
+    }
     // The loader makes the stack executable for a library that asks for it.
     let may_be_new_code =
         |mapping: &maps::Mapping| mapping.range.contains(&addr.0) && mapping.name != "[stack]";
@@ -129,19 +143,31 @@ pub fn mprotect(ctx: &Context, addr: Address, _len: u64, _prot: Protection) -> S
 pub fn madvise(ctx: &Context, addr: Address, length: u64, advice: i32) -> SysResult<i64> {
     use libc::*;
     let space = ctx.process().address_space();
-    let is_in_file = space.shared_ranges.borrow().overlaps(pages(addr, length));
+    let is_in_file = space.shared_ranges.borrow().overlaps(pages(addr, length)?);
     match advice {
-        _ if !addr.0.is_multiple_of(PAGE_BYTES) => Err(Errno::EINVAL),
-        // Linux frees the pages only under memory pressure.
-        MADV_FREE => {
+        // Linux frees the pages only under memory pressure, so the seed decides. The first call validates.
+        MADV_FREE if ctx.process().random_u64().is_multiple_of(2) => {
+            pass_to_real_kernel(ctx)?;
             ctx.thread.tracee.inject(Sysno::madvise, &[addr.0, length, MADV_DONTNEED as u64])
         }
+        MADV_POPULATE_READ | MADV_POPULATE_WRITE if !is_in_file => check_mapped(ctx, addr, length),
         MADV_REMOVE if !is_in_file => pass_to_real_kernel(ctx),
         MADV_REMOVE => Err(ctx.refuse("madvise(MADV_REMOVE) of a file", Errno::EOPNOTSUPP)),
         MADV_SEQUENTIAL | MADV_WILLNEED | MADV_MERGEABLE | MADV_UNMERGEABLE | MADV_HUGEPAGE
-        | MADV_NOHUGEPAGE | MADV_COLD | MADV_PAGEOUT => Ok(0),
+        | MADV_NOHUGEPAGE | MADV_COLD | MADV_PAGEOUT | MADV_FREE => check_mapped(ctx, addr, length),
         _ => Err(ctx.refuse(format_args!("madvise({advice})"), Errno::EINVAL)),
     }
+}
+
+/// Fails with `ENOMEM` unless the whole range is mapped. The real `msync` does nothing else here.
+fn check_mapped(ctx: &Context, addr: Address, length: u64) -> SysResult<i64> {
+    ctx.thread.tracee.inject(Sysno::msync, &[addr.0, length, libc::MS_ASYNC as u64])
+}
+
+/// Every page counts as resident.
+pub fn mincore(ctx: &Context, addr: Address, length: u64, vec: Address) -> SysResult {
+    check_mapped(ctx, addr, length)?;
+    ctx.memory().write_bytes(vec.0, &vec![1; length.div_ceil(PAGE_BYTES) as usize])
 }
 
 fn note_generated_code(ctx: &Context) {

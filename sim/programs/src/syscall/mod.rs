@@ -40,6 +40,7 @@ use crate::context::Context;
 use crate::process::SyscallInProgress;
 use crate::sched::holds;
 use crate::tracer::{Resume, SyscallArgs};
+use crate::vfs::guards;
 use strace::Tracer;
 use table::Support;
 
@@ -94,7 +95,12 @@ async fn observe(
 
 async fn execute(ctx: &Context, number: u64, args: SyscallArgs) -> SysResult<i64> {
     match table::support(number) {
-        Some(Support::Handled(handler)) => handler.call(ctx, args).await,
+        Some(Support::Handled(handler)) => {
+            if guards::has_any(ctx) {
+                admit_outputs(ctx, handler, args)?;
+            }
+            handler.call(ctx, args).await
+        }
         Some(Support::Native) => pass_to_real_kernel(ctx),
         Some(Support::Ignored) => Ok(0),
         Some(Support::Refused(errno)) => {
@@ -112,6 +118,19 @@ async fn execute(ctx: &Context, number: u64, args: SyscallArgs) -> SysResult<i64
             Err(ctx.refuse(name(number), Errno::ENOSYS))
         }
     }
+}
+
+/// Lets a syscall write its results to guarded pages. Reads, which may be longer, also do that themselves.
+fn admit_outputs(ctx: &Context, handler: &handler::Handler, args: SyscallArgs) -> SysResult {
+    const RESULT_BYTES_MAX: usize = 512;
+    for (_, address) in handler.parameters.iter().zip(args).filter(|(it, _)| it.is_output) {
+        guards::admit_output(
+            ctx,
+            &ctx.memory().buffer(address, RESULT_BYTES_MAX),
+            RESULT_BYTES_MAX,
+        )?;
+    }
+    Ok(())
 }
 
 /// Tells even a passing run if a refusal makes the program do its I/O with other code than on Linux.

@@ -38,6 +38,7 @@ pub fn prctl(ctx: &Context, op: Op, arg2: Address) -> SysResult<u64> {
             ctx.memory().write(result, process.is_subreaper.get().into())?
         }
         Op::PR_SET_CHILD_SUBREAPER => process.is_subreaper.set(arg2.0 != 0),
+        Op::PR_GET_SECCOMP => return Ok(libc::SECCOMP_MODE_DISABLED.into()),
         // A label for debuggers, and privileges that no process has.
         Op::PR_SET_VMA | Op::PR_SET_PTRACER | Op::PR_CAPBSET_DROP | Op::PR_CAP_AMBIENT => {}
         _ if STORED.iter().any(|(set, ..)| *set == op) => {

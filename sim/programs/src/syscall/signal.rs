@@ -80,6 +80,7 @@ pub fn signalfd4(
     flags: FdFlags,
 ) -> SysResult<Fd> {
     let mask = ctx.memory().read(mask)?;
+    flags.validate()?;
     if fd == Fd(-1) {
         let signalfd = FileKind::SignalFd(SignalFd { mask: mask.into() });
         return ctx.process().open(signalfd, flags.with_access(OpenFlags::O_RDWR));

@@ -61,6 +61,7 @@ pub fn socket(
     r#type: SocketTypeAndFlags,
     protocol: i32,
 ) -> SysResult<Fd> {
+    r#type.flags.validate()?;
     let kind = socket_type(ctx, domain, r#type.kind, protocol)?;
     let socket = Socket::new(&ctx.machine.network, domain, kind, ctx.process().pid);
     ctx.process().open(FileKind::Socket(socket), r#type.flags.with_access(OpenFlags::O_RDWR))
@@ -73,6 +74,7 @@ pub fn socketpair(
     protocol: i32,
     sv: Out<[i32; 2]>,
 ) -> SysResult {
+    r#type.flags.validate()?;
     let kind = socket_type(ctx, domain, r#type.kind, protocol)?;
     if domain != Domain::AF_UNIX {
         return Err(Errno::EOPNOTSUPP);
@@ -107,6 +109,7 @@ pub async fn accept4(
     addrlen: Ptr<i32>,
     flags: FdFlags,
 ) -> SysResult<Fd> {
+    flags.validate()?;
     let (listener, blocking) = lookup(ctx, sockfd)?;
     // Without a free descriptor, the connection stays in the queue.
     ctx.process().lowest_free_fd(Fd(0))?;

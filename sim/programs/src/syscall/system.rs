@@ -15,6 +15,7 @@ use crate::abi::{Errno, Pid, Ptr, Resource, SysResult, USER_ID};
 use crate::context::Context;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
 use crate::tracer::real_limits;
+use crate::tracer::vdso::SCRATCH_BYTES;
 
 /// The most that one `getrandom` returns.
 const RANDOM_BYTES_MAX: usize = 32 << 20;
@@ -68,6 +69,17 @@ pub fn sched_get_priority_max(_: &Context, _policy: i32) -> SysResult<i32> {
     Ok(0)
 }
 
+/// Only one thread runs at a time, so every barrier holds already.
+pub fn membarrier(_: &Context, cmd: i32) -> SysResult<i32> {
+    // All commands that precede those for `rseq`.
+    let supported = libc::MEMBARRIER_CMD_PRIVATE_EXPEDITED_RSEQ - 1;
+    match cmd {
+        libc::MEMBARRIER_CMD_QUERY => Ok(supported),
+        _ if cmd.count_ones() == 1 && cmd & supported != 0 => Ok(0),
+        _ => Err(Errno::EINVAL),
+    }
+}
+
 pub fn getcpu(ctx: &Context, cpu: Out<u32>, node: Out<u32>) -> SysResult {
     ctx.memory().write_if_not_null(cpu.0, 0)?;
     ctx.memory().write_if_not_null(node.0, 0)
@@ -78,10 +90,12 @@ pub fn getpriority(_: &Context, _which: i32, _who: Pid) -> SysResult<i32> {
     Ok(20)
 }
 
-pub fn getrandom(ctx: &Context, buf: OutBuffer, buflen: usize, _flags: u32) -> SysResult<usize> {
-    ctx.memory()
-        .buffer(buf.0, buflen)
-        .scatter(&ctx.process().random_bytes(buflen.min(RANDOM_BYTES_MAX)))
+pub fn getrandom(ctx: &Context, buf: OutBuffer, buflen: usize, flags: u32) -> SysResult<usize> {
+    if flags & !(libc::GRND_NONBLOCK | libc::GRND_RANDOM | libc::GRND_INSECURE) != 0 {
+        return Err(Errno::EINVAL);
+    }
+    let bytes = ctx.process().random_bytes(buflen.min(RANDOM_BYTES_MAX));
+    ctx.scatter(&ctx.memory().buffer(buf.0, buflen), &bytes)
 }
 
 pub fn uname(ctx: &Context, buf: Out<new_utsname>) -> SysResult {
@@ -151,15 +165,17 @@ pub fn prlimit64(
     let old = limits.get(resource)?;
     if let Some(new) = ctx.memory().read_if_not_null(new_limit)? {
         limits.set(resource, new)?;
+        // The simulator's own pages in the process do not count.
+        let with_scratch = new.rlim_cur.saturating_add(SCRATCH_BYTES as u64);
         let real = match resource {
-            Resource::RLIMIT_AS => Some(RealResource::As),
-            Resource::RLIMIT_DATA => Some(RealResource::Data),
-            Resource::RLIMIT_STACK => Some(RealResource::Stack),
+            Resource::RLIMIT_AS => Some((RealResource::As, with_scratch)),
+            Resource::RLIMIT_DATA => Some((RealResource::Data, with_scratch)),
+            Resource::RLIMIT_STACK => Some((RealResource::Stack, new.rlim_cur)),
             _ => None,
         };
         // The real pid of a zombie may belong to another process by now.
         if !process.has_exited()
-            && real.is_some_and(|real| !real_limits::set(process.host_pid, real, new.rlim_cur))
+            && real.is_some_and(|(real, limit)| !real_limits::set(process.host_pid, real, limit))
         {
             ctx.machine.quota.note_real_limit(&format!("hard {resource}"));
         }

@@ -59,7 +59,7 @@ const REFUSED: &[(Errno, &[Sysno])] = &[
     (
         Errno::ENOSYS,
         syscalls! {
-            futex_waitv sched_setattr sched_getattr get_mempolicy set_mempolicy mbind mincore
+            futex_waitv sched_setattr sched_getattr get_mempolicy set_mempolicy mbind
             pkey_alloc pkey_mprotect userfaultfd pidfd_open pidfd_send_signal pidfd_getfd kcmp ptrace
             process_vm_readv process_vm_writev io_setup io_uring_setup io_uring_enter
             io_uring_register vmsplice openat2 fspick fanotify_init seccomp
@@ -98,7 +98,7 @@ fn build() -> Vec<Option<Support>> {
         inotify: inotify_init inotify_init1 inotify_add_watch inotify_rm_watch;
         io: read pread64 readv preadv preadv2 write pwrite64 writev pwritev pwritev2;
         locks: flock;
-        memory: mmap munmap mremap mprotect madvise msync shmget shmat shmdt shmctl;
+        memory: mmap munmap mremap mprotect madvise mincore msync shmget shmat shmdt shmctl;
         message: sendto recvfrom sendmsg recvmsg sendmmsg recvmmsg;
         metadata: stat lstat fstat newfstatat statx access faccessat faccessat2 statfs fstatfs;
         poll: poll ppoll select pselect6 epoll_create epoll_create1 epoll_ctl epoll_wait epoll_pwait
@@ -115,7 +115,7 @@ fn build() -> Vec<Option<Support>> {
             getgroups sched_yield sched_getaffinity sched_getscheduler
             sched_getparam sched_rr_get_interval
             sched_get_priority_max[sched_get_priority_max sched_get_priority_min] getcpu getpriority
-            getrandom uname sysinfo getrusage getrlimit setrlimit prlimit64;
+            getrandom membarrier uname sysinfo getrusage getrlimit setrlimit prlimit64;
         time: clock_gettime clock_getres gettimeofday time times nanosleep clock_nanosleep alarm
             getitimer setitimer timer_create timer_settime timer_gettime timer_getoverrun timer_delete
             timerfd_create timerfd_settime timerfd_gettime;

@@ -180,6 +180,9 @@ pub fn timer_create(
     timerid: Out<i32>,
 ) -> SysResult {
     ctx.read_clock(clockid)?;
+    if clockid > ClockId::CLOCK_THREAD_CPUTIME_ID {
+        TimerClock::of(clockid, true)?;
+    }
     let event = ctx.memory().read_if_not_null(sevp)?;
     let (signal, thread) =
         event.map_or(Ok((Signal::SIGALRM, None)), |event| timer_target(ctx, event))?;
@@ -238,6 +241,7 @@ pub fn timer_delete(ctx: &Context, timerid: i32) -> SysResult {
 }
 
 pub fn timerfd_create(ctx: &Context, clockid: ClockId, flags: FdFlags) -> SysResult<Fd> {
+    flags.validate()?;
     TimerClock::of(clockid, true).map_err(|_| Errno::EINVAL)?;
     ctx.process()
         .open(FileKind::TimerFd(TimerFd::new(clockid)), flags.with_access(OpenFlags::O_RDWR))

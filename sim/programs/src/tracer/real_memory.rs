@@ -1,7 +1,7 @@
 //! Measures the real memory of a run's programs, without privileges.
 //!
-//! A process can gain memory only by using CPU time, so the ticks of the watchdog drive the
-//! measurements. They depend on the real machine, and may therefore abort a run but never change it.
+//! A process gains memory by computing or by receiving data, so both count as *ticks* that drive the
+//! measurements. These depend on the real machine, and may therefore abort a run but never change it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -39,11 +39,15 @@ pub fn add(process: HostPid) {
 
 pub fn remove(process: HostPid) {
     PROCESSES.with_borrow_mut(|processes| processes.remove(&process));
+    if PROCESSES.with_borrow(BTreeSet::is_empty) {
+        TICKS_UNTIL_MEASUREMENT.set(0);
+    }
 }
 
-/// Counts a tick. Returns whether a measurement was due, and found more than `bytes_max`.
-pub fn is_over_limit_at_tick(bytes_max: u64) -> bool {
-    if TICKS_UNTIL_MEASUREMENT.replace(TICKS_UNTIL_MEASUREMENT.get().saturating_sub(1)) > 1 {
+/// Counts ticks. Returns whether a measurement was due, and found more than `bytes_max`.
+pub fn is_over_limit_after(ticks: usize, bytes_max: u64) -> bool {
+    TICKS_UNTIL_MEASUREMENT.set(TICKS_UNTIL_MEASUREMENT.get().saturating_sub(ticks));
+    if TICKS_UNTIL_MEASUREMENT.get() > 0 {
         return false;
     }
     PROCESSES.with_borrow(|processes| {

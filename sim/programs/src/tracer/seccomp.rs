@@ -5,6 +5,7 @@
 //! Not supported: 32-bit syscalls. The filter kills a process that makes one.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::LazyLock;
 
 use seccompiler::{
@@ -13,11 +14,14 @@ use seccompiler::{
 };
 use syscalls::Sysno;
 
+use super::vdso::SimulatorPages;
+use super::{Memory, Tracee};
+use crate::abi::structs::ToUser;
+
 /// The syscalls that always go to the real kernel. None of them opens, writes, connects, waits or
 /// reads a clock.
 pub const NATIVE_SYSCALLS: &[Sysno] = &[
     Sysno::brk,
-    Sysno::membarrier,
     Sysno::arch_prctl,
     Sysno::sigaltstack,
     Sysno::rt_sigreturn,
@@ -82,6 +86,27 @@ impl Filter {
     pub fn apply(&self) -> bool {
         apply_filter(&self.0).is_ok()
     }
+}
+
+/// Adds a filter to all threads of a process, so that every `mprotect` stops them.
+pub fn intercept_mprotect(tracee: &Tracee, pages: SimulatorPages) -> io::Result<()> {
+    let rules = [(libc::SYS_mprotect, Vec::new())].into();
+    let filter = SeccompFilter::new(
+        rules,
+        SeccompAction::Allow,
+        SeccompAction::Trace(0),
+        TargetArch::x86_64,
+    );
+    let program = filter.and_then(BpfProgram::try_from).expect("the rules are constant");
+    // A `struct sock_fprog`, and then the instructions to which it points.
+    let mut bytes = [program.len() as u64, pages.scratch() + 16].to_bytes();
+    for step in program {
+        bytes.extend([step.code.to_bytes(), vec![step.jt, step.jf], step.k.to_bytes()].concat());
+    }
+    Memory(tracee.host_tid).write_bytes(pages.scratch(), &bytes)?;
+    let args =
+        [libc::SECCOMP_SET_MODE_FILTER.into(), libc::SECCOMP_FILTER_FLAG_TSYNC, pages.scratch()];
+    tracee.inject_at_any_stop(pages.syscall_instruction(), Sysno::seccomp, &args)
 }
 
 /// The condition `args[index] & mask == value`.

@@ -18,6 +18,7 @@ mod procfs;
 mod read_only;
 mod real;
 mod regular;
+mod seals;
 mod shm;
 mod write_errors;
 
@@ -92,6 +93,7 @@ pub struct Vfs {
     pub mappings: mappings::Mappings,
     pub locks: locks::Locks,
     pub fifos: Fifos,
+    pub seals: seals::Seals,
     pub shm: shm::Segments,
     /// The directories of packages that have been added in this boot. See `path`.
     adopted_directories: RefCell<BTreeSet<PathBuf>>,
@@ -146,6 +148,7 @@ impl Vfs {
             mappings: mappings::Mappings::default(),
             locks: locks::Locks::default(),
             fifos: Fifos::default(),
+            seals: seals::Seals::default(),
             shm: shm::Segments::default(),
             adopted_directories: RefCell::default(),
             starts_in_copy: launch.copies_project,

@@ -109,6 +109,9 @@ impl RegularFile {
         let start = if flags.contains(OpenFlags::O_APPEND) { self.size() } else { offset.get() };
         let room = ctx.check_file_size(start + 1)? - start;
         let data = &data[..data.len().min(room as usize)];
+        let seals = &ctx.machine.vfs.seals;
+        seals.check_write(self.node())?;
+        seals.check_resize(self.node(), self.size().max(start + data.len() as u64))?;
         check_alignment(flags, &range_of(start, data.len())?)?;
         mount.device.iter().try_for_each(|device| device.admit_write(*number))?;
         let write = |files: &mut FileSystem, now| {
@@ -149,6 +152,10 @@ impl RegularFile {
         let keeps_size = mode.contains(FallocateMode::FALLOC_FL_KEEP_SIZE);
         if !keeps_size && range.end > self.size() {
             ctx.check_file_size(range.end)?;
+            ctx.machine.vfs.seals.check_resize(self.node(), range.end)?;
+        }
+        if zeroes {
+            ctx.machine.vfs.seals.check_write(self.node())?;
         }
         modify(ctx, &self.handle, |files, now| {
             if !is_punch {
@@ -216,6 +223,7 @@ pub fn truncate(ctx: &Context, handle: &Handle, size: u64) -> SysResult {
     if size > handle.node.with(|inode| inode.size()) {
         ctx.check_file_size(size)?;
     }
+    ctx.machine.vfs.seals.check_resize(&handle.node, size)?;
     modify(ctx, handle, |files, now| files.truncate(handle.node.number, size, now))?;
     ctx.machine.vfs.mappings.on_resize(&handle.node);
     Ok(())

@@ -124,6 +124,8 @@ static void full_disk(void) {
     printf("read with space %s\n", result(read(zero, (char *)map + 2 * PAGE, 1)));
     printf("load %d\n", map[3 * PAGE]);
     printf("store to a hole %s\n", store(map + 3 * PAGE + 5));
+    mprotect((char *)map, 8 * PAGE, PROT_READ | PROT_WRITE);
+    printf("store after mprotect %s\n", store(map + 5 * PAGE));
     printf("read to a hole %s\n", result(read(zero, (char *)map + 4 * PAGE, 1)));
     printf("store to a zeroed page %s\n", store(map));
     printf("mkdir %s\n", result(mkdir("directory", 0700)));
@@ -168,6 +170,10 @@ static void leak(void) {
     memset(malloc(100 << 20), 1, 100 << 20);
 }
 
+static void leak_buffers(void) {
+    for (int i = 0, zero = open("/dev/zero", O_RDONLY); i < 300; i++) read(zero, malloc(1 << 20), 1 << 20);
+}
+
 static void share(void) {
     memset(malloc(100 << 20), 1, 100 << 20);
     for (int i = 0; i < 5; i++) fork();
@@ -197,6 +203,6 @@ static void io_uring(void) { syscall(425, 1, NULL); }
 int main(int argc, char **argv) {
     setlinebuf(stdout);
     MODE(deadlines) MODE(clock_reads) MODE(full_disk) MODE(sync_errors)
-    MODE(leak) MODE(share) MODE(fork_loop) MODE(window) MODE(io_uring)
+    MODE(leak) MODE(leak_buffers) MODE(share) MODE(fork_loop) MODE(window) MODE(io_uring)
     pause();
 }

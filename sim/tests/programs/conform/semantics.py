@@ -284,3 +284,28 @@ def executable_that_is_being_written():
 @case
 def pipes_have_distinct_inodes():
     return len({os.fstat(fd).st_ino for fd in [*os.pipe(), *os.pipe(), sys.stdout.fileno()]})
+
+
+@case
+def sealed_memfd():
+    fd = os.memfd_create("sealed", os.MFD_ALLOW_SEALING)
+    os.write(fd, b"ab")
+    fcntl.fcntl(fd, fcntl.F_ADD_SEALS, fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_WRITE)
+    return outcome(os.write, fd, b"c"), outcome(os.ftruncate, fd, 1), outcome(mmap.mmap, fd, 2), os.ftruncate(fd, 9)
+
+
+@case
+def deferred_accept():
+    listener = socket.create_server(("127.0.0.1", 0))
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 60)
+    client = socket.create_connection(listener.getsockname())
+    return is_readable(listener, 0.05), client.send(b"a"), is_readable(listener, 30), listener.accept()[0].recv(9)
+
+
+@case
+def udp_burst_overflows_the_receive_buffer():
+    sender, receiver = udp_socket(), udp_socket()
+    receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    for _ in range(50):
+        sender.sendto(bytes(1000), receiver.getsockname())
+    return 2 < [outcome(receiver.recv, 1, socket.MSG_DONTWAIT) for _ in range(50)].count(b"\0") < 9

@@ -10,17 +10,20 @@ use std::io;
 use std::ops::Range;
 
 use filesystem::{PAGE_BYTES, RangeSet};
+use host::NoteKind;
 use syscalls::Sysno;
 
 use super::shadow::{Shadow, mapped_shadows};
 use crate::abi::{SigInfo, Signal};
 use crate::context::Context;
 use crate::process::forced_signal;
-use crate::tracer::{Buffers, sys};
+use crate::tracer::{Buffers, seccomp, sys};
 use crate::vfs::Node;
 
 /// With this much free space, stores are collected long before they could fill the disk.
 const AMPLE_BYTES: u64 = 1 << 30;
+/// Each range takes two of the 65,530 mappings that a real process may have by default.
+const RANGES_MAX: usize = 16_384;
 
 /// What decides which pages need a guard.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,6 +38,10 @@ struct Conditions {
 pub struct Guards {
     addresses: RangeSet,
     set_for: Option<Conditions>,
+    /// An upper bound on the number of ranges in `addresses`.
+    range_count: usize,
+    /// Whether the program's own `mprotect`, which could undo a guard, stops it.
+    intercepts_mprotect: bool,
 }
 
 /// `None` if no page needs a guard.
@@ -65,8 +72,14 @@ pub fn update(ctx: &Context) -> io::Result<()> {
         return Ok(());
     }
     let conditions = conditions(ctx);
-    if space.guards.borrow().set_for == conditions {
+    let is_current = |guards: &Guards| {
+        guards.set_for == conditions && (conditions.is_some() || guards.addresses.is_empty())
+    };
+    if is_current(&space.guards.borrow()) {
         return Ok(());
+    }
+    if !std::mem::replace(&mut space.guards.borrow_mut().intercepts_mprotect, true) {
+        seccomp::intercept_mprotect(&ctx.thread.tracee, space.pages)?;
     }
     let mappings = &ctx.machine.vfs.mappings;
     let guards_holes = conditions.is_some_and(|it| it.is_short_of_space);
@@ -82,10 +95,13 @@ pub fn update(ctx: &Context) -> io::Result<()> {
             continue;
         };
         let address_of = |offset| mapping.range.start + (offset - mapping.offset);
-        for pages in pages_to_guard(&shadow, guards_holes)
+        for pages in pages_to_guard(ctx, &shadow, guards_holes)
             .within(mapping.offset..mapping.offset_of(mapping.range.end))
         {
             let addresses = address_of(pages.start)..address_of(pages.end);
+            if !may_add_range(ctx) {
+                break;
+            }
             protect(ctx, &addresses, libc::PROT_READ)?;
             space.guards.borrow_mut().addresses.insert(addresses);
         }
@@ -94,15 +110,45 @@ pub fn update(ctx: &Context) -> io::Result<()> {
     Ok(())
 }
 
-fn pages_to_guard(shadow: &Shadow, guards_holes: bool) -> RangeSet {
+/// Counts one more guarded range, unless there are too many.
+fn may_add_range(ctx: &Context) -> bool {
+    let space = ctx.process().address_space();
+    let mut guards = space.guards.borrow_mut();
+    guards.range_count += 1;
+    if guards.range_count < RANGES_MAX {
+        return true;
+    }
+    guards.range_count = guards.addresses.iter().count();
+    // With less room, the ranges would be counted too often.
+    let has_room = guards.range_count < RANGES_MAX / 2;
+    if !has_room {
+        guards.range_count = RANGES_MAX;
+        note_unguarded(ctx, "is too fragmented");
+    }
+    has_room
+}
+
+fn note_unguarded(ctx: &Context, why: &str) {
+    let text = format!(
+        "a mapped file of {} {why}, so some stores to it could not raise SIGBUS on the full disk",
+        ctx.process().image().name()
+    );
+    ctx.machine.host.note(NoteKind::Unchecked, &text);
+}
+
+fn pages_to_guard(ctx: &Context, shadow: &Shadow, guards_holes: bool) -> RangeSet {
     let Node { mount, number } = &shadow.handle.node;
     let files = mount.files();
     let mut pages = RangeSet::default();
     if guards_holes {
         let contents = files.contents(*number);
         pages = contents.allocated().gaps(whole_pages(0..contents.size()));
-        // The program may have reserved these by storing zeroes, which no collection can see.
+        let hole_bytes = pages.len();
+        // The program may have reserved these by storing zeroes, which looks the same as a load.
         shadow.resident_pages().iter().for_each(|touched| pages.remove(touched));
+        if pages.len() < hole_bytes {
+            note_unguarded(ctx, "has pages that were either read or zeroed");
+        }
     }
     pages.extend(files.stale_on_device(*number).iter().map(whole_pages));
     pages
@@ -115,9 +161,11 @@ fn whole_pages(range: Range<u64>) -> Range<u64> {
 /// Removes the guards in `range`. The next turn restores those that are still needed.
 pub fn lift(ctx: &Context, range: Range<u64>) -> io::Result<()> {
     let space = ctx.process().address_space();
+    if space.shared_ranges.borrow().overlaps(range.clone()) {
+        space.guards.borrow_mut().set_for = None;
+    }
     let guarded: Vec<_> = space.guards.borrow().addresses.within(range).collect();
     for addresses in guarded {
-        space.guards.borrow_mut().set_for = None;
         unguard(ctx, addresses)?;
     }
     Ok(())
@@ -149,15 +197,25 @@ fn admit_store(ctx: &Context, address: u64) -> io::Result<bool> {
     {
         return Ok(false);
     }
+    if !may_add_range(ctx) {
+        let space = ctx.process().address_space();
+        let conditions = space.guards.borrow().set_for;
+        lift(ctx, 0..u64::MAX)?;
+        space.guards.borrow_mut().set_for = conditions;
+    }
     unguard(ctx, page).map(|()| true)
+}
+
+pub fn has_any(ctx: &Context) -> bool {
+    !ctx.process().address_space().guards.borrow().addresses.is_empty()
 }
 
 /// Lets a syscall fill the first `len` bytes of `buffers`. A page without space gives it `EFAULT`.
 pub fn admit_output(ctx: &Context, buffers: &Buffers, len: usize) -> io::Result<()> {
-    let space = ctx.process().address_space();
-    if space.guards.borrow().addresses.is_empty() {
+    if !has_any(ctx) {
         return Ok(());
     }
+    let space = ctx.process().address_space();
     for range in buffers.ranges(len) {
         let guarded: Vec<_> = space.guards.borrow().addresses.within(whole_pages(range)).collect();
         for page in guarded.into_iter().flat_map(|it| it.step_by(PAGE_BYTES as usize)) {
@@ -178,7 +236,7 @@ pub enum GuardedStore {
 /// Handles `signal` if a guard has raised it.
 pub fn on_fault(ctx: &Context, signal: Signal) -> io::Result<Option<GuardedStore>> {
     let space = ctx.process().address_space();
-    if signal != Signal::SIGSEGV || space.guards.borrow().addresses.is_empty() {
+    if signal != Signal::SIGSEGV || !has_any(ctx) {
         return Ok(None);
     }
     let mut info = sys::signal_info(ctx.thread.tracee.host_tid)?;

@@ -157,6 +157,15 @@ impl Mappings {
         self.shadow(node).inspect(|shadow| shadow.punch_hole(range));
     }
 
+    /// Whether any process can store to the file.
+    pub fn is_mapped_writable(&self, machine: &Machine, node: &Node) -> bool {
+        let Some(shadow) = self.shadow(node) else { return false };
+        ShadowMappings::of(machine)
+            .all()
+            .iter()
+            .any(|(_, it)| shadow.is_mapped_by(it) && it.permissions == "rw-s")
+    }
+
     /// Collects the stores to the pages of a file that overlap `range`.
     pub fn collect_range(&self, node: &Node, range: Range<u64>) {
         self.shadow(node).filter(|it| it.is_writable.get()).inspect(|it| it.collect_range(range));

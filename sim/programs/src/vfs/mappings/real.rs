@@ -13,6 +13,7 @@ use syscalls::Sysno;
 
 use crate::abi::{Errno, MapFlags, Protection, SysResult};
 use crate::context::Context;
+use crate::quota::COMMITTED_BYTES_MAX;
 use crate::tracer::seccomp::NATIVE_MAPPING_BYTES_MAX;
 
 /// The arguments of `mmap`, apart from the file.
@@ -34,6 +35,12 @@ impl MapRequest {
         }
         if self.flags.contains(MapFlags::MAP_HUGETLB) {
             // The host has no huge pages reserved, which is the default.
+            return Err(Errno::ENOMEM);
+        }
+        let is_committed = self.prot.contains(Protection::PROT_WRITE)
+            && self.flags.intersects(MapFlags::MAP_PRIVATE | MapFlags::MAP_ANONYMOUS)
+            && !self.flags.contains(MapFlags::MAP_NORESERVE);
+        if is_committed && self.length > COMMITTED_BYTES_MAX {
             return Err(Errno::ENOMEM);
         }
         let mut flags = self.flags.difference(MapFlags::MAP_POPULATE | MapFlags::MAP_LOCKED);
