@@ -41,6 +41,7 @@ pub struct AddressSpace {
     /// Whether the process has mapped memory in which it can generate code.
     pub generates_code: Cell<bool>,
     pub has_go_runtime: Cell<bool>,
+    pub has_dotnet_runtime: Cell<bool>,
 }
 
 impl AddressSpace {
@@ -60,6 +61,7 @@ impl AddressSpace {
             sanitizer_code: RefCell::default(),
             generates_code: Cell::new(false),
             has_go_runtime: Cell::new(false),
+            has_dotnet_runtime: Cell::new(false),
         }
     }
 
@@ -112,6 +114,9 @@ impl AddressSpace {
     ) -> io::Result<()> {
         if scan.has_go_runtime {
             self.has_go_runtime.set(true);
+        }
+        if scan.has_dotnet_runtime {
+            self.has_dotnet_runtime.set(true);
         }
         if scan.has_sanitizer {
             self.sanitizer_code.borrow_mut().push(mapping.clone());

@@ -4,7 +4,7 @@
 //! process restarts. Only `CLOCK_BOOTTIME` counts the time that the host was suspended.
 //!
 //! Reading a clock takes time, but virtual time cannot advance while a thread runs. The clocks
-//! therefore *lead* the host's by up to about 50 us, until virtual time catches up.
+//! therefore *lead* the host's until virtual time catches up: by up to about 50 us, or 1 ms for .NET.
 //!
 //! Not supported: setting a clock.
 

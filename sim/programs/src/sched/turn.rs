@@ -31,6 +31,10 @@ const SPINS_PER_TIME_SLICE: u32 = 4;
 const LONG_PAUSE_MIN: Duration = Duration::from_millis(1);
 const LONG_PAUSE_MAX: Duration = Duration::from_secs(1);
 const LONG_LOOP_INSTRUCTIONS: usize = 400;
+/// .NET times `pause` instructions that it expects to take this long. From any shorter result it
+/// extrapolates to billions of them, and then scales every spin lock by that. Source:
+/// `MeasureNsPerYield` in yieldprocessornormalizedshared.cpp of dotnet/runtime.
+const DOTNET_CLOCK_READ: Duration = Duration::from_micros(4);
 
 /// Why a turn ends.
 enum TurnEnd {
@@ -58,6 +62,12 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     let Context { machine, thread } = ctx;
     machine.debugger.before_turn(machine);
     machine.clocks.publish(&machine.shared_pages);
+    let is_dotnet = ctx.process().address_space().has_dotnet_runtime.get();
+    machine.shared_pages.slow_monotonic_reads(if is_dotnet {
+        DOTNET_CLOCK_READ
+    } else {
+        Duration::ZERO
+    });
     if thread.idle_polls.get() > 0 {
         machine.shared_pages.allow_time_stamp_reads(ctx.last_back_off());
     }

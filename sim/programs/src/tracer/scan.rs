@@ -36,6 +36,7 @@ pub struct CodeScan {
     /// Whether the file contains the runtime of LeakSanitizer, as AddressSanitizer's does.
     pub has_leak_sanitizer: bool,
     pub has_go_runtime: bool,
+    pub has_dotnet_runtime: bool,
 }
 
 /// Scans the file at `path`. A file that is not ELF has no instructions.
@@ -78,7 +79,15 @@ impl CodeScan {
         let has_sanitizer = contains("SUMMARY: %s: %s");
         let has_leak_sanitizer = has_sanitizer && contains("LeakSanitizer has encountered");
         let has_go_runtime = elf.file.section_by_name(".go.buildinfo").is_some();
-        CodeScan { is_elf: true, instructions, has_sanitizer, has_leak_sanitizer, has_go_runtime }
+        let has_dotnet_runtime = contains("System.GC.Concurrent");
+        CodeScan {
+            is_elf: true,
+            instructions,
+            has_sanitizer,
+            has_leak_sanitizer,
+            has_go_runtime,
+            has_dotnet_runtime,
+        }
     }
 }
 

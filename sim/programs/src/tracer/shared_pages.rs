@@ -85,6 +85,11 @@ impl SharedPages {
         Duration::from_nanos(self.with_data(|data| data.clock.spent_ns))
     }
 
+    /// Makes each read of `CLOCK_MONOTONIC` take `extra` longer.
+    pub fn slow_monotonic_reads(&self, extra: Duration) {
+        self.with_data(|data| data.clock.monotonic_extra_ns = extra.as_nanos() as u64);
+    }
+
     pub fn clock_reads_left(&self) -> u64 {
         self.with_data(|data| data.clock.reads_left)
     }

@@ -3,7 +3,7 @@
 //!
 //! A read takes 16 to 47 ns. Every 5th, 7th, 9th or 11th takes 1 to 2 us more, as if it were
 //! interrupted. The odd distances make that hit both ends of a measurement in turn, so a loop that
-//! doubles its work until it takes a microsecond (.NET has one) ends within 11 rounds.
+//! doubles its work until it takes a microsecond ends within 11 rounds.
 #![allow(unsafe_code)]
 
 use std::mem::offset_of;
@@ -27,6 +27,8 @@ pub struct ClockData {
     pub reads_left: u64,
     /// The time that reads have taken since `now_ns` was set.
     pub spent_ns: u64,
+    /// What a read of `CLOCK_MONOTONIC` takes in addition, for the running process.
+    pub monotonic_extra_ns: u64,
     pub reads_until_interrupt: u64,
     /// The state of a linear congruential generator.
     pub random_state: u64,
@@ -111,7 +113,10 @@ std::arch::global_asm!(
     "shr r9d, 3",
     "and r9d, 1023",
     "lea rdx, [rdx + r9 + 1024]",
-    "3: add [r8 + {spent_ns}], rdx",
+    "3: cmp ecx, {monotonic}",
+    "jne 5f",
+    "add rdx, [r8 + {monotonic_extra_ns}]",
+    "5: add [r8 + {spent_ns}], rdx",
     // The two coarse clocks do not show it.
     "sub ecx, {realtime_coarse}",
     "cmp ecx, 1",
@@ -128,6 +133,8 @@ std::arch::global_asm!(
     spent_ns = const offset_of!(ClockData, spent_ns),
     reads_until_interrupt = const offset_of!(ClockData, reads_until_interrupt),
     random_state = const offset_of!(ClockData, random_state),
+    monotonic_extra_ns = const offset_of!(ClockData, monotonic_extra_ns),
+    monotonic = const libc::CLOCK_MONOTONIC,
     realtime_coarse = const libc::CLOCK_REALTIME_COARSE,
     sys_clock_gettime = const libc::SYS_clock_gettime,
     sys_gettimeofday = const libc::SYS_gettimeofday,
