@@ -10,7 +10,7 @@ use std::rc::{Rc, Weak};
 use super::{FileKind, OpenFile};
 use crate::abi::structs::epoll_event;
 use crate::abi::{Errno, Events, Fd, SysResult};
-use crate::process::Thread;
+use crate::process::{Process, Thread};
 use crate::sched::{Subscriber, WaitQueue};
 
 struct Interest {
@@ -37,6 +37,8 @@ pub struct Epoll {
     keys_by_fd: RefCell<BTreeMap<Fd, Vec<u64>>>,
     ready_list: RefCell<VecDeque<u64>>,
     next_key: Cell<u64>,
+    /// The process that has last looked for events.
+    last_poller: RefCell<Weak<Process>>,
 }
 
 impl Subscriber for Epoll {
@@ -48,6 +50,18 @@ impl Subscriber for Epoll {
         }
         drop(interests);
         self.waiters.notify();
+    }
+
+    fn is_exclusive(&self, key: u64) -> bool {
+        let interests = self.interests.borrow();
+        interests
+            .get(&key)
+            .is_some_and(|it| it.events.contains(Events::EPOLLEXCLUSIVE | Events::EPOLLIN))
+    }
+
+    fn has_waiter(&self) -> bool {
+        let poller = self.last_poller.borrow().upgrade();
+        self.waiters.has_waiters() && poller.is_some_and(|process| !process.is_stopped.get())
     }
 }
 
@@ -141,6 +155,7 @@ impl Epoll {
 
     /// Takes up to `limit` events.
     pub fn take_events(&self, poller: &Thread, limit: usize) -> Vec<epoll_event> {
+        self.last_poller.replace(Rc::downgrade(&poller.process));
         let mut interests = self.interests.borrow_mut();
         let mut ready_list = self.ready_list.borrow_mut();
         let mut events = Vec::new();

@@ -50,7 +50,7 @@ impl EventFd {
             return Err(Errno::EAGAIN);
         }
         self.count.update(|count| count + value);
-        self.waiters.notify();
+        self.waiters.notify_of_input();
         Ok(())
     }
 

@@ -149,7 +149,7 @@ impl PipeEnd {
     /// Adds `data` even if it does not fit, and returns its length.
     pub fn append(&self, data: &[u8]) -> usize {
         self.pipe.buffer.borrow_mut().extend(data);
-        self.pipe.reader.waiters.notify();
+        self.pipe.reader.waiters.notify_of_input();
         data.len()
     }
 

@@ -175,7 +175,7 @@ impl Socket {
         if !self.datagrams.is_full() && !overflows {
             self.datagrams.queued_bytes.set(queued_bytes);
             self.datagrams.queue.borrow_mut().push_back(Datagram { from, data, files, ip_header });
-            self.waiters.notify();
+            self.waiters.notify_of_input();
         }
     }
 

@@ -152,7 +152,7 @@ impl Socket {
 
     fn enqueue_now(&self, child: Rc<Socket>) {
         self.accept_queue().inspect(|queue| queue.sockets.borrow_mut().push_back(child));
-        self.waiters.notify();
+        self.waiters.notify_of_input();
         self.on_accept_queue_changed();
     }
 

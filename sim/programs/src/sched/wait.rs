@@ -10,6 +10,12 @@ use std::task::{Context, Poll, Waker};
 pub trait Subscriber {
     /// The queue that was subscribed to with `key` has been notified.
     fn on_notify(&self, key: u64);
+
+    /// Whether the subscription competes with others for input, as with `EPOLLEXCLUSIVE`.
+    fn is_exclusive(&self, key: u64) -> bool;
+
+    /// Whether a notification would wake a thread.
+    fn has_waiter(&self) -> bool;
 }
 
 #[derive(Default)]
@@ -24,6 +30,19 @@ pub struct WaitQueue {
 impl WaitQueue {
     /// Wakes all waiters.
     pub fn notify(&self) {
+        self.wake(false);
+    }
+
+    /// Like [`WaitQueue::notify`], but skips the exclusive subscribers after one that wakes a thread.
+    pub fn notify_of_input(&self) {
+        self.wake(true);
+    }
+
+    pub fn has_waiters(&self) -> bool {
+        !self.waiters.borrow().is_empty()
+    }
+
+    fn wake(&self, is_input: bool) {
         self.notifications.update(|count| count + 1);
         self.waiters.borrow_mut().drain(..).for_each(|(_, waker)| waker.wake());
         if self.subscribers.borrow().is_empty() {
@@ -31,8 +50,16 @@ impl WaitQueue {
         }
         self.subscribers.borrow_mut().retain(|(subscriber, _)| subscriber.strong_count() > 0);
         let subscribers = self.subscribers.borrow().clone();
+        let mut is_taken = false;
         for (subscriber, key) in subscribers {
-            subscriber.upgrade().inspect(|subscriber| subscriber.on_notify(key));
+            let Some(subscriber) = subscriber.upgrade() else { continue };
+            if is_input && subscriber.is_exclusive(key) {
+                if is_taken {
+                    continue;
+                }
+                is_taken = subscriber.has_waiter();
+            }
+            subscriber.on_notify(key);
         }
     }
 

@@ -309,3 +309,17 @@ def udp_burst_overflows_the_receive_buffer():
     for _ in range(50):
         sender.sendto(bytes(1000), receiver.getsockname())
     return 2 < [outcome(receiver.recv, 1, socket.MSG_DONTWAIT) for _ in range(50)].count(b"\0") < 9
+
+
+@case
+def exclusive_epoll_wakes_one_worker():
+    reader, writer = os.pipe()
+
+    def worker():
+        poller = select.epoll()
+        poller.register(reader, select.EPOLLIN | select.EPOLLEXCLUSIVE)
+        return len(poller.poll(2))
+
+    workers = [fork_until_blocked(worker) for _ in range(3)]
+    os.write(writer, b"x")
+    return sum(map(exit_code, workers))
