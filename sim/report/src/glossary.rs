@@ -79,8 +79,8 @@ const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
     ("deadlock", "All tasks are blocked waiting for each other."),
     (
         "memory",
-        "The run used more memory than `limits.memory`, or its process used more than the \
-         sweep's --memory.",
+        "The run used more memory than `limits.memory`, or its process or programs used more than \
+         the sweep's --memory, or a program printed without end.",
     ),
     ("time", "The run exceeded `limits.polls`, or took more wall time than --seed-timeout."),
     ("died", "The worker process died while running the seed, on both attempts."),

@@ -87,7 +87,8 @@ host::settings! {
         timer_lateness: Quantiles = "p0 0ns, p100 0ns";
         /// The garbage collector to model. With `none`, dropped memory is freed immediately.
         memory_collector: Collector = "none";
-        /// The memory that a process may use before the OS kills it.
+        /// The memory that a Rust node may use before the OS kills it. For programs, see
+        /// `limits.memory`.
         memory_limit: Size = "1MiB", "1MiB..1024TiB";
         /// The maximum size of a garbage-collected heap. Beyond it, .NET fails the allocation and
         /// V8 aborts.

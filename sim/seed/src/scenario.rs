@@ -106,7 +106,8 @@ host::settings! {
 
     /// The `[limits]` table: resource limits beyond which a run is aborted.
     pub struct Limits {
-        /// The maximum memory that a run may use for file contents, queues and history.
+        /// The maximum memory that a run may use for file contents, queues and history. Its programs
+        /// together may use as much real memory again.
         memory: Size = "16GiB", "1MiB..1024GiB";
         /// The maximum number of task polls in a run.
         polls: u64 = "200000000", "1000..100000000000";

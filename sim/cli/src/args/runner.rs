@@ -29,7 +29,7 @@ pub struct SweepRunnerArgs {
     /// Only resume an existing sweep: fail if there is none, and do not rerun a complete one.
     #[arg(long)]
     pub resume: bool,
-    /// The memory limit per worker process; a seed that exceeds it fails.
+    /// The memory limit per worker process, and for its programs; a seed that exceeds it fails.
     #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, default_value = "4GiB")]
     pub memory: Size,
     #[command(flatten)]
