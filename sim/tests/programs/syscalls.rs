@@ -101,7 +101,7 @@ fn futexes_stops_locks_and_options_match_the_real_kernel() {
         return;
     }
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tests/programs/conform/semantics.py");
-    assert_matches_native("semantics", &["python3", script], 25);
+    assert_matches_native("semantics", &["python3", script], 27);
 }
 
 #[test]

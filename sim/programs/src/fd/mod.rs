@@ -6,6 +6,7 @@ mod epoll;
 mod eventfd;
 mod output;
 mod pipe;
+mod pipe_buffer;
 mod sigio;
 mod signalfd;
 mod table;

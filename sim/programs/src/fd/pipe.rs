@@ -4,6 +4,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
+use super::pipe_buffer::PipeBuffer;
 use crate::abi::{Errno, Events, InotifyMask, OpenFlags, SysResult};
 use crate::context::Context;
 use crate::sched::WaitQueue;
@@ -25,7 +26,7 @@ struct Side {
 
 #[derive(Default)]
 struct Pipe {
-    buffer: RefCell<VecDeque<u8>>,
+    buffer: RefCell<PipeBuffer>,
     /// The capacity, if `F_SETPIPE_SZ` has changed it.
     capacity: Cell<Option<usize>>,
     reader: Side,
@@ -40,7 +41,7 @@ impl Pipe {
 
     /// Whether an atomic write of the largest size would fit.
     fn is_writable(&self) -> bool {
-        self.buffer.borrow().len() + libc::PIPE_BUF <= self.capacity()
+        self.buffer.borrow().occupied_bytes() < self.capacity()
     }
 }
 
@@ -111,7 +112,7 @@ impl PipeEnd {
         if capacity > PIPE_BYTES_MAX {
             return Err(Errno::EPERM);
         }
-        if capacity < self.buffered_bytes() {
+        if capacity < self.pipe.buffer.borrow().occupied_bytes() {
             return Err(Errno::EBUSY);
         }
         self.pipe.capacity.set(Some(capacity));
@@ -119,9 +120,9 @@ impl PipeEnd {
         Ok(capacity)
     }
 
-    /// The number of bytes that fit.
+    /// The size of the free pages.
     pub fn room(&self) -> usize {
-        self.capacity().saturating_sub(self.buffered_bytes())
+        self.capacity().saturating_sub(self.pipe.buffer.borrow().occupied_bytes())
     }
 
     pub fn shares_pipe_with(&self, other: &PipeEnd) -> bool {
@@ -134,21 +135,17 @@ impl PipeEnd {
         if len == 0 && self.pipe.writer.open_count.get() > 0 {
             return Err(Errno::EAGAIN);
         }
-        let buffer = self.pipe.buffer.borrow();
-        let (front, back) = buffer.as_slices();
-        Ok([&front[..len.min(front.len())], &back[..len.saturating_sub(front.len())]].concat())
+        Ok(self.pipe.buffer.borrow().peek(len))
     }
 
     /// Undoes the read of `data`. That is no new event for an edge-triggered poller.
     pub fn put_back(&self, data: &[u8]) {
-        let mut buffer = self.pipe.buffer.borrow_mut();
-        buffer.extend(data);
-        buffer.rotate_right(data.len());
+        self.pipe.buffer.borrow_mut().push_front(data);
     }
 
     /// Adds `data` even if it does not fit, and returns its length.
     pub fn append(&self, data: &[u8]) -> usize {
-        self.pipe.buffer.borrow_mut().extend(data);
+        self.pipe.buffer.borrow_mut().push_back(data);
         self.pipe.reader.waiters.notify_of_input();
         data.len()
     }
@@ -156,7 +153,7 @@ impl PipeEnd {
     pub fn read(&self, limit: usize) -> SysResult<Vec<u8>> {
         let data = self.peek(limit)?;
         let was_writable = self.pipe.is_writable();
-        self.pipe.buffer.borrow_mut().drain(..data.len());
+        self.pipe.buffer.borrow_mut().consume(data.len());
         if !was_writable {
             self.pipe.writer.waiters.notify();
         }
@@ -172,7 +169,7 @@ impl PipeEnd {
         if self.pipe.reader.open_count.get() == 0 {
             return Err(Errno::EPIPE);
         }
-        let len = data.len().min(self.room());
+        let len = data.len().min(self.room() + self.pipe.buffer.borrow().merged_len(data.len()));
         if len == 0 || (len < data.len() && total_len <= libc::PIPE_BUF) {
             return Err(Errno::EAGAIN);
         }

@@ -10,15 +10,13 @@ use bytes::Bytes;
 use super::address::destination;
 use super::ancillary::IpHeader;
 use super::icmp::RefusedDatagram;
+use super::options::BUFFER_BYTES;
 use super::ports::Claim;
 use super::{Address, Incoming, Network, Outgoing, Socket, interfaces};
 use crate::abi::{Domain, Errno, Events, PAGE_BYTES, SocketType, SysResult};
 use crate::context::{Blocking, Context};
 use crate::fd::OpenFile;
 use crate::sched::WaitQueue;
-
-/// The most datagrams that wait in a receive queue. UDP drops any more, and Unix senders block.
-pub(super) const QUEUE_LEN_MAX: usize = 1024;
 
 struct Datagram {
     from: Address,
@@ -28,7 +26,7 @@ struct Datagram {
 }
 
 /// About the kernel memory that holds a datagram of `len` bytes, which is what `SO_RCVBUF` limits.
-fn true_size(len: usize) -> usize {
+pub(super) fn true_size(len: usize) -> usize {
     const HEADER_BYTES: usize = 384;
     const SK_BUFF_BYTES: usize = 256;
     let bytes = len + HEADER_BYTES;
@@ -57,8 +55,9 @@ impl DatagramState {
         self.queue.borrow().front().map_or(0, |datagram| datagram.data.len())
     }
 
+    /// Whether a Unix sender has to wait.
     fn is_full(&self) -> bool {
-        self.queue.borrow().len() >= QUEUE_LEN_MAX
+        self.queued_bytes.get() >= BUFFER_BYTES as usize
     }
 }
 
@@ -169,10 +168,11 @@ impl Socket {
         ip_header: Option<IpHeader>,
     ) {
         let queued_bytes = self.datagrams.queued_bytes.get() + true_size(data.len());
-        let overflows = ip_header.is_some()
-            && !self.datagrams.queue.borrow().is_empty()
-            && queued_bytes > self.options.borrow().receive_buffer_bytes();
-        if !self.datagrams.is_full() && !overflows {
+        let is_dropped = match ip_header {
+            Some(_) => queued_bytes > self.options.borrow().receive_buffer_bytes(),
+            None => self.datagrams.is_full(),
+        };
+        if !is_dropped || self.datagrams.queue.borrow().is_empty() {
             self.datagrams.queued_bytes.set(queued_bytes);
             self.datagrams.queue.borrow_mut().push_back(Datagram { from, data, files, ip_header });
             self.waiters.notify_of_input();

@@ -7,11 +7,12 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-use super::datagram::QUEUE_LEN_MAX;
 use super::{Address, ControlMessage, Incoming, Socket};
 use crate::abi::structs::ToUser;
 use crate::abi::{Domain, Errno, OptionLevel, SysResult};
 
+/// About as many small datagrams as fill the receive buffer.
+const QUEUE_LEN_MAX: usize = 256;
 /// The origin, type and code of "port unreachable", and a byte of padding.
 const ICMP_FIELDS: [u8; 4] = [libc::SO_EE_ORIGIN_ICMP, 3, 3, 0];
 const ICMPV6_FIELDS: [u8; 4] = [libc::SO_EE_ORIGIN_ICMP6, 1, 4, 0];

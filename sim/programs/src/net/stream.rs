@@ -10,6 +10,7 @@ use bytes::{Buf, BufMut, Bytes};
 use host::internal::nagle::Coalescing;
 use host::tcp::TcpSetting;
 
+use super::datagram::true_size;
 use super::loopback::LoopbackSender;
 use super::options::TcpState;
 use super::tcp::TcpConnection;
@@ -269,9 +270,14 @@ impl Stream {
         }
         let capacity = self.send_buffer_bytes.get();
         match (self.local_peer(), self.remote()) {
+            (Some(peer), _) if !self.is_tcp => {
+                // Each write has its own overhead, and a small one is never split.
+                let used =
+                    peer.unread_bytes.get() + peer.received.borrow().len() * (true_size(1) - 1);
+                if used < capacity { (capacity - used).max(capacity / 8) } else { 0 }
+            }
             (Some(peer), _) => {
-                let window = if self.is_tcp { peer.receive_buffer_bytes.get() } else { 0 };
-                (capacity + window).saturating_sub(peer.unread_bytes.get())
+                (capacity + peer.receive_buffer_bytes.get()).saturating_sub(peer.unread_bytes.get())
             }
             (None, Some(tcp)) => capacity.saturating_sub(tcp.queued_bytes()),
             (None, None) => capacity,

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use filesystem::RangeSet;
 use host::{Host, NoteKind};
 
+use crate::fd::OpenFile;
 use crate::tracer::call_sites::CallSites;
 use crate::tracer::instructions::{INT3, Patches};
 use crate::tracer::maps::{self, Mapping};
@@ -34,6 +35,8 @@ pub struct AddressSpace {
     pub shared_ranges: RefCell<RangeSet>,
     /// All shared mappings, unless they may have changed.
     shared_mappings: RefCell<Option<Rc<[Mapping]>>>,
+    /// The descriptions that mappings keep open, and with them their locks. Each has its addresses.
+    pub mapped_files: RefCell<Vec<(RangeSet, Rc<OpenFile>)>>,
     pub guards: RefCell<Guards>,
     pub write_tracker: RefCell<Option<Rc<WriteTracker>>>,
     /// The code of the files that contain the runtime of a sanitizer.
@@ -56,6 +59,7 @@ impl AddressSpace {
             has_mapped_shadow: Cell::new(false),
             shared_ranges: RefCell::default(),
             shared_mappings: RefCell::new(Some(Rc::default())),
+            mapped_files: RefCell::default(),
             guards: RefCell::default(),
             write_tracker: RefCell::default(),
             sanitizer_code: RefCell::default(),
@@ -71,6 +75,18 @@ impl AddressSpace {
         self.shared_mappings.borrow_mut().get_or_insert_with(read).clone()
     }
 
+    pub fn on_file_mapped(&self, addresses: Range<u64>, file: Rc<OpenFile>) {
+        self.mapped_files.borrow_mut().push(([addresses].into_iter().collect(), file));
+    }
+
+    pub fn file_mapped_in(&self, range: Range<u64>) -> Option<Rc<OpenFile>> {
+        let files = self.mapped_files.borrow();
+        files
+            .iter()
+            .find(|(addresses, _)| addresses.overlaps(range.clone()))
+            .map(|(_, file)| file.clone())
+    }
+
     pub fn on_shared_memory_mapped(&self) {
         self.shared_mappings.take();
     }
@@ -79,6 +95,10 @@ impl AddressSpace {
     pub fn on_unmap(&self, range: &Range<u64>) {
         let overlaps = |it: &Mapping| it.range.start < range.end && range.start < it.range.end;
         self.shared_mappings.borrow_mut().take_if(|mappings| mappings.iter().any(overlaps));
+        self.mapped_files.borrow_mut().retain_mut(|(addresses, _)| {
+            addresses.remove(range.clone());
+            !addresses.is_empty()
+        });
     }
 
     /// Whether a breakpoint at `address` would corrupt the jump of a redirected instruction.

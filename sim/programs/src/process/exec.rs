@@ -187,6 +187,7 @@ fn prepare_new_program(ctx: &Context, thread: &Thread) -> SysResult {
         space.on_code_mapped(&ctx.machine.host, memory, &scan, code.range, code.offset)?;
     }
     process.address_space.replace(Rc::new(space));
+    ctx.machine.vfs.locks.changes.notify();
     Watchdog::start_timer(thread)
 }
 

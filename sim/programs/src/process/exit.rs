@@ -76,6 +76,10 @@ pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitSt
     threads.iter().for_each(|thread| thread.remove(machine));
     process.timers.delete_all();
     drop(process.files.take());
+    // A child of `vfork` has its parent's mappings.
+    if process.address_space().id == u64::from(process.pid) {
+        drop(process.address_space().mapped_files.take());
+    }
     machine.vfs.locks.changes.notify();
     process.exec_or_exit.notify();
     let mut ancestors = std::iter::successors(process.live_parent(), |it| it.live_parent());

@@ -28,6 +28,7 @@ fn pages(addr: Address, length: u64) -> SysResult<Range<u64>> {
 
 fn before_unmap(ctx: &Context, addr: Address, length: u64) -> SysResult {
     ctx.process().address_space().on_unmap(&pages(addr, length)?);
+    ctx.machine.vfs.locks.changes.notify();
     Ok(guards::lift(ctx, pages(addr, length)?)?)
 }
 
@@ -76,6 +77,9 @@ pub async fn mmap(
             }
             let (address, content) =
                 ctx.machine.vfs.mappings.map(ctx, regular, request, access.is_writable()).await?;
+            ctx.process()
+                .address_space()
+                .on_file_mapped(pages(Address(address), length)?, file.clone());
             let scan = || CodeScan::of(&std::fs::read(content).unwrap_or_default()).into();
             (address, is_private_code.then(scan))
         }
@@ -109,6 +113,8 @@ pub fn mremap(
     new_size: u64,
     flags: i32,
 ) -> SysResult<Address> {
+    let space = ctx.process().address_space();
+    let file = space.file_mapped_in(pages(old_address, old_size)?);
     before_unmap(ctx, old_address, old_size)?;
     let moved = pass_to_real_kernel(ctx);
     let is_plausible = (NATIVE_MAPPING_BYTES_MAX..COMMITTED_BYTES_MAX).contains(&new_size);
@@ -116,7 +122,11 @@ pub fn mremap(
         ctx.machine.quota.note_real_limit("amount of memory");
     }
     let address = moved? as u64;
-    ctx.process().address_space().on_unmap(&pages(Address(address), new_size)?);
+    let addresses = pages(Address(address), new_size)?;
+    space.on_unmap(&addresses);
+    if let Some(file) = file {
+        space.on_file_mapped(addresses, file);
+    }
     ctx.machine.vfs.mappings.on_remap(ctx.process(), old_address.0, address..address + new_size);
     Ok(Address(address))
 }

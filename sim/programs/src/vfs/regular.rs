@@ -239,5 +239,7 @@ pub(super) async fn sync_range(
     if node.mount.device.is_some() {
         ctx.machine.vfs.mappings.collect(&ctx.machine, node);
     }
-    node.mount.sync(SyncScope::Data { inode: node.number, range, with_attributes }).await
+    node.mount.sync(SyncScope::Data { inode: node.number, range, with_attributes }).await?;
+    ctx.machine.vfs.mappings.on_sync(node);
+    Ok(())
 }

@@ -323,3 +323,27 @@ def exclusive_epoll_wakes_one_worker():
     workers = [fork_until_blocked(worker) for _ in range(3)]
     os.write(writer, b"x")
     return sum(map(exit_code, workers))
+
+
+@case
+def small_writes_fill_a_buffer_early():
+    def writes_that_fit(fd, size):
+        os.set_blocking(fd, False)
+        return [outcome(os.write, fd, bytes(size)) for _ in range(500)].count(size)
+
+    pairs = [socket.socketpair(type=kind) for kind in [socket.SOCK_STREAM, socket.SOCK_DGRAM]]
+    for near, _ in pairs:
+        near.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 104 << 10)
+    return writes_that_fit(os.pipe()[1], 2100), [200 < writes_that_fit(near.fileno(), 1) < 300 for near, _ in pairs]
+
+
+@case
+def mapping_keeps_a_lock():
+    first, second = (os.open("mapped", os.O_RDWR | os.O_CREAT) for _ in range(2))
+    fcntl.flock(first, fcntl.LOCK_EX)
+    LIBC.mmap.restype = ctypes.c_void_p
+    address = LIBC.mmap(None, 4096, mmap.PROT_READ, mmap.MAP_SHARED, first, None)
+    os.close(first)
+    while_mapped = outcome(fcntl.flock, second, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    LIBC.munmap(ctypes.c_void_p(address), 4096)
+    return while_mapped, fcntl.flock(second, fcntl.LOCK_EX | fcntl.LOCK_NB)

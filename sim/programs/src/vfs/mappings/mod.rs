@@ -153,6 +153,11 @@ impl Mappings {
         let _ = shadow.memory.set_len(node.with(|inode| inode.size()));
     }
 
+    /// Shows in the mappings what a failed sync has reverted.
+    pub fn on_sync(&self, node: &Node) {
+        self.shadow(node).inspect(|shadow| shadow.copy_damage());
+    }
+
     pub fn on_hole(&self, node: &Node, range: Range<u64>) {
         self.shadow(node).inspect(|shadow| shadow.punch_hole(range));
     }

@@ -140,7 +140,7 @@ impl Shadow {
     }
 
     /// Copies what disk faults have changed in the file. A comparison would take it for a store.
-    fn copy_damage(&self) {
+    pub fn copy_damage(&self) {
         let Node { mount, number } = &self.handle.node;
         let mut files = mount.files();
         for range in files.take_replaced(*number).iter() {
