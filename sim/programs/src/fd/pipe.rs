@@ -1,7 +1,7 @@
 //! Pipes, and named pipes (FIFOs). Source: pipe(7), fifo(7).
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use super::pipe_buffer::PipeBuffer;

@@ -48,6 +48,8 @@ pub struct Thread {
     pub recent_files: RefCell<RecentFiles>,
     /// The number of consecutive polls that found nothing.
     pub idle_polls: Cell<u32>,
+    /// The real CPU time of the work that the thread has timed between those polls.
+    pub timed_work: Cell<Duration>,
     /// The turn of the last sleep that was shorter than the timer slack, and how long it took.
     pub last_short_sleep: Cell<(u64, Duration)>,
     /// The length of the loop in which the thread was descheduled, in instructions.
@@ -88,6 +90,7 @@ impl Thread {
             awaited_signals: Cell::default(),
             recent_files: RefCell::default(),
             idle_polls: Cell::new(0),
+            timed_work: Cell::default(),
             last_short_sleep: Cell::default(),
             spin_period: Cell::new(None),
             spin_pause: Cell::default(),

@@ -51,6 +51,7 @@ enum TurnEnd {
         is_same_loop: bool,
     },
     Preempted,
+    PreemptedFor(Duration),
     /// A fault holds the thread between two syscalls.
     Held,
     Killed(Signal),
@@ -101,6 +102,7 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
         TurnEnd::Polling => deschedule_polling(ctx),
         TurnEnd::Spinning { spin, is_same_loop } => deschedule_spinning(ctx, spin, is_same_loop),
         TurnEnd::Preempted => long_pause(ctx),
+        TurnEnd::PreemptedFor(duration) => pause(ctx, duration),
         TurnEnd::Held => deschedule_held(ctx),
         TurnEnd::Killed(signal) => exit::on_killed_by_real_kernel(ctx, signal),
         TurnEnd::Exited(code) => {
@@ -134,6 +136,7 @@ fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
             }
             Decision::Handle(stop) => stop,
             Decision::Spinning(spin) => return Ok(TurnEnd::Spinning { spin, is_same_loop }),
+            Decision::LetTimePass(duration) => return Ok(TurnEnd::PreemptedFor(duration)),
             Decision::Preempt => return Ok(TurnEnd::Preempted),
         };
         match stop {

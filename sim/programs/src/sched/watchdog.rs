@@ -47,6 +47,9 @@ const PREEMPT_AFTER: Duration = Duration::from_secs(2);
 const PREEMPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// A loop that doubles its work has read the clock at least this often before it takes seconds.
 const CLOCK_READS_OF_CALIBRATION: u64 = 16;
+/// When a loop that works until the clock shows a time is preempted. It would end by itself, but may
+/// take a thousand times as long as on a real machine.
+const PREEMPT_TIMED_WORK_AFTER: Duration = Duration::from_secs(5);
 /// The run is abandoned if no thread of the host makes a syscall for this much CPU time.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 
@@ -58,6 +61,8 @@ pub enum Decision {
     /// The thread is in a loop that only another thread or a signal can end.
     Spinning(SpinLoop),
     Preempt,
+    /// Preempts the thread for about the time that it has really computed.
+    LetTimePass(Duration),
 }
 
 impl Decision {
@@ -189,11 +194,14 @@ impl Watchdog {
             return self.probe_known_loop(ctx, registers.rip);
         }
         self.unexplained_cpu_time.update(|time| time + cpu_time.saturating_sub(previous_cpu_time));
+        if watch.is_timing_itself(&ctx.machine) {
+            ctx.thread.timed_work.update(|time| time + cpu_time.saturating_sub(previous_cpu_time));
+        }
         let elapsed = cpu_time.saturating_sub(first_cpu_time);
         watch.record_state(&registers, &sys::vector_registers(ctx.thread.tracee.host_tid)?);
         let is_stationary = registers.rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES;
         match watch.step_budget(elapsed, is_stationary) {
-            0 => self.last_resort(ctx, watch, elapsed),
+            0 => self.last_resort(ctx, elapsed),
             budget => self.probe(ctx, Start::Arbitrary, budget),
         }
     }
@@ -253,12 +261,7 @@ impl Watchdog {
         })
     }
 
-    fn last_resort(
-        &self,
-        ctx: &Context,
-        watch: &TurnWatch,
-        elapsed: Duration,
-    ) -> io::Result<Decision> {
+    fn last_resort(&self, ctx: &Context, elapsed: Duration) -> io::Result<Decision> {
         let program = &ctx.process().image().path;
         if self.unexplained_cpu_time.get() >= GIVE_UP_AFTER {
             return Err(io::Error::other(format!(
@@ -268,14 +271,15 @@ impl Watchdog {
         }
         let was_preempted = ctx.thread.was_preempted.get();
         let time_slice = if was_preempted { PREEMPT_AGAIN_AFTER } else { PREEMPT_AFTER };
-        let needs_time = was_preempted
+        let timed_work = ctx.thread.timed_work.get();
+        let needs_time = !timed_work.is_zero()
             || ctx.machine.scheduler.thread_count() > 1
-            || ctx.process().timers.any_armed()
-            || watch.is_timing_itself(&ctx.machine);
-        if elapsed < time_slice || !needs_time {
+            || ctx.process().timers.any_armed();
+        let is_due = elapsed >= time_slice && needs_time || timed_work >= PREEMPT_TIMED_WORK_AFTER;
+        if !is_due {
             return Ok(Decision::Continue);
         }
-        if !was_preempted {
+        if !was_preempted && timed_work < PREEMPT_TIMED_WORK_AFTER {
             // Whether a loop is proved must not depend on the budgets that the ticks happened to give.
             let decision = self.probe(ctx, Start::Arbitrary, STEPS_MAX)?;
             if !matches!(decision, Decision::Continue) {
@@ -294,7 +298,11 @@ impl Watchdog {
         );
         ctx.machine.host.note(NoteKind::ReplayRisk, &text);
         ctx.thread.was_preempted.set(true);
-        Ok(Decision::Preempt)
+        if timed_work.is_zero() {
+            return Ok(Decision::Preempt);
+        }
+        ctx.thread.timed_work.set(timed_work.min(PREEMPT_TIMED_WORK_AFTER - PREEMPT_AGAIN_AFTER));
+        Ok(Decision::LetTimePass(PREEMPT_AGAIN_AFTER))
     }
 
     /// Removes and returns the spinning threads whose loops read memory that has changed.

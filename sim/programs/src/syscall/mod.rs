@@ -89,6 +89,7 @@ async fn observe(
     };
     if ctx.thread.idle_polls.get() == idle_polls {
         ctx.thread.idle_polls.set(0);
+        ctx.thread.timed_work.take();
     }
     result
 }
