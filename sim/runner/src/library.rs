@@ -404,7 +404,11 @@ impl Library {
             _ if directory.ends_with(SUITES_DIR) => self.suites_directory()?,
             root => root.unwrap_or(Path::new("")).join(directory),
         };
-        Ok(std::path::absolute(directory).unwrap_or_default().display().to_string())
+        // Programs may not see the directory that `..` leaves.
+        let goes_up = directory.iter().any(|name| name == "..");
+        let directory =
+            if goes_up { directory.canonicalize() } else { std::path::absolute(directory) };
+        Ok(directory.unwrap_or_default().display().to_string())
     }
 }
 
