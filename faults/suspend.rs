@@ -20,7 +20,7 @@ use crate::{Direction, FaultTargets, LinkPeers, LinkSides, join_host_names};
 
 pub const FAULT_DESCRIPTION: &str = "\
     Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, but \
-    its clocks keep running.";
+    its clocks keep running. For programs, only `CLOCK_MONOTONIC` and its timers stop.";
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     SuspendFault
