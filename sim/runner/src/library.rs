@@ -412,6 +412,11 @@ impl Library {
     }
 }
 
+/// The directory in `WAVETANK_STATE`, unless that is unset or empty.
+pub(crate) fn configured_state_dir() -> Option<PathBuf> {
+    std::path::absolute(std::env::var_os("WAVETANK_STATE")?).ok()
+}
+
 /// Parses a scenario whose file is in the directory `here`.
 fn parse_scenario(file: &str, text: &str, here: &str) -> Result<TomlDoc, LoadError> {
     let mut doc = TomlDoc::parse(file, text, "").map_err(LoadError::Data)?;

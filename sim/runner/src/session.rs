@@ -16,7 +16,7 @@ use seed::scenario::Scenario;
 
 use crate::changes::RunOverrides;
 use crate::error::{Error, join_problems};
-use crate::library::Library;
+use crate::library::{Library, configured_state_dir};
 use crate::seeds::seed_or_default;
 
 /// The registry, the scenario library, and the sink for diagnostics.
@@ -201,11 +201,6 @@ pub fn require_known_name<'a>(
         None => format!("; expected one of: {}", names.join(", ")),
     };
     Err(Error::usage(format!("{message} `{name}`{hint}")))
-}
-
-/// The directory in `WAVETANK_STATE`, unless that is unset or empty.
-pub(crate) fn configured_state_dir() -> Option<PathBuf> {
-    std::path::absolute(std::env::var_os("WAVETANK_STATE")?).ok()
 }
 
 #[cfg(test)]

@@ -7,9 +7,8 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use super::{Library, LoadError, builtin_files};
+use super::{Library, LoadError, builtin_files, configured_state_dir};
 use crate::hash::short_hash;
-use crate::session::configured_state_dir;
 
 pub(super) const SUITES_DIR: &str = "scenarios/suites";
 /// The start of the name of a file that only has faults, which suites inherit with `like`.
