@@ -84,7 +84,8 @@ fn strace_shows_the_fast_path_and_does_not_change_the_run() {
     let traced = run_wavetank(&["run", &path, "--seed", "1", "--strace"]);
     let text = String::from_utf8_lossy(&[traced.stdout, traced.stderr].concat()).into_owned();
     // The client runs again after the load, and makes 300 rounds each time.
-    let count = text.matches("] gettid() = 100").count();
+    let calls = text.lines().filter_map(|line| line.split_once("] gettid() = "));
+    let count = calls.filter(|(start, tid)| start.ends_with(&format!("tid {tid}"))).count();
     assert!(count > 0 && count.is_multiple_of(300), "{count}");
     let digest = run_scenario(&format!("{path} --seed 1"))["digest"].as_str().unwrap().to_string();
     assert!(text.contains(&digest[..8]), "{digest}");

@@ -21,9 +21,10 @@ const LOGS: &str = "run s.toml --seed 1 --logs";
 
 /// Writes a scenario in which a host runs `faulted.c` in `mode` for `seconds` of load.
 pub fn write_faulted(name: &str, mode: &str, faults: &str, seconds: u32) -> PathBuf {
+    let faults = if faults.is_empty() { String::new() } else { format!("fault = [{faults}]") };
     let body = format!(
         "duration = '100s'
-        fault = [{faults}]
+        {faults}
         check.final_fault = 'none'
         cluster = {{ hosts = 1, program = ['{}', '{mode}'] }}
         workload = [{{ kind = 'program', run = 'sleep {seconds}', count = 1, within = '1ms' }}]",

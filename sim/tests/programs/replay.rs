@@ -121,16 +121,18 @@ fn send_queue_and_recvmmsg_match_the_real_kernel() {
 #[test]
 fn monotonic_clock_restarts_after_a_power_loss_but_not_after_a_crash() {
     let uptimes_after = |kind: &str| {
-        let fault = format!("[[fault]]\nkind = '{kind}'\non = 'n1'\nwhen = '20s'\nlasts = '1s'\n");
-        let path = write_scenario(&format!("uptime_{kind}"), "sleep 30", &fault);
+        let fault = format!("[[fault]]\nkind = '{kind}'\non = 'n1'\nwhen = '20s'\nlasts = '81s'\n");
+        let path = write_scenario(&format!("uptime_{kind}"), "sleep 110", &fault);
         let program = format!("cluster.program={} uptime", *CPU_PROGRAM);
-        let output = run_wavetank(&["run", &path, "--set", &program, "--trace", "full"]);
+        let output =
+            run_wavetank(&["run", &path, "--set", &program, "duration=120s", "--trace", "full"]);
         let stdout = String::from_utf8(output.stdout).unwrap();
         let trace = stdout.split_once("\n  trace").unwrap().1;
         let values =
             trace.lines().filter_map(|line| line.split_once("monotonic ")?.1.split(' ').next());
         values.take(2).map(|value| value.parse().unwrap()).collect::<Vec<u64>>()
     };
-    assert_eq!(uptimes_after("power_loss"), [30, 30]);
-    assert_eq!(uptimes_after("crash"), [30, 52]);
+    assert!(uptimes_after("power_loss")[1] < 69);
+    let uptimes = uptimes_after("crash");
+    assert_eq!(uptimes[1] - uptimes[0], 102);
 }

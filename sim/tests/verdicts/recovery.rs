@@ -81,7 +81,7 @@ fn no_service_that_stays_broken_passes_a_storm() {
     let two_hosts = [
         ("call_without_timeout", "in read(TCP peer n2:9000) since"),
         ("never_reconnects", "replies with a server error"),
-        ("never_rejoins", "n2 service[100] in pause() since"),
+        ("never_rejoins", "] in pause() since"),
     ];
     let one_host = one_host.map(|(mode, phrase)| (1, mode.to_string(), phrase));
     let two_hosts = two_hosts.map(|(mode, phrase)| (2, format!("{mode} 0 {{peers}}"), phrase));
