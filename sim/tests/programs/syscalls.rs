@@ -100,7 +100,8 @@ fn futexes_stops_locks_and_options_match_the_real_kernel() {
     if !tool_works(&["python3", "--version"]) {
         return;
     }
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tests/programs/conform/semantics.py");
+    let script =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tests/programs/conform/test_semantics.py");
     assert_matches_native("semantics", &["python3", script], 27);
 }
 
