@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use host::internal::Refusal;
 
-use crate::abi::{ClockId, Errno, Fd, SysResult};
+use crate::abi::{ClockId, Errno, Fd, PAGE_BYTES, SysResult};
 use crate::fd::{FileKind, OpenFile};
 use crate::machine::Machine;
 use crate::process::{Process, Thread};
@@ -54,6 +54,14 @@ impl Context {
     pub fn scatter(&self, buffers: &Buffers, data: &[u8]) -> SysResult<usize> {
         guards::admit_output(self, buffers, data.len())?;
         buffers.scatter(data).inspect(|len| self.machine.quota.count_input(self.process(), *len))
+    }
+
+    /// Records that the real kernel has removed or replaced mappings, which may release file locks.
+    pub fn on_unmapped(&self, address: u64, length: u64) {
+        self.process()
+            .address_space()
+            .on_unmap(&(address..address + length.next_multiple_of(PAGE_BYTES)));
+        self.machine.vfs.locks.changes.notify();
     }
 
     /// Looks up a file descriptor. One that was opened with `O_PATH` counts as not open.

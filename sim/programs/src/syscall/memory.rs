@@ -26,12 +26,6 @@ fn pages(addr: Address, length: u64) -> SysResult<Range<u64>> {
     Ok(addr.0..end.unwrap_or(u64::MAX))
 }
 
-fn before_unmap(ctx: &Context, addr: Address, length: u64) -> SysResult {
-    ctx.process().address_space().on_unmap(&pages(addr, length)?);
-    ctx.machine.vfs.locks.changes.notify();
-    Ok(guards::lift(ctx, pages(addr, length)?)?)
-}
-
 pub async fn mmap(
     ctx: &Context,
     addr: Address,
@@ -44,7 +38,7 @@ pub async fn mmap(
     let request = MapRequest { addr: addr.0, length, prot, flags, offset };
     let is_code = prot.contains(Protection::PROT_EXEC);
     if flags.contains(MapFlags::MAP_FIXED) {
-        before_unmap(ctx, addr, length)?;
+        guards::lift(ctx, pages(addr, length)?)?;
         ctx.process().address_space().vacate(ctx.memory(), pages(addr, length)?)?;
     }
     if flags.contains(MapFlags::MAP_ANONYMOUS) {
@@ -115,17 +109,21 @@ pub fn mremap(
 ) -> SysResult<Address> {
     let space = ctx.process().address_space();
     let file = space.file_mapped_in(pages(old_address, old_size)?);
-    before_unmap(ctx, old_address, old_size)?;
+    guards::lift(ctx, pages(old_address, old_size)?)?;
     let moved = pass_to_real_kernel(ctx);
     let is_plausible = (NATIVE_MAPPING_BYTES_MAX..COMMITTED_BYTES_MAX).contains(&new_size);
     if moved == Err(Errno::ENOMEM) && is_plausible && flags & libc::MREMAP_MAYMOVE != 0 {
         ctx.machine.quota.note_real_limit("amount of memory");
     }
     let address = moved? as u64;
-    let addresses = pages(Address(address), new_size)?;
-    space.on_unmap(&addresses);
+    ctx.on_unmapped(old_address.0, old_size);
+    ctx.on_unmapped(address, new_size);
+    if old_size == 0 {
+        // This maps shared memory a second time.
+        space.on_shared_memory_mapped();
+    }
     if let Some(file) = file {
-        space.on_file_mapped(addresses, file);
+        space.on_file_mapped(pages(Address(address), new_size)?, file);
     }
     ctx.machine.vfs.mappings.on_remap(ctx.process(), old_address.0, address..address + new_size);
     Ok(Address(address))
@@ -224,7 +222,9 @@ pub fn shmctl(ctx: &Context, shmid: i32, op: ShmCommand, buf: Out<ShmInfo>) -> S
 }
 
 /// Threads can switch here. On Linux it waits for other CPUs, and often widens the window of a race.
-pub fn munmap(ctx: &Context, addr: Address, length: u64) -> SysResult<i64> {
-    before_unmap(ctx, addr, length)?;
-    pass_to_real_kernel(ctx)
+pub fn munmap(ctx: &Context, addr: Address, length: u64) -> SysResult {
+    guards::lift(ctx, pages(addr, length)?)?;
+    pass_to_real_kernel(ctx)?;
+    ctx.on_unmapped(addr.0, length);
+    Ok(())
 }

@@ -55,7 +55,11 @@ impl MapRequest {
             real_fd as u64,
             self.offset,
         ];
-        Ok(ctx.thread.tracee.inject(Sysno::mmap, &args)? as u64)
+        let address = ctx.thread.tracee.inject(Sysno::mmap, &args)? as u64;
+        if flags.contains(MapFlags::MAP_FIXED) {
+            ctx.on_unmapped(address, self.length);
+        }
+        Ok(address)
     }
 }
 
