@@ -102,7 +102,7 @@ fn futexes_stops_locks_and_options_match_the_real_kernel() {
     }
     let script =
         concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tests/programs/conform/test_semantics.py");
-    assert_matches_native("semantics", &["python3", script], 27);
+    assert_matches_native("semantics", &["python3", script], 28);
 }
 
 #[test]

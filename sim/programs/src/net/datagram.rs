@@ -10,7 +10,6 @@ use bytes::Bytes;
 use super::address::destination;
 use super::ancillary::IpHeader;
 use super::icmp::RefusedDatagram;
-use super::options::BUFFER_BYTES;
 use super::ports::Claim;
 use super::{Address, Incoming, Network, Outgoing, Socket, interfaces};
 use crate::abi::{Domain, Errno, Events, PAGE_BYTES, SocketType, SysResult};
@@ -18,14 +17,34 @@ use crate::context::{Blocking, Context};
 use crate::fd::OpenFile;
 use crate::sched::WaitQueue;
 
+/// The most datagrams that wait for a Unix socket. `net.unix.max_dgram_qlen`, as systemd sets it.
+const UNIX_QUEUE_LEN_MAX: usize = 512;
+
 struct Datagram {
+    /// The Unix socket whose send buffer holds the datagram until it is read.
+    sender: Weak<Socket>,
     from: Address,
     data: Bytes,
     files: Vec<Rc<OpenFile>>,
     ip_header: Option<IpHeader>,
 }
 
-/// About the kernel memory that holds a datagram of `len` bytes, which is what `SO_RCVBUF` limits.
+impl Datagram {
+    fn new(from: Address, data: Bytes) -> Datagram {
+        Datagram { sender: Weak::new(), from, data, files: Vec::new(), ip_header: None }
+    }
+
+    fn free_send_buffer(&self) {
+        let Some(sender) = self.sender.upgrade() else { return };
+        let was_full = sender.is_send_buffer_full();
+        sender.datagrams.sent_unread_bytes.update(|bytes| bytes - true_size(self.data.len()));
+        if was_full {
+            sender.waiters.notify();
+        }
+    }
+}
+
+/// About the kernel memory that holds a datagram of `len` bytes, which is what buffer sizes limit.
 pub(super) fn true_size(len: usize) -> usize {
     const HEADER_BYTES: usize = 384;
     const SK_BUFF_BYTES: usize = 256;
@@ -37,6 +56,8 @@ pub(super) fn true_size(len: usize) -> usize {
 pub(super) struct DatagramState {
     /// The sum of [`true_size`] over the queue.
     queued_bytes: Cell<usize>,
+    /// The same for the Unix datagrams that this socket has sent, until they are read.
+    sent_unread_bytes: Cell<usize>,
     queue: RefCell<VecDeque<Datagram>>,
     /// Notified when a full queue has room again, or is gone.
     room: Rc<WaitQueue>,
@@ -57,7 +78,7 @@ impl DatagramState {
 
     /// Whether a Unix sender has to wait.
     fn is_full(&self) -> bool {
-        self.queued_bytes.get() >= BUFFER_BYTES as usize
+        self.queue.borrow().len() >= UNIX_QUEUE_LEN_MAX
     }
 }
 
@@ -109,7 +130,7 @@ impl Socket {
         match self.domain {
             Domain::AF_NETLINK => {
                 for response in interfaces::respond_to_netlink(ctx, &data)? {
-                    self.deliver(Address::Netlink(0), response.into(), Vec::new(), None);
+                    self.deliver(Datagram::new(Address::Netlink(0), response.into()));
                 }
             }
             Domain::AF_UNIX => {
@@ -124,8 +145,12 @@ impl Socket {
         Ok(message.data.len())
     }
 
+    fn is_send_buffer_full(&self) -> bool {
+        self.datagrams.sent_unread_bytes.get() >= self.options.borrow().send_buffer_bytes()
+    }
+
     async fn send_unix(
-        &self,
+        self: &Rc<Self>,
         ctx: &Context,
         to: Option<Address>,
         data: Bytes,
@@ -144,37 +169,37 @@ impl Socket {
             .upgrade()
             .map(|receiver| receiver.datagrams.room.clone())
             .into_iter()
+            .chain([self.waiters.clone()])
             .collect();
         let attempt = || {
             let receiver = receiver.upgrade().ok_or(Errno::ECONNREFUSED)?;
             if receiver.datagrams.read_shut_down.get() {
                 return Err(Errno::EPIPE);
             }
-            if receiver.datagrams.is_full() {
+            if receiver.datagrams.is_full() || self.is_send_buffer_full() {
                 return Err(Errno::EAGAIN);
             }
-            receiver.deliver(self.local_address(), data.clone(), std::mem::take(&mut files), None);
+            self.datagrams.sent_unread_bytes.update(|bytes| bytes + true_size(data.len()));
+            receiver.deliver(Datagram {
+                sender: Rc::downgrade(self),
+                files: std::mem::take(&mut files),
+                ..Datagram::new(self.local_address(), data.clone())
+            });
             Ok(())
         };
         ctx.retry(&room, blocking, attempt).await
     }
 
     /// Queues a datagram for the program, unless the queue is full.
-    fn deliver(
-        &self,
-        from: Address,
-        data: Bytes,
-        files: Vec<Rc<OpenFile>>,
-        ip_header: Option<IpHeader>,
-    ) {
-        let queued_bytes = self.datagrams.queued_bytes.get() + true_size(data.len());
-        let is_dropped = match ip_header {
+    fn deliver(&self, datagram: Datagram) {
+        let queued_bytes = self.datagrams.queued_bytes.get() + true_size(datagram.data.len());
+        let is_dropped = match datagram.ip_header {
             Some(_) => queued_bytes > self.options.borrow().receive_buffer_bytes(),
             None => self.datagrams.is_full(),
         };
         if !is_dropped || self.datagrams.queue.borrow().is_empty() {
             self.datagrams.queued_bytes.set(queued_bytes);
-            self.datagrams.queue.borrow_mut().push_back(Datagram { from, data, files, ip_header });
+            self.datagrams.queue.borrow_mut().push_back(datagram);
             self.waiters.notify_of_input();
         }
     }
@@ -188,7 +213,7 @@ impl Socket {
         self.error.take().map_or(Ok(()), Err)?;
         let was_full = self.datagrams.is_full();
         let mut queue = self.datagrams.queue.borrow_mut();
-        let Some(Datagram { from, data, files, ip_header }) = queue.front() else {
+        let Some(Datagram { from, data, files, ip_header, .. }) = queue.front() else {
             let would_wait_forever =
                 self.datagrams.read_shut_down.get() && blocking != Blocking::Never;
             return if would_wait_forever { Ok(Incoming::default()) } else { Err(Errno::EAGAIN) };
@@ -203,7 +228,7 @@ impl Socket {
         };
         if !peek {
             self.datagrams.queued_bytes.update(|bytes| bytes - true_size(data.len()));
-            queue.pop_front();
+            queue.pop_front().inspect(Datagram::free_send_buffer);
         }
         drop(queue);
         if was_full && !peek {
@@ -237,10 +262,13 @@ impl Socket {
             | Events::EPOLLERR.when(!state.error_queue.borrow().is_empty())
             | Events::EPOLLRDHUP.when(is_read_shut_down)
             | Events::EPOLLHUP.when(is_read_shut_down && state.write_shut_down.get())
-            | Events::EPOLLOUT.when(pair.is_none_or(|peer| !peer.datagrams.is_full()))
+            | Events::EPOLLOUT.when(
+                !self.is_send_buffer_full() && pair.is_none_or(|peer| !peer.datagrams.is_full()),
+            )
     }
 
     pub(super) fn close_datagrams(&self) {
+        self.datagrams.queue.borrow().iter().for_each(Datagram::free_send_buffer);
         if self.datagrams.is_full() {
             self.notify_senders();
         }
@@ -270,7 +298,10 @@ impl Network {
         sockets.retain(|socket| score(socket) == Some(best));
         // Sockets that share a port each get the datagrams of some senders.
         let receiver = &sockets[usize::from(from.port()) % sockets.len()];
-        receiver.deliver(Address::Inet(from), data, Vec::new(), Some(header));
+        receiver.deliver(Datagram {
+            ip_header: Some(header),
+            ..Datagram::new(Address::Inet(from), data)
+        });
         true
     }
 }

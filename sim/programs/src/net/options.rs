@@ -21,7 +21,7 @@ use crate::context::Context;
 
 /// The default size of each buffer, and the largest that a program can request. Source:
 /// `net.core.wmem_default` and `wmem_max`.
-pub(super) const BUFFER_BYTES: i32 = 212_992;
+const BUFFER_BYTES: i32 = 212_992;
 const SEND_BUFFER_BYTES_MIN: i32 = 4608;
 const RECEIVE_BUFFER_BYTES_MIN: i32 = 2304;
 

@@ -19,6 +19,7 @@ import time
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 SYS_FUTEX, FUTEX_WAIT, FUTEX_WAKE = 202, 0, 1
+MAP_FIXED = 0x10
 UDP_SEGMENT, IP_RECVERR, PR_SET_CHILD_SUBREAPER = 103, 11, 36
 
 
@@ -30,7 +31,7 @@ def outcome(action, *arguments):
 
 
 def case(function):
-    """Runs a case in a process of its own."""
+    """Runs a case in a separate process."""
     assert exit_code(fork(lambda: print(f"{function.__name__}: {function()}", flush=True))) == 0
 
 
@@ -344,6 +345,24 @@ def mapping_keeps_a_lock():
     LIBC.mmap.restype = ctypes.c_void_p
     address = LIBC.mmap(None, 4096, mmap.PROT_READ, mmap.MAP_SHARED, first, None)
     os.close(first)
+    # These fail, and must leave the mapping as it is.
+    assert LIBC.mremap(ctypes.c_void_p(address), 4096, 0, 0) == LIBC.munmap(ctypes.c_void_p(address), 0) == -1
+    LIBC.mmap(ctypes.c_void_p(address), 4096, mmap.PROT_READ, mmap.MAP_SHARED | MAP_FIXED, first, None)
     while_mapped = outcome(fcntl.flock, second, fcntl.LOCK_EX | fcntl.LOCK_NB)
     LIBC.munmap(ctypes.c_void_p(address), 4096)
     return while_mapped, fcntl.flock(second, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@case
+def unix_datagrams_count_against_their_sender():
+    receiver, *senders = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in range(3))
+    receiver.bind("datagrams")
+    counts = []
+    for sender, size in zip(senders, [16_000, 100_000], strict=True):
+        sender.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, size)
+        sender.connect("datagrams")
+        counts.append([outcome(sender.send, bytes(size), socket.MSG_DONTWAIT) for _ in range(5)].count(size))
+    if counts != [2, 2]:
+        return counts
+    child = fork_until_blocked(lambda: senders[0].send(b"x"))
+    return counts, receiver.recv(1), receiver.recv(1), exit_code(child)
