@@ -81,7 +81,7 @@ fn no_service_that_stays_broken_passes_a_storm() {
     let two_hosts = [
         ("call_without_timeout", "in read(TCP peer n2:9000) since"),
         ("never_reconnects", "replies with a server error"),
-        ("never_rejoins", "] in pause() since"),
+        ("never_rejoins", "n2 service[] in pause() since"),
     ];
     let one_host = one_host.map(|(mode, phrase)| (1, mode.to_string(), phrase));
     let two_hosts = two_hosts.map(|(mode, phrase)| (2, format!("{mode} 0 {{peers}}"), phrase));
@@ -92,7 +92,10 @@ fn no_service_that_stays_broken_passes_a_storm() {
             dir.storm(None, &options, &service)
         };
         let failure = (0..90).step_by(3).map(sweep).find(|output| output.exit_code != 0);
-        let failure = failure.unwrap_or_else(|| panic!("{service} passed"));
+        let mut failure = failure.unwrap_or_else(|| panic!("{service} passed"));
+        // Pids vary by seed.
+        let parts = failure.collapsed_text.split_inclusive("service[");
+        failure.collapsed_text = parts.map(|it| it.trim_start_matches(char::is_numeric)).collect();
         failure.assert_exit_and_phrases(2, &[phrase, "More time does not help"]);
     }
 }

@@ -98,6 +98,16 @@ static void clock_reads(void) {
     printf("calibrates %d, early %d, jitters %d, quick %d\n", rounds <= 11, is_early, repeats < 14000, is_quick);
 }
 
+// Doubles its work until that takes 50 ms, as the calibration of a password hash does.
+static void long_calibration(void) {
+    for (long work = 1;; work *= 2) {
+        long began = now_ns(CLOCK_MONOTONIC);
+        for (volatile long i = 0; i < work; i++) {}
+        if (now_ns(CLOCK_MONOTONIC) - began > 50000000) break;
+    }
+    puts("calibrated");
+}
+
 static sigjmp_buf after_sigbus;
 static void *volatile fault_address;
 
@@ -202,7 +212,7 @@ static void io_uring(void) { syscall(425, 1, NULL); }
 
 int main(int argc, char **argv) {
     setlinebuf(stdout);
-    MODE(deadlines) MODE(clock_reads) MODE(full_disk) MODE(sync_errors)
+    MODE(deadlines) MODE(clock_reads) MODE(long_calibration) MODE(full_disk) MODE(sync_errors)
     MODE(leak) MODE(leak_buffers) MODE(share) MODE(fork_loop) MODE(window) MODE(io_uring)
     pause();
 }
