@@ -7,7 +7,7 @@ use crate::abi::{Errno, SigSet, SysResult};
 use crate::context::Context;
 use crate::process::{Thread, signal};
 
-/// It has no signals of its own, and shows each thread those that are pending for it.
+/// Shows the signals that are pending for the thread that reads or polls it.
 pub struct SignalFd {
     pub mask: Cell<SigSet>,
 }

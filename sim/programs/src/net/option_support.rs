@@ -67,7 +67,6 @@ fn tcp_option(name: i32) -> Option<OptionSupport> {
         TCP_FASTOPEN | TCP_FASTOPEN_CONNECT => Hint,
         TCP_MAXSEG | TCP_CONGESTION | TCP_WINDOW_CLAMP | TCP_LINGER2 => Hint,
         TCP_INFO => ReadOnly,
-
         // The module for kernel TLS is not loaded.
         TCP_ULP => Refused(Errno::ENOENT),
         _ => return None,

@@ -46,7 +46,7 @@ pub(super) struct Stream {
     pub low_water_bytes: Cell<usize>,
     /// `TCP_NOTSENT_LOWAT`, or 0.
     pub unsent_bytes_max: Cell<usize>,
-    /// What the transport was last told.
+    /// The transport's current mode, once it has been set.
     coalescing: Cell<Option<Coalescing>>,
 
     received: RefCell<VecDeque<Segment>>,

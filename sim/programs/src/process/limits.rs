@@ -21,7 +21,6 @@ impl Limits {
         let (rlim_cur, rlim_max) = match resource {
             Resource::RLIMIT_STACK => (STACK_BYTES, UNLIMITED),
             Resource::RLIMIT_NOFILE => (1 << 16, 1 << 20),
-
             Resource::RLIMIT_CORE => (0, UNLIMITED),
             Resource(0..RESOURCE_COUNT) => (UNLIMITED, UNLIMITED),
             _ => return Err(Errno::EINVAL),

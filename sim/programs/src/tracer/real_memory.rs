@@ -32,7 +32,7 @@ pub fn worker_bytes_max() -> u64 {
     WORKER_BYTES_MAX.load(Ordering::Relaxed)
 }
 
-/// Counts a process that has an address space of its own.
+/// Counts a process that does not share its parent's address space.
 pub fn add(process: HostPid) {
     PROCESSES.with_borrow_mut(|processes| processes.insert(process));
 }

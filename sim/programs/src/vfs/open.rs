@@ -106,7 +106,6 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
             let file = std::fs::File::open(&real.real_path)?;
             return Ok(FileKind::ReadOnly(ReadOnlyFile::Real(file, real.clone())));
         }
-
         Entry::Device(device) => return Ok(FileKind::Device(*device)),
         _ => return Err(Errno::ENXIO),
     };
