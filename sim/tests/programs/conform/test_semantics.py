@@ -362,6 +362,7 @@ def unix_datagrams_count_against_their_sender():
         sender.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, size)
         sender.connect("datagrams")
         counts.append([outcome(sender.send, bytes(size), socket.MSG_DONTWAIT) for _ in range(5)].count(size))
+    os.unlink("datagrams")
     if counts != [2, 2]:
         return counts
     child = fork_until_blocked(lambda: senders[0].send(b"x"))
