@@ -161,7 +161,8 @@ def main() -> int:
         found = load_found("search")
         searches = {name: scored_searches(found, name, bug) for name, bug in chosen.items()}
         hits = {name: [run for it in searches[name] for run in it.with_symptom] for name in chosen}
-        replayed = [replay(name, bugs[name], runs[0]) for name, runs in hits.items() if runs]
+        stored = {name: bugs[name].get("replay_run", runs[0]) for name, runs in hits.items() if runs}
+        replayed = [replay(name, bugs[name], run) for name, run in stored.items()]
         return 0 if replayed and all(replayed) else 1
     if not arguments.table:
         version = "fixed" if arguments.control else "faulty"
