@@ -53,6 +53,7 @@ macro_rules! cfg_if {
 
 cfg_if! {
     if #[cfg(all())] {
+        mod address_change;
         mod bit_rot;
         mod class_lossy;
         mod clock_coarse;
@@ -72,6 +73,8 @@ cfg_if! {
         mod disk_slow;
         mod disk_stall;
         mod disk_wiped;
+        mod dns_error;
+        mod dns_slow;
         mod frames_corrupted;
         mod frames_duplicated;
         mod frames_reordered;
@@ -167,6 +170,7 @@ struct PerTargetFault<P: FaultTargets> {
     /// The fault kind for the `fault_over` event. Set if no other event shows that the fault has
     /// ended.
     end_event_kind: Option<&'static str>,
+    acts_on_names: bool,
 }
 
 fn per_target_fault<P: FaultTargets, R: InjectResult>(
@@ -183,6 +187,7 @@ fn per_target_fault<P: FaultTargets, R: InjectResult>(
         inject,
         undo: Box::new(undo),
         end_event_kind: None,
+        acts_on_names: false,
     }
 }
 
@@ -210,12 +215,20 @@ fn io_fault(
 }
 
 impl<P: FaultTargets> PerTargetFault<P> {
+    fn acting_on_names(self) -> PerTargetFault<P> {
+        PerTargetFault { acts_on_names: true, ..self }
+    }
+
     fn with_end_event(self, kind: &'static str) -> PerTargetFault<P> {
         PerTargetFault { end_event_kind: Some(kind), ..self }
     }
 }
 
 impl<P: FaultTargets> Fault for PerTargetFault<P> {
+    fn acts_on_names(&self) -> bool {
+        self.acts_on_names
+    }
+
     fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         let targets = self.targets.resolve(control, hosts);
         let injected: Vec<bool> =

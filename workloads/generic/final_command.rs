@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use host::settings::Text;
-use programs::internal::ServerContacts;
-use programs::{Launch, OutputLine, ProjectSettings, run_with_listener};
+use programs::internal::{ClientSettings, ServerContacts};
+use programs::{OutputLine, ProjectSettings, run_with_listener};
 use seed::internal::ServiceEvent;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
@@ -32,16 +32,18 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     `check.final_command` is the short way to add it.";
 
 pub fn make_workload(
-    (params, project): (FinalCommandParams, ProjectSettings),
+    ((params, settings), project): ((FinalCommandParams, ClientSettings), ProjectSettings),
 ) -> Result<impl Workload, String> {
+    settings.validate(&project)?;
     let project = project.for_other_commands();
     project.validate_without_shell(&params.run.0)?;
-    Ok(FinalCommand { params, project })
+    Ok(FinalCommand { params, settings, project })
 }
 
 #[derive(Clone)]
 struct FinalCommand {
     params: FinalCommandParams,
+    settings: ClientSettings,
     project: ProjectSettings,
 }
 
@@ -83,9 +85,12 @@ impl FinalCommand {
             false
         });
         let command = async {
-            let mut launch =
-                Launch::on_host(&self.params.run.0, &client.host, &client.members, &self.project)?;
-            launch.program.ends_with_first = true;
+            let mut launch = self.settings.launch(
+                &self.params.run.0,
+                &client.host,
+                &client.members,
+                &self.project,
+            )?;
             launch.program.run = run;
             launch.record_contacts(&contacts);
             let exit = run_with_listener(client.host.clone(), launch, listener).await;

@@ -19,13 +19,13 @@ use std::time::Duration;
 use host::program::ReadinessEvent;
 use host::settings::Text;
 use host::unit::DurationRange;
+use programs::internal::ClientSettings;
 use programs::{Launch, OutputLine, ProgramEvent, ProjectSettings, run_with_listener};
 use seed::event::OpOutcome;
 use seed::internal::{OpenRequest, ProbeStage, ServiceEvent};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
-use crate::common::per_run::PerRunWorkload;
 use crate::common::timing::{next_retry_pause, sample_duration};
 use crate::generic::reporter::HistoryRecorder;
 use activity::Activity;
@@ -68,20 +68,35 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     prints are checked.";
 
 pub fn make_workload(
-    (params, project): (ProgramParams, ProjectSettings),
+    ((params, settings), project): ((ProgramParams, ClientSettings), ProjectSettings),
 ) -> Result<impl Workload, String> {
+    settings.validate(&project)?;
     project.validate(&params.run.0)?;
-    let client_count = params.clients;
-    let new_load = move || ClientProgramLoad {
-        params: params.clone(),
-        project: project.clone(),
-        clients: Mutex::default(),
-    };
-    Ok(PerRunWorkload { client_count, new_load })
+    Ok(ClientProgramLoad { params, settings, project, clients: Mutex::default() })
+}
+
+impl Workload for ClientProgramLoad {
+    fn clients(&self) -> u64 {
+        self.params.clients
+    }
+
+    fn start(&self) -> Arc<dyn WorkloadRun> {
+        Arc::new(ClientProgramLoad {
+            params: self.params.clone(),
+            settings: self.settings.clone(),
+            project: self.project.clone(),
+            clients: Mutex::default(),
+        })
+    }
+
+    fn accepts_faults(&self) -> bool {
+        true
+    }
 }
 
 struct ClientProgramLoad {
     params: ProgramParams,
+    settings: ClientSettings,
     project: ProjectSettings,
     clients: Mutex<BTreeMap<u64, ClientState>>,
 }
@@ -92,6 +107,10 @@ type SharedTranscript = Arc<Mutex<ClientOutputRecorder>>;
 struct ClientState {
     /// The number of times that the command has started with `WAVETANK_PHASE=load`.
     run_count: u64,
+    /// The number of the next run of the load phase. A run that a fault has killed uses up a number.
+    next_load_run: u64,
+    /// How many runs faults have killed. They do not count towards `count`.
+    killed_run_count: u64,
     /// The number of finished runs of the load phase that attempted a write.
     writing_run_count: u64,
     /// What those runs did, whether or not they wrote.
@@ -123,6 +142,24 @@ impl ClientProgramLoad {
 
     fn run_count(&self, client: &Client) -> u64 {
         self.with_state(client, |state| state.run_count)
+    }
+
+    /// The most runs that the client starts in the load phase.
+    fn load_run_count(&self, client: &Client) -> u64 {
+        self.params.count + self.with_state(client, |state| state.killed_run_count)
+    }
+
+    /// Closes the run that was in progress when a fault took the client's host down, if there was one.
+    fn account_for_killed_run(&self, client: &Client) {
+        let killed_run = self.with_state(client, |state| {
+            state.current_run.as_ref()?;
+            state.finish_current_run();
+            state.killed_run_count += 1;
+            Some(state.next_load_run - 1)
+        });
+        if let Some(run) = killed_run {
+            client.record_return(op_id_of_command_run(client, run), OpOutcome::Unknown, 0, 0);
+        }
     }
 
     /// How long the cluster may take to serve the client again.
@@ -188,10 +225,13 @@ impl ClientProgramLoad {
     ) -> Result<Launch, String> {
         let is_read_back = phase == WorkloadPhase::ReadBack;
         let runs = self.run_count(client);
-        let mut launch =
-            Launch::on_host(&self.params.run.0, &client.host, &client.members, &self.project)?;
+        let mut launch = self.settings.launch(
+            &self.params.run.0,
+            &client.host,
+            &client.members,
+            &self.project,
+        )?;
         let program = &mut launch.program;
-        program.ends_with_first = true;
         program.run = op + u64::from(is_read_back);
         let phase_name = if is_read_back { "after" } else { "load" };
         program.env.push(format!("WAVETANK_PHASE={phase_name}"));
@@ -216,11 +256,18 @@ fn outcome_of_exit_code(exit: Option<i32>) -> OpOutcome {
 impl WorkloadRun for ClientProgramLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
-            if !self.params.delay.is_zero() {
+            self.account_for_killed_run(&client);
+            if !self.params.delay.is_zero() && self.run_count(&client) == 0 {
                 client.host.clock().sleep(self.params.delay).await;
             }
             let mut failed_starts = 0;
-            for run in 0..self.params.count {
+            for run in
+                self.with_state(&client, |state| state.next_load_run)..self.load_run_count(&client)
+            {
+                if client.is_stopping() {
+                    return;
+                }
+                self.with_state(&client, |state| state.next_load_run = run + 1);
                 let op = op_id_of_command_run(&client, run);
                 if !client.skips_op(op) {
                     let transcript = self.start_transcript(&client, WorkloadPhase::Load, op);
@@ -229,6 +276,9 @@ impl WorkloadRun for ClientProgramLoad {
                     let exit = self
                         .run_command(&client, WorkloadPhase::Load, op, transcript.clone())
                         .await;
+                    if client.is_stopping() {
+                        return;
+                    }
                     self.with_state(&client, ClientState::finish_current_run);
                     client.record_return(op, outcome_of_exit_code(exit), 0, 0);
                     let has_failed = exit.is_some_and(|code| code != 0);
@@ -249,7 +299,7 @@ impl WorkloadRun for ClientProgramLoad {
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             let deadline = client.host.now() + self.recovery_timeout(&client);
-            let op = op_id_of_command_run(&client, self.params.count);
+            let op = op_id_of_command_run(&client, self.load_run_count(&client));
             self.record_invocation(&client, op);
             let mut pause = Duration::ZERO;
             loop {

@@ -8,7 +8,8 @@ use std::time::Duration;
 use host::program::ReadinessEvent;
 use host::settings::Text;
 use host::unit::show_duration;
-use programs::{Launch, ProjectSettings, run_with_listener};
+use programs::internal::ClientSettings;
+use programs::{ProjectSettings, run_with_listener};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -28,15 +29,17 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     faults start afterwards.";
 
 pub fn make_workload(
-    (params, project): (SetupParams, ProjectSettings),
+    ((params, settings), project): ((SetupParams, ClientSettings), ProjectSettings),
 ) -> Result<impl Workload, String> {
+    settings.validate(&project)?;
     project.validate_without_shell(&params.run.0)?;
-    Ok(Setup { params, project })
+    Ok(Setup { params, settings, project })
 }
 
 #[derive(Clone)]
 struct Setup {
     params: SetupParams,
+    settings: ClientSettings,
     project: ProjectSettings,
 }
 
@@ -61,9 +64,12 @@ impl Workload for Setup {
 impl Setup {
     /// Repeats the command until it exits with 0, and keeps the last other code in `exit_code`.
     async fn repeat(&self, client: &Client, exit_code: &mut Option<i32>) -> Result<(), String> {
-        let mut launch =
-            Launch::on_host(&self.params.run.0, &client.host, &client.members, &self.project)?;
-        launch.program.ends_with_first = true;
+        let mut launch = self.settings.launch(
+            &self.params.run.0,
+            &client.host,
+            &client.members,
+            &self.project,
+        )?;
         loop {
             let exit = run_with_listener(client.host.clone(), launch.clone(), Arc::new(|_| false));
             match exit.await.map_err(|error| error.to_string())? {

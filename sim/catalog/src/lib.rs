@@ -131,6 +131,7 @@ fn builtin_node_types() -> Vec<Definition<BootFn>> {
         .with_default_checks(&["linearizable"])
         .with_default_duration_jitter("25%")
         .with_readiness(program_readiness)
+        .with_services(programs::NodeSettings::service_spec)
         // A program may print or store the date.
         .with_wall_clock_events(),
         define_node(

@@ -99,7 +99,7 @@ struct SetupMistakeDetector {
 }
 
 impl SetupMistakeDetector {
-    fn on_program_event(&mut self, host: usize, event: &ProgramEvent) {
+    fn on_program_event(&mut self, host: usize, event: &ProgramEvent, has_restart_policy: bool) {
         let output = self.hosts.entry(host).or_default();
         match event {
             ProgramEvent::Printed { text } => {
@@ -109,6 +109,8 @@ impl SetupMistakeDetector {
                 output.last_lines.push_back(text.chars().take(QUOTED_LINE_CHARS_MAX).collect());
             }
             ProgramEvent::Listens { address, only_here } => {
+                // A restart policy may have brought it back.
+                output.exit_or_failure.take_if(|_| has_restart_policy);
                 output.listen_addresses.insert((address.clone(), *only_here));
             }
             ProgramEvent::Ended { code } => {
@@ -139,7 +141,7 @@ impl SetupMistakeDetector {
         match event {
             KernelEvent::Panicked { .. } => self.is_out_of_scope = true,
             KernelEvent::Exited { error: Some(_) } => self.is_out_of_scope |= !has_known_problem,
-            KernelEvent::Exited { error: None } => {
+            KernelEvent::Exited { error: None } if !view.has_completed_job(observed.host) => {
                 self.hosts.entry(observed.host).or_default().exit_or_failure =
                     Some("exited with 0".to_string());
             }
@@ -361,8 +363,9 @@ impl Check for SetupMistakeDetector {
             self.setup_failure.get_or_insert((observed.host, why.clone()));
         } else if let Some(event) = observed.get() {
             self.on_simulator_event(observed, event, view);
+            self.history.on_host_event(observed.host, observed.at, event);
         } else if let Some(event) = observed.get() {
-            self.on_program_event(observed.host, event);
+            self.on_program_event(observed.host, event, view.has_restart_policy(observed.host));
         } else if let Some(event) = observed.get() {
             self.on_history_event(observed.host, event, view);
             if view.has_observer() {

@@ -405,6 +405,11 @@ pub trait Backend: Send + Sync + 'static {
     fn set_thread_inspector(&self, inspector: crate::internal::ThreadInspector) {
         drop(inspector);
     }
+    /// `None` on a real machine.
+    #[doc(hidden)]
+    fn name_service(&self) -> Option<&dyn crate::internal::services::NameService> {
+        None
+    }
     /// See [`crate::internal::isolation`].
     #[doc(hidden)]
     fn isolation(&self) -> Option<crate::internal::Isolation> {

@@ -3,6 +3,7 @@
 
 pub mod invariants;
 pub mod nagle;
+pub mod services;
 
 use std::any::Any;
 use std::pin::Pin;
@@ -75,6 +76,8 @@ pub struct ProgramExit {
     pub last_line: String,
     /// Whether the program chose to exit, so that its last line probably says why.
     pub is_deliberate: bool,
+    /// Whether a fatal signal or a panic caused the exit. No restart policy excuses that.
+    pub is_crash: bool,
 }
 
 impl std::fmt::Display for ProgramExit {

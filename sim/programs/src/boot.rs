@@ -31,6 +31,8 @@ use crate::vfs::{TmpfsContents, Vfs};
 
 /// The number of turns that are charged together.
 const TURNS_PER_CHARGE: u64 = 64;
+/// An exit this soon after a crash or a panic is taken to be its result.
+pub const CRASH_TO_EXIT_MAX: Duration = Duration::from_secs(1);
 /// The time between SIGTERM and SIGKILL. Source: docs.docker.com, `docker container stop`.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
@@ -56,6 +58,8 @@ pub struct Exit {
     pub sidecar: Option<String>,
     /// Whether the simulator had sent it SIGTERM.
     pub was_asked_to_stop: bool,
+    /// The signal with which any process crashed just before. A wrapper script may hide that.
+    pub recent_crash: Option<Signal>,
 }
 
 pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -> io::Result<Exit> {
@@ -106,15 +110,17 @@ impl Drop for Boot {
 
 impl Boot {
     fn start(host: Host, launch: &Launch) -> io::Result<Boot> {
-        let memory = host.take_retained().unwrap_or_else(|| {
+        let memory = if let Some(memory) = host.take_retained() {
+            memory
+        } else {
             let power_cycle = PowerCycle::sample(&host);
             KernelMemory {
                 boot_time: BootTime::now(&host.clock(), power_cycle.uptime),
                 power_cycle,
-                tmpfs: TmpfsContents::new(&host, launch),
+                tmpfs: TmpfsContents::new(&host, launch)?,
                 ports: PortHistory::new(power_cycle.ephemeral_port_count),
             }
-        });
+        };
         let KernelMemory { boot_time, power_cycle, tmpfs, ports } = memory;
         let installation = Installation::of(&host);
         let tasks = Rc::<Tasks>::default();
@@ -124,12 +130,15 @@ impl Boot {
             host.clone(),
             tasks.clone(),
             ports,
-            launch.program.framed,
+            &launch.program,
             launch.contacts.clone(),
         );
         let program = launch.with_simulated_paths(launch.program.clone());
         let mut machine = Machine::new(host, program, clocks, tasks, vfs, network, power_cycle)?;
         machine.ignored_assertions = launch.ignored_assertions.clone();
+        if let Some(hostname) = &launch.hostname {
+            machine.hostname.clone_from(hostname);
+        }
         machine.has_read_identity = launch.has_read_identity.clone();
         real_limits::prepare_simulator()
             .iter()
@@ -210,7 +219,12 @@ impl Boot {
         for sidecar in sidecars {
             if let Some(status) = sidecar.exit_status.get().filter(is_failure) {
                 let sidecar = Some(sidecar.image().name().to_string());
-                return Some(Exit { status, sidecar, was_asked_to_stop });
+                return Some(Exit {
+                    status,
+                    sidecar,
+                    was_asked_to_stop,
+                    recent_crash: self.recent_crash(),
+                });
             }
         }
         let status = first.exit_status.get().filter(|status| {
@@ -218,7 +232,12 @@ impl Boot {
                 || self.machine.program.ends_with_first
                 || self.machine.scheduler.thread_count() == 0
         })?;
-        Some(Exit { status, sidecar: None, was_asked_to_stop })
+        Some(Exit { status, sidecar: None, was_asked_to_stop, recent_crash: self.recent_crash() })
+    }
+
+    fn recent_crash(&self) -> Option<Signal> {
+        let (at, signal) = self.machine.last_crash.get()?;
+        (self.machine.host.now().since(at) <= CRASH_TO_EXIT_MAX).then_some(signal)
     }
 
     /// Lets the time of `syscalls` syscalls pass.

@@ -7,10 +7,10 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use host::{Host, LinePattern, Rng};
+use host::{Host, LinePattern, Mono, Rng};
 
 use crate::Program;
-use crate::abi::Pid;
+use crate::abi::{Pid, Signal};
 use crate::debug::Debugger;
 use crate::net::Network;
 use crate::process::Process;
@@ -28,6 +28,7 @@ pub const KERNEL_RELEASE: &str = "6.1.0";
 pub struct Machine {
     pub host: Host,
     pub program: Program,
+    pub hostname: String,
     pub clocks: Rc<Clocks>,
     pub shared_pages: SharedPages,
     pub tasks: Rc<Tasks>,
@@ -51,6 +52,8 @@ pub struct Machine {
     pub turns: Cell<u64>,
     /// Whether the current turn has changed the disk.
     pub has_changed_disk: Cell<bool>,
+    /// When a signal that reports a bug last killed a process, and which one.
+    pub last_crash: Cell<Option<(Mono, Signal)>>,
     /// The unsupported syscalls that have been reported.
     pub unsupported_syscalls: RefCell<Vec<u64>>,
     /// A process that has exited stays here until its parent has waited for it.
@@ -87,6 +90,8 @@ impl Machine {
             next_id: Cell::new(installation.fixed_first_pid.unwrap_or(power_cycle.next_pid)),
             spawn_count: Cell::new(0),
             has_read_identity: Arc::default(),
+            hostname: host.name().into(),
+            last_crash: Cell::new(None),
             host,
             program,
             clocks,

@@ -8,6 +8,7 @@ pub mod gdb;
 mod html;
 pub(crate) mod idle;
 pub mod json;
+pub mod labels;
 pub mod logs;
 pub mod progress;
 mod record;

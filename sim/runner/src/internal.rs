@@ -5,7 +5,7 @@ use std::sync::Arc;
 use host::backend::Attachment;
 use seed::internal::try_run;
 pub use seed::internal::{
-    FinalLoss, IDLE_GAP_NS, SiteId, exit_process, explicit_settings, with_sites,
+    FinalLoss, IDLE_GAP_NS, SiteId, exit_process, explicit_settings, groups_by_host, with_sites,
 };
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};

@@ -3,6 +3,7 @@
 //! clock and disk behaviour is modelled in `world`, not here.
 
 mod linux_device;
+mod name_service;
 
 use std::any::Any;
 use std::io;
@@ -435,6 +436,10 @@ impl Backend for SimBackend {
             let name = env.hosts[self.host_index].name();
             isolator.of_host(self.host_index, name, &format!("{:?}", env.profile), env.now())
         })?
+    }
+
+    fn name_service(&self) -> Option<&dyn host::internal::services::NameService> {
+        Some(self)
     }
 
     fn scenario_names(&self) -> ScenarioNames {

@@ -52,6 +52,18 @@ impl CheckView<'_> {
         self.world.env.hosts.node_indices().len()
     }
 
+    /// Whether the host's program is a job that has exited with 0.
+    #[doc(hidden)]
+    pub fn has_completed_job(&self, host: usize) -> bool {
+        self.world.supervisor.has_completed(host)
+    }
+
+    /// Whether the host's program is restarted after a failure.
+    #[doc(hidden)]
+    pub fn has_restart_policy(&self, host: usize) -> bool {
+        self.world.supervisor.spec(host).is_some_and(|spec| spec.restart.restarts())
+    }
+
     /// The number of hosts, including clients.
     pub fn host_count(&self) -> usize {
         self.world.env.hosts.len()

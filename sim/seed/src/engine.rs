@@ -7,10 +7,12 @@
 //! properties must hold within `settle`. If one does not, the verdict names what is missing and on
 //! which hosts. `service` adds the phases in which new clients must be served.
 
+mod clients;
 mod faults;
 mod phases;
 mod service;
 mod stall;
+mod supervision;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use std::sync::atomic::Ordering;
 
 use host::Host;
 use host::internal::invariants::SelfCheck;
+use host::internal::services::ServiceSpec;
 
 use crate::Time;
 use crate::backend::SimBackend;
@@ -39,7 +42,9 @@ use crate::shared::RunHandle;
 use crate::task::spawn_task;
 use crate::workload::WorkloadRun;
 use crate::world::{EngineEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
+use clients::RunningClients;
 use stall::SuspectedDeadlock;
+use supervision::Startup;
 
 /// How often `eventually` checks are polled.
 const LIVENESS_POLL_NS: Time = 50_000_000;
@@ -92,10 +97,14 @@ pub(crate) struct EngineConfig {
     /// The numbers of the clients that run together in each round of the prepare phase: one round per
     /// setup command, and one for all workloads with `before`.
     pub prepare_rounds: Vec<Vec<usize>>,
+    /// The numbers of the clients that run in the load phase.
+    pub load_clients: Vec<usize>,
     pub fault_plan: Vec<(FaultPlanEntry, Arc<dyn Fault>)>,
     pub boot_phase_ns: Time,
     /// What the boot phase waits for on each node, besides `boot_phase_ns`.
     pub readiness_conditions: Vec<Option<ReadinessCondition>>,
+    /// By node. Empty unless the nodes are programs.
+    pub service_specs: Vec<ServiceSpec>,
     pub load_phase_ns: Time,
     /// The scenario's `duration`, without the seed's jitter and the plan's limit.
     pub scenario_duration: std::time::Duration,
@@ -191,6 +200,10 @@ enum RunPhase {
         timeout_ns: Time,
     },
     FinalCommand,
+    /// Hosts with a restart policy must stay up.
+    AwaitStableHosts {
+        deadline: Time,
+    },
     Finished,
 }
 
@@ -206,7 +219,8 @@ pub(crate) struct Engine {
     original_plan_len: usize,
     armed_plan_entries: std::ops::Range<usize>,
     active_faults: Vec<(usize, Vec<usize>)>,
-    client_task_ids: Vec<u64>,
+    clients: RunningClients,
+    startup: Startup,
     report: EngineReport,
     events_since_memory_check: u64,
     /// The phase in which the world's invariants were last checked.
@@ -254,7 +268,8 @@ impl Engine {
             original_plan_len: planned,
             armed_plan_entries,
             active_faults: Vec::new(),
-            client_task_ids: Vec::new(),
+            clients: RunningClients::default(),
+            startup: Startup::default(),
             report: EngineReport::default(),
             events_since_memory_check: 0,
             audited_phase: RunPhase::Boot,
@@ -265,7 +280,10 @@ impl Engine {
 
     fn handle_event(&mut self, at: Time, event: EngineEvent) {
         match event {
-            EngineEvent::Boot { host } => self.boot_node(host),
+            EngineEvent::Boot { host } if self.run_handle.world().env.hosts.is_node(host) => {
+                self.boot_in_order(host)
+            }
+            EngineEvent::Boot { host } => self.restart_client(host),
             EngineEvent::Panicked { host, panic, .. } if panic.is_unsupported_api => {
                 let name = self.run_handle.world().env.hosts[host].name().to_string();
                 self.abort_with_scenario_error(format!("{name}: {}", panic.text));
@@ -280,7 +298,10 @@ impl Engine {
                 self.run_fault_follow_up(at, plan_entry, action_number)
             }
             EngineEvent::FaultEnd { plan_entry } => self.end_fault(plan_entry),
-            EngineEvent::AdvancePhase => self.advance_phase_if_done(),
+            EngineEvent::AdvancePhase => {
+                self.boot_waiting_hosts();
+                self.advance_phase_if_done()
+            }
             EngineEvent::BranchRng => self.switch_to_branch(),
             EngineEvent::SnapshotAndFinish => {
                 self.record_world_snapshot();

@@ -334,6 +334,9 @@ impl History {
         }
         match any.downcast_ref() {
             Some(KernelEvent::Booted { .. }) => self.readiness.on_boot(host),
+            Some(KernelEvent::Exited { .. }) if world.supervisor.has_completed(host) => {
+                self.readiness.on_completion(host)
+            }
             Some(KernelEvent::Paused) => {
                 self.paused_hosts.insert(host);
             }
@@ -367,7 +370,9 @@ impl History {
         }
         let is_from_node = world.env.hosts.is_node(host);
         for (source, countdown) in &mut self.triggers {
-            if source.matches(event, name, is_from_node) && countdown.count_occurrence(host) {
+            // The output of a client counts only for a trigger that names it.
+            let is_watched = is_from_node || countdown.on == Some(host);
+            if source.matches(event, name, is_watched) && countdown.count_occurrence(host) {
                 self.due_triggers.push((countdown.plan_entry, host, countdown.after));
             }
         }

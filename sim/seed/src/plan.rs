@@ -29,7 +29,7 @@ pub use between::HostGroups;
 pub use entry::FaultHead;
 pub(crate) use entry::{DrawnFault, FaultEntry, draw_faults};
 pub use expect::ExpectedOutcome;
-pub(crate) use names::is_node_name;
+pub(crate) use names::{client_index, is_host_name, is_node_name};
 pub use params::shrink_candidates;
 pub use released::{FaultSpec, PlannedFault, When, WhenSpec};
 pub use selector::Selector;

@@ -51,6 +51,19 @@ impl Readiness {
         }
     }
 
+    /// A job that has exited with 0 is no longer waited for.
+    pub fn on_completion(&mut self, host: usize) {
+        if self.condition(host).is_some_and(|condition| !condition.is_cluster_wide) {
+            self.unready_hosts.remove(&host);
+        }
+    }
+
+    /// Whether the host's own condition has held since its last boot, if it has one.
+    pub fn is_ready(&self, host: usize) -> bool {
+        !self.unready_hosts.contains(&host)
+            || self.condition(host).is_some_and(|it| it.is_cluster_wide)
+    }
+
     pub fn on_event(&mut self, host: usize, event: &ReadinessEvent) {
         match event {
             ReadinessEvent::Ready => drop(self.unready_hosts.remove(&host)),

@@ -9,6 +9,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use host::internal::services::ServiceSpec;
 use host::settings::{SettingField, Settings};
 use host::{Host, Members, Microbenchmark};
 
@@ -31,6 +32,7 @@ pub type BootFn = Arc<dyn Fn(Host, Members) -> NodeFuture + Send + Sync>;
 type ResultOrParamError<T> = Result<T, (String, String)>;
 type Factory<T> = Box<dyn Fn(&Params) -> ResultOrParamError<T> + Send + Sync>;
 type HostCountValidator = Box<dyn Fn(&Params, u64) -> Result<(), String> + Send + Sync>;
+type ServiceFn = Box<dyn Fn(&Params) -> ServiceSpec + Send + Sync>;
 type ReadinessFn = Box<dyn Fn(&Params) -> Option<ReadinessCondition> + Send + Sync>;
 
 /// The definition of a node, workload or fault: its name, its parameters and its constructor.
@@ -54,6 +56,9 @@ pub struct Definition<T> {
     pub(crate) default_duration_jitter: Option<&'static str>,
     /// What the load phase waits for on a host with the given settings. Only for nodes.
     pub(crate) readiness: Option<ReadinessFn>,
+    /// How a host with the given settings is supervised. Only for nodes.
+    pub(crate) service: Option<ServiceFn>,
+    validate_values: fn(&Params) -> ResultOrParamError<()>,
     is_unmodified_code: bool,
     factory: Factory<T>,
     host_count_validator: Option<HostCountValidator>,
@@ -83,6 +88,8 @@ impl<T> Definition<T> {
             promises,
             default_duration_jitter,
             readiness: None,
+            service: None,
+            validate_values: |params| parse_settings::<C>(params).map(drop),
             is_unmodified_code: false,
             factory,
             host_count_validator: fits,
@@ -116,10 +123,8 @@ impl<T> Definition<T> {
 
     /// Validates the value of one parameter, ignoring constraints that involve the others.
     pub fn validate_param(&self, name: &str, text: &str) -> Result<(), String> {
-        match self.make(&Params::from([(name.to_string(), text.to_string())])) {
-            Err((key, why)) if !key.is_empty() => Err(why),
-            _ => Ok(()),
-        }
+        (self.validate_values)(&Params::from([(name.to_string(), text.to_string())]))
+            .map_err(|(_, why)| why)
     }
 
     /// Validates the parameters for a cluster of `hosts` hosts.
@@ -158,6 +163,13 @@ impl<T> Definition<T> {
     ) -> Definition<T> {
         let readiness = move |params: &Params| condition_of(&parse_settings(params).ok()?);
         Definition { readiness: Some(Box::new(readiness)), ..self }
+    }
+
+    /// Gives the hosts names, a start order and a restart policy from their settings.
+    #[doc(hidden)]
+    pub fn with_services<C: Settings>(self, spec_of: fn(&C) -> ServiceSpec) -> Definition<T> {
+        let service = move |params: &Params| spec_of(&parse_settings(params).unwrap_or_default());
+        Definition { service: Some(Box::new(service)), ..self }
     }
 
     /// Marks a node whose code was not written for the simulator. Like a program, it has a Linux

@@ -12,6 +12,7 @@ pub mod keys;
 mod names;
 pub(crate) mod settings;
 pub mod sibling;
+mod start_order;
 mod workloads;
 
 pub use checks::CheckUse;
@@ -39,6 +40,7 @@ use crate::registry::{
 };
 use crate::trigger::TriggerSource;
 use crate::workload::Workload;
+pub(crate) use faults::check_client_target;
 use names::{Choices, Names};
 use settings::{OptionalKeys, pick_values};
 
@@ -287,6 +289,10 @@ impl Scenario {
         names::read_variables(r, &mut names);
         if let Some(node) = node {
             names::read_groups(r, node, cluster.hosts, &config, &mut names);
+            if r.problems.is_empty() {
+                let specs = names.service_specs(node, &config, cluster.hosts);
+                start_order::validate(r, &specs, &names.groups_by_host());
+            }
             // A cluster that reports when it is ready needs no fixed time to boot.
             let conditions = names.readiness_conditions(node, &config, cluster.hosts);
             let zero = host::unit::show_duration(Duration::ZERO);
@@ -316,6 +322,8 @@ impl Scenario {
             &config,
         ));
         let (workloads, workload_settings): (Vec<_>, _) = workloads.into_iter().unzip();
+        faults::validate_client_targets(r, &faults, &workloads);
+        let has_name_faults = faults::has_name_faults(registry, &faults);
         for name in workloads.iter().filter_map(|workload| workload.required_check()) {
             checks::add_check(r, registry, &mut checks, "workload", name);
         }
@@ -361,6 +369,7 @@ impl Scenario {
             effective: reader.effective,
         };
         Ok(scenario.with_details(Details {
+            has_name_faults,
             keys,
             names,
             faults,

@@ -122,11 +122,16 @@ impl TriggerSource {
 
     /// Whether an event of the history is an occurrence.
     #[inline]
-    pub(crate) fn matches(&self, event: &dyn Event, event_name: &str, is_from_node: bool) -> bool {
+    pub(crate) fn matches(
+        &self,
+        event: &dyn Event,
+        event_name: &str,
+        is_output_watched: bool,
+    ) -> bool {
         match self {
             TriggerSource::Event(name) => name == event_name,
             TriggerSource::Printed(pattern) => {
-                is_from_node && event.printed_line().is_some_and(|line| pattern.matches(line))
+                is_output_watched && event.printed_line().is_some_and(|line| pattern.matches(line))
             }
             TriggerSource::Disk(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => false,
         }

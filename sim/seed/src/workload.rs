@@ -43,6 +43,13 @@ pub trait Workload: Send + Sync {
     fn required_check(&self) -> Option<&'static str> {
         None
     }
+
+    /// Whether faults may target its clients. [`WorkloadRun::load`] is then called again after a
+    /// client's host has restarted, and must return once [`Client::is_stopping`].
+    #[doc(hidden)]
+    fn accepts_faults(&self) -> bool {
+        false
+    }
 }
 
 /// Wraps a workload that the scenario marks with `before`.
@@ -117,6 +124,18 @@ pub trait WorkloadRun: Send + Sync {
     fn open_request(&self, _client_number: u64, _now_ns: u64) -> Option<OpenRequest> {
         None
     }
+    /// Whether a workload of the load phase also has a `prepare`.
+    #[doc(hidden)]
+    fn has_preparation(&self) -> bool {
+        false
+    }
+
+    /// Runs alone, before the load phase.
+    #[doc(hidden)]
+    fn prepare(self: Arc<Self>, client: Client) -> ClientFuture {
+        self.load(client)
+    }
+
     /// Whether the workload has a `final_command`.
     #[doc(hidden)]
     fn has_final_command(&self) -> bool {
@@ -227,6 +246,26 @@ impl Client {
         let waiting = &mut self.run_handle.world().run_status.waiting_new_clients;
         waiting.retain(|number| *number != self.number);
         waiting.extend(is_waiting.then_some(self.number));
+    }
+
+    /// Whether a fault has asked the client's host to stop.
+    #[doc(hidden)]
+    pub fn is_stopping(&self) -> bool {
+        self.run_handle
+            .try_world()
+            .is_some_and(|world| world.env.hosts[self.host_index].is_stopping())
+    }
+
+    /// Whether every node is ready, or has completed its job.
+    #[doc(hidden)]
+    pub fn is_cluster_ready(&self) -> bool {
+        let world = self.run_handle.world();
+        let history = self.run_handle.history();
+        world.env.hosts.node_indices().all(|host| {
+            let state = &world.env.hosts[host];
+            world.supervisor.has_completed(host)
+                || state.has_process() && !state.is_stopping() && history.readiness.is_ready(host)
+        })
     }
 
     /// Whether any new client waits for service.

@@ -120,7 +120,7 @@ impl Probe<'_> {
             if time_left.is_zero() { self.client.last_attempt_timeout() } else { time_left };
         let deadline = clock.now() + limit;
         // The ids of the load phase and of the read-back come first.
-        let run = self.load.params.count + 1 + self.load.run_count(self.client);
+        let run = self.load.load_run_count(self.client) + 1 + self.load.run_count(self.client);
         let op = op_id_of_command_run(self.client, run);
         let phase = WorkloadPhase::Probe(self.stage);
         let transcript = self.load.start_transcript(self.client, phase, op);

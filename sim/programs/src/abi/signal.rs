@@ -24,6 +24,12 @@ pub enum DefaultAction {
 }
 
 impl Signal {
+    /// Whether it is one of the signals with which a bug ends a process.
+    pub fn is_crash(self) -> bool {
+        use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
+        [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP].contains(&self.0)
+    }
+
     pub const NONE: Signal = Signal(0);
     const FIRST_REAL_TIME: i32 = 32;
     const LAST: i32 = 64;

@@ -1,8 +1,10 @@
 //! Turns a command line into what a host starts, so that it runs as it does in the user's shell.
 //! This module reads the real machine: the user's `PATH`, the project and its files.
 
+mod client;
 mod command;
 mod copy;
+pub(crate) mod files;
 mod placeholders;
 mod project;
 pub mod search_path;
@@ -19,6 +21,7 @@ use filesystem::{CrashModel, Inode, Timestamp, Tree};
 use host::settings::Text;
 use host::{Host, LinePattern, Members};
 
+pub use client::ClientSettings;
 pub(crate) use command::find_executable;
 pub use command::{find, find_in};
 pub(crate) use placeholders::Placeholders;
@@ -123,6 +126,9 @@ pub struct Launch {
     pub disk_image: Option<Tree>,
     /// The file system that is mounted instead of the host's disk.
     pub(crate) scratch_disk: Option<SharedFileSystem>,
+    /// What is copied onto a new disk before `program.files`.
+    pub(crate) file_mappings: Vec<files::FileMapping>,
+    pub(crate) hostname: Option<String>,
     pub(crate) companions: Companions,
     pub(crate) ignored_assertions: LinePattern,
     pub(crate) contacts: Option<ServerContacts>,
@@ -165,6 +171,8 @@ impl Launch {
             crash_model: CrashModel::Ext4,
             disk_image: None,
             scratch_disk: None,
+            file_mappings: Vec::new(),
+            hostname: None,
             companions: Companions::default(),
             ignored_assertions: LinePattern::default(),
             contacts: None,
@@ -243,9 +251,19 @@ impl Launch {
         } else {
             Vec::new()
         };
+        files.extend(self.named_files(now)?);
+        Ok(files)
+    }
+
+    /// The part of [`Self::initial_files`] that is not the copy of the project.
+    pub(crate) fn named_files(&self, now: Timestamp) -> io::Result<Vec<(PathBuf, Inode)>> {
+        let simulated =
+            |(source, path): &files::FileMapping| (source.clone(), self.to_simulated(path));
+        let mut files =
+            files::load(&self.file_mappings.iter().map(simulated).collect::<Vec<_>>(), now)?;
         for (path, data) in &self.program.files {
             // The modes of the sources are not known, so anything that can be executed may be.
-            let is_executable = data.starts_with(b"\x7fELF") || data.starts_with(b"#!");
+            let is_executable = files::is_program(data);
             let inode = Inode::file(data.clone(), if is_executable { 0o755 } else { 0o644 }, now);
             files.push((self.to_simulated(path).into(), inode));
         }

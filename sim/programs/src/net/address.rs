@@ -1,10 +1,7 @@
-//! Socket addresses. Host `n3` is 10.0.0.3 and client host `c3` is 10.1.0.3. Programs resolve the
-//! names through `/etc/hosts`, which this module generates.
+//! Socket addresses.
 
 use std::mem::offset_of;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-
-use host::Members;
 
 use crate::abi::structs::{FromUser, ToUser, sockaddr_in, sockaddr_in6, sockaddr_nl, sockaddr_un};
 use crate::abi::{Domain, Errno, SysResult};
@@ -22,37 +19,6 @@ pub enum Address {
     Unix(Vec<u8>),
     /// A netlink port id. The kernel's is 0.
     Netlink(u32),
-}
-
-pub fn ip_of_host(name: &str) -> Ipv4Addr {
-    let number: u16 = name.trim_start_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(0);
-    let [high, low] = number.to_be_bytes();
-    Ipv4Addr::new(10, u8::from(!name.starts_with('n')), high, low)
-}
-
-/// The name that a host with this address would have.
-pub fn host_with_ip(ip: IpAddr) -> Option<String> {
-    let IpAddr::V4(ip) = ip else { return None };
-    match ip.octets() {
-        [10, 0, high, low] => Some(format!("n{}", u16::from_be_bytes([high, low]))),
-        [10, 1, high, low] => Some(format!("c{}", u16::from_be_bytes([high, low]))),
-        _ => None,
-    }
-}
-
-/// Formats an address with the name of its host, as in `n2:7000`.
-pub fn format_endpoint(address: SocketAddr) -> String {
-    let host = host_with_ip(address.ip());
-    host.map_or(address.to_string(), |host| format!("{host}:{}", address.port()))
-}
-
-/// The content of `/etc/hosts` on the host `own_name`.
-pub fn hosts_file(own_name: &str, members: &Members) -> String {
-    let others =
-        members.all.iter().map(|member| member.name.as_str()).filter(|name| *name != own_name);
-    let lines =
-        [own_name].into_iter().chain(others).map(|name| format!("{} {name}\n", ip_of_host(name)));
-    format!("127.0.0.1 localhost\n::1 localhost\n{}", lines.collect::<String>())
 }
 
 /// The address that a connection to `address` reaches: the wildcard means this host. Source: ip(7).
@@ -150,14 +116,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn names_and_addresses_are_one_to_one() {
-        for name in ["n1", "n64", "c1", "c300"] {
-            assert_eq!(host_with_ip(ip_of_host(name).into()).as_deref(), Some(name));
-        }
-        assert_eq!(host_with_ip(Ipv4Addr::new(192, 168, 0, 1).into()), None);
-    }
 
     #[test]
     fn addresses_round_trip() {

@@ -9,10 +9,11 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use filesystem::FileType;
-use host::Addr;
+use host::{Addr, Host};
 
-use super::address::{destination, host_with_ip};
+use super::address::destination;
 use super::contacts::Contact;
+use super::hosts::{Route, route};
 use super::listen::free_slots;
 use super::ports::UnixName;
 use super::socket::State;
@@ -28,6 +29,8 @@ use crate::vfs::path::{self, LastLink};
 
 /// The delay before the first retransmission of a SYN. It doubles each time.
 const SYN_RETRANSMIT: Duration = Duration::from_secs(1);
+/// Three requests, a second apart. Source: arp(7).
+const ARP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Socket {
     /// Creates two Unix sockets that are connected to each other.
@@ -212,33 +215,28 @@ impl Socket {
     /// Sends the SYN of a TCP connection.
     fn start_connect(self: &Rc<Self>, to: SocketAddr) -> SysResult {
         let network = &self.network;
-        let remote_host = if network.is_local(to.ip()) {
-            None
-        } else {
-            Some(host_with_ip(to.ip()).ok_or(Errno::ENETUNREACH)?)
-        };
+        let is_local = network.is_local(to.ip());
+        if !is_local && route(&network.host, to.ip()) == Route::Unreachable {
+            return Err(Errno::ENETUNREACH);
+        }
         network.ports.bind_automatically(self)?;
         self.local.replace(Address::Inet(self.source_for(to.ip())));
         self.error.set(None);
         self.is_connect_pending.set(true);
         let timeout = self.options.borrow().connect_timeout();
         let socket = Rc::downgrade(self);
-        let attempt = match remote_host {
-            Some(host) => {
-                let net = network.host.net();
-                let source_port = self.local_inet().port();
-                let contact = network.contacts.as_ref().map(|log| log.connect(&network.host, to));
-                network.tasks.spawn(async move {
-                    let result = net
-                        .dial_from(source_port, &Addr(format!("{host}:{}", to.port())), timeout)
-                        .await;
-                    socket.upgrade().inspect(|socket| socket.on_dial_result(to, result, contact));
-                })
-            }
-            None if self.try_connect_locally(to) => return Ok(()),
-            None => {
-                network.tasks.spawn(retransmit_local_syn(socket, network.host.clock(), to, timeout))
-            }
+        let attempt = if !is_local {
+            let host = network.host.clone();
+            let source_port = self.local_inet().port();
+            let contact = network.contacts.as_ref().map(|log| log.connect(&host, to));
+            network.tasks.spawn(async move {
+                let result = dial(&host, source_port, to, timeout).await;
+                socket.upgrade().inspect(|socket| socket.on_dial_result(to, result, contact));
+            })
+        } else if self.try_connect_locally(to) {
+            return Ok(());
+        } else {
+            network.tasks.spawn(retransmit_local_syn(socket, network.host.clock(), to, timeout))
         };
         self.state.replace(State::Connecting { to, _attempt: Rc::new(attempt) });
         Ok(())
@@ -284,6 +282,25 @@ impl Socket {
         self.error.set(Some(errno));
         self.waiters.notify();
     }
+}
+
+/// Connects to another host. Fails with `NotFound` if no host has the address.
+async fn dial(
+    host: &Host,
+    source_port: u16,
+    to: SocketAddr,
+    timeout: Duration,
+) -> std::io::Result<host::Conn> {
+    if let Route::Host(name) = route(host, to.ip()) {
+        let address = Addr(format!("{name}:{}", to.port()));
+        let result = host.net().dial_from(source_port, &address, timeout).await;
+        // The peer may have changed its address while the SYN was retransmitted.
+        if route(host, to.ip()) != Route::Abandoned {
+            return result;
+        }
+    }
+    host.clock().sleep(ARP_TIMEOUT).await;
+    Err(ErrorKind::NotFound.into())
 }
 
 /// Connects two stream sockets of this host.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use host::Host;
 
-use super::address::format_endpoint;
+use super::hosts::format_endpoint;
 
 /// A request is unanswered if its connection is closed this long after it. Protocols end with
 /// messages that get no reply, such as PostgreSQL's `Terminate`, but then close immediately.
@@ -40,6 +40,7 @@ struct Contacts {
     last_responses: BTreeMap<SocketAddr, Response>,
     connections: BTreeMap<u64, Connection>,
     next_connection_id: u64,
+    has_queried_dns: bool,
     longest_wait: Option<ServerWait>,
     /// The last reply that reported a failure of the server, with the server.
     last_error: Option<(SocketAddr, String)>,
@@ -63,9 +64,10 @@ impl ServerContacts {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the command has not tried to reach any other host.
+    /// Whether the command has not tried to resolve or reach any other host.
     pub fn is_empty(&self) -> bool {
-        self.lock().last_responses.is_empty()
+        let contacts = self.lock();
+        contacts.last_responses.is_empty() && !contacts.has_queried_dns
     }
 
     /// Describes a server that did not serve the command's last request to it, if there is one.
@@ -122,6 +124,10 @@ impl ServerContacts {
         contacts.connections.insert(id, connection);
         contacts.last_responses.insert(server, Response::NoConnection);
         Contact { contacts: self.clone(), host: host.clone(), id, server }
+    }
+
+    pub(super) fn on_dns_query(&self) {
+        self.lock().has_queried_dns = true;
     }
 
     pub(super) fn on_datagram_sent(&self, server: SocketAddr) {

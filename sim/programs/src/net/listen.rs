@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use host::{Addr, Conn};
 
-use super::address::ip_of_host;
+use super::hosts::ip_of_host;
 use super::ports::Claim;
 use super::socket::State;
 use super::{Address, Network, Socket, tcp};
@@ -245,7 +245,7 @@ impl Network {
             .tcp_socket()
             .peer_port()
             .unwrap_or(UNNAMED_PEER_PORTS.start() + unnamed_offset as u16);
-        let peer = SocketAddr::from((ip_of_host(conn.peer()), peer_port));
+        let peer = SocketAddr::from((ip_of_host(&self.host, conn.peer()), peer_port));
         let child = listener.new_child(Address::Inet(local), Address::Inet(peer));
         child.state.replace(State::Connected(tcp::open_stream(&child, conn, false, None)));
         listener.enqueue(child);

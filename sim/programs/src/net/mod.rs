@@ -10,6 +10,8 @@ mod ancillary;
 mod connect;
 pub mod contacts;
 mod datagram;
+pub mod dns;
+pub mod hosts;
 mod icmp;
 pub mod interfaces;
 mod listen;
@@ -35,6 +37,7 @@ pub use listen::BACKLOG_MAX;
 pub use ports::PortHistory;
 pub use socket::{Incoming, Outgoing, Preview, Socket};
 
+use crate::Program;
 use crate::sched::Tasks;
 use contacts::ServerContacts;
 use listen::PortListeners;
@@ -59,6 +62,8 @@ pub struct Network {
     next_socket_id: Cell<u64>,
     /// Stands for the hash by which Linux spreads connections over the listeners of a port.
     reuse_port_rng: RefCell<Rng>,
+    /// Orders the addresses of a name that has several.
+    dns_order_rng: RefCell<Rng>,
 }
 
 impl Network {
@@ -71,19 +76,20 @@ impl Network {
         host: Host,
         tasks: Rc<Tasks>,
         history: PortHistory,
-        is_framed: bool,
+        program: &Program,
         contacts: Option<ServerContacts>,
     ) -> Rc<Network> {
         Rc::new(Network {
-            ip: address::ip_of_host(host.name()),
+            ip: hosts::ip_of_host(&host, host.name()),
             ports: Ports::new(host.clock(), history),
             tcp_listeners: RefCell::default(),
             udp_receivers: RefCell::default(),
             next_socket_id: Cell::new(0),
             reuse_port_rng: RefCell::new(host.rng("reuse port", 0)),
+            dns_order_rng: RefCell::new(host.rng("dns order", program.run)),
             host,
             tasks,
-            is_framed,
+            is_framed: program.framed,
             contacts,
         })
     }

@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use host::internal::nagle::Coalescing;
 
-use super::address::format_endpoint;
 use super::ancillary::ControlMessage;
 use super::datagram::DatagramState;
+use super::hosts::format_endpoint;
 use super::listen::AcceptQueue;
 use super::options::Options;
 use super::stream::Stream;

@@ -10,12 +10,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use host::{Addr, Conn};
 
-use super::address::{host_with_ip, ip_of_host};
 use super::ancillary::{ControlMessage, IpHeader};
+use super::hosts::{Route, ip_of_host, route};
 use super::icmp::RefusedDatagram;
 use super::interfaces::ETHERNET_MTU;
 use super::ports::Claim;
-use super::{IO_CLASS, Network, Socket};
+use super::{IO_CLASS, Network, Socket, dns};
 use crate::abi::structs::FromUser;
 use crate::abi::{Errno, OptionLevel, SocketType, SysResult};
 use crate::context::Context;
@@ -48,7 +48,9 @@ impl Socket {
         let header = IpHeader::new(to.ip(), &self.options.borrow(), control)?;
         let datagram_bytes = self.datagram_bytes(to, data.len(), control)?;
         self.prepare_udp(to).await?;
-        if !self.network.is_local(to.ip()) && host_with_ip(to.ip()).is_none() {
+        if !self.network.is_local(to.ip())
+            && route(&self.network.host, to.ip()) == Route::Unreachable
+        {
             return Err(ctx.refuse(format_args!("sendto({})", to.ip()), Errno::ENETUNREACH));
         }
         loop {
@@ -87,13 +89,17 @@ impl Socket {
     fn transmit(self: &Rc<Self>, to: SocketAddr, header: IpHeader, data: Bytes) {
         let network = &self.network;
         let from = self.source_for(to.ip());
-        let Some(peer) = host_with_ip(to.ip()).filter(|_| !network.is_local(to.ip())) else {
+        if to == dns::SERVER {
+            return network.serve_dns(from, header, &data);
+        }
+        if network.is_local(to.ip()) {
             if !network.deliver_udp(from, to, header, data.clone()) {
                 self.on_port_unreachable(RefusedDatagram { to, data });
             }
             return;
-        };
+        }
         network.contacts.iter().for_each(|log| log.on_datagram_sent(to));
+        let Route::Host(peer) = route(&network.host, to.ip()) else { return };
         let fields = [header.hop_limit, header.traffic_class];
         let packet = Bytes::from([&from.port().to_be_bytes(), &fields, &data[..]].concat());
         let address = Addr(format!("{peer}:{}/udp", to.port()));
@@ -148,7 +154,7 @@ impl Network {
 }
 
 async fn receive_from_link(network: Rc<Network>, port: u16, conn: Conn) {
-    let peer_ip = ip_of_host(conn.peer());
+    let peer_ip = ip_of_host(&network.host, conn.peer());
     let (_sender, mut receiver) = conn.split();
     while let Ok(Some(message)) = receiver.recv().await {
         let message = message.to_bytes();

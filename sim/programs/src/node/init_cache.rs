@@ -102,7 +102,9 @@ fn describe_inputs(launch: &Launch) -> String {
     let versions: Vec<_> = named.map(version).collect();
     let command = (&program.path, &program.args, &program.env, &program.folder, &program.shown);
     let files = xxhash_rust::xxh3::xxh3_128(format!("{:?}", program.files).as_bytes());
-    format!("{command:?} {versions:?} {files} {} {:?}", program.cores, launch.project)
+    let copied = crate::launch::files::fingerprint(&launch.file_mappings);
+    let host = (program.cores, &launch.project, &launch.hostname);
+    format!("{command:?} {versions:?} {files} {copied} {host:?}")
 }
 
 async fn run(host: Host, mut launch: Launch) -> Option<InitResult> {

@@ -1,7 +1,6 @@
 //! The `program` node, which runs the scenario's command on each host of the cluster. Each boot
 //! restarts the command on the disk left by the previous boot.
 
-mod files;
 mod init_cache;
 mod output;
 mod settings;
@@ -22,7 +21,7 @@ pub use settings::{
 use crate::abi::{Signal, WaitStatus};
 use crate::boot::{Exit, supervise};
 use crate::companions::Probe;
-use crate::launch::Placeholders;
+use crate::launch::{Placeholders, files};
 use crate::{Launch, OutputLine, Program, ProgramEvent, ProjectSettings, vfs};
 use output::OutputWatcher;
 
@@ -94,6 +93,7 @@ impl Node<'_> {
                 status: WaitStatus::Exited(0),
                 sidecar: None,
                 was_asked_to_stop: false,
+                recent_crash: None,
             });
         }
         let scratch = self.report_error(vfs::scratch_disk(self.host, &launch))?;
@@ -122,12 +122,17 @@ impl Node<'_> {
             false
         });
         let exit = self.report_error(supervise(self.host.clone(), launch, Some(listener)).await)?;
-        if is_clean(&exit) {
+        let watcher = watcher.lock().unwrap_or_else(PoisonError::into_inner);
+        let code = exit.status.shell_code();
+        let is_crash = exit.recent_crash.is_some() || watcher.has_panicked(code);
+        // A wrapper may exit with 0 after a crash, which a restart would then hide.
+        let hides_crash =
+            is_crash && self.settings.supervision.restart.restarts() && !exit.was_asked_to_stop;
+        if is_clean(&exit) && !hides_crash {
             return Ok(exit);
         }
-        let code = exit.status.shell_code();
         self.host.emit(ProgramEvent::Ended { code });
-        let last_line = watcher.lock().unwrap_or_else(PoisonError::into_inner).last_line();
+        let last_line = watcher.last_line();
         // The code and the signal are one word, so the signal does not change the kind of failure.
         let status = match exit.status {
             WaitStatus::Killed(signal) => format!("{code}/{signal}"),
@@ -139,7 +144,7 @@ impl Node<'_> {
         }
         let is_deliberate =
             matches!(exit.status, WaitStatus::Exited(_) | WaitStatus::Killed(Signal::SIGABRT));
-        Err(io::Error::other(ProgramExit { subject, status, last_line, is_deliberate }))
+        Err(io::Error::other(ProgramExit { subject, status, last_line, is_deliberate, is_crash }))
     }
 
     /// Prepares a command with the host's environment and working directory.
@@ -153,6 +158,8 @@ impl Node<'_> {
         for variable in placeholders.split(&config.env.0).unwrap_or_default() {
             launch.set_variable(&variable);
         }
+        launch.hostname = Some(placeholders.expand(&self.settings.supervision.hostname.0))
+            .filter(|it| !it.is_empty());
         let program = &mut launch.program;
         program.journal = config.journal;
         program.cores = config.processors;
@@ -166,13 +173,18 @@ impl Node<'_> {
         let directory = project.directory().map_err(io::Error::other)?;
         let placeholders = Placeholders::of_host(self.host, self.members);
         let mut launch = self.launch(line, project)?;
-        let mut files =
-            files::read("files", &config.files.0, &directory).map_err(io::Error::other)?;
+        launch.file_mappings =
+            files::mappings("files", &config.files.0, &directory).map_err(io::Error::other)?;
+        // This copies the directories and links among the templates.
+        launch.file_mappings.extend(
+            files::mappings("templates", &service.templates.0, &directory)
+                .map_err(io::Error::other)?,
+        );
         let templates = files::read_templates(&service.templates.0, &directory);
         for (path, text) in templates.map_err(io::Error::other)? {
-            files.insert(path, placeholders.expand(&text).into_bytes());
+            launch.program.files.insert(path, placeholders.expand(&text).into_bytes());
         }
-        launch.program.files = files;
+
         Ok(launch)
     }
 

@@ -7,6 +7,7 @@ use host::program::ReadinessEvent;
 use host::{Host, LinePattern, Mono};
 
 use super::settings::{Readiness, RoleSettings};
+use crate::boot::CRASH_TO_EXIT_MAX;
 
 /// How much of a program's last line an error quotes.
 const QUOTED_CHARS_MAX: usize = 300;
@@ -15,6 +16,14 @@ const FATAL_LINE_STARTS: [&str; 4] =
     ["panic: ", "fatal error: ", "Exception in thread ", "Caused by: "];
 /// Such a line explains an exit only if it was printed at most this long before the last line.
 const FATAL_LINE_AGE_MAX: Duration = Duration::from_millis(100);
+
+const RUST_PANIC_CODE: i32 = 101;
+
+/// Recognises Rust's message, and the start of the trace of Go's failing goroutine.
+fn reports_panic(line: &str) -> bool {
+    line.starts_with("thread '") && line.contains(" panicked at ")
+        || line.starts_with("goroutine ") && line.ends_with("]:")
+}
 
 /// The state of one boot.
 pub struct OutputWatcher {
@@ -26,6 +35,8 @@ pub struct OutputWatcher {
     last_line: String,
     /// When `last_line` was printed, if it is a fatal one. Lines that follow soon do not replace it.
     fatal_line_at: Option<Mono>,
+    /// When the runtime of Go or Rust last reported a panic.
+    panic_at: Option<Mono>,
 }
 
 impl OutputWatcher {
@@ -44,6 +55,7 @@ impl OutputWatcher {
             },
             last_line: String::new(),
             fatal_line_at: None,
+            panic_at: None,
         }
     }
 
@@ -56,6 +68,9 @@ impl OutputWatcher {
             return;
         }
         self.remember(line);
+        if reports_panic(line) {
+            self.panic_at = Some(self.host.now());
+        }
         if let Some(event) = self.role_event(line) {
             self.is_leader = matches!(event, RoleEvent::Leader { .. });
             self.host.emit(event);
@@ -75,6 +90,12 @@ impl OutputWatcher {
             return;
         }
         self.last_line = line.chars().take(QUOTED_CHARS_MAX).collect();
+    }
+
+    /// Whether a panic explains an exit with `code`.
+    pub fn has_panicked(&self, code: i32) -> bool {
+        let is_recent = |at| self.host.now().since(at) <= CRASH_TO_EXIT_MAX;
+        self.panic_at.is_some_and(|at| code == RUST_PANIC_CODE || is_recent(at))
     }
 
     /// The line that best explains an exit. It may be empty.

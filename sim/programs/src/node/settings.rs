@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use filesystem::CrashModel;
 use host::LinePattern;
+use host::internal::services::{Dependencies, RestartPolicy, ServiceSpec};
 use host::settings::{Setting, SettingField, Settings, Text};
 
-use super::files;
 use crate::ProjectSettings;
+use crate::launch::files;
+
+/// The longest part of a DNS name. Source: RFC 1035.
+const LABEL_BYTES_MAX: usize = 63;
 
 host::settings! {
     /// What an fsync of a file guarantees about directory entries.
@@ -70,6 +74,25 @@ host::settings! {
         /// A regular expression for the messages of the program's assertions that do not count, such
         /// as one that declares a disk error unreachable.
         ignored_assertions: LinePattern = "";
+    }
+
+    /// A host as a service: its names, its start order and its restarts.
+    #[non_exhaustive]
+    pub struct SupervisionSettings {
+        /// More names that resolve to the host, separated by spaces. The name of its group always
+        /// does. `{id}` and `{host}` expand.
+        aliases: Text = "";
+        /// What `gethostname` returns, instead of `n1`. It is also an alias.
+        hostname: Text = "";
+        /// The groups that the host waits for before it starts, separated by spaces: `GROUP` (until
+        /// it is ready), `GROUP:started`, or `GROUP:completed` (until it has exited with 0).
+        depends_on: Dependencies = "";
+        /// Whether the program is restarted after an exit: `no`, `on-failure`, `on-failure:COUNT` or
+        /// `always`. A crash or a panic still fails the run, and so does a lasting crash loop.
+        restart: RestartPolicy = "";
+        /// Whether the host is exempt from the final fault, and from faults that do not name it. Use
+        /// it for a mock of an external service.
+        fault_free: bool = "off";
     }
 
     /// The lines of output by which a program reports its role. In each pattern, a group named
@@ -163,6 +186,47 @@ pub struct NodeSettings {
     pub file_system: FileSystemSettings,
     pub service: ServiceSettings,
     pub roles: RoleSettings,
+    pub(crate) supervision: SupervisionSettings,
+}
+
+impl NodeSettings {
+    /// How the simulator supervises a host with these settings.
+    #[doc(hidden)]
+    pub fn service_spec(&self) -> ServiceSpec {
+        let supervision = &self.supervision;
+        ServiceSpec {
+            aliases: supervision.names().map(String::from).collect(),
+            restart: supervision.restart,
+            dependencies: supervision.depends_on.clone(),
+            start_within: self.service.ready_within,
+            is_fault_free: supervision.fault_free,
+            syncs_before_load: false,
+        }
+    }
+}
+
+impl SupervisionSettings {
+    fn names(&self) -> impl Iterator<Item = &str> {
+        let aliases = self.aliases.0.split([' ', ',', '\n']);
+        aliases.chain([self.hostname.0.as_str()]).filter(|name| !name.is_empty())
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        let is_valid = |name: &&str| {
+            let name = name.replace("{id}", "1").replace("{host}", "n1");
+            name.split('.').all(|label| (1..=LABEL_BYTES_MAX).contains(&label.len()))
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+        };
+        match self.names().find(|name| !is_valid(name)) {
+            Some(name) => {
+                Err(format!("`{name}` is not a host name; use letters, digits, `-`, `_` and `.`"))
+            }
+            None if self.hostname.0.len() > LABEL_BYTES_MAX => {
+                Err(format!("`hostname` is longer than {LABEL_BYTES_MAX} bytes"))
+            }
+            None => Ok(()),
+        }
+    }
 }
 
 impl Settings for NodeSettings {
@@ -172,6 +236,7 @@ impl Settings for NodeSettings {
             ProjectSettings::fields(),
             FileSystemSettings::fields(),
             ServiceSettings::fields(),
+            SupervisionSettings::fields(),
             RoleSettings::fields(),
         ]
         .concat()
@@ -189,6 +254,7 @@ impl Settings for NodeSettings {
             .or_else(|| set_if_known(&mut self.project, name, text))
             .or_else(|| set_if_known(&mut self.file_system, name, text))
             .or_else(|| set_if_known(&mut self.service, name, text))
+            .or_else(|| set_if_known(&mut self.supervision, name, text))
             .unwrap_or_else(|| self.roles.set(name, text))
     }
 
@@ -198,6 +264,7 @@ impl Settings for NodeSettings {
             .or_else(|| self.project.get(name))
             .or_else(|| self.file_system.get(name))
             .or_else(|| self.service.get(name))
+            .or_else(|| self.supervision.get(name))
             .or_else(|| self.roles.get(name))
     }
 }
@@ -212,7 +279,8 @@ impl Config {
 
 /// Like [`Config::validate`], for all settings.
 pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
-    let NodeSettings { config, project, file_system, service, roles } = settings;
+    let NodeSettings { config, project, file_system, service, roles, supervision, .. } = settings;
+    supervision.validate()?;
     if config.journal == Journal::Posix && file_system.crash_model == CrashModel::Btrfs {
         return Err("`journal = \"posix\"` contradicts `crash_model`; remove `journal`".into());
     }
@@ -244,6 +312,6 @@ pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
 pub fn initial_file_contents(settings: &NodeSettings) -> Vec<Vec<u8>> {
     let NodeSettings { config, project, service, .. } = settings;
     let directory = project.directory().unwrap_or_default();
-    let read = |text: &Text| files::read("", &text.0, &directory).unwrap_or_default().into_values();
+    let read = |text: &Text| files::contents(&text.0, &directory).into_iter();
     read(&config.files).chain(read(&service.templates)).collect()
 }

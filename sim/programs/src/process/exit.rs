@@ -53,6 +53,9 @@ pub fn on_killed_by_real_kernel(ctx: &Context, signal: Signal) {
 }
 
 fn emit_death(machine: &Machine, process: &Process, signal: Signal) {
+    if signal.is_crash() {
+        machine.last_crash.set(Some((machine.host.now(), signal)));
+    }
     let program = process.image().path.clone();
     machine.host.emit(ProgramEvent::Died { program, signal: signal.0 as u64 });
 }

@@ -104,7 +104,7 @@ pub fn uname(ctx: &Context, buf: Out<new_utsname>) -> SysResult {
     };
     let name = new_utsname {
         sysname: field("Linux"),
-        nodename: field(ctx.machine.host.name()),
+        nodename: field(&ctx.machine.hostname),
         release: field(KERNEL_RELEASE),
         version: field("#1 SMP"),
         machine: field("x86_64"),

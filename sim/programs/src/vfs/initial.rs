@@ -26,25 +26,32 @@ pub fn disk_tree(launch: &Launch, now: Timestamp) -> io::Result<Tree> {
     tree.install(Path::new("/var/run"), Inode::symlink("/run", now));
     for (path, inode) in launch.initial_files(now)? {
         if !TMPFS_MOUNT_POINTS.iter().any(|point| through_var_run(&path).starts_with(point)) {
-            tree.install(&path, inode);
+            install(&mut tree, &path, inode);
         }
     }
     Ok(tree)
 }
 
 /// The files on a new tmpfs that is mounted at `point`.
-pub fn tmpfs_tree(launch: &Launch, point: &Path, now: Timestamp) -> Tree {
+pub fn tmpfs_tree(launch: &Launch, point: &Path, now: Timestamp) -> io::Result<Tree> {
     let mut tree = Tree::new(now);
-    let working_directory = (&launch.program.folder, Inode::new(FileType::Directory, 0o755, now));
-    let files = launch.program.files.iter();
-    let files = files.map(|(path, data)| (path, Inode::file(data.clone(), 0o644, now)));
-    let assertions = (&assertions::DIRECTORY.to_string(), working_directory.1.clone());
-    for (path, inode) in [working_directory, assertions].into_iter().chain(files) {
-        if let Ok(inside) = through_var_run(Path::new(path)).strip_prefix(point) {
-            tree.install(&Path::new("/").join(inside), inode);
+    let directories = [launch.program.folder.as_str(), assertions::DIRECTORY]
+        .map(|path| (path.into(), Inode::new(FileType::Directory, 0o755, now)));
+    for (path, inode) in directories.into_iter().chain(launch.named_files(now)?) {
+        if let Ok(inside) = through_var_run(&path).strip_prefix(point) {
+            install(&mut tree, &Path::new("/").join(inside), inode);
         }
     }
-    tree
+    Ok(tree)
+}
+
+/// Like [`Tree::install`], but a directory that is there already takes the permissions of `inode`.
+fn install(tree: &mut Tree, path: &Path, inode: Inode) {
+    let permissions = inode.attributes.permissions;
+    let number = tree.install(path, inode);
+    if number != filesystem::ROOT {
+        tree.modify(number, |inode| inode.attributes.permissions = permissions);
+    }
 }
 
 /// Follows the link `/var/run`.

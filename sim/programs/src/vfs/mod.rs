@@ -63,14 +63,16 @@ const FIRST_TMPFS_DEVICE: u64 = 5;
 
 /// The contents of the tmpfs mounts. They survive the processes, but not a power loss.
 #[derive(Clone)]
-pub struct TmpfsContents([SharedFileSystem; TMPFS_MOUNT_POINTS.len()]);
+pub struct TmpfsContents(Vec<(PathBuf, SharedFileSystem)>);
 
 impl TmpfsContents {
     /// Empty, apart from the initial files that belong there.
-    pub fn new(host: &Host, launch: &Launch) -> TmpfsContents {
-        TmpfsContents(TMPFS_MOUNT_POINTS.map(|point| {
-            in_memory(initial::tmpfs_tree(launch, Path::new(point), mount::now(&host.clock())))
-        }))
+    pub fn new(host: &Host, launch: &Launch) -> io::Result<TmpfsContents> {
+        let now = mount::now(&host.clock());
+        let new = |point: &str| {
+            Ok((point.into(), in_memory(initial::tmpfs_tree(launch, Path::new(point), now)?)))
+        };
+        TMPFS_MOUNT_POINTS.into_iter().map(new).collect::<io::Result<_>>().map(TmpfsContents)
     }
 }
 
@@ -136,9 +138,9 @@ impl Vfs {
         let resolution = if is_coarse { installation.tick } else { Duration::from_nanos(1) };
         let mount =
             |point: &str, id, files, device| Mount::new(host, point, id, files, device, resolution);
-        let tmpfs_mounts = TMPFS_MOUNT_POINTS.iter().zip(&tmpfs.0).zip(FIRST_TMPFS_DEVICE..);
+        let tmpfs_mounts = tmpfs.0.iter().zip(FIRST_TMPFS_DEVICE..);
         let tmpfs_mounts = tmpfs_mounts
-            .map(|((point, files), id)| mount(point, id, files.clone(), None))
+            .map(|((point, files), id)| mount(&point.to_string_lossy(), id, files.clone(), None))
             .collect();
         Ok(Vfs {
             disk: mount("/", DISK_DEVICE, disk, device),

@@ -14,7 +14,8 @@ use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
 use crate::launch::search_path::USER_COMMANDS;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
-use crate::net::address::hosts_file;
+use crate::net::dns;
+use crate::net::hosts::hosts_file;
 use crate::process::{NAME_BYTES_MAX, Process};
 use crate::tracer::maps;
 use crate::variation::PID_MAX;
@@ -27,17 +28,17 @@ type ProcessFile = (&'static str, fn(&Context, &Process) -> Vec<u8>);
 
 const SYSTEM_FILES: &[SystemFile] = &[
     ("/etc/group", |_| format!("root:x:0:\nuser:x:{USER_ID}:\n")),
-    ("/etc/hostname", |ctx| format!("{}\n", ctx.machine.host.name())),
-    ("/etc/hosts", |ctx| hosts_file(ctx.machine.host.name(), &ctx.machine.program.members)),
+    ("/etc/hostname", |ctx| format!("{}\n", ctx.machine.hostname)),
+    ("/etc/hosts", |ctx| hosts_file(&ctx.machine)),
     ("/etc/machine-id", |ctx| hex(&identity(ctx, ctx.machine.installation.machine_id)) + "\n"),
     ("/etc/mtab", |_| MOUNTS.into()),
     ("/etc/nsswitch.conf", |_| {
-        "passwd: files\ngroup: files\nhosts: files\nservices: files\n".into()
+        "passwd: files\ngroup: files\nhosts: files dns\nservices: files\n".into()
     }),
     ("/etc/passwd", |_| {
         format!("root:x:0:0:root:/root:/bin/sh\nuser:x:{USER_ID}:{USER_ID}:user:/data:/bin/sh\n")
     }),
-    ("/etc/resolv.conf", |_| String::new()),
+    ("/etc/resolv.conf", |_| format!("nameserver {}\n", dns::SERVER.ip())),
     ("/proc/cpuinfo", |ctx| for_each_cpu(ctx, |cpu| format!("processor\t: {cpu}\n\n"))),
     ("/proc/loadavg", |_| "0.00 0.00 0.00 1/10 100\n".into()),
     ("/proc/meminfo", |_| {
@@ -48,6 +49,7 @@ const SYSTEM_FILES: &[SystemFile] = &[
     ("/proc/mounts", |_| MOUNTS.into()),
     ("/proc/stat", system_stat),
     ("/proc/sys/fs/file-max", |_| "1048576\n".into()),
+    ("/proc/sys/kernel/hostname", |ctx| format!("{}\n", ctx.machine.hostname)),
     ("/proc/sys/kernel/osrelease", |_| format!("{KERNEL_RELEASE}\n")),
     ("/proc/sys/kernel/pid_max", |_| format!("{PID_MAX}\n")),
     ("/proc/sys/kernel/random/boot_id", |ctx| {

@@ -7,6 +7,7 @@ use kernel::outcome::Verdict;
 use kernel::run::format_metric;
 use serde::Serialize;
 
+use super::labels::HostLabels;
 use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::{
     Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
@@ -119,6 +120,7 @@ fn render_metrics_table(report: &RunReport<'_>) -> Html {
 #[derive(Serialize)]
 struct DiagramData<'a> {
     end: u64,
+    groups: HostLabels,
     story: Vec<DiagramTimelineEntry<'a>>,
     faults: Vec<DiagramFault<'a>>,
     operations: &'a [ViolationOperation],
@@ -192,6 +194,7 @@ fn build_diagram_data<'a>(report: &RunReport<'a>) -> DiagramData<'a> {
     });
     DiagramData {
         end: o.virtual_ns,
+        groups: HostLabels::of(report.scenario),
         story: timeline.collect(),
         faults: faults.collect(),
         operations: &report.evidence.violation_operations,

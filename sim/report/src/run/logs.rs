@@ -18,6 +18,7 @@ use kernel::parallel::lock_ignoring_poison;
 #[cfg(feature = "full")]
 pub use pattern::LogPattern;
 
+use super::labels::HostLabels;
 use crate::terminal::{print_stderr, print_stdout};
 use crate::text::format_instant;
 
@@ -46,6 +47,7 @@ pub enum LogDestination {
 
 /// Writes the lines that pass a filter.
 pub struct LogWriter {
+    labels: HostLabels,
     filter: LogFilter,
     destination: LogDestination,
     /// The first error in writing a file. A sink cannot stop the run.
@@ -54,14 +56,18 @@ pub struct LogWriter {
 
 impl LogWriter {
     /// Creates the writer and, for a directory, an empty file for each host of the filter.
-    pub fn open(filter: LogFilter, destination: LogDestination) -> Result<LogWriter, Error> {
+    pub fn open(
+        filter: LogFilter,
+        destination: LogDestination,
+        labels: HostLabels,
+    ) -> Result<LogWriter, Error> {
         if let LogDestination::Directory(directory) = &destination {
             for path in filter.hosts.iter().map(|host| host_file(directory, host)) {
                 prepare_output_path(&path)?;
                 File::create(&path).map_err(|error| Error::io(&path, &error))?;
             }
         }
-        Ok(LogWriter { filter, destination, error: Mutex::default() })
+        Ok(LogWriter { labels, filter, destination, error: Mutex::default() })
     }
 
     /// Whether the lines go to stdout or stderr, where a progress line would be in the way.
@@ -99,7 +105,7 @@ impl LogSink for LogWriter {
         if !self.filter.matches_text(line.text) {
             return;
         }
-        let text = format_line(&line);
+        let text = format_line(&line, &self.labels);
         match &self.destination {
             LogDestination::Stdout => print_stdout(&text),
             LogDestination::Stderr => print_stderr(&text),
@@ -114,11 +120,16 @@ fn host_file(directory: &Path, host: &str) -> PathBuf {
     directory.join(format!("{host}.log"))
 }
 
-fn format_line(line: &LogLine<'_>) -> String {
+fn format_line(line: &LogLine<'_>, labels: &HostLabels) -> String {
     let origin = match line.source {
         LogSource::Stdout => "out |".to_string(),
         LogSource::Stderr => "err |".to_string(),
         _ => format!("[pid {} tid {}]", line.pid, line.tid),
     };
-    format!("{:>10} {} {origin} {}\n", format_instant(line.at_ns), line.host, line.text)
+    format!(
+        "{:>10} {} {origin} {}\n",
+        format_instant(line.at_ns),
+        labels.label(line.host),
+        line.text
+    )
 }

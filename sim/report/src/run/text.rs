@@ -21,6 +21,7 @@ use kernel::result::reported_notes;
 use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric};
 use kernel::scenario::{Scenario, Symptom};
 
+use super::labels::HostLabels;
 use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::run::idle;
 use crate::run::timeline;
@@ -331,9 +332,10 @@ impl<'a> RunReport<'a> {
     pub(crate) fn render_timeline(&self, max_lines: usize) -> Option<String> {
         let trace = &self.outcome.trace;
         (!trace.is_empty()).then(|| {
-            timeline::render_timeline(
+            timeline::render_labelled_timeline(
                 trace,
                 &self.select_timeline_events(max_lines),
+                &HostLabels::of(self.scenario),
                 self.colour_mode,
             )
         })

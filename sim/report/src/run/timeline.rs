@@ -14,6 +14,7 @@ use host::EventWeight;
 use kernel::evidence::ViolationOperation;
 use kernel::outcome::{RunTraceLine, Violation};
 
+use super::labels::HostLabels;
 use crate::terminal::ColourMode;
 use crate::text::{format_virtual_time, humanise_units};
 
@@ -246,6 +247,16 @@ pub fn render_timeline(
     selection: &TimelineSelection,
     colour: ColourMode,
 ) -> String {
+    render_labelled_timeline(trace, selection, &HostLabels::default(), colour)
+}
+
+/// Like [`render_timeline`], with the groups of the hosts.
+pub(crate) fn render_labelled_timeline(
+    trace: &[RunTraceLine],
+    selection: &TimelineSelection,
+    labels: &HostLabels,
+    colour: ColourMode,
+) -> String {
     let next = |at: usize| selection.event_indexes.get(at + 1).copied();
     let chosen = selection.event_indexes.iter().enumerate();
     let chosen: Vec<(&RunTraceLine, bool, usize)> = chosen
@@ -258,7 +269,7 @@ pub fn render_timeline(
         })
         .collect();
     let lines = chosen.iter().map(|(line, ..)| *line);
-    let heads = lines.clone().map(|l| split_summary_and_details(l).0.chars().count());
+    let heads = lines.clone().map(|l| split_summary_and_details(l, labels).0.chars().count());
     let width = heads.filter(|n| *n <= EVENT_WIDTH_MAX).max().unwrap_or(0).max(18);
     let sources = lines.clone().map(|l| l.source.len()).max().unwrap_or(0);
     let nodes = lines.map(|l| l.marks.len()).max().unwrap_or(0);
@@ -267,7 +278,7 @@ pub fn render_timeline(
     let margin = 4 + clock + 2 + sources + 2 + width + 2;
     let mut out = format!("{:<margin$}{}\n", "  timeline", node_column_header(nodes));
     for (line, highlighted, repeat_count) in chosen {
-        let (head, note) = split_summary_and_details(line);
+        let (head, note) = split_summary_and_details(line, labels);
         let times =
             if repeat_count > 0 { format!("  {} times", repeat_count + 1) } else { String::new() };
         let mark = if highlighted { "!" } else { " " };
@@ -285,6 +296,7 @@ pub fn render_timeline(
     let legend = if has_roles { LEGEND_WITH_ROLES } else { LEGEND_WITHOUT_ROLES };
     let indent = " ".repeat(margin.min(TIMELINE_LEGEND_INDENT));
     out.push_str(&format!("{indent}{}\n", colour.dim(legend)));
+    out.extend(labels.legend().map(|hosts| format!("{indent}{}\n", colour.dim(&hosts))));
     out
 }
 
@@ -311,14 +323,14 @@ fn format_node_states(line: &RunTraceLine) -> String {
 }
 
 /// Splits an event into its summary (host and action) and its details.
-fn split_summary_and_details(line: &RunTraceLine) -> (String, &str) {
+fn split_summary_and_details<'a>(line: &'a RunTraceLine, labels: &HostLabels) -> (String, &'a str) {
     let (head, note) = line.text.split_once(", ").unwrap_or((&line.text, ""));
     match line.source {
-        "fault" => (humanise_units(&line.text), ""),
+        "fault" => (labels.label_all(&humanise_units(&line.text)), ""),
         "phase" => (line.text.clone(), ""),
         // A program's output may contain commas, so it is not split.
-        "program" | "history" => (format!("{} {}", line.host, line.text), ""),
-        _ => (format!("{} {head}", line.host), note),
+        "program" | "history" => (format!("{} {}", labels.label(&line.host), line.text), ""),
+        _ => (format!("{} {head}", labels.label(&line.host)), note),
     }
 }
 

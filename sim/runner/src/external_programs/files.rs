@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use host::settings::Settings;
+use programs::internal::ClientSettings;
 use programs::{NodeSettings, ProjectSettings};
 use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
@@ -85,5 +86,13 @@ pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
     let mut hashes = command_hashes(&node_settings(scenario), &lines);
     hashes.extend(workload_settings(scenario).iter().map(|it| command_hashes(it, &[])));
     hashes.extend(initial_files(&nodes).map(|bytes| short_hash(&bytes)));
+    // Nodes have the same key `files` as clients.
+    let all = node_settings(scenario).into_iter().chain(workload_settings(scenario).concat());
+    for params in
+        distinct(all.filter(has_command), |it| ["files", "project"].map(|key| it.get(key).cloned()))
+    {
+        let fingerprint = settings_in::<ClientSettings>(&params).fingerprint(&settings_in(&params));
+        hashes.extend(fingerprint.map(|it| it.to_string()));
+    }
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }

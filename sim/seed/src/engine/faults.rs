@@ -11,7 +11,7 @@ use crate::Time;
 use crate::event::KernelEvent;
 use crate::fault::FaultControl;
 use crate::model::files::Survivor;
-use crate::plan::{FiredFault, Selector, Timing};
+use crate::plan::{DrawnFault, FiredFault, Selector, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{EngineEvent, World};
 
@@ -36,7 +36,7 @@ impl Engine {
                 (hosts, FiredFault { survivors: Vec::new(), at, ..fired.clone() })
             }
             FaultPlanEntry::Sampled(sampled) => {
-                let hosts = select_hosts(&mut control, &history, &sampled.on, event_host);
+                let hosts = select_hosts(&mut control, &history, sampled, event_host);
                 let kind = sampled.kind.clone();
                 let params = sampled.params.clone();
                 let names = hosts.iter().map(|h| control.host_name(*h)).collect();
@@ -216,12 +216,14 @@ pub(super) fn named_targets(entry: &FaultPlanEntry, world: &World) -> Option<Vec
 fn select_hosts(
     control: &mut FaultControl<'_>,
     history: &crate::history::History,
-    on: &Selector,
+    fault: &DrawnFault,
     event_host: Option<usize>,
 ) -> Vec<usize> {
     let nodes = control.node_count();
+    let all: Vec<usize> =
+        (0..nodes).filter(|h| !control.world.supervisor.is_fault_free(*h)).collect();
     let live: Vec<usize> =
-        (0..nodes).filter(|h| control.world.env.hosts[*h].has_process()).collect();
+        all.iter().copied().filter(|h| control.world.env.hosts[*h].has_process()).collect();
     let has_role = |h: &usize, role: &str| history.host_roles[*h].is_some_and(|r| r.word == role);
     let leader = live
         .iter()
@@ -237,17 +239,20 @@ fn select_hosts(
         out.sort_unstable();
         out
     };
-    match on {
+    let names_event_host = matches!(fault.timing, Timing::Triggered { on: Some(_), .. });
+    match &fault.on {
         Selector::Leader => leader.into_iter().collect(),
         Selector::Follower => {
             let followers = live.into_iter().filter(|h| Some(*h) != leader).collect();
             sample(control, followers, 1)
         }
         Selector::One => sample(control, live, 1),
-        Selector::Minority => sample(control, (0..nodes).collect(), (nodes - 1) / 2),
-        Selector::Majority => sample(control, (0..nodes).collect(), nodes / 2 + 1),
+        Selector::Minority => sample(control, all.clone(), all.len().saturating_sub(1) / 2),
+        Selector::Majority => sample(control, all.clone(), all.len() / 2 + 1),
         Selector::Each => live,
-        Selector::There => event_host.into_iter().filter(|h| *h < nodes).collect(),
+        Selector::There => {
+            event_host.into_iter().filter(|h| names_event_host || all.contains(h)).collect()
+        }
         Selector::Named(names) => {
             let named = |name: &String| control.world.env.hosts.index_of(name);
             let mut hosts: Vec<Option<usize>> = names

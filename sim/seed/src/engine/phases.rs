@@ -4,10 +4,6 @@
 //! The last three run only if a check requires data to survive the final fault. They run even after
 //! a liveness failure, because data loss is more serious and only the read-back can reveal it.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use host::Host;
 use host::program::ReadinessEvent;
 use host::unit::{nanos, show_duration};
 
@@ -17,7 +13,6 @@ use super::{
     SETUP_WORKLOAD_TIMEOUT_NS,
 };
 use crate::Time;
-use crate::backend::SimBackend;
 use crate::blocked::record_blocked_threads;
 use crate::check::{CheckView, FinalFault, LivenessStatus, PropertyKind};
 use crate::event::KernelEvent;
@@ -29,7 +24,6 @@ use crate::outcome::{FailureClass, Violation};
 use crate::plan::{DrawnFault, Timing};
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 use crate::trigger::TriggerSource;
-use crate::workload::{Client, ClientFuture, WorkloadRun};
 use crate::world::{Countdown, EngineEvent, PowerLossSpec, World};
 
 /// A branch discards `1 + number % BRANCH_RNG_DISCARDS_MAX` values from the executor's generators,
@@ -79,7 +73,8 @@ impl Engine {
             }
             RunPhase::AwaitHosts { started_at } => self.poll_hosts(now, started_at),
             RunPhase::Probe(stage) if clients_left == 0 => self.finish_probe(now, stage),
-            RunPhase::FinalCommand if clients_left == 0 => self.complete_run(),
+            RunPhase::FinalCommand if clients_left == 0 => self.await_stable_hosts(now),
+            RunPhase::AwaitStableHosts { deadline } => self.poll_stable_hosts(now, deadline),
             RunPhase::Settle { started_at, deadline } => {
                 self.poll_settle_phase(now, started_at, deadline)
             }
@@ -106,7 +101,10 @@ impl Engine {
     fn poll_boot_phase(&mut self, now: Time) {
         let history = self.run_handle.history();
         let is_ready = history.readiness.awaited().next().is_none();
-        let late = history.readiness.awaited().find(|(_, it)| now >= nanos(it.within));
+        // A host that has not started is late only because of another.
+        let started =
+            history.readiness.awaited().filter(|(host, _)| !self.startup.is_waiting(*host));
+        let late = started.into_iter().find(|(_, it)| now >= nanos(it.within));
         let failure = late.map(|(host, condition)| {
             let why = format!(
                 "was not ready within {} (`ready_within`): `{}` did not hold",
@@ -116,9 +114,9 @@ impl Engine {
             (host, ReadinessEvent::SetupFailed { why })
         });
         drop(history);
-        if let Some((host, event)) = failure {
+        if let Some((host, event)) = failure.or_else(|| self.overdue_start(now)) {
             self.run_handle.emit_event(&mut self.run_handle.world(), host, &event);
-        } else if is_ready && now >= self.config.boot_phase_ns {
+        } else if is_ready && now >= self.config.boot_phase_ns && self.finish_startup(now) {
             self.start_prepare_round(now, 0);
         }
     }
@@ -132,7 +130,7 @@ impl Engine {
         self.enter_phase(RunPhase::Prepare { round, deadline }, "prepare");
         self.run_handle.history().in_prepare_phase = true;
         self.run_handle.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
-        self.start_clients(numbers, |workload, client| workload.load(client));
+        self.start_clients(numbers, |workload, client| workload.prepare(client));
     }
 
     fn start_load_phase(&mut self, now: Time) {
@@ -149,14 +147,8 @@ impl Engine {
             self.arm_plan_entries(&mut world, &mut history, now);
         }
         self.next_condition_check_at = now + CONDITION_POLL_NS;
-        let numbers = (0..self.config.client_workloads.len())
-            .filter(|n| self.is_load_client(*n) && !self.config.skips_load);
+        let numbers = self.config.load_clients.iter().copied().filter(|_| !self.config.skips_load);
         self.start_clients(numbers.collect(), |workload, client| workload.load(client));
-    }
-
-    /// Whether the client runs in the load phase, and not before it.
-    pub(super) fn is_load_client(&self, number: usize) -> bool {
-        !self.config.prepare_rounds.iter().any(|round| round.contains(&number))
     }
 
     /// Schedules the armed plan entries, or registers their triggers. A branch's entries that were
@@ -236,50 +228,6 @@ impl Engine {
             .any(|(plan_entry, _)| matches!(plan_entry, FaultPlanEntry::Replayed(..)))
     }
 
-    pub(super) fn start_clients(
-        &mut self,
-        numbers: Vec<usize>,
-        start: fn(Arc<dyn WorkloadRun>, Client) -> ClientFuture,
-    ) {
-        let nodes = {
-            let mut world = self.run_handle.world();
-            world.run_status.set_unfinished_clients(numbers.len());
-            world.env.hosts.node_indices().len()
-        };
-        self.client_task_ids.clear();
-        for number in numbers {
-            let host = nodes + number;
-            let name = self.run_handle.world().env.hosts[host].name().to_string();
-            let backend = SimBackend::new(self.run_handle, host, 1, name);
-            let (workload, first) = self.config.client_workloads[number].clone();
-            let client = Client {
-                host: Host::new(Arc::new(backend)),
-                number: number as u64,
-                index: number as u64 - first,
-                members: self.run_handle.world().env.hosts.members(host),
-                skipped_ops: self.config.operation_mask.clone(),
-                run_handle: self.run_handle,
-                host_index: host,
-                settle: Duration::from_nanos(self.config.settle_phase_ns),
-                load_duration: Duration::from_nanos(self.config.load_phase_ns),
-                scenario_duration: self.config.scenario_duration,
-                must_be_served: self.config.probes_service,
-            };
-            let shared = self.run_handle;
-            let root = async move {
-                // Called inside the task, so that what it spawns on madsim belongs to this host.
-                start(workload, client).await;
-                let mut world = shared.world();
-                world.run_status.finish_client();
-                if world.run_status.unfinished_clients() == 0 {
-                    world.env.scheduler.wake_engine();
-                }
-            };
-            let task = self.spawn_root_task(host, Box::pin(root));
-            self.client_task_ids.push(task);
-        }
-    }
-
     /// Ends every fault and boots every node that is down. Also stops the workloads, unless the
     /// scenario has a recovery phase.
     fn heal_all_faults(&mut self, now: Time) {
@@ -293,6 +241,7 @@ impl Engine {
             world.env.faults.disable_disk_triggers();
             world.env.sites.set_in_load(false);
             world.run_status.mark_healed(now);
+            world.supervisor.reset_backoff();
             self.run_handle.history().triggers_armed = false;
         }
         let active_entries: Vec<usize> =
@@ -325,15 +274,6 @@ impl Engine {
         if !self.config.probes_service || self.blocked_clients(now, now).is_empty() {
             self.stop_clients();
         }
-    }
-
-    pub(super) fn stop_clients(&mut self) {
-        let mut world = self.run_handle.world();
-        for task in &self.client_task_ids {
-            world.cancel_task(*task);
-        }
-        world.env.hosts.bump_client_generation();
-        world.run_status.set_unfinished_clients(0);
     }
 
     /// Starts the settle phase, which has neither workloads nor faults.
@@ -413,6 +353,7 @@ impl Engine {
         let mut world = self.run_handle.world();
         for host in world.env.hosts.node_indices() {
             match fault {
+                _ if world.supervisor.is_fault_free(host) => {}
                 FinalFault::PowerLoss => {
                     let mut rng =
                         world.env.rng_streams.stream("blackout", world.env.hosts.rng_key(host), 0);
@@ -440,7 +381,7 @@ impl Engine {
         let numbers: Vec<usize> =
             workloads.filter(|(_, (it, _))| it.has_final_command()).map(|(n, _)| n).collect();
         if numbers.is_empty() || self.config.skips_load {
-            return self.complete_run();
+            return self.await_stable_hosts(now);
         }
         self.enter_phase(RunPhase::FinalCommand, "final_command");
         self.start_clients(numbers, |workload, client| workload.final_command(client));
@@ -448,7 +389,7 @@ impl Engine {
     }
 
     /// Ends a run that went through all of its phases.
-    fn complete_run(&mut self) {
+    pub(super) fn complete_run(&mut self) {
         // The clients of a workload share one workload object, so only the first client's is
         // queried.
         let workloads =
@@ -490,6 +431,7 @@ impl Engine {
         let deadline = now + self.config.settle_phase_ns;
         self.phase = RunPhase::Reboot { deadline };
         let mut world = self.run_handle.world();
+        world.supervisor.reset_backoff();
         for host in world.env.hosts.node_indices() {
             world.boot_host(host);
         }
@@ -503,7 +445,9 @@ impl Engine {
             let history = self.run_handle.history();
             let is_ready = |host| history.readiness.awaited().all(|(other, _)| other != host);
             hosts.node_indices().all(|host| {
-                (hosts[host].has_process() && is_ready(host)) || hosts[host].has_refused_to_serve()
+                (hosts[host].has_process() && is_ready(host))
+                    || hosts[host].has_refused_to_serve()
+                    || world.supervisor.has_completed(host)
             })
         };
         if now < until && !(up && self.unmet_liveness_checks().is_empty()) {
@@ -513,6 +457,9 @@ impl Engine {
             self.report_liveness_failure(check, format!("after final fault: {what}"), |kind| {
                 Some(kind?.at("after the final fault"))
             });
+        }
+        if now >= until {
+            self.report_crash_loop("after the final fault");
         }
         self.report_unready_host("after the final fault");
         let overdue = self.is_unrecovered();

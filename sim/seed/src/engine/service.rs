@@ -65,13 +65,16 @@ impl Engine {
     /// before the final fault.
     pub(super) fn poll_hosts(&mut self, now: Time, started_at: Time) {
         let unmet = self.unmet_liveness_checks();
-        let is_waiting = !unmet.is_empty() || self.is_any_host_starting(now - started_at);
+        let is_waiting = !unmet.is_empty()
+            || self.is_any_host_starting(now - started_at)
+            || self.is_any_host_restarting();
         if is_waiting && now < started_at + self.config.settle_phase_ns {
             return self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
         for (check, what) in unmet {
             self.report_liveness_failure(check, what, |kind| kind);
         }
+        self.report_crash_loop("after all faults were healed");
         self.report_unready_host("after all faults were healed");
         self.start_probe(now, ProbeStage::AfterHeal);
     }
@@ -93,8 +96,7 @@ impl Engine {
 
     pub(super) fn start_probe(&mut self, now: Time, stage: ProbeStage) {
         self.enter_phase(RunPhase::Probe(stage), "new_clients");
-        let all = 0..self.config.client_workloads.len();
-        let numbers = all.filter(|number| self.is_load_client(*number)).collect();
+        let numbers = self.config.load_clients.clone();
         self.start_clients(
             numbers,
             match stage {

@@ -24,7 +24,7 @@ use host::unit::{Size, nanos, parse_duration, show_duration};
 use super::expect::ExpectedOutcome;
 use super::losses::{FinalLoss, sampled_survivors};
 use super::timing::{Timing, TimingRanges};
-use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_node_name};
+use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_host_name};
 use crate::Time;
 use crate::branch::Branch;
 use crate::doc::{Problem, RawValue, SettingsReader, TomlDoc};
@@ -321,7 +321,7 @@ fn read_fired_fault(
 ) -> Option<FiredFault> {
     let head: FiredFaultEntry = reader.read_settings(section, "");
     let hosts = reader.read_list(section, "hosts");
-    if let Some(host) = hosts.iter().find(|h| !is_node_name(h, nodes)) {
+    if let Some(host) = hosts.iter().find(|h| !is_host_name(h, nodes)) {
         let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
         reader.add_problem(&format!("{section}.hosts"), text);
     }

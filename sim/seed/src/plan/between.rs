@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use host::settings::Setting;
 
-use super::names::is_node_name;
+use super::names::is_host_name;
 use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
 
 /// Names that are resolved to hosts when the fault fires.
@@ -95,7 +95,7 @@ impl HostGroups {
 
     fn validate_hosts(self, nodes: u64) -> Result<HostGroups, String> {
         let known = |name: &String| {
-            HOST_ROLE_KEYWORDS.contains(&name.as_str()) || is_node_name(name, nodes)
+            HOST_ROLE_KEYWORDS.contains(&name.as_str()) || is_host_name(name, nodes)
         };
         match self.0.iter().flatten().find(|name| !known(name)) {
             Some(name) => {

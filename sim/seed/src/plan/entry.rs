@@ -23,7 +23,7 @@ host::settings! {
         /// The name of the fault to inject.
         kind: Text = "";
         /// The hosts to target: leader, follower, one (a random host), minority, majority, each,
-        /// there (the host of the triggering event), or names such as n1,n3.
+        /// there (the host of the triggering event), or names such as n1,n3 or the client c1.
         on: Text = "one";
         /// How long the fault lasts: a duration, a range, `around` (near one of the timeouts in
         /// `swarm.around`), or alternatives separated by `|`. The default, zero, lasts until the

@@ -6,6 +6,17 @@ pub(crate) fn is_node_name(name: &str, nodes: u64) -> bool {
     number.is_some_and(|n| n >= 1 && n <= nodes)
 }
 
+/// Returns 0 for `c1`, 1 for `c2`, and so on.
+pub(crate) fn client_index(name: &str) -> Option<usize> {
+    let digits = name.strip_prefix('c').filter(|it| !it.starts_with(['0', '+']))?;
+    digits.parse::<usize>().ok()?.checked_sub(1)
+}
+
+/// Like [`is_node_name`], and accepts any client. Clients are checked once the workloads are known.
+pub(crate) fn is_host_name(name: &str, nodes: u64) -> bool {
+    is_node_name(name, nodes) || client_index(name).is_some()
+}
+
 /// Parses a count, or a range of counts, within `low..=high`.
 pub(super) fn parse_count_range(text: &str, low: u64, high: u64) -> Result<(u64, u64), String> {
     let parse_count = |s: &str| {

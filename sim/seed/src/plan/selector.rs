@@ -1,6 +1,6 @@
 //! The `on` key of a `[[fault]]`.
 
-use super::names::is_node_name;
+use super::names::is_host_name;
 
 /// Selects the hosts that a fault targets (the `on` key).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,10 +37,10 @@ impl Selector {
             "there" => Selector::There,
             _ => {
                 let names: Vec<String> = text.split(',').map(|s| s.trim().to_string()).collect();
-                if names.iter().any(|s| !is_node_name(s, nodes)) {
+                if names.iter().any(|s| !is_host_name(s, nodes)) {
                     return Err(format!(
                         "unknown target `{text}`; expected leader, follower, one, minority, \
-                         majority, each, there, or a host from n1 to n{nodes}"
+                         majority, each, there, a client such as c1, or a host from n1 to n{nodes}"
                     ));
                 }
                 Selector::Named(names)

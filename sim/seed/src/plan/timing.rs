@@ -8,7 +8,7 @@ use host::Rng;
 use host::settings::Setting;
 use host::unit::{DurationRange, nanos, parse_duration_range, show_millis};
 
-use super::names::{is_node_name, parse_count_range};
+use super::names::{is_host_name, parse_count_range};
 use crate::Time;
 use crate::condition::MetricCondition;
 use crate::doc::{EffectiveSetting, SettingsReader};
@@ -139,7 +139,7 @@ fn read_table(
             Err(())
         }
     };
-    if let Some(host) = on.as_ref().filter(|host| !is_node_name(host, nodes)) {
+    if let Some(host) = on.as_ref().filter(|host| !is_host_name(host, nodes)) {
         let text = format!("unknown host `{host}`; the hosts are n1 to n{nodes}");
         reader.add_problem(&format!("{path}.on"), text);
     }

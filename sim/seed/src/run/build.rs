@@ -7,6 +7,7 @@ use crate::history::Trace;
 use crate::plan::LatencyJitterMode;
 use crate::scenario::Scenario;
 use crate::world::{Env, Faults, OptionalObserver, SiteLog, World};
+use crate::world::{HostNames, Supervisor};
 
 /// The initial wall-clock time: 2026-01-01T00:00:00Z.
 const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
@@ -49,5 +50,9 @@ pub(super) fn build_world(
         let names: Vec<&str> = env.hosts.names().collect();
         env.observer = OptionalObserver::new(observer.clone(), &names, nodes);
     }
-    World::new(env, WALL_BASE_NS + if options.other_wall { 86_400_000_000_007 } else { 0 })
+    World {
+        names: HostNames::new(&env, &setup.service_specs, details.has_name_faults),
+        supervisor: Supervisor::new(&env, &setup.service_specs),
+        ..World::new(env, WALL_BASE_NS + if options.other_wall { 86_400_000_000_007 } else { 0 })
+    }
 }

@@ -40,6 +40,7 @@ pub(super) fn configure(config: EngineConfig, request: IsolationRequest) -> Engi
         boot_node,
         boot_fn_for_settings: Box::new(move |_| Ok(for_groups.clone())),
         readiness_conditions: Vec::new(),
+        service_specs: Vec::new(),
         boot_phase_ns: time_limit_ns + 1,
         stop_at: Some(time_limit_ns),
         ..config

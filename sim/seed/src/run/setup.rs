@@ -13,7 +13,7 @@ use crate::observe::RunObservers;
 use crate::plan::losses::FinalLoss;
 use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean};
-use crate::scenario::{Details, Scenario, Symptom};
+use crate::scenario::{Details, Scenario, Symptom, check_client_target};
 
 /// Returns the faults of the run, and the index of the first one that belongs to its branch.
 pub(super) fn plan_faults(
@@ -92,8 +92,15 @@ pub(super) fn build_run_setup(
 ) -> Result<EngineConfig, String> {
     let with_action = |entry: &FaultPlanEntry| Ok((entry.clone(), make_fault(registry, entry)?));
     let fault_plan = faults.iter().map(with_action).collect::<Result<_, String>>()?;
+    for fault in &plan.exact {
+        for host in &fault.hosts {
+            check_client_target(host, &scenario.workloads)
+                .map_err(|why| format!("the plan's fault `{}`: {why}", fault.kind))?;
+        }
+    }
     let mut loads = Vec::new();
     let mut prepare_rounds = Vec::new();
+    let mut load_clients = Vec::new();
     let mut preload_clients = Vec::new();
     for workload in &scenario.workloads {
         let load = workload.start();
@@ -104,6 +111,9 @@ pub(super) fn build_run_setup(
             prepare_rounds.push(clients.collect());
         } else if workload.comes_before() {
             preload_clients.extend(clients);
+        } else {
+            prepare_rounds.extend(load.has_preparation().then(|| clients.clone().collect()));
+            load_clients.extend(clients);
         }
     }
     prepare_rounds.extend(Some(preload_clients).filter(|clients| !clients.is_empty()));
@@ -116,10 +126,12 @@ pub(super) fn build_run_setup(
             &config,
             scenario.cluster.hosts,
         ),
+        service_specs: details.names.service_specs(node, &config, scenario.cluster.hosts),
         boot_node,
         boot_fn_for_settings: Box::new(move |changes| node.make_with_overrides(&config, changes)),
         client_workloads: loads,
         prepare_rounds,
+        load_clients,
         fault_plan,
         boot_phase_ns: nanos(scenario.head.boot),
         load_phase_ns: load_phase_ns(scenario, details, options.seed)

@@ -6,7 +6,7 @@
 //! here and only here.
 
 use std::any::Any;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use host::internal::is_set_by_flag;
@@ -31,6 +31,8 @@ pub(crate) struct Details {
     pub defaulted_keys: BTreeSet<String>,
     /// Whether runs report their sites even without an aim.
     pub records_sites: bool,
+    /// Whether any fault acts on lookups or addresses.
+    pub has_name_faults: bool,
 }
 
 /// The details that were read from a file, and the public fields that describe the same.
@@ -160,4 +162,9 @@ pub fn node_settings(scenario: &Scenario) -> Vec<Params> {
 pub fn workload_settings(scenario: &Scenario) -> Vec<Vec<Params>> {
     let details = scenario.details();
     details.workload_settings.iter().map(|params| details.names.variants(params)).collect()
+}
+
+/// The group of each host that has one.
+pub fn groups_by_host(scenario: &Scenario) -> BTreeMap<String, String> {
+    scenario.details().names.groups_by_host()
 }

@@ -1,13 +1,16 @@
 //! Reads the `[[fault]]` entries, and validates them against the scenario's node and workloads.
 
+use std::sync::Arc;
+
 use host::settings::Setting;
 
 use super::Cluster;
 use crate::doc::SettingsReader;
 use crate::fault::NodeSettingOverrides;
-use crate::plan::{FaultEntry, Swarm, Timing};
+use crate::plan::{FaultEntry, Selector, Swarm, Timing, client_index};
 use crate::registry::{Params, Registry, simulator_event_names};
 use crate::trigger::TriggerSource;
+use crate::workload::Workload;
 use crate::world::DiskEvent;
 
 /// `config` has the node's settings.
@@ -78,4 +81,48 @@ fn why_never_recorded(
         node.word,
         if events.is_empty() { "no events" } else { &events }
     ))
+}
+
+pub(super) fn has_name_faults(registry: &Registry, entries: &[FaultEntry]) -> bool {
+    let faults =
+        entries.iter().filter_map(|it| registry.fault(&it.kind)?.make(&Params::new()).ok());
+    faults.into_iter().any(|fault| fault.acts_on_names())
+}
+
+/// Checks the clients that faults and their triggers name.
+pub(super) fn validate_client_targets(
+    r: &mut SettingsReader<'_>,
+    entries: &[FaultEntry],
+    workloads: &[Arc<dyn Workload>],
+) {
+    // An invalid entry is missing from its list, which shifts the others.
+    if !r.problems.is_empty() {
+        return;
+    }
+    for (index, entry) in entries.iter().enumerate() {
+        let mut hosts =
+            if let Selector::Named(names) = &entry.on { names.clone() } else { Vec::new() };
+        if let Timing::Triggered { on: Some(host), .. } = &entry.timing {
+            hosts.push(host.clone());
+        }
+        if let Err(why) = hosts.iter().try_for_each(|host| check_client_target(host, workloads)) {
+            r.add_problem(&format!("fault.{index}.on"), why);
+        }
+    }
+}
+
+/// Fails if `host` has the name of a client, but no fault can target it.
+pub(crate) fn check_client_target(
+    host: &str,
+    workloads: &[Arc<dyn Workload>],
+) -> Result<(), String> {
+    let Some(index) = client_index(host) else { return Ok(()) };
+    let clients = workloads.iter().flat_map(|it| (0..it.clients()).map(|_| it.accepts_faults()));
+    match clients.clone().nth(index) {
+        Some(true) => Ok(()),
+        Some(false) => Err(format!(
+            "{host} is not a client of the workload `program` in the load phase, so faults cannot target it"
+        )),
+        None => Err(format!("unknown host `{host}`; the clients are c1 to c{}", clients.count())),
+    }
 }

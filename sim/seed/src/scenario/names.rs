@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use host::internal::services::ServiceSpec;
 use host::program::ScenarioNames;
 use host::settings::SettingField;
 
@@ -87,8 +88,8 @@ fn validate_name(name: &str) -> Result<(), String> {
     if BUILT_IN_NAMES.contains(&name) {
         return Err(format!("`{{{name}}}` is built in; choose another name"));
     }
-    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-        return Err("a name may have only letters, digits and `_`".into());
+    if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
+        return Err("a name may have only letters, digits, `_` and `-`".into());
     }
     Ok(())
 }
@@ -252,10 +253,31 @@ impl Names {
         host_count: u64,
     ) -> Vec<Option<ReadinessCondition>> {
         let Some(condition_of) = &node.readiness else { return Vec::new() };
-        let of_host = |number| {
-            let overrides = self.group_settings(&format!("n{number}"));
-            condition_of(&config.clone().into_iter().chain(overrides).collect())
-        };
-        (1..=host_count).map(of_host).collect()
+        self.settings_of_hosts(config, host_count).map(|it| condition_of(&it)).collect()
+    }
+
+    /// How each host that runs the node is supervised. Empty if the node has no such settings.
+    pub fn service_specs(
+        &self,
+        node: &Definition<BootFn>,
+        config: &Params,
+        host_count: u64,
+    ) -> Vec<ServiceSpec> {
+        let Some(spec_of) = &node.service else { return Vec::new() };
+        self.settings_of_hosts(config, host_count).map(|it| spec_of(&it)).collect()
+    }
+
+    fn settings_of_hosts(&self, config: &Params, host_count: u64) -> impl Iterator<Item = Params> {
+        (1..=host_count).map(|number| {
+            config.clone().into_iter().chain(self.group_settings(&format!("n{number}"))).collect()
+        })
+    }
+
+    /// The group of each host that has one.
+    pub fn groups_by_host(&self) -> BTreeMap<String, String> {
+        let groups = self.groups.iter();
+        groups
+            .flat_map(|(name, it)| it.hosts.iter().map(|host| (host.clone(), name.clone())))
+            .collect()
     }
 }

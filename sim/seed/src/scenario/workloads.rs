@@ -65,7 +65,7 @@ pub(super) fn read_workloads(
             Err((_, why)) => r.add_problem(&section, why),
         }
     }
-    if !out.is_empty() && out.iter().all(|(workload, _)| workload.comes_before()) {
+    if count > 0 && out.len() == count && out.iter().all(|(workload, _)| workload.comes_before()) {
         r.add_problem(
             "workload",
             "every workload sets `before`; a scenario needs at least one that runs in the load \

@@ -95,6 +95,11 @@ impl Env {
         self.scheduler.now()
     }
 
+    pub fn hosts_of_group(&self, group: &str) -> impl Iterator<Item = usize> {
+        let names = self.scenario_names.groups.get(group).into_iter().flatten();
+        names.filter_map(|name| self.hosts.index_of(name))
+    }
+
     /// Keeps a host's note, unless a host has already made it.
     pub fn add_note(&mut self, host: &str, kind: NoteKind, text: &str, refusal: Option<Refusal>) {
         let same_kind = || self.notes.iter().filter(|note| note.kind == kind);

@@ -208,6 +208,11 @@ impl Host {
         self.current_pause.is_some()
     }
 
+    /// Whether the process has been asked to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.stop_requested_by.is_some()
+    }
+
     pub fn is_in_gc_pause(&self) -> bool {
         self.in_gc_pause
     }

@@ -13,6 +13,7 @@ use host::unit::nanos;
 use super::World;
 use super::scheduled_event::EngineEvent;
 use super::status::NodeFailure;
+use super::supervisor::ExitAction;
 use super::{DiskImage, MadsimApi, PowerLossSpec};
 use crate::Time;
 use crate::event::KernelEvent;
@@ -52,11 +53,26 @@ impl World {
     /// Begins the next boot and returns its number. Returns `None` if a process exists or is not
     /// allowed to start.
     pub(crate) fn start_process(&mut self, host: usize) -> Option<u32> {
+        if self.supervisor.has_completed(host) {
+            return None;
+        }
         let boot = self.env.hosts[host].start_process()?;
+        self.supervisor.on_start(host, self.env.now());
         self.storage.disk_mut(host).on_process_start();
         self.env.sites.on_process_start(host, boot);
         self.env.hosts.request_madsim_sync();
         Some(boot)
+    }
+
+    /// Gives a client's host a process immediately, if a fault has left it down or stopping.
+    pub(crate) fn revive_client(&mut self, host: usize) {
+        if self.env.hosts[host].is_stopping() {
+            self.crash_process(host);
+        }
+        self.env.hosts[host].power_on();
+        if let Some(boot) = self.start_process(host) {
+            self.env.event_outbox.push(host, KernelEvent::Booted { boot });
+        }
     }
 
     /// Stops the process, as SIGSTOP does. Its connections and its disk keep working.
@@ -173,8 +189,26 @@ impl World {
             NodeFailureCause::Unexplained
         };
         self.kill_live_process(host);
-        if let Some(error) = &error {
-            self.handle_node_failure(host, failure, &error.with_prefix(" gave up: "));
+        let action = match (stopped_by, &error, &failure) {
+            (Some(_), ..)
+            | (_, Some(_), NodeFailureCause::Injected | NodeFailureCause::DamagedDisk) => {
+                ExitAction::StayDown
+            }
+            _ => self.supervisor.on_exit(host, self.env.now(), error.as_deref()),
+        };
+        match (action, &error) {
+            (ExitAction::RestartAfter(delay_ns), _) => {
+                self.env.stats.count_excused_failure();
+                self.env.scheduler.schedule_in(delay_ns, EngineEvent::Boot { host });
+            }
+            (ExitAction::StayDown, Some(error)) => {
+                self.handle_node_failure(host, failure, &error.with_prefix(" gave up: "))
+            }
+            // Other hosts may be waiting for the job.
+            (ExitAction::StayDown, None) if self.supervisor.has_completed(host) => {
+                self.env.scheduler.wake_engine()
+            }
+            (ExitAction::StayDown, None) => {}
         }
         let error = error.map(|error| error.text);
         self.env.event_outbox.push(host, KernelEvent::Exited { error });

@@ -8,6 +8,8 @@
 //! | `cpus` | cores and threads |
 //! | `clocks` | each host's clocks and timers |
 //! | `memory` | heaps and garbage collections |
+//! | `names` | the names and addresses of hosts, and faults on lookups |
+//! | `supervisor` | restart policies and crash loops |
 //! | `run_status` | the phases that have passed and the state of the clients |
 //! | `madsim_usage` | whether madsim's network and files are used, and the faults that miss them |
 //!
@@ -28,6 +30,7 @@ mod hosts;
 mod lifecycle;
 mod madsim_usage;
 mod memory;
+mod names;
 mod network;
 mod observation;
 mod outbox;
@@ -41,6 +44,7 @@ mod snapshot_types;
 mod stats;
 mod status;
 pub(crate) mod storage;
+mod supervisor;
 
 use std::io;
 use std::task::{Poll, Waker, ready};
@@ -60,6 +64,7 @@ pub use faults::{EACH_OCCURRENCE, FaultRecurrence, RetryOverride, RetryOverrides
 use madsim_usage::MadsimUsage;
 pub(crate) use madsim_usage::{MadsimApi, MadsimFsState};
 use memory::Memory;
+pub(crate) use names::HostNames;
 use network::Network;
 pub(crate) use network::{LinkSlowdown, MessageFault, MessageFaultKind};
 pub(crate) use observation::{OptionalObserver, RequestKind, TracingWaker};
@@ -73,6 +78,7 @@ pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;
 use storage::Storage;
 pub(crate) use storage::{DiskImage, PowerLossSpec, TornWriteParams};
+pub(crate) use supervisor::Supervisor;
 
 /// All hosts of a run, with their resources and the scheduled events.
 #[derive(Default)]
@@ -83,6 +89,8 @@ pub struct World {
     pub(crate) cpus: Cpus,
     pub(crate) clocks: Clocks,
     pub(crate) memory: Memory,
+    pub(crate) names: HostNames,
+    pub(crate) supervisor: Supervisor,
     pub(crate) run_status: RunStatus,
     pub(crate) madsim_usage: MadsimUsage,
 }
@@ -97,6 +105,8 @@ impl World {
             cpus: Cpus::new(&env),
             clocks: Clocks::new(&env, wall_base_ns),
             memory: Memory::new(&env),
+            names: HostNames::default(),
+            supervisor: Supervisor::default(),
             run_status: RunStatus::default(),
             madsim_usage: MadsimUsage::default(),
             env,

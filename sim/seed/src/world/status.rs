@@ -11,6 +11,8 @@ pub(crate) struct NodeFailure {
     pub kind: ViolationKind,
     /// Whether the node called an API that the simulator lacks. That is an error, not a failure.
     pub is_unsupported_api: bool,
+    /// Whether a program exited by its own choice, which a restart policy excuses.
+    pub is_ordinary_exit: bool,
 }
 
 impl NodeFailure {
@@ -24,7 +26,8 @@ impl NodeFailure {
             }
             None => ViolationKind::new("error").with_message(&text),
         };
-        NodeFailure { text, kind, is_unsupported_api: false }
+        let is_ordinary_exit = exit.is_some_and(|exit| !exit.is_crash);
+        NodeFailure { text, kind, is_unsupported_api: false, is_ordinary_exit }
     }
 
     /// The same failure, with `prefix` before its text.

@@ -7,6 +7,7 @@ use events::{HistoryEvent, Request};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use seed::Time;
+use seed::event::KernelEvent;
 
 /// A position in the history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,6 +160,33 @@ impl ClientHistory {
             }
             HistoryEvent::Rejected { .. } => self.has_rejected_line = true,
             _ => {}
+        }
+    }
+
+    /// A client that a fault kills no longer uses its locks, and their leases may expire at any later
+    /// time. Each therefore gets a release whose outcome is unknown.
+    pub(crate) fn on_host_event(&mut self, host: usize, at_ns: Time, event: &KernelEvent) {
+        use KernelEvent::{Crashed, Exited, PowerLost};
+        if !matches!(event, Crashed { .. } | PowerLost { .. } | Exited { .. }) {
+            return;
+        }
+        let Some(&run) = self.last_client_run_by_host.get(&host) else { return };
+        let mut held = BTreeMap::new();
+        for operation in self.operations.iter().filter(|it| it.client_run_index == run) {
+            let Request { process, key, f, .. } = &*operation.request;
+            match (f.as_str(), operation.outcome) {
+                ("acquire", JepsenEventType::Ok) => {
+                    held.insert((process, key), operation.request.clone())
+                }
+                ("release", JepsenEventType::Ok | JepsenEventType::Info) => {
+                    held.remove(&(process, key))
+                }
+                _ => None,
+            };
+        }
+        for mut request in held.into_values().collect::<Vec<_>>() {
+            Arc::make_mut(&mut request).f = "release".into();
+            self.record(host, at_ns, &HistoryEvent::Invoked { id: u64::MAX, request });
         }
     }
 

@@ -86,6 +86,8 @@ impl HistoryVerdict {
         self.availability.observe(observed);
         if let Some(event) = observed.get::<HistoryEvent>() {
             self.history.record(observed.host, observed.at, event);
+        } else if let Some(event) = observed.get() {
+            self.history.on_host_event(observed.host, observed.at, event);
         } else if let Some(ClientEvent::ReadBackFailed { key, .. }) = observed.get() {
             self.first_failed_read_back.get_or_insert_with(|| FailedReadBack {
                 host: observed.host,

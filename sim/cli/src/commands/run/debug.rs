@@ -11,6 +11,7 @@ use kernel::scenario::Scenario;
 use kernel::session::{Session, require_known_name};
 use programs::{DebugOptions, GdbOptions, GdbStop, LogSink};
 use report::run::gdb;
+use report::run::labels::HostLabels;
 use report::run::logs::{LogDestination, LogFilter, LogWriter};
 
 use crate::args::{GdbProcessArg, OutputFormat, ProgramDebugArgs, StopArg};
@@ -44,7 +45,7 @@ impl ProgramDebugging {
     ) -> Result<ProgramDebugging, Error> {
         let hosts = kernel::program_hosts(scenario);
         check_hosts(args, scenario, &hosts)?;
-        let log = open_log(args, format, hosts)?.map(Arc::new);
+        let log = open_log(args, format, hosts, HostLabels::of(scenario))?.map(Arc::new);
         let mut options = core_file_options(session, scenario, seed);
         options.log = log.clone().map(|log| log as Arc<dyn LogSink>);
         if let Some(target) = &args.gdb {
@@ -96,7 +97,9 @@ fn check_hosts(
             scenario.name
         )));
     }
-    let filtered = args.hosts.iter().map(|host| ("--host", host));
+    let labels = HostLabels::of(scenario);
+    let selected: Vec<String> = args.hosts.iter().flat_map(|name| labels.hosts_of(name)).collect();
+    let filtered = selected.iter().map(|host| ("--host", host));
     for (flag, host) in filtered.chain(args.gdb.iter().map(|target| ("--gdb", &target.host))) {
         let message = format!("{flag}: no program runs on host");
         require_known_name(host, hosts.iter().map(String::as_str), &message)?;
@@ -108,6 +111,7 @@ fn open_log(
     args: &ProgramDebugArgs,
     format: OutputFormat,
     all_hosts: Vec<String>,
+    labels: HostLabels,
 ) -> Result<Option<LogWriter>, Error> {
     let destination = match (&args.log_dir, format) {
         (Some(directory), _) => LogDestination::Directory(directory.clone()),
@@ -115,7 +119,11 @@ fn open_log(
         (None, OutputFormat::Human) => LogDestination::Stdout,
         (None, OutputFormat::Json) => LogDestination::Stderr,
     };
-    let hosts = if args.hosts.is_empty() { all_hosts } else { args.hosts.clone() };
+    let hosts = if args.hosts.is_empty() {
+        all_hosts
+    } else {
+        args.hosts.iter().flat_map(|name| labels.hosts_of(name)).collect()
+    };
     let filter = LogFilter {
         with_output: args.logs || !args.strace,
         with_syscalls: args.strace,
@@ -123,7 +131,7 @@ fn open_log(
         time: args.time,
         pattern: args.grep.clone(),
     };
-    LogWriter::open(filter, destination).map(Some)
+    LogWriter::open(filter, destination, labels).map(Some)
 }
 
 /// Returns `None` if the run is to stop at a violation and has none.

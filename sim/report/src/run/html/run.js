@@ -31,7 +31,7 @@ const clock = (ns) => run.instant(ns).padStart(run.instant(run.end).length);
 const searching = () => search.value.trim() !== "";
 const listed = () => (searching() ? view.found : run.story);
 /** A fault's text already names its hosts. */
-const hostOf = (thing) => (thing.word === "fault" ? "" : (hosts[thing.host] ?? ""));
+const hostOf = (thing) => (thing.word === "fault" ? "" : (run.labels[thing.host] ?? ""));
 const title = (thing) => `${hostOf(thing)} ${thing.text}`.trim();
 
 let frame, remembering;

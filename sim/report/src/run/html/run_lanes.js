@@ -4,7 +4,8 @@ const { make, run } = window.sheet;
 const { hosts, nodes, things } = run;
 
 // Layout sizes, in pixels.
-const [LEFT, RIGHT, AXIS, FAULT_ROW, STRIP, BAND] = [44, 12, 40, 19, 34, 18];
+const LEFT = Math.min(180, Math.max(44, ...run.labels.slice(0, nodes).map((label) => 20 + 7 * label.length)));
+const [RIGHT, AXIS, FAULT_ROW, STRIP, BAND] = [12, 40, 19, 34, 18];
 const FAULT_ROWS_MAX = 6;
 /** The length of an arrowhead, and the least distance between two that point at one lane from the same side. */
 const HEAD = 8;
@@ -111,7 +112,7 @@ function drawGround() {
     const isNode = host < nodes;
     const y = lanesTop + (isNode ? host * tall + Math.min(tall / 2, 40) : nodes * tall + (host - nodes + 0.5) * clientHeight);
     const named = isNode || (host - nodes) % Math.ceil(12 / clientHeight) === 0;
-    if (named) label([name], 10, y, LEFT, isNode ? "ink" : "soft");
+    if (named) label([run.labels[host], name], 10, y, LEFT, isNode ? "ink" : "soft");
     ink("line", 0.7);
     if (named) line(LEFT, y, width, y);
     return y;

@@ -7,7 +7,7 @@ const LINE = 18;
 
 const printingHosts = [...new Set(run.logs.map((thing) => thing.host))].sort((a, b) => a - b);
 const hostFilter = make("select", { "aria-label": "Log host", change: applyFilters },
-  make("option", { value: "" }, "All hosts"), ...printingHosts.map((host) => make("option", { value: host }, run.hosts[host])));
+  make("option", { value: "" }, "All hosts"), ...printingHosts.map((host) => make("option", { value: host }, run.labels[host])));
 const textFilter = make("input", { type: "search", placeholder: "Filter the logs …", "aria-label": "Log filter", input: applyFilters, keydown: filterKey });
 const count = make("span", { id: "log-count", class: "soft" });
 const earlier = make("button", { id: "log-earlier", title: "Select the last line before this range", click: () => actions.choose(matching[first - 1]) });
@@ -42,7 +42,7 @@ function row(thing, previous) {
     click: () => actions.choose(thing), pointerenter: () => actions.point(thing), pointerleave: () => actions.point(null),
   };
   const time = run.instant(thing.at).padStart(run.instant(run.end).length);
-  return make("div", attributes, make("time", {}, time), make("span", {}, run.hosts[thing.host]), make("span", {}, thing.line));
+  return make("div", attributes, make("time", {}, time), make("span", {}, run.labels[thing.host]), make("span", {}, thing.line));
 }
 
 /** Returns the index of the selected line, or else of the last line before the selection. */

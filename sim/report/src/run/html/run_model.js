@@ -2,6 +2,8 @@
 // Each item has a `kind`, a `text`, and `at` and `until` in nanoseconds; most have a `host`.
 const outline = window.sheet.data("run");
 const { hosts, nodes, words, reels } = window.sheet.data("film");
+/** The hosts as they are shown: with their groups. */
+const labels = hosts.map((host) => (outline.groups[host] ? `${host}/${outline.groups[host]}` : host));
 
 const TIMER = -1;
 /** The weight of events that are notable enough for the timeline. */
@@ -16,7 +18,7 @@ function message(thing, [frame, to, word, bytes, arrived, read, lost, trouble]) 
   return {
     frame, to, bytes, word: words[word], lost: words[lost], trouble: words[trouble],
     arrived: later(arrived), read: later(read), until: later(arrived) ?? thing.at,
-    text: [`${words[word]} to ${hosts[to]}`, ...fate].join(", "),
+    text: [`${words[word]} to ${labels[to]}`, ...fate].join(", "),
   };
 }
 
@@ -82,7 +84,7 @@ function causes(thing) {
   // Stop at a client: each request follows the previous response, so the chain would cover its whole history.
   const asks = () => chain.length > 0 && last.host >= nodes;
   while (frames.has(last.cause) && chain.length < CAUSES_MAX && !asks()) chain.push((last = frames.get(last.cause)));
-  if (last.cause === TIMER) return { chain, origin: `a timer on ${hosts[last.host]}` };
+  if (last.cause === TIMER) return { chain, origin: `a timer on ${labels[last.host]}` };
   return { chain, origin: last.cause > 0 && !frames.has(last.cause) ? "a message that is omitted from this report" : "" };
 }
 
@@ -97,7 +99,7 @@ function effects(thing) {
 function search(typed) {
   const wanted = typed.toLowerCase().split(/\s+/);
   return things.filter((t) => {
-    t.words ??= [hosts[t.host], t.kind, t.source, t.word, t.text, t.about].join(" ").toLowerCase();
+    t.words ??= [labels[t.host], t.kind, t.source, t.word, t.text, t.about].join(" ").toLowerCase();
     return wanted.every((word) => t.words.includes(word));
   });
 }
@@ -137,6 +139,6 @@ function leftOut() {
 }
 
 window.sheet.run = {
-  STORY, hosts, nodes, things, story, logs, faults, violations, suspects, hasRoles, reels, end: Math.max(outline.end, 1e3),
+  STORY, hosts, labels, nodes, things, story, logs, faults, violations, suspects, hasRoles, reels, end: Math.max(outline.end, 1e3),
   causes, effects, search, facts, leftOut, grouped, instant, duration,
 };
