@@ -1,0 +1,169 @@
+//! An opened image and the queries on its tree.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Component, Path, PathBuf};
+use std::sync::OnceLock;
+use std::{fmt, fs, io};
+
+use crate::config::ImageConfig;
+use crate::limits::SYMLINKS;
+
+/// Identifies a node of an image. Ids are dense and depend only on the layers. Hard links share one.
+pub type NodeId = u32;
+
+/// The root directory of every image.
+pub const ROOT: NodeId = 0;
+
+/// A container image whose layers are unpacked and merged.
+pub struct Image {
+    /// The digest of the configuration, as `sha256:HEX`.
+    pub id: String,
+    /// Where the image was found, for messages: a path, `docker` or `podman`.
+    pub source: String,
+    /// How to run the image.
+    pub config: ImageConfig,
+    pub(crate) nodes: Vec<Node>,
+    /// The first parent of each node.
+    pub(crate) parents: OnceLock<Vec<NodeId>>,
+    pub(crate) files_by_contents: OnceLock<BTreeMap<OsString, NodeId>>,
+}
+
+/// An inode of an image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// The file type and the contents.
+    pub kind: NodeKind,
+    /// The low 12 bits of the mode.
+    pub permissions: u32,
+    /// The owner.
+    pub uid: u32,
+    /// The group.
+    pub gid: u32,
+    /// The modification time since the Unix epoch.
+    pub mtime_seconds: i64,
+    /// `st_nlink`. For a directory it is 2 plus the number of subdirectories.
+    pub link_count: u32,
+}
+
+/// The type and the contents of a node. Devices and FIFOs are skipped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeKind {
+    /// A directory's entries, without `.` and `..`.
+    Directory(BTreeMap<OsString, NodeId>),
+    /// A regular file.
+    File {
+        /// The canonical path of the real file in the cache, which has mode 0555.
+        contents: PathBuf,
+        /// The size in bytes.
+        len: u64,
+    },
+    /// A symlink's target. It is untrusted: never use it on the real file system.
+    Symlink(PathBuf),
+}
+
+impl Image {
+    /// The root directory.
+    pub const ROOT: NodeId = ROOT;
+
+    /// Returns a node. Panics if `id` is not from this image.
+    pub fn node(&self, id: NodeId) -> &Node {
+        &self.nodes[id as usize]
+    }
+
+    /// The number of nodes. Every id is less than it.
+    pub fn node_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Finds the node at an absolute path without following any symlink.
+    pub fn lookup(&self, absolute: &Path) -> Option<NodeId> {
+        self.walk(absolute, false)
+    }
+
+    /// Finds the node at an absolute path, and follows all symlinks inside the image.
+    pub fn resolve(&self, absolute: &Path) -> Option<NodeId> {
+        self.walk(absolute, true)
+    }
+
+    /// Reads the file at an absolute path, and follows all symlinks inside the image.
+    pub fn read(&self, absolute: &Path) -> io::Result<Vec<u8>> {
+        match &self.node(self.resolve(absolute).ok_or(io::ErrorKind::NotFound)?).kind {
+            NodeKind::File { contents, .. } => fs::read(contents),
+            _ => Err(io::ErrorKind::IsADirectory.into()),
+        }
+    }
+
+    /// The path in the image of the file whose `contents` is `real`. Of several hard links it
+    /// returns the first in breadth-first order.
+    pub fn path_of_contents(&self, real: &Path) -> Option<PathBuf> {
+        let files = self.files_by_contents.get_or_init(|| self.index_contents());
+        let mut id = *files.get(real.as_os_str())?;
+        let parents = self.parents.get_or_init(|| self.index_parents());
+        let mut names = Vec::new();
+        while id != ROOT {
+            let parent = parents[id as usize];
+            let (name, _) = self.children(parent)?.iter().find(|(_, child)| **child == id)?;
+            names.push(name);
+            id = parent;
+        }
+        Some(Path::new("/").join(PathBuf::from_iter(names.iter().rev())))
+    }
+
+    fn index_contents(&self) -> BTreeMap<OsString, NodeId> {
+        let files = (0..).zip(&self.nodes).filter_map(|(id, node)| match &node.kind {
+            NodeKind::File { contents, .. } => Some((contents.into(), id)),
+            _ => None,
+        });
+        files.collect()
+    }
+
+    fn index_parents(&self) -> Vec<NodeId> {
+        let mut parents = vec![ROOT; self.nodes.len()];
+        for parent in (0..self.nodes.len() as NodeId).rev() {
+            for (_, &child) in self.children(parent).into_iter().flatten() {
+                parents[child as usize] = parent;
+            }
+        }
+        parents
+    }
+
+    fn children(&self, id: NodeId) -> Option<&BTreeMap<OsString, NodeId>> {
+        match &self.node(id).kind {
+            NodeKind::Directory(children) => Some(children),
+            _ => None,
+        }
+    }
+
+    fn walk(&self, path: &Path, follows_links: bool) -> Option<NodeId> {
+        let mut pending: Vec<_> = path.components().rev().collect();
+        let mut ancestors = Vec::new();
+        let mut links_followed = 0;
+        loop {
+            let current = ancestors.last().copied().unwrap_or(ROOT);
+            let Some(component) = pending.pop() else { return Some(current) };
+            let children = self.children(current)?;
+            match component {
+                Component::RootDir | Component::Prefix(_) => ancestors.clear(),
+                Component::CurDir => {}
+                Component::ParentDir => _ = ancestors.pop(),
+                Component::Normal(name) => {
+                    let id = *children.get(name)?;
+                    match &self.node(id).kind {
+                        NodeKind::Symlink(target) if follows_links => {
+                            SYMLINKS.charge(&mut links_followed, 1).ok()?;
+                            pending.extend(target.components().rev());
+                        }
+                        _ => ancestors.push(id),
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Image {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Image").field("id", &self.id).finish_non_exhaustive()
+    }
+}
