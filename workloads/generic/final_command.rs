@@ -34,9 +34,8 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 pub fn make_workload(
     ((params, settings), project): ((FinalCommandParams, ClientSettings), ProjectSettings),
 ) -> Result<impl Workload, String> {
-    settings.validate(&project)?;
     let project = project.for_other_commands();
-    project.validate_without_shell(&params.run.0)?;
+    settings.validate(&params.run.0, &project, ProjectSettings::validate_without_shell)?;
     Ok(FinalCommand { params, settings, project })
 }
 

@@ -70,8 +70,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 pub fn make_workload(
     ((params, settings), project): ((ProgramParams, ClientSettings), ProjectSettings),
 ) -> Result<impl Workload, String> {
-    settings.validate(&project)?;
-    project.validate(&params.run.0)?;
+    settings.validate(&params.run.0, &project, ProjectSettings::validate)?;
     Ok(ClientProgramLoad { params, settings, project, clients: Mutex::default() })
 }
 
@@ -212,7 +211,7 @@ impl ClientProgramLoad {
     /// Records the command with the paths that it sees, which are the same in every checkout.
     fn record_invocation(&self, client: &Client, op: u64) {
         let line = &self.params.run.0;
-        let launch = Launch::on_host(line, &client.host, &client.members, &self.project);
+        let launch = self.settings.launch(line, &client.host, &client.members, &self.project);
         let line = launch.map_or_else(|_| line.clone(), |launch| launch.to_simulated(line));
         client.record_invocation(op, COMMAND_RUN_OP_KIND, &line, 0);
     }

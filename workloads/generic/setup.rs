@@ -31,8 +31,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 pub fn make_workload(
     ((params, settings), project): ((SetupParams, ClientSettings), ProjectSettings),
 ) -> Result<impl Workload, String> {
-    settings.validate(&project)?;
-    project.validate_without_shell(&params.run.0)?;
+    settings.validate(&params.run.0, &project, ProjectSettings::validate_without_shell)?;
     Ok(Setup { params, settings, project })
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ pub type InodeNumber = u64;
 
 /// The root directory.
 pub const ROOT: InodeNumber = 2;
-/// The uid and gid of every program, and the initial owner of every file.
+/// The uid and gid of programs outside an image, and the default owner of files.
 pub const USER_ID: u32 = 1000;
 
 /// A point in wall-clock time.
@@ -87,6 +88,24 @@ impl Attributes {
 pub(crate) struct Directory {
     pub entries: BTreeMap<OsString, InodeNumber>,
     pub subdirectory_count: u32,
+    pub lower: Option<Box<Lower>>,
+}
+
+/// A read-only directory whose entries show through a directory of the disk, as in overlayfs.
+#[derive(Clone, Debug)]
+pub enum LowerDirectory {
+    /// A node of the host's image.
+    Image(u32),
+    /// A directory of the real machine.
+    Real(PathBuf),
+}
+
+/// A lower entry is installed before it is changed or removed, and never shows through again. A power
+/// loss therefore treats it as any other file, and no whiteouts are needed.
+#[derive(Clone, Debug)]
+pub(crate) struct Lower {
+    pub directory: LowerDirectory,
+    pub installed_names: BTreeSet<OsString>,
 }
 
 #[derive(Clone, Debug)]
@@ -186,6 +205,25 @@ impl Inode {
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = (&OsStr, InodeNumber)> {
         let entries = self.directory().into_iter().flat_map(|directory| &directory.entries);
         entries.map(|(name, inode)| (name.as_os_str(), *inode))
+    }
+
+    /// Sets what shows through a directory. Other inodes stay as they are.
+    pub fn set_lower(&mut self, lower: Option<LowerDirectory>) {
+        if let Body::Directory(Directory { entries, lower: slot, .. }) = &mut self.body {
+            let installed_names = entries.keys().cloned().collect();
+            *slot = lower.map(|directory| Box::new(Lower { directory, installed_names }));
+        }
+    }
+
+    /// What shows through the directory.
+    pub fn lower(&self) -> Option<&LowerDirectory> {
+        Some(&self.directory()?.lower.as_ref()?.directory)
+    }
+
+    /// Like [`Inode::lower`], unless `name` has been installed here.
+    pub fn lower_for(&self, name: &OsStr) -> Option<&LowerDirectory> {
+        let lower = self.directory()?.lower.as_ref()?;
+        (!lower.installed_names.contains(name)).then_some(&lower.directory)
     }
 
     /// The entries that name the inode.

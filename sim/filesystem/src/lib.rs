@@ -65,7 +65,9 @@ mod tree;
 pub use activity::{MetadataChange, PendingWrite};
 pub use contents::{Contents, PAGE_BYTES, SECTOR_BYTES};
 pub use file_system::{ErrorCursor, FILE_BYTES_MAX, FileSystem, RenameMode, SUPERBLOCK, flat};
-pub use inode::{Attributes, Dentry, FileType, Inode, InodeNumber, ROOT, Timestamp, USER_ID};
+pub use inode::{
+    Attributes, Dentry, FileType, Inode, InodeNumber, LowerDirectory, ROOT, Timestamp, USER_ID,
+};
 pub use loss::Loss;
 pub use operation::OperationId;
 pub use ordering::{CrashModel, PersistenceModel};

@@ -213,7 +213,7 @@ impl Tree {
     }
 
     /// An unused number for an inode that is installed at `dentry`.
-    pub(crate) fn number_to_install(&self, dentry: &Dentry) -> InodeNumber {
+    pub fn number_to_install(&self, dentry: &Dentry) -> InodeNumber {
         let hash =
             xxh3_64(dentry.name.as_encoded_bytes()) ^ xxh3_64(&dentry.directory.to_le_bytes());
         let mut number = FIRST_INSTALLED_NUMBER + hash % FIRST_INSTALLED_NUMBER;
@@ -231,6 +231,13 @@ impl Tree {
     pub(crate) fn install_entry(&mut self, dentry: &Dentry, number: InodeNumber, inode: Inode) {
         self.insert(number, inode);
         self.set_entry(dentry, Some(number));
+        self.modify(dentry.directory, |inode| {
+            if let Body::Directory(directory) = &mut inode.body
+                && let Some(lower) = &mut directory.lower
+            {
+                lower.installed_names.insert(dentry.name.clone());
+            }
+        });
     }
 
     /// Adds an inode that has no name.

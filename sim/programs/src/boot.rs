@@ -36,6 +36,20 @@ pub const CRASH_TO_EXIT_MAX: Duration = Duration::from_secs(1);
 /// The time between SIGTERM and SIGKILL. Source: docs.docker.com, `docker container stop`.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
+/// How a host's processes are asked to stop.
+#[derive(Clone, Copy)]
+pub struct Shutdown {
+    pub signal: Signal,
+    /// The time until SIGKILL.
+    pub grace: Duration,
+}
+
+impl Default for Shutdown {
+    fn default() -> Shutdown {
+        Shutdown { signal: Signal::SIGTERM, grace: SHUTDOWN_GRACE }
+    }
+}
+
 /// Runs a program until it and all its descendants have exited. Returns the exit code of the first
 /// process, or 128 plus the signal number if a signal killed it.
 pub async fn run(host: Host, program: Program) -> io::Result<i32> {
@@ -87,6 +101,7 @@ struct KernelMemory {
 struct Boot {
     machine: Rc<Machine>,
     tmpfs: TmpfsContents,
+    shutdown: Shutdown,
 }
 
 impl Drop for Boot {
@@ -122,6 +137,9 @@ impl Boot {
             }
         };
         let KernelMemory { boot_time, power_cycle, tmpfs, ports } = memory;
+        // A container gets new mounts at each start.
+        let tmpfs =
+            if launch.container.is_some() { TmpfsContents::new(&host, launch)? } else { tmpfs };
         let installation = Installation::of(&host);
         let tasks = Rc::<Tasks>::default();
         let clocks = Clocks::new(&host, tasks.clone(), boot_time, installation.tick);
@@ -145,14 +163,18 @@ impl Boot {
             .for_each(|name| machine.quota.note_real_limit(name));
         let machine = Rc::new(machine);
         machine.host.set_thread_inspector(blocked::inspector(&machine));
-        Ok(Boot { machine, tmpfs })
+        Ok(Boot { machine, tmpfs, shutdown: launch.shutdown })
     }
 
     async fn run(&self, first: &Rc<Process>, sidecars: &[Rc<Process>]) -> io::Result<Exit> {
         let machine = &self.machine;
         let was_asked_to_stop = Rc::new(Cell::new(false));
-        let shutdown =
-            shut_down_on_request(machine.clone(), first.clone(), was_asked_to_stop.clone());
+        let shutdown = shut_down_on_request(
+            machine.clone(),
+            first.clone(),
+            self.shutdown,
+            was_asked_to_stop.clone(),
+        );
         let _shutdown = machine.tasks.spawn(shutdown);
         let mut charged_turns = 0;
         loop {
@@ -254,17 +276,22 @@ impl Boot {
 
 /// Stops the processes as a container runtime does: SIGTERM for the first, then for those that
 /// outlive it, and SIGKILL for all after the grace period.
-async fn shut_down_on_request(machine: Rc<Machine>, first: Rc<Process>, was_asked: Rc<Cell<bool>>) {
+async fn shut_down_on_request(
+    machine: Rc<Machine>,
+    first: Rc<Process>,
+    shutdown: Shutdown,
+    was_asked: Rc<Cell<bool>>,
+) {
     machine.host.stopping().await;
     let clock = machine.host.clock();
-    let deadline = clock.now() + SHUTDOWN_GRACE;
+    let deadline = clock.now() + shutdown.grace;
     let send = |process: &Rc<Process>, signal: Signal| {
         signal::send_to_process(&machine, process, SigInfo::from_process(signal, libc::SI_USER, 0));
     };
     was_asked.set(true);
     if !first.has_exited() {
-        send(&first, Signal::SIGTERM);
-        clock.timeout(SHUTDOWN_GRACE, first.exited()).await;
+        send(&first, shutdown.signal);
+        clock.timeout(shutdown.grace, first.exited()).await;
     }
     machine.live_processes().iter().for_each(|process| send(process, Signal::SIGTERM));
     clock.sleep_until(deadline).await;

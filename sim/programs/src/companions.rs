@@ -24,8 +24,8 @@ const COMMAND_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum Probe {
     /// A socket listens on this TCP port.
     Port(u16),
-    /// The command exits with 0.
-    Command(Box<Program>),
+    /// The command exits with 0. Its first run is not before this delay.
+    Command(Box<Program>, Duration),
 }
 
 /// The programs have the paths that they see.
@@ -58,8 +58,8 @@ async fn report_when_ready(machine: Rc<Machine>, probe: Probe) {
                 clock.sleep(PORT_PROBE_INTERVAL).await;
             }
         }
-        Probe::Command(program) => loop {
-            clock.sleep(COMMAND_PROBE_INTERVAL).await;
+        Probe::Command(program, mut delay) => loop {
+            clock.sleep(std::mem::take(&mut delay).max(COMMAND_PROBE_INTERVAL)).await;
             if succeeds(&machine, &program).await {
                 break;
             }
@@ -70,8 +70,14 @@ async fn report_when_ready(machine: Rc<Machine>, probe: Probe) {
 
 /// Runs a probe's command. Its output goes only to the log, so that no pattern matches it.
 async fn succeeds(machine: &Rc<Machine>, program: &Program) -> bool {
-    let Ok(process) = spawn::start_process(machine, program, Some(Arc::new(|_| true))) else {
-        return false;
+    let process = match spawn::start_process(machine, program, Some(Arc::new(|_| true))) {
+        Ok(process) => process,
+        Err(error) => {
+            machine
+                .host
+                .note(host::NoteKind::Hint, &format!("the command of `ready` cannot run: {error}"));
+            return false;
+        }
     };
     machine.host.clock().timeout(COMMAND_PROBE_TIMEOUT, process.exited()).await;
     exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));

@@ -1,5 +1,6 @@
 //! The thread on whose behalf the simulated kernel acts, and the ways in which it can block.
 
+use std::cell::Ref;
 use std::fmt::Display;
 use std::path::Path;
 use std::rc::Rc;
@@ -10,6 +11,7 @@ use host::internal::Refusal;
 use crate::abi::{ClockId, Errno, Fd, PAGE_BYTES, SysResult};
 use crate::fd::{FileKind, OpenFile};
 use crate::machine::Machine;
+use crate::process::credentials::Credentials;
 use crate::process::{Process, Thread};
 use crate::sched::{Deadline, WaitQueue, any_notified};
 use crate::tracer::{Buffers, Memory};
@@ -44,6 +46,10 @@ pub enum Wakeup {
 impl Context {
     pub fn process(&self) -> &Rc<Process> {
         &self.thread.process
+    }
+
+    pub fn credentials(&self) -> Ref<'_, Credentials> {
+        self.process().credentials.borrow()
     }
 
     pub fn memory(&self) -> Memory {

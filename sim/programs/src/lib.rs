@@ -97,7 +97,7 @@ pub use syscall::table::markdown as syscall_table;
 pub mod internal {
     pub use events::reports_corruption;
 
-    pub use crate::launch::ClientSettings;
+    pub use crate::launch::{ClientSettings, ImageSettings};
     pub use crate::net::contacts::{ServerContacts, ServerWait};
     pub use crate::tracer::real_memory::limit_memory_of_programs;
 }

@@ -87,7 +87,13 @@ impl Machine {
             has_changed_disk: Cell::new(false),
             unsupported_syscalls: RefCell::default(),
             processes: RefCell::default(),
-            next_id: Cell::new(installation.fixed_first_pid.unwrap_or(power_cycle.next_pid)),
+            next_id: Cell::new(
+                vfs.container
+                    .as_ref()
+                    .map(|it| it.first_pid)
+                    .or(installation.fixed_first_pid)
+                    .unwrap_or(power_cycle.next_pid),
+            ),
             spawn_count: Cell::new(0),
             has_read_identity: Arc::default(),
             hostname: host.name().into(),

@@ -16,8 +16,12 @@ fn commands(params: &Params) -> impl Iterator<Item = &str> {
     ["run", "others"].into_iter().filter_map(|name| params.get(name).map(String::as_str))
 }
 
+fn has_image(params: &Params) -> bool {
+    params.get("image").is_some_and(|image| !image.is_empty())
+}
+
 fn has_command(params: &Params) -> bool {
-    commands(params).next().is_some()
+    commands(params).next().is_some() || has_image(params)
 }
 
 /// Returns whether any node or client of the scenario is an external program.

@@ -80,7 +80,12 @@ fn frames(thread: &Thread) -> Vec<String> {
             let address =
                 elf.address_of_offset(mapping.offset + (address - mapping.range.start))?;
             Some((
-                describe(&elf, debug_info.as_ref(), path, address),
+                describe(
+                    &elf,
+                    debug_info.as_ref(),
+                    &thread.process.name_of_mapping(mapping),
+                    address,
+                ),
                 unwind(&elf, address, &current, memory),
             ))
         });

@@ -41,7 +41,7 @@ pub fn report(ctx: &Context, info: &SigInfo) {
 
 /// Returns the line of the note that says how to open the file.
 fn write_core_file(ctx: &Context, info: &SigInfo, path: &Path) -> String {
-    let executable = ctx.machine.vfs.real.project.to_real(&ctx.process().image().executable);
+    let executable = ctx.process().image().real_executable.clone();
     let quote = |path: &Path| host::text::shell_quote(&path.to_string_lossy());
     match core_file::write(path, &ctx.thread, info) {
         Ok(()) => format!("\ncore file: gdb {} {}", quote(&executable), quote(path)),

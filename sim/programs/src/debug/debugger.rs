@@ -78,7 +78,7 @@ impl Debugger {
     ) {
         request.has_stopped.store(true, Ordering::Relaxed);
         let project = &machine.vfs.real.project;
-        let executable = project.to_real(&process.image().executable);
+        let executable = process.image().real_executable.clone();
         let libraries = maps::read(process.host_pid).into_iter().filter(|mapping| {
             mapping.is_executable()
                 && project.to_simulated(&mapping.name) != mapping.name

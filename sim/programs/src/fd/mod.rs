@@ -129,7 +129,8 @@ impl OpenFile {
         let (path, entry) = match &self.kind {
             _ if let Some(location) = self.location() => return location.place(ctx),
             FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {
-                (real.path.as_str(), Entry::Real(real.clone()))
+                let copy = real.lower.as_ref().and_then(|lower| lower.copy());
+                (real.path.as_str(), copy.map_or(Entry::Real(real.clone()), Entry::Mounted))
             }
             FileKind::Device(device) => (device.path(), Entry::Device(*device)),
             _ => ("", Entry::Anonymous(self.clone())),

@@ -3,7 +3,7 @@
 use host::settings::Text;
 use host::{Host, Members};
 
-use super::{Launch, Placeholders, ProjectSettings, files};
+use super::{ImageSettings, Launch, Placeholders, ProjectSettings, files, reject_shell_operators};
 
 host::settings! {
     /// The environment and the files of a client's host.
@@ -13,17 +13,32 @@ host::settings! {
         /// The initial files on each client's disk: a directory, which is copied to the root, or
         /// space-separated `SOURCE:/DESTINATION` pairs.
         files: Text = "";
+        /// An image in which the command runs, without its entrypoint.
+        image: Text = "";
     }
 }
 
 impl ClientSettings {
-    /// Checks the syntax of `env`, and that the sources in `files` exist.
-    pub fn validate(&self, project: &ProjectSettings) -> Result<(), String> {
+    fn image_settings(&self) -> ImageSettings {
+        ImageSettings { image: self.image.clone(), ..ImageSettings::default() }
+    }
+
+    /// Checks these settings. Outside an image, it also checks the command `line` with `validate_line`.
+    pub fn validate(
+        &self,
+        line: &str,
+        project: &ProjectSettings,
+        validate_line: fn(&ProjectSettings, &str) -> Result<(), String>,
+    ) -> Result<(), String> {
         let variables = shlex::split(&self.env.0).ok_or("env: unclosed quotation mark")?;
         if let Some(word) = variables.iter().find(|word| !word.contains(['=', '{'])) {
             return Err(format!("env: `{word}` is not NAME=value"));
         }
-        files::mappings("files", &self.files.0, &project.directory()?).map(drop)
+        files::mappings("files", &self.files.0, &project.directory()?)?;
+        match self.image_settings().open(&project.directory()?)? {
+            Some(_) => reject_shell_operators(line),
+            None => validate_line(project, line),
+        }
     }
 
     /// Prepares the command `line`. All its processes end with the first.
@@ -34,14 +49,23 @@ impl ClientSettings {
         members: &Members,
         project: &ProjectSettings,
     ) -> Result<Launch, String> {
-        let mut launch = Launch::on_host(line, host, members, project)?;
-        for variable in Placeholders::of_host(host, members).split(&self.env.0).unwrap_or_default()
-        {
+        let placeholders = Placeholders::of_host(host, members);
+        let directory = project.directory()?;
+        let file_mappings = files::mappings("files", &self.files.0, &directory)?;
+        let mut launch = match self.image_settings().open(&directory)? {
+            Some(container) => container.launch(
+                placeholders.split_command(line)?,
+                host.name(),
+                members,
+                directory,
+            )?,
+            None => Launch::on_host(line, host, members, project)?,
+        };
+        for variable in placeholders.split(&self.env.0).unwrap_or_default() {
             launch.set_variable(&variable);
         }
-        launch.file_mappings = files::mappings("files", &self.files.0, &project.directory()?)?;
         launch.program.ends_with_first = true;
-        Ok(launch)
+        Ok(Launch { file_mappings, copies_project: project.copy_project, ..launch })
     }
 
     /// A hash of the files, with their paths and modes. `None` if there are none.

@@ -12,17 +12,21 @@ use super::visibility::{directories_of_files, directories_of_search_paths};
 use super::{Launch, Placeholders, Project, ProjectSettings};
 use crate::{Journal, Program, assertions};
 
-/// The environment of every program, apart from `PATH`. LeakSanitizer would try to trace the
-/// process, which already has a tracer.
+/// LeakSanitizer would try to trace the process, which already has a tracer.
+pub(super) const NO_LEAK_DETECTION: &str = "LSAN_OPTIONS=detect_leaks=0";
+/// The environment of every program outside an image, apart from `PATH`.
 const ENVIRONMENT: &[&str] =
-    &["HOME=/data", "USER=user", "LANG=C.UTF-8", "TZ=UTC", "LSAN_OPTIONS=detect_leaks=0"];
+    &["HOME=/data", "USER=user", "LANG=C.UTF-8", "TZ=UTC", NO_LEAK_DETECTION];
 
 fn split(line: &str) -> Result<Vec<String>, String> {
     require_command(line, shlex::split(line))
 }
 
 /// Checks the result of splitting `line`.
-fn require_command(line: &str, words: Option<Vec<String>>) -> Result<Vec<String>, String> {
+pub(super) fn require_command(
+    line: &str,
+    words: Option<Vec<String>>,
+) -> Result<Vec<String>, String> {
     match words {
         Some(words) if !words.is_empty() => Ok(words),
         Some(_) => Err("the command is missing".into()),
@@ -92,13 +96,32 @@ pub(super) fn named_files(program: &Program) -> Vec<PathBuf> {
     paths.filter(|path| path.is_absolute() && path.is_file()).collect()
 }
 
+/// A program with the default of everything else.
+pub(super) fn program(path: String, args: Vec<String>, members: &Members) -> Program {
+    Program {
+        path,
+        args,
+        env: ENVIRONMENT.iter().map(|variable| variable.to_string()).collect(),
+        folder: "/data".into(),
+        files: BTreeMap::new(),
+        shown: Vec::new(),
+        members: members.clone(),
+        journal: Journal::default(),
+        cores: 2,
+        framed: false,
+        ends_with_first: false,
+        hears: None,
+        run: 0,
+    }
+}
+
 pub(super) fn prepare(
     line: &str,
     placeholders: &Placeholders<'_>,
     settings: &ProjectSettings,
 ) -> Result<Launch, String> {
     let directory = settings.directory()?;
-    let mut args = require_command(line, placeholders.split(line))?;
+    let mut args = placeholders.split_command(line)?;
     let executable = locate(&args[0], settings)?;
     // The program starts in another directory, so relative paths would not lead to these files. A
     // name that was looked up stays if the program's own `PATH` leads to the same place.
@@ -111,21 +134,7 @@ pub(super) fn prepare(
             *arg = path.display().to_string();
         }
     }
-    let mut program = Program {
-        path: executable.display().to_string(),
-        args,
-        env: ENVIRONMENT.iter().map(|variable| variable.to_string()).collect(),
-        folder: "/data".into(),
-        files: BTreeMap::new(),
-        shown: Vec::new(),
-        members: placeholders.members().clone(),
-        journal: Journal::default(),
-        cores: 2,
-        framed: false,
-        ends_with_first: false,
-        hears: None,
-        run: 0,
-    };
+    let mut program = program(executable.display().to_string(), args, placeholders.members());
     let files = named_files(&program);
     let is_explicit = !settings.project.0.is_empty() || settings.copy_project;
     let project =

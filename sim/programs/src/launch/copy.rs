@@ -97,8 +97,7 @@ pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, S
             .collect::<io::Result<Vec<_>>>()
             .map_err(failed)?;
         if fidelity == Fidelity::Portable {
-            paths.retain(|path| !OMITTED.iter().any(|name| path.ends_with(name)));
-            paths.retain(|path| !holds_only_results(root, path));
+            paths.retain(|path| !is_omitted(root, path));
         }
         paths.sort();
         for path in paths {
@@ -127,6 +126,11 @@ pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, S
     Ok(entries)
 }
 
+/// Whether `path` differs between checkouts of the project `root`.
+pub fn is_omitted(root: &Path, path: &Path) -> bool {
+    OMITTED.iter().any(|name| path.ends_with(name)) || holds_only_results(root, path)
+}
+
 /// Recognises the directories in which the simulator stores a sweep or saved plans. A copy of them
 /// would change the runs that they describe.
 fn holds_only_results(root: &Path, path: &Path) -> bool {
@@ -141,7 +145,7 @@ fn holds_only_results(root: &Path, path: &Path) -> bool {
 
 /// Recognises `node_modules`, a virtualenv, a conda environment, and a cache such as Cargo's
 /// `target`.
-fn holds_dependencies(path: &Path) -> bool {
+pub fn holds_dependencies(path: &Path) -> bool {
     path.ends_with("node_modules")
         || ["pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"]
             .iter()

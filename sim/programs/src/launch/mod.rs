@@ -3,13 +3,16 @@
 
 mod client;
 mod command;
+mod container;
 mod copy;
 pub(crate) mod files;
 mod placeholders;
 mod project;
 pub mod search_path;
 mod shebang;
+mod users;
 mod visibility;
+mod volumes;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,10 +27,13 @@ use host::{Host, LinePattern, Members};
 pub use client::ClientSettings;
 pub(crate) use command::find_executable;
 pub use command::{find, find_in};
+pub use container::{Container, ImageSettings};
 pub(crate) use placeholders::Placeholders;
 pub use project::{PROJECT_MOUNT, Project};
 pub use shebang::Shebang;
+pub use volumes::VolumeSource;
 
+use crate::boot::Shutdown;
 use crate::companions::Companions;
 use crate::net::contacts::ServerContacts;
 use crate::{Journal, Program};
@@ -69,18 +75,7 @@ impl ProjectSettings {
 
     /// Like [`Self::find_executable`], and rejects a line that is meant for a shell.
     pub fn validate_without_shell(&self, line: &str) -> Result<(), String> {
-        let words = shlex::split(line).unwrap_or_default();
-        let is_unquoted = |operator: &&str| {
-            words.iter().any(|word| word == operator)
-                && line.split_whitespace().any(|word| word == *operator)
-        };
-        if let Some(operator) =
-            ["&&", "||", "|", "&", ";", "<", ">", ">>"].into_iter().find(is_unquoted)
-        {
-            return Err(format!(
-                "no shell interprets the `{operator}` in `{line}`; write `sh -c '...'`"
-            ));
-        }
+        reject_shell_operators(line)?;
         self.find_executable(line).map(drop)
     }
 
@@ -113,6 +108,23 @@ impl ProjectSettings {
     }
 }
 
+/// Fails if `line` is meant for a shell.
+pub(crate) fn reject_shell_operators(line: &str) -> Result<(), String> {
+    let words = shlex::split(line).unwrap_or_default();
+    let is_unquoted = |operator: &&str| {
+        words.iter().any(|word| word == operator)
+            && line.split_whitespace().any(|word| word == *operator)
+    };
+    if let Some(operator) =
+        ["&&", "||", "|", "&", ";", "<", ">", ">>"].into_iter().find(is_unquoted)
+    {
+        return Err(format!(
+            "no shell interprets the `{operator}` in `{line}`; write `sh -c '...'`"
+        ));
+    }
+    Ok(())
+}
+
 /// A program with its project.
 #[derive(Clone)]
 pub struct Launch {
@@ -129,6 +141,8 @@ pub struct Launch {
     /// What is copied onto a new disk before `program.files`.
     pub(crate) file_mappings: Vec<files::FileMapping>,
     pub(crate) hostname: Option<String>,
+    pub(crate) container: Option<Arc<Container>>,
+    pub(crate) shutdown: Shutdown,
     pub(crate) companions: Companions,
     pub(crate) ignored_assertions: LinePattern,
     pub(crate) contacts: Option<ServerContacts>,
@@ -173,6 +187,8 @@ impl Launch {
             scratch_disk: None,
             file_mappings: Vec::new(),
             hostname: None,
+            container: None,
+            shutdown: Shutdown::default(),
             companions: Companions::default(),
             ignored_assertions: LinePattern::default(),
             contacts: None,
@@ -219,6 +235,12 @@ impl Launch {
         self.program.env.retain(|default| default.split('=').next() != name);
         self.program.env.push(variable.into());
         self.program.shown.extend(visibility::directories_of_search_paths(&[variable.into()]));
+    }
+
+    /// Points the Antithesis SDKs at the simulator. An image or a compose file may name a file of its
+    /// own for local runs, in which a violation would go unseen.
+    pub(crate) fn capture_assertions(&mut self) {
+        crate::assertions::environment().iter().for_each(|variable| self.set_variable(variable));
     }
 
     /// The real path for one that programs see.

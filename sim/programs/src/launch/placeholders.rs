@@ -46,6 +46,11 @@ impl<'a> Placeholders<'a> {
         Some(words.iter().map(|word| self.expand_names(word)).collect())
     }
 
+    /// Like [`Self::split`], for a line that must have a command.
+    pub fn split_command(&self, line: &str) -> Result<Vec<String>, String> {
+        super::command::require_command(line, self.split(line))
+    }
+
     /// Expands the placeholders whose values may contain spaces.
     fn expand_phrases(&self, text: &str) -> String {
         let text = replace_placeholders(text, &|name| self.names.variables.get(name).cloned());

@@ -52,6 +52,11 @@ impl Project {
         }
     }
 
+    /// A project that programs do not see, because they run in an image.
+    pub fn unmounted(directory: PathBuf) -> Project {
+        Project { directory, root: None }
+    }
+
     /// The project of a command that names `files`. It is that of `directory`, unless the command
     /// names files of the user only elsewhere, as when a scenario is run from another directory.
     pub fn around(directory: &Path, files: &[PathBuf]) -> Project {

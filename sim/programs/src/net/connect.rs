@@ -19,9 +19,9 @@ use super::ports::UnixName;
 use super::socket::State;
 use super::stream::Stream;
 use super::{Address, Network, Socket, tcp};
+use crate::abi::structs::ucred;
 use crate::abi::{
-    AccessMode, Domain, Errno, Fd, MessageFlags, OptionLevel, Pid, SocketOption, SocketType,
-    SysResult,
+    AccessMode, Domain, Errno, Fd, MessageFlags, OptionLevel, SocketOption, SocketType, SysResult,
 };
 use crate::context::{Blocking, Context};
 use crate::vfs::namespace;
@@ -34,7 +34,7 @@ const ARP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Socket {
     /// Creates two Unix sockets that are connected to each other.
-    pub fn pair(network: &Rc<Network>, kind: SocketType, creator: Pid) -> [Rc<Socket>; 2] {
+    pub fn pair(network: &Rc<Network>, kind: SocketType, creator: ucred) -> [Rc<Socket>; 2] {
         let sockets = [(); 2].map(|()| Socket::new(network, Domain::AF_UNIX, kind, creator));
         let [one, other] = &sockets;
         for (socket, peer) in [(one, other), (other, one)] {
@@ -116,7 +116,7 @@ impl Socket {
                     LastLink::Follow,
                 )?;
                 let node = place.entry.node().ok_or(Errno::ECONNREFUSED)?;
-                node.check_access(AccessMode::W_OK)?;
+                node.check_access(ctx, AccessMode::W_OK)?;
                 UnixName::Inode(node.id())
             }
         };

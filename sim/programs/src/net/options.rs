@@ -12,11 +12,9 @@ use super::Socket;
 use super::interfaces::{ETHERNET_MTU, LOOPBACK_MTU};
 use super::option_support::OptionSupport;
 use super::socket::State;
-use crate::abi::structs::{FromUser, ToUser, linger, timeval, ucred};
+use crate::abi::structs::{FromUser, ToUser, linger, timeval};
 use crate::abi::time::TimeValue;
-use crate::abi::{
-    Domain, Errno, OptionLevel, SocketOption, SocketType, SysResult, TcpOption, USER_ID,
-};
+use crate::abi::{Domain, Errno, OptionLevel, SocketOption, SocketType, SysResult, TcpOption};
 use crate::context::Context;
 
 /// The default size of each buffer, and the largest that a program can request. Source:
@@ -269,9 +267,7 @@ impl Socket {
             },
             Some(SocketOption::SO_ACCEPTCONN) => matches!(self.state(), State::Listening(_)).into(),
             Some(SocketOption::SO_PEERCRED) => {
-                return Ok(
-                    ucred { pid: self.peer_creator.get(), uid: USER_ID, gid: USER_ID }.to_bytes()
-                );
+                return Ok(self.peer_creator.get().to_bytes());
             }
             _ => return Ok(self.options.borrow().get((level, name))),
         };

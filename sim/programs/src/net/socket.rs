@@ -13,9 +13,9 @@ use super::listen::AcceptQueue;
 use super::options::Options;
 use super::stream::Stream;
 use super::{Address, Network};
+use crate::abi::structs::ucred;
 use crate::abi::{
-    Domain, Errno, Events, MessageFlags, Pid, ShutdownHow, Signal, SocketOption, SocketType,
-    SysResult,
+    Domain, Errno, Events, MessageFlags, ShutdownHow, Signal, SocketOption, SocketType, SysResult,
 };
 use crate::context::{Blocking, Context};
 use crate::fd::OpenFile;
@@ -89,8 +89,8 @@ pub struct Socket {
     has_announced_more: Cell<bool>,
     pub(super) datagrams: DatagramState,
     /// The process that created the socket, and the one that created its peer (`SO_PEERCRED`).
-    pub(super) creator: Pid,
-    pub(super) peer_creator: Cell<Pid>,
+    pub(super) creator: ucred,
+    pub(super) peer_creator: Cell<ucred>,
 }
 
 impl Socket {
@@ -98,7 +98,7 @@ impl Socket {
         network: &Rc<Network>,
         domain: Domain,
         kind: SocketType,
-        creator: Pid,
+        creator: ucred,
     ) -> Rc<Socket> {
         network.next_socket_id.update(|id| id + 1);
         Rc::new(Socket {
@@ -116,7 +116,7 @@ impl Socket {
             has_announced_more: Cell::new(false),
             datagrams: DatagramState::default(),
             creator,
-            peer_creator: Cell::new(0),
+            peer_creator: Cell::new(ucred { pid: 0, uid: u32::MAX, gid: u32::MAX }),
         })
     }
 

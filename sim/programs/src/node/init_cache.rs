@@ -103,7 +103,12 @@ fn describe_inputs(launch: &Launch) -> String {
     let command = (&program.path, &program.args, &program.env, &program.folder, &program.shown);
     let files = xxhash_rust::xxh3::xxh3_128(format!("{:?}", program.files).as_bytes());
     let copied = crate::launch::files::fingerprint(&launch.file_mappings);
-    let host = (program.cores, &launch.project, &launch.hostname);
+    let host = (
+        program.cores,
+        &launch.project,
+        &launch.hostname,
+        launch.container.as_ref().map(|it| it.fingerprint()),
+    );
     format!("{command:?} {versions:?} {files} {copied} {host:?}")
 }
 

@@ -1,6 +1,8 @@
 //! The `program` node, which runs the scenario's command on each host of the cluster. Each boot
 //! restarts the command on the disk left by the previous boot.
 
+mod commands;
+mod entrypoint;
 mod init_cache;
 mod output;
 mod settings;
@@ -20,9 +22,8 @@ pub use settings::{
 
 use crate::abi::{Signal, WaitStatus};
 use crate::boot::{Exit, supervise};
-use crate::companions::Probe;
-use crate::launch::{Placeholders, files};
-use crate::{Launch, OutputLine, Program, ProgramEvent, ProjectSettings, vfs};
+
+use crate::{Launch, OutputLine, ProgramEvent, vfs};
 use output::OutputWatcher;
 
 /// The [`Program::run`] of `init` and `pre_start`, which gives each separate random streams.
@@ -117,6 +118,7 @@ impl Node<'_> {
         // A listener must be thread-safe.
         let watcher = Arc::new(Mutex::new(watcher));
         let shared = watcher.clone();
+        let stop_signal = launch.shutdown.signal;
         let listener = Arc::new(move |line: OutputLine<'_>| {
             shared.lock().unwrap_or_else(PoisonError::into_inner).on_line(line.text);
             false
@@ -128,7 +130,7 @@ impl Node<'_> {
         // A wrapper may exit with 0 after a crash, which a restart would then hide.
         let hides_crash =
             is_crash && self.settings.supervision.restart.restarts() && !exit.was_asked_to_stop;
-        if is_clean(&exit) && !hides_crash {
+        if is_clean(&exit, stop_signal) && !hides_crash {
             return Ok(exit);
         }
         self.host.emit(ProgramEvent::Ended { code });
@@ -146,93 +148,16 @@ impl Node<'_> {
             matches!(exit.status, WaitStatus::Exited(_) | WaitStatus::Killed(Signal::SIGABRT));
         Err(io::Error::other(ProgramExit { subject, status, last_line, is_deliberate, is_crash }))
     }
-
-    /// Prepares a command with the host's environment and working directory.
-    fn launch(&self, line: &str, project: &ProjectSettings) -> io::Result<Launch> {
-        let NodeSettings { config, file_system, service, .. } = self.settings;
-        let mut launch =
-            Launch::on_host(line, self.host, self.members, project).map_err(io::Error::other)?;
-        launch.crash_model = file_system.crash_model;
-        launch.ignored_assertions = service.ignored_assertions.clone();
-        let placeholders = Placeholders::of_host(self.host, self.members);
-        for variable in placeholders.split(&config.env.0).unwrap_or_default() {
-            launch.set_variable(&variable);
-        }
-        launch.hostname = Some(placeholders.expand(&self.settings.supervision.hostname.0))
-            .filter(|it| !it.is_empty());
-        let program = &mut launch.program;
-        program.journal = config.journal;
-        program.cores = config.processors;
-        program.folder.clone_from(&config.folder.0);
-        Ok(launch)
-    }
-
-    /// Like [`Self::launch`], with the files for a new disk.
-    fn launch_with_files(&self, line: &str, project: &ProjectSettings) -> io::Result<Launch> {
-        let NodeSettings { config, service, .. } = self.settings;
-        let directory = project.directory().map_err(io::Error::other)?;
-        let placeholders = Placeholders::of_host(self.host, self.members);
-        let mut launch = self.launch(line, project)?;
-        launch.file_mappings =
-            files::mappings("files", &config.files.0, &directory).map_err(io::Error::other)?;
-        // This copies the directories and links among the templates.
-        launch.file_mappings.extend(
-            files::mappings("templates", &service.templates.0, &directory)
-                .map_err(io::Error::other)?,
-        );
-        let templates = files::read_templates(&service.templates.0, &directory);
-        for (path, text) in templates.map_err(io::Error::other)? {
-            launch.program.files.insert(path, placeholders.expand(&text).into_bytes());
-        }
-
-        Ok(launch)
-    }
-
-    /// Prepares a command that runs before the server.
-    fn preparation(&self, line: &str, run: u64) -> io::Result<Launch> {
-        let NodeSettings { project, .. } = self.settings;
-        let mut launch = self.launch_with_files(line, &project.for_other_commands())?;
-        launch.program.ends_with_first = true;
-        launch.program.run = run;
-        Ok(launch)
-    }
-
-    fn server_launch(&self) -> io::Result<Launch> {
-        let NodeSettings { config, project, service, .. } = self.settings;
-        let is_other = self.members.me != 1 && !config.others.0.is_empty();
-        let line = if is_other { &config.others.0 } else { &config.run.0 };
-        let mut launch = self.launch_with_files(line, project)?;
-        for line in service.sidecar_lines() {
-            let sidecar = self.companion(line, &mut launch)?;
-            launch.companions.sidecars.push(sidecar);
-        }
-        launch.companions.probe = match &service.ready {
-            Readiness::Port(port) => Some(Probe::Port(*port)),
-            Readiness::Command(line) => {
-                Some(Probe::Command(self.companion(line, &mut launch)?.into()))
-            }
-            _ => None,
-        };
-        Ok(launch)
-    }
-
-    /// Prepares a command that runs beside `server`, and makes its files visible.
-    fn companion(&self, line: &str, server: &mut Launch) -> io::Result<Program> {
-        let NodeSettings { project, .. } = self.settings;
-        let mut program = self.launch(line, &project.for_other_commands())?.program;
-        server.program.shown.append(&mut program.shown);
-        Ok(server.with_simulated_paths(program))
-    }
 }
 
 /// Whether an exit is not a failure. After SIGTERM any exit code is accepted (lighttpd exits with
 /// 1), and so is the SIGKILL that follows it. A crash during the shutdown is still a crash.
-fn is_clean(exit: &Exit) -> bool {
+fn is_clean(exit: &Exit, stop_signal: Signal) -> bool {
     match exit.status {
         WaitStatus::Exited(0) => true,
         WaitStatus::Exited(_) | WaitStatus::Killed(Signal::SIGTERM | Signal::SIGKILL) => {
             exit.was_asked_to_stop
         }
-        _ => false,
+        status => exit.was_asked_to_stop && status == WaitStatus::Killed(stop_signal),
     }
 }

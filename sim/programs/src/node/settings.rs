@@ -7,8 +7,9 @@ use host::LinePattern;
 use host::internal::services::{Dependencies, RestartPolicy, ServiceSpec};
 use host::settings::{Setting, SettingField, Settings, Text};
 
+use super::entrypoint::EntrypointSettings;
 use crate::ProjectSettings;
-use crate::launch::files;
+use crate::launch::{ImageSettings, files, reject_shell_operators};
 
 /// The longest part of a DNS name. Source: RFC 1035.
 const LABEL_BYTES_MAX: usize = 63;
@@ -71,6 +72,9 @@ host::settings! {
         ready: Readiness = "";
         /// The time from the start of the run within which `ready` must hold.
         ready_within: Duration = "60s", "1ms..1h";
+        /// The time from the first start to the first run of a `command:` probe. An entrypoint may
+        /// start a temporary server, which an early probe would take for the real one.
+        ready_after: Duration = "0ns", "0ns..1h";
         /// A regular expression for the messages of the program's assertions that do not count, such
         /// as one that declares a disk error unreachable.
         ignored_assertions: LinePattern = "";
@@ -187,6 +191,10 @@ pub struct NodeSettings {
     pub service: ServiceSettings,
     pub roles: RoleSettings,
     pub(crate) supervision: SupervisionSettings,
+    pub(crate) image: ImageSettings,
+    pub(crate) entrypoint: EntrypointSettings,
+    /// Whether `folder` was set, so that it replaces the image's working directory.
+    pub(crate) has_folder: bool,
 }
 
 impl NodeSettings {
@@ -200,7 +208,7 @@ impl NodeSettings {
             dependencies: supervision.depends_on.clone(),
             start_within: self.service.ready_within,
             is_fault_free: supervision.fault_free,
-            syncs_before_load: false,
+            syncs_before_load: self.image.has_image(),
         }
     }
 }
@@ -237,6 +245,8 @@ impl Settings for NodeSettings {
             FileSystemSettings::fields(),
             ServiceSettings::fields(),
             SupervisionSettings::fields(),
+            ImageSettings::fields(),
+            EntrypointSettings::fields(),
             RoleSettings::fields(),
         ]
         .concat()
@@ -250,7 +260,10 @@ impl Settings for NodeSettings {
         ) -> Option<Result<(), String>> {
             part.get(name).map(|_| part.set(name, text))
         }
+        self.has_folder |= name == "folder";
         set_if_known(&mut self.config, name, text)
+            .or_else(|| set_if_known(&mut self.image, name, text))
+            .or_else(|| set_if_known(&mut self.entrypoint, name, text))
             .or_else(|| set_if_known(&mut self.project, name, text))
             .or_else(|| set_if_known(&mut self.file_system, name, text))
             .or_else(|| set_if_known(&mut self.service, name, text))
@@ -265,6 +278,8 @@ impl Settings for NodeSettings {
             .or_else(|| self.file_system.get(name))
             .or_else(|| self.service.get(name))
             .or_else(|| self.supervision.get(name))
+            .or_else(|| self.image.get(name))
+            .or_else(|| self.entrypoint.get(name))
             .or_else(|| self.roles.get(name))
     }
 }
@@ -284,12 +299,8 @@ pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
     if config.journal == Journal::Posix && file_system.crash_model == CrashModel::Btrfs {
         return Err("`journal = \"posix\"` contradicts `crash_model`; remove `journal`".into());
     }
-    project.validate(&config.run.0)?;
-    project.validate(&config.others.0)?;
-    if !config.run.0.is_empty() {
-        service
-            .command_lines()
-            .try_for_each(|line| project.for_other_commands().validate_without_shell(line))?;
+    validate_commands(settings)?;
+    if !config.run.0.is_empty() || settings.image.has_image() {
         files::mappings("files", &config.files.0, &project.directory()?)?;
         files::read_templates(&service.templates.0, &project.directory()?)?;
     }
@@ -306,6 +317,30 @@ pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
     } else {
         Err("`folder` must be an absolute path, starting with `/`".into())
     }
+}
+
+fn validate_commands(settings: &NodeSettings) -> Result<(), String> {
+    let NodeSettings { config, project, service, image, entrypoint, .. } = settings;
+    if image.has_image()
+        && let Some(container) = image.open(&project.directory()?)?
+    {
+        entrypoint.shutdown(Some(&container.image.config))?;
+        entrypoint.command(&container.image.config, &config.run.0, shlex::split)?;
+        return service.command_lines().try_for_each(reject_shell_operators);
+    }
+    entrypoint.shutdown(None)?;
+    project.validate(&config.run.0)?;
+    project.validate(&config.others.0)?;
+    if config.run.0.is_empty() {
+        return Ok(());
+    }
+    image.check_unused()?;
+    if !entrypoint.entrypoint.0.is_empty() {
+        return Err("`entrypoint` needs `image`".into());
+    }
+    service
+        .command_lines()
+        .try_for_each(|line| project.for_other_commands().validate_without_shell(line))
 }
 
 /// The contents of the files that `files` and `templates` put on a new disk.

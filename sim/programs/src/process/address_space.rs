@@ -1,8 +1,10 @@
 //! What the simulated kernel knows about a process's memory. The real kernel manages the mappings.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use filesystem::RangeSet;
@@ -37,6 +39,8 @@ pub struct AddressSpace {
     shared_mappings: RefCell<Option<Rc<[Mapping]>>>,
     /// The descriptions that mappings keep open, and with them their locks. Each has its addresses.
     pub mapped_files: RefCell<Vec<(RangeSet, Rc<OpenFile>)>>,
+    /// The paths that the program knows for the mapped files of its image, by their real paths.
+    file_names: RefCell<BTreeMap<PathBuf, String>>,
     pub guards: RefCell<Guards>,
     pub write_tracker: RefCell<Option<Rc<WriteTracker>>>,
     /// The code of the files that contain the runtime of a sanitizer.
@@ -60,6 +64,7 @@ impl AddressSpace {
             shared_ranges: RefCell::default(),
             shared_mappings: RefCell::new(Some(Rc::default())),
             mapped_files: RefCell::default(),
+            file_names: RefCell::default(),
             guards: RefCell::default(),
             write_tracker: RefCell::default(),
             sanitizer_code: RefCell::default(),
@@ -73,6 +78,14 @@ impl AddressSpace {
     pub fn shared_mappings(&self, process: HostPid) -> Rc<[Mapping]> {
         let read = || maps::read(process).into_iter().filter(Mapping::is_shared).collect();
         self.shared_mappings.borrow_mut().get_or_insert_with(read).clone()
+    }
+
+    pub fn name_file(&self, real_path: &Path, path: &str) {
+        self.file_names.borrow_mut().insert(real_path.into(), path.into());
+    }
+
+    pub fn name_of_file(&self, real_path: &Path) -> Option<String> {
+        self.file_names.borrow().get(real_path).cloned()
     }
 
     pub fn on_file_mapped(&self, addresses: Range<u64>, file: Rc<OpenFile>) {

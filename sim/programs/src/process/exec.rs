@@ -4,7 +4,7 @@
 //! The simulated kernel resolves the path and handles `#!`, so that no real path of the project
 //! reaches the program. Its length would shift the stack.
 //!
-//! The real kernel executes a program that is on a mount from a copy in memory.
+//! The real kernel executes a program that is on a mount or in an image from a copy; see `loader`.
 
 use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
@@ -12,15 +12,16 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use super::loader::{self, Interpreter};
 use super::{AddressSpace, Image, Thread, exit};
-use crate::abi::{AccessMode, Errno, Fd, Ptr, Signal, SysResult, USER_ID, WaitStatus};
+use crate::abi::{AccessMode, Errno, Fd, PrctlOption, Ptr, Signal, SysResult, WaitStatus};
 use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::launch::Shebang;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::{SCRATCH_BYTES, SimulatorPages};
 use crate::tracer::{Memory, Resume, Tracee, maps, real_memory, scan_file};
-use crate::vfs::path::{self, Entry, LastLink};
+use crate::vfs::path::{self, Entry, LastLink, Place};
 use crate::vfs::{copy_to_memory_file, path_for_tracees};
 
 /// How many scripts may name another script as their interpreter. Source: execve(2).
@@ -33,13 +34,17 @@ const COPY_PATH_BYTES: usize = 40;
 /// Replaces the calling process's program. On success the calling thread is gone, and a new one is
 /// runnable.
 pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>) -> SysResult {
-    let mut image =
-        Image { path: path.display().to_string(), executable: String::new(), args, env };
-    let copy = resolve_executable(ctx, path, &mut image)?;
+    let mut image = Image { path: path.display().to_string(), args, env, ..Image::default() };
+    let (place, file) = resolve_executable(ctx, path, &mut image)?;
+    let executable = loader::prepare(ctx, &place, file)?;
+    image.real_executable = match &place.entry {
+        Entry::Real(file) => file.real_path.clone(),
+        _ => ctx.machine.vfs.real.project.to_real(&image.executable),
+    };
     let process = ctx.process();
     // `AT_EXECFN` points to a copy of the real path, which is later overwritten with `path`.
     let len = image.path.len();
-    let real_path = match &copy {
+    let real_path = match &executable.copy {
         Some(copy) => format!(
             "{:/>1$}",
             path_for_tracees(copy).display().to_string(),
@@ -66,6 +71,9 @@ pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>
     real_memory::add(process.host_pid);
     ctx.machine.debugger.on_exec(process);
     process.image.replace(Rc::new(image));
+    let may_gain_privileges =
+        !process.stored_options.borrow().contains_key(&PrctlOption::PR_SET_NO_NEW_PRIVS);
+    process.credentials.borrow_mut().on_exec(place.attributes().filter(|_| may_gain_privileges));
     let (kept, closed) = process.files().split_for_exec();
     process.files.replace(Rc::new(kept));
     closed.into_iter().for_each(|file| ctx.machine.vfs.locks.on_close(process, &file));
@@ -76,23 +84,23 @@ pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>
     thread.cpu_time.set(ctx.thread.cpu_time.get());
     ctx.machine.scheduler.make_runnable(&thread, Resume::Return(0));
     // As on Linux, a failure after the old program is gone kills the process.
-    prepare_new_program(ctx, &thread).inspect_err(|_| {
+    prepare_new_program(ctx, &thread, executable.interpreter.as_ref()).inspect_err(|_| {
         exit::exit_process(&ctx.machine, process, WaitStatus::Killed(Signal::SIGSEGV))
     })
 }
 
 /// Follows `#!` lines until `image.executable` is an ELF file, and adds them to the arguments.
-/// Returns a copy of that file if the real machine does not have it.
-fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResult<Option<File>> {
+/// Returns that file.
+fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResult<(Place, File)> {
     let mut path = PathBuf::from(path);
     for _ in 0..INTERPRETER_DEPTH_MAX {
         let place = path::resolve(ctx, Fd::AT_FDCWD, &path, LastLink::Follow)?;
         image.executable = place.path.display().to_string();
-        let file = open_executable(ctx, &place.entry)?;
+        let file = open_executable(ctx, &place, maps::EXECUTABLE_COPY)?;
         let mut header = vec![0; HEADER_BYTES];
         let len = file.read_at(&mut header, 0)?;
         if header.starts_with(b"\x7fELF") {
-            return Ok(place.entry.node().map(|_| file));
+            return Ok((place, file));
         }
         let shebang = Shebang::parse(&header[..len]).ok_or(Errno::ENOEXEC)?;
         let real_files = &ctx.machine.vfs.real;
@@ -110,11 +118,12 @@ fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResul
     Err(Errno::ELOOP)
 }
 
-fn open_executable(ctx: &Context, entry: &Entry) -> SysResult<File> {
-    match entry {
+/// Opens a real file, or copies one of a mount to a file in memory that has `copy_name`.
+pub(super) fn open_executable(ctx: &Context, place: &Place, copy_name: &str) -> SysResult<File> {
+    place.check_access(&ctx.credentials(), AccessMode::X_OK)?;
+    match &place.entry {
         Entry::Real(file) if file.is_executable_file() => Ok(File::open(&file.real_path)?),
         Entry::Mounted(handle) => {
-            handle.node.check_access(AccessMode::X_OK)?;
             let writes = |file: &OpenFile| {
                 file.flags.get().is_writable() && file.node_id() == Some(handle.node.id())
             };
@@ -125,7 +134,7 @@ fn open_executable(ctx: &Context, entry: &Entry) -> SysResult<File> {
                 return Err(Errno::ETXTBSY);
             }
             ctx.machine.vfs.mappings.collect(&ctx.machine, &handle.node);
-            let copy = |contents| Ok(copy_to_memory_file(maps::EXECUTABLE_COPY, contents)?);
+            let copy = |contents| Ok(copy_to_memory_file(copy_name, contents)?);
             let files = handle.node.mount.files();
             files.tree()[handle.node.number].contents().ok_or(Errno::EACCES).and_then(copy)
         }
@@ -157,9 +166,14 @@ fn write_arguments(ctx: &Context, real_path: &[u8], image: &Image) -> SysResult<
 }
 
 /// Makes the state at the program's first instruction the same in every run.
-fn prepare_new_program(ctx: &Context, thread: &Thread) -> SysResult {
+fn prepare_new_program(
+    ctx: &Context,
+    thread: &Thread,
+    interpreter: Option<&Interpreter>,
+) -> SysResult {
     let process = &thread.process;
     let memory = process.memory();
+    let ids = ctx.credentials();
     let mut vdso = None;
     for (kind, value_address, value) in auxiliary_vector(&thread.tracee, process.image().env.len())?
     {
@@ -171,9 +185,11 @@ fn prepare_new_program(ctx: &Context, thread: &Thread) -> SysResult {
                 path.resize(len, 0);
                 memory.write_bytes(value, &path)?;
             }
-            libc::AT_UID | libc::AT_EUID | libc::AT_GID | libc::AT_EGID => {
-                memory.write(value_address, USER_ID.into())?;
-            }
+            libc::AT_UID => memory.write(value_address, ids.user.real.into())?,
+            libc::AT_EUID => memory.write(value_address, ids.user.effective.into())?,
+            libc::AT_GID => memory.write(value_address, ids.group.real.into())?,
+            libc::AT_EGID => memory.write(value_address, ids.group.effective.into())?,
+            libc::AT_SECURE if ids.is_set_id() => memory.write(value_address, 1)?,
             libc::AT_SYSINFO_EHDR => vdso = Some(value),
             _ => {}
         }
@@ -182,10 +198,15 @@ fn prepare_new_program(ctx: &Context, thread: &Thread) -> SysResult {
     let space = AddressSpace::new(process.pid.into(), pages);
     // The kernel has mapped the executable and the dynamic loader.
     let mappings = maps::read(process.host_pid).into_iter();
-    for code in mappings.filter(|mapping| mapping.is_executable() && mapping.is_file()) {
-        let scan = scan_file(Path::new(&code.name));
+    for code in mappings.filter(maps::Mapping::is_executable) {
+        let scan = match interpreter {
+            _ if code.is_file() => scan_file(Path::new(&code.name)),
+            Some(it) if code.name.contains(maps::INTERPRETER_COPY) => scan_file(&it.real_path),
+            _ => continue,
+        };
         space.on_code_mapped(&ctx.machine.host, memory, &scan, code.range, code.offset)?;
     }
+    interpreter.inspect(|it| space.name_file(&it.real_path, &it.path.to_string_lossy()));
     process.address_space.replace(Rc::new(space));
     ctx.machine.vfs.locks.changes.notify();
     Watchdog::start_timer(thread)

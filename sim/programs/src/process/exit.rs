@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::{Process, Thread, signal};
+use super::{INIT_PID, Process, Thread, signal};
 use crate::ProgramEvent;
 use crate::abi::structs::robust_list_head;
 use crate::abi::{DefaultAction, Ptr, SigInfo, Signal, SysResult, WaitStatus};
@@ -86,7 +86,9 @@ pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitSt
     machine.vfs.locks.changes.notify();
     process.exec_or_exit.notify();
     let mut ancestors = std::iter::successors(process.live_parent(), |it| it.live_parent());
-    let subreaper = ancestors.find(|ancestor| ancestor.is_subreaper.get());
+    let subreaper = ancestors
+        .find(|ancestor| ancestor.is_subreaper.get())
+        .or_else(|| machine.process(INIT_PID).filter(|init| !init.has_exited()));
     for child in process.children.take() {
         if let Some(subreaper) = &subreaper {
             child.parent.replace(Rc::downgrade(subreaper));

@@ -1,13 +1,13 @@
 //! Processes and threads as a program sees them. The real kernel creates them, and the simulated
 //! kernel gives them pids and tids that are the same in every run.
-//!
-//! Not modelled: users and groups. A program runs as uid 1000, which owns every file.
 
 mod address_space;
+pub mod credentials;
 pub mod exec;
 pub mod exit;
 pub mod forced_signal;
 mod limits;
+mod loader;
 mod sanitizer;
 pub mod signal;
 pub mod spawn;
@@ -16,6 +16,7 @@ pub mod timers;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -26,15 +27,20 @@ pub use limits::Limits;
 pub use sanitizer::SanitizerOutput;
 pub use thread::{NAME_BYTES_MAX, SyscallInProgress, Thread};
 
-use crate::abi::{Fd, OpenFlags, Pid, PrctlOption, Signal, SysResult, WaitStatus};
+use crate::abi::structs::ucred;
+use crate::abi::{Fd, OpenFlags, Pid, PrctlOption, SigInfo, Signal, SysResult, WaitStatus};
 use crate::assertions::AssertionOutput;
 use crate::fd::{FdTable, FileKind, OpenFile};
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
-use crate::tracer::{HostPid, Memory};
+use crate::tracer::{HostPid, Memory, maps};
 use crate::vfs::Location;
+use credentials::Credentials;
 use signal::SignalState;
 use timers::Timers;
+
+/// The pid of the first process of an image.
+pub const INIT_PID: Pid = 1;
 
 /// The program that a process is running. Paths are those that programs see.
 #[derive(Default)]
@@ -43,6 +49,8 @@ pub struct Image {
     pub path: String,
     /// The ELF file, after symbolic links and `#!`.
     pub executable: String,
+    /// Where a debugger finds that file on the real machine.
+    pub real_executable: PathBuf,
     pub args: Vec<Vec<u8>>,
     pub env: Vec<Vec<u8>>,
 }
@@ -74,6 +82,7 @@ pub struct Process {
     files: RefCell<Rc<FdTable>>,
     pub working_directory: RefCell<Rc<Location>>,
     pub umask: Cell<u32>,
+    pub credentials: RefCell<Credentials>,
     pub limits: RefCell<Limits>,
     pub signals: SignalState,
     /// The signal of `PR_SET_PDEATHSIG`.
@@ -121,7 +130,7 @@ impl Process {
             host_group: host_pid,
             parent: RefCell::default(),
             exit_signal: Signal::SIGCHLD,
-            is_subreaper: Cell::new(false),
+            is_subreaper: Cell::new(pid == INIT_PID),
             children: RefCell::default(),
             threads: RefCell::default(),
             group: Cell::new(pid),
@@ -131,6 +140,9 @@ impl Process {
             files: RefCell::new(files),
             working_directory: RefCell::new(working_directory),
             umask: Cell::new(0o022),
+            credentials: RefCell::new(
+                machine.vfs.container.as_ref().map(|it| it.user.clone()).unwrap_or_default(),
+            ),
             limits: RefCell::default(),
             signals: SignalState::default(),
             parent_death_signal: Cell::new(Signal::NONE),
@@ -164,6 +176,16 @@ impl Process {
         self.address_space.borrow().clone()
     }
 
+    /// The name of a mapping, but with the original's path for a copy or a file of an image.
+    pub fn name_of_mapping(&self, mapping: &maps::Mapping) -> String {
+        if mapping.name == maps::executable_of(self.host_pid) {
+            return self.image().executable.clone();
+        }
+        self.address_space()
+            .name_of_file(mapping.name.as_ref())
+            .unwrap_or_else(|| mapping.name.clone())
+    }
+
     pub fn files(&self) -> Rc<FdTable> {
         self.files.borrow().clone()
     }
@@ -185,7 +207,21 @@ impl Process {
 
     /// The parent's pid, or 1 if the process is orphaned.
     pub fn parent_pid(&self) -> Pid {
-        self.live_parent().map_or(1, |parent| parent.pid)
+        self.live_parent()
+            .map_or(if self.pid == INIT_PID { 0 } else { INIT_PID }, |parent| parent.pid)
+    }
+
+    /// What `SO_PEERCRED` reports of the process.
+    pub fn ucred(&self) -> ucred {
+        let Credentials { user, group, .. } = *self.credentials.borrow();
+        ucred { pid: self.pid, uid: user.effective, gid: group.effective }
+    }
+
+    /// Describes a signal that the process sends.
+    pub fn signal_info(&self, signal: Signal, code: i32) -> SigInfo {
+        let mut info = SigInfo::from_process(signal, code, self.pid);
+        info.si_uid = self.credentials.borrow().user.real;
+        info
     }
 
     /// Waits until the process has exited.

@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use syscalls::Sysno;
 
+use super::INIT_PID;
 use super::{Process, Thread, exit};
 use crate::abi::structs::SigAction;
 use crate::abi::{DefaultAction, Errno, Pid, Ptr, SigInfo, SigSet, Signal, SysResult, WaitStatus};
@@ -174,7 +175,7 @@ pub fn send_to_thread(machine: &Rc<Machine>, thread: &Rc<Thread>, info: SigInfo)
 
 /// Sends a signal to the calling thread, as a failed write does with SIGPIPE.
 pub fn raise(ctx: &Context, signal: Signal) {
-    let info = SigInfo::from_process(signal, libc::SI_USER, ctx.process().pid);
+    let info = ctx.process().signal_info(signal, libc::SI_USER);
     send_to_thread(&ctx.machine, &ctx.thread, info);
 }
 
@@ -260,6 +261,13 @@ fn take_default_action(
     action: DefaultAction,
     info: SigInfo,
 ) {
+    // Pid 1 ignores what it has no handler for, except SIGKILL from outside. Source: pid_namespaces(7).
+    // Its own `abort` would go on to a SIGSEGV, so the more telling signal is let through.
+    let is_forced = info.signal() == Signal::SIGKILL && info.si_pid == 0
+        || info.signal().is_crash() && (info.is_from_kernel() || info.si_pid == INIT_PID);
+    if thread.process.pid == INIT_PID && !is_forced {
+        return;
+    }
     match action {
         DefaultAction::Ignore => {}
         DefaultAction::Stop => {
@@ -287,6 +295,7 @@ pub(super) fn notify_parent(machine: &Rc<Machine>, child: &Process, status: Wait
     parent.child_changes.notify();
     if child.has_exited() || !parent.signals.has_flag(Signal::SIGCHLD, libc::SA_NOCLDSTOP) {
         let mut info = SigInfo::from_child(child.pid, status);
+        info.si_uid = child.credentials.borrow().user.real;
         if child.has_exited() {
             info.si_signo = child.exit_signal.0;
         }

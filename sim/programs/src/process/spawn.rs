@@ -4,11 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::ffi::CString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
 use std::rc::Rc;
 
-use super::{AddressSpace, Process, Thread, exec};
+use super::{AddressSpace, Process, Thread, exec, exit};
 use crate::Program;
-use crate::abi::{CloneFlags, Errno, Fd, Pid, Ptr, Resource, Signal, SysResult};
+use crate::abi::{
+    AccessMode, CloneFlags, Errno, Fd, Pid, Ptr, Resource, Signal, SysResult, WaitStatus,
+};
 use crate::context::Context;
 use crate::fd::{FdTable, Listener};
 use crate::machine::Machine;
@@ -45,12 +48,47 @@ pub fn start_process(
     let describe = |path: &str, errno: Errno| {
         io::Error::new(io::Error::from(errno).kind(), format!("{path}: {}", errno.description()))
     };
-    let directory = path::resolve(&ctx, Fd::AT_FDCWD, program.folder.as_ref(), LastLink::Follow);
-    let directory = directory.map_err(|errno| describe(&program.folder, errno))?;
-    process.working_directory.replace(Rc::new(Location::of(directory)));
-    exec::execute(&ctx, program.path.as_ref(), bytes(&program.args), bytes(&program.env))
-        .map_err(|errno| describe(&program.path, errno))?;
+    let start = || {
+        let directory =
+            path::resolve(&ctx, Fd::AT_FDCWD, program.folder.as_ref(), LastLink::Follow);
+        let directory = directory.map_err(|errno| describe(&program.folder, errno))?;
+        process.working_directory.replace(Rc::new(Location::of(directory)));
+        exec::execute(
+            &ctx,
+            &find_executable(&ctx, program)?,
+            bytes(&program.args),
+            bytes(&program.env),
+        )
+        .map_err(|errno| describe(&program.path, errno))
+    };
+    start().inspect_err(|_| {
+        exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL))
+    })?;
     Ok(process)
+}
+
+/// Looks up the command of an image on its `PATH`. Any other command has been looked up already.
+fn find_executable(ctx: &Context, program: &Program) -> io::Result<PathBuf> {
+    let name = &program.path;
+    if name.contains('/') || ctx.machine.vfs.container.is_none() {
+        return Ok(name.into());
+    }
+    let is_executable = |path: &PathBuf| {
+        path::resolve(ctx, Fd::AT_FDCWD, path, LastLink::Follow).is_ok_and(|place| {
+            !place.entry.is_directory()
+                && place.check_access(&ctx.credentials(), AccessMode::X_OK).is_ok()
+        })
+    };
+    let search_path =
+        program.env.iter().find_map(|it| it.strip_prefix("PATH=")).unwrap_or_default();
+    std::env::split_paths(search_path)
+        .map(|directory| directory.join(name))
+        .find(is_executable)
+        .ok_or_else(|| {
+            io::Error::other(format!(
+                "the image has no program `{name}` on its PATH, {search_path}"
+            ))
+        })
 }
 
 /// The arguments of `clone`.
@@ -170,6 +208,7 @@ fn add_child(ctx: &Context, pid: Pid, host_pid: HostPid, flags: CloneFlags) -> R
         image: RefCell::new(parent.image()),
         umask: Cell::new(parent.umask.get()),
         limits: parent.limits.clone(),
+        credentials: parent.credentials.clone(),
         signals: parent.signals.for_child(),
         ..Process::new(pid, host_pid, address_space, files, directory, &ctx.machine)
     });

@@ -4,8 +4,9 @@ use filesystem::{Attributes, Timestamp};
 
 use super::argument::PathPtr;
 use crate::abi::structs::{timespec, timeval};
-use crate::abi::{AtFlags, Errno, Fd, InotifyMask, Mode, Ptr, SysResult, USER_ID};
+use crate::abi::{AccessMode, AtFlags, Errno, Fd, InotifyMask, Mode, Ptr, SysResult};
 use crate::context::Context;
+use crate::process::credentials::Capability;
 use crate::vfs::path::{Entry, Place};
 use crate::vfs::{Node, namespace};
 
@@ -41,8 +42,13 @@ fn set_permissions(ctx: &Context, place: &Place, mode: Mode) -> SysResult {
     if place.entry.link_target().is_some() {
         return Err(Errno::EOPNOTSUPP);
     }
+    let user = ctx.credentials();
+    place.attributes().iter().try_for_each(|file| user.require_ownership(file))?;
     change(ctx, place, InotifyMask::IN_ATTRIB, |attributes| {
-        attributes.permissions = mode.permissions()
+        attributes.permissions = mode.permissions();
+        if !user.is_in_group(attributes.gid) && !user.has(Capability::Fsetid) {
+            attributes.permissions &= !libc::S_ISGID;
+        }
     })
 }
 
@@ -69,17 +75,27 @@ pub fn fchmodat2(
     set_permissions(ctx, &pathname.resolve(ctx, dirfd, flags)?, mode)
 }
 
-/// A user without privileges can only give a file to itself. An id of -1 stays as it is.
+/// Without privileges, only the owner can change the group, to one of its own. An id of -1 stays as it is.
 fn set_owner(ctx: &Context, place: &Place, owner: i32, group: i32) -> SysResult {
-    if [owner, group].iter().any(|id| *id != -1 && *id as u32 != USER_ID) {
-        return Err(Errno::EPERM);
+    let user = ctx.credentials();
+    let [uid, gid] = [owner, group].map(|id| (id != -1).then_some(id as u32));
+    let old = place.attributes();
+    let is_owner = old.is_none_or(|old| old.uid == user.user.file_system);
+    let is_own_group = |gid| user.is_in_group(gid) || old.is_some_and(|old| old.gid == gid);
+    if uid.is_some_and(|uid| !is_owner || uid != user.user.file_system)
+        || gid.is_some_and(|gid| !is_owner || !is_own_group(gid))
+    {
+        user.require(Capability::Chown)?;
     }
-    let Some(node) = place.entry.node() else { return Ok(()) };
-    let old = node.with(|inode| inode.attributes);
+    let Some(old) = old else { return Ok(()) };
     let new = if place.entry.is_directory() { old } else { old.without_privileges() };
     let mut event = InotifyMask::empty();
     event.set(InotifyMask::IN_ATTRIB, owner != -1 || group != -1 || new != old);
-    change(ctx, place, event, |attributes| attributes.permissions = new.permissions)
+    change(ctx, place, event, |attributes| {
+        attributes.permissions = new.permissions;
+        attributes.uid = uid.unwrap_or(old.uid);
+        attributes.gid = gid.unwrap_or(old.gid);
+    })
 }
 
 pub fn chown(ctx: &Context, pathname: PathPtr, owner: i32, group: i32) -> SysResult {
@@ -139,6 +155,15 @@ fn set_times(
     });
     let accessed = accessed?;
     let modified = modified?;
+    if let Some(Err(errno)) =
+        place.attributes().map(|file| ctx.credentials().require_ownership(&file))
+    {
+        // Any writer may set the current time.
+        if times.iter().any(|time| time.tv_nsec != libc::UTIME_NOW) {
+            return Err(errno);
+        }
+        place.check_access(&ctx.credentials(), AccessMode::W_OK)?;
+    }
     let event = match (accessed, modified) {
         (_, None) => InotifyMask::IN_ACCESS,
         (None, _) => InotifyMask::IN_MODIFY,

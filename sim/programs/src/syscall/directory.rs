@@ -9,6 +9,7 @@ use super::argument::{Address, OutBuffer, PathPtr};
 use crate::abi::{AtFlags, Errno, Fd, Mode, RenameFlags, SysResult};
 use crate::context::Context;
 use crate::fd::FileKind;
+use crate::process::credentials::Capability;
 use crate::vfs::path::{self, LastLink, Place};
 use crate::vfs::{Location, namespace};
 
@@ -179,6 +180,16 @@ pub fn chdir(ctx: &Context, path: PathPtr) -> SysResult {
 
 pub fn fchdir(ctx: &Context, fd: Fd) -> SysResult {
     change_directory(ctx, ctx.file_or_path(fd)?.place(ctx))
+}
+
+/// Only the root itself is supported. Entrypoints drop privileges with `chroot --userspec=USER /`.
+pub fn chroot(ctx: &Context, path: PathPtr) -> SysResult {
+    let is_root = path.resolve(ctx, Fd::AT_FDCWD, AtFlags::empty())?.path.parent().is_none();
+    if is_root && ctx.credentials().has(Capability::SysChroot) {
+        Ok(())
+    } else {
+        Err(ctx.refuse("chroot", Errno::EPERM))
+    }
 }
 
 fn change_directory(ctx: &Context, place: Place) -> SysResult {

@@ -174,7 +174,7 @@ pub fn truncate(ctx: &Context, path: PathPtr, length: i64) -> SysResult {
     if handle.node.file_type() != FileType::Regular {
         return Err(Errno::EINVAL);
     }
-    handle.node.check_access(AccessMode::W_OK)?;
+    handle.node.check_access(ctx, AccessMode::W_OK)?;
     vfs::truncate(ctx, &handle, length)
 }
 

@@ -48,7 +48,7 @@ pub fn inotify_add_watch(
         }
         _ => {}
     }
-    place.entry.node().map_or(Ok(()), |node| node.check_access(AccessMode::R_OK))?;
+    place.entry.node().map_or(Ok(()), |node| node.check_access(ctx, AccessMode::R_OK))?;
     inotify.add_watch(place.entry.node(), mask)
 }
 

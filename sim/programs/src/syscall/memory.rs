@@ -63,6 +63,9 @@ pub async fn mmap(
     let (address, scan) = match &file.kind {
         FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {
             let address = map_real_file(ctx, &real.real_path, false, request)?;
+            if real.lower.is_some() {
+                ctx.process().address_space().name_file(&real.real_path, &real.path);
+            }
             (address, is_private_code.then(|| scan_file(&real.real_path)))
         }
         FileKind::Regular(regular) => {

@@ -75,8 +75,14 @@ pub fn faccessat2(
         return Err(Errno::EINVAL);
     }
     let place = pathname.resolve(ctx, dirfd, flags)?;
-    if let Some(node) = place.entry.node() {
-        return node.check_access(mode);
+    if mode.contains(AccessMode::W_OK) {
+        ctx.machine.vfs.check_not_read_only(&place.path)?;
+    }
+    if place.attributes().is_some() {
+        let user = ctx.credentials();
+        let is_effective = flags.bits() & libc::AT_EACCESS as u32 != 0;
+        return place
+            .check_access(&if is_effective { user.clone() } else { user.of_real_user() }, mode);
     }
     // Any other file can be read, and written as a copy.
     let is_executable = Metadata::of(ctx, &place)?.mode & 0o111 != 0;

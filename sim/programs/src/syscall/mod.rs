@@ -5,6 +5,7 @@
 mod argument;
 mod attributes;
 mod copy;
+mod credentials;
 mod descriptor;
 mod directory;
 pub mod fast_path;

@@ -12,6 +12,7 @@ use crate::abi::{
 };
 use crate::context::{Blocking, Context};
 use crate::fd::{FileKind, SignalFd};
+use crate::process::INIT_PID;
 use crate::process::{Process, Thread, signal};
 
 pub fn rt_sigaction(
@@ -95,20 +96,34 @@ pub fn kill(ctx: &Context, pid: i32, sig: Signal) -> SysResult {
     sig.validate()?;
     let caller = ctx.process().pid;
     let mut targets = ctx.machine.processes();
-    targets
-        .retain(|process| is_selected(ctx, pid, process) && !(pid == -1 && process.pid == caller));
+    targets.retain(|process| {
+        is_selected(ctx, pid, process) && !(pid == -1 && [caller, INIT_PID].contains(&process.pid))
+    });
     // Linux also accepts the id of any of a process's threads.
     if targets.is_empty() {
         targets.push(thread(ctx, None, pid as Pid)?.process.clone());
+    }
+    targets.retain(|process| check_permission(ctx, process, sig).is_ok());
+    if targets.is_empty() {
+        return Err(Errno::EPERM);
     }
     for process in targets {
         signal::send_to_process(
             &ctx.machine,
             &process,
-            SigInfo::from_process(sig, libc::SI_USER, caller),
+            ctx.process().signal_info(sig, libc::SI_USER),
         );
     }
     Ok(())
+}
+
+fn check_permission(ctx: &Context, target: &Process, signal: Signal) -> SysResult {
+    let continues_session = signal == Signal::SIGCONT && target.session == ctx.process().session;
+    if continues_session || ctx.credentials().may_signal(&target.credentials.borrow()) {
+        Ok(())
+    } else {
+        Err(Errno::EPERM)
+    }
 }
 
 fn thread(ctx: &Context, tgid: Option<Pid>, tid: Pid) -> SysResult<Rc<Thread>> {
@@ -126,17 +141,18 @@ fn check_queue(process: &Process, info: SigInfo) -> SysResult {
 fn kill_thread(ctx: &Context, tgid: Option<Pid>, tid: Pid, info: SigInfo) -> SysResult {
     info.signal().validate()?;
     let thread = thread(ctx, tgid, tid)?;
+    check_permission(ctx, &thread.process, info.signal())?;
     check_queue(&thread.process, info)?;
     signal::send_to_thread(&ctx.machine, &thread, info);
     Ok(())
 }
 
 pub fn tkill(ctx: &Context, tid: Pid, sig: Signal) -> SysResult {
-    kill_thread(ctx, None, tid, SigInfo::from_process(sig, libc::SI_TKILL, ctx.process().pid))
+    kill_thread(ctx, None, tid, ctx.process().signal_info(sig, libc::SI_TKILL))
 }
 
 pub fn tgkill(ctx: &Context, tgid: Pid, tid: Pid, sig: Signal) -> SysResult {
-    kill_thread(ctx, Some(tgid), tid, SigInfo::from_process(sig, libc::SI_TKILL, ctx.process().pid))
+    kill_thread(ctx, Some(tgid), tid, ctx.process().signal_info(sig, libc::SI_TKILL))
 }
 
 fn read_info(ctx: &Context, sig: Signal, info: Ptr<SigInfo>) -> SysResult<SigInfo> {
@@ -153,6 +169,7 @@ pub fn rt_sigqueueinfo(ctx: &Context, tgid: Pid, sig: Signal, info: Ptr<SigInfo>
         return Err(Errno::EPERM);
     }
     let process = ctx.machine.process(tgid).ok_or(Errno::ESRCH)?;
+    check_permission(ctx, &process, sig)?;
     check_queue(&process, info)?;
     signal::send_to_process(&ctx.machine, &process, info);
     Ok(())

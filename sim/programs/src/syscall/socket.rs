@@ -63,7 +63,7 @@ pub fn socket(
 ) -> SysResult<Fd> {
     r#type.flags.validate()?;
     let kind = socket_type(ctx, domain, r#type.kind, protocol)?;
-    let socket = Socket::new(&ctx.machine.network, domain, kind, ctx.process().pid);
+    let socket = Socket::new(&ctx.machine.network, domain, kind, ctx.process().ucred());
     ctx.process().open(FileKind::Socket(socket), r#type.flags.with_access(OpenFlags::O_RDWR))
 }
 
@@ -80,7 +80,7 @@ pub fn socketpair(
         return Err(Errno::EOPNOTSUPP);
     }
     let flags = r#type.flags.with_access(OpenFlags::O_RDWR);
-    let sockets = Socket::pair(&ctx.machine.network, kind, ctx.process().pid);
+    let sockets = Socket::pair(&ctx.machine.network, kind, ctx.process().ucred());
     open_pair(ctx, sockets.map(|socket| (FileKind::Socket(socket), flags)), sv)
 }
 

@@ -1,4 +1,4 @@
-//! Syscalls that query the system and the caller's identity and resources. The results are the same
+//! Syscalls that query the system and the caller's resources. The results are the same
 //! on every machine that runs the simulator.
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::abi::structs::{
     __kernel_old_timeval, FromUser, SysInfo, new_utsname, rlimit64, rusage, timespec,
 };
 use crate::abi::time::TimeValue;
-use crate::abi::{Errno, Pid, Ptr, Resource, SysResult, USER_ID};
+use crate::abi::{Errno, Pid, Ptr, Resource, SysResult};
 use crate::context::Context;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
 use crate::tracer::real_limits;
@@ -19,19 +19,6 @@ use crate::tracer::vdso::SCRATCH_BYTES;
 
 /// The most that one `getrandom` returns.
 const RANDOM_BYTES_MAX: usize = 32 << 20;
-
-pub fn getuid(_: &Context) -> SysResult<u32> {
-    Ok(USER_ID)
-}
-
-pub fn getresuid(ctx: &Context, ruid: Out<u32>, euid: Out<u32>, suid: Out<u32>) -> SysResult {
-    [ruid, euid, suid].into_iter().try_for_each(|id| ctx.memory().write(id.0, USER_ID))
-}
-
-/// There are no supplementary groups.
-pub fn getgroups(_: &Context) -> SysResult<usize> {
-    Ok(0)
-}
 
 pub async fn sched_yield(ctx: &Context) -> SysResult {
     ctx.back_off().await;

@@ -6,8 +6,8 @@ use syscalls::Sysno;
 
 use super::handler::{Handler, IntoHandler};
 use super::{
-    attributes, copy, descriptor, directory, file, futex, inotify, io, locks, memory, message,
-    metadata, poll, prctl, process, signal, socket, splice, system, time,
+    attributes, copy, credentials, descriptor, directory, file, futex, inotify, io, locks, memory,
+    message, metadata, poll, prctl, process, signal, socket, splice, system, time,
 };
 use crate::abi::Errno;
 use crate::tracer::seccomp::NATIVE_SYSCALLS;
@@ -19,7 +19,7 @@ pub enum Support {
     Handled(Handler),
     /// The real kernel executes it.
     Native,
-    /// It succeeds without an effect. It is a hint, or changes the user, of which there is only one.
+    /// It succeeds without an effect. It is a hint.
     Ignored,
     /// It fails as on a kernel that lacks it, or for a user without the privilege.
     Refused(Errno),
@@ -50,7 +50,6 @@ macro_rules! syscalls {
 }
 
 const IGNORED: &[Sysno] = syscalls! {
-    setuid setgid setreuid setregid setresuid setresgid setgroups capget capset
     sched_setaffinity sched_setparam sched_setscheduler
     setpriority ioprio_set mlock mlock2 munlock mlockall munlockall readahead
 };
@@ -69,7 +68,7 @@ const REFUSED: &[(Errno, &[Sysno])] = &[
     (
         Errno::EPERM,
         syscalls! {
-            chroot pivot_root mount umount2 setns unshare clock_settime settimeofday clock_adjtime
+            pivot_root mount umount2 setns unshare clock_settime settimeofday clock_adjtime
             adjtimex sethostname setdomainname reboot swapon swapoff
         },
     ),
@@ -89,9 +88,11 @@ fn build() -> Vec<Option<Support>> {
         attributes: umask chmod fchmod fchmodat fchmodat2 chown lchown fchown fchownat utime utimes
             futimesat utimensat;
         copy: sendfile copy_file_range;
+        credentials: getuid geteuid getgid getegid getresuid getresgid getgroups setuid setgid
+            setreuid setregid setresuid setresgid setfsuid setfsgid setgroups capget capset;
         descriptor: close close_range dup dup2 dup3 fcntl ioctl pipe pipe2 eventfd eventfd2;
         directory: getdents64 mkdir mkdirat mknod mknodat rmdir unlink unlinkat rename renameat renameat2
-            link linkat symlink symlinkat readlink readlinkat getcwd chdir fchdir;
+            link linkat symlink symlinkat readlink readlinkat getcwd chdir fchdir chroot;
         file: open openat creat memfd_create lseek fsync fdatasync sync syncfs sync_file_range fadvise64
             truncate ftruncate fallocate;
         futex: futex set_robust_list get_robust_list;
@@ -111,8 +112,7 @@ fn build() -> Vec<Option<Support>> {
         socket: socket socketpair bind listen accept accept4 connect shutdown getsockname getpeername
             setsockopt getsockopt;
         splice: splice tee;
-        system: getuid[getuid geteuid getgid getegid setfsuid setfsgid] getresuid[getresuid getresgid]
-            getgroups sched_yield sched_getaffinity sched_getscheduler
+        system: sched_yield sched_getaffinity sched_getscheduler
             sched_getparam sched_rr_get_interval
             sched_get_priority_max[sched_get_priority_max sched_get_priority_min] getcpu getpriority
             getrandom membarrier uname sysinfo getrusage getrlimit setrlimit prlimit64;

@@ -58,6 +58,8 @@ impl Mapping {
 
 /// The name of the file in memory from which a program on the simulated disk is executed.
 pub const EXECUTABLE_COPY: &str = "wavetank-executable";
+/// The same for its ELF interpreter.
+pub const INTERPRETER_COPY: &str = "wavetank-interpreter";
 
 /// A real path of the process's executable, even if that is only in memory.
 pub fn executable_of(process: HostPid) -> String {

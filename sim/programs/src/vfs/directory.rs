@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::path::{Entry, Place};
 use super::real::inode_number;
-use super::{Handle, Metadata, Node, WriteErrors};
+use super::{Handle, Metadata, Node, WriteErrors, overlay, procfs};
 use crate::abi::structs::DirentHeader;
 use crate::abi::{Errno, InotifyMask, SysResult};
 use crate::context::Context;
@@ -144,8 +144,8 @@ fn position(order: DirectoryOrder, name: &OsStr, place: &Place) -> u64 {
     }
 }
 
-/// The entries of a directory, in the host's order.
-fn list(ctx: &Context, directory: &Place) -> Vec<DirectoryEntry> {
+/// The names to look up for a listing. Some may not exist.
+fn names_in(ctx: &Context, directory: &Place) -> BTreeSet<OsString> {
     let real = &ctx.machine.vfs.real;
     let mut names = BTreeSet::<OsString>::new();
     if let Some(node) = directory.entry.node() {
@@ -153,9 +153,26 @@ fn list(ctx: &Context, directory: &Place) -> Vec<DirectoryEntry> {
     }
     match (&directory.entry, directory.path.to_str()) {
         (Entry::GeneratedDirectory(generated), _) => names.extend(generated.iter().map(Into::into)),
+        (entry, path) if let Some(container) = &ctx.machine.vfs.container => {
+            names.extend(
+                entry
+                    .node()
+                    .into_iter()
+                    .flat_map(|node| node.with(|it| overlay::names(container, it))),
+            );
+            if path == Some("/etc") {
+                names.extend(procfs::RUNTIME_FILES.map(Into::into));
+            }
+        }
         (_, Some(path)) => names.extend(real.list(path).into_iter().map(Into::into)),
         _ => {}
     }
+    names
+}
+
+/// The entries of a directory, in the host's order.
+fn list(ctx: &Context, directory: &Place) -> Vec<DirectoryEntry> {
+    let names = names_in(ctx, directory);
     let dots = [(".".into(), directory.clone()), ("..".into(), directory.parent(ctx))];
     let children = names.into_iter().map(|name| (name.clone(), directory.child(ctx, &name)));
     let entry = |(name, place): (OsString, Place)| {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use filesystem::{FileType, Inode, Timestamp, Tree};
 
-use super::TMPFS_MOUNT_POINTS;
+use super::{TMPFS_MOUNT_POINTS, image_root};
 use crate::assertions;
 use crate::launch::Launch;
 
@@ -17,6 +17,9 @@ const DIRECTORIES: &[&str] =
 pub fn disk_tree(launch: &Launch, now: Timestamp) -> io::Result<Tree> {
     if let Some(tree) = &launch.disk_image {
         return Ok(tree.clone());
+    }
+    if let Some(container) = &launch.container {
+        return image_root::tree(container, launch, Path::new("/"), now);
     }
     let mut tree = Tree::new(now);
     let working_directory = launch.to_simulated(&launch.program.folder);

@@ -55,10 +55,17 @@ impl Metadata {
             RealKind::Directory => libc::S_IFDIR,
             RealKind::Link(_) => libc::S_IFLNK,
         };
-        Metadata {
-            device: REAL_DEVICE,
-            inode_number: inode_number(&file.path),
-            ..Metadata::synthetic(file_type | file.permissions, file.size, file.mtime)
+        let metadata = Metadata::synthetic(file_type | file.permissions, file.size, file.mtime);
+        match &file.lower {
+            Some(lower) => Metadata {
+                device: lower.mount.id,
+                inode_number: lower.number,
+                attributes: lower.attributes,
+                ..metadata
+            },
+            None => {
+                Metadata { device: REAL_DEVICE, inode_number: inode_number(&file.path), ..metadata }
+            }
         }
     }
 
@@ -77,7 +84,8 @@ impl Metadata {
                 device: node.mount.id,
                 inode_number,
                 mode: file_type | inode.attributes.permissions,
-                link_count,
+                // As in overlayfs, 1 says that the subdirectories are not counted.
+                link_count: if inode.lower().is_some() { link_count.min(1) } else { link_count },
                 size: inode.size(),
                 allocated_bytes: if inode.is_directory() {
                     inode.size()
@@ -115,7 +123,21 @@ impl Metadata {
             Entry::Anonymous(file) => ctx.machine.vfs.anonymous_inode_number(file),
             _ => inode_number(&place.path.to_string_lossy()),
         };
-        Ok(Metadata { inode_number, ..Metadata::synthetic(mode, size, Timestamp::default()) })
+        let mut metadata =
+            Metadata { inode_number, ..Metadata::synthetic(mode, size, Timestamp::default()) };
+        let system = ctx.machine.vfs.system_owner();
+        let pid = place
+            .path
+            .strip_prefix("/proc")
+            .ok()
+            .and_then(|rest| rest.iter().next()?.to_str()?.parse().ok());
+        let owner = match place.entry {
+            Entry::Anonymous(_) => Some(ctx.process().clone()),
+            _ => pid.and_then(|pid| ctx.machine.process(pid)),
+        };
+        metadata.attributes.uid = owner.as_ref().map_or(system, |process| process.ucred().uid);
+        metadata.attributes.gid = owner.map_or(system, |process| process.ucred().gid);
+        Ok(metadata)
     }
 
     pub fn to_stat(&self) -> stat {

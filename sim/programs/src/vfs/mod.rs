@@ -1,10 +1,12 @@
 //! The files that programs see. The simulated disk is mounted at `/`, over a read-only view of the
-//! real machine and generated files such as those in `/proc`. `/run` and `/dev/shm` are tmpfs.
+//! real machine and generated files such as those in `/proc`. `/run` and `/dev/shm` are tmpfs. On a
+//! host with an image, that image takes the place of the real machine, and `/run` is on the disk.
 //!
 //! The `filesystem` crate models the contents of a mount and their durability. This module adds
 //! paths, permissions, open files, mappings and notifications.
 
 mod directory;
+mod image_root;
 mod initial;
 pub mod inotify;
 pub mod locks;
@@ -13,6 +15,7 @@ mod metadata;
 mod mount;
 pub mod namespace;
 mod open;
+mod overlay;
 pub mod path;
 mod procfs;
 mod read_only;
@@ -27,6 +30,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use filesystem::device::{Device as BlockDevice, SharedFileSystem};
@@ -34,8 +38,11 @@ use filesystem::{FileSystem, Tree};
 use host::{Host, Rng};
 
 pub use directory::{Directory, Location};
+pub use image_root::resolve_in_image;
 pub use initial::disk_tree;
-pub use mappings::{MapRequest, copy_to_memory_file, guards, map_real_file, path_for_tracees};
+pub use mappings::{
+    MapRequest, copy_to_memory_file, guards, map_real_file, memory_file, path_for_tracees,
+};
 pub use metadata::Metadata;
 pub use mount::{Handle, Mount, Node, NodeId};
 pub use open::open;
@@ -44,8 +51,9 @@ pub use real::{PROJECT_MTIME, RealKind};
 pub use regular::{RegularFile, truncate};
 pub use write_errors::WriteErrors;
 
+use crate::abi::{Errno, SysResult, USER_ID};
 use crate::fd::{Fifos, OpenFile};
-use crate::launch::Launch;
+use crate::launch::{Container, Launch};
 use crate::machine::MEMORY_BYTES;
 use crate::variation::Installation;
 
@@ -69,6 +77,12 @@ impl TmpfsContents {
     /// Empty, apart from the initial files that belong there.
     pub fn new(host: &Host, launch: &Launch) -> io::Result<TmpfsContents> {
         let now = mount::now(&host.clock());
+        if let Some(container) = &launch.container {
+            let new = |point: &Path| {
+                Ok((point.into(), in_memory(image_root::tree(container, launch, point, now)?)))
+            };
+            return container.tmpfs_points().map(new).collect::<io::Result<_>>().map(TmpfsContents);
+        }
         let new = |point: &str| {
             Ok((point.into(), in_memory(initial::tmpfs_tree(launch, Path::new(point), now)?)))
         };
@@ -92,6 +106,7 @@ pub struct Vfs {
     /// Holds the files of `memfd_create`. No path leads to it.
     pub memfd_mount: Rc<Mount>,
     pub real: real::RealFiles,
+    pub container: Option<Arc<Container>>,
     pub mappings: mappings::Mappings,
     pub locks: locks::Locks,
     pub fifos: Fifos,
@@ -99,7 +114,7 @@ pub struct Vfs {
     pub shm: shm::Segments,
     /// The directories of packages that have been added in this boot. See `path`.
     adopted_directories: RefCell<BTreeSet<PathBuf>>,
-    /// Whether the working directory is a copy of the project.
+    /// Whether the working directory is a copy of the project, or belongs to an image.
     starts_in_copy: bool,
     /// Whether `crash` runs the program. Stores to mappings are then collected before every syscall,
     /// so that a recording has them in order with all other operations.
@@ -147,13 +162,14 @@ impl Vfs {
             tmpfs_mounts,
             memfd_mount: mount("/", MEMFD_DEVICE, in_memory(Tree::new(now)), None),
             real: real::RealFiles::new(launch.project.clone(), launch.program.shown.clone()),
+            container: launch.container.clone(),
             mappings: mappings::Mappings::default(),
             locks: locks::Locks::default(),
             fifos: Fifos::default(),
             seals: seals::Seals::default(),
             shm: shm::Segments::default(),
             adopted_directories: RefCell::default(),
-            starts_in_copy: launch.copies_project,
+            starts_in_copy: launch.copies_project || launch.container.is_some(),
             is_crash_test,
             anonymous_inode_count: Cell::new(0),
             full_disk_rng: RefCell::new(host.rng("full disk", launch.program.run)),
@@ -166,6 +182,20 @@ impl Vfs {
             self.anonymous_inode_count.update(|count| count + 1);
             self.anonymous_inode_count.get()
         })
+    }
+
+    /// The uid and gid of generated files.
+    fn system_owner(&self) -> u32 {
+        if self.container.is_some() { 0 } else { USER_ID }
+    }
+
+    /// Fails if the resolved `path` is in a read-only volume.
+    pub fn check_not_read_only(&self, path: &Path) -> SysResult {
+        if self.container.as_ref().is_some_and(|it| it.is_read_only(path)) {
+            Err(Errno::EROFS)
+        } else {
+            Ok(())
+        }
     }
 
     /// The tmpfs that is mounted at `path`.

@@ -13,7 +13,7 @@ use filesystem::{Dentry, FileSystem, FileType, Inode, InodeNumber, ROOT, SyncSco
 use host::{Clock, Host};
 
 use super::inotify::Watches;
-use crate::abi::{AccessMode, Errno, InotifyMask, SysResult};
+use crate::abi::{AccessMode, InotifyMask, SysResult};
 use crate::context::Context;
 use crate::debug::backtrace;
 use crate::sched::round_down;
@@ -186,10 +186,11 @@ impl Node {
         Some(self.mount.point.iter().chain(inside.iter().skip(1)).collect())
     }
 
-    /// Fails with `EACCES` unless the permissions allow `access`. Every process is the owner.
-    pub fn check_access(&self, access: AccessMode) -> SysResult {
-        let allowed = self.with(|inode| inode.attributes.permissions >> 6);
-        if access.bits() & !allowed == 0 { Ok(()) } else { Err(Errno::EACCES) }
+    /// Fails with `EACCES` unless the permissions allow `access`.
+    pub fn check_access(&self, ctx: &Context, access: AccessMode) -> SysResult {
+        self.with(|inode| {
+            ctx.credentials().check_access(&inode.attributes, inode.is_directory(), access)
+        })
     }
 
     /// Reports an event to the watches of the inode, and of the directory that has `dentry`.

@@ -1,37 +1,93 @@
 //! Creates, links, removes and renames files. The order of the checks is that of Linux's fs/namei.c.
 //!
 //! The real machine is never changed. A program that writes to one of its files or directories gets
-//! a copy on the simulated disk, as with overlayfs. Real files cannot be removed or renamed.
+//! a copy on the simulated disk, as with overlayfs. Real files cannot be removed or renamed, but those
+//! of an image can.
 
 use std::path::Path;
 
 use filesystem::{Dentry, FileType, Inode, RenameMode};
 
 use super::path::{self, Entry, Last, Parent, Place};
-use super::{Handle, Node, RealKind};
+use super::{Handle, Node, RealKind, overlay};
 use crate::abi::{AccessMode, Errno, Fd, InotifyMask, PAGE_BYTES, SysResult};
 use crate::context::Context;
 
 /// Returns the file on a mount. A file or directory of the real machine is copied there first.
 pub fn copy_up(ctx: &Context, place: &Place) -> SysResult<Handle> {
-    let real = match &place.entry {
-        Entry::Real(real) if !matches!(real.kind, RealKind::Link(_)) => real,
+    ctx.machine.vfs.check_not_read_only(&place.path)?;
+    let copy = match &place.entry {
+        Entry::Real(real) if let Some(lower) = &real.lower => lower.copy_up(&real.real_path)?,
+        Entry::Real(real) if real.kind == RealKind::File => install(
+            ctx,
+            place,
+            Inode::file(std::fs::read(&real.real_path)?, real.permissions | 0o600, real.mtime),
+        )?,
+        Entry::Real(real) if real.kind == RealKind::Directory => install(
+            ctx,
+            place,
+            Inode::new(FileType::Directory, real.permissions | 0o700, real.mtime),
+        )?,
+        Entry::Generated(generate) if place.path.starts_with("/etc") => {
+            let mut inode = Inode::file(generate(ctx), 0o644, ctx.machine.vfs.disk.now());
+            inode.attributes.uid = ctx.machine.vfs.system_owner();
+            inode.attributes.gid = inode.attributes.uid;
+            install(ctx, place, inode)?
+        }
         _ => return place.changeable(ctx).cloned(),
     };
+    ctx.machine.vfs.locks.on_copy_up(&place.path.to_string_lossy(), copy.node.id());
+    Ok(copy)
+}
+
+/// Puts `inode` on the disk at `place`, unless an earlier copy is there.
+fn install(ctx: &Context, place: &Place, inode: Inode) -> SysResult<Handle> {
     let (above, name) = place.path.parent().zip(place.path.file_name()).ok_or(Errno::EROFS)?;
     let directory = copy_up(ctx, &Place::at(ctx, above))?;
     let Node { mount, number } = &directory.node;
-    let inode = match real.kind {
-        RealKind::File => {
-            Inode::file(std::fs::read(&real.real_path)?, real.permissions | 0o600, real.mtime)
-        }
-        _ => Inode::new(FileType::Directory, real.permissions | 0o700, real.mtime),
-    };
     let dentry = Dentry::new(*number, name);
     let existing = mount.files().tree().lookup(&dentry);
     let copy = existing.unwrap_or_else(|| mount.files().install(&dentry, inode));
-    ctx.machine.vfs.locks.on_copy_up(&real.path, mount.node(copy).id());
     Ok(Handle::new(mount.node(copy), Some(dentry)))
+}
+
+/// Copies up a file of an image, whose names are about to change.
+fn with_inode(ctx: &Context, mut place: Place) -> SysResult<Place> {
+    if matches!(&place.entry, Entry::Real(real) if real.lower.is_some()) {
+        place.entry = Entry::Mounted(copy_up(ctx, &place)?);
+    }
+    Ok(place)
+}
+
+/// Fails if files of an image show through a directory that is to be deleted.
+fn check_no_lower_entries(ctx: &Context, node: &Node) -> SysResult {
+    let has_any = |container| !node.with(|inode| overlay::names(container, inode)).is_empty();
+    if ctx.machine.vfs.container.as_deref().is_some_and(has_any) {
+        Err(Errno::ENOTEMPTY)
+    } else {
+        Ok(())
+    }
+}
+
+/// In a sticky directory, only the owner of a file or of the directory may remove the file.
+fn check_sticky_bit(ctx: &Context, directory: &Node, file: &Node) -> SysResult {
+    let [directory, file] = [directory, file].map(|node| node.with(|inode| inode.attributes));
+    if directory.permissions & libc::S_ISVTX == 0 {
+        return Ok(());
+    }
+    ctx.credentials().require_ownership(&directory).or(ctx.credentials().require_ownership(&file))
+}
+
+/// Gives a new inode to the caller. A set-group-id directory passes on its group. Source: open(2).
+pub fn set_new_owner(ctx: &Context, directory: &Node, inode: &mut Inode) {
+    let directory = directory.with(|it| it.attributes);
+    let inherited_bit = directory.permissions & libc::S_ISGID;
+    inode.attributes.uid = ctx.credentials().user.file_system;
+    inode.attributes.gid =
+        if inherited_bit == 0 { ctx.credentials().group.file_system } else { directory.gid };
+    if inode.is_directory() {
+        inode.attributes.permissions |= inherited_bit;
+    }
 }
 
 /// The directory of `parent` on its mount, and the entry for the last component.
@@ -46,8 +102,8 @@ fn slot(ctx: &Context, parent: &Parent) -> SysResult<(Handle, Dentry)> {
     Ok((directory, dentry))
 }
 
-fn check_writable(directory: &Node) -> SysResult {
-    directory.check_access(AccessMode::W_OK | AccessMode::X_OK)
+fn check_writable(ctx: &Context, directory: &Node) -> SysResult {
+    directory.check_access(ctx, AccessMode::W_OK | AccessMode::X_OK)
 }
 
 /// Fails if a full disk has no room for a new name. A directory always needs a block. Whether anything
@@ -88,12 +144,9 @@ pub fn new_inode(ctx: &Context, file_type: FileType, mode: u32) -> Inode {
 /// Gives `inode` the last component of `parent` as its name, which must be free.
 pub fn create(ctx: &Context, parent: &Parent, mut inode: Inode) -> SysResult<Handle> {
     let (directory, dentry) = slot(ctx, parent)?;
-    check_writable(&directory.node)?;
+    check_writable(ctx, &directory.node)?;
     check_space(ctx, &directory.node, inode.file_type())?;
-    if inode.is_directory() {
-        inode.attributes.permissions |=
-            directory.node.with(|it| it.attributes.permissions) & libc::S_ISGID;
-    }
+    set_new_owner(ctx, &directory.node, &mut inode);
     let mount = &directory.node.mount;
     let event = InotifyMask::IN_CREATE.for_type(inode.file_type());
     let number = mount.change(ctx, |files, now| files.create(&dentry, inode, now))?;
@@ -105,8 +158,9 @@ pub fn create(ctx: &Context, parent: &Parent, mut inode: Inode) -> SysResult<Han
 pub fn link(ctx: &Context, source: &Place, parent: &Parent) -> SysResult {
     let (directory, dentry) = slot(ctx, parent)?;
     let mount = &directory.node.mount;
+    let source = with_inode(ctx, source.clone())?;
     let node = source.entry.node().filter(|node| node.mount.id == mount.id).ok_or(Errno::EXDEV)?;
-    check_writable(&directory.node)?;
+    check_writable(ctx, &directory.node)?;
     check_space(ctx, &directory.node, FileType::Regular)?;
     mount.change(ctx, |files, now| files.link(node.number, &dentry, now))?;
     mount.watches.notify_inode(node.number, InotifyMask::IN_ATTRIB);
@@ -130,13 +184,14 @@ pub fn remove(ctx: &Context, parent: &Parent, is_rmdir: bool) -> SysResult {
         Last::DotDot => return Err(Errno::ENOTEMPTY),
         Last::Root => return Err(Errno::EBUSY),
     }
-    let place = parent.lookup(ctx)?;
+    let place = with_inode(ctx, parent.lookup(ctx)?)?;
     let node = removable(ctx, &place, &parent.directory)?.clone();
     let file_type = node.file_type();
     let is_directory = file_type == FileType::Directory;
     let (directory, dentry) = slot(ctx, parent)?;
     if is_rmdir || !parent.has_trailing_slash {
-        check_writable(&directory.node)?;
+        check_writable(ctx, &directory.node)?;
+        check_sticky_bit(ctx, &directory.node, &node)?;
     }
     match (is_rmdir, is_directory) {
         (false, true) => return Err(Errno::EISDIR),
@@ -144,6 +199,7 @@ pub fn remove(ctx: &Context, parent: &Parent, is_rmdir: bool) -> SysResult {
         (false, false) if parent.has_trailing_slash => return Err(Errno::ENOTDIR),
         _ => {}
     }
+    check_no_lower_entries(ctx, &node)?;
     let mount = &node.mount;
     ctx.machine.vfs.mappings.on_unlink(&ctx.machine, &node);
     mount.change(ctx, |files, now| files.remove(&dentry, now))?;
@@ -170,7 +226,7 @@ pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> Sy
         (Last::Name(_), _) if mode == RenameMode::NoReplace => return Err(Errno::EEXIST),
         _ => return Err(Errno::EBUSY),
     }
-    let source = old.lookup(ctx)?;
+    let source = with_inode(ctx, old.lookup(ctx)?)?;
     let node = removable(ctx, &source, &old.directory)?;
     let mut target = new.lookup(ctx)?;
     if let Entry::Real(_) = target.entry {
@@ -196,9 +252,11 @@ pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> Sy
     if displaced == Some(node.number) {
         return Ok(());
     }
-    check_writable(&old_directory.node)?;
-    check_writable(&new_directory.node)?;
+    check_writable(ctx, &old_directory.node)?;
+    check_sticky_bit(ctx, &old_directory.node, node)?;
+    check_writable(ctx, &new_directory.node)?;
     let displaced = displaced.map(|number| mount.node(number));
+    displaced.iter().try_for_each(|it| check_sticky_bit(ctx, &new_directory.node, it))?;
     let swapped = displaced.as_ref().filter(|_| mode == RenameMode::Exchange);
     let has_same_type =
         !target.entry.exists() || source.entry.is_directory() == target.entry.is_directory();
@@ -206,7 +264,10 @@ pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> Sy
         // A directory's `..` changes.
         let mut directories =
             swapped.into_iter().chain([node]).filter(|it| it.file_type() == FileType::Directory);
-        directories.try_for_each(|directory| directory.check_access(AccessMode::W_OK))?;
+        directories.try_for_each(|directory| directory.check_access(ctx, AccessMode::W_OK))?;
+    }
+    if has_same_type && swapped.is_none() {
+        displaced.iter().try_for_each(|it| check_no_lower_entries(ctx, it))?;
     }
     // The crash model may order the file's data before the rename.
     ctx.machine.vfs.mappings.collect(&ctx.machine, node);

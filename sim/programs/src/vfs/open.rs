@@ -6,7 +6,7 @@ use filesystem::{Dentry, FileType};
 
 use super::path::{self, Entry, LastLink, Place};
 use super::real::inode_number;
-use super::{Directory, Handle, Location, ReadOnlyFile, RegularFile, namespace};
+use super::{Device, Directory, Handle, Location, ReadOnlyFile, RegularFile, namespace};
 use crate::abi::{AccessMode, Errno, Fd, Mode, OpenFlags, SysResult};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
@@ -54,6 +54,15 @@ pub async fn open(
         Entry::Anonymous(file) => {
             return ctx.process().add_fd(file.clone(), flags.contains(OpenFlags::O_CLOEXEC), Fd(0));
         }
+        Entry::Generated(_) if flags.is_writable() && place.path.starts_with("/etc") => {
+            let entry = Entry::Mounted(namespace::copy_up(ctx, &place)?);
+            open_existing(ctx, Place { entry, ..place }, flags).await?
+        }
+        // It is only a hint.
+        Entry::Generated(_) if flags.is_writable() && place.path.ends_with("oom_score_adj") => {
+            FileKind::Device(Device::Null)
+        }
+        Entry::Generated(_) if flags.is_writable() => return Err(Errno::EACCES),
         Entry::Generated(generate) => {
             let file =
                 OpenFile::new(FileKind::ReadOnly(ReadOnlyFile::Generated(generate(ctx))), flags);
@@ -75,12 +84,13 @@ fn create_unnamed(
     mode: Mode,
 ) -> SysResult<RegularFile> {
     let directory = namespace::copy_up(ctx, place)?;
-    directory.node.check_access(AccessMode::W_OK | AccessMode::X_OK)?;
+    directory.node.check_access(ctx, AccessMode::W_OK | AccessMode::X_OK)?;
     if directory.node.link_count() == 0 {
         return Err(Errno::EPERM);
     }
     let mount = &directory.node.mount;
-    let inode = namespace::new_inode(ctx, FileType::Regular, mode.permissions());
+    let mut inode = namespace::new_inode(ctx, FileType::Regular, mode.permissions());
+    namespace::set_new_owner(ctx, &directory.node, &mut inode);
     let number = mount.files().create_unnamed(inode, !flags.contains(OpenFlags::O_EXCL));
     let dentry = Dentry::new(directory.node.number, format!("#{number}"));
     let path = place.path.join(&dentry.name);
@@ -97,7 +107,10 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
     if place.entry.is_directory() && access.contains(AccessMode::W_OK) {
         return Err(Errno::EISDIR);
     }
-    place.entry.node().map_or(Ok(()), |node| node.check_access(access))?;
+    if access.contains(AccessMode::W_OK) && !matches!(place.entry, Entry::Device(_)) {
+        ctx.machine.vfs.check_not_read_only(&place.path)?;
+    }
+    place.check_access(&ctx.credentials(), access)?;
     let handle = match &place.entry {
         entry if entry.is_directory() => return Ok(FileKind::Directory(Directory::open(place))),
         Entry::Mounted(handle) => handle.clone(),

@@ -1,25 +1,26 @@
 //! Path resolution. A name is looked up on the mounted file systems first, then among the generated
-//! files, and then on the real machine. Source: path_resolution(7).
+//! files, and then in the host's image or on the real machine. Source: path_resolution(7).
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use filesystem::{Dentry, FileType, Inode};
+use filesystem::{Attributes, Dentry, FileType, Inode};
 use host::NoteKind;
 
 use super::real::RealFile;
-use super::{Device, Handle, Node, RealKind, procfs};
+use super::{Device, Handle, Node, RealKind, overlay, procfs};
 use crate::abi::{AccessMode, Errno, Fd, SysResult};
 use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::launch::PROJECT_MOUNT;
+use crate::process::credentials::Credentials;
 
 /// `NAME_MAX`.
 const NAME_BYTES_MAX: usize = 255;
 /// The most symbolic links that one resolution follows.
-const LINKS_MAX: usize = 40;
+pub(super) const LINKS_MAX: usize = 40;
 
 type Generator = dyn Fn(&Context) -> Vec<u8>;
 
@@ -106,6 +107,11 @@ impl Place {
             ))
         };
         let below = || {
+            if let Some(container) = &vfs.container {
+                let generated = path.to_str().and_then(|path| procfs::lookup(ctx, path));
+                return generated
+                    .or_else(|| overlay::lookup(container, self.entry.node()?, name, &path));
+            }
             // A removed directory may have had the path of a real one.
             let path =
                 path.to_str().filter(|_| self.entry.node().is_none_or(|it| it.link_count() > 0))?;
@@ -119,7 +125,8 @@ impl Place {
     /// Packages create directories under `/var` and `/run` that their programs expect. Here they are
     /// empty, and appear when they are first looked up in a boot.
     fn adopt_package_directory(&self, ctx: &Context, name: &OsStr) -> Option<Handle> {
-        let Node { mount, number: directory } = self.entry.node()?;
+        let Node { mount, number: directory } =
+            self.entry.node().filter(|_| ctx.machine.vfs.container.is_none())?;
         let is_for_state = self.path.starts_with("/var") || self.path.starts_with("/run");
         let path = is_for_state.then(|| self.path.join(name)).filter(|path| path.is_dir())?;
         if !ctx.machine.vfs.adopted_directories.borrow_mut().insert(path) {
@@ -138,12 +145,27 @@ impl Place {
         Place::at(ctx, real.unwrap_or(&self.path).parent().unwrap_or(Path::new("/")))
     }
 
+    /// The owner and the permissions, if the file is on a mount or in an image.
+    pub fn attributes(&self) -> Option<Attributes> {
+        match &self.entry {
+            Entry::Mounted(handle) => Some(handle.node.with(|inode| inode.attributes)),
+            Entry::Real(file) => Some(file.lower.as_ref()?.attributes),
+            _ => None,
+        }
+    }
+
+    /// Fails with `EACCES` if the file has [`Self::attributes`], and they do not allow `access`.
+    pub fn check_access(&self, user: &Credentials, access: AccessMode) -> SysResult {
+        self.attributes()
+            .map_or(Ok(()), |file| user.check_access(&file, self.entry.is_directory(), access))
+    }
+
     /// Fails unless names can be looked up here.
     pub fn check_searchable(&self, ctx: &Context) -> SysResult {
         match &self.entry {
             Entry::Missing => Err(not_found(ctx, &self.path)),
             entry if !entry.is_directory() => Err(Errno::ENOTDIR),
-            entry => entry.node().map_or(Ok(()), |node| node.check_access(AccessMode::X_OK)),
+            entry => entry.node().map_or(Ok(()), |node| node.check_access(ctx, AccessMode::X_OK)),
         }
     }
 

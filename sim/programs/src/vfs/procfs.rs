@@ -16,12 +16,16 @@ use crate::launch::search_path::USER_COMMANDS;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
 use crate::net::dns;
 use crate::net::hosts::hosts_file;
+use crate::process::credentials::{Credentials, Ids, LAST_CAPABILITY};
 use crate::process::{NAME_BYTES_MAX, Process};
 use crate::tracer::maps;
 use crate::variation::PID_MAX;
 
 const MOUNTS: &str =
     "disk / ext4 rw,noatime 0 0\ntmpfs /dev/shm tmpfs rw 0 0\ntmpfs /run tmpfs rw 0 0\n";
+
+/// The files in `/etc` that a container runtime provides. The others come from the image.
+pub const RUNTIME_FILES: [&str; 4] = ["hostname", "hosts", "mtab", "resolv.conf"];
 
 type SystemFile = (&'static str, fn(&Context) -> String);
 type ProcessFile = (&'static str, fn(&Context, &Process) -> Vec<u8>);
@@ -49,6 +53,7 @@ const SYSTEM_FILES: &[SystemFile] = &[
     ("/proc/mounts", |_| MOUNTS.into()),
     ("/proc/stat", system_stat),
     ("/proc/sys/fs/file-max", |_| "1048576\n".into()),
+    ("/proc/sys/kernel/cap_last_cap", |_| format!("{LAST_CAPABILITY}\n")),
     ("/proc/sys/kernel/hostname", |ctx| format!("{}\n", ctx.machine.hostname)),
     ("/proc/sys/kernel/osrelease", |_| format!("{KERNEL_RELEASE}\n")),
     ("/proc/sys/kernel/pid_max", |_| format!("{PID_MAX}\n")),
@@ -84,6 +89,7 @@ const PROCESS_FILES: &[ProcessFile] = &[
 pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
     let link = |target: String| Some(Entry::GeneratedLink(target.into()));
     let pid = ctx.process().pid;
+    let has_image = ctx.machine.vfs.container.is_some();
     match path {
         "/dev/null" => Some(Entry::Device(Device::Null)),
         "/dev/zero" => Some(Entry::Device(Device::Zero)),
@@ -95,7 +101,12 @@ pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
         "/dev/stderr" => link("/proc/self/fd/2".into()),
         "/proc/self" => link(pid.to_string()),
         "/proc/thread-self" => link(format!("{pid}/task/{}", ctx.thread.tid)),
-        "/wavetank" | USER_COMMANDS => Some(Entry::GeneratedDirectory(Vec::new())),
+        _ if has_image
+            && path.strip_prefix("/etc/").is_some_and(|name| !RUNTIME_FILES.contains(&name)) =>
+        {
+            None
+        }
+        "/wavetank" | USER_COMMANDS if !has_image => Some(Entry::GeneratedDirectory(Vec::new())),
         _ => system_file(path)
             .or_else(|| system_directory(ctx, path))
             .or_else(|| process_entry(ctx, path)),
@@ -127,6 +138,10 @@ fn process_entry(ctx: &Context, path: &str) -> Option<Entry> {
     let components: Vec<&str> = path.strip_prefix("/proc/")?.split('/').collect();
     let process = ctx.machine.process(components[0].parse().ok()?)?;
     let rest = match &components[1..] {
+        ["task", tid, "comm"] => {
+            let name = process.threads.borrow().get(&tid.parse().ok()?)?.name.borrow().clone();
+            return Some(Entry::Generated(Rc::new(move |_| format!("{name}\n").into())));
+        }
         ["task", tid, rest @ ..] if process.threads.borrow().contains_key(&tid.parse().ok()?) => {
             rest
         }
@@ -215,10 +230,7 @@ fn command_name(process: &Process) -> String {
 fn process_maps(ctx: &Context, process: &Process) -> Vec<u8> {
     let line = |mapping: maps::Mapping| {
         let maps::Mapping { range, permissions, offset, .. } = &mapping;
-        let is_copied = mapping.name == maps::executable_of(process.host_pid);
-        let name =
-            if is_copied { process.image().executable.clone() } else { mapping.name.clone() };
-        let name = ctx.machine.vfs.real.project.to_simulated(&name);
+        let name = ctx.machine.vfs.real.project.to_simulated(&process.name_of_mapping(&mapping));
         let (device, inode) =
             if mapping.is_file() { (3, super::real::inode_number(&name)) } else { (0, 0) };
         let start = format!(
@@ -267,10 +279,19 @@ fn process_stat(ctx: &Context, process: &Process) -> Vec<u8> {
 }
 
 fn process_status(ctx: &Context, process: &Process) -> Vec<u8> {
-    let ids = format!("\t{USER_ID}").repeat(4);
+    let credentials = process.credentials.borrow();
+    let Credentials { inheritable, permitted, effective, bounding, ambient, .. } = *credentials;
+    let [uids, gids] =
+        [credentials.user, credentials.group].map(|Ids { real, effective, saved, file_system }| {
+            format!("\t{real}\t{effective}\t{saved}\t{file_system}")
+        });
+    let groups: String =
+        credentials.supplementary_groups.iter().map(|gid| format!("{gid} ")).collect();
     format!(
-        "Name:\t{}\nState:\t{}\nTgid:\t{pid}\nPid:\t{pid}\nPPid:\t{}\nUid:{ids}\nGid:{ids}\n\
-         Threads:\t{}\nVmRSS:\t20000 kB\n",
+        "Name:\t{}\nState:\t{}\nTgid:\t{pid}\nPid:\t{pid}\nPPid:\t{}\nUid:{uids}\nGid:{gids}\n\
+         Groups:\t{groups}\nThreads:\t{}\nVmRSS:\t20000 kB\nCapInh:\t{inheritable:016x}\n\
+         CapPrm:\t{permitted:016x}\nCapEff:\t{effective:016x}\nCapBnd:\t{bounding:016x}\n\
+         CapAmb:\t{ambient:016x}\n",
         command_name(process),
         process_state(ctx, process),
         process.parent_pid(),

@@ -3,6 +3,7 @@
 use std::os::unix::fs::FileExt;
 use std::rc::Rc;
 
+use super::Handle;
 use super::real::RealFile;
 use crate::abi::SysResult;
 
@@ -33,8 +34,15 @@ pub enum ReadOnlyFile {
 }
 
 impl ReadOnlyFile {
+    /// The file on the disk, if this is a file of an image that has been changed since it was opened.
+    fn copy(&self) -> Option<Handle> {
+        let ReadOnlyFile::Real(_, real) = self else { return None };
+        real.lower.as_ref()?.copy()
+    }
+
     pub fn size(&self) -> u64 {
         match self {
+            _ if let Some(copy) = self.copy() => copy.node.with(|inode| inode.size()),
             ReadOnlyFile::Generated(content) => content.len() as u64,
             ReadOnlyFile::Real(_, real) => real.size,
         }
@@ -44,6 +52,13 @@ impl ReadOnlyFile {
         let offset = offset.min(self.size());
         let len = limit.min((self.size() - offset) as usize);
         match self {
+            _ if let Some(Handle { node, .. }) = &self.copy() => Ok(node
+                .mount
+                .files()
+                .contents(node.number)
+                .read(offset..offset + len as u64)
+                .to_bytes()
+                .into()),
             ReadOnlyFile::Generated(content) => Ok(content[offset as usize..][..len].to_vec()),
             ReadOnlyFile::Real(file, _) => {
                 let mut data = vec![0; len];

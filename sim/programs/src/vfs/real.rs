@@ -13,6 +13,7 @@ use std::rc::Rc;
 
 use filesystem::Timestamp;
 
+use super::overlay::LowerFile;
 use crate::launch::search_path::{USER_COMMANDS, find_user_command, installation_of};
 use crate::launch::{PROJECT_MOUNT, Project};
 
@@ -40,6 +41,8 @@ pub struct RealFile {
     pub permissions: u32,
     pub size: u64,
     pub mtime: Timestamp,
+    /// Set for a file of an image or of its bind mounts.
+    pub lower: Option<LowerFile>,
 }
 
 impl RealFile {
@@ -158,7 +161,15 @@ impl RealFiles {
             permissions if permissions & 0o100 != 0 => 0o755,
             _ => 0o644,
         };
-        Some(RealFile { path: path.to_string(), real_path, kind, permissions, size, mtime })
+        Some(RealFile {
+            path: path.to_string(),
+            real_path,
+            kind,
+            permissions,
+            size,
+            mtime,
+            lower: None,
+        })
     }
 
     /// Makes the target of a link of the user visible, such as the interpreter of a virtualenv.
@@ -222,6 +233,7 @@ fn link(path: &str, target: String) -> RealFile {
         kind: RealKind::Link(target),
         permissions: 0o777,
         mtime: PROJECT_MTIME,
+        lower: None,
     }
 }
 

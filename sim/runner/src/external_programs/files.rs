@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use host::settings::Settings;
-use programs::internal::ClientSettings;
+use programs::internal::{ClientSettings, ImageSettings};
 use programs::{NodeSettings, ProjectSettings};
 use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
 use seed::scenario::Scenario;
 
-use super::{commands, has_command, has_external_programs};
+use super::{commands, has_command, has_external_programs, has_image};
 use crate::hash::short_hash;
 
 /// The part of a node's or a workload's `params` that `S` describes.
@@ -72,7 +72,10 @@ pub(crate) fn initial_files_contain(scenario: &Scenario, text: &str) -> bool {
 fn command_hashes(variants: &[Params], other_lines: &[&str]) -> String {
     let lines = variants.iter().flat_map(commands).chain(other_lines.iter().copied());
     let lines = distinct(lines, |line| *line);
-    let projects = variants.iter().filter(|it| has_command(it)).map(settings_in::<ProjectSettings>);
+    let projects = variants
+        .iter()
+        .filter(|it| has_command(it) && !has_image(it))
+        .map(settings_in::<ProjectSettings>);
     let projects =
         distinct(projects, |it| (it.project.0.clone(), it.copy_project, it.path.0.clone()));
     projects.iter().map(|it| project_hashes(&it.for_other_commands(), &lines)).collect()
@@ -86,13 +89,15 @@ pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
     let mut hashes = command_hashes(&node_settings(scenario), &lines);
     hashes.extend(workload_settings(scenario).iter().map(|it| command_hashes(it, &[])));
     hashes.extend(initial_files(&nodes).map(|bytes| short_hash(&bytes)));
-    // Nodes have the same key `files` as clients.
+    // Nodes have the same keys `files` and `image` as clients.
     let all = node_settings(scenario).into_iter().chain(workload_settings(scenario).concat());
-    for params in
-        distinct(all.filter(has_command), |it| ["files", "project"].map(|key| it.get(key).cloned()))
-    {
+    for params in distinct(all.filter(has_command), |it| {
+        ["files", "project", "image", "volumes"].map(|key| it.get(key).cloned())
+    }) {
         let fingerprint = settings_in::<ClientSettings>(&params).fingerprint(&settings_in(&params));
         hashes.extend(fingerprint.map(|it| it.to_string()));
+        let directory = settings_in::<ProjectSettings>(&params).directory().unwrap_or_default();
+        hashes.extend(settings_in::<ImageSettings>(&params).fingerprint(&directory));
     }
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }

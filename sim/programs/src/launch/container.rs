@@ -1,0 +1,153 @@
+//! Runs a command in an image, with the root, environment, user and working directory that a container
+//! runtime would give it. Source: the OCI image specification, "Conversion to OCI Runtime Configuration".
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use filesystem::Inode;
+use host::Members;
+use host::settings::Text;
+use images::Image;
+
+use super::search_path::SYSTEM_PATH;
+use super::volumes::{self, Volume, VolumeSource};
+use super::{Launch, Project, command, users};
+use crate::abi::Pid;
+use crate::process::INIT_PID;
+use crate::process::credentials::Credentials;
+use crate::{assertions, vfs};
+
+/// The pid that the program usually has under `docker run --init`.
+const FIRST_PID_UNDER_INIT: Pid = 7;
+
+host::settings! {
+    /// The image in which a host's commands run.
+    pub struct ImageSettings {
+        /// An OCI layout, a `docker save` archive or the name of a local image. It replaces the files
+        /// of this machine, and supplies the environment, the user and the working directory.
+        image: Text = "";
+        /// `USER` or `USER:GROUP`, by name or number, instead of the image's.
+        user: Text = "";
+        /// Mounts in the image, separated by spaces: `SOURCE:/TARGET` (a file or directory of yours,
+        /// which is never changed), `/TARGET` (a volume) or `tmpfs:/TARGET`. Add `:ro` for read-only.
+        volumes: Text = "";
+    }
+}
+
+/// An image, and how a host uses it.
+#[derive(Clone, Debug)]
+pub struct Container {
+    pub image: Arc<Image>,
+    pub user: Credentials,
+    home: String,
+    /// With resolved targets. A volume precedes those below it.
+    pub volumes: Vec<Volume>,
+    pub first_pid: Pid,
+}
+
+impl ImageSettings {
+    pub fn has_image(&self) -> bool {
+        !self.image.0.is_empty()
+    }
+
+    /// Opens the image, if there is one. Paths are relative to `directory`.
+    pub(crate) fn open(&self, directory: &Path) -> Result<Option<Container>, String> {
+        if !self.has_image() {
+            return Ok(None);
+        }
+        let image = images::open(&self.image.0, directory).map_err(|error| error.to_string())?;
+        let name = if self.user.0.is_empty() { &image.config.user } else { &self.user.0 };
+        let (user, home) = users::look_up(&image, name)
+            .map_err(|why| format!("image `{}`: {why}", self.image.0))?;
+        let volume =
+            |source, target: &str| Volume { source, target: target.into(), is_read_only: false };
+        let mut volumes = volumes::parse(&self.volumes.0, directory)?;
+        volumes
+            .extend(image.config.volumes.iter().map(|target| volume(VolumeSource::Disk, target)));
+        volumes
+            .extend(["/dev/shm", assertions::DIRECTORY].map(|it| volume(VolumeSource::Tmpfs, it)));
+        let container =
+            Container { image, user, home, volumes: Vec::new(), first_pid: FIRST_PID_UNDER_INIT };
+        for volume in &mut volumes {
+            volume.target = vfs::resolve_in_image(&container, &volume.target);
+        }
+        // Of two with the same target, the user's stays.
+        volumes.sort_by(|one, other| one.target.cmp(&other.target));
+        volumes.dedup_by(|later, earlier| later.target == earlier.target);
+        Ok(Some(Container { volumes, ..container }))
+    }
+
+    /// Fails if a setting that needs an image has none.
+    pub(crate) fn check_unused(&self) -> Result<(), String> {
+        match [("user", &self.user), ("volumes", &self.volumes)]
+            .iter()
+            .find(|(_, it)| !it.0.is_empty())
+        {
+            Some((key, _)) => Err(format!("`{key}` needs `image`")),
+            None => Ok(()),
+        }
+    }
+
+    /// Identifies the image and the content of its bind mounts.
+    pub fn fingerprint(&self, directory: &Path) -> Option<String> {
+        Some(self.open(directory).ok()??.fingerprint())
+    }
+}
+
+impl Container {
+    /// Makes the first process pid 1.
+    pub fn with_pid_1(self) -> Container {
+        Container { first_pid: INIT_PID, ..self }
+    }
+
+    pub fn fingerprint(&self) -> String {
+        format!("{} {:?} {:x}", self.image.id, self.user, volumes::fingerprint(&self.volumes))
+    }
+
+    pub fn tmpfs_points(&self) -> impl Iterator<Item = &Path> {
+        self.volumes
+            .iter()
+            .filter(|it| it.source == VolumeSource::Tmpfs)
+            .map(|it| it.target.as_path())
+    }
+
+    pub fn is_read_only(&self, path: &Path) -> bool {
+        self.volumes
+            .iter()
+            .rfind(|it| path.starts_with(&it.target))
+            .is_some_and(|it| it.is_read_only)
+    }
+
+    /// Gives a file of the real machine to the container's user. Its real owner differs by machine.
+    pub fn owned(&self, mut inode: Inode) -> Inode {
+        inode.attributes.uid = self.user.user.real;
+        inode.attributes.gid = self.user.group.real;
+        inode
+    }
+
+    /// Prepares a command, which is looked up in the image when it starts.
+    pub fn launch(
+        self,
+        args: Vec<String>,
+        hostname: &str,
+        members: &Members,
+        directory: PathBuf,
+    ) -> Result<Launch, String> {
+        let path = args.first().ok_or("the image has no command; set `run`")?.clone();
+        let mut program = command::program(path, args, members);
+        program.env = vec![
+            format!("PATH={SYSTEM_PATH}"),
+            format!("HOSTNAME={hostname}"),
+            format!("HOME={}", self.home),
+            command::NO_LEAK_DETECTION.into(),
+        ];
+        program.folder = Path::new("/").join(&self.image.config.working_dir).display().to_string();
+        program.ends_with_first = true;
+        let variables = self.image.config.env.clone();
+        let mut launch = Launch::with_empty_disk(program, Project::unmounted(directory));
+        launch.container = Some(Arc::new(self));
+        variables.iter().for_each(|variable| launch.set_variable(variable));
+        launch.capture_assertions();
+        Ok(launch)
+    }
+}
