@@ -1,0 +1,46 @@
+//! Loads compose files as `docker compose` does, for a simulated cluster.
+//!
+//! Each service becomes a host with its own disk on one flat network, and bind mounts are copied.
+//! A key that would behave differently there is an error. Keys without an effect are listed.
+//!
+//! Each file is parsed, interpolated and normalised to the long syntax. Then `extends` and
+//! `include` are resolved, the files are merged, and the enabled services are converted.
+
+mod diagnostics;
+mod discover;
+mod dotenv;
+mod error;
+mod files;
+mod interpolate;
+mod keys;
+mod lifecycle;
+mod limits;
+mod merge;
+mod model;
+mod mounts;
+mod network;
+mod node;
+mod normalize;
+mod project;
+mod scalar;
+mod service;
+mod shell_words;
+mod yaml;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+pub use error::Error;
+pub use model::{Condition, Healthcheck, Mount, MountSource, Project, Restart, Service};
+
+/// Loads a project. `files` are merged in order, as with `docker compose -f`. A directory means its
+/// default compose file and override file.
+///
+/// `environment` takes the place of the process's environment, and has precedence over `.env`.
+/// Both can set `COMPOSE_PROFILES`, `COMPOSE_PROJECT_NAME` and, for a directory, `COMPOSE_FILE`.
+pub fn load(files: &[PathBuf], environment: &BTreeMap<String, String>) -> Result<Project, Error> {
+    let mut diagnostics = diagnostics::Diagnostics::default();
+    let inputs = discover::discover(files, environment, &mut diagnostics)?;
+    let root = files::load(&inputs, &mut diagnostics)?;
+    project::convert(&root, &inputs, diagnostics)
+}
