@@ -9,7 +9,7 @@ use std::{fmt, fs, io};
 use crate::config::ImageConfig;
 use crate::limits::SYMLINKS;
 
-/// Identifies a node of an image. Ids are dense and depend only on the layers. Hard links share one.
+/// Identifies a node. Ids are dense and depend only on the layers. Hard links share one.
 pub type NodeId = u32;
 
 /// The root directory of every image.

@@ -82,7 +82,7 @@ pub fn append(tar: &mut Vec<u8>, kind: EntryType, path: &str, data: &[u8]) {
     }
 }
 
-/// Builds a layer from `directory/`, `file=contents`, `symlink->target`, `link=>target` and `fifo|`.
+/// A layer from `directory/`, `file=contents`, `symlink->target`, `link=>target` and `fifo|`.
 pub fn layer(entries: &str) -> Vec<u8> {
     let forms = [
         ("->", EntryType::Symlink),
@@ -108,7 +108,8 @@ pub fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 pub fn config(layers: &[Vec<u8>]) -> Value {
     let digests: Vec<_> = layers.iter().map(|layer| Digest::of(layer)).collect();
-    json!({"os": "linux", "architecture": "amd64", "rootfs": {"type": "layers", "diff_ids": digests}})
+    let rootfs = json!({"type": "layers", "diff_ids": digests});
+    json!({"os": "linux", "architecture": "amd64", "rootfs": rootfs})
 }
 
 /// An archive under construction.

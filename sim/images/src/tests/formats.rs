@@ -82,3 +82,19 @@ fn the_configuration_has_dockers_extensions() {
     document["architecture"] = json!("arm64");
     assert_fails(Sandbox::new().open_archive(&archive_with(&document, &[])), "linux/arm64");
 }
+
+#[test]
+fn a_modern_archive_falls_back_to_its_index() {
+    for (architecture, expected) in [("amd64", ""), ("arm64", "from-index/")] {
+        let mut layout = Layout::default();
+        let mut listed = config(&[]);
+        listed["architecture"] = json!(architecture);
+        let descriptor = layout.blob("config.v1+json", listed.to_string());
+        let member = descriptor["digest"].as_str().unwrap().replace("sha256:", "blobs/sha256/");
+        layout.file("manifest.json", json!([{"Config": member, "RepoTags": null}]).to_string());
+        let layers = [layer("from-index/")];
+        let image = layout.image("latest", &config(&layers), &layers);
+        let archive = layout.finish(&[image]);
+        assert_eq!(listing(&Sandbox::new().open_archive(&archive).unwrap()), expected);
+    }
+}
