@@ -9,6 +9,8 @@ use programs::{HistoryEvent, ProgramEvent};
 
 cfg_if! {
     if #[cfg(all())] {
+        #[dated]
+        mod antithesis;
         mod await_leader;
         #[dated]
         mod final_command;

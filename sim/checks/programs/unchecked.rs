@@ -34,7 +34,8 @@ struct Unchecked {
 
 impl Unchecked {
     fn uncontacted_hosts(&self, view: &CheckView<'_>) -> Option<String> {
-        let hosts = (0..view.node_count()).filter(|host| !view.was_contacted_by_client(*host));
+        let hosts = (0..view.node_count())
+            .filter(|host| !view.was_contacted_by_client(*host) && !view.is_backend_service(*host));
         let names: Vec<&str> = hosts.map(|host| view.host_name(host)).collect();
         let advice = if self.has_client_commands {
             ""

@@ -15,7 +15,6 @@ use host::internal::SYSCALL_WORK;
 use host::{Host, Work};
 use send_wrapper::SendWrapper;
 
-use crate::Program;
 use crate::abi::{SigInfo, Signal, WaitStatus};
 use crate::context::Context;
 use crate::debug::blocked;
@@ -28,6 +27,7 @@ use crate::sched::{BootTime, Clocks, Tasks, turn};
 use crate::tracer::{affinity, real_limits};
 use crate::variation::{Installation, PowerCycle};
 use crate::vfs::{TmpfsContents, Vfs};
+use crate::{Program, test_commands};
 
 /// The number of turns that are charged together.
 const TURNS_PER_CHARGE: u64 = 64;
@@ -108,6 +108,7 @@ impl Drop for Boot {
     fn drop(&mut self) {
         let machine = &self.machine;
         machine.debugger.before_boot_ends(machine);
+        test_commands::on_boot_end(machine);
         for process in machine.live_processes() {
             exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
         }
@@ -162,6 +163,7 @@ impl Boot {
             .iter()
             .for_each(|name| machine.quota.note_real_limit(name));
         let machine = Rc::new(machine);
+        test_commands::on_boot(&machine);
         machine.host.set_thread_inspector(blocked::inspector(&machine));
         Ok(Boot { machine, tmpfs, shutdown: launch.shutdown })
     }

@@ -9,7 +9,7 @@
 //! | `node` | the node that runs a scenario's command; its settings, files and log patterns |
 //! | `boot`, `companions`, `machine` | run one boot of a host with its sidecars, and hold the simulated kernel's state |
 //! | `variation` | samples what differs between real hosts |
-//! | `assertions` | reads the output of the Antithesis SDKs |
+//! | `assertions`, `test_commands` | read the output of the Antithesis SDKs, and run the commands of test templates |
 //! | `tracer` | controls the real processes |
 //! | `quota` | limits their memory, number and output |
 //! | `sched` | chooses the next thread; wait queues, futexes, clocks and timers |
@@ -68,6 +68,7 @@ mod process;
 mod quota;
 mod sched;
 mod syscall;
+mod test_commands;
 mod tracer;
 mod variation;
 mod vfs;
@@ -99,6 +100,7 @@ pub mod internal {
 
     pub use crate::launch::{ClientSettings, ImageSettings};
     pub use crate::net::contacts::{ServerContacts, ServerWait};
+    pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};
     pub use crate::tracer::real_memory::limit_memory_of_programs;
 }
 

@@ -2,10 +2,11 @@
 //! the cluster, the clients and the checks come from a [`StormConfig`]. The result is an ordinary
 //! scenario file, which users can edit and pass to any command.
 
+mod application;
 mod paths;
 mod probe;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use filesystem::CrashModel;
@@ -18,11 +19,15 @@ use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
 use crate::text::quote_toml_string;
+use application::Application;
 use paths::ProjectPaths;
 pub use probe::ProbeReport;
 
 /// The time from boot to the first request. `default.toml` assumes this value.
 const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
+
+/// The faults that an application gets in addition to those of `default.toml`.
+const SERVICE_FAULTS_TOML: &str = include_str!("storm/services.toml");
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +85,8 @@ pub struct StormConfig {
     pub setup_command: Option<String>,
     /// What the built-in clients may do besides small puts and gets.
     probe_report: ProbeReport,
+    /// If set, it takes the place of the program, and `command` has only its name.
+    application: Option<Application>,
 }
 
 /// The defaults for a well-known server, which is recognised by its program name.
@@ -136,13 +143,35 @@ impl StormConfig {
             fault_tables: Vec::new(),
             setup_command: None,
             probe_report: ProbeReport::default(),
+            application: None,
         }
+    }
+
+    /// The default test of the services in compose `files`. This unpacks their images.
+    #[doc(hidden)]
+    pub fn from_compose(session: &Session, files: &[PathBuf]) -> Result<StormConfig, Error> {
+        let application = Application::load(session, files)?;
+        let config = StormConfig::new(application.name(), &[]);
+        Ok(StormConfig {
+            host_count: application.host_count(),
+            application: Some(application),
+            ..config
+        })
+    }
+
+    /// Whether the workload is the test template in the application's images.
+    fn runs_test_template(&self) -> bool {
+        self.client_command.is_none()
+            && self.protocol.is_none()
+            && self.application.as_ref().is_some_and(Application::has_test_template)
     }
 
     /// Checks that the program exists, and writes the scenario to `path` or to the session's state
     /// directory. Returns the file's path in the form that [`Session::load_scenario`] accepts.
     pub fn write_scenario(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
-        programs::find(&shell_quote(&self.command[0])).map_err(Error::invalid_data)?;
+        if self.application.is_none() {
+            programs::find(&shell_quote(&self.command[0])).map_err(Error::invalid_data)?;
+        }
         self.placeholder_typo_notes().iter().for_each(|note| session.emit_diagnostic(note));
         if self.other_hosts_command.is_some() && self.host_count == 1 {
             session
@@ -161,7 +190,7 @@ impl StormConfig {
         settings: &[(String, String)],
     ) -> Result<(String, ProbeReport), Error> {
         let unprobed = self.write_scenario(session, path)?;
-        if self.client_command.is_some() {
+        if self.client_command.is_some() || self.runs_test_template() {
             return Ok((unprobed, ProbeReport::default()));
         }
         let probe_report = probe::probe_server(session, &unprobed, settings)?;
@@ -200,7 +229,9 @@ impl StormConfig {
     }
 
     fn known_server(&self) -> Option<&'static KnownServer> {
-        KNOWN_SERVERS.iter().find(|known| known.program_name == self.program_name())
+        KNOWN_SERVERS
+            .iter()
+            .find(|known| known.program_name == self.program_name() && self.application.is_none())
     }
 
     /// Returns a note for each `{name}` in the commands that looks like a mistyped placeholder.
@@ -226,9 +257,16 @@ impl StormConfig {
     fn scenario_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
         let load_end = CLIENT_START_DELAY + self.load_duration;
         let duration = host::unit::show_duration(load_end);
-        let mut faults = default_faults::preamble().to_string();
+        let mut faults = self
+            .application
+            .as_ref()
+            .map_or(default_faults::preamble().to_string(), Application::preamble);
         if !self.final_fault_only {
             faults += &default_faults_toml(self.host_count, load_end);
+            if self.application.is_some() {
+                faults =
+                    format!("{faults}\n{}", SERVICE_FAULTS_TOML.replace("{duration}", &duration));
+            }
         }
         for table in &self.fault_tables {
             faults = format!("{}\n\n{}", faults.trim_end(), table.replace("{duration}", &duration));
@@ -245,6 +283,9 @@ impl StormConfig {
     }
 
     fn cluster_toml(&self, paths: &ProjectPaths) -> String {
+        if let Some(application) = &self.application {
+            return application.cluster_toml(paths, self.crash_model.word(), self.port);
+        }
         let option = self.known_server().and_then(|known| known.remote_access_flag);
         let option = option.filter(|[name, _]| !self.command.iter().any(|word| word == name));
         let arguments =
@@ -276,6 +317,9 @@ impl StormConfig {
     }
 
     fn workload_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
+        if self.runs_test_template() {
+            return Ok("[[workload]]\nkind = \"antithesis\"\n".into());
+        }
         let kind_keys = match &self.client_command {
             Some(client) => {
                 let run = quote_toml_string(&paths.command_line(client));
@@ -326,6 +370,12 @@ impl StormConfig {
     }
 
     fn checks_toml(&self) -> String {
+        if self.runs_test_template() {
+            return format!(
+                "# The assertions and the exit codes of the commands decide.\n[check]\nalways = []\n{}",
+                format_toml_assignments(&self.check_table_entries)
+            );
+        }
         let reads = if self.allow_stale_reads { "\"reads_valid\"" } else { "\"linearizable\"" };
         let mut always = vec!["\"acked_durable\"", reads];
         always.push(match self.client_command {
@@ -347,6 +397,11 @@ impl StormConfig {
         let port = self.port.or(port_arg).or(self.known_server().map(|known| known.port));
         match (protocol, port) {
             (Some(protocol), Some(port)) => Ok((protocol, port)),
+            (None, _) if self.application.is_some() => Err(Error::usage(format!(
+                "the application needs a workload: pass `--client COMMAND`, or `--speaks` with `--port`, \
+                 or put a test template under {} in an image",
+                programs::internal::TEMPLATES_DIRECTORY
+            ))),
             (None, _) => Err(Error::usage(format!(
                 "cannot infer the protocol of `{}`; pass `--speaks redis`, `memcached` or \
                  `http`, or supply a client with `--client COMMAND`",

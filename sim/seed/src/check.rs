@@ -52,6 +52,18 @@ impl CheckView<'_> {
         self.world.env.hosts.node_indices().len()
     }
 
+    /// Whether the host belongs to an application, in a service that clients do not use directly.
+    #[doc(hidden)]
+    pub fn is_backend_service(&self, host: usize) -> bool {
+        let env = &self.world.env;
+        let is_backend = |group: &String| {
+            env.hosts_of_group(group).any(|it| it == host)
+                && !env.hosts_of_group(group).any(|it| self.was_contacted_by_client(it))
+        };
+        self.world.supervisor.spec(host).is_some_and(|spec| spec.has_image)
+            && env.scenario_names.groups.keys().any(is_backend)
+    }
+
     /// Whether the host's program is a job that has exited with 0.
     #[doc(hidden)]
     pub fn has_completed_job(&self, host: usize) -> bool {

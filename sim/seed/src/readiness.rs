@@ -33,12 +33,14 @@ pub(crate) struct Readiness {
     unready_hosts: BTreeSet<usize>,
     /// Whether a host was not ready in time, or a setup command failed.
     pub has_failed: bool,
+    /// Whether any program has reported `setup_complete`.
+    pub is_setup_complete: bool,
 }
 
 impl Readiness {
     pub fn new(conditions: Vec<Option<ReadinessCondition>>) -> Readiness {
         let unready_hosts = (0..conditions.len()).filter(|h| conditions[*h].is_some()).collect();
-        Readiness { conditions, unready_hosts, has_failed: false }
+        Readiness { conditions, unready_hosts, has_failed: false, is_setup_complete: false }
     }
 
     fn condition(&self, host: usize) -> Option<&ReadinessCondition> {
@@ -65,6 +67,7 @@ impl Readiness {
     }
 
     pub fn on_event(&mut self, host: usize, event: &ReadinessEvent) {
+        self.is_setup_complete |= matches!(event, ReadinessEvent::SetupComplete);
         match event {
             ReadinessEvent::Ready => drop(self.unready_hosts.remove(&host)),
             ReadinessEvent::SetupComplete => self.unready_hosts.retain(|host| {

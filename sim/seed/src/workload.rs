@@ -256,6 +256,12 @@ impl Client {
             .is_some_and(|world| world.env.hosts[self.host_index].is_stopping())
     }
 
+    /// Whether any program has reported `setup_complete`.
+    #[doc(hidden)]
+    pub fn is_setup_complete(&self) -> bool {
+        self.run_handle.history().readiness.is_setup_complete
+    }
+
     /// Whether every node is ready, or has completed its job.
     #[doc(hidden)]
     pub fn is_cluster_ready(&self) -> bool {

@@ -65,6 +65,7 @@ Examples:
   wavetank storm -- redis-server --appendonly yes --dir /data
   wavetank storm --speaks http --port 8080 -- ./target/release/my-service --data /data
   wavetank storm --hosts 3 --client ./my-load.sh -- ./my-service --id {id} --peers {peers:7000}
+  wavetank storm --compose compose.yaml --client ./load.py
 
 In a command, {id} expands to the host's number, {host} to its name (n1), {peers} to the names of
 the other hosts and {hosts} to all names; {peers:7000} adds a port to each. The program should store
@@ -75,6 +76,10 @@ A custom client prints one line before each request and one after it, and flushe
   {\"type\": \"ok\", \"process\": 0, \"f\": \"write\", \"key\": \"a\", \"value\": 1}
 Instead of \"ok\", use \"fail\" if the request definitely had no effect, or \"info\" if it may have.")]
 pub struct StormArgs {
+    /// Test the services of a compose file, instead of a command. Repeat it to add override files, or
+    /// name a directory for its default files. Clients reach a service by its name.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["command", "hosts", "others", "env", "files", "spread_clients"])]
+    pub compose: Vec<PathBuf>,
     /// The number of hosts that run the command.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     pub hosts: u64,
@@ -153,7 +158,7 @@ pub struct StormArgs {
     #[command(flatten)]
     pub runner: SweepRunnerArgs,
     /// The program and its arguments.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    #[arg(last = true, required_unless_present = "compose", value_name = "COMMAND")]
     pub command: Vec<String>,
     #[command(flatten)]
     pub findings: CiReportArgs,
@@ -172,9 +177,15 @@ fn parse_file_mapping(text: &str) -> Result<String, String> {
 }
 
 impl StormArgs {
-    fn to_storm(&self) -> StormConfig {
-        let mut storm = StormConfig::new(&self.command[0], &self.command[1..]);
-        storm.host_count = self.hosts;
+    fn to_storm(&self, session: &Session) -> Result<StormConfig, Error> {
+        let mut storm = match self.command.split_first() {
+            Some((program, arguments)) => {
+                let mut storm = StormConfig::new(program, arguments);
+                storm.host_count = self.hosts;
+                storm
+            }
+            None => StormConfig::from_compose(session, &self.compose)?,
+        };
         storm.other_hosts_command = self.others.clone();
         storm.env = self.env.clone();
         storm.files_to_copy = self.files.clone();
@@ -201,7 +212,7 @@ impl StormArgs {
         for (key, value) in self.checks.scenario_settings() {
             storm.check_table_entries.extend(value.map(|value| (key, value)));
         }
-        storm
+        Ok(storm)
     }
 }
 
@@ -209,7 +220,7 @@ impl StormArgs {
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let site_memory = args.search.read_memory()?;
     let (scenario_path, ProbeReport { omissions, failing_settings, .. }) =
-        args.to_storm().write_probed_scenario(session, args.save.as_deref(), &args.sets)?;
+        args.to_storm(session)?.write_probed_scenario(session, args.save.as_deref(), &args.sets)?;
     if args.save.is_some() && !args.sets.is_empty() {
         print_stderr(
             "warning: the saved scenario does not include --set; repeat the flag with `sweep`, or edit the file\n",

@@ -17,8 +17,8 @@ pub struct ServiceSpec {
     pub start_within: Duration,
     /// Whether only the faults that name the host hit it.
     pub is_fault_free: bool,
-    /// Whether its disk is synced before the load phase.
-    pub syncs_before_load: bool,
+    /// Whether it runs an image. Its disk is then synced before the load phase.
+    pub has_image: bool,
 }
 
 /// The setting `restart`. Source: docs.docker.com, "Start containers automatically".

@@ -15,7 +15,7 @@ use super::{Launch, Project, command, users};
 use crate::abi::Pid;
 use crate::process::INIT_PID;
 use crate::process::credentials::Credentials;
-use crate::{assertions, vfs};
+use crate::{assertions, test_commands, vfs};
 
 /// The pid that the program usually has under `docker run --init`.
 const FIRST_PID_UNDER_INIT: Pid = 7;
@@ -69,7 +69,7 @@ impl ImageSettings {
         let container =
             Container { image, user, home, volumes: Vec::new(), first_pid: FIRST_PID_UNDER_INIT };
         for volume in &mut volumes {
-            volume.target = vfs::resolve_in_image(&container, &volume.target);
+            volume.target = vfs::image_root::resolve_in_image(&container, &volume.target);
         }
         // Of two with the same target, the user's stays.
         volumes.sort_by(|one, other| one.target.cmp(&other.target));
@@ -86,6 +86,21 @@ impl ImageSettings {
             Some((key, _)) => Err(format!("`{key}` needs `image`")),
             None => Ok(()),
         }
+    }
+
+    /// Opens the image, and tells whether it or its mounts have commands of a test template.
+    pub fn inspect(&self, directory: &Path) -> Result<(Arc<Image>, bool), String> {
+        let container = self.open(directory)?.ok_or("`image` is empty")?;
+        let launch = container.clone().launch(
+            vec![String::new()],
+            "",
+            &Members::default(),
+            directory.into(),
+        )?;
+        let tree =
+            vfs::disk_tree(&launch, vfs::PROJECT_MTIME).map_err(|error| error.to_string())?;
+        let has_test_commands = !test_commands::find(&container, &tree).is_empty();
+        Ok((container.image, has_test_commands))
     }
 
     /// Identifies the image and the content of its bind mounts.

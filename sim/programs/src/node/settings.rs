@@ -208,7 +208,7 @@ impl NodeSettings {
             dependencies: supervision.depends_on.clone(),
             start_within: self.service.ready_within,
             is_fault_free: supervision.fault_free,
-            syncs_before_load: self.image.has_image(),
+            has_image: self.image.has_image(),
         }
     }
 }

@@ -42,7 +42,8 @@ pub fn memfd_create(ctx: &Context, name: PathPtr, flags: MemfdFlags) -> SysResul
         return Err(Errno::EINVAL);
     }
     let mount = &ctx.machine.vfs.memfd_mount;
-    let inode = Inode::new(FileType::Regular, 0o777, mount.now());
+    let mut inode = Inode::new(FileType::Regular, 0o777, mount.now());
+    namespace::set_new_owner(ctx, &mount.root(), &mut inode);
     let number = mount.files().create_unnamed(inode, false);
     if flags.contains(MemfdFlags::MFD_ALLOW_SEALING) {
         ctx.machine.vfs.seals.allow(&mount.node(number));

@@ -1,5 +1,6 @@
 //! What the file systems of a host with an image contain before its first program starts.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
@@ -63,6 +64,17 @@ pub fn tree(
 /// Follows the image's links in `path`, which need not exist.
 pub fn resolve_in_image(container: &Container, path: &Path) -> PathBuf {
     Builder::of_image(container).resolve(path)
+}
+
+/// The paths of the entries of `directory` on the disk `tree`, in order.
+pub fn list(container: &Container, tree: &Tree, directory: &Path) -> BTreeSet<PathBuf> {
+    let mut builder = Builder { container, tree: tree.clone() };
+    let resolved = builder.resolve(directory);
+    let Some(inode) = builder.tree.find(&resolved).map(|number| &builder.tree[number]) else {
+        return BTreeSet::new();
+    };
+    let own = inode.entries().map(|(name, _)| name.into());
+    own.chain(overlay::names(container, inode)).map(|name| directory.join(name)).collect()
 }
 
 /// A directory that the container runtime creates.

@@ -6,7 +6,7 @@
 //! paths, permissions, open files, mappings and notifications.
 
 mod directory;
-mod image_root;
+pub mod image_root;
 mod initial;
 pub mod inotify;
 pub mod locks;
@@ -38,7 +38,6 @@ use filesystem::{FileSystem, Tree};
 use host::{Host, Rng};
 
 pub use directory::{Directory, Location};
-pub use image_root::resolve_in_image;
 pub use initial::disk_tree;
 pub use mappings::{
     MapRequest, copy_to_memory_file, guards, map_real_file, memory_file, path_for_tracees,

@@ -5,8 +5,18 @@ use host::text::shell_quote;
 use seed::doc::{RawValue, TomlDoc};
 
 /// The last parts of the keys that hold a command line or a list of words.
-const SPLIT_KEYS: [&str; 9] =
-    ["run", "others", "init", "pre_start", "sidecars", "env", "files", "templates", "set"];
+const SPLIT_KEYS: [&str; 10] = [
+    "run",
+    "others",
+    "init",
+    "pre_start",
+    "sidecars",
+    "env",
+    "files",
+    "templates",
+    "volumes",
+    "set",
+];
 
 /// Returns `doc` with each of `directories` quoted where its characters would be special.
 pub(super) fn quote_directories(doc: &TomlDoc, directories: &[String]) -> TomlDoc {

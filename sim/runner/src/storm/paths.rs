@@ -31,7 +31,12 @@ impl ProjectPaths {
 
     /// The value of the key `project`.
     pub fn project_setting(&self) -> String {
-        let path = path_from(&self.scenario_directory, &self.project);
+        self.directory_setting(&self.project)
+    }
+
+    /// The value of the key `project` for another directory.
+    pub fn directory_setting(&self, directory: &Path) -> String {
+        let path = path_from(&self.scenario_directory, directory);
         let setting: PathBuf = Path::new("{here}").join(path).components().collect();
         setting.display().to_string()
     }
@@ -87,7 +92,7 @@ impl ProjectPaths {
 
 /// Returns `target` relative to `base` if the two move together: one contains the other, or both
 /// are in one checkout. Otherwise returns the absolute path.
-fn path_from(base: &Path, target: &Path) -> PathBuf {
+pub(super) fn path_from(base: &Path, target: &Path) -> PathBuf {
     let common = base.ancestors().enumerate().find(|(_, ancestor)| target.starts_with(ancestor));
     let Some((levels_up, common)) = common else { return target.into() };
     let home = std::env::home_dir();

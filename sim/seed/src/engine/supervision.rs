@@ -118,7 +118,7 @@ impl Engine {
                     let is_mounted = storage.disk(host).linux_file_system().is_some();
                     is_mounted.then(|| storage.submit_linux_sync(env, host, SyncScope::Everything))
                 };
-                let synced = specs.filter(|(_, spec)| spec.syncs_before_load);
+                let synced = specs.filter(|(_, spec)| spec.has_image);
                 let syncs =
                     self.startup.syncs.get_or_insert_with(|| synced.filter_map(sync).collect());
                 !syncs.iter().any(|ticket| env.scheduler.is_pending(*ticket))

@@ -1,0 +1,306 @@
+//! Turns a compose project into the `[cluster]` of a scenario: a group for each service, and a host
+//! for each replica.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use compose::{Condition, Healthcheck, Mount, MountSource, Project, Restart, Service};
+use host::settings::Text;
+use host::text::shell_quote;
+use host::unit::show_duration;
+use programs::internal::ImageSettings;
+
+use super::paths::{ProjectPaths, path_from};
+use super::{format_toml_assignments, join_words};
+use crate::error::Error;
+use crate::session::Session;
+
+const HOSTS_MAX: u64 = 64;
+/// The placeholders that a group cannot be named after.
+const RESERVED_NAMES: [&str; 5] = ["here", "host", "hosts", "id", "peers"];
+/// The time to start for services that do not report their health.
+const BOOT_WITHOUT_HEALTHCHECK: Duration = Duration::from_secs(5);
+/// Docker runs the first health check after `interval`, by default 30 s. An entrypoint needs far less
+/// virtual time, and idle services cost CPU time.
+const FIRST_HEALTHCHECK_DELAY: Duration = Duration::from_secs(3);
+const READY_WITHIN_MIN: Duration = Duration::from_secs(120);
+const SETTING_DURATION_MAX: Duration = Duration::from_secs(3600);
+
+/// A compose project whose images have been opened.
+#[derive(Clone, Debug)]
+pub(super) struct Application {
+    /// The health checks and ports of its services include those of their images.
+    project: Project,
+    /// The names of the services that have commands of a test template.
+    test_services: Vec<String>,
+}
+
+impl Application {
+    pub fn load(session: &Session, files: &[PathBuf]) -> Result<Application, Error> {
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let mut project = compose::load(files, &variables.collect())
+            .map_err(|error| Error::invalid_data(error.to_string()))?;
+        project.services.retain(|service| service.replicas > 0);
+        project.directory = project
+            .directory
+            .canonicalize()
+            .map_err(|error| Error::io(&project.directory, &error))?;
+        if !project.ignored_keys.is_empty() {
+            project.notes.push(format!(
+                "these compose keys have no effect: {}",
+                project.ignored_keys.join(", ")
+            ));
+        }
+        project.notes.iter().for_each(|note| session.emit_diagnostic(&format!("note: {note}\n")));
+        let mut application = Application { project, test_services: Vec::new() };
+        let host_count = application.host_count();
+        if !(1..=HOSTS_MAX).contains(&host_count) {
+            return Err(Error::invalid_data(format!(
+                "the services have {host_count} replicas in all; allowed: 1 to {HOSTS_MAX}"
+            )));
+        }
+        application.open_images(session)?;
+        application.check_health_conditions()?;
+        Ok(application)
+    }
+
+    /// Reports all missing images together.
+    fn open_images(&mut self, session: &Session) -> Result<(), Error> {
+        let Project { services, directory, .. } = &mut self.project;
+        let mut problems = Vec::new();
+        for service in services {
+            let settings = ImageSettings {
+                image: Text(service.image.clone()),
+                user: Text(service.user.clone().unwrap_or_default()),
+                volumes: Text(volumes_setting(service, directory)),
+            };
+            let (image, has_test_commands) = match settings.inspect(directory) {
+                Ok(found) => found,
+                Err(why) => {
+                    let build =
+                        if service.is_built { " (built by `docker compose build`)" } else { "" };
+                    problems.push(format!("service `{}`{build}: {why}", service.name));
+                    continue;
+                }
+            };
+            let source = path_from(directory, image.source.as_ref());
+            session.emit_diagnostic(&format!(
+                "{}: image {} from {}\n",
+                service.name,
+                service.image,
+                source.display()
+            ));
+            if service.healthcheck == Healthcheck::FromImage {
+                service.healthcheck = image
+                    .config
+                    .healthcheck
+                    .clone()
+                    .map_or(Healthcheck::Disabled, Healthcheck::Command);
+            }
+            service.tcp_ports.extend(&image.config.exposed_tcp_ports);
+            self.test_services.extend(has_test_commands.then(|| service.name.clone()));
+        }
+        if problems.is_empty() { Ok(()) } else { Err(Error::invalid_data(problems.join("\n"))) }
+    }
+
+    /// Compose refuses to wait for the health of a service that has no check.
+    fn check_health_conditions(&self) -> Result<(), Error> {
+        let mut unchecked =
+            self.project.services.iter().filter(|it| it.healthcheck == Healthcheck::Disabled);
+        match unchecked
+            .find(|service| self.conditions_on(service).any(|it| it == Condition::Healthy))
+        {
+            Some(Service { name, .. }) => Err(Error::invalid_data(format!(
+                "a service waits until `{name}` is healthy, but `{name}` has no `healthcheck`"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// What the other services wait for in `service`.
+    fn conditions_on(&self, service: &Service) -> impl Iterator<Item = Condition> {
+        let all = self.project.services.iter().flat_map(|it| &it.depends_on);
+        all.filter(|(name, _)| *name == service.name).map(|(_, condition)| *condition)
+    }
+
+    pub fn name(&self) -> &str {
+        &self.project.name
+    }
+
+    pub fn host_count(&self) -> u64 {
+        self.project.services.iter().map(|service| u64::from(service.replicas)).sum()
+    }
+
+    pub fn has_test_template(&self) -> bool {
+        !self.test_services.is_empty()
+    }
+
+    /// The top-level keys of the scenario.
+    pub fn preamble(&self) -> String {
+        let has_all_checks =
+            self.project.services.iter().all(|it| it.healthcheck != Healthcheck::Disabled);
+        format!(
+            "profile = \"ssd_lan\"\n\
+             # Faults start once all services have started and are healthy, but not before this time.\n\
+             boot = \"{}\"\n\
+             # Longer than the 30 s for which a JVM caches an address.\n\
+             settle = \"40s\"\n\n",
+            show_duration(if has_all_checks { Duration::ZERO } else { BOOT_WITHOUT_HEALTHCHECK })
+        )
+    }
+
+    /// A service that has `client_port` becomes `n1`, which the built-in clients use.
+    pub fn cluster_toml(
+        &self,
+        paths: &ProjectPaths,
+        crash_model: &str,
+        client_port: Option<u16>,
+    ) -> String {
+        let mut text = format!(
+            "[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n",
+            self.host_count()
+        );
+        let awaited = self.project.services.iter().filter_map(|service| service.healthy_within);
+        let ready_within = awaited
+            .fold(Duration::ZERO, Duration::saturating_add)
+            .clamp(READY_WITHIN_MIN, SETTING_DURATION_MAX);
+        text += &format_toml_assignments(&[
+            ("project", paths.directory_setting(&self.project.directory)),
+            ("crash_model", crash_model.into()),
+            ("ready_after", show_duration(FIRST_HEALTHCHECK_DELAY)),
+            ("ready_within", show_duration(ready_within)),
+        ]);
+        let mut services: Vec<&Service> = self.project.services.iter().collect();
+        services.sort_by_key(|it| !client_port.is_some_and(|port| it.tcp_ports.contains(&port)));
+        let mut numbers = 1..;
+        for service in services {
+            let hosts: Vec<String> =
+                numbers.by_ref().take(service.replicas as usize).map(|n| format!("n{n}")).collect();
+            text += &format!(
+                "\n[cluster.group.{}]\nhosts = {hosts:?}\n",
+                self.group_name(&service.name)
+            );
+            text += &self.settings_toml(service);
+        }
+        text
+    }
+
+    fn settings_toml(&self, service: &Service) -> String {
+        let line = |words: &[String]| join_words(words.iter().map(|word| self.quote(word)));
+        let command = |words: &Option<Vec<String>>| match words {
+            Some(words) if words.is_empty() => "''".to_string(),
+            words => line(words.as_deref().unwrap_or_default()),
+        };
+        let variables: Vec<_> =
+            service.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let ready = match &service.healthcheck {
+            Healthcheck::Command(words) => format!("command:{}", line(words)),
+            _ => String::new(),
+        };
+        let restart = match service.restart {
+            Restart::No => "no".into(),
+            Restart::OnFailure(None) => "on-failure".into(),
+            Restart::OnFailure(Some(count)) => format!("on-failure:{count}"),
+            Restart::Always => "always".into(),
+        };
+        let grace_period =
+            service.stop_grace_period.map(|it| show_duration(it.min(SETTING_DURATION_MAX)));
+        let is_renamed = self.group_name(&service.name) != service.name;
+        format_toml_assignments(&[
+            ("image", service.image.clone()),
+            // Docker uses the image's entrypoint unless it is replaced, even by nothing.
+            ("entrypoint", command(&service.entrypoint)),
+            ("run", line(service.command.as_deref().unwrap_or_default())),
+            ("env", line(&variables)),
+            ("user", service.user.clone().unwrap_or_default()),
+            ("folder", service.working_dir.clone().unwrap_or_default()),
+            ("volumes", volumes_setting(service, &self.project.directory)),
+            ("hostname", service.hostname.clone().unwrap_or_default()),
+            (
+                "aliases",
+                join_words(
+                    service.aliases.iter().cloned().chain(is_renamed.then(|| service.name.clone())),
+                ),
+            ),
+            ("depends_on", self.dependencies_setting(service)),
+            ("ready", ready),
+            ("restart", restart),
+            ("pid_1", if service.init { "off" } else { "" }.into()),
+            ("stop_signal", service.stop_signal.clone().unwrap_or_default()),
+            ("stop_grace_period", grace_period.unwrap_or_default()),
+            ("fault_free", if self.is_test_client(service) { "on" } else { "" }.into()),
+        ])
+    }
+
+    fn dependencies_setting(&self, service: &Service) -> String {
+        let present = service.depends_on.iter().filter(|(name, _)| self.has_service(name));
+        join_words(present.map(|(name, condition)| {
+            let suffix = match condition {
+                Condition::Started => ":started",
+                Condition::Healthy => "",
+                Condition::Completed => ":completed",
+            };
+            self.group_name(name) + suffix
+        }))
+    }
+
+    /// Whether the service only drives a test template. Its commands keep their records in files that
+    /// they do not fsync, because Antithesis has no disk faults.
+    fn is_test_client(&self, service: &Service) -> bool {
+        self.test_services.contains(&service.name)
+            && self.test_services.len() < self.project.services.len()
+            && service.tcp_ports.is_empty()
+            && self.conditions_on(service).next().is_none()
+    }
+
+    fn has_service(&self, name: &str) -> bool {
+        self.project.services.iter().any(|service| service.name == name)
+    }
+
+    fn group_name(&self, service: &str) -> String {
+        let mut name = service.replace('.', "_");
+        while RESERVED_NAMES.contains(&name.as_str()) || name != service && self.has_service(&name)
+        {
+            name.push('_');
+        }
+        name
+    }
+
+    /// Quotes a word so that nothing in it is taken for a placeholder.
+    fn quote(&self, word: &str) -> String {
+        let is_name = |text: &str| {
+            let (list, _port) = text.split_once(':').unwrap_or((text, ""));
+            ["id", "host"].contains(&text)
+                || ["hosts", "peers"].contains(&list)
+                || self.project.services.iter().any(|it| self.group_name(&it.name) == list)
+        };
+        let quoted = shell_quote(word);
+        let mut parts = quoted.split('{');
+        let start = parts.next().unwrap_or_default().to_string();
+        parts.fold(start, |text, part| {
+            let content = part.split('}').next().unwrap_or_default();
+            // The second kind is expanded before the line is split, so an empty quote disarms it.
+            let escape = match content {
+                _ if is_name(content) && part.contains('}') => "=",
+                _ if content == "here" || content.contains('|') => "''",
+                _ => "",
+            };
+            format!("{text}{{{escape}{part}")
+        })
+    }
+}
+
+fn volumes_setting(service: &Service, directory: &Path) -> String {
+    join_words(service.mounts.iter().map(|Mount { source, target, is_read_only }| {
+        let source = match source {
+            MountSource::Bind(path) if path.exists() => {
+                format!("{}:", path_from(directory, path).display())
+            }
+            // Docker creates a missing source as an empty directory.
+            MountSource::Bind(_) | MountSource::Volume => String::new(),
+            MountSource::Tmpfs => "tmpfs:".into(),
+        };
+        shell_quote(&format!("{source}{target}{}", if *is_read_only { ":ro" } else { "" }))
+    }))
+}
