@@ -15,6 +15,8 @@ const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
     (&["seed"], &["sim/runner", "sim/checks", "workloads", "faults", "sim/catalog", "sim/tokio"]),
     (&["filesystem"], &["sim/seed", "sim/programs", "sim/runner", "sim/tokio"]),
     (&["programs"], &["sim/runner", "sim/report", "workloads", "sim/catalog", "sim/cli"]),
+    (&["images"], &["sim/programs"]),
+    (&["compose"], &["sim/runner"]),
     (&["runner"], &["sim/kernel", "sim/report", "sim/tokio"]),
     (&["kernel"], &["sim/tune", "sim/reproduce", "sim/cli"]),
     (&["report"], &["sim/tune", "sim/reproduce", "sim/cli", "sim/tokio"]),

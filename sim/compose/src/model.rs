@@ -58,6 +58,8 @@ pub struct Service {
     pub tcp_ports: Vec<u16>,
     /// Whether an init process is pid 1.
     pub init: bool,
+    /// Whether only the mounts can be written.
+    pub is_read_only: bool,
     /// The name or number of the signal that requests a shutdown.
     pub stop_signal: Option<String>,
     /// The time between the stop signal and SIGKILL.

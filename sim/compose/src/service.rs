@@ -44,6 +44,7 @@ pub(crate) fn convert(
         healthcheck: healthcheck.unwrap_or_default(),
         tcp_ports: diagnostics.recover(tcp_ports),
         init: diagnostics.recover(node.field("init", boolean)).unwrap_or(false),
+        is_read_only: diagnostics.recover(node.field("read_only", boolean)).unwrap_or(false),
         stop_signal: string(node, "stop_signal", diagnostics),
         stop_grace_period: diagnostics.recover(node.field("stop_grace_period", duration)),
         ..Service::default()

@@ -372,7 +372,7 @@ impl StormConfig {
     fn checks_toml(&self) -> String {
         if self.runs_test_template() {
             return format!(
-                "# The assertions and the exit codes of the commands decide.\n[check]\nalways = []\n{}",
+                "# The assertions and the exit codes of the commands are always checked.\n[check]\nalways = [\"no_process_crash\"]\n{}",
                 format_toml_assignments(&self.check_table_entries)
             );
         }

@@ -72,6 +72,7 @@ fn expected(name: &str, config: &Value) -> Service {
         mounts: mounts(service, config),
         tcp_ports: tcp_ports(service),
         init: service["init"] == true,
+        is_read_only: service["read_only"] == true,
         stop_signal: string(&service["stop_signal"]),
         stop_grace_period: duration(&service["stop_grace_period"]),
     }

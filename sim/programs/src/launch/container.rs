@@ -29,7 +29,8 @@ host::settings! {
         /// `USER` or `USER:GROUP`, by name or number, instead of the image's.
         user: Text = "";
         /// Mounts in the image, separated by spaces: `SOURCE:/TARGET` (a file or directory of yours,
-        /// which is never changed), `/TARGET` (a volume) or `tmpfs:/TARGET`. Add `:ro` for read-only.
+        /// which is never changed), `/TARGET` (a volume) or `tmpfs:/TARGET`. Add `:ro` for read-only;
+        /// `/:ro` applies to the rest of the image.
         volumes: Text = "";
     }
 }

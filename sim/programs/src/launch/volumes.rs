@@ -46,7 +46,7 @@ pub fn parse(text: &str, directory: &Path) -> Result<Vec<Volume>, String> {
             }
             None => (VolumeSource::Disk, mount.strip_prefix('/').unwrap_or_default()),
         };
-        if target.is_empty() {
+        if target.is_empty() && word != "/:ro" {
             return Err(format!(
                 "volumes: `{word}` is not SOURCE:/TARGET, /TARGET or tmpfs:/TARGET"
             ));

@@ -292,15 +292,18 @@ impl Application {
 }
 
 fn volumes_setting(service: &Service, directory: &Path) -> String {
-    join_words(service.mounts.iter().map(|Mount { source, target, is_read_only }| {
-        let source = match source {
-            MountSource::Bind(path) if path.exists() => {
-                format!("{}:", path_from(directory, path).display())
-            }
-            // Docker creates a missing source as an empty directory.
-            MountSource::Bind(_) | MountSource::Volume => String::new(),
-            MountSource::Tmpfs => "tmpfs:".into(),
-        };
-        shell_quote(&format!("{source}{target}{}", if *is_read_only { ":ro" } else { "" }))
-    }))
+    let root = service.is_read_only.then(|| "/:ro".to_string());
+    join_words(root.into_iter().chain(service.mounts.iter().map(
+        |Mount { source, target, is_read_only }| {
+            let source = match source {
+                MountSource::Bind(path) if path.exists() => {
+                    format!("{}:", path_from(directory, path).display())
+                }
+                // Docker creates a missing source as an empty directory.
+                MountSource::Bind(_) | MountSource::Volume => String::new(),
+                MountSource::Tmpfs => "tmpfs:".into(),
+            };
+            shell_quote(&format!("{source}{target}{}", if *is_read_only { ":ro" } else { "" }))
+        },
+    )))
 }

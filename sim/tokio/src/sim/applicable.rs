@@ -9,6 +9,9 @@ pub(super) fn check_applies(kind: &str) -> Result<(), String> {
         "compute_slow" | "thread_holds" => {
             "it needs the threads of a program; tasks are preempted without it"
         }
+        "dns_error" | "dns_slow" | "address_change" => {
+            "only programs have a DNS server and changing addresses"
+        }
         "ids_duplicated" | "retry_storm" => "it changes only the built-in clients",
         _ => return Ok(()),
     };
