@@ -59,6 +59,7 @@ struct State {
     running: Vec<(u64, Command, TestCommand)>,
     start_count: u64,
     has_started_driver: bool,
+    has_completed_driver: bool,
     has_killed_command: bool,
 }
 
@@ -80,6 +81,12 @@ impl State {
         self.running.retain(|(op, command, process)| {
             let Some(end) = process.end() else { return true };
             self.has_killed_command |= end == CommandEnd::Killed;
+            if end != CommandEnd::Killed {
+                self.has_completed_driver |= command.kind.is_driver();
+                completion_goal(command)
+                    .into_iter()
+                    .for_each(|assertion| client.host.emit(AssertionEvent::Held { assertion }));
+            }
             let outcome =
                 if end == CommandEnd::Exited(0) { OpOutcome::Ok } else { OpOutcome::Unknown };
             client.record_return(*op, outcome, 0, 0);
@@ -108,6 +115,20 @@ fn exits_with_0(command: &Command) -> Assertion {
         format!("{} exits with 0", command.name),
         String::new(),
     )
+}
+
+/// What some seed of a sweep must reach, for the commands that a seed may cut short or skip.
+fn completion_goal(command: &Command) -> Option<Assertion> {
+    let what = match command.kind {
+        Kind::Finally => "finally_ command",
+        kind if kind.is_driver() => "driver",
+        _ => return None,
+    };
+    Some(Assertion::new(
+        AssertionKind::Reachable,
+        format!("a {what} of {} completes", command.template()),
+        String::new(),
+    ))
 }
 
 fn report_failure(client: &Client, command: &Command, process: &TestCommand, what: &str) {
@@ -174,6 +195,16 @@ impl TemplateRun {
             }
         }
         commands.retain(|it| ["", it.template()].contains(&self.params.template.0.as_str()));
+        for template in commands.iter().map(Command::template) {
+            if !commands.iter().any(|it| it.template() == template && it.kind.runs_under_faults()) {
+                client.host.note(
+                    NoteKind::Unchecked,
+                    &format!(
+                        "the template `{template}`, which has no driver or `anytime_` command"
+                    ),
+                );
+            }
+        }
         commands
     }
 }
@@ -201,10 +232,15 @@ impl WorkloadRun for TemplateRun {
                 return fail_setup(
                     &client,
                     format!(
-                        "found no driver or `anytime_` command under {TEMPLATES_DIRECTORY}/{name} on any running host"
+                        "found no driver or `anytime_` command under {TEMPLATES_DIRECTORY}/{name} on any host that is still running"
                     ),
                 );
             };
+            selection
+                .commands
+                .iter()
+                .filter_map(completion_goal)
+                .for_each(|assertion| client.host.emit(AssertionEvent::Declared { assertion }));
             let first = selection.choose(|kind| kind == Kind::First, &mut rng);
             lock(&self.state).selection = selection;
             if let Some(first) = first {
@@ -265,6 +301,12 @@ impl WorkloadRun for TemplateRun {
                     .choose(may_run, &mut rng)
                     .filter(|_| state.has_started_driver || !state.selection.has(Kind::is_driver))
             };
+            // Otherwise a driver that is longer than the load would never get to its own checks.
+            self.wait_until(&client, || {
+                let state = &mut *lock(&self.state);
+                !state.reap(&client).into_iter().any(Kind::is_driver) || state.has_completed_driver
+            })
+            .await;
             let mut last = choose_last();
             if last.as_ref().is_some_and(|command| command.kind == Kind::Eventually) {
                 lock(&self.state).running.iter().for_each(|(_, _, process)| process.kill());
@@ -277,6 +319,11 @@ impl WorkloadRun for TemplateRun {
             if let Some(last) = last {
                 self.wait_until(&client, || client.is_cluster_ready()).await;
                 self.run_alone(&client, &last).await;
+            } else if lock(&self.state).selection.has(|kind| kind == Kind::Finally) {
+                client.host.note(
+                    NoteKind::Unchecked,
+                    "the `finally_` commands, because a fault killed another command",
+                );
             }
         })
     }

@@ -54,13 +54,13 @@ pub(crate) const SERVICE: KeySet = KeySet {
     prefix: "",
     supported: "build command configs container_name depends_on entrypoint env_file environment \
         expose extends hostname image init links networks ports profiles restart scale secrets \
-        read_only stop_grace_period stop_signal tmpfs user volumes working_dir",
+        read_only stdin_open stop_grace_period stop_signal tmpfs user volumes working_dir",
     ignored: "annotations attach blkio_config cap_add cap_drop cgroup cgroup_parent cpu_count \
         cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset \
         develop device_cgroup_rules dns dns_opt isolation label_file labels logging mac_address \
         mem_limit mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj \
         pids_limit privileged pull_policy pull_refresh_after security_opt shm_size \
-        stdin_open storage_opt tty ulimits userns_mode",
+        storage_opt tty ulimits userns_mode",
     refused: &[
         refuse("network_mode", "bridge default", "remove it and connect to services by name"),
         refuse("pid ipc uts", "private shareable", "each service is a separate host, so remove it"),

@@ -58,6 +58,10 @@ pub struct Service {
     pub tcp_ports: Vec<u16>,
     /// Whether an init process is pid 1.
     pub init: bool,
+    /// Whether `stdin_open` or `tty` keeps stdin from ending.
+    pub keeps_stdin_open: bool,
+    /// The `timeout` of the health check.
+    pub healthcheck_timeout: Option<Duration>,
     /// Whether only the mounts can be written.
     pub is_read_only: bool,
     /// The name or number of the signal that requests a shutdown.

@@ -146,8 +146,8 @@ impl<'a> MountTable<'a> {
         for (name, uses) in &self.volumes {
             if let Some((writer, users)) = shared_writer(uses) {
                 diagnostics.error(writer.error(format!(
-                    "the writable volume `{name}` is shared by {users}, but each host has its own \
-                     disk; use a separate or anonymous volume for each mount"
+                    "the writable volume `{name}` is shared by {users}, but simulated mounts \
+                     cannot share files; use a separate or anonymous volume for each mount"
                 )));
             }
         }

@@ -45,6 +45,13 @@ pub(crate) fn convert(
         tcp_ports: diagnostics.recover(tcp_ports),
         init: diagnostics.recover(node.field("init", boolean)).unwrap_or(false),
         is_read_only: diagnostics.recover(node.field("read_only", boolean)).unwrap_or(false),
+        keeps_stdin_open: ["stdin_open", "tty"]
+            .iter()
+            .any(|key| diagnostics.recover(node.field(key, boolean)) == Some(true)),
+        // `healthy_within` has reported an invalid value.
+        healthcheck_timeout: node
+            .get("healthcheck")
+            .and_then(|it| it.field("timeout", duration).ok()?),
         stop_signal: string(node, "stop_signal", diagnostics),
         stop_grace_period: diagnostics.recover(node.field("stop_grace_period", duration)),
         ..Service::default()

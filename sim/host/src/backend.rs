@@ -410,6 +410,11 @@ pub trait Backend: Send + Sync + 'static {
     fn name_service(&self) -> Option<&dyn crate::internal::services::NameService> {
         None
     }
+    /// Whether the run waits for this host to report that it is ready.
+    #[doc(hidden)]
+    fn is_readiness_awaited(&self) -> bool {
+        false
+    }
     /// See [`crate::internal::isolation`].
     #[doc(hidden)]
     fn isolation(&self) -> Option<crate::internal::Isolation> {

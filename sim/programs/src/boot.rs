@@ -4,7 +4,6 @@
 //! at the profile's `system_calls` cost. When a crash or power loss drops the task, the processes
 //! are killed immediately, without unwinding or flushing.
 
-use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,10 +14,10 @@ use host::internal::SYSCALL_WORK;
 use host::{Host, Work};
 use send_wrapper::SendWrapper;
 
-use crate::abi::{SigInfo, Signal, WaitStatus};
+use crate::abi::{Fd, OpenFlags, SigInfo, Signal, WaitStatus};
 use crate::context::Context;
 use crate::debug::blocked;
-use crate::fd::{Listener, OutputLine};
+use crate::fd::{FileKind, Listener, OpenFile, OutputLine, PipeEnd};
 use crate::launch::Launch;
 use crate::machine::Machine;
 use crate::net::{Network, PortHistory};
@@ -82,6 +81,15 @@ pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -
         let boot = Boot::start(host, &launch)?;
         let machine = &boot.machine;
         let first = spawn::start_process(machine, &machine.program, listener.clone())?;
+        let _stdin_writer = launch.keeps_stdin_open.then(|| {
+            let [reader, writer] = PipeEnd::pair();
+            first.files().replace(
+                Fd(0),
+                OpenFile::new(FileKind::Pipe(reader), OpenFlags::empty()),
+                false,
+            );
+            writer
+        });
         let sidecars = launch.companions.start(machine, &listener)?;
         boot.run(&first, &sidecars).await
     }));
@@ -170,13 +178,8 @@ impl Boot {
 
     async fn run(&self, first: &Rc<Process>, sidecars: &[Rc<Process>]) -> io::Result<Exit> {
         let machine = &self.machine;
-        let was_asked_to_stop = Rc::new(Cell::new(false));
-        let shutdown = shut_down_on_request(
-            machine.clone(),
-            first.clone(),
-            self.shutdown,
-            was_asked_to_stop.clone(),
-        );
+
+        let shutdown = shut_down_on_request(machine.clone(), first.clone(), self.shutdown);
         let _shutdown = machine.tasks.spawn(shutdown);
         let mut charged_turns = 0;
         loop {
@@ -184,7 +187,7 @@ impl Boot {
                 machine.scheduler.poll_woken();
                 turn::wake_spinning_threads(machine);
                 machine.scheduler.poll_woken();
-                if let Some(exit) = self.exit(first, sidecars, was_asked_to_stop.get()) {
+                if let Some(exit) = self.exit(first, sidecars, machine.is_stopping.get()) {
                     return Poll::Ready(Err(exit));
                 }
                 let Some(next) = machine.scheduler.next() else {
@@ -247,7 +250,7 @@ impl Boot {
                     status,
                     sidecar,
                     was_asked_to_stop,
-                    recent_crash: self.recent_crash(),
+                    recent_crash: self.recent_crash(status),
                 });
             }
         }
@@ -256,12 +259,18 @@ impl Boot {
                 || self.machine.program.ends_with_first
                 || self.machine.scheduler.thread_count() == 0
         })?;
-        Some(Exit { status, sidecar: None, was_asked_to_stop, recent_crash: self.recent_crash() })
+        Some(Exit {
+            status,
+            sidecar: None,
+            was_asked_to_stop,
+            recent_crash: self.recent_crash(status),
+        })
     }
 
-    fn recent_crash(&self) -> Option<Signal> {
+    fn recent_crash(&self, status: WaitStatus) -> Option<Signal> {
         let (at, signal) = self.machine.last_crash.get()?;
-        (self.machine.host.now().since(at) <= CRASH_TO_EXIT_MAX).then_some(signal)
+        let passes_it_on = status.shell_code() == WaitStatus::Killed(signal).shell_code();
+        (passes_it_on || self.machine.host.now().since(at) <= CRASH_TO_EXIT_MAX).then_some(signal)
     }
 
     /// Lets the time of `syscalls` syscalls pass.
@@ -278,19 +287,14 @@ impl Boot {
 
 /// Stops the processes as a container runtime does: SIGTERM for the first, then for those that
 /// outlive it, and SIGKILL for all after the grace period.
-async fn shut_down_on_request(
-    machine: Rc<Machine>,
-    first: Rc<Process>,
-    shutdown: Shutdown,
-    was_asked: Rc<Cell<bool>>,
-) {
+async fn shut_down_on_request(machine: Rc<Machine>, first: Rc<Process>, shutdown: Shutdown) {
     machine.host.stopping().await;
     let clock = machine.host.clock();
     let deadline = clock.now() + shutdown.grace;
     let send = |process: &Rc<Process>, signal: Signal| {
         signal::send_to_process(&machine, process, SigInfo::from_process(signal, libc::SI_USER, 0));
     };
-    was_asked.set(true);
+    machine.is_stopping.set(true);
     if !first.has_exited() {
         send(&first, shutdown.signal);
         clock.timeout(shutdown.grace, first.exited()).await;

@@ -2,30 +2,42 @@
 
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use host::program::ReadinessEvent;
 
 use crate::Program;
 use crate::abi::{Signal, WaitStatus};
-use crate::fd::Listener;
+use crate::fd::{Listener, OutputLine};
 use crate::machine::Machine;
 use crate::process::{Process, exit, spawn};
 
 const PORT_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 /// The pause between two runs of a probe's command. Each run costs a process.
 const COMMAND_PROBE_INTERVAL: Duration = Duration::from_millis(200);
-/// A probe's command is killed after this time, and started again.
-const COMMAND_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// In an image, the pause doubles after this many failures, up to the limit. A health check is often a
+/// script, and services are awaited for minutes.
+const QUICK_PROBES_MAX: u32 = 5;
+const COMMAND_PROBE_INTERVAL_MAX: Duration = Duration::from_secs(2);
+/// How often a healthy host looks whether the run wants another check.
+const RECHECK_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A readiness condition that has to be polled.
 #[derive(Clone)]
 pub enum Probe {
     /// A socket listens on this TCP port.
     Port(u16),
-    /// The command exits with 0. Its first run is not before this delay.
-    Command(Box<Program>, Duration),
+    Command(Box<CommandProbe>),
+}
+
+/// A command that has to exit with 0.
+#[derive(Clone)]
+pub struct CommandProbe {
+    pub program: Program,
+    /// The least time until its first run.
+    pub delay: Duration,
+    pub timeout: Duration,
 }
 
 /// The programs have the paths that they see.
@@ -57,29 +69,65 @@ async fn report_when_ready(machine: Rc<Machine>, probe: Probe) {
             while !machine.network.is_listening(port) {
                 clock.sleep(PORT_PROBE_INTERVAL).await;
             }
+            machine.host.emit(ReadinessEvent::Ready);
         }
-        Probe::Command(program, mut delay) => loop {
-            clock.sleep(std::mem::take(&mut delay).max(COMMAND_PROBE_INTERVAL)).await;
-            if succeeds(&machine, &program).await {
-                break;
+        Probe::Command(probe) => {
+            clock.sleep(probe.delay.max(COMMAND_PROBE_INTERVAL)).await;
+            probe.report_success(&machine).await;
+            while machine.vfs.container.is_some() {
+                clock.sleep(RECHECK_POLL_INTERVAL).await;
+                if machine.host.raw_backend().is_readiness_awaited() {
+                    probe.report_success(&machine).await;
+                }
             }
-        },
+        }
     }
-    machine.host.emit(ReadinessEvent::Ready);
 }
 
-/// Runs a probe's command. Its output goes only to the log, so that no pattern matches it.
-async fn succeeds(machine: &Rc<Machine>, program: &Program) -> bool {
-    let process = match spawn::start_process(machine, program, Some(Arc::new(|_| true))) {
-        Ok(process) => process,
-        Err(error) => {
-            machine
-                .host
-                .note(host::NoteKind::Hint, &format!("the command of `ready` cannot run: {error}"));
-            return false;
+impl CommandProbe {
+    async fn report_success(&self, machine: &Rc<Machine>) {
+        let mut pause = COMMAND_PROBE_INTERVAL;
+        let mut failure_count = 0;
+        while let Err(why) = self.run(machine).await {
+            failure_count += 1;
+            if failure_count == QUICK_PROBES_MAX {
+                machine.host.note(
+                    host::NoteKind::Hint,
+                    &format!("the health check of {} {why}", machine.host.name()),
+                );
+            } else if failure_count > QUICK_PROBES_MAX && machine.vfs.container.is_some() {
+                pause = (pause * 2).min(COMMAND_PROBE_INTERVAL_MAX);
+            }
+            machine.host.clock().sleep(pause).await;
         }
-    };
-    machine.host.clock().timeout(COMMAND_PROBE_TIMEOUT, process.exited()).await;
-    exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
-    process.exit_status.get() == Some(WaitStatus::Exited(0))
+        machine.host.emit(ReadinessEvent::Ready);
+    }
+
+    /// Runs the command once. Its output goes only to the log, so that no pattern matches it.
+    async fn run(&self, machine: &Rc<Machine>) -> Result<(), String> {
+        let last_line = Arc::new(Mutex::new(String::new()));
+        let shared = last_line.clone();
+        let listener = Arc::new(move |line: OutputLine<'_>| {
+            *shared.lock().unwrap_or_else(PoisonError::into_inner) =
+                format!(": {:.300}", line.text);
+            true
+        });
+        let process = spawn::start_process(machine, &self.program, Some(listener))
+            .map_err(|error| format!("cannot run: {error}"))?;
+        machine.host.clock().timeout(self.timeout, process.exited()).await;
+        let status = process.exit_status.get();
+        exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
+        match status {
+            Some(WaitStatus::Exited(0)) => Ok(()),
+            Some(status) => Err(format!(
+                "exited with {}{}",
+                status.shell_code(),
+                last_line.lock().unwrap_or_else(PoisonError::into_inner)
+            )),
+            None => Err(format!(
+                "timed out after {} (`ready_timeout`)",
+                host::unit::show_duration(self.timeout)
+            )),
+        }
+    }
 }

@@ -54,6 +54,8 @@ pub struct Machine {
     pub has_changed_disk: Cell<bool>,
     /// When a signal that reports a bug last killed a process, and which one.
     pub last_crash: Cell<Option<(Mono, Signal)>>,
+    /// Whether a fault has asked the host to stop.
+    pub is_stopping: Cell<bool>,
     /// The unsupported syscalls that have been reported.
     pub unsupported_syscalls: RefCell<Vec<u64>>,
     /// A process that has exited stays here until its parent has waited for it.
@@ -98,6 +100,7 @@ impl Machine {
             has_read_identity: Arc::default(),
             hostname: host.name().into(),
             last_crash: Cell::new(None),
+            is_stopping: Cell::new(false),
             host,
             program,
             clocks,

@@ -65,7 +65,7 @@ pub fn template_files(host: &str) -> Vec<PathBuf> {
 pub enum CommandEnd {
     /// With this code, or 128 plus the number of a signal.
     Exited(i32),
-    /// Its host went down.
+    /// By a fault on its host, or by [`TestCommand::kill`].
     Killed,
     CannotRun(String),
 }
@@ -73,6 +73,7 @@ pub enum CommandEnd {
 #[derive(Default)]
 struct CommandState {
     pid: Option<Pid>,
+    is_cancelled: bool,
     end: Option<CommandEnd>,
     last_line: String,
 }
@@ -126,10 +127,11 @@ impl TestCommand {
         self.state().pid = Some(process.pid);
         process.exited().await;
         match process.exit_status.get() {
-            Some(WaitStatus::Killed(Signal::SIGTERM | Signal::SIGKILL)) | None => {
-                CommandEnd::Killed
+            Some(WaitStatus::Exited(0)) => CommandEnd::Exited(0),
+            Some(status) if !machine.is_stopping.get() && !self.state().is_cancelled => {
+                CommandEnd::Exited(status.shell_code())
             }
-            Some(status) => CommandEnd::Exited(status.shell_code()),
+            _ => CommandEnd::Killed,
         }
     }
 
@@ -151,6 +153,7 @@ impl TestCommand {
         let command = self.clone();
         machine.tasks.clone().spawn_detached(async move {
             let session = command.state().pid;
+            command.state().is_cancelled = true;
             for process in
                 machine.live_processes().iter().filter(|it| Some(it.session.get()) == session)
             {

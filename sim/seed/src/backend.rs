@@ -442,6 +442,11 @@ impl Backend for SimBackend {
         Some(self)
     }
 
+    fn is_readiness_awaited(&self) -> bool {
+        self.world_in_this_boot().is_some()
+            && !self.run_handle.history().readiness.is_ready(self.host_index)
+    }
+
     fn scenario_names(&self) -> ScenarioNames {
         self.with_world_in_any_boot(|world| world.env.scenario_names.clone()).unwrap_or_default()
     }

@@ -118,6 +118,8 @@ pub(crate) struct EngineConfig {
     pub recorded_final_loss: Option<SurvivorsByHost>,
     /// Whether new clients must be served after the heal and after the read-back.
     pub probes_service: bool,
+    /// Whether the run only informs the checks of another. It then does not look for crash loops.
+    pub is_control_run: bool,
     /// Whether the clients only read back, as in a control run without load.
     pub skips_load: bool,
     /// Whether the run ends as soon as a write is acknowledged.

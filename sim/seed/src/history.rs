@@ -327,6 +327,9 @@ impl History {
         }
         if let Some(event) = any.downcast_ref::<ReadinessEvent>() {
             self.readiness.on_event(host, event);
+            if matches!(event, ReadinessEvent::Ready) {
+                world.supervisor.on_ready(host);
+            }
             if self.readiness.has_failed {
                 world.env.termination.request_stop();
             }

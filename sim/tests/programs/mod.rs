@@ -1,17 +1,22 @@
 //! Tests of unmodified Linux programs on simulated hosts.
 
 mod assertions;
+mod client_faults;
 pub mod clusters;
+mod compose;
 mod cost;
 mod crash;
 mod faulted_host;
 mod files;
+mod images;
 mod project;
 mod real_machine;
 mod replay;
 mod search;
+mod services;
 mod storm_api;
 pub mod syscalls;
 mod tcp;
+mod templates;
 mod threads;
 mod variation;

@@ -32,6 +32,10 @@ const PREFIXES: [(&str, Kind); 7] = [
 ];
 
 impl Kind {
+    pub fn runs_under_faults(self) -> bool {
+        self.is_driver() || self == Kind::Anytime
+    }
+
     pub fn is_driver(self) -> bool {
         matches!(self, Kind::Parallel | Kind::Serial | Kind::Singleton)
     }
@@ -63,7 +67,7 @@ impl Command {
 /// or the other drivers.
 #[derive(Default)]
 pub struct Selection {
-    commands: Vec<Command>,
+    pub commands: Vec<Command>,
     parallel_max: usize,
 }
 
@@ -72,9 +76,7 @@ impl Selection {
     pub fn sample(all: Vec<Command>, rng: &mut Rng) -> Option<Selection> {
         let mut templates = BTreeMap::<String, Vec<Command>>::new();
         all.into_iter().for_each(|it| templates.entry(it.template().into()).or_default().push(it));
-        templates.retain(|_, commands| {
-            commands.iter().any(|it| it.kind.is_driver() || it.kind == Kind::Anytime)
-        });
+        templates.retain(|_, commands| commands.iter().any(|it| it.kind.runs_under_faults()));
         let commands = choose(templates.into_values().collect(), rng)?;
         let mut selection =
             Selection { commands, parallel_max: rng.between(2, PARALLEL_DRIVERS_MAX) as usize };

@@ -75,6 +75,8 @@ fn expected(name: &str, config: &Value) -> Service {
         is_read_only: service["read_only"] == true,
         stop_signal: string(&service["stop_signal"]),
         stop_grace_period: duration(&service["stop_grace_period"]),
+        healthcheck_timeout: duration(&service["healthcheck"]["timeout"]),
+        keeps_stdin_open: service["stdin_open"] == true || service["tty"] == true,
     }
 }
 

@@ -19,6 +19,8 @@ pub struct ServiceSpec {
     pub is_fault_free: bool,
     /// Whether it runs an image. Its disk is then synced before the load phase.
     pub has_image: bool,
+    /// Whether its image has a probe that runs again after the heal.
+    pub has_health_check: bool,
 }
 
 /// The setting `restart`. Source: docs.docker.com, "Start containers automatically".
@@ -29,7 +31,7 @@ pub enum RestartPolicy {
     Unset,
     /// Any exit is final.
     No,
-    /// Restarts after a non-zero exit, at most this many times in a row.
+    /// Restarts after a non-zero exit, at most this many times.
     OnFailure(Option<u32>),
     /// Restarts after any exit.
     Always,

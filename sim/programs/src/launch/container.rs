@@ -67,6 +67,7 @@ impl ImageSettings {
             .extend(image.config.volumes.iter().map(|target| volume(VolumeSource::Disk, target)));
         volumes
             .extend(["/dev/shm", assertions::DIRECTORY].map(|it| volume(VolumeSource::Tmpfs, it)));
+        volumes.push(volume(VolumeSource::Disk, "/dev"));
         let container =
             Container { image, user, home, volumes: Vec::new(), first_pid: FIRST_PID_UNDER_INIT };
         for volume in &mut volumes {
@@ -127,11 +128,9 @@ impl Container {
             .map(|it| it.target.as_path())
     }
 
-    pub fn is_read_only(&self, path: &Path) -> bool {
-        self.volumes
-            .iter()
-            .rfind(|it| path.starts_with(&it.target))
-            .is_some_and(|it| it.is_read_only)
+    /// The innermost volume that contains the resolved `path`.
+    pub fn volume_of(&self, path: &Path) -> Option<&Volume> {
+        self.volumes.iter().rfind(|it| path.starts_with(&it.target))
     }
 
     /// Gives a file of the real machine to the container's user. Its real owner differs by machine.

@@ -28,10 +28,11 @@ pub use client::ClientSettings;
 pub(crate) use command::find_executable;
 pub use command::{find, find_in};
 pub use container::{Container, ImageSettings};
+pub use copy::is_omitted;
 pub(crate) use placeholders::Placeholders;
 pub use project::{PROJECT_MOUNT, Project};
 pub use shebang::Shebang;
-pub use volumes::VolumeSource;
+pub use volumes::{Volume, VolumeSource};
 
 use crate::boot::Shutdown;
 use crate::companions::Companions;
@@ -143,6 +144,7 @@ pub struct Launch {
     pub(crate) hostname: Option<String>,
     pub(crate) container: Option<Arc<Container>>,
     pub(crate) shutdown: Shutdown,
+    pub(crate) keeps_stdin_open: bool,
     pub(crate) companions: Companions,
     pub(crate) ignored_assertions: LinePattern,
     pub(crate) contacts: Option<ServerContacts>,
@@ -189,6 +191,7 @@ impl Launch {
             hostname: None,
             container: None,
             shutdown: Shutdown::default(),
+            keeps_stdin_open: false,
             companions: Companions::default(),
             ignored_assertions: LinePattern::default(),
             contacts: None,

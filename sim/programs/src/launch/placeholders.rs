@@ -67,7 +67,7 @@ impl<'a> Placeholders<'a> {
     fn expand_names(&self, text: &str) -> String {
         replace_placeholders(text, &|placeholder| match placeholder.strip_prefix('=') {
             Some(name) => (self.names.variables.contains_key(name)
-                || self.value_of(name).is_some())
+                || self.value_of(name.trim_start_matches('=')).is_some())
             .then(|| format!("{{{name}}}")),
             None => self.value_of(placeholder),
         })

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use super::{Node, NodeSettings, Readiness};
-use crate::companions::Probe;
+use crate::companions::{CommandProbe, Probe};
 use crate::launch::{Placeholders, files};
 use crate::{Launch, Program};
 
@@ -55,6 +55,7 @@ impl Node<'_> {
         launch.shutdown =
             entrypoint.shutdown(launch.container.as_ref().map(|it| &it.image.config))?;
         launch.hostname = hostname;
+        launch.keeps_stdin_open = entrypoint.stdin_open && role == Role::Server;
         launch.crash_model = file_system.crash_model;
         launch.ignored_assertions = service.ignored_assertions.clone();
         for variable in placeholders.split(&config.env.0).unwrap_or_default() {
@@ -112,7 +113,11 @@ impl Node<'_> {
             Readiness::Command(line) => {
                 let is_first_boot = self.host.raw_backend().is_first_boot();
                 let delay = if is_first_boot { service.ready_after } else { Duration::ZERO };
-                Some(Probe::Command(self.companion(line, &mut launch)?.into(), delay))
+                Some(Probe::Command(Box::new(CommandProbe {
+                    program: self.companion(line, &mut launch)?,
+                    delay,
+                    timeout: service.ready_timeout,
+                })))
             }
             _ => None,
         };

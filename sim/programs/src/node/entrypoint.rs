@@ -17,6 +17,8 @@ host::settings! {
         /// Whether an image's program is pid 1, which ignores signals that it does not handle. `off`
         /// is like `docker run --init`.
         pid_1: bool = "on";
+        /// Whether a read of stdin blocks, instead of returning the end of the file.
+        stdin_open: bool = "off";
         /// The signal that stops the program, instead of the image's or SIGTERM.
         stop_signal: Text = "";
         /// The time from that signal to SIGKILL.

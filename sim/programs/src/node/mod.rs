@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use filesystem::device::Device;
 use host::internal::ProgramExit;
+use host::internal::services::RestartPolicy;
 use host::{Host, Members, NoteKind};
 
 pub use settings::{
@@ -127,9 +128,10 @@ impl Node<'_> {
         let watcher = watcher.lock().unwrap_or_else(PoisonError::into_inner);
         let code = exit.status.shell_code();
         let is_crash = exit.recent_crash.is_some() || watcher.has_panicked(code);
-        // A wrapper may exit with 0 after a crash, which a restart would then hide.
-        let hides_crash =
-            is_crash && self.settings.supervision.restart.restarts() && !exit.was_asked_to_stop;
+        // A wrapper may exit with 0 after a crash, and would then count as a job.
+        let hides_crash = is_crash
+            && self.settings.supervision.restart != RestartPolicy::Unset
+            && !exit.was_asked_to_stop;
         if is_clean(&exit, stop_signal) && !hides_crash {
             return Ok(exit);
         }

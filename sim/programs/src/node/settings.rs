@@ -75,6 +75,8 @@ host::settings! {
         /// The time from the first start to the first run of a `command:` probe. An entrypoint may
         /// start a temporary server, which an early probe would take for the real one.
         ready_after: Duration = "0ns", "0ns..1h";
+        /// The time after which one run of a `command:` probe is killed.
+        ready_timeout: Duration = "10s", "1ms..1h";
         /// A regular expression for the messages of the program's assertions that do not count, such
         /// as one that declares a disk error unreachable.
         ignored_assertions: LinePattern = "";
@@ -209,6 +211,8 @@ impl NodeSettings {
             start_within: self.service.ready_within,
             is_fault_free: supervision.fault_free,
             has_image: self.image.has_image(),
+            has_health_check: self.image.has_image()
+                && matches!(self.service.ready, Readiness::Command(_)),
         }
     }
 }

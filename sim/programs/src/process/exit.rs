@@ -39,7 +39,9 @@ pub fn exit_thread(ctx: &Context, code: u8) -> SysResult {
 
 /// Ends a process because of a signal that `thread` received and that has no handler.
 pub fn kill_by_signal(machine: &Rc<Machine>, thread: &Rc<Thread>, info: SigInfo) {
-    if info.signal().default_action() == DefaultAction::CoreDump {
+    let is_stop_signal =
+        info.si_code == libc::SI_USER && info.si_pid == 0 && machine.is_stopping.get();
+    if info.signal().default_action() == DefaultAction::CoreDump && !is_stop_signal {
         emit_death(machine, &thread.process, info.signal());
         crash::report(&Context { machine: machine.clone(), thread: thread.clone() }, &info);
     }

@@ -53,13 +53,17 @@ pub fn start_process(
             path::resolve(&ctx, Fd::AT_FDCWD, program.folder.as_ref(), LastLink::Follow);
         let directory = directory.map_err(|errno| describe(&program.folder, errno))?;
         process.working_directory.replace(Rc::new(Location::of(directory)));
-        exec::execute(
-            &ctx,
-            &find_executable(&ctx, program)?,
-            bytes(&program.args),
-            bytes(&program.env),
+        let executable = find_executable(&ctx, program)?;
+        exec::execute(&ctx, &executable, bytes(&program.args), bytes(&program.env)).map_err(
+            |errno| match errno {
+                Errno::ENOENT
+                    if path::resolve(&ctx, Fd::AT_FDCWD, &executable, LastLink::Follow).is_ok() =>
+                {
+                    describe(&format!("the interpreter of {}", program.path), errno)
+                }
+                _ => describe(&program.path, errno),
+            },
         )
-        .map_err(|errno| describe(&program.path, errno))
     };
     start().inspect_err(|_| {
         exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL))

@@ -74,18 +74,26 @@ pub fn faccessat2(
     if !AccessMode::all().contains(mode) {
         return Err(Errno::EINVAL);
     }
-    let place = pathname.resolve(ctx, dirfd, flags)?;
+    // Without `AT_EACCESS`, the real ids apply, also to the directories on the way.
+    let own = ctx.credentials().clone();
+    if flags.bits() & libc::AT_EACCESS as u32 == 0 {
+        ctx.process().credentials.replace(own.of_real_user());
+    }
+    let result =
+        pathname.resolve(ctx, dirfd, flags).and_then(|place| check_access(ctx, &place, mode));
+    ctx.process().credentials.replace(own);
+    result
+}
+
+fn check_access(ctx: &Context, place: &Place, mode: AccessMode) -> SysResult {
     if mode.contains(AccessMode::W_OK) {
         ctx.machine.vfs.check_not_read_only(&place.path)?;
     }
     if place.attributes().is_some() {
-        let user = ctx.credentials();
-        let is_effective = flags.bits() & libc::AT_EACCESS as u32 != 0;
-        return place
-            .check_access(&if is_effective { user.clone() } else { user.of_real_user() }, mode);
+        return place.check_access(&ctx.credentials(), mode);
     }
     // Any other file can be read, and written as a copy.
-    let is_executable = Metadata::of(ctx, &place)?.mode & 0o111 != 0;
+    let is_executable = Metadata::of(ctx, place)?.mode & 0o111 != 0;
     if mode.contains(AccessMode::X_OK) && !is_executable { Err(Errno::EACCES) } else { Ok(()) }
 }
 

@@ -160,9 +160,7 @@ fn names_in(ctx: &Context, directory: &Place) -> BTreeSet<OsString> {
                     .into_iter()
                     .flat_map(|node| node.with(|it| overlay::names(container, it))),
             );
-            if path == Some("/etc") {
-                names.extend(procfs::RUNTIME_FILES.map(Into::into));
-            }
+            names.extend(procfs::names_in_image(path.unwrap_or_default()).iter().map(Into::into));
         }
         (_, Some(path)) => names.extend(real.list(path).into_iter().map(Into::into)),
         _ => {}

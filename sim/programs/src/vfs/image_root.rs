@@ -29,9 +29,7 @@ pub fn tree(
         path.strip_prefix(point).ok().filter(|rest| *rest != Path::new("")).map(Path::to_path_buf)
     };
     if is_disk {
-        for path in ["/dev", "/etc"] {
-            builder.ensure_directory(path.as_ref());
-        }
+        builder.ensure_directory("/etc".as_ref());
     }
     for volume in &container.volumes {
         let Some(path) = inside(&volume.target) else { continue };

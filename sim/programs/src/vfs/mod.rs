@@ -26,7 +26,7 @@ mod shm;
 mod write_errors;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -52,7 +52,7 @@ pub use write_errors::WriteErrors;
 
 use crate::abi::{Errno, SysResult, USER_ID};
 use crate::fd::{Fifos, OpenFile};
-use crate::launch::{Container, Launch};
+use crate::launch::{Container, Launch, Volume};
 use crate::machine::MEMORY_BYTES;
 use crate::variation::Installation;
 
@@ -106,6 +106,8 @@ pub struct Vfs {
     pub memfd_mount: Rc<Mount>,
     pub real: real::RealFiles,
     pub container: Option<Arc<Container>>,
+    /// The files such as `/etc/hosts` that a container has written. It gets new ones at each start.
+    written_runtime_files: RefCell<BTreeMap<PathBuf, Handle>>,
     pub mappings: mappings::Mappings,
     pub locks: locks::Locks,
     pub fifos: Fifos,
@@ -162,6 +164,7 @@ impl Vfs {
             memfd_mount: mount("/", MEMFD_DEVICE, in_memory(Tree::new(now)), None),
             real: real::RealFiles::new(launch.project.clone(), launch.program.shown.clone()),
             container: launch.container.clone(),
+            written_runtime_files: RefCell::default(),
             mappings: mappings::Mappings::default(),
             locks: locks::Locks::default(),
             fifos: Fifos::default(),
@@ -188,9 +191,13 @@ impl Vfs {
         if self.container.is_some() { 0 } else { USER_ID }
     }
 
+    fn volume_of(&self, path: &Path) -> Option<&Volume> {
+        self.container.as_ref()?.volume_of(path)
+    }
+
     /// Fails if the resolved `path` is in a read-only volume.
     pub fn check_not_read_only(&self, path: &Path) -> SysResult {
-        if self.container.as_ref().is_some_and(|it| it.is_read_only(path)) {
+        if self.volume_of(path).is_some_and(|it| it.is_read_only) {
             Err(Errno::EROFS)
         } else {
             Ok(())

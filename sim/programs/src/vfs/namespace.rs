@@ -32,7 +32,11 @@ pub fn copy_up(ctx: &Context, place: &Place) -> SysResult<Handle> {
             let mut inode = Inode::file(generate(ctx), 0o644, ctx.machine.vfs.disk.now());
             inode.attributes.uid = ctx.machine.vfs.system_owner();
             inode.attributes.gid = inode.attributes.uid;
-            install(ctx, place, inode)?
+            if ctx.machine.vfs.container.is_some() {
+                keep_for_this_boot(ctx, place, inode)
+            } else {
+                install(ctx, place, inode)?
+            }
         }
         _ => return place.changeable(ctx).cloned(),
     };
@@ -49,6 +53,20 @@ fn install(ctx: &Context, place: &Place, inode: Inode) -> SysResult<Handle> {
     let existing = mount.files().tree().lookup(&dentry);
     let copy = existing.unwrap_or_else(|| mount.files().install(&dentry, inode));
     Ok(Handle::new(mount.node(copy), Some(dentry)))
+}
+
+fn keep_for_this_boot(ctx: &Context, place: &Place, inode: Inode) -> Handle {
+    let vfs = &ctx.machine.vfs;
+    let number = vfs.memfd_mount.files().create_unnamed(inode, false);
+    let handle = Handle::new(vfs.memfd_mount.node(number), None);
+    vfs.written_runtime_files.borrow_mut().insert(place.path.clone(), handle.clone());
+    handle
+}
+
+/// Volumes share the disk, but are separate mounts, between which `mv` has to copy.
+fn check_same_volume(ctx: &Context, one: &Place, other: &Place) -> SysResult {
+    let target = |place: &Place| ctx.machine.vfs.volume_of(&place.path).map(|it| &it.target);
+    if target(one) == target(other) { Ok(()) } else { Err(Errno::EXDEV) }
 }
 
 /// Copies up a file of an image, whose names are about to change.
@@ -158,6 +176,7 @@ pub fn create(ctx: &Context, parent: &Parent, mut inode: Inode) -> SysResult<Han
 pub fn link(ctx: &Context, source: &Place, parent: &Parent) -> SysResult {
     let (directory, dentry) = slot(ctx, parent)?;
     let mount = &directory.node.mount;
+    check_same_volume(ctx, source, &parent.directory)?;
     let source = with_inode(ctx, source.clone())?;
     let node = source.entry.node().filter(|node| node.mount.id == mount.id).ok_or(Errno::EXDEV)?;
     check_writable(ctx, &directory.node)?;
@@ -171,7 +190,8 @@ pub fn link(ctx: &Context, source: &Place, parent: &Parent) -> SysResult {
 /// The file that is about to lose its name.
 fn removable<'a>(ctx: &Context, place: &'a Place, directory: &Place) -> SysResult<&'a Node> {
     let node = &place.changeable(ctx)?.node;
-    let is_mount_point = directory.entry.node().is_none_or(|above| above.mount.id != node.mount.id);
+    let is_mount_point = directory.entry.node().is_none_or(|above| above.mount.id != node.mount.id)
+        || check_same_volume(ctx, place, directory).is_err();
     if is_mount_point { Err(Errno::EBUSY) } else { Ok(node) }
 }
 
@@ -221,6 +241,7 @@ pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> Sy
     if mount_of(old) != mount_of(new) {
         return Err(Errno::EXDEV);
     }
+    check_same_volume(ctx, &old.directory, &new.directory)?;
     match (&old.last, &new.last) {
         (Last::Name(_), Last::Name(_)) => {}
         (Last::Name(_), _) if mode == RenameMode::NoReplace => return Err(Errno::EEXIST),

@@ -58,8 +58,11 @@ pub async fn open(
             let entry = Entry::Mounted(namespace::copy_up(ctx, &place)?);
             open_existing(ctx, Place { entry, ..place }, flags).await?
         }
-        // It is only a hint.
-        Entry::Generated(_) if flags.is_writable() && place.path.ends_with("oom_score_adj") => {
+        // These are only hints.
+        Entry::Generated(_)
+            if flags.is_writable()
+                && ["comm", "oom_score_adj"].iter().any(|name| place.path.ends_with(name)) =>
+        {
             FileKind::Device(Device::Null)
         }
         Entry::Generated(_) if flags.is_writable() => return Err(Errno::EACCES),

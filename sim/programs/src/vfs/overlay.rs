@@ -18,8 +18,8 @@ use super::path::Entry;
 use super::real::RealFile;
 use super::{Handle, Mount, Node, PROJECT_MTIME, RealKind};
 use crate::abi::{Errno, SysResult};
-use crate::launch::Container;
 use crate::launch::files::portable_permissions;
+use crate::launch::{Container, is_omitted};
 
 /// An entry of a lower directory.
 pub(super) struct LowerEntry {
@@ -61,9 +61,7 @@ impl LowerEntry {
         let new =
             |file_type| Inode::new(file_type, portable_permissions(metadata.mode()), PROJECT_MTIME);
         let (mut inode, contents) = match metadata.file_type() {
-            kind if kind.is_dir() && !path.ends_with("__pycache__") => {
-                (new(FileType::Directory), None)
-            }
+            kind if kind.is_dir() => (new(FileType::Directory), None),
             kind if kind.is_symlink() => {
                 (Inode::symlink(path.read_link().ok()?, PROJECT_MTIME), None)
             }
@@ -79,6 +77,8 @@ impl LowerEntry {
     /// Finds an entry that shows through `directory`.
     pub fn find(container: &Container, directory: &Inode, name: &OsStr) -> Option<LowerEntry> {
         match directory.lower_for(name)? {
+            // Such files would give a seed another result in another checkout, or after a sweep.
+            LowerDirectory::Real(path) if is_omitted(path, &path.join(name)) => None,
             LowerDirectory::Real(path) => LowerEntry::of_real(container, path.join(name)),
             LowerDirectory::Image(id) => {
                 let NodeKind::Directory(entries) = &container.image.node(*id).kind else {

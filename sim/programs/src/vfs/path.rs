@@ -108,7 +108,9 @@ impl Place {
         };
         let below = || {
             if let Some(container) = &vfs.container {
-                let generated = path.to_str().and_then(|path| procfs::lookup(ctx, path));
+                let written = vfs.written_runtime_files.borrow().get(&path).cloned();
+                let generated =
+                    written.map(Entry::Mounted).or_else(|| procfs::lookup(ctx, path.to_str()?));
                 return generated
                     .or_else(|| overlay::lookup(container, self.entry.node()?, name, &path));
             }

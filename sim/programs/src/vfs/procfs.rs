@@ -12,6 +12,7 @@ use super::{Device, ReadOnlyFile};
 use crate::abi::{Fd, USER_ID};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
+use crate::launch::VolumeSource;
 use crate::launch::search_path::USER_COMMANDS;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
 use crate::net::dns;
@@ -25,7 +26,7 @@ const MOUNTS: &str =
     "disk / ext4 rw,noatime 0 0\ntmpfs /dev/shm tmpfs rw 0 0\ntmpfs /run tmpfs rw 0 0\n";
 
 /// The files in `/etc` that a container runtime provides. The others come from the image.
-pub const RUNTIME_FILES: [&str; 4] = ["hostname", "hosts", "mtab", "resolv.conf"];
+const RUNTIME_FILES: [&str; 4] = ["hostname", "hosts", "mtab", "resolv.conf"];
 
 type SystemFile = (&'static str, fn(&Context) -> String);
 type ProcessFile = (&'static str, fn(&Context, &Process) -> Vec<u8>);
@@ -35,7 +36,7 @@ const SYSTEM_FILES: &[SystemFile] = &[
     ("/etc/hostname", |ctx| format!("{}\n", ctx.machine.hostname)),
     ("/etc/hosts", |ctx| hosts_file(&ctx.machine)),
     ("/etc/machine-id", |ctx| hex(&identity(ctx, ctx.machine.installation.machine_id)) + "\n"),
-    ("/etc/mtab", |_| MOUNTS.into()),
+    ("/etc/mtab", mounts),
     ("/etc/nsswitch.conf", |_| {
         "passwd: files\ngroup: files\nhosts: files dns\nservices: files\n".into()
     }),
@@ -50,7 +51,7 @@ const SYSTEM_FILES: &[SystemFile] = &[
         let free = total / 2;
         format!("MemTotal: {total} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n")
     }),
-    ("/proc/mounts", |_| MOUNTS.into()),
+    ("/proc/mounts", mounts),
     ("/proc/stat", system_stat),
     ("/proc/sys/fs/file-max", |_| "1048576\n".into()),
     ("/proc/sys/kernel/cap_last_cap", |_| format!("{LAST_CAPABILITY}\n")),
@@ -78,7 +79,7 @@ const PROCESS_FILES: &[ProcessFile] = &[
     ("environ", |_, process| nul_terminated(&process.image().env)),
     ("maps", process_maps),
     ("mountinfo", |_, _| b"1 1 8:1 / / rw - ext4 disk rw\n".into()),
-    ("mounts", |_, _| MOUNTS.into()),
+    ("mounts", |ctx, _| mounts(ctx).into()),
     ("oom_score_adj", |_, _| b"0\n".into()),
     ("stat", process_stat),
     ("statm", |_, _| b"10000 5000 1000 100 0 4000 0\n".into()),
@@ -99,6 +100,13 @@ pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
         "/dev/stdin" => link("/proc/self/fd/0".into()),
         "/dev/stdout" => link("/proc/self/fd/1".into()),
         "/dev/stderr" => link("/proc/self/fd/2".into()),
+        // Under `--init`, programs log to the descriptors of pid 1, which the first process shares.
+        "/proc/1"
+            if let Some(first @ 2..) =
+                ctx.machine.vfs.container.as_ref().map(|it| it.first_pid) =>
+        {
+            link(first.to_string())
+        }
         "/proc/self" => link(pid.to_string()),
         "/proc/thread-self" => link(format!("{pid}/task/{}", ctx.thread.tid)),
         _ if has_image
@@ -111,6 +119,32 @@ pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
             .or_else(|| system_directory(ctx, path))
             .or_else(|| process_entry(ctx, path)),
     }
+}
+
+/// The generated entries of a directory of an image.
+pub fn names_in_image(directory: &str) -> &'static [&'static str] {
+    match directory {
+        "/" => &["proc", "sys"],
+        "/dev" => &["fd", "full", "null", "random", "stderr", "stdin", "stdout", "urandom", "zero"],
+        "/etc" => &RUNTIME_FILES,
+        _ => &[],
+    }
+}
+
+fn mounts(ctx: &Context) -> String {
+    let Some(container) = &ctx.machine.vfs.container else { return MOUNTS.into() };
+    container.volumes.iter().fold("disk / ext4 rw,noatime 0 0\n".into(), |text, volume| {
+        let (device, kind) = if volume.source == VolumeSource::Tmpfs {
+            ("tmpfs", "tmpfs")
+        } else {
+            ("disk", "ext4")
+        };
+        let target = volume.target.to_string_lossy().replace(' ', "\\040");
+        format!(
+            "{text}{device} {target} {kind} {} 0 0\n",
+            if volume.is_read_only { "ro" } else { "rw" }
+        )
+    })
 }
 
 fn system_file(path: &str) -> Option<Entry> {

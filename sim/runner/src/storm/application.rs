@@ -1,6 +1,7 @@
 //! Turns a compose project into the `[cluster]` of a scenario: a group for each service, and a host
 //! for each replica.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::error::Error;
 use crate::session::Session;
 
 const HOSTS_MAX: u64 = 64;
+const DNS_LABEL_BYTES_MAX: usize = 63;
 /// The placeholders that a group cannot be named after.
 const RESERVED_NAMES: [&str; 5] = ["here", "host", "hosts", "id", "peers"];
 /// The time to start for services that do not report their health.
@@ -48,7 +50,7 @@ impl Application {
             .map_err(|error| Error::io(&project.directory, &error))?;
         if !project.ignored_keys.is_empty() {
             project.notes.push(format!(
-                "these compose keys have no effect: {}",
+                "these compose keys are ignored: {}",
                 project.ignored_keys.join(", ")
             ));
         }
@@ -62,6 +64,7 @@ impl Application {
         }
         application.open_images(session)?;
         application.check_health_conditions()?;
+        application.check_host_names()?;
         Ok(application)
     }
 
@@ -118,6 +121,32 @@ impl Application {
         }
     }
 
+    /// The hosts, such as `n2`, whose names `service` uses for itself.
+    fn claimed_hosts(&self, service: &Service) -> Vec<String> {
+        let names: Vec<&String> =
+            service.aliases.iter().chain(&service.hostname).chain([&service.name]).collect();
+        (1..=self.host_count())
+            .map(|number| format!("n{number}"))
+            .filter(|host| names.contains(&host))
+            .collect()
+    }
+
+    /// A service that is called `n2` becomes that host, which is possible only for one replica.
+    fn check_host_names(&self) -> Result<(), Error> {
+        let mut taken = BTreeSet::new();
+        for service in &self.project.services {
+            for (index, host) in self.claimed_hosts(service).into_iter().enumerate() {
+                if index > 0 || service.replicas > 1 || !taken.insert(host.clone()) {
+                    return Err(Error::invalid_data(format!(
+                        "service `{}`: `{host}` is the name of another simulated host; rename it",
+                        service.name
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// What the other services wait for in `service`.
     fn conditions_on(&self, service: &Service) -> impl Iterator<Item = Condition> {
         let all = self.project.services.iter().flat_map(|it| &it.depends_on);
@@ -169,14 +198,17 @@ impl Application {
             ("project", paths.directory_setting(&self.project.directory)),
             ("crash_model", crash_model.into()),
             ("ready_after", show_duration(FIRST_HEALTHCHECK_DELAY)),
+            ("ready_timeout", "30s".into()),
             ("ready_within", show_duration(ready_within)),
         ]);
         let mut services: Vec<&Service> = self.project.services.iter().collect();
         services.sort_by_key(|it| !client_port.is_some_and(|port| it.tcp_ports.contains(&port)));
-        let mut numbers = 1..;
+        let claimed: Vec<String> = services.iter().flat_map(|it| self.claimed_hosts(it)).collect();
+        let mut free =
+            (1..).map(|number| format!("n{number}")).filter(|host| !claimed.contains(host));
         for service in services {
-            let hosts: Vec<String> =
-                numbers.by_ref().take(service.replicas as usize).map(|n| format!("n{n}")).collect();
+            let mut hosts = self.claimed_hosts(service);
+            hosts.extend(free.by_ref().take(service.replicas as usize - hosts.len()));
             text += &format!(
                 "\n[cluster.group.{}]\nhosts = {hosts:?}\n",
                 self.group_name(&service.name)
@@ -206,7 +238,13 @@ impl Application {
         };
         let grace_period =
             service.stop_grace_period.map(|it| show_duration(it.min(SETTING_DURATION_MAX)));
-        let is_renamed = self.group_name(&service.name) != service.name;
+        let mut aliases = service.aliases.clone();
+        aliases.extend(Some(service.name.clone()).filter(|name| self.group_name(name) != *name));
+        let container_name = format!("{}-{}-1", self.name(), service.name);
+        aliases.extend(
+            Some(container_name)
+                .filter(|name| service.replicas == 1 && name.len() <= DNS_LABEL_BYTES_MAX),
+        );
         format_toml_assignments(&[
             ("image", service.image.clone()),
             // Docker uses the image's entrypoint unless it is replaced, even by nothing.
@@ -217,15 +255,19 @@ impl Application {
             ("folder", service.working_dir.clone().unwrap_or_default()),
             ("volumes", volumes_setting(service, &self.project.directory)),
             ("hostname", service.hostname.clone().unwrap_or_default()),
-            (
-                "aliases",
-                join_words(
-                    service.aliases.iter().cloned().chain(is_renamed.then(|| service.name.clone())),
-                ),
-            ),
+            ("aliases", aliases.join(" ")),
             ("depends_on", self.dependencies_setting(service)),
             ("ready", ready),
+            (
+                "ready_timeout",
+                service
+                    .healthcheck_timeout
+                    .filter(|it| !it.is_zero())
+                    .map(|it| show_duration(it.min(SETTING_DURATION_MAX)))
+                    .unwrap_or_default(),
+            ),
             ("restart", restart),
+            ("stdin_open", if service.keeps_stdin_open { "on" } else { "" }.into()),
             ("pid_1", if service.init { "off" } else { "" }.into()),
             ("stop_signal", service.stop_signal.clone().unwrap_or_default()),
             ("stop_grace_period", grace_period.unwrap_or_default()),
@@ -282,7 +324,7 @@ impl Application {
             let content = part.split('}').next().unwrap_or_default();
             // The second kind is expanded before the line is split, so an empty quote disarms it.
             let escape = match content {
-                _ if is_name(content) && part.contains('}') => "=",
+                _ if is_name(content.trim_start_matches('=')) && part.contains('}') => "=",
                 _ if content == "here" || content.contains('|') => "''",
                 _ => "",
             };

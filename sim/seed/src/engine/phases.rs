@@ -241,7 +241,7 @@ impl Engine {
             world.env.faults.disable_disk_triggers();
             world.env.sites.set_in_load(false);
             world.run_status.mark_healed(now);
-            world.supervisor.reset_backoff();
+            world.supervisor.on_faults_ended();
             self.run_handle.history().triggers_armed = false;
         }
         let active_entries: Vec<usize> =
@@ -431,7 +431,7 @@ impl Engine {
         let deadline = now + self.config.settle_phase_ns;
         self.phase = RunPhase::Reboot { deadline };
         let mut world = self.run_handle.world();
-        world.supervisor.reset_backoff();
+        world.supervisor.on_faults_ended();
         for host in world.env.hosts.node_indices() {
             world.boot_host(host);
         }

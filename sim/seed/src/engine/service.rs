@@ -58,6 +58,7 @@ impl Engine {
         }
         // The next step comes after the stopped clients have been dropped.
         self.phase = RunPhase::AwaitHosts { started_at: now };
+        self.recheck_health();
         self.advance_phase_at(now);
     }
 

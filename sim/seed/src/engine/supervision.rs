@@ -17,8 +17,11 @@ use crate::evidence::ViolationKind;
 use crate::outcome::{FailureClass, Violation};
 use crate::world::World;
 
-/// Fewer restarts since the heal are no loop.
-const CRASH_LOOP_RESTARTS_MIN: u32 = 2;
+/// New clients wait until a host that has failed since the heal has been up for this long.
+const RECOVERED_UPTIME_NS: Time = 2_000_000_000;
+/// At the end, a host with a restart policy must have been up for `settle` divided by this. Idle
+/// services cost CPU time, so the run does not watch them for all of `settle`.
+const SETTLE_PER_FINAL_UPTIME: Time = 3;
 
 #[derive(Default)]
 pub(super) struct Startup {
@@ -106,38 +109,54 @@ impl Engine {
         })
     }
 
-    /// Whether the hosts with dependencies have started, and the disks of images are synced. An
-    /// entrypoint does not fsync what it sets up, and a real service gets no load that soon after it.
+    /// Takes the last steps of the boot phase, and returns whether they are done.
     pub(super) fn finish_startup(&mut self, now: Time) -> bool {
-        let is_finished = {
-            let World { env, storage, .. } = &mut *self.run_handle.world();
-            let specs = self.config.service_specs.iter().enumerate();
-            let mut ordered = specs.clone().filter(|(_, spec)| !spec.dependencies.0.is_empty());
-            ordered.all(|(host, _)| env.hosts[host].boot_number() > 0) && {
-                let sync = |(host, _)| {
-                    let is_mounted = storage.disk(host).linux_file_system().is_some();
-                    is_mounted.then(|| storage.submit_linux_sync(env, host, SyncScope::Everything))
-                };
-                let synced = specs.filter(|(_, spec)| spec.has_image);
-                let syncs =
-                    self.startup.syncs.get_or_insert_with(|| synced.filter_map(sync).collect());
-                !syncs.iter().any(|ticket| env.scheduler.is_pending(*ticket))
+        if self.have_dependents_started() {
+            let syncs = self.startup.syncs.take().unwrap_or_else(|| self.sync_image_hosts());
+            let scheduler = &self.run_handle.world().env.scheduler;
+            if !self.startup.syncs.insert(syncs).iter().any(|ticket| scheduler.is_pending(*ticket))
+            {
+                return true;
             }
-        };
-        if !is_finished {
-            self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
-        is_finished
+        self.advance_phase_at(now + LIVENESS_POLL_NS);
+        false
+    }
+
+    fn have_dependents_started(&self) -> bool {
+        let hosts = &self.run_handle.world().env.hosts;
+        let mut specs = self.config.service_specs.iter().enumerate();
+        specs.all(|(host, spec)| spec.dependencies.0.is_empty() || hosts[host].boot_number() > 0)
+    }
+
+    /// An entrypoint does not fsync what it sets up, and a real service gets no load that soon after it.
+    fn sync_image_hosts(&self) -> Vec<Ticket> {
+        let World { env, storage, .. } = &mut *self.run_handle.world();
+        let specs = self.config.service_specs.iter().enumerate();
+        let sync = |(host, _)| {
+            storage.disk(host).linux_file_system()?;
+            Some(storage.submit_linux_sync(env, host, SyncScope::Everything))
+        };
+        specs.filter(|(_, spec)| spec.has_image).filter_map(sync).collect()
+    }
+
+    /// Makes the health checks of images pass once more, even on hosts that have not restarted.
+    pub(super) fn recheck_health(&self) {
+        for (host, spec) in self.config.service_specs.iter().enumerate() {
+            if spec.has_health_check && self.run_handle.world().env.hosts[host].has_process() {
+                self.run_handle.history().readiness.on_boot(host);
+            }
+        }
     }
 
     /// Whether a host waits for its dependencies, or has failed and is not stable yet.
     pub(super) fn is_any_host_restarting(&self) -> bool {
         let World { env, supervisor, .. } = &*self.run_handle.world();
         !self.startup.waiting_hosts.is_empty()
-            || env
-                .hosts
-                .node_indices()
-                .any(|host| supervisor.unresolved_failure(env, host).is_some())
+            || env.hosts.node_indices().any(|host| {
+                supervisor.has_failed(host)
+                    && supervisor.is_unproven(env, host, RECOVERED_UPTIME_NS)
+            })
     }
 
     /// Ends the run once it is clear that no host is in a crash loop.
@@ -147,16 +166,24 @@ impl Engine {
         self.poll_stable_hosts(now, deadline);
     }
 
+    /// A host is in a loop if it fails even after `deadline`. Otherwise it becomes stable, so this ends.
     pub(super) fn poll_stable_hosts(&mut self, now: Time, deadline: Time) {
-        let is_any_unproven = {
-            let World { env, supervisor, .. } = &*self.run_handle.world();
-            env.hosts.node_indices().any(|host| supervisor.is_unproven(env, host))
-        };
-        if is_any_unproven && !self.startup.has_reported_crash_loop {
-            if now < deadline {
-                return self.advance_phase_at(now + LIVENESS_POLL_NS);
-            }
+        let world = self.run_handle.world();
+        let World { env, supervisor, .. } = &*world;
+        let uptime_min_ns = self.config.settle_phase_ns / SETTLE_PER_FINAL_UPTIME;
+        let is_any_unproven =
+            env.hosts.node_indices().any(|host| supervisor.is_unproven(env, host, uptime_min_ns));
+        let is_any_looping = env.hosts.node_indices().any(|host| {
+            supervisor.repeated_failure(host).is_some_and(|(last, _)| last.ended_at >= deadline)
+        });
+        drop(world);
+        if is_any_looping {
             self.report_crash_loop("at the end of the run");
+        } else if is_any_unproven
+            && !self.startup.has_reported_crash_loop
+            && !self.config.is_control_run
+        {
+            return self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
         self.complete_run();
     }
@@ -165,8 +192,8 @@ impl Engine {
     pub(super) fn report_crash_loop(&mut self, when: &str) {
         let World { env, supervisor, .. } = &*self.run_handle.world();
         let looping = env.hosts.node_indices().filter_map(|host| {
-            let (failure, count) = supervisor.unresolved_failure(env, host)?;
-            (count >= CRASH_LOOP_RESTARTS_MIN).then_some((host, failure, count))
+            let (failure, count) = supervisor.repeated_failure(host)?;
+            supervisor.is_unproven(env, host, RECOVERED_UPTIME_NS).then_some((host, failure, count))
         });
         // The hosts that depend on a looping one may only be its victims.
         let dependency_count = |host: usize| self.config.service_specs[host].dependencies.0.len();

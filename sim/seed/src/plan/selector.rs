@@ -40,7 +40,7 @@ impl Selector {
                 if names.iter().any(|s| !is_host_name(s, nodes)) {
                     return Err(format!(
                         "unknown target `{text}`; expected leader, follower, one, minority, \
-                         majority, each, there, a client such as c1, or a host from n1 to n{nodes}"
+                         majority, each, there, {{GROUP}}, a client such as c1, or a host from n1 to n{nodes}"
                     ));
                 }
                 Selector::Named(names)

@@ -141,6 +141,7 @@ pub(super) fn build_run_setup(
         settle_phase_ns: nanos(scenario.head.settle),
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
+        is_control_run: false,
         skips_load: false,
         ends_at_first_write: false,
         final_fault: scenario.settings_for_checks().final_fault,

@@ -113,6 +113,7 @@ fn run_control(
         variant.branch = None;
     }
     let configure = |mut config: EngineConfig| {
+        config.is_control_run = true;
         match control {
             ControlRun::WithoutLoad => {
                 config.final_fault = FinalFault::None;

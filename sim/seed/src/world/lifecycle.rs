@@ -189,26 +189,25 @@ impl World {
             NodeFailureCause::Unexplained
         };
         self.kill_live_process(host);
-        let action = match (stopped_by, &error, &failure) {
-            (Some(_), ..)
-            | (_, Some(_), NodeFailureCause::Injected | NodeFailureCause::DamagedDisk) => {
-                ExitAction::StayDown
-            }
-            _ => self.supervisor.on_exit(host, self.env.now(), error.as_deref()),
+        let is_due_to_fault = stopped_by.is_some()
+            || error.is_some() && !matches!(failure, NodeFailureCause::Unexplained);
+        let action = match error.as_deref().cloned() {
+            error if is_due_to_fault => error.map_or(ExitAction::StayDown, ExitAction::Fail),
+            error => self.supervisor.on_exit(&mut self.env, host, error),
         };
-        match (action, &error) {
-            (ExitAction::RestartAfter(delay_ns), _) => {
+        match action {
+            ExitAction::RestartAfter(delay_ns) => {
                 self.env.stats.count_excused_failure();
                 self.env.scheduler.schedule_in(delay_ns, EngineEvent::Boot { host });
             }
-            (ExitAction::StayDown, Some(error)) => {
+            ExitAction::Fail(error) => {
                 self.handle_node_failure(host, failure, &error.with_prefix(" gave up: "))
             }
             // Other hosts may be waiting for the job.
-            (ExitAction::StayDown, None) if self.supervisor.has_completed(host) => {
+            ExitAction::StayDown if self.supervisor.has_completed(host) => {
                 self.env.scheduler.wake_engine()
             }
-            (ExitAction::StayDown, None) => {}
+            ExitAction::StayDown => {}
         }
         let error = error.map(|error| error.text);
         self.env.event_outbox.push(host, KernelEvent::Exited { error });

@@ -36,9 +36,9 @@ impl HostNames {
         HostNames { hosts_by_name, has_faults, ..HostNames::default() }
     }
 
-    /// As in Docker and Kubernetes, a name leaves out the hosts that are down, unless all are.
+    /// A name leaves out the hosts that are down, unless all are.
     pub fn resolve(&self, env: &Env, name: &str) -> Vec<String> {
-        if env.hosts.index_of(name).is_some() {
+        if env.hosts.index_of(name).is_some() && !self.hosts_by_name.contains_key(name) {
             return vec![name.to_string()];
         }
         let hosts = self.hosts_by_name.get(name).into_iter().flatten().map(|it| &env.hosts[*it]);

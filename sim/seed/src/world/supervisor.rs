@@ -1,38 +1,54 @@
 //! Restart policies: whether a program starts again after an exit, and whether it is in a crash loop.
 
+use host::NoteKind;
 use host::internal::services::{RestartPolicy, ServiceSpec, StartCondition};
 
 use super::env::Env;
 use super::status::NodeFailure;
 use crate::Time;
+use crate::evidence::ViolationKind;
+use crate::internal::PROGRAM_EXIT_KIND;
 
 /// The delay of the first restart. As in Docker, it doubles with each further one.
 const BACKOFF_MIN_NS: Time = 100_000_000;
 /// Docker's delay grows to a minute, which is longer than a run waits for recovery.
 const BACKOFF_DOUBLINGS_MAX: u32 = 5;
-/// As in Docker, an exit after this uptime counts as the first.
+/// As in Docker, the delay starts over after this uptime.
 const BACKOFF_RESET_NS: Time = 10_000_000_000;
-/// A restarted program is stable after this uptime, and after twice that of its last failed start.
-const STABLE_UPTIME_MIN_NS: Time = 2_000_000_000;
+/// Fewer failures since the faults ended are no loop.
+const CRASH_LOOP_FAILURES_MIN: u32 = 2;
 
 /// What follows an exit that no fault has requested.
 pub(super) enum ExitAction {
     RestartAfter(Time),
-    /// The policy does not apply, so a failure counts.
     StayDown,
+    /// No policy excuses the exit.
+    Fail(NodeFailure),
 }
 
 #[derive(Default)]
 struct Service {
     spec: ServiceSpec,
-    /// Whether an exit with 0 means that its work is done.
-    is_job: bool,
+    /// Whether another host waits for it to complete.
+    is_awaited_job: bool,
+    /// Whether its readiness condition has ever held. It is then a server, which must not exit.
+    was_ready: bool,
     has_completed: bool,
     started_at: Time,
-    /// The restarts since the program was stable, or the faults were healed.
-    restart_count: u32,
-    /// The failure that ended the last start, with the uptime before it.
-    last_failure: Option<(NodeFailure, Time)>,
+    backoff_doublings: u32,
+    /// The failures since faults last ended.
+    failure_count: u32,
+    /// How the program last exited by itself, unless that was a success.
+    last_failure: Option<FailedStart>,
+    /// Whether it has exited with 0, and was restarted, since faults last ended.
+    is_periodic: bool,
+}
+
+/// A start of a program that ended with a failure, and with a restart.
+pub(crate) struct FailedStart {
+    pub text: String,
+    pub ended_at: Time,
+    uptime_ns: Time,
 }
 
 /// Has an entry for each node if the nodes are programs, and otherwise none.
@@ -43,15 +59,11 @@ pub(crate) struct Supervisor {
 
 impl Supervisor {
     pub fn new(env: &Env, specs: &[ServiceSpec]) -> Supervisor {
-        let service = |spec: &ServiceSpec| Service {
-            spec: spec.clone(),
-            is_job: matches!(spec.restart, RestartPolicy::No | RestartPolicy::OnFailure(_)),
-            ..Service::default()
-        };
+        let service = |spec: &ServiceSpec| Service { spec: spec.clone(), ..Service::default() };
         let mut services: Vec<Service> = specs.iter().map(service).collect();
         for (group, condition) in specs.iter().flat_map(|spec| &spec.dependencies.0) {
             for host in env.hosts_of_group(group) {
-                services[host].is_job |= *condition == StartCondition::Completed;
+                services[host].is_awaited_job |= *condition == StartCondition::Completed;
             }
         }
         Supervisor { services }
@@ -76,64 +88,110 @@ impl Supervisor {
         }
     }
 
+    pub fn on_ready(&mut self, host: usize) {
+        if let Some(service) = self.services.get_mut(host) {
+            service.was_ready = true;
+        }
+    }
+
     pub(super) fn on_exit(
         &mut self,
+        env: &mut Env,
         host: usize,
-        now: Time,
-        failure: Option<&NodeFailure>,
+        failure: Option<NodeFailure>,
     ) -> ExitAction {
-        let Some(service) = self.services.get_mut(host) else { return ExitAction::StayDown };
-        let uptime_ns = now - service.started_at;
-        if uptime_ns >= BACKOFF_RESET_NS {
-            service.restart_count = 0;
-        }
-        service.has_completed = failure.is_none() && service.is_job;
-        let restarts = match (service.spec.restart, failure) {
-            (_, Some(failure)) if !failure.is_ordinary_exit => false,
-            (RestartPolicy::Always, _) => !service.has_completed,
-            (RestartPolicy::OnFailure(limit), Some(_)) => {
-                limit.is_none_or(|limit| service.restart_count < limit)
-            }
-            _ => false,
+        let Some(service) = self.services.get_mut(host) else {
+            return failure.map_or(ExitAction::StayDown, ExitAction::Fail);
         };
-        service.last_failure = failure.filter(|_| restarts).map(|it| (it.clone(), uptime_ns));
-        if !restarts {
-            return ExitAction::StayDown;
-        }
-        let delay_ns = BACKOFF_MIN_NS << service.restart_count.min(BACKOFF_DOUBLINGS_MAX);
-        service.restart_count += 1;
-        ExitAction::RestartAfter(delay_ns)
+        let policy = service.spec.restart;
+        let uptime_ns = env.now() - service.started_at;
+        let name = env.hosts[host].name().to_string();
+        service.last_failure = None;
+        let text = match (failure, policy) {
+            (None, RestartPolicy::Unset) if !service.is_awaited_job => return ExitAction::StayDown,
+            (None, _)
+                if service.is_awaited_job
+                    || policy != RestartPolicy::Always && !service.was_ready =>
+            {
+                service.has_completed = true;
+                if !service.is_awaited_job {
+                    env.add_note(&name, NoteKind::Unchecked, &format!("{name} after its exit with 0: it counts as a completed job, and stays down"), None);
+                }
+                return ExitAction::StayDown;
+            }
+            (None, RestartPolicy::Always) if !service.was_ready => {
+                if std::mem::replace(&mut service.is_periodic, true) {
+                    env.add_note(&name, NoteKind::Warning, &format!("{name} repeatedly exits with 0; with a health check, that would be a crash loop"), None);
+                }
+                return service.restart(uptime_ns);
+            }
+            (None, RestartPolicy::Always) => "the program exited with 0".to_string(),
+            (None, _) => {
+                return ExitAction::Fail(NodeFailure {
+                    text: "the program exited with 0 after it had been ready, and is not restarted"
+                        .into(),
+                    kind: ViolationKind::new(PROGRAM_EXIT_KIND).at("0"),
+                    ..NodeFailure::default()
+                });
+            }
+            (Some(failure), _) if !failure.is_ordinary_exit || !policy.restarts() => {
+                return ExitAction::Fail(failure);
+            }
+            (Some(failure), RestartPolicy::OnFailure(Some(limit)))
+                if service.failure_count >= limit =>
+            {
+                return ExitAction::Fail(failure.with_prefix(&format!(
+                    "`on-failure:{limit}` allows no further restart, and "
+                )));
+            }
+            (Some(failure), _) => failure.text,
+        };
+        service.failure_count += 1;
+        service.last_failure = Some(FailedStart { text, ended_at: env.now(), uptime_ns });
+        service.restart(uptime_ns)
     }
 
     /// Forgets the restarts that faults may have caused.
-    pub fn reset_backoff(&mut self) {
-        self.services.iter_mut().for_each(|service| service.restart_count = 0);
-    }
-
-    /// Whether the host has a restart policy, and has not been up for long since a restart.
-    pub fn is_unproven(&self, env: &Env, host: usize) -> bool {
-        let Some(service) = self.services.get(host) else { return false };
-        let state = &env.hosts[host];
-        match &service.last_failure {
-            Some(_) if !state.has_process() => true,
-            Some((_, failed_after_ns)) => {
-                let stable_ns = (2 * failed_after_ns).clamp(STABLE_UPTIME_MIN_NS, BACKOFF_RESET_NS);
-                env.now() - service.started_at < stable_ns
-            }
-            None => {
-                // A program that is restarted after each exit with 0 never gets older.
-                service.spec.restart.restarts()
-                    && service.restart_count == 0
-                    && state.has_process()
-                    && env.now() - service.started_at < STABLE_UPTIME_MIN_NS
-            }
+    pub fn on_faults_ended(&mut self) {
+        for service in &mut self.services {
+            service.backoff_doublings = 0;
+            service.failure_count = 0;
+            service.is_periodic = false;
         }
     }
 
-    /// The last failure of a host that has not been stable since, and its number of restarts.
-    pub fn unresolved_failure(&self, env: &Env, host: usize) -> Option<(&NodeFailure, u32)> {
-        let service = self.services.get(host)?;
-        let (failure, _) = service.last_failure.as_ref()?;
-        self.is_unproven(env, host).then_some((failure, service.restart_count))
+    /// Whether a host with a restart policy may yet turn out to be in a crash loop. It has to stay up for
+    /// `uptime_min_ns`, and for longer than it did before its last failure.
+    pub fn is_unproven(&self, env: &Env, host: usize, uptime_min_ns: Time) -> bool {
+        let Some(service) = self.services.get(host) else { return false };
+        let state = &env.hosts[host];
+        let uptime_ns = env.now() - service.started_at;
+        match &service.last_failure {
+            _ if !service.spec.restart.restarts() || state.has_refused_to_serve() => false,
+            Some(failed) => {
+                !state.has_process() || uptime_ns < uptime_min_ns.max(failed.uptime_ns / 2 * 3)
+            }
+            None => !service.is_periodic && state.has_process() && uptime_ns < uptime_min_ns,
+        }
+    }
+
+    /// Whether the host has failed since faults last ended.
+    pub fn has_failed(&self, host: usize) -> bool {
+        self.services.get(host).is_some_and(|service| service.failure_count > 0)
+    }
+
+    /// The last failure and the number of failures, if the host has failed repeatedly since faults ended.
+    pub fn repeated_failure(&self, host: usize) -> Option<(&FailedStart, u32)> {
+        let service =
+            self.services.get(host).filter(|it| it.failure_count >= CRASH_LOOP_FAILURES_MIN)?;
+        Some((service.last_failure.as_ref()?, service.failure_count))
+    }
+}
+
+impl Service {
+    fn restart(&mut self, uptime_ns: Time) -> ExitAction {
+        let doublings = if uptime_ns < BACKOFF_RESET_NS { self.backoff_doublings } else { 0 };
+        self.backoff_doublings = (doublings + 1).min(BACKOFF_DOUBLINGS_MAX);
+        ExitAction::RestartAfter(BACKOFF_MIN_NS << doublings)
     }
 }

@@ -1,0 +1,148 @@
+//! Tests `storm --compose`.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use super::clusters::assert_output;
+use super::images::test_image;
+use crate::program::{scratch_dir, wavetank_command};
+
+/// A project in which the test image is called `test`.
+pub fn write_project(name: &str, compose: &str) -> Option<PathBuf> {
+    let image = test_image()?;
+    let directory = scratch_dir(name);
+    fs::create_dir(directory.join("images")).unwrap();
+    symlink(image.join("saved.tar"), directory.join("images/test.tar")).unwrap();
+    fs::write(directory.join("compose.yaml"), compose).unwrap();
+    Some(directory)
+}
+
+/// Like [`assert_output`], for a storm. Its results go to the project, because tests run concurrently.
+#[track_caller]
+pub fn assert_storm(directory: &Path, line: &str, code: i32, texts: &[&str]) {
+    _ = fs::remove_dir_all(directory.join("out"));
+    assert_output(directory, &format!("{line} --out out"), code, texts);
+}
+
+const STORM: &str =
+    "storm --compose compose.yaml --client true --seed 0 --duration 1s --save s.toml";
+
+#[test]
+fn a_compose_file_becomes_a_scenario_and_its_text_stays_text() {
+    let compose = r#"
+services:
+  web.app:
+    image: test
+    command: [sh, -c, 'echo "$$TEXT" as $$(whoami); cat /etc/motd; lookup web.app; lookup sql; sleep 999']
+    environment: {TEXT: "{id} {host} {here} {db} {db:1} {hosts|x} {=id} {\"it's\": {db}} ${WORD}"}
+    user: app
+    labels: {team: shop}
+    volumes: ["./motd:/etc/motd:ro"]
+    depends_on: {db: {condition: service_healthy}}
+  db:
+    image: test
+    container_name: sql
+    healthcheck: {test: "test -d /app"}
+"#;
+    let Some(directory) = write_project("compose_scenario", compose) else { return };
+    fs::write(directory.join("motd"), "welcome\n").unwrap();
+    fs::write(directory.join(".env"), "WORD=end\n").unwrap();
+    assert_storm(&directory, STORM, 0, &["are ignored: labels"]);
+    let text = "{id} {host} {here} {db} {db:1} {hosts|x} {=id} {\"it's\": {db}} end as app";
+    assert_output(
+        &directory.join("images"),
+        "run ../s.toml --logs",
+        0,
+        &[text, "welcome", "found 10.0.0.1", "found 10.0.0.2"],
+    );
+    assert_output(&directory.join("images"), "verify ../s.toml --seeds 0..2", 0, &[]);
+}
+
+#[test]
+fn the_default_faults_find_a_stale_lock_file() {
+    let compose = "services: {app: {image: test, restart: always, init: true, command: sh -c 'mkdir /run/lock && sleep 999'}}";
+    let Some(directory) = write_project("compose_bug", compose) else { return };
+    assert_storm(&directory, STORM, 2, &["n1 is in a crash loop", "n1/app"]);
+    fs::write(directory.join("fix.yaml"), "services: {app: {tmpfs: /run}}").unwrap();
+    assert_storm(&directory, &format!("{STORM} --compose fix.yaml"), 0, &[]);
+}
+
+#[test]
+fn mistakes_are_named() {
+    for (service, text) in [
+        ("image: test, network_mode: host", "network_mode"),
+        ("image: test, user: nobody", "no user `nobody`"),
+        ("image: test, depends_on: {b: {condition: service_healthy}}", "`b` has no `healthcheck`"),
+        ("image: test, scale: 64", "65 replicas"),
+        ("image: 'absent:1'", "docker save"),
+    ] {
+        let Some(directory) = write_project(
+            "compose_mistakes",
+            &format!("services: {{a: {{{service}}}, b: {{image: test}}}}"),
+        ) else {
+            return;
+        };
+        // Without a PATH there is no container engine to ask.
+        let output = wavetank_command(&directory, &Vec::from_iter(STORM.split(' ')))
+            .env("PATH", &directory)
+            .output()
+            .unwrap();
+        assert!(
+            output.status.code() == Some(65)
+                && String::from_utf8_lossy(&output.stderr).contains(text),
+            "{output:?}"
+        );
+        fs::write(directory.join("compose.yaml"), "services: {a: {image: test}}").unwrap();
+        assert_output(&directory, "storm --compose .", 64, &["needs a workload"]);
+    }
+}
+
+#[test]
+fn a_service_that_stops_working_does_not_pass() {
+    for (keys, code, text) in [
+        (
+            "command: sh -c 'touch up; sleep 4; rm up; sleep 999', healthcheck: {test: cat up}",
+            2,
+            "n1 was not ready again after all faults",
+        ),
+        (
+            "command: sleep 4.5, healthcheck: {test: 'true'}",
+            3,
+            "exited with 0 after it had been ready",
+        ),
+        ("command: sleep 4.5, healthcheck: {test: 'true'}, restart: always", 2, "crash loop"),
+        (
+            "command: sh -c 'mkdir lock && sleep 999; sleep 11; exit 1', restart: always",
+            2,
+            "crash loop",
+        ),
+        ("healthcheck: {test: curl}", 6, "curl: not found"),
+        ("healthcheck: {test: sleep 2, timeout: 1s}", 6, "timed out after 1s"),
+        ("healthcheck: {test: sleep 11}", 0, "PASS"),
+        (
+            "command: sh, tty: true, init: true, healthcheck: {test: echo up > /proc/1/fd/1}",
+            0,
+            "PASS",
+        ),
+    ] {
+        let Some(directory) =
+            write_project("compose_health", &format!("services: {{app: {{image: test, {keys}}}}}"))
+        else {
+            return;
+        };
+        assert_storm(&directory, &format!("{STORM} --calm"), code, &[text]);
+    }
+}
+
+#[test]
+fn a_service_may_have_the_name_of_a_host() {
+    let Some(directory) = write_project(
+        "compose_n1",
+        "services: {control: {image: test}, n1: {image: test, command: sh -c 'hostname; sleep 999'}}",
+    ) else {
+        return;
+    };
+    assert_storm(&directory, STORM, 0, &[]);
+    assert_output(&directory, "run s.toml --logs", 0, &["n1/n1 out | n1"]);
+}
