@@ -5,7 +5,8 @@ use std::rc::Rc;
 
 use crate::diagnostics::Diagnostics;
 use crate::error::{Error, Result};
-use crate::interpolate::{Variables, interpolate};
+use crate::interpolate::interpolate;
+use crate::node::Variables;
 use crate::node::{SourceFile, clean};
 use crate::{dotenv, yaml};
 

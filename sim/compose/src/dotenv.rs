@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::diagnostics::Diagnostics;
 use crate::error::{Error, Result};
-use crate::interpolate::{Variables, interpolate};
+use crate::interpolate::interpolate;
+use crate::node::Variables;
 
 #[derive(Clone, Copy)]
 pub(crate) enum EnvFormat {

@@ -1,13 +1,9 @@
 //! Substitutes `$NAME` and `${NAME}`, with the operators `-`, `+`, `?` and their `:` forms.
 
-use std::collections::BTreeMap;
-
 use crate::diagnostics::Diagnostics;
 use crate::error::Error;
 use crate::limits::MAX_DEPTH;
-use crate::node::{Node, Value};
-
-pub(crate) type Variables = BTreeMap<String, String>;
+use crate::node::{Node, Value, Variables};
 
 /// Interpolates the values of a tree, and gives each node its key path for later messages.
 pub(crate) fn interpolate_tree(

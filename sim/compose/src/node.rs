@@ -1,5 +1,6 @@
 //! A YAML tree whose nodes know where they were written.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
@@ -7,7 +8,8 @@ use std::rc::Rc;
 use indexmap::IndexMap;
 
 use crate::error::{Error, Result};
-use crate::interpolate::Variables;
+
+pub(crate) type Variables = BTreeMap<String, String>;
 
 /// A compose file and the context in which it is read.
 #[derive(Clone)]

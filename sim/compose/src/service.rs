@@ -3,9 +3,8 @@
 use crate::diagnostics::Diagnostics;
 use crate::dotenv::{self, EnvFormat};
 use crate::error::Result;
-use crate::interpolate::Variables;
 use crate::model::{Healthcheck, Service};
-use crate::node::{Node, Value};
+use crate::node::{Node, Value, Variables};
 use crate::scalar::{boolean, duration};
 use crate::{keys, lifecycle, network, shell_words};
 
