@@ -53,9 +53,10 @@ use crate::shrink::FailureIdentity as Kind;
 const SAVED_PLANS_DIR: &str = "faults/plans";
 /// The source directories that can affect a run.
 #[rustfmt::skip]
-const HASHED_SOURCE_DIRS: [&str; 14] = [
+const HASHED_SOURCE_DIRS: [&str; 15] = [
     "nodes", "workloads", "faults", "sim/host", "sim/judge", "sim/seed", "sim/kernel", "sim/checks",
     "sim/filesystem", "sim/programs", "sim/catalog", "sim/events", "sim/runner", "sim/images",
+    "sim/compose",
 ];
 /// The maximum number of plans with the same scenario, check and seed.
 const SAME_NAME_PLANS_MAX: u32 = 100;
