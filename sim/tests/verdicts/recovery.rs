@@ -91,7 +91,8 @@ fn no_service_that_stays_broken_passes_a_storm() {
             let options = format!("--hosts {hosts} --duration 2s --seeds {first}..{}", first + 3);
             dir.storm(None, &options, &service)
         };
-        let failure = (0..90).step_by(3).map(sweep).find(|output| output.exit_code != 0);
+        // The rarest, `call_without_timeout`, shows in about one seed of 150.
+        let failure = (0..600).step_by(3).map(sweep).find(|output| output.exit_code != 0);
         let mut failure = failure.unwrap_or_else(|| panic!("{service} passed"));
         // Pids vary by seed.
         let parts = failure.collapsed_text.split_inclusive("service[");
