@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};
-use std::sync::OnceLock;
 use std::{fmt, fs, io};
 
 use crate::config::ImageConfig;
@@ -24,9 +23,6 @@ pub struct Image {
     /// How to run the image.
     pub config: ImageConfig,
     pub(crate) nodes: Vec<Node>,
-    /// The first parent of each node.
-    pub(crate) parents: OnceLock<Vec<NodeId>>,
-    pub(crate) files_by_contents: OnceLock<BTreeMap<OsString, NodeId>>,
 }
 
 /// An inode of an image.
@@ -92,40 +88,6 @@ impl Image {
             NodeKind::File { contents, .. } => fs::read(contents),
             _ => Err(io::ErrorKind::IsADirectory.into()),
         }
-    }
-
-    /// The path in the image of the file whose `contents` is `real`. Of several hard links it
-    /// returns the first in breadth-first order.
-    pub fn path_of_contents(&self, real: &Path) -> Option<PathBuf> {
-        let files = self.files_by_contents.get_or_init(|| self.index_contents());
-        let mut id = *files.get(real.as_os_str())?;
-        let parents = self.parents.get_or_init(|| self.index_parents());
-        let mut names = Vec::new();
-        while id != ROOT {
-            let parent = parents[id as usize];
-            let (name, _) = self.children(parent)?.iter().find(|(_, child)| **child == id)?;
-            names.push(name);
-            id = parent;
-        }
-        Some(Path::new("/").join(PathBuf::from_iter(names.iter().rev())))
-    }
-
-    fn index_contents(&self) -> BTreeMap<OsString, NodeId> {
-        let files = (0..).zip(&self.nodes).filter_map(|(id, node)| match &node.kind {
-            NodeKind::File { contents, .. } => Some((contents.into(), id)),
-            _ => None,
-        });
-        files.collect()
-    }
-
-    fn index_parents(&self) -> Vec<NodeId> {
-        let mut parents = vec![ROOT; self.nodes.len()];
-        for parent in (0..self.nodes.len() as NodeId).rev() {
-            for (_, &child) in self.children(parent).into_iter().flatten() {
-                parents[child as usize] = parent;
-            }
-        }
-        parents
     }
 
     fn children(&self, id: NodeId) -> Option<&BTreeMap<OsString, NodeId>> {

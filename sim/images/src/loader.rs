@@ -3,7 +3,6 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
@@ -157,8 +156,6 @@ impl Loader {
             source,
             config: stored.config,
             nodes: stored.inodes.into_iter().map(|inode| to_node(inode, &layers)).collect(),
-            parents: OnceLock::new(),
-            files_by_contents: OnceLock::new(),
         }
     }
 }

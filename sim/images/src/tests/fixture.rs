@@ -170,7 +170,7 @@ pub fn listing(image: &Image) -> String {
             NodeKind::File { contents, len } => {
                 let bytes = fs::read(contents).unwrap();
                 assert_eq!(bytes.len() as u64, *len);
-                assert_eq!(image.read(&image.path_of_contents(contents).unwrap()).unwrap(), bytes);
+                assert_eq!(image.read(path).unwrap(), bytes);
                 entries.push(format!("{name}={}", bytes.escape_ascii()));
             }
             NodeKind::Symlink(target) => entries.push(format!("{name}->{}", target.display())),

@@ -45,7 +45,6 @@ fn hard_links_share_a_node_across_layers() {
     assert_eq!(image.node(ROOT).link_count, 3);
     let NodeKind::File { contents, .. } = &node.kind else { panic!("{node:?}") };
     assert_eq!(contents.metadata().unwrap().mode() & 0o7777, 0o555);
-    assert_eq!(image.path_of_contents(contents).unwrap(), Path::new("/b"));
 }
 
 #[test]
