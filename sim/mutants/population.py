@@ -11,24 +11,26 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-MUTATED_GLOBS = [
-    # The Raft driver.
-    "nodes/raft/src/**",
-    # The store's sessions.
-    "nodes/store/src/session.rs",
-    # The broker's replication.
-    "nodes/broker/src/{follow,partition,replica,replicas,waits,watermark}.rs",
-    "nodes/broker/src/partition/**",
-    "nodes/broker/src/log/{epochs,truncate}.rs",
-    "nodes/broker/src/control/{alter_partition,eligible_replicas,liveness}.rs",
-    # The broker's groups.
-    "nodes/broker/src/groups/**",
-    "nodes/broker/src/{control/groups,serve/groups,serve/commits}.rs",
-]
+# Each area's crate under nodes/, and its modules with their submodules.
+AREAS = {
+    "Raft driver": ("raft", "*"),
+    "store: sessions": ("store", "session"),
+    "broker: replication": (
+        "broker",
+        "follow partition replica replicas waits watermark log/epochs log/truncate",
+    ),
+    "broker: groups": ("broker", "groups control/groups serve/groups serve/commits"),
+    "broker: log writer": ("broker", "log/writer log/commit log/producers"),
+    "broker: produce and fetch": ("broker", "serve/produce serve/fetch"),
+    "broker: metadata image": (
+        "broker",
+        "control/image control/alter_partition control/eligible_replicas control/liveness",
+    ),
+}
 # The nodes that contain each mutated package.
 NODES_BY_PACKAGE = {"raft-driver": ("store", "broker"), "store": ("store",), "broker": ("broker",)}
-# This file runs only if a bug is injected.
-EXCLUDED_FILE = "nodes/raft/src/group/injected_bugs.rs"
+# Tests, released aliases, and code that runs only if a bug is injected.
+EXCLUDED_SUFFIXES = ("tests.rs", "/compat.rs", "/injected_bugs.rs")
 ORDER_SEED = 1
 # More than a sample needs, because some do not compile.
 CANDIDATES_PER_DRAW = 200
@@ -56,6 +58,17 @@ class Mutant:
     replacement: str
 
 
+def files_by_area(project: Path) -> dict[str, list[str]]:
+    """Returns the source files of each area, relative to the project."""
+    areas = {}
+    for area, (crate, modules) in AREAS.items():
+        globs = [module + end for module in modules.split() for end in (".rs", "/**/*.rs")]
+        paths = [path for glob in globs for path in project.glob(f"nodes/{crate}/src/{glob}")]
+        names = sorted(str(path.relative_to(project)) for path in paths)
+        areas[area] = [name for name in names if not name.endswith(EXCLUDED_SUFFIXES)]
+    return areas
+
+
 def list_in_random_order(project: Path, draw: int) -> list[Mutant]:
     """Returns the candidates of a draw, which no other draw shares.
 
@@ -63,9 +76,9 @@ def list_in_random_order(project: Path, draw: int) -> list[Mutant]:
     """
     if not shutil.which("cargo-mutants"):
         sys.exit("error: cargo-mutants is not on PATH; run `cargo install --locked cargo-mutants`")
-    command = ["cargo", "mutants", "--list", "--json", f"--exclude={EXCLUDED_FILE}"]
+    command = ["cargo", "mutants", "--list", "--json"]
     command += [f"--package={package}" for package in NODES_BY_PACKAGE]
-    command += [f"--file={glob}" for glob in MUTATED_GLOBS]
+    command += [f"--file={file}" for files in files_by_area(project).values() for file in files]
     occurrences: Counter[str] = Counter()
     mutants_by_hash = {}
     for entry in json.loads(subprocess.check_output(command, cwd=project)):
