@@ -93,6 +93,7 @@ cfg_if! {
         mod rack_power_loss;
         mod read_error;
         mod reader_slow;
+        mod requests_late;
         mod retry_storm;
         mod sector_error;
         mod segments_split;

@@ -156,6 +156,16 @@ impl CheckView<'_> {
         self.world.storage.disk(host).durable_len(path)
     }
 
+    /// Whether a file has data, and its name and all its bytes would survive a power loss now.
+    pub fn is_durable(&self, host: usize, path: &str) -> bool {
+        self.world.storage.disk(host).is_durable(path)
+    }
+
+    /// What the host's monotonic clock reads now, in nanoseconds.
+    pub fn mono_ns(&self, host: usize) -> u64 {
+        self.world.clocks[host].peek_mono(self.now()).0
+    }
+
     /// The virtual time at which the host's monotonic clock reads `mono_ns`, assuming that it keeps
     /// its current rate.
     pub fn virtual_time_at_mono(&self, host: usize, mono_ns: u64) -> Time {

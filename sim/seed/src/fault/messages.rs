@@ -29,6 +29,8 @@ impl FaultControl<'_> {
     /// to `to`.
     pub fn end_message_fault(&mut self, from: usize, to: usize) {
         self.world.network.end_message_fault((from, to), self.plan_entry_index);
+        let world = &mut *self.world;
+        world.network.release_held_requests(&mut world.env, (from, to), self.plan_entry_index);
     }
 
     fn begin_message_fault(&mut self, from: usize, to: usize, kind: MessageFaultKind) {
@@ -82,6 +84,18 @@ impl FaultControl<'_> {
     /// Resets a connection just before the fraction `share` of a program's writes to it.
     pub fn reset_at_writes(&mut self, from: usize, to: usize, share: Ratio) {
         self.begin_message_fault(from, to, MessageFaultKind::Reset { fraction: share });
+    }
+
+    /// Holds the fraction `share` of the requests of `class` until the fault ends, and resets their
+    /// connections.
+    #[doc(hidden)]
+    pub fn hold_requests(&mut self, from: usize, to: usize, class: &str, share: Ratio) {
+        let message_class_id = self.world.network.intern_message_class(class);
+        self.begin_message_fault(
+            from,
+            to,
+            MessageFaultKind::HoldRequest { message_class_id, fraction: share },
+        );
     }
 
     /// Drops the fraction `share` of the messages of `class`, even from the middle of a stream.

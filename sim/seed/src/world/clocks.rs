@@ -122,6 +122,11 @@ impl Clock {
         &self.full_resolution
     }
 
+    /// What the node would read from its monotonic clock. This does not count as a fault's effect.
+    pub fn peek_mono(&self, now: Time) -> Mono {
+        self.round_down(self.full_resolution.mono(now))
+    }
+
     /// The monotonic clock as the node reads it.
     #[inline]
     pub fn read_mono(&self, env: &mut Env) -> Mono {

@@ -41,6 +41,8 @@ pub(crate) enum MessageFaultKind {
     /// Affected messages of one class are dropped. `message_class_id` is an id from
     /// `Network::intern_message_class`.
     Drop { message_class_id: usize, fraction: Ratio },
+    /// Affected requests of one class arrive when the fault ends. See `late_requests`.
+    HoldRequest { message_class_id: usize, fraction: Ratio },
     /// Affected writes to a byte stream are split at any byte. The rest arrives at most
     /// `max_gap_ns` later.
     Split { fraction: Ratio, max_gap_ns: u64 },

@@ -129,6 +129,7 @@ impl Network {
                     }
                 }
                 Kind::Duplicate { .. }
+                | Kind::HoldRequest { .. }
                 | Kind::Drop { .. }
                 | Kind::Split { .. }
                 | Kind::Reset { .. } => {}
@@ -178,7 +179,10 @@ impl Network {
                         corrupt_one_byte(env, end, &mut packet, &mut rng);
                     }
                 }
-                Kind::Drop { .. } | Kind::Split { .. } | Kind::Reset { .. } => {}
+                Kind::HoldRequest { .. }
+                | Kind::Drop { .. }
+                | Kind::Split { .. }
+                | Kind::Reset { .. } => {}
             }
         }
         if let (Some(later), Packet::Message(class, body, _)) = (duplicate_after, &packet) {
@@ -191,7 +195,7 @@ impl Network {
 
 /// Samples whether a fault affects message or connection `n`. If so, counts the effect and returns
 /// the random stream.
-fn sample_fault_hit(
+pub(super) fn sample_fault_hit(
     env: &mut Env,
     fault: MessageFault,
     fraction: Ratio,

@@ -14,6 +14,7 @@ mod datagram;
 mod endpoint;
 mod invariants;
 mod keepalive;
+mod late_requests;
 mod link;
 mod link_faults;
 mod message_faults;
@@ -71,6 +72,7 @@ pub(crate) struct Network {
     active_message_fault_count: usize,
     /// The message classes that these faults refer to, indexed by class id.
     message_classes: Vec<String>,
+    held_requests: Vec<late_requests::HeldRequest>,
     buffered_bytes: u64,
     /// The hosts to which a client has sent a SYN or a datagram.
     contacted_by_clients: BTreeSet<usize>,

@@ -65,6 +65,9 @@ impl Network {
         class: IoClass,
         body: Chunks,
     ) -> Option<Chunks> {
+        if self.active_message_fault_count > 0 && self.holds_request(env, end, class, &body) {
+            return None;
+        }
         if self.active_message_fault_count > 0 && self.drops_next_message(env, end, class) {
             let packet = self.endpoints[end].build_packet(env, class, body);
             report_delivery_step(

@@ -144,6 +144,15 @@ impl HostDisk {
         file.map_or(0, |file| files.acknowledged_len(file))
     }
 
+    /// Whether a file has data, and its owner may take its name and all its bytes for durable.
+    pub fn is_durable(&self, name: &str) -> bool {
+        let files = self.files();
+        files
+            .tree()
+            .find_by_name(name)
+            .is_some_and(|file| files.acknowledged_len(file) >= files.tree()[file].size().max(1))
+    }
+
     /// The total length of the files whose names start with `prefix`.
     pub fn file_bytes_with_prefix(&self, prefix: &str) -> u64 {
         let files = self.files();
