@@ -16,12 +16,13 @@ use crate::apply::{
     Applier, ReplicaState, SharedReplica, SnapshotSchedule, StateMachine, reserve_restore_memory,
 };
 use crate::config::{
-    CommitNoticeTiming, Config, EmptyDiskVoting, SnapshotBuffering, SnapshotMode,
+    CommitNoticeTiming, Config, EmptyDiskVoting, ReadMode, SnapshotBuffering, SnapshotMode,
     SnapshotStaggering, Transport, WalSyncScope,
 };
 use crate::driver::{Driver, DriverInput, PeerOutbound, TickClock};
 use crate::event::RaftEvent;
 use crate::group::RaftGroup;
+use crate::internal::RaftAudit;
 use crate::log::LogStore;
 use crate::mailbox::Mailbox;
 use crate::members::Membership;
@@ -364,6 +365,14 @@ fn build_raft_groups(
     let logger = slog::Logger::root(slog::Discard, slog::o!());
     let now = host.now();
     let (min, max) = config.election_tick_range();
+    host.emit(RaftAudit::Configured {
+        uses_leases: config.reads == ReadMode::Lease,
+        min_election_timeout_ns: host::unit::nanos(config.election_timeout.min),
+        tick_ns: host::unit::nanos(config.tick),
+        lease_drift_ppm: config.lease_drift.0.into(),
+        ack_waits_flush: config.ack_waits_flush,
+        abstains_if_empty: config.empty_votes == EmptyDiskVoting::CaughtUp,
+    });
     let mut groups = Vec::new();
     for (id, mut log) in logs {
         let snapshot_index = log.snapshot_position().index;

@@ -12,6 +12,7 @@ mod admission;
 mod defer;
 mod disk_stall;
 mod early_send;
+mod fencing;
 mod injected_bugs;
 mod members;
 mod reads;
@@ -24,6 +25,7 @@ mod wiped_disk;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use host::unit::Ratio;
 use host::{Host, Mono};
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, StateRole};
@@ -32,6 +34,7 @@ use crate::ProposeError;
 use crate::apply::{PendingProposal, ProposalResponder};
 use crate::config::{Config, ReadMode};
 use crate::event::RaftEvent;
+use crate::internal::RaftAudit;
 use crate::lease::{LeaderLease, LeasePromise};
 use crate::log::LogStore;
 use crate::members::Membership;
@@ -77,6 +80,8 @@ pub(crate) struct RaftGroup {
     last_led_at: Mono,
     /// The latest term for which this node's vote for itself was emitted.
     reported_self_vote_term: u64,
+    /// The latest term for which `TermConfirmed` was emitted.
+    reported_confirmed_term: u64,
     pub(crate) commit_index: u64,
     /// The last index applied to the state machine.
     pub(crate) applied_index: u64,
@@ -144,10 +149,11 @@ impl RaftGroup {
         injected_bugs: InjectedBugs,
         now: Mono,
     ) -> RaftGroup {
-        let promise = LeasePromise::new(config.tick, config.election_tick_range().0);
+        let extra_tick = u64::from(injected_bugs.promise_counts_first_tick);
+        let promise = LeasePromise::new(config.tick, config.election_tick_range().0 + extra_tick);
+        let drift = if injected_bugs.lease_ignores_drift { Ratio(0) } else { config.lease_drift };
         let lease_promise = (config.reads == ReadMode::Lease).then_some(promise);
-        let lease =
-            lease_promise.map(|p| LeaderLease::new(raw_node.raft.id, p, config.lease_drift));
+        let lease = lease_promise.map(|p| LeaderLease::new(raw_node.raft.id, p, drift));
         let last_observed_role = RoleState {
             term: raw_node.raft.term,
             role: raw_node.raft.state,
@@ -169,6 +175,7 @@ impl RaftGroup {
             last_leader_contact: now,
             last_led_at: now,
             reported_self_vote_term: 0,
+            reported_confirmed_term: 0,
             commit_index,
             applied_index,
             last_dispatched_index: applied_index,
@@ -278,7 +285,6 @@ impl RaftGroup {
 
     /// Handles a message from a peer.
     pub(crate) fn step(&mut self, host: &Host, now: Mono, mut message: Message) {
-        use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
         if self.buffer_vote_response(&message)
             || self.abstains_from(&message)
             || self.requests_reserved_vote(now, &message)
@@ -301,6 +307,13 @@ impl RaftGroup {
         if self.injected_bugs.vote_withheld && self.has_seen_leader && is_vote_request(&message) {
             return;
         }
+        let state_before = self.state_if_sender_is_stale(&message);
+        self.step_admitted_message(host, now, message);
+        self.assert_unchanged(state_before);
+    }
+
+    fn step_admitted_message(&mut self, host: &Host, now: Mono, mut message: Message) {
+        use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
         self.report_committed_resend(host, &message);
         self.maybe_defer_election(now, &message);
         let term_notice = self.stale_term_response(&message);
@@ -326,6 +339,11 @@ impl RaftGroup {
         self.raw_node.raft.msgs.extend(rejection.into_iter().chain(term_notice));
         if from_leader && self.raw_node.raft.term == term && self.raw_node.raft.leader_id == from {
             (self.last_leader_contact, self.has_seen_leader) = (now, true);
+            if summary.0 == MsgHeartbeat {
+                host.emit(RaftAudit::HeartbeatAccepted { group: self.id, term, leader: from });
+            }
+        } else if from_leader && self.injected_bugs.stale_leader_renews_promise {
+            self.last_leader_contact = now;
         }
         if let Some(elapsed) = elapsed {
             self.raw_node.raft.election_elapsed = elapsed;
@@ -418,6 +436,10 @@ impl RaftGroup {
         let group = self.id;
         let term = message.term;
         match message.get_msg_type() {
+            MessageType::MsgHeartbeatResponse if self.reported_confirmed_term < term => {
+                self.reported_confirmed_term = term;
+                host.emit(RaftAudit::TermConfirmed { group, term });
+            }
             MessageType::MsgRequestVoteResponse if !message.reject => {
                 host.emit(RaftEvent::VoteGranted { group, term, to: message.to });
             }

@@ -49,6 +49,8 @@ mod driver;
 pub mod event;
 mod format;
 mod group;
+#[doc(hidden)]
+pub mod internal;
 mod lease;
 mod log;
 mod mailbox;

@@ -6,14 +6,17 @@
 //! A change of only the commit index is not written. Raft does not need it to be durable, and the
 //! next batch includes it.
 
+use host::Host;
 use raft::Ready;
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::{HardState, Message, MessageType};
 
 use crate::apply::ApplyJob;
 use crate::driver::{AppendAck, Driver, PendingWalWrite, WalCompletion};
 use crate::event::RaftEvent;
+use crate::internal::RaftAudit;
 use crate::log::{LogPosition, decode_snapshot_position};
 use crate::members::{Membership, is_conf_change};
+use crate::snapshot::file::snapshot_path;
 use crate::snapshot::take::{CompletedSnapshot, SnapshotJob};
 use crate::wal::layout::{FsyncUrgency, SegmentRoll};
 
@@ -26,7 +29,7 @@ impl Driver {
                 self.queue_message(group_slot, message);
             }
             for state in ready.take_read_states() {
-                self.groups[group_slot].on_read_index(&state.request_ctx, state.index);
+                self.groups[group_slot].on_read_index(&self.host, &state.request_ctx, state.index);
             }
             let installed_snapshot = self.install_peer_snapshot(group_slot, &ready);
             let wrote = self.write_ready_to_wal(group_slot, &mut ready, installed_snapshot);
@@ -80,6 +83,7 @@ impl Driver {
         let conf = ready.snapshot().get_metadata().get_conf_state().clone();
         let group = &mut self.groups[group_index];
         self.wal_layout.add_snapshot_mark(group.id, position, &conf);
+        report_snapshot_record(&self.host, group.id, position);
         let membership = Membership::new(position.index, &conf);
         group.raw_node.mut_store().install_snapshot(position, conf);
         group.set_membership(&self.host, membership);
@@ -131,9 +135,11 @@ impl Driver {
         let mut sync =
             if must_sync { FsyncUrgency::OnSchedule } else { FsyncUrgency::WithNextFsync };
         let has_body = range.is_some() || installed.is_some();
+        let mut has_new_vote = false;
         if let Some(hard) = ready.hs() {
             let stored = group.raw_node.store().hard_state();
-            if must_sync && (hard.term, hard.vote) != (stored.term, stored.vote) {
+            has_new_vote = (hard.term, hard.vote) != (stored.term, stored.vote);
+            if must_sync && has_new_vote {
                 sync = FsyncUrgency::Now;
             }
             group.raw_node.mut_store().set_hard_state(hard.clone());
@@ -148,7 +154,17 @@ impl Driver {
         if installed.is_some() {
             sync = FsyncUrgency::Now;
         }
-        self.write_hard_state(group_index);
+        let HardState { term, vote, .. } = self.write_hard_state(group_index);
+        if has_new_vote {
+            let end = self.wal_layout.end_of_batch();
+            self.host.emit(RaftAudit::VoteQueued {
+                group: id,
+                term,
+                vote,
+                wal_segment: end.segment,
+                wal_end: end.end_offset,
+            });
+        }
         self.wal_layout.close_batch(sync);
         if let Some((first, last, term_last)) = range {
             let chain_last = self.groups[group_index]
@@ -165,8 +181,8 @@ impl Driver {
         true
     }
 
-    /// Adds the hard state to the batch.
-    fn write_hard_state(&mut self, group_index: usize) {
+    /// Adds the hard state to the batch, and returns it.
+    fn write_hard_state(&mut self, group_index: usize) -> HardState {
         let group = &mut self.groups[group_index];
         let mut hard = group.raw_node.store().hard_state().clone();
         if self.injected_bugs.vote_not_persisted {
@@ -174,6 +190,7 @@ impl Driver {
         }
         self.wal_layout.add_hard_state(group.id, &hard);
         group.commit_unwritten = false;
+        hard
     }
 
     fn report_segment_rolls(&mut self) {
@@ -208,6 +225,18 @@ impl Driver {
             if let Some(LogPosition { index, term, chain_hash: chain }) =
                 group.raw_node.store().position_at(committed)
             {
+                if group.is_leader()
+                    && let Some(end) = group.raw_node.store().wal_location(index, term)
+                {
+                    self.host.emit(RaftAudit::CommitDecided {
+                        group: group.id,
+                        term: group.raw_node.raft.term,
+                        index,
+                        entry_term: term,
+                        wal_segment: end.segment,
+                        wal_end: end.end_offset,
+                    });
+                }
                 self.host.emit(RaftEvent::Committed { group: group.id, index, term, chain });
             }
         }
@@ -366,6 +395,7 @@ impl Driver {
             return;
         }
         self.wal_layout.add_snapshot_mark(snapshot.group, snapshot.position, &snapshot.conf_state);
+        report_snapshot_record(&self.host, snapshot.group, snapshot.position);
         self.wal_layout.close_batch(FsyncUrgency::Now);
         self.report_segment_rolls();
         let seq = self.wal_layout.last_batch_seq();
@@ -433,4 +463,8 @@ impl Driver {
         }
         let _ = self.snapshot_jobs.push(SnapshotJob::RemoveOld { group: id, before_index });
     }
+}
+
+fn report_snapshot_record(host: &Host, group: u32, position: LogPosition) {
+    host.emit(RaftAudit::SnapshotRecorded { group, path: snapshot_path(group, position.index) });
 }

@@ -61,7 +61,8 @@ impl CommandOrigin {
 
 /// The change that a command makes to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WriteAction {
+#[doc(hidden)]
+pub enum WriteAction {
     Put,
     Delete,
     /// A put that is applied only if the key is at version `expected_version`. 0 means that the key
@@ -165,8 +166,9 @@ impl LogEntryCommand {
 }
 
 /// The state machine's result for a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ApplyResult {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[doc(hidden)]
+pub enum ApplyResult {
     /// The session was opened.
     SessionOpened,
     /// Applied. `version` is the log index at which the command was first applied.

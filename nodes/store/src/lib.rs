@@ -46,6 +46,8 @@ pub mod config;
 mod connection;
 mod encoding;
 pub mod event;
+#[doc(hidden)]
+pub mod internal;
 mod machine;
 mod pages;
 mod plants;

@@ -239,6 +239,9 @@ impl StoreStateMachine {
     fn account_table_reload(&mut self) -> io::Result<()> {
         let shared = self.table.table.clone();
         let table = shared.lock();
+        if cfg!(madsim) {
+            self.table.host.emit(table.audit_state());
+        }
         if self.table.deferred_worker.as_ref().is_some_and(|worker| worker.table_files.is_some()) {
             let put = |(key, item): (&Bytes, &TableItem)| {
                 (
@@ -303,6 +306,7 @@ impl StateMachine for StoreStateMachine {
         }
         let ApplyOutcome { result, event: emitted } = table.apply(index, context, data);
         let size = table.snapshot_size();
+        let audit = cfg!(madsim).then(|| table.audit_entry(context, result));
         drop(table);
         let raw = match self.table.deferred_worker.is_some() {
             true => {
@@ -313,6 +317,9 @@ impl StateMachine for StoreStateMachine {
         self.account_memory(raw, size);
         if let Some(event) = emitted {
             self.table.host.emit(event);
+        }
+        if let Some(audit) = audit {
+            self.table.host.emit(audit);
         }
         Bytes::copy_from_slice(&result.encode())
     }

@@ -11,6 +11,8 @@ host::plants! {
         session_forgotten = "a retried command is applied again",
         session_not_in_snapshot = "snapshots omit sessions, and unknown sessions are accepted",
         session_expires_by_own_clock = "each node expires idle sessions by its local clock",
+        stale_sequence_applied = "a command is applied although its session has seen a later one",
+        retry_keeps_session_old = "a retry does not count as a use of its session, which is then evicted too early",
         cas_blind = "compare-and-set ignores the expected version",
         delete_forgotten = "a delete is acknowledged but does not remove the value",
         place_not_freed = "an aborted connection still counts towards max_clients",

@@ -15,6 +15,7 @@ use raft_driver::rope::LittleEndianReader;
 use raft_driver::{EMPTY_LOG_HASH, extend_chain_hash};
 
 use crate::command::{ApplyResult, CommandOrigin};
+use crate::internal::Row;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SessionRecord {
@@ -143,6 +144,15 @@ impl SessionTable {
             origin.session_id,
             SessionRecord { last_sequence: origin.sequence, last_result, last_used_index: index },
         );
+    }
+
+    pub(crate) fn audit_rows(&self) -> impl Iterator<Item = Row> {
+        self.by_id.iter().map(|(id, session)| Row::Session {
+            id: *id,
+            sequence: session.last_sequence,
+            last_used_index: session.last_used_index,
+            result: session.last_result,
+        })
     }
 
     /// Appends all sessions to `out`, in order of id.

@@ -22,6 +22,7 @@ use crate::event::StoreEvent;
 use crate::plants::InjectedBugs;
 use crate::session::{self, SequenceCheck, SessionTable};
 
+mod audit;
 mod delta;
 
 /// A key's value and metadata.
@@ -213,13 +214,15 @@ impl KvTable {
                 let check = self.sessions.check_sequence(&origin);
                 match check {
                     SequenceCheck::Duplicate(result) if !self.injected_bugs.session_forgotten => {
-                        self.sessions.touch(origin.session_id, index);
+                        if !self.injected_bugs.retry_keeps_session_old {
+                            self.sessions.touch(origin.session_id, index);
+                        }
                         let session = origin.session_id;
                         let op = origin.sequence;
                         let event = Some(StoreEvent::Repeated { session, op, index });
                         return ApplyOutcome { result, event };
                     }
-                    SequenceCheck::Stale => {
+                    SequenceCheck::Stale if !self.injected_bugs.stale_sequence_applied => {
                         self.sessions.touch(origin.session_id, index);
                         return ApplyOutcome::without_event(ApplyResult::StaleSequence);
                     }
@@ -230,6 +233,7 @@ impl KvTable {
                     }
                     SequenceCheck::Next
                     | SequenceCheck::Duplicate(_)
+                    | SequenceCheck::Stale
                     | SequenceCheck::NoSession => {}
                 }
                 // Every node has the same bytes at this index, so all of them reject the command.

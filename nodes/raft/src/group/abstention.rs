@@ -83,6 +83,6 @@ impl RaftGroup {
             let commit_index = message.commit.max(message.get_snapshot().get_metadata().index);
             self.abstention = VoteAbstention::UntilCaughtUp { term: message.term, commit_index };
         }
-        is_vote_request(message) && message.index > 0
+        is_vote_request(message) && message.index > 0 && !self.injected_bugs.empty_disk_votes
     }
 }

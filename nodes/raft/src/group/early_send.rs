@@ -59,7 +59,8 @@ impl RaftGroup {
     /// Returns whether heartbeat responses can be sent without waiting for the disk.
     pub(crate) fn sends_heartbeat_responses_early(&self) -> bool {
         self.config.heartbeat_answer == HeartbeatResponseTiming::AtOnce
-            && self.durable_term == self.raw_node.store().hard_state().term
+            && (self.durable_term == self.raw_node.store().hard_state().term
+                || self.injected_bugs.term_confirmed_before_fsync)
     }
 
     /// Called after a write completes. Records the term as durable if no other write is pending.

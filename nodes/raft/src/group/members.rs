@@ -342,10 +342,12 @@ impl RaftGroup {
             [&membership.voters, &membership.outgoing, &membership.learners]
                 .map(|ids| ids_to_bitmask(ids));
         host.emit(RaftEvent::ConfigChanged { group, index, voters, outgoing, learners });
-        let ends_early = self
-            .lease
-            .as_mut()
-            .is_some_and(|lease| lease.set_voters(&membership.voters, &membership.outgoing));
+        let keeps_lease = self.injected_bugs.lease_ignores_new_voters && self.is_leader();
+        let ends_early = !keeps_lease
+            && self
+                .lease
+                .as_mut()
+                .is_some_and(|lease| lease.set_voters(&membership.voters, &membership.outgoing));
         self.membership = membership;
         if ends_early && self.reported_lease_expiry > Mono(0) {
             let term = self.raw_node.raft.term;

@@ -14,6 +14,7 @@ use raft::{CAMPAIGN_TRANSFER, StateRole};
 use super::{RaftGroup, ReadResponder};
 use crate::ProposeError;
 use crate::event::RaftEvent;
+use crate::internal::RaftAudit;
 use crate::lease::LeaseStamp;
 use crate::plants::InjectedBugs;
 
@@ -77,6 +78,8 @@ impl RaftGroup {
                 let term = self.raw_node.raft.term;
                 let reads = self.new_reads.len() as u64;
                 host.emit(RaftEvent::LeaseRead { group, term, index, reads });
+            } else {
+                self.report_confirmed_reads(host, index, now);
             }
             self.confirmed_reads.extend(self.new_reads.drain(..).map(|r| (index, r)));
             self.complete_applied_reads();
@@ -114,16 +117,22 @@ impl RaftGroup {
 
     /// Handles a confirmed read index. Reads with a request number up to the one in `context` can
     /// be served at `index`.
-    pub(crate) fn on_read_index(&mut self, context: &[u8], index: u64) {
+    pub(crate) fn on_read_index(&mut self, host: &Host, context: &[u8], index: u64) {
         let Ok(number) = context.try_into().map(u64::from_le_bytes) else { return };
         self.resolved_read_request_id = self.resolved_read_request_id.max(number);
         let number = if self.injected_bugs.read_confirmed_by_old_reply { u64::MAX } else { number };
         while self.unconfirmed_reads.front().is_some_and(|(n, ..)| *n <= number) {
-            let (_, _, replies) =
+            let (_, since, replies) =
                 self.unconfirmed_reads.pop_front().expect("checked by the loop condition");
+            self.report_confirmed_reads(host, index, since);
             self.confirmed_reads.extend(replies.into_iter().map(|r: ReadResponder| (index, r)));
         }
         self.complete_applied_reads();
+    }
+
+    fn report_confirmed_reads(&self, host: &Host, index: u64, since: Mono) {
+        let term = self.raw_node.raft.term;
+        host.emit(RaftAudit::ReadsConfirmed { group: self.id, term, index, since_ns: since.0 });
     }
 
     /// Returns whether any read is waiting for the state machine.
@@ -229,7 +238,9 @@ impl RaftGroup {
             MessageType::MsgHeartbeat => {
                 let mut context = message.context.clone();
                 let Some(stamp) = LeaseStamp::strip_from(&mut context) else { return };
-                if !self.lease_promise.is_some_and(|p| p.is_long_enough_for(stamp)) {
+                if !self.lease_promise.is_some_and(|p| p.is_long_enough_for(stamp))
+                    && !self.injected_bugs.short_promise_echoed
+                {
                     message.context = context;
                 }
             }

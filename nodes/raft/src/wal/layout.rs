@@ -135,6 +135,11 @@ impl WalLayout {
         self.roll_if_needed((entry.context.len() + entry.data.len()) as u64);
         self.encoder.put_entry(group, entry, chain);
         self.last_entry_in_batch = Some((group, entry.index));
+        self.end_of_batch()
+    }
+
+    /// Returns the position after the last record that was added.
+    pub(crate) fn end_of_batch(&self) -> WalLocation {
         let segment = self.segments.back().expect("there is a current segment");
         WalLocation { segment: segment.number, end_offset: segment.file_len + self.encoder.len() }
     }

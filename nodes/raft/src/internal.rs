@@ -1,0 +1,41 @@
+//! What only Wavetank's own checks need. It may change in any version.
+
+host::events! {
+    /// A step that a safety argument depends on. An event says what the node did, and leaves it to
+    /// the checks to decide whether it was allowed.
+    pub enum RaftAudit: "raft" {
+        /// The settings of this boot, as the operator wrote them.
+        Configured = "raft_configured" {
+            uses_leases: bool,
+            min_election_timeout_ns: u64,
+            tick_ns: u64,
+            lease_drift_ppm: u64,
+            ack_waits_flush: bool,
+            abstains_if_empty: bool,
+        } => Fine, "starts Raft {} leases", if *uses_leases { "with" } else { "without" };
+        /// A follower accepted a heartbeat, and will respond to it.
+        HeartbeatAccepted = "heartbeat_accepted" { group: u32, term: u64, leader: u64 }
+            => Fine, "accepts a heartbeat of n{leader}, term {term}";
+        /// A follower sent its first heartbeat response of a term.
+        TermConfirmed = "term_confirmed" { group: u32, term: u64 }
+            => Fine, "confirms term {term}";
+        /// A new term or vote was queued for the WAL, where it ends at `wal_end`.
+        VoteQueued = "vote_queued" { group: u32, term: u64, vote: u64, wal_segment: u64, wal_end: u64 }
+            => Fine, "writes term {term} and its vote";
+        /// A leader advanced its commit index, to an entry that ends at `wal_end` in its own WAL.
+        CommitDecided = "commit_decided" {
+            group: u32,
+            term: u64,
+            index: u64,
+            entry_term: u64,
+            wal_segment: u64,
+            wal_end: u64,
+        } => Fine, "commits index {index} as the leader of term {term}";
+        /// A leader without a lease admitted reads that were waiting at `since_ns` on its clock.
+        ReadsConfirmed = "reads_confirmed" { group: u32, term: u64, index: u64, since_ns: u64 }
+            => Fine, "confirms reads at index {index}";
+        /// A record was queued for the WAL, by which a snapshot file replaces the log.
+        SnapshotRecorded = "snapshot_recorded" { group: u32, path: String }
+            => Fine, "records {path} in its WAL";
+    }
+}
