@@ -39,6 +39,7 @@ use crate::api::REPLICA_FETCH_CLASS;
 use crate::batch::{self, BatchOrigin, RecordBatch, SizeLimits};
 use crate::channel::BrokerChannel;
 use crate::config::{BrokerSettings, FollowerFsyncMode};
+use crate::internal::ReplicaAudit;
 use crate::place::PartitionId;
 use crate::replica::{Replica, ReplicaContext};
 use crate::wire::{FetchedPartition, ZeroCopyFetchRequest, ZeroCopyFetchResponse, topic_name};
@@ -370,6 +371,10 @@ impl ReplicaFetcher {
         if !replica.with_partition(|partition| partition.accepts_fetch_response(self.leader, epoch))
         {
             return Ok(());
+        }
+        if !part.records.is_empty() || part.diverging_epoch.is_some() || part.error_code != 0 {
+            let place = replica.partition_id.clone();
+            self.context.host.emit(ReplicaAudit::ResponseApplied { place, leader_epoch: epoch });
         }
         if part.error_code == ResponseError::OffsetOutOfRange.code() && part.log_start_offset >= 0 {
             return replica.reset_to(part.log_start_offset).await;

@@ -45,6 +45,8 @@ mod follow;
 mod groups;
 mod hot_log;
 mod indexer;
+#[doc(hidden)]
+pub mod internal;
 mod log;
 mod partition;
 mod place;

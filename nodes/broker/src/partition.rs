@@ -60,6 +60,8 @@ struct LeaderState {
     fenced_replicas: Vec<i32>,
     /// The end offsets of the leader's own log.
     local_end_offsets: EndOffsets,
+    /// The leader's own log start offset at the last fetch of a follower.
+    local_start_offset: i64,
     /// The highest high watermark that the metadata log is known to have committed.
     logged_watermark: i64,
 }
@@ -364,6 +366,7 @@ impl Partition {
             followers: others.map(|id| (*id, new)).collect(),
             fenced_replicas: fenced.to_vec(),
             local_end_offsets,
+            local_start_offset: 0,
             logged_watermark: self.high_watermark,
         })
     }
@@ -442,6 +445,12 @@ impl Partition {
         }
         let known = &leader_state.followers[&follower];
         if is_watermark_held && now.since(known.last_caught_up) > self.rules.follower_lag_max {
+            return;
+        }
+        // As the next leader, it would bring deleted records back.
+        if known.start_offset.max(0) < leader_state.local_start_offset
+            && !self.rules.injected_bugs.joins_before_deleting
+        {
             return;
         }
         let end = known.end_offset;
@@ -551,7 +560,8 @@ impl Partition {
             true => leader_state.local_end_offsets.durable_end,
             false => leader_state.followers.get(id).map_or(-1, |f| f.end_offset),
         };
-        let pending = leader_state.pending_isr.iter().flatten();
+        let counts_pending = !self.rules.injected_bugs.joining_replica_not_counted;
+        let pending = leader_state.pending_isr.iter().filter(|_| counts_pending).flatten();
         let counted =
             leader_state.isr.iter().chain(pending).chain([&self.rules.broker_id]).map(end_of);
         let reached = match self.rules.injected_bugs.watermark_is_furthest {

@@ -20,6 +20,7 @@ use crate::config::BrokerSettings;
 use crate::control::{ControlPlane, MetadataImage, PartitionState, TopicOverrides};
 use crate::event::BrokerEvent as Event;
 use crate::hot_log::HotPathLogger;
+use crate::internal::ReplicaAudit;
 use crate::log::{AppendError, CacheBudget, LogNotification, LogRetentionPolicy, PartitionLog};
 use crate::partition::{EndOffsets, IsrProposal, Partition, PartitionEffects};
 use crate::place::PartitionId;
@@ -274,6 +275,9 @@ impl Replica {
             };
             partition.apply_metadata((reported_state, fenced), ends, now)
         });
+        if role_changes {
+            self.log.audit_state();
+        }
         if role_changes && self.rules().injected_bugs.truncates_to_watermark {
             let (follows, watermark) =
                 self.with_partition(|p| (p.followed_leader().is_some(), p.high_watermark()));
@@ -550,9 +554,17 @@ impl Replica {
         if !unchecked && !self.context.control_plane.metadata().with_applied_image(is_current) {
             return Err(ResponseError::StaleBrokerEpoch);
         }
-        let effects = state.partition.on_follower_fetch(follower, offset, now)?;
-        if state.partition.set_follower_start_offset(id, start) {
+        if state.partition.set_start_offsets(self.log.start_offset(), id, start) {
             self.log_start_notify.notify_waiters();
+        }
+        let effects = state.partition.on_follower_fetch(follower, offset, now)?;
+        if effects.received_follower_ack.is_some() || effects.isr_proposal.is_some() {
+            self.context.host.emit(ReplicaAudit::FetchCounted {
+                place: self.partition_id.clone(),
+                follower: id,
+                broker_epoch,
+                leader_epoch: epoch,
+            });
         }
         self.apply_effects(&mut state, effects);
         Ok(())
@@ -573,6 +585,12 @@ impl Replica {
             let low = low.ok_or(ResponseError::NotLeaderOrFollower)?;
             let left = deadline.since(clock.now());
             if low >= start || left.is_zero() {
+                let leader_epoch = self.with_partition(Partition::leader_epoch);
+                self.context.host.emit(ReplicaAudit::DeletionConfirmed {
+                    place: self.partition_id.clone(),
+                    leader_epoch,
+                    start: low,
+                });
                 return Ok(low);
             }
             let _ = clock.timeout(left, changed).await;

@@ -20,6 +20,7 @@
 
 mod alter_partition;
 mod assignment;
+mod audit;
 mod broker_settings;
 #[cfg(test)]
 mod cluster_tests;
@@ -58,6 +59,7 @@ use raft_driver::{ProposeError, Raft};
 use crate::config::{BrokerSettings, Config};
 use crate::disk_reserve::DiskReserve;
 use crate::event::BrokerEvent;
+use crate::internal::MetadataAudit;
 use crate::rules::InjectedBugs;
 
 pub(crate) use alter_partition::AlterPartitionError;
@@ -84,6 +86,11 @@ const LOG_DIR_ID: u128 = 1;
 /// The tagged field of a heartbeat that holds how many bytes consumer groups may still write to the
 /// broker, big-endian. It is present only if disk space is low (see `disk_reserve`).
 const GROUP_HEADROOM_TAG: i32 = 1000;
+/// The tagged field of a registration that holds the newest broker epoch that the sender knows for
+/// its id, big-endian. An earlier boot cannot know the epoch of a later one, so the controller can
+/// reject its delayed registration.
+const KNOWN_EPOCH_TAG: i32 = 1000;
+
 /// The initial and maximum backoff between attempts to reach the controller.
 const CONTROLLER_BACKOFF_RANGE: [Duration; 2] =
     [Duration::from_millis(20), Duration::from_millis(320)];
@@ -141,6 +148,7 @@ pub(crate) async fn start_control_plane(
     let apply_thread = host.thread(config.raft.apply_thread.0);
     let machine = |_| -> Box<dyn raft_driver::StateMachine> {
         Box::new(MetadataStateMachine::new(
+            host.clone(),
             (metadata.clone(), group_store.clone()),
             apply_thread.clone(),
             bugs,
@@ -325,10 +333,19 @@ impl ControlPlane {
             .with_broker_id(self.broker_id.into())
             .with_incarnation_id(uuid_from_u128(self.incarnation))
             .with_log_dirs(if disk_empty { Vec::new() } else { vec![uuid_from_u128(LOG_DIR_ID)] });
+        self.host.emit(MetadataAudit::Registering { incarnation: self.incarnation });
+        let mut known_epoch = self.metadata.with_applied_image(|image| {
+            image.brokers.get(&self.broker_id).map_or(-1, |it| it.epoch)
+        });
         let epoch = loop {
-            match self.send_to_controller(ControllerRequest::Register(request.clone())).await {
+            let field = Bytes::copy_from_slice(&known_epoch.to_be_bytes());
+            let request = request.clone().with_unknown_tagged_field(KNOWN_EPOCH_TAG, field);
+            match self.send_to_controller(ControllerRequest::Register(request)).await {
                 ControllerResponse::Register(response) if response.error_code == 0 => {
                     break response.broker_epoch;
+                }
+                ControllerResponse::Register(response) if response.broker_epoch > known_epoch => {
+                    known_epoch = response.broker_epoch;
                 }
                 _ => self.sleep_max_backoff().await,
             }

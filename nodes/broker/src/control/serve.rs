@@ -20,6 +20,7 @@ use super::command::{CommandResult, MAX_WATERMARKS_PER_COMMAND, MetadataCommand}
 use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
 use super::producers::PRODUCER_ID_BLOCK_SIZE;
 use crate::config::UncleanStopPolicy;
+use crate::internal::MetadataAudit;
 
 /// Returns the Kafka error code for a rejected command or an unexpected result.
 pub(super) fn rejection_code(outcome: &CommandResult) -> i16 {
@@ -92,9 +93,18 @@ impl ControlPlane {
                 other => return out.with_error_code(rejection_code(&other)),
             }
         }
+        if let Some(epoch) = self.epoch_unknown_to(&request)
+            && !self.bugs.old_boot_registers
+        {
+            return out
+                .with_error_code(ResponseError::StaleBrokerEpoch.code())
+                .with_broker_epoch(epoch);
+        }
+        let incarnation = request.incarnation_id.as_u128();
+        self.host.emit(MetadataAudit::RegistrationProposed { broker, incarnation });
         let command = MetadataCommand::RegisterBroker {
             broker,
-            incarnation: request.incarnation_id.as_u128(),
+            incarnation,
             election_policy: self.election_policy(),
             keep_leader_epochs: self.bugs.restart_keeps_epoch,
             disk_empty: request.log_dirs.is_empty() && !self.bugs.emptied_in_sync,
@@ -106,6 +116,18 @@ impl ControlPlane {
             }
             other => out.with_error_code(rejection_code(&other)),
         }
+    }
+
+    /// Returns the epoch of another boot of the broker, if the sender of `request` did not know it.
+    /// A running boot retries with it. Brokers of earlier releases send no known epoch.
+    fn epoch_unknown_to(&self, request: &BrokerRegistrationRequest) -> Option<i64> {
+        let field = request.unknown_tagged_fields.get(&super::KNOWN_EPOCH_TAG)?;
+        let known_epoch = i64::from_be_bytes(field[..].try_into().ok()?);
+        let registered = self
+            .metadata
+            .with_applied_image(|image| image.brokers.get(&request.broker_id.0).cloned())?;
+        let is_other_boot = registered.incarnation != request.incarnation_id.as_u128();
+        (is_other_boot && registered.epoch > known_epoch).then_some(registered.epoch)
     }
 
     async fn serve_heartbeat(&self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {

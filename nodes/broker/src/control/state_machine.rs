@@ -7,24 +7,28 @@
 use std::io;
 
 use bytes::Bytes;
-use host::{Chunks, Thread, Work};
+use host::{Chunks, Host, Thread, Work};
 use raft_driver::rope::RopeReader;
 use raft_driver::{
     SnapshotImage as Snapshot, StateMachine, StateMachineFuture, unknown_format_error,
 };
 
+use super::audit;
 use super::command::{CommandResult, MetadataCommand};
 use super::encoding;
 use super::groups::SharedGroupStore;
 use super::image::{MetadataImage, rejected_result};
 use super::metadata::MetadataCache;
+use crate::groups::audit::describe_applied_entry;
 use crate::groups::entry::GroupLogEntry;
 use crate::groups::store::GroupStore;
+use crate::internal::MetadataAudit;
 use crate::rules::InjectedBugs;
 use kafka_protocol::ResponseError;
 
 /// The state machine of the metadata Raft group.
 pub(crate) struct MetadataStateMachine {
+    host: Host,
     metadata: MetadataCache,
     group_store: SharedGroupStore,
     bugs: InjectedBugs,
@@ -37,11 +41,13 @@ pub(crate) struct MetadataStateMachine {
 impl MetadataStateMachine {
     /// Creates a state machine that updates the given metadata and group store.
     pub(super) fn new(
+        host: Host,
         (metadata, group_store): (MetadataCache, SharedGroupStore),
         thread: Thread,
         bugs: InjectedBugs,
     ) -> MetadataStateMachine {
         MetadataStateMachine {
+            host,
             metadata,
             group_store,
             bugs,
@@ -66,7 +72,43 @@ impl MetadataStateMachine {
         }
         match self.group_store.with_mut(|store| store.apply(&entry, self.bugs)) {
             Ok(()) => CommandResult::Done { changed: true },
-            Err(why) => rejected_result(why),
+            Err(why) => {
+                if self.bugs.rejected_commit_stored {
+                    let unchecked = InjectedBugs { old_generation_commits: true, ..self.bugs };
+                    let _ = self.group_store.with_mut(|store| store.apply(&entry, unchecked));
+                }
+                rejected_result(why)
+            }
+        }
+    }
+
+    /// Injected bug `partition_epoch_unchecked`: gives an ISR change the current partition epoch.
+    fn with_current_partition_epoch(&self, mut command: MetadataCommand) -> MetadataCommand {
+        if let MetadataCommand::AlterIsr { topic_id, partition, partition_epoch, .. } = &mut command
+        {
+            let current = self.metadata.with_applied_image(|image| {
+                Some(image.partition(image.topic_name(*topic_id)?, *partition)?.partition_epoch)
+            });
+            *partition_epoch = current.unwrap_or(*partition_epoch);
+        }
+        command
+    }
+
+    fn emit_audit(
+        &self,
+        index: u64,
+        command: &MetadataCommand,
+        payload: &[u8],
+        outcome: &CommandResult,
+    ) {
+        let is_accepted = !matches!(outcome, CommandResult::Rejected { .. });
+        if let Some(change) = audit::describe_command(command) {
+            let image = self.metadata.with_applied_image(audit::describe_image);
+            self.host.emit(MetadataAudit::Applied { index, change, is_accepted, image });
+        } else if let Some(entry) = GroupLogEntry::decode(payload) {
+            let describe =
+                |store: &GroupStore| describe_applied_entry(store, index, &entry, is_accepted);
+            self.host.emit(self.group_store.with(describe));
         }
     }
 
@@ -74,7 +116,7 @@ impl MetadataStateMachine {
     fn delete_topic(&self, index: u64, topic_id: u64) -> CommandResult {
         let name = self.metadata.with_applied_image(|image| image.topic_name(topic_id).cloned());
         let outcome = self.metadata.apply(index, &MetadataCommand::DeleteTopic { topic_id });
-        if let Some(name) = name {
+        if let Some(name) = name.filter(|_| !self.bugs.deleted_topic_keeps_offsets) {
             self.group_store.with_mut(|store| store.remove_topic_offsets(&name));
         }
         outcome
@@ -90,12 +132,25 @@ impl StateMachine for MetadataStateMachine {
         self.uncharged_command_sizes.push((context.len() + payload.len()) as u64);
         let command = MetadataCommand::decode(context)
             .expect("Raft only applies commands that `knows` accepted");
+        let hash_before = self.state_hash();
         let outcome = match command {
             MetadataCommand::ApplyGroupEntry { .. } => self.apply_consumer_group_entry(payload),
             MetadataCommand::DeleteTopic { topic_id } => self.delete_topic(index, topic_id),
+            MetadataCommand::AlterIsr { .. } if self.bugs.partition_epoch_unchecked => {
+                self.metadata.apply(index, &self.with_current_partition_epoch(command.clone()))
+            }
             _ if command.is_valid() => self.metadata.apply(index, &command),
             _ => rejected_result(ResponseError::InvalidRequest),
         };
+        // `INELIGIBLE_REPLICA` raises the partition epoch, to fence duplicates of the request.
+        if let CommandResult::Rejected { error_code } = outcome
+            && error_code != ResponseError::IneligibleReplica.code()
+        {
+            assert!(self.state_hash() == hash_before, "the rejected entry {index} had an effect");
+        }
+        if cfg!(madsim) {
+            self.emit_audit(index, &command, payload, &outcome);
+        }
         outcome.encode().into()
     }
 
@@ -114,6 +169,12 @@ impl StateMachine for MetadataStateMachine {
         // corruption.
         let (image, groups) = encoding::decode_snapshot(&bytes)
             .ok_or_else(|| unknown_format_error("the metadata in a snapshot"))?;
+        if cfg!(madsim) {
+            self.host.emit(MetadataAudit::Restored {
+                index: image.applied_index,
+                image: audit::describe_image(&image),
+            });
+        }
         self.metadata.replace_image(image);
         self.group_store.with_mut(|store| *store = groups);
         Ok(())

@@ -9,6 +9,7 @@
 //!
 //! Not supported: transactional offset commits, coordinator-side assignment (KIP-848).
 
+pub(crate) mod audit;
 mod coordinator;
 pub(crate) mod entry;
 pub(crate) mod group;
@@ -188,6 +189,11 @@ impl GroupCoordinator {
     /// Appends a group's entry to the metadata log. If that fails, the in-memory group no longer
     /// matches the log and is discarded.
     async fn persist_entry(self, group: PrefixedString, entry: GroupLogEntry) {
+        if self.0.control_plane.bugs().generation_announced_early {
+            self.with_group(&group, |_, live_group, now| {
+                (live_group.on_entry_committed(now, &entry), ())
+            });
+        }
         if let Err(why) = self.0.control_plane.append_group_entry(&entry).await {
             self.0.state.lock().evict_group(&group, why);
             return self.0.entry_settled.notify_waiters();

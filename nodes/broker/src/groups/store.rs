@@ -43,7 +43,7 @@ pub(crate) struct StoredGroup {
     /// The committed offsets, by topic and partition.
     pub(crate) offsets: BTreeMap<(PrefixedString, u32), CommittedOffset>,
     /// How long the group has had neither members nor commits.
-    idle_ms: u64,
+    pub(super) idle_ms: u64,
 }
 
 impl StoredGroup {

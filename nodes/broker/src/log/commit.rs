@@ -314,7 +314,10 @@ impl LogShared {
 
     async fn fsync(&self, writer: &mut LogWriter, batches: u64) -> io::Result<()> {
         *self.unsynced.lock() = UnsyncedRecords::default();
-        writer.sync().await?;
+        if batches != 1 || !self.injected_bugs.single_batch_not_synced {
+            writer.sync().await?;
+        }
+        self.audit_last_segment_synced();
         let partition_id = self.partition_id.clone();
         let end = self.lock_state().written_offset;
         self.host.emit(BrokerEvent::Synced { place: partition_id, end, batches });
@@ -453,6 +456,7 @@ impl LogShared {
                 (active.base_offset, active.encode_index(epochs, producers))
             };
             writer.close_segment(from, index).await?;
+            self.audit_last_segment_synced();
         }
         let segment = writer.create_segment(base).await?;
         let mut state = self.lock_state();

@@ -14,6 +14,7 @@
 //! `commit` group commit, `truncate` truncation, and `start` deletion at the start of the log.
 //! `epochs`, `policy` and `producers` do no I/O.
 
+mod audit;
 mod commit;
 mod epochs;
 mod frame;
@@ -227,6 +228,8 @@ impl LogShared {
             state: Mutex::new(state),
             group_commit_task: Mutex::new(None),
         };
+        inner.audit_state();
+        inner.audit_last_segment_synced();
         Ok((inner, writer))
     }
 

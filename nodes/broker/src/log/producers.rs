@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::AppendError;
 use crate::batch::{BatchHeader, RecordBatch};
+use crate::internal::ProducedBatch;
 use crate::rules::InjectedBugs;
 
 /// The number of recent batches tracked per producer.
@@ -52,7 +53,7 @@ pub(crate) enum SequenceCheck {
 pub(crate) struct ProducerTable {
     /// Whether untracked producers may have written before the start of the log.
     pub(crate) may_be_incomplete: bool,
-    capacity: usize,
+    pub(super) capacity: usize,
     injected_bugs: InjectedBugs,
     by_id: BTreeMap<i64, ProducerState>,
     /// Maps each producer's last written offset to its id, for eviction.
@@ -108,6 +109,9 @@ impl ProducerTable {
             };
         };
         if header.producer_epoch < known.epoch {
+            if self.injected_bugs.producer_epoch_unchecked {
+                return Ok(SequenceCheck::New);
+            }
             return Err(AppendError::InvalidProducerEpoch);
         }
         if header.producer_epoch > known.epoch {
@@ -169,6 +173,19 @@ impl ProducerTable {
         }
         producer.recent_batches.push_back(written);
         self.by_last_offset.insert(written.last_offset, id);
+    }
+
+    pub(super) fn audit_batches(&self) -> BTreeMap<i64, Vec<ProducedBatch>> {
+        let batches = |producer: &ProducerState| {
+            let describe = |batch: &BatchMetadata| ProducedBatch {
+                producer_epoch: producer.epoch,
+                sequence: batch.base_sequence,
+                first_offset: batch.first_offset,
+                last_offset: batch.last_offset,
+            };
+            producer.recent_batches.iter().map(describe).collect()
+        };
+        self.by_id.iter().map(|(id, producer)| (*id, batches(producer))).collect()
     }
 
     /// Encodes each producer's id, epoch, batch count and batches.

@@ -280,6 +280,7 @@ impl LogShared {
             state.written_offset
         };
         writer.sync().await?;
+        self.audit_last_segment_synced();
         match writer.create_segment(base).await {
             Ok(segment) => self.lock_state().push_empty_segment(segment),
             // The old segment stays active.

@@ -47,6 +47,7 @@ impl LogShared {
         drop(guard);
         match outcome {
             Ok(()) => {
+                self.audit_state();
                 let _ = result_sender.send(Ok(self.lock_state().end_offset));
                 Ok(())
             }
@@ -112,7 +113,7 @@ impl LogShared {
         let end = replayed.segment.end_offset;
         let deleted = {
             let mut state = self.lock_state();
-            if rebuild_producers {
+            if rebuild_producers && !self.injected_bugs.truncation_keeps_producers {
                 state.producers = replay.producers;
             }
             segments.push(replayed.segment);
@@ -120,6 +121,7 @@ impl LogShared {
             state.finish_truncation(end);
             state.start_offset
         };
+        self.audit_last_segment_synced();
         if deleted > end {
             let start = LogStartCheckpoint::read(&writer.disk, &writer.partition_id).await?;
             self.lock_state().start_offset =

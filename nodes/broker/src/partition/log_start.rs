@@ -2,16 +2,23 @@
 //! could become leader still has them. DeleteRecords therefore waits for the minimum log start
 //! offset, Kafka's low watermark.
 //!
-//! A replica counts if it is in the ISR or is not fenced. A replica that was offline learns the log
-//! start offset from the leader before it can rejoin the ISR. Time- and size-based retention does
-//! not wait for the low watermark.
+//! A replica counts if it is in the ISR, is joining it or is not fenced. A replica that was offline
+//! learns the log start offset from the leader before it can rejoin the ISR. Time- and size-based
+//! retention does not wait for the low watermark.
 
 use super::{Partition, ReplicaRole};
 
 impl Partition {
-    /// Records a follower's log start offset. Returns `true` if it changed.
-    pub(crate) fn set_follower_start_offset(&mut self, follower: i32, start: i64) -> bool {
+    /// Records the log start offsets of the leader and of a follower. Returns `true` if the
+    /// follower's changed.
+    pub(crate) fn set_start_offsets(
+        &mut self,
+        local_start: i64,
+        follower: i32,
+        start: i64,
+    ) -> bool {
         let ReplicaRole::Leader(leader_state) = &mut self.role else { return false };
+        leader_state.local_start_offset = local_start;
         let known = leader_state.followers.get_mut(&follower);
         known.is_some_and(|known| std::mem::replace(&mut known.start_offset, start) != start)
     }
@@ -20,8 +27,12 @@ impl Partition {
     /// broker is not the leader. `start` is the local log start offset.
     pub(crate) fn low_watermark(&self, start: i64) -> Option<i64> {
         let ReplicaRole::Leader(leader_state) = &self.role else { return None };
-        let counts =
-            |id: &i32| leader_state.isr.contains(id) || !leader_state.fenced_replicas.contains(id);
+        let is_joining = |id: &i32| leader_state.pending_isr.iter().flatten().any(|it| it == id);
+        let counts = |id: &i32| {
+            leader_state.isr.contains(id)
+                || is_joining(id)
+                || !leader_state.fenced_replicas.contains(id)
+        };
         let others = leader_state.followers.iter().filter(|(id, _)| counts(id));
         Some(others.map(|(_, follower)| follower.start_offset).fold(start, i64::min))
     }
@@ -55,13 +66,9 @@ mod tests {
         let ends = EndOffsets { log_end: 10, durable_end: 10 };
         partition.apply_metadata((&partition_state(1, 5, 7, &[1, 2]), &[3]), ends, Mono(0));
         assert_eq!(partition.low_watermark(7), Some(-1));
-        assert!(
-            partition.set_follower_start_offset(2, 4) && !partition.set_follower_start_offset(2, 4)
-        );
+        assert!(partition.set_start_offsets(0, 2, 4) && !partition.set_start_offsets(0, 2, 4));
         assert_eq!(partition.low_watermark(7), Some(4));
-        assert!(
-            partition.set_follower_start_offset(2, 8) && partition.set_follower_start_offset(3, 0)
-        );
+        assert!(partition.set_start_offsets(0, 2, 8) && partition.set_start_offsets(0, 3, 0));
         assert_eq!(partition.low_watermark(7), Some(7));
         partition.apply_metadata((&partition_state(1, 5, 7, &[1, 2]), &[]), ends, Mono(0));
         assert_eq!(partition.low_watermark(7), Some(0), "broker 3 is no longer fenced");

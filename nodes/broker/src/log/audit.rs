@@ -1,0 +1,42 @@
+//! Describes a log to the simulator's checks.
+
+use super::{LogShared, PartitionLog};
+use crate::internal::{LogView, ReplicaAudit};
+
+impl LogShared {
+    /// Reports the state that is derived from the batches.
+    pub(super) fn audit_state(&self) {
+        let state = self.lock_state();
+        // A truncation reverts the state only at its end, and not at all if it fails.
+        if !cfg!(madsim) || state.is_truncating() {
+            return;
+        }
+        let log = LogView {
+            first_segment_base: state.first_segment_base,
+            end: state.end_offset,
+            epochs: state.epochs.starting_in_range(i64::MIN, i64::MAX).to_vec(),
+            producers: state.producers.audit_batches(),
+            max_producers: state.producers.capacity,
+            may_lack_producers: state.producers.may_be_incomplete,
+        };
+        self.host.emit(ReplicaAudit::LogState { place: self.partition_id.clone(), log });
+    }
+
+    /// Reports that the log counts on all of its last segment being durable.
+    pub(super) fn audit_last_segment_synced(&self) {
+        if cfg!(madsim)
+            && let Some(segment) = self.lock_state().segments.last()
+        {
+            self.host.emit(ReplicaAudit::SegmentSynced {
+                place: self.partition_id.clone(),
+                base: segment.base_offset,
+            });
+        }
+    }
+}
+
+impl PartitionLog {
+    pub(crate) fn audit_state(&self) {
+        self.inner.audit_state();
+    }
+}
