@@ -56,6 +56,17 @@ macro_rules! broken_rule {
     };
 }
 
+/// Returns a `BrokenRule` unless the condition holds.
+#[cfg(feature = "raft")]
+macro_rules! require {
+    ($condition:expr, $code:literal, $($text:tt)+) => {
+        let holds: bool = $condition;
+        if !holds {
+            return Err(broken_rule!($code, $($text)+));
+        }
+    };
+}
+
 /// Declares the checks of a directory and defines its `definitions()`. Each check is a module with
 /// a constant `CHECK_DEFINITION`, and is named after that module.
 ///

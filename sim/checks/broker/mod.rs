@@ -6,6 +6,7 @@ mod candidates;
 mod consumers;
 mod flow;
 mod in_sync;
+mod metadata_log;
 mod partition;
 mod runs;
 
@@ -18,9 +19,11 @@ cfg_if! {
         mod consumers_keep_up;
         mod deleted_stays_deleted;
         mod deleted_topics_removed;
+        mod electable_replicas_complete;
         mod epoch_monotonic;
         mod fully_replicated;
         mod group_settles;
+        mod groups_match_log;
         mod groups_stable;
         mod high_watermark_monotonic;
         mod idempotent_once;
@@ -30,7 +33,10 @@ cfg_if! {
         mod leader_moved;
         mod leaders_overlapped;
         mod littles_law;
+        mod log_durable_as_reported;
+        mod log_state_matches;
         mod log_truncated;
+        mod metadata_rules;
         mod no_ack_after_epoch_end;
         mod none_skipped;
         mod offsets_unique_and_gapless;
@@ -40,6 +46,7 @@ cfg_if! {
         mod records;
         mod repeated_batch;
         mod replicas_equal_below_high_watermark;
+        mod stale_requests_fenced;
         mod unclean_leader;
     }
 }

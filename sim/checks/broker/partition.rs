@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
+use broker::internal::BrokerSet;
 use seed::check::{CheckView, ObservedEvent};
 
 /// A value for each partition.
@@ -40,6 +41,17 @@ pub(crate) fn broker_id_of_host(host: usize) -> i32 {
 /// Formats broker ids as node names, such as `n1 n3`.
 pub(crate) fn format_broker_names(brokers: &[i32]) -> String {
     brokers.iter().map(|b| format!("n{b}")).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the set that has only `broker`, or the empty set for -1.
+pub(crate) fn set_of_broker(broker: i32) -> BrokerSet {
+    if broker > 0 { 1 << (broker - 1) } else { 0 }
+}
+
+/// Returns the ids of the brokers in `set`.
+pub(crate) fn brokers_in(set: BrokerSet) -> impl Iterator<Item = i32> {
+    (1..=(BrokerSet::BITS - set.leading_zeros()) as i32)
+        .filter(move |id| set & set_of_broker(*id) != 0)
 }
 
 /// Whether the host may have lost durable data.

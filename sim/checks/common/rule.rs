@@ -15,4 +15,15 @@ impl BrokenRule {
         *broken_rule = self.code;
         self.text
     }
+
+    /// Like `record`, for a text that says what `host` did.
+    pub(crate) fn blame(
+        self,
+        view: &seed::check::CheckView<'_>,
+        host: usize,
+        broken_rule: &mut &'static str,
+    ) -> seed::check::Finding {
+        let text = format!("{} {}", view.host_name(host), self.record(broken_rule));
+        seed::check::Finding::on_host(host, text)
+    }
 }

@@ -27,7 +27,8 @@ fn mask_contains(set: u64, host: usize) -> bool {
 }
 
 fn is_majority(set: u64, is_included: &impl Fn(usize) -> bool) -> bool {
-    let all = (0..64).filter(|host| mask_contains(set, *host));
+    let all =
+        (0..(u64::BITS - set.leading_zeros()) as usize).filter(|host| mask_contains(set, *host));
     let mut size = 0;
     let mut counted = 0;
     for host in all {

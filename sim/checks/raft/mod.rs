@@ -18,12 +18,14 @@ cfg_if! {
         mod election_times;
         mod elections;
         mod fsync_before_ack;
+        mod fsync_before_use;
         mod in_flight_bounded;
         mod leader_append_only;
         mod leader_changed;
         mod leader_completeness;
         mod leader_within;
         mod leadership_transferred;
+        mod lease_backed;
         mod lease_exclusive;
         mod lease_served;
         mod leases;
@@ -33,6 +35,7 @@ cfg_if! {
         mod one_change_at_a_time;
         mod one_vote_per_term;
         mod promises_survive_restart;
+        mod quorum_backed;
         mod recoverable_or_refuse;
         mod refusals;
         mod replaced_stays_gone;

@@ -4,6 +4,7 @@ cfg_if! {
     if #[cfg(all())] {
         mod command_repeated;
         mod exactly_once;
+        mod table_matches_log;
         mod tables;
     }
 }

@@ -1,0 +1,136 @@
+//! Checks that a node relies only on state that would survive a power loss at that moment:
+//!
+//! - It sends a vote once the vote, or a later term, is durable.
+//! - It responds to a heartbeat once the term is durable.
+//! - It records a snapshot in its WAL once the file and its name are durable.
+//!
+//! Durability comes from the simulator, so no power loss has to follow. `fsync_before_ack` does the
+//! same for entries. Source: Raft, the persistent state in figure 2.
+
+use std::collections::BTreeMap;
+
+use raft_driver::event::{RaftEvent, wal_file};
+use raft_driver::internal::RaftAudit;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::registry::CheckDefinition;
+
+use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::rule::BrokenRule;
+use crate::raft::group::format_group_suffix;
+
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
+    "a vote, a term or a snapshot is durable before the node relies on it",
+    make_without_argument::<FsyncBeforeUse>,
+);
+
+/// A term and a vote in the WAL.
+struct VoteRecord {
+    term: u64,
+    vote: u64,
+    wal_segment: u64,
+    wal_end: u64,
+}
+
+#[derive(Default)]
+struct FsyncBeforeUse {
+    /// The records of each group and host since its boot, oldest first.
+    records: BTreeMap<(u32, usize), Vec<VoteRecord>>,
+    /// The oldest segment of each node. Later segments begin with the records of removed ones.
+    oldest_segments: BTreeMap<usize, u64>,
+    compared_count: u64,
+    broken_rule: &'static str,
+}
+
+impl FsyncBeforeUse {
+    fn check_event(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), BrokenRule> {
+        let host = observed.host;
+        match observed.get() {
+            Some(&RaftEvent::Recovered { group, term, vote, .. }) => {
+                self.oldest_segments.remove(&host);
+                self.records.insert(
+                    (group, host),
+                    vec![VoteRecord { term, vote, wal_segment: 0, wal_end: 0 }],
+                );
+            }
+            Some(&RaftEvent::Compacted { first, .. }) => {
+                self.oldest_segments.insert(host, first);
+            }
+            Some(&RaftEvent::VoteGranted { group, term, to }) => {
+                require!(
+                    self.is_durable(view, group, host, term, Some(to)),
+                    "vote_not_durable",
+                    "voted for n{to} in term {term}{} before that vote was durable",
+                    format_group_suffix(group)
+                );
+            }
+            _ => {}
+        }
+        match observed.get() {
+            Some(&RaftAudit::VoteQueued { group, term, vote, wal_segment, wal_end }) => {
+                self.records.entry((group, host)).or_default().push(VoteRecord {
+                    term,
+                    vote,
+                    wal_segment,
+                    wal_end,
+                });
+            }
+            Some(&RaftAudit::TermConfirmed { group, term }) => {
+                require!(
+                    self.is_durable(view, group, host, term, None),
+                    "term_not_durable",
+                    "responded to a heartbeat of term {term}{} before that term was durable",
+                    format_group_suffix(group)
+                );
+            }
+            Some(RaftAudit::SnapshotRecorded { path, .. }) => {
+                self.compared_count += 1;
+                require!(
+                    view.is_durable(host, path) || view.has_silent_data_loss(host),
+                    "snapshot_not_durable",
+                    "let {path} replace its log before that file was durable"
+                );
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn is_durable(
+        &mut self,
+        view: &CheckView<'_>,
+        group: u32,
+        host: usize,
+        term: u64,
+        vote: Option<u64>,
+    ) -> bool {
+        self.compared_count += 1;
+        let oldest_segment = self.oldest_segments.get(&host).copied().unwrap_or(0);
+        let records = self.records.get(&(group, host)).into_iter().flatten().rev();
+        records
+            .take_while(|it| it.term >= term)
+            .filter(|it| it.term > term || vote.is_none_or(|vote| it.vote == vote))
+            .any(|it| {
+                it.wal_segment < oldest_segment
+                    || view.durable_len(host, &wal_file(it.wal_segment)) >= it.wal_end
+            })
+    }
+}
+
+impl Check for FsyncBeforeUse {
+    hears!(RaftEvent, RaftAudit; no entries);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let result = self.check_event(observed, view);
+        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
+    }
+}

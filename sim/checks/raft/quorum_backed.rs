@@ -1,0 +1,268 @@
+//! Checks that a quorum is behind each decision of a leader, at the moment of the decision:
+//!
+//! - An election needs votes that were sent in its term.
+//! - A commit needs an entry of the leader's term, which followers have acknowledged. The leader
+//!   counts only if the entry would survive a power loss of its own disk.
+//! - A read without a lease needs voters that accepted a heartbeat after the read had arrived. Every
+//!   read waits until an entry of the leader's term is committed.
+//! - With `empty_votes = "caught_up"`, a member that booted with an empty log votes for a candidate
+//!   with entries only once it has a snapshot, or an entry of a term that it has followed.
+//!
+//! A quorum is a majority of the leader's voters, and of both halves of a joint configuration.
+//! Source: Raft, sections 5.2, 5.4.2 and 8.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_driver::event::{RaftEvent, wal_file};
+use raft_driver::internal::RaftAudit;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::registry::CheckDefinition;
+
+use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::node::node_name;
+use crate::common::rule::BrokenRule;
+use crate::raft::configs::RaftMembership;
+use crate::raft::group::format_group_suffix;
+
+pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
+    "every election, commit and read has a quorum of votes, durable copies or heartbeats behind it",
+    make_without_argument::<QuorumBacked>,
+);
+
+/// The support that the candidate or leader of one term has received.
+#[derive(Default)]
+struct TermSupport {
+    voters: BTreeSet<usize>,
+    /// When each follower last accepted a heartbeat, on the leader's clock.
+    contact_ns_by_follower: BTreeMap<usize, u64>,
+    has_entries: bool,
+    last_index_at_election: u64,
+}
+
+#[derive(Default)]
+struct MemberState {
+    membership: Option<RaftMembership>,
+    /// The highest index that it has acknowledged in each term.
+    acked_by_term: BTreeMap<u64, u64>,
+    support_by_term: BTreeMap<u64, TermSupport>,
+    has_entries: bool,
+    /// While it must abstain: the term of the first leader that it followed, or `u64::MAX`.
+    abstains_until_term: Option<u64>,
+}
+
+#[derive(Default)]
+struct GroupState {
+    /// By host.
+    members: Vec<MemberState>,
+    commit_index: u64,
+}
+
+impl GroupState {
+    fn support(&mut self, host: usize, term: u64) -> &mut TermSupport {
+        self.members[host].support_by_term.entry(term).or_default()
+    }
+
+    /// Returns the names of the voters that `supports` selects, unless they are a quorum for `leader`.
+    fn lacks_quorum(&self, leader: usize, supports: impl Fn(usize) -> bool) -> Option<String> {
+        let membership = self.members[leader].membership.filter(|it| !it.has_quorum(&supports))?;
+        let voters = (0..self.members.len()).filter(|it| membership.is_voter(*it) && supports(*it));
+        let names: Vec<String> = voters.map(node_name).collect();
+        Some(if names.is_empty() { "no voter".into() } else { format!("only {}", names.join(" ")) })
+    }
+
+    fn check_raft_event(
+        &mut self,
+        host: usize,
+        event: &RaftEvent,
+        abstains: bool,
+    ) -> Result<(), BrokenRule> {
+        let member = &mut self.members[host];
+        match *event {
+            RaftEvent::Recovered { last, .. } => {
+                member.has_entries = last > 0;
+                member.abstains_until_term = (abstains && last == 0).then_some(u64::MAX);
+            }
+            RaftEvent::ConfigChanged { index, .. } => {
+                member.membership = RaftMembership::from_event(event);
+                member.abstains_until_term.take_if(|_| index > 0);
+            }
+            RaftEvent::Follower { term, leader: 1.., .. } => {
+                member.abstains_until_term =
+                    member.abstains_until_term.map(|first| first.min(term));
+            }
+            RaftEvent::Appended { term_last, .. } => {
+                member.has_entries = true;
+                member.abstains_until_term.take_if(|term| term_last >= *term);
+            }
+            RaftEvent::AppendAcked { term, index, .. } => {
+                let acked = member.acked_by_term.entry(term).or_default();
+                *acked = index.max(*acked);
+            }
+            RaftEvent::Committed { index, .. } => self.commit_index = self.commit_index.max(index),
+            RaftEvent::Candidate { term, .. } => {
+                member.support_by_term.entry(term).or_default().has_entries = member.has_entries;
+            }
+            RaftEvent::VoteGranted { term, to, .. } => {
+                // A vote for itself may be one that a leader has asked for, in a transfer.
+                let must_abstain = member.abstains_until_term.is_some() && to as usize - 1 != host;
+                let support = self.support(to as usize - 1, term);
+                support.voters.insert(host);
+                require!(
+                    !must_abstain || !support.has_entries,
+                    "voted_before_catching_up",
+                    "booted with an empty log, and voted for n{to} in term {term} before it had caught up"
+                );
+            }
+            RaftEvent::Leader { term, last_index, .. } => {
+                member.abstains_until_term = None;
+                self.support(host, term).last_index_at_election = last_index;
+                let voters = &self.members[host].support_by_term[&term].voters;
+                if let Some(names) = self.lacks_quorum(host, |voter| voters.contains(&voter)) {
+                    return Err(broken_rule!(
+                        "elected_without_quorum",
+                        "became the leader of term {term} with the votes of {names}"
+                    ));
+                }
+            }
+            RaftEvent::LeaseRead { term, index, .. } => self.check_read_index(host, term, index)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_audit(
+        &mut self,
+        host: usize,
+        audit: &RaftAudit,
+        view: &CheckView<'_>,
+        waits_for_fsync: bool,
+    ) -> Result<(), BrokenRule> {
+        match *audit {
+            RaftAudit::HeartbeatAccepted { term, leader, .. }
+                if leader as usize <= self.members.len() =>
+            {
+                let leader = leader as usize - 1;
+                self.support(leader, term)
+                    .contact_ns_by_follower
+                    .insert(host, view.mono_ns(leader));
+            }
+            RaftAudit::CommitDecided { term, index, entry_term, wal_segment, wal_end, .. }
+                if index > self.commit_index =>
+            {
+                require!(
+                    entry_term == term,
+                    "committed_earlier_term",
+                    "committed entry {index} of term {entry_term} as the leader of term {term}"
+                );
+                // Of the acknowledgements that a follower sends together, it reports the highest.
+                let has_entry = |voter: usize| {
+                    if voter == host {
+                        return !waits_for_fsync
+                            || view.durable_len(host, &wal_file(wal_segment)) >= wal_end;
+                    }
+                    self.members[voter]
+                        .acked_by_term
+                        .range(term..)
+                        .any(|(_, acked)| *acked >= index)
+                };
+                if let Some(names) = self.lacks_quorum(host, has_entry) {
+                    return Err(broken_rule!(
+                        "committed_without_quorum",
+                        "committed entry {index} when it was durable on {names}"
+                    ));
+                }
+            }
+            RaftAudit::ReadsConfirmed { term, index, since_ns, .. } => {
+                self.check_read_index(host, term, index)?;
+                let contacts = &self.members[host].support_by_term[&term].contact_ns_by_follower;
+                let confirms = |voter| voter == host || contacts.get(&voter) >= Some(&since_ns);
+                if let Some(names) = self.lacks_quorum(host, confirms) {
+                    return Err(broken_rule!(
+                        "read_without_quorum",
+                        "admitted a read after whose arrival {names} had confirmed term {term}"
+                    ));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_read_index(&mut self, host: usize, term: u64, index: u64) -> Result<(), BrokenRule> {
+        let first = self.support(host, term).last_index_at_election + 1;
+        require!(
+            index >= first,
+            "read_before_own_term",
+            "admitted a read at index {index}, before entry {first}, the first of its term {term}"
+        );
+        Ok(())
+    }
+}
+
+#[derive(Default)]
+struct QuorumBacked {
+    groups: BTreeMap<u32, GroupState>,
+    /// `ack_waits_flush` of each host, and whether it abstains with an empty log.
+    settings: BTreeMap<usize, (bool, bool)>,
+    compared_count: u64,
+    broken_rule: &'static str,
+}
+
+impl QuorumBacked {
+    fn check_event(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), BrokenRule> {
+        let host = observed.host;
+        let audit = observed.get::<RaftAudit>();
+        let event = observed.get::<RaftEvent>();
+        let group = match (audit, event) {
+            (Some(&RaftAudit::Configured { ack_waits_flush, abstains_if_empty, .. }), _) => {
+                self.settings.insert(host, (ack_waits_flush, abstains_if_empty));
+                return Ok(());
+            }
+            (
+                Some(
+                    RaftAudit::CommitDecided { group, .. }
+                    | RaftAudit::ReadsConfirmed { group, .. },
+                ),
+                _,
+            )
+            | (_, Some(RaftEvent::Leader { group, .. })) => {
+                self.compared_count += 1;
+                *group
+            }
+            (Some(RaftAudit::HeartbeatAccepted { group, .. }), _) => *group,
+            (_, Some(event)) => event.group(),
+            _ => return Ok(()),
+        };
+        let Some(&(waits_for_fsync, abstains)) = self.settings.get(&host) else { return Ok(()) };
+        let state = self.groups.entry(group).or_insert_with(|| GroupState {
+            members: (0..view.node_count()).map(|_| MemberState::default()).collect(),
+            commit_index: 0,
+        });
+        let result = match event {
+            Some(event) => state.check_raft_event(host, event, abstains),
+            None => {
+                audit.map_or(Ok(()), |audit| state.check_audit(host, audit, view, waits_for_fsync))
+            }
+        };
+        result.map_err(|rule| BrokenRule { text: rule.text + &format_group_suffix(group), ..rule })
+    }
+}
+
+impl Check for QuorumBacked {
+    hears!(RaftEvent, RaftAudit; no Applied);
+    compares!(|check| check.compared_count);
+    violation_code!(|check| check.broken_rule);
+
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        let result = self.check_event(observed, view);
+        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
+    }
+}
