@@ -15,6 +15,7 @@ mod incidents;
 mod like;
 pub mod machine;
 mod suites;
+mod swarms;
 mod variables;
 
 use std::collections::BTreeMap;
@@ -534,8 +535,9 @@ fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError>
     }
     let table = format!("{key}.");
     let children: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
-    let optional =
-        seed::internal::optional_key_names().find(|k| k == key || k.ends_with(&suffixes[0]));
+    // A bare `weight` may be an unset key of the user's node.
+    let optional = seed::internal::optional_key_names()
+        .find(|k| k == key || (k.ends_with(&suffixes[0]) && !k.starts_with("ci.")));
     match matching.as_slice() {
         [] if let Some(optional) = optional => Ok(optional),
         [one] => Ok((**one).to_string()),

@@ -20,8 +20,17 @@ use super::{Library, LoadError, error_at_key, parse_scenario, read_text_file, un
 use seed::doc::{LocatedValue, RawValue, TomlDoc};
 
 /// The keys that describe one particular scenario, and are not inherited.
-const NON_INHERITED_KEYS: [&str; 8] =
-    ["title", "about", "varies", "sibling_of", "shows", "claim", "incident", "without"];
+const NON_INHERITED_KEYS: [&str; 9] = [
+    "title",
+    "about",
+    "varies",
+    "sibling_of",
+    "shows",
+    "claim",
+    "incident",
+    "without",
+    "ci.weight",
+];
 /// The arrays of tables that are inherited entry by entry.
 const INHERITED_ARRAYS: [&str; 2] = ["workload", "fault"];
 /// The maximum length of a `like` chain. It keeps scenarios readable, and detects cycles.

@@ -137,6 +137,11 @@ pub fn aimable_fault_kinds(scenario: &Scenario) -> Result<BTreeSet<String>, &'st
     }
 }
 
+/// The value of `ci.weight`.
+pub fn ci_weight(scenario: &Scenario) -> u64 {
+    scenario.details().keys.ci.weight
+}
+
 /// The effective settings of `scenario` that a file or a flag has set.
 pub fn explicit_settings(scenario: &Scenario) -> impl Iterator<Item = &EffectiveSetting> {
     let details = scenario.details();

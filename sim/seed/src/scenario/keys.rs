@@ -7,7 +7,7 @@
 use host::settings::{SettingField, Settings};
 
 use super::fault_limits::{SwarmTable, ToleratesTable};
-use super::settings::{OptionalCheckKeys, OptionalNodeKeys, OptionalTopLevelKeys};
+use super::settings::{OptionalCheckKeys, OptionalCiKeys, OptionalNodeKeys, OptionalTopLevelKeys};
 use super::{CheckTable, CiBudget, Cluster, Limits, PublishedIncident, ShowsSection, TopLevelKeys};
 use crate::plan::FaultHead;
 use crate::trigger::SOURCE_KEYS;
@@ -60,7 +60,7 @@ pub fn table_schemas() -> Vec<TableSchema> {
         ("shows", with_extra_keys(ShowsSection::fields(), SHOWS_TABLE_KEY_DOCS)),
         ("incident", PublishedIncident::fields()),
         ("measure", with_extra_keys(Vec::new(), MEASURE_KEY_DOCS)),
-        ("ci", CiBudget::fields()),
+        ("ci", [CiBudget::fields(), OptionalCiKeys::fields()].concat()),
         ("limits", Limits::fields()),
         ("claim", with_extra_keys(Vec::new(), CLAIM_KEY_DOCS)),
     ]

@@ -63,6 +63,13 @@ host::settings! {
         aim: Aim = "";
     }
 
+    /// The keys in `[ci]`.
+    pub struct OptionalCiKeys {
+        /// The scenario's share of the time of `sweep NODE`, relative to the node's other
+        /// scenarios. With 0 it is left out. `like` does not inherit it.
+        weight: u64 = "0", "0..1000";
+    }
+
     /// The keys in `[cluster.config]` that every node has, unless it defines them itself.
     pub struct OptionalNodeKeys {
         /// What a power loss can do to a Rust node's unsynced operations: `strict`, or one of the
@@ -79,6 +86,7 @@ const DRAW_TABLE: &str = "cluster.draw";
 pub(crate) struct OptionalKeys {
     pub top_level: OptionalTopLevelKeys,
     pub check: OptionalCheckKeys,
+    pub ci: OptionalCiKeys,
     node: OptionalNodeKeys,
     /// The keys of `node` that each seed draws.
     pub(super) node_choices: Choices,
@@ -93,6 +101,7 @@ pub fn optional_key_names() -> impl Iterator<Item = String> {
     let tables = [
         (String::new(), OptionalTopLevelKeys::fields()),
         ("check.".to_string(), OptionalCheckKeys::fields()),
+        ("ci.".to_string(), OptionalCiKeys::fields()),
         (format!("{NODE_TABLE}."), OptionalNodeKeys::fields()),
     ];
     tables
@@ -110,6 +119,7 @@ impl OptionalKeys {
         let mut keys = OptionalKeys {
             top_level: read_present_keys(r, "", &[]),
             check: read_present_keys(r, "check", &[]),
+            ci: read_present_keys(r, "ci", &[]),
             node: read_present_keys(r, NODE_TABLE, own_fields),
             node_choices: read_choices(
                 r,
@@ -147,6 +157,7 @@ impl OptionalKeys {
         match key.rsplit_once('.') {
             None => set_if_known(&mut self.top_level, key, value),
             Some(("check", name)) => set_if_known(&mut self.check, name, value),
+            Some(("ci", name)) => set_if_known(&mut self.ci, name, value),
             Some((NODE_TABLE, name)) => set_if_known(&mut self.node, name, value),
             Some((DRAW_TABLE, name)) => {
                 self.node_choices.insert(name.into(), value.split(" | ").map(Into::into).collect());
