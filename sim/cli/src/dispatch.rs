@@ -57,7 +57,7 @@ enum CliCommand {
     Cause(cause::CauseArgs),
     /// Reduce a failing seed to a smaller fault plan with the same failure.
     Shrink(shrink::ShrinkArgs),
-    /// Run one scenario, or all of them, with many seeds.
+    /// Run a scenario, a node's swarms or all scenarios with many seeds.
     Sweep(sweep::SweepArgs),
     /// Combine the shards of a sweep and summarise the results.
     Merge(merge::MergeArgs),

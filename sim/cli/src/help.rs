@@ -42,7 +42,7 @@ const EXAMPLES_HELP: &str = "\
 Examples:
   cargo wavetank storm -- redis-server --appendonly yes --appendfsync everysec
   cargo wavetank run snapshot_starves_heartbeat --seed 7
-  cargo wavetank sweep swarm --seeds 0..200
+  cargo wavetank sweep store --budget 1min
 
 ";
 

@@ -55,6 +55,8 @@ struct ListCommandJson<'a> {
     checks: Vec<&'a str>,
     plants: Vec<&'a str>,
     measures: Vec<&'a str>,
+    /// The scenarios that `sweep NODE` runs, by node.
+    swarms: BTreeMap<String, Vec<String>>,
     /// Event names, by the node or component that emits them.
     events: BTreeMap<&'a str, Vec<&'a str>>,
 }
@@ -100,6 +102,7 @@ pub fn render_json(session: &Session) -> String {
         checks: entry_names(checks),
         plants: entry_names(bugs),
         measures: entry_names(metrics),
+        swarms: session.library.swarms_by_node().unwrap_or_default(),
         events: by_emitter,
     })
 }
@@ -122,6 +125,14 @@ pub fn render_text(session: &Session) -> String {
             vec![format!("{word}{more}"), truncate_line(about, 68)]
         });
         text.push_str(&format!("{}\n", render_table(rows.collect(), 2, None)));
+    }
+    let swarms_by_node = session.library.swarms_by_node().unwrap_or_default();
+    if !swarms_by_node.is_empty() {
+        text.push_str(&format!("{}\n", colour.bold("swarms (sweep NODE)")));
+        for (node, swarms) in swarms_by_node {
+            text.push_str(&format!("  {node}\n{}", wrap_text(&swarms.join(", "), 4, 100)));
+        }
+        text.push('\n');
     }
     text.push_str(&format!("{}\n", colour.bold("events that can trigger a fault")));
     for (emitters, registry) in trigger_event_groups(registry) {

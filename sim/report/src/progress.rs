@@ -8,7 +8,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use crate::terminal::{print_stderr, print_stderr_unescaped};
-use crate::text::{format_seconds, format_thousands};
+use crate::text::{count_with_noun, format_seconds, format_thousands};
 
 /// Whether a progress line is currently on the terminal.
 static IS_PROGRESS_VISIBLE: AtomicBool = AtomicBool::new(false);
@@ -105,6 +105,15 @@ impl ProgressLine {
                 failed,
                 p.started_at.elapsed(),
             )
+        });
+    }
+
+    /// Like [`ProgressLine::tick`], for work that ends at `deadline` and not after a total.
+    pub fn tick_until(&mut self, deadline: Instant, done: u64, failed: u64) {
+        self.draw(|p| {
+            let left = deadline.saturating_duration_since(Instant::now()).as_secs();
+            let done = count_with_noun(done, p.item_noun);
+            format!("{}  {done}  {left} s left  {failed} failed", p.label)
         });
     }
 

@@ -12,8 +12,10 @@ mod saved_plans;
 mod search;
 mod suite;
 mod summary;
+mod swarm_table;
 
 pub use findings::{CiFiles, CiReporter};
 pub use html::SweepHtmlReport;
 pub use json::render_summary_json_line;
 pub use summary::SweepSummary;
+pub use swarm_table::SwarmTable;

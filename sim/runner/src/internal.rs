@@ -5,7 +5,8 @@ use std::sync::Arc;
 use host::backend::Attachment;
 use seed::internal::try_run;
 pub use seed::internal::{
-    FinalLoss, IDLE_GAP_NS, SiteId, exit_process, explicit_settings, groups_by_host, with_sites,
+    FinalLoss, IDLE_GAP_NS, SiteId, ci_weight, exit_process, explicit_settings, groups_by_host,
+    with_sites,
 };
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
@@ -18,6 +19,7 @@ use crate::session::Session;
 pub use crate::shrink::strategy::last_occurrence;
 #[cfg(feature = "full")]
 use crate::study::LoadedStudy;
+pub use crate::sweep::budget::share_of_budget;
 
 /// Runs one seed. If the run has no outcome, the error's message starts with any `context`, and its
 /// exit code tells invalid input from a failure of the simulator.

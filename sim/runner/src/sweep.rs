@@ -52,6 +52,7 @@
 // Public only for the other crates of this workspace.
 #[doc(hidden)]
 pub mod batch;
+pub(crate) mod budget;
 mod config;
 pub mod coverage;
 mod directory;

@@ -262,6 +262,7 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         prints_json_summary: false,
         html_report,
         ci_reporter,
+        swarm_table: None,
     };
     let reports = Arc::new(Mutex::new(reports));
     let Some((result, code)) =

@@ -1,13 +1,15 @@
-//! `sweep SCENARIO|all`: runs [`kernel::sweep`] in worker processes, and prints the results.
+//! `sweep SCENARIO|NODE|all`: runs [`kernel::sweep`] in worker processes, and prints the results.
 //!
 //! With `--format json` it prints one line per seed, in seed order, and then the summary.
 
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use host::NoteKind;
 use kernel::error::{Error, worst_exit_code};
+use kernel::internal::{ci_weight, share_of_budget};
 use kernel::outcome::exit;
 use kernel::parallel::lock_ignoring_poison;
 use kernel::session::Session;
@@ -16,7 +18,9 @@ use kernel::sweep::{
 };
 use report::interrupt::InterruptHandler;
 use report::progress::{self, ProgressLine};
-use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
+use report::sweep::{
+    CiReporter, SwarmTable, SweepHtmlReport, SweepSummary, render_summary_json_line,
+};
 use report::terminal::{print_stderr, print_stdout};
 
 use crate::args::{
@@ -26,12 +30,22 @@ use crate::args::{
 /// The argument that selects all scenarios.
 const ALL_SCENARIOS_ARG: &str = "all";
 
+/// The default time budget for the swarms of a node.
+const NODE_BUDGET: Duration = Duration::from_secs(300);
+
 /// The arguments of `sweep`.
 #[derive(Debug, clap::Args)]
 pub struct SweepArgs {
-    /// A scenario name, the path of a .toml file, or `all`.
+    /// A scenario name, the path of a .toml file, a node such as `store` for its swarms (the
+    /// scenarios with a ci.weight), or `all`.
     pub scenario: String,
-    /// The seeds to run, from A up to but excluding B [default: 0 to the scenario's ci.seeds].
+    /// Run seeds for this much wall-clock time, which the swarms of a node share by their ci.weight
+    /// [default: 5min for a node, otherwise none].
+    #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration)]
+    #[arg(conflicts_with_all = ["ci", "seeds_from"])]
+    pub budget: Option<Duration>,
+    /// The seeds to run, from A up to but excluding B [default: 0 to the scenario's ci.seeds, or
+    /// until the budget is spent].
     #[arg(long, value_name = "A..B", value_parser = parse_seed_range)]
     pub seeds: Option<Range<u64>>,
     /// Read the seeds from a file, one per line, as written by --failed-seeds.
@@ -45,7 +59,7 @@ pub struct SweepArgs {
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = parse_branch_count)]
     pub branches: u64,
     /// Start no new seeds after the scenario's ci.seconds, and fail if fewer than ci.seeds ran.
-    /// Implied by `all` without --seeds.
+    /// Implied by `all` without --seeds or --budget.
     #[arg(long)]
     pub ci: bool,
     /// Update the saved plans in faults/plans that still fail the same way, so that they record the
@@ -73,50 +87,106 @@ fn parse_branch_count(text: &str) -> Result<u64, String> {
     number.ok_or_else(|| format!("invalid number of branches `{text}`; expected 1 to 10000"))
 }
 
-/// Sweeps one scenario, or all of them in sequence.
+/// What the argument of `sweep` names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SweepTarget {
+    Scenario,
+    Node,
+    All,
+}
+
+/// Returns what `name` stands for, and the scenarios to sweep.
+fn resolve_target(session: &Session, name: &str) -> Result<(SweepTarget, Vec<String>), Error> {
+    if name == ALL_SCENARIOS_ARG {
+        return Ok((SweepTarget::All, session.library.scenario_names()));
+    }
+    Ok(match session.library.swarms_of(name)? {
+        Some(swarms) => (SweepTarget::Node, swarms),
+        None => (SweepTarget::Scenario, vec![name.to_string()]),
+    })
+}
+
+/// Sweeps one scenario, or several in sequence.
 pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
-    let is_all = args.scenario == ALL_SCENARIOS_ARG;
-    let names = if is_all { session.library.scenario_names() } else { vec![args.scenario.clone()] };
+    let (target, names) = resolve_target(session, &args.scenario)?;
     let report = args
         .runner
         .report
         .as_ref()
         .map(|path| SweepHtmlReport::new(path, session.registry, names.len()));
     let html_report = report.transpose()?;
-    let ci_reporter = CiReporter::new(session, &args.findings.ci_files(), is_all)?;
-    let sweeps = prepare_sweeps(session, &names, build_sweep_config(args, &ci_reporter)?)?;
+    let ci_reporter =
+        CiReporter::new(session, &args.findings.ci_files(), target != SweepTarget::Scenario)?;
+    let config = build_sweep_config(args, target, &ci_reporter)?;
+    let budget = config.time_budget;
+    let sweeps = prepare_sweeps(session, &names, config)?;
     if let Some(path) = args.seeds_from.as_ref().filter(|_| sweeps.is_empty()) {
         print_stderr(&format!("{}: no seed to run\n", path.display()));
         return ci_reporter.write_files().map(|()| exit::OK);
     }
+    let is_human = args.format == OutputFormat::Human;
+    let swarm_table = (target == SweepTarget::Node && is_human).then(|| {
+        let swarms = sweeps.iter().map(|sweep| sweep.scenario().name.clone());
+        SwarmTable::new(&args.scenario, swarms.collect())
+    });
     let reports = SweepOutputs {
         stdout_format: args.format,
         prints_json_summary: true,
         html_report,
         ci_reporter,
+        swarm_table,
     };
     let reports = Arc::new(Mutex::new(reports));
-    let interrupt = InterruptHandler::install()?;
-    let mut codes = Vec::new();
-    for sweep in &sweeps {
-        match run_and_report(sweep, &reports, &interrupt)? {
-            None => return Ok(exit::INTERRUPTED),
-            Some((result, code)) => {
-                args.search.remember(&result)?;
-                codes.push(code);
-            }
-        }
-    }
-    if is_all && args.format == OutputFormat::Human {
+    let codes = run_in_sequence(sweeps, budget, &args.search, &reports);
+    lock_ignoring_poison(&reports).print_swarm_table();
+    let Some(codes) = codes? else { return Ok(exit::INTERRUPTED) };
+    if target == SweepTarget::All && is_human {
         let failed = codes.iter().filter(|code| **code != exit::OK).count();
         print_stdout(&format!("{failed} of {} scenarios failed\n", codes.len()));
     }
     Ok(worst_exit_code(codes))
 }
 
+/// Runs and reports each sweep, within its share of any `budget`. Returns their exit codes, or
+/// `None` if one was interrupted.
+fn run_in_sequence(
+    sweeps: Vec<Sweep<'_>>,
+    budget: Option<Duration>,
+    search: &SearchArgs,
+    reports: &Arc<Mutex<SweepOutputs>>,
+) -> Result<Option<Vec<i32>>, Error> {
+    let interrupt = InterruptHandler::install()?;
+    let started_at = Instant::now();
+    let weights: Vec<u64> = sweeps.iter().map(|sweep| ci_weight(sweep.scenario()).max(1)).collect();
+    let mut codes = Vec::new();
+    for (index, mut sweep) in sweeps.into_iter().enumerate() {
+        if let Some(budget) = budget {
+            let left = budget.saturating_sub(started_at.elapsed());
+            sweep.limit_time_budget(share_of_budget(left, weights[index], &weights[index + 1..]));
+        }
+        // While the saved plans are replayed, a signal must not report the previous sweep again.
+        interrupt.set_fallback({
+            let reports = reports.clone();
+            move || {
+                lock_ignoring_poison(&reports).print_swarm_table();
+                std::process::exit(exit::INTERRUPTED);
+            }
+        });
+        let Some((result, code)) = run_and_report(&sweep, reports, &interrupt)? else {
+            return Ok(None);
+        };
+        search.remember(&result)?;
+        codes.push(code);
+    }
+    Ok(Some(codes))
+}
+
 /// Builds the sweep's config from the flags.
-fn build_sweep_config(args: &SweepArgs, findings: &CiReporter) -> Result<SweepConfig, Error> {
-    let is_all = args.scenario == ALL_SCENARIOS_ARG;
+fn build_sweep_config(
+    args: &SweepArgs,
+    target: SweepTarget,
+    findings: &CiReporter,
+) -> Result<SweepConfig, Error> {
     let runner = &args.runner;
     let mut config = runner.sweep_config(&args.scenario);
     config.run_spec.overrides = args.changes.0.clone();
@@ -127,9 +197,11 @@ fn build_sweep_config(args: &SweepArgs, findings: &CiReporter) -> Result<SweepCo
     config.site_memory = args.search.read_memory()?;
     config.seeds = args.seeds.clone();
     config.seed_list = args.seeds_from.as_deref().map(SeedListFile::read).transpose()?;
-    config.apply_ci_time_limit =
-        args.ci || (is_all && config.seeds.is_none() && config.seed_list.is_none());
-    if let Some(dir) = runner.out.clone().filter(|_| is_all) {
+    config.apply_ci_time_limit = args.ci
+        || (target == SweepTarget::All && config.seeds.is_none() && config.seed_list.is_none());
+    let has_default_budget = target == SweepTarget::Node && !args.ci && config.seed_list.is_none();
+    config.time_budget = args.budget.or(has_default_budget.then_some(NODE_BUDGET));
+    if let Some(dir) = runner.out.clone().filter(|_| target != SweepTarget::Scenario) {
         config.results_dir = ResultsDirectory::SubdirectoryOf(dir);
     }
     config.renew_plans = args.keep;
@@ -179,13 +251,15 @@ pub fn run_and_report(
         let handle = handle.clone();
         let reports = reports.clone();
         move || {
-            lock_ignoring_poison(&reports)
-                .write_summary_and_reports(&handle.close_and_collect(Some(exit::INTERRUPTED)));
+            let mut reports = lock_ignoring_poison(&reports);
+            reports.write_summary_and_reports(&handle.close_and_collect(Some(exit::INTERRUPTED)));
+            reports.print_swarm_table();
             std::process::exit(exit::INTERRUPTED);
         }
     });
     let format = lock_ignoring_poison(reports).stdout_format;
     let mut progress = ProgressLine::new(&sweep.scenario().name, open.pending_seed_count());
+    let deadline = open.budget_deadline();
     let mut has_warned = false;
     let ran = open.run(&|| interrupt.is_stopped(), move |event| match event {
         SweepEvent::NextSeedResult { result, json } => {
@@ -202,7 +276,10 @@ pub fn run_and_report(
                 print_stdout(&format!("{json}\n"));
             }
         }
-        SweepEvent::Progress { finished, failed } => progress.tick(finished, failed),
+        SweepEvent::Progress { finished, failed } => match deadline {
+            Some(deadline) => progress.tick_until(deadline, finished, failed),
+            None => progress.tick(finished, failed),
+        },
         _ => {}
     });
     if let Err(error) = ran {
@@ -235,9 +312,17 @@ pub struct SweepOutputs {
     pub html_report: Option<SweepHtmlReport>,
     /// The files for CI.
     pub ci_reporter: CiReporter,
+    /// The table that closes the sweep of a node.
+    pub swarm_table: Option<SwarmTable>,
 }
 
 impl SweepOutputs {
+    fn print_swarm_table(&mut self) {
+        if let Some(table) = self.swarm_table.take() {
+            print_stdout(&table.render());
+        }
+    }
+
     /// Prints the summary and writes the report files. Returns the exit code of the sweep, combined
     /// with that of any write error.
     fn write_summary_and_reports(&mut self, result: &SweepResult) -> i32 {
@@ -245,6 +330,9 @@ impl SweepOutputs {
         result.not_reproduced_warning.iter().for_each(|warning| print_stderr(warning));
         let page = self.html_report.as_mut().map_or(Ok(()), |report| report.add_scenario(result));
         let findings = self.ci_reporter.add_sweep(result);
+        if let Some(table) = &mut self.swarm_table {
+            table.add(result);
+        }
         match self.stdout_format {
             OutputFormat::Json if !self.prints_json_summary => {}
             OutputFormat::Json => print_stdout(&render_summary_json_line(result)),

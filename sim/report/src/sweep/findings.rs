@@ -118,6 +118,7 @@ impl CiReporter {
         // Only a complete sweep shows that a known failure is gone.
         let seeds = &result.requested_seeds;
         let is_complete = seeds.explicit_seeds.is_none()
+            && !result.tally.has_time_budget
             && seeds.shard.shard_count == 1
             && result.tally.seed_count == seeds.count();
         if let Some(path) =

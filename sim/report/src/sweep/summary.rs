@@ -49,8 +49,11 @@ impl SweepSummary<'_> {
         let seeds = &self.requested_seeds;
         let done = format_thousands(self.tally.seed_count);
         let all = format_thousands(seeds.count());
-        let resume_hint =
-            if self.exit_code() == exit::INTERRUPTED { "; run it again to resume" } else { "" };
+        let resume_hint = match self.exit_code() {
+            exit::INTERRUPTED if self.tally.has_time_budget => "; add --resume to continue",
+            exit::INTERRUPTED => "; run it again to resume",
+            _ => "",
+        };
         let change_args = self.run_spec.overrides.to_shell_arguments();
         let origin =
             self.build_origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
@@ -405,7 +408,16 @@ impl SweepSummary<'_> {
     fn render_verdict(&self, colour: ColourMode) -> String {
         let t = &self.tally;
         let mut text = String::new();
-        if t.ran_out_of_time {
+        if t.has_time_budget {
+            let has_unreached = t.sometimes_counts.values().any(|it| it.times_reached == 0);
+            if has_unreached && t.seed_count < self.scenario.ci.seeds {
+                let line = format!(
+                    "`sometimes` checks are not enforced below ci.seeds = {}",
+                    self.scenario.ci.seeds
+                );
+                text.push_str(&format!("  {}\n", colour.warn(&line)));
+            }
+        } else if t.ran_out_of_time {
             let done = format_thousands(t.seed_count);
             let limit = self.scenario.ci.seconds;
             let all = format_thousands(self.requested_seeds.count());

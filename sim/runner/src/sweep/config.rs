@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::known::{FailureKindKey, KnownFailures};
 use super::runner::{SeedIsolation, WorkerConfig};
@@ -33,6 +34,10 @@ pub struct SweepConfig {
     /// Whether to stop starting seeds after the scenario's `ci.seconds`. The sweep then fails if
     /// fewer than `ci.seeds` have finished.
     pub apply_ci_time_limit: bool,
+    /// The wall time after which only the seeds that a verdict needs are started. It replaces
+    /// `ci.seconds`, and lifts the default end of `seeds`.
+    #[doc(hidden)]
+    pub time_budget: Option<Duration>,
     /// How seeds are run.
     pub worker_config: WorkerConfig,
     /// Where results are stored.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use host::text::shell_quote;
 use seed::scenario::Scenario;
 
+use super::budget;
 use super::config::{ResultsDirectory, ResumeMode, SweepConfig};
 use super::directory::{self, OpenedSweepDirectory};
 use super::envelope::SweepManifest;
@@ -52,7 +53,9 @@ impl<'a> Sweep<'a> {
         let (seeds, listed_aims) = match &config.seed_list {
             Some(list) => list.seeds_for_scenario(&scenario.name, config.shard)?,
             None => {
-                let range = config.seeds.clone().unwrap_or(0..scenario.ci.seeds);
+                let default =
+                    config.time_budget.map_or(0..scenario.ci.seeds, |_| budget::DEFAULT_SEEDS);
+                let range = config.seeds.clone().unwrap_or(default);
                 (SeedSet::from_range(range, config.shard), BTreeMap::new())
             }
         };
@@ -69,6 +72,12 @@ impl<'a> Sweep<'a> {
         &self.seeds
     }
 
+    /// Reduces the time budget, if there is one, to this sweep's share of it.
+    #[doc(hidden)]
+    pub fn limit_time_budget(&mut self, share: Duration) {
+        self.config.time_budget = self.config.time_budget.map(|budget| budget.min(share));
+    }
+
     /// Runs the sweep to completion. Failing seeds do not cause an `Err`; see
     /// [`SweepResult::exit_code`].
     pub fn run(&self) -> Result<SweepResult, Error> {
@@ -83,9 +92,15 @@ impl<'a> Sweep<'a> {
     pub fn open(&self) -> Result<LockedSweep<'_>, Error> {
         let Sweep { session, config, loaded_spec, seeds, listed_aims } = self;
         let scenario = &loaded_spec.scenario;
+        let budget_deadline = config.time_budget.map(|budget| Instant::now() + budget);
+        let has_time_budget = budget_deadline.is_some();
         let dir = self.directory();
         let on_mismatch = match (config.resume_mode, &config.results_dir) {
             (ResumeMode::Auto, ResultsDirectory::Default) => OnResultsMismatch::DiscardResults,
+            // A swarm that an interrupted sweep did not reach may have results of an earlier build.
+            (ResumeMode::IfPresent, ResultsDirectory::Default) if has_time_budget => {
+                OnResultsMismatch::DiscardResults
+            }
             (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnResultsMismatch::Refuse,
             (ResumeMode::Required, _) => OnResultsMismatch::RequireExisting,
         };
@@ -108,7 +123,9 @@ impl<'a> Sweep<'a> {
             ));
         }
         result_lines_by_seed.retain(|seed, _| seeds.contains(*seed));
-        if result_lines_by_seed.len() as u64 == seeds.count()
+        // A sweep with a budget rarely completes its range, so its results would grow with each rerun.
+        if (has_time_budget || result_lines_by_seed.len() as u64 == seeds.count())
+            && config.resume_mode == ResumeMode::Auto
             && on_mismatch == OnResultsMismatch::DiscardResults
         {
             results_file.clear()?;
@@ -128,6 +145,7 @@ impl<'a> Sweep<'a> {
             .failure_policy
             .empty_tally(seeds.shard.shard_count, session.is_fix_scenario(name_or_path, scenario));
         tally.is_biased_sample = seeds.explicit_seeds.is_some();
+        tally.has_time_budget = has_time_budget;
         // Replaying saved plans with this build proves nothing about the results of a different
         // build.
         let (replayed_plans, provenance) = match &build_mismatch {
@@ -166,7 +184,13 @@ impl<'a> Sweep<'a> {
             TaskQueue::of_seeds(seeds.clone(), done, listed_aims.clone())
         };
         let state = SweepState::new(result, recorded_origin, results_file, result_lines_by_seed);
-        Ok(LockedSweep { sweep: self, pending_count, tasks, state: Arc::new(Mutex::new(state)) })
+        Ok(LockedSweep {
+            sweep: self,
+            pending_count,
+            budget_deadline,
+            tasks,
+            state: Arc::new(Mutex::new(state)),
+        })
     }
 
     pub(super) fn loaded_spec(&self) -> &LoadedRunSpec {
@@ -183,6 +207,9 @@ impl<'a> Sweep<'a> {
                 let mut dir_name = format!("{name}-{}-{}", range.start, range.end);
                 if shard.shard_count > 1 {
                     dir_name.push_str(&format!("-{}of{}", shard.number, shard.shard_count));
+                }
+                if self.config.time_budget.is_some() {
+                    dir_name.push_str("-budget");
                 }
                 let mut options = self.loaded_spec.spec.shell_arguments();
                 options.extend(listed.iter().map(|listed| format!("{listed:?}")));
@@ -212,9 +239,13 @@ impl<'a> Sweep<'a> {
         if lines.is_empty() {
             return;
         }
-        let total = self.seeds.count();
+        let of_total = if self.config.time_budget.is_some() {
+            String::new()
+        } else {
+            format!(" of {}", self.seeds.count())
+        };
         self.session.emit_diagnostic(&format!(
-            "{}: {} of {total} seeds are there already\n",
+            "{}: {}{of_total} seeds are there already\n",
             path.display(),
             lines.len()
         ));
@@ -260,6 +291,7 @@ pub struct LockedSweep<'a> {
     sweep: &'a Sweep<'a>,
     /// The number of seeds that had no result when the directory was opened.
     pending_count: u64,
+    budget_deadline: Option<Instant>,
     tasks: TaskQueue,
     state: Arc<Mutex<SweepState>>,
 }
@@ -268,6 +300,12 @@ impl LockedSweep<'_> {
     /// The number of seeds that remain to be run.
     pub fn pending_seed_count(&self) -> u64 {
         self.pending_count
+    }
+
+    /// When the time budget ends, if there is one.
+    #[doc(hidden)]
+    pub fn budget_deadline(&self) -> Option<Instant> {
+        self.budget_deadline
     }
 
     /// Returns a handle for collecting the result after [`LockedSweep::run`], or for ending the
@@ -288,18 +326,36 @@ impl LockedSweep<'_> {
     ) -> Result<(), Error> {
         let Sweep { session, config, loaded_spec, .. } = self.sweep;
         lock_ignoring_poison(&self.state).set_observer(Box::new(observer));
-        let budget = Duration::from_secs(loaded_spec.scenario.ci.seconds);
+        let ci = &loaded_spec.scenario.ci;
         let mut tasks = self.tasks;
-        tasks.deadline = config.apply_ci_time_limit.then(|| Instant::now() + budget);
+        if self.budget_deadline.is_some() {
+            tasks.deadline = self.budget_deadline;
+            tasks.guarantee_runs(budget::SEEDS_MIN.min(ci.seeds));
+        } else if config.apply_ci_time_limit {
+            tasks.deadline = Some(Instant::now() + Duration::from_secs(ci.seconds));
+        }
         let runner = SeedRunner::new(session, loaded_spec, tasks);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
-        runner.run(&config.worker_config, &stop_workers, &mut |result| {
+        let mut record = |result: SeedResult| {
             let mut state = lock_ignoring_poison(&self.state);
             state.record_result(&result)?;
             is_over.store(state.rejects_results(), Ordering::SeqCst);
             Ok(())
-        })?;
+        };
+        runner.run(&config.worker_config, &stop_workers, &mut record)?;
+        while self.budget_deadline.is_some() && !stop_workers() {
+            let extra = lock_ignoring_poison(&self.state).extra_seed_count()?;
+            if extra == 0 {
+                break;
+            }
+            session.emit_diagnostic(&format!(
+                "{}: too few seeds for a verdict; running {extra} more beyond the budget\n",
+                loaded_spec.scenario.name
+            ));
+            runner.tasks.guarantee_runs(extra);
+            runner.run(&config.worker_config, &stop_workers, &mut record)?;
+        }
         if stop() { Ok(()) } else { lock_ignoring_poison(&self.state).finalize_results() }
     }
 }

@@ -88,7 +88,7 @@ pub struct PeakUsage {
 pub(super) struct SeedRunner<'a> {
     session: &'a Session,
     loaded_spec: &'a LoadedRunSpec,
-    tasks: TaskQueue,
+    pub tasks: TaskQueue,
     peak_usage: Mutex<PeakUsage>,
 }
 

@@ -7,8 +7,10 @@ use std::time::Instant;
 use seed::evidence::TestMistakeKind;
 use seed::outcome::exit;
 
+use super::budget;
 use super::directory::parse_seed_result;
 use super::outcome::SweepResult;
+use super::tally::SweepTally;
 use crate::error::Error;
 use crate::json;
 use crate::origin::RunProvenance;
@@ -47,6 +49,7 @@ pub struct SweepState {
     /// much less memory than parsed results.
     out_of_order_results: LinesBySeed,
     next_seed_to_tally: u64,
+    last_tallied_seed: Option<u64>,
     finished_count: u64,
     started_at: Instant,
     /// Whether the first result showed a setup mistake, where no client succeeds. If so, no other
@@ -72,6 +75,7 @@ impl SweepState {
             seed_list_provenance,
             results_file,
             out_of_order_results: stored,
+            last_tallied_seed: None,
             finished_count: 0,
             started_at: Instant::now(),
             is_misconfigured: false,
@@ -131,9 +135,25 @@ impl SweepState {
         for (seed, line) in std::mem::replace(&mut self.out_of_order_results, later) {
             let result = parse_seed_result(seed, &line)?;
             Arc::make_mut(&mut self.result.tally).add(&result);
+            self.last_tallied_seed = Some(seed);
             (self.observer)(SweepEvent::NextSeedResult { result: &result, json: &line });
         }
         Ok(())
+    }
+
+    /// The number of further seeds that the verdict needs, although the time budget is spent.
+    pub fn extra_seed_count(&self) -> Result<u64, Error> {
+        let SweepResult { scenario, requested_seeds, tally, .. } = &self.result;
+        // A search can stop with gaps, which further runs would fill. Count on a copy, so that the
+        // results are still reported in order.
+        let mut tally = SweepTally::clone(tally);
+        for (seed, line) in &self.out_of_order_results {
+            tally.add(&parse_seed_result(*seed, line)?);
+        }
+        if !tally.needs_more_seeds(scenario) {
+            return Ok(0);
+        }
+        Ok(budget::extra_seed_count(tally.seed_count, scenario.ci.seeds, requested_seeds.count()))
     }
 
     /// Counts the remaining results after the last seed has run, and sorts the results file.
@@ -162,6 +182,11 @@ impl SweepState {
             // The sample is biased: failing seeds wait for their second run, while most others are
             // counted immediately.
             Arc::make_mut(&mut self.result.tally).is_biased_sample = true;
+        }
+        if self.result.tally.has_time_budget {
+            // The requested end was only a limit. Reports name the range that repeats this sweep.
+            let range = &mut self.result.requested_seeds.range;
+            range.end = self.last_tallied_seed.map_or(range.start, |seed| seed + 1);
         }
         let passed = self.result.tally.passed_count();
         let provenances = self

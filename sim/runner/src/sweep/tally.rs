@@ -236,6 +236,9 @@ pub struct SweepTally {
     pub branches_and_branched_seeds: (u64, u64),
     /// Whether time ran out before all seeds had started.
     pub ran_out_of_time: bool,
+    /// Whether the sweep has a time budget, so that running out of time is its normal end.
+    #[doc(hidden)]
+    pub has_time_budget: bool,
     /// How often each `sometimes` check was reached, by name.
     pub sometimes_counts: BTreeMap<String, SometimesCounts>,
     /// The totals for each kind of fault, by name.
@@ -430,15 +433,27 @@ impl SweepTally {
     /// Returns whether faults were planned but none had an effect in any seed. False for a fix, and
     /// unless the sweep is a representative sample of at least `ci.seeds` seeds.
     pub fn faults_had_no_effect(&self, scenario: &Scenario) -> bool {
-        let sum = |i: usize| self.fault_counts.values().map(|counts| counts[i]).sum::<u64>();
         let is_large = !self.is_biased_sample && self.seed_count >= scenario.ci.seeds;
-        is_large && !self.is_fix_scenario && sum(0) > 0 && sum(2) == 0
+        is_large && self.lacks_fault_effects()
+    }
+
+    fn lacks_fault_effects(&self) -> bool {
+        let sum = |i: usize| self.fault_counts.values().map(|counts| counts[i]).sum::<u64>();
+        !self.is_fix_scenario && sum(0) > 0 && sum(2) == 0
+    }
+
+    /// Returns whether the verdict may be due to a small sample: no seed fails the sweep, but a rule
+    /// about all seeds does, or no fault has had an effect yet.
+    pub(super) fn needs_more_seeds(&self, scenario: &Scenario) -> bool {
+        self.failure_exit_codes().next().is_none()
+            && (self.exit_code_ignoring_seeds(scenario) != exit::OK || self.lacks_fault_effects())
     }
 
     /// Returns whether time ran out before `ci.seeds` seeds had finished, or before this shard had
     /// finished its part of them.
     pub fn timed_out_before_min_seeds(&self, scenario: &Scenario) -> bool {
         self.ran_out_of_time
+            && !self.has_time_budget
             && self.seed_count < scenario.ci.seeds.div_ceil(self.shard_count.max(1))
     }
 

@@ -26,6 +26,8 @@ struct Schedules {
     /// In a search it has no seeds, so it hands out second runs immediately.
     seeds: SeedSchedule<Box<SeedResult>>,
     search: Option<SearchSchedule>,
+    /// The number of first runs that may still start regardless of the deadline.
+    guaranteed_runs: u64,
 }
 
 /// The remaining work of a sweep.
@@ -34,7 +36,7 @@ pub(super) struct TaskQueue {
     has_new_result: Condvar,
     /// The aimed runs of a list of seeds, by number.
     listed_aims: BTreeMap<u64, AimedRun>,
-    /// After this time, only second runs are started.
+    /// After this time, only second runs and guaranteed ones are started.
     pub deadline: Option<Instant>,
 }
 
@@ -45,8 +47,11 @@ impl TaskQueue {
         done: BTreeSet<u64>,
         listed_aims: BTreeMap<u64, AimedRun>,
     ) -> TaskQueue {
-        let schedules =
-            Mutex::new(Schedules { seeds: SeedSchedule::new(seeds, done), search: None });
+        let schedules = Mutex::new(Schedules {
+            seeds: SeedSchedule::new(seeds, done),
+            search: None,
+            guaranteed_runs: 0,
+        });
         TaskQueue { schedules, has_new_result: Condvar::new(), listed_aims, deadline: None }
     }
 
@@ -56,10 +61,16 @@ impl TaskQueue {
         queue
     }
 
+    /// Lets the next `count` first runs start regardless of the deadline.
+    pub fn guarantee_runs(&self, count: u64) {
+        lock_ignoring_poison(&self.schedules).guaranteed_runs = count;
+    }
+
     /// Returns the next task for `worker`, which is `None` if it has not been started yet. It blocks
     /// while a search needs the results of other workers.
     pub fn next(&self, worker: Option<u64>, stop: ShouldStopFn<'_>) -> Option<SeedTask> {
-        let first = |seed, aimed| {
+        let first = |schedules: &mut Schedules, seed, aimed| {
+            schedules.guaranteed_runs = schedules.guaranteed_runs.saturating_sub(1);
             Some(SeedTask {
                 request: SeedRequest { seed, aimed, is_rerun: false },
                 first_run: None,
@@ -67,10 +78,11 @@ impl TaskQueue {
         };
         let mut schedules = lock_ignoring_poison(&self.schedules);
         while !stop() {
-            let is_late = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            let is_late = schedules.guaranteed_runs == 0
+                && self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
             match schedules.seeds.next_task(worker, is_late) {
                 Some(ScheduledRun::First(seed)) => {
-                    return first(seed, self.listed_aims.get(&seed).cloned());
+                    return first(&mut schedules, seed, self.listed_aims.get(&seed).cloned());
                 }
                 Some(ScheduledRun::Rerun(pending)) => {
                     let aimed = pending.first_result.aimed.clone();
@@ -81,7 +93,7 @@ impl TaskQueue {
                 None => {}
             }
             match schedules.search.as_mut().filter(|_| !is_late)?.next() {
-                NextRun::Start(number, aimed) => return first(number, aimed),
+                NextRun::Start(number, aimed) => return first(&mut schedules, number, aimed),
                 NextRun::Done => break,
                 NextRun::Wait => {
                     let woken = self.has_new_result.wait_timeout(schedules, STOP_POLL_INTERVAL);
