@@ -303,6 +303,20 @@ fn only_messages_of_one_class_are_dropped() {
 }
 
 #[test]
+fn held_requests_arrive_once_when_the_fault_ends() {
+    let line = n1_fault_toml("requests_late", "class=odd share=100% direction=in");
+    let (received, outcome) = run_traffic(STREAM_PATTERN, 3, &line, 1);
+    let span = first_fault_window_us(&outcome);
+    let sent =
+        || [2, 3].into_iter().flat_map(|from| messages_sent_during(&received, (from, 1), span));
+    let held: Vec<_> = sent().filter(|it| it.sequence % 2 == 1).collect();
+    assert!(held.len() > 2, "{held:?}");
+    assert!(held.iter().all(|it| it.sent_us + it.latency_us() >= span.1), "{held:?}");
+    assert!(sent().all(|it| it.sequence % 2 == 1 || it.latency_us() < MAX_NORMAL_LATENCY_US));
+    assert!(copies_by_message(&received).values().all(|copies| copies.len() == 1));
+}
+
+#[test]
 fn connections_are_reset_once_or_repeatedly() {
     let connections = |received: &[ReceivedMessage]| -> BTreeSet<(u64, u64, u64)> {
         let here = received.iter().filter(|h| h.from == 1 || h.to == 1);
@@ -404,6 +418,7 @@ link_holds direction=both|out|in
 link_half_open direction=both|out|in
 link_grey factor=10..1000 loss=0%..20%
 class_lossy class=odd|even share=50%..100%
+requests_late class=odd|even
 connection_reset share=10%..100% every=0ns|30ms
 reader_slow rate=0B/s|10KB/s|100KB/s
 crash

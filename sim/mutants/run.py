@@ -24,7 +24,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("draw", type=int, help="which of the disjoint samples to take, from 1")
     parser.add_argument("--count", type=int, default=40, help="the sample size (default: 40)")
     parser.add_argument(
-        "--budget", type=float, default=300, help="CPU seconds for each mutant (default: 300)"
+        "--budget", type=float, default=120, help="CPU seconds for each mutant (default: 120)"
     )
     parser.add_argument("--only", type=int, nargs="+", metavar="N", help="sweep only these mutants")
     parser.add_argument("--list", action="store_true", help="build, and print the mutants as diffs")

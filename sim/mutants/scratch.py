@@ -19,7 +19,6 @@ pub(crate) fn active_mutant() -> u32 {{
     *NUMBER.get_or_init(|| std::env::var("{SWITCH_VARIABLE}").map_or(0, |n| n.parse().unwrap()))
 }}
 """
-IDLE_CRATES = ["programs", "images", "grid"]
 CRATE_ROOTS = ["nodes/raft/src/lib.rs", "nodes/store/src/lib.rs", "nodes/broker/src/lib.rs"]
 # Names the mutant to blame for compile errors in the code that follows; 0 is none. Errors in the
 # signature or the original body mean that the switch cannot be used, as in a `const fn`.
@@ -54,8 +53,6 @@ class Scratch:
 
     def compile(self) -> None:
         build = ["cargo", "build", "--release", "--quiet", "--message-format=json", "--bin=wavetank"]
-        # No swarm runs these crates.
-        build += [f"--config=profile.release.package.{crate}.opt-level=0" for crate in IDLE_CRATES]
         subprocess.run(build, cwd=self.directory, check=True, stdout=subprocess.DEVNULL)
 
     def write_sources(self, sample: list[Mutant]) -> None:

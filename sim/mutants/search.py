@@ -33,6 +33,7 @@ class SearchResult:
 @dataclass
 class SwarmProgress:
     name: str
+    weight: int
     next_seed: int = 0
     cpu_seconds: float = 0
     # Whether the last sweep failed only because it never reached a `sometimes` check.
@@ -42,15 +43,16 @@ class SwarmProgress:
 def search(
     scratch: Scratch, number: int, nodes: tuple[str, ...] | None, budget: float
 ) -> SearchResult:
-    """Gives each swarm of `nodes` an equal share of `budget` CPU seconds, in growing sweeps."""
-    swarms = [
-        SwarmProgress(path.stem)
-        for path in sorted(scratch.project.glob("sim/scenarios/swarm*.toml"))
-        if nodes is None or tomllib.loads(path.read_text())["cluster"]["node"] in nodes
-    ]
+    """Shares `budget` CPU seconds among the swarms of `nodes` by `ci.weight`, in growing sweeps."""
+    swarms = []
+    for path in sorted(scratch.project.glob("sim/scenarios/swarm*.toml")):
+        scenario = tomllib.loads(path.read_text())
+        weight = scenario["ci"].get("weight", 0)
+        if weight and (nodes is None or scenario["cluster"]["node"] in nodes):
+            swarms.append(SwarmProgress(path.stem, weight))
     result = SearchResult()
     while result.cpu_seconds < budget and not result.check:
-        swarm = min(swarms, key=lambda swarm: swarm.cpu_seconds)
+        swarm = min(swarms, key=lambda swarm: swarm.cpu_seconds / swarm.weight)
         seeds = range(swarm.next_seed, swarm.next_seed + 2 + swarm.next_seed // 4)
         summary, cpu_seconds = sweep(scratch, number, swarm.name, seeds)
         swarm.next_seed = seeds.stop

@@ -17,6 +17,7 @@ mod judge;
 mod members;
 mod net;
 mod raft;
+mod rules;
 
 use std::collections::BTreeSet;
 
@@ -148,6 +149,8 @@ fn all_bug_cases() -> impl Iterator<Item = &'static BugCase> {
         judge::LINEARIZABILITY_BUGS,
         members::MEMBERSHIP_BUGS,
         net::CORRUPTION_BUGS,
+        rules::RAFT_RULE_BUGS,
+        rules::BROKER_RULE_BUGS,
     ];
     let broker = broker::ALL_BROKER_BUG_CASES;
     let all = own.iter().chain(raft).chain(&others).chain(&broker);

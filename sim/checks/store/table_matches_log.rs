@@ -140,13 +140,14 @@ struct TableMatchesLog {
     initial: TableModel,
     newest: TableModel,
     log: BTreeMap<u64, ModelledEntry>,
+    has_diverged: bool,
     compared_count: u64,
     broken_rule: &'static str,
 }
 
 impl TableMatchesLog {
     fn check_event(&mut self, observed: &ObservedEvent<'_>) -> Result<(), BrokenRule> {
-        match observed.get() {
+        match observed.get().filter(|_| !self.has_diverged) {
             Some(TableAudit::Applied { index, command, result, row_count }) => {
                 self.compared_count += 1;
                 let model = &mut self.newest;
@@ -158,6 +159,7 @@ impl TableMatchesLog {
                 });
                 // `state_machine_safety` reports nodes that apply different entries.
                 if expected.command != *command {
+                    self.has_diverged = true;
                     return Ok(());
                 }
                 require!(

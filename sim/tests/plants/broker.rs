@@ -21,7 +21,7 @@ const INCOMPLETE_REPLICA_CHECKS: &[&str] = &["consumer_below_high_watermark", "i
 /// The checks that may eventually fail once an incomplete replica becomes leader. A group whose
 /// offset is past the end of the log resets it, and commits a lower offset. Diverged replicas may
 /// also stall the partition.
-const DATA_LOSS_CHECKS: &[&str] = &[
+pub const DATA_LOSS_CHECKS: &[&str] = &[
     "acked_never_lost",
     "commits_never_lost",
     "consumer_below_high_watermark",

@@ -46,6 +46,21 @@ pub const DIVERGENCE_CHECKS: &[&str] = &[
     "state_machine_safety",
 ];
 
+/// The checks that fail at a broken rule, before it does harm. Each runs only in its own test cases,
+/// because it would end the run before the check of a symptom is tested.
+const RULE_CHECKS: &[&str] = &[
+    "electable_replicas_complete",
+    "fsync_before_use",
+    "groups_match_log",
+    "lease_backed",
+    "log_durable_as_reported",
+    "log_state_matches",
+    "metadata_rules",
+    "quorum_backed",
+    "stale_requests_fenced",
+    "table_matches_log",
+];
+
 /// A test case: an injected bug, the check that must catch it, the scenario to run, and the
 /// required rate (one seed in `max_seeds_per_catch`).
 #[derive(Clone, Copy)]
@@ -137,7 +152,9 @@ impl BugCase {
         seeds: impl IntoIterator<Item = u64>,
         muted: &BTreeSet<&str>,
     ) -> BTreeMap<u64, BTreeSet<String>> {
-        let mute: String = muted.iter().map(|check| format!(" --mute {check}")).collect();
+        let rules = RULE_CHECKS.iter().filter(|check| **check != self.catching_check);
+        let mute: String =
+            muted.iter().chain(rules).map(|check| format!(" --mute {check}")).collect();
         let BugCase { bug_name: name, scenario, .. } = self;
         let mut failed = run_seeds_one_by_one(&format!("{scenario} --plant {name}{mute}"), seeds);
         if self.allows_node_failure {
@@ -189,8 +206,9 @@ impl BugCase {
     /// once it is muted too.
     fn isolates_its_check(&self, seed: u64) -> bool {
         let BugCase { catching_check, consequent_checks, earlier_checks, .. } = self;
-        // The report of a stopped node cannot be muted.
-        if *catching_check == NODE_FAILURE_CHECK {
+        // The report of a stopped node cannot be muted. A run that continues after a broken rule
+        // may fail in any way.
+        if *catching_check == NODE_FAILURE_CHECK || RULE_CHECKS.contains(catching_check) {
             return true;
         }
         let related = consequent_checks

@@ -1,0 +1,71 @@
+//! Each rule of `sim/docs/invariants.md`, with an injected bug that breaks it in a default swarm.
+//! `kernel` stands for an assertion in the node.
+
+use super::broker::DATA_LOSS_CHECKS;
+use crate::planted::{BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case};
+
+const fn raft(bug: &'static str, check: &'static str, swarm: &'static str, seeds: u64) -> BugCase {
+    bug_case(bug, check, swarm, seeds).allow_failed_checks(DIVERGENCE_CHECKS)
+}
+
+const fn broker(
+    bug: &'static str,
+    check: &'static str,
+    swarm: &'static str,
+    seeds: u64,
+) -> BugCase {
+    bug_case(bug, check, swarm, seeds).allow_failed_checks(DATA_LOSS_CHECKS)
+}
+
+pub const RAFT_RULE_BUGS: &[BugCase] = &[
+    raft("lease_ignores_drift", "lease_backed", "swarm_elections", 4),
+    raft("promise_counts_first_tick", "lease_backed", "swarm_elections", 4),
+    raft("lease_from_ack", "lease_backed", "swarm_elections", 4),
+    raft("lease_ignores_new_voters", "lease_backed", "swarm_small", 10),
+    raft("short_promise_echoed", "lease_backed", "swarm_lagging", 40),
+    raft("vote_right_after_boot", "lease_backed", "swarm_elections", 20),
+    raft("lease_survives_transfer", "lease_backed", "swarm_busy", 40),
+    raft("stale_grant_counts", "quorum_backed", "swarm_elections", 40),
+    raft("quorum_too_small", "quorum_backed", "swarm", 4),
+    raft("own_log_before_fsync", "quorum_backed", "swarm_disks", 4),
+    raft("read_confirmed_by_old_reply", "quorum_backed", "swarm_settings", 10),
+    raft("read_before_own_term", "quorum_backed", "swarm_busy", 10),
+    raft("empty_disk_votes", "quorum_backed", "swarm_wiped", 10),
+    raft("vote_before_fsync", "fsync_before_use", "swarm_elections", 4),
+    raft("term_confirmed_before_fsync", "fsync_before_use", "swarm_settings", 20),
+    raft("compact_before_snapshot_durable", "fsync_before_use", "swarm_busy", 4),
+    raft("stale_leader_renews_promise", "kernel", "swarm_elections", 10),
+    raft("stale_sequence_applied", "table_matches_log", "swarm_settings", 20),
+    raft("retry_keeps_session_old", "table_matches_log", "swarm_settings", 20),
+    raft("session_not_in_snapshot", "table_matches_log", "swarm_busy", 4),
+];
+
+pub const BROKER_RULE_BUGS: &[BugCase] = &[
+    broker("restart_keeps_epoch", "metadata_rules", "swarm_replicas", 4),
+    broker("unclean_elected", "metadata_rules", "swarm_replicas", 10),
+    broker("producer_id_reused", "metadata_rules", "swarm_broker", 60),
+    broker("joining_replica_not_counted", "electable_replicas_complete", "swarm_replicas", 10),
+    broker("emptied_in_sync", "electable_replicas_complete", "swarm_replicas", 4),
+    broker("joins_before_deleting", "electable_replicas_complete", "swarm_groups", 40),
+    broker("partition_epoch_unchecked", "stale_requests_fenced", "swarm_groups", 40),
+    broker("old_boot_registers", "stale_requests_fenced", "swarm_groups", 40),
+    broker("registration_unchecked", "stale_requests_fenced", "swarm_replicas", 10),
+    broker("epoch_unchecked", "stale_requests_fenced", "swarm_replicas", 20),
+    broker("truncation_keeps_producers", "log_state_matches", "swarm_groups", 10),
+    broker("producer_epoch_unchecked", "log_state_matches", "swarm_protocol", 4),
+    broker("single_batch_not_synced", "log_durable_as_reported", "swarm_replicas", 4),
+    broker("deleted_topic_keeps_offsets", "groups_match_log", "swarm_groups", 10),
+    broker("old_generation_commits", "groups_match_log", "swarm_groups", 4),
+    broker("generation_announced_early", "groups_match_log", "swarm_groups", 4),
+    broker("rejected_commit_stored", "kernel", "swarm_groups", 40),
+];
+
+#[test]
+fn broken_rules_of_raft_and_the_store_are_caught() {
+    assert_all_caught(RAFT_RULE_BUGS);
+}
+
+#[test]
+fn broken_rules_of_the_broker_are_caught() {
+    assert_all_caught(BROKER_RULE_BUGS);
+}
