@@ -25,6 +25,17 @@ host::settings! {
 pub(crate) static RANDOM_POOL: LazyLock<Bytes> =
     LazyLock::new(|| pseudo_random_bytes(POOL_START_OFFSET_COUNT + MAX_VALUE_LEN).into());
 
+/// The maximum length of a value from `SHORT_RANDOM_POOL`, in bytes.
+const MAX_SHORT_VALUE_LEN: usize = 64 << 10;
+/// A prefix of `RANDOM_POOL`. Generating that whole pool costs a third as much as a short run.
+static SHORT_RANDOM_POOL: LazyLock<Bytes> =
+    LazyLock::new(|| pseudo_random_bytes(POOL_START_OFFSET_COUNT + MAX_SHORT_VALUE_LEN).into());
+
+/// Returns enough of `RANDOM_POOL` for values of up to `max_value_len` bytes.
+pub(crate) fn random_pool_for(max_value_len: u64) -> &'static Bytes {
+    if max_value_len <= MAX_SHORT_VALUE_LEN as u64 { &SHORT_RANDOM_POOL } else { &RANDOM_POOL }
+}
+
 /// The block size of a pattern pool. Each block starts with its fraction of random bytes.
 const PATTERN_BLOCK_LEN: usize = 4096;
 const FILL_PATTERN: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -63,15 +74,13 @@ fn build_pattern_pool(ppm: u32) -> Vec<u8> {
 
 /// Returns a fixed sequence of `len` pseudo-random bytes (splitmix64).
 fn pseudo_random_bytes(len: usize) -> Vec<u8> {
-    let mut out = Vec::with_capacity(len + 8);
-    let mut state = 0_u64;
-    while out.len() < len {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = state;
+    let words = (1..len.div_ceil(8) + 1).map(|step| {
+        let mut z = (step as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        out.extend_from_slice(&(z ^ (z >> 31)).to_le_bytes());
-    }
+        (z ^ (z >> 31)).to_le_bytes()
+    });
+    let mut out = words.collect::<Vec<_>>().into_flattened();
     out.truncate(len);
     out
 }

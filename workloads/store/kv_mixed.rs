@@ -136,7 +136,7 @@ impl KvMixedParams {
 
     /// Returns the name of a key. Names are zero-padded, so they sort in numeric order.
     fn key_name(&self, key: u64) -> String {
-        let width = (self.key_space - 1).to_string().len();
+        let width = (self.key_space - 1).max(1).ilog10() as usize + 1;
         format!("k{key:0width$}")
     }
 
@@ -185,7 +185,11 @@ impl KvMixedLoad {
             op_number,
             kind,
             key_index: rng.below(self.params.key_space),
-            value: kv::sample_value(&values::RANDOM_POOL, self.value_size_range, rng),
+            value: kv::sample_value(
+                values::random_pool_for(self.value_size_range.1),
+                self.value_size_range,
+                rng,
+            ),
             range_key_count: rng.between(1, MAX_RANGE_KEYS),
             transfer_target: rng.below(members as u64) as usize,
             pause: timing::sample_duration(self.params.think, rng),
