@@ -1,4 +1,4 @@
-//! Raft's logical clock. There is no tick timer. When the loop wakes, it calls `tick()` once for
+//! Raft's logical clock. There is no tick timer. When the loop wakes, it delivers
 //! each tick that is due before it handles inputs, like a ticker that buffers its ticks. A thread
 //! that was blocked therefore sees its election timeout expire even though heartbeats are waiting
 //! in the queue. `missed_ticks = "drop"` avoids this.
@@ -7,7 +7,7 @@
 //! Replaying all the campaigns and heartbeats of that time is pointless, so one iteration delivers
 //! at most `MAX_TICK_BACKLOG_TIMEOUTS` election timeouts' worth of ticks.
 
-use host::Mono;
+use host::{Host, Mono};
 
 use super::Driver;
 use crate::config::MissedTicks;
@@ -39,6 +39,26 @@ impl TickClock {
     }
 }
 
+impl RaftGroup {
+    /// Delivers `count` ticks, which must be at least one and fewer than `ticks_until_timeout`.
+    fn tick_quietly(&mut self, host: &Host, now: Mono, count: u64) {
+        let elapsed_before = self.raw_node.raft.election_elapsed;
+        self.tick(host, now);
+        // A group that ignores one tick at `now` ignores them all.
+        if self.raw_node.raft.election_elapsed == elapsed_before {
+            return;
+        }
+        if self.is_leader() {
+            // raft-rs has no setter for the heartbeat counter.
+            for _ in 1..count {
+                self.raw_node.tick();
+            }
+        } else {
+            self.raw_node.raft.election_elapsed += count as usize - 1;
+        }
+    }
+}
+
 impl Driver {
     /// Delivers the ticks that are due.
     pub(super) fn deliver_due_ticks(&mut self, now: Mono) {
@@ -57,14 +77,30 @@ impl Driver {
             MissedTicks::Deliver => due,
         };
         self.tick_clock.elapsed_ticks += due;
-        for _ in 0..deliver.min(self.config.election_tick_range().1 * MAX_TICK_BACKLOG_TIMEOUTS) {
+        if deliver > 0 {
+            self.deliver_ticks(
+                now,
+                deliver.min(self.config.election_tick_range().1 * MAX_TICK_BACKLOG_TIMEOUTS),
+            );
+        }
+        self.groups.iter_mut().for_each(|group| group.trigger_overdue_resends(now));
+    }
+
+    /// Delivers `count` ticks to every group.
+    fn deliver_ticks(&mut self, now: Mono, count: u64) {
+        // Until the first timeout of any group, ticks only advance counters.
+        let quiet =
+            self.groups.iter().map(|group| group.ticks_until_timeout() - 1).fold(count, u64::min);
+        if quiet > 0 {
+            self.groups.iter_mut().for_each(|group| group.tick_quietly(&self.host, now, quiet));
+        }
+        for _ in quiet..count {
             for at in 0..self.groups.len() {
                 if self.groups[at].tick(&self.host, now) {
                     self.mark_group_dirty(at);
                 }
             }
         }
-        self.groups.iter_mut().for_each(|group| group.trigger_overdue_resends(now));
     }
 
     /// Sets the time at which the loop wakes if no input arrives.
