@@ -382,6 +382,7 @@ impl Driver {
     }
 
     /// Queues a message, which goes to the transport at the end of this iteration.
+    #[inline(always)]
     pub(crate) fn queue_message(&mut self, idx: usize, message: Message) {
         for copy in self.groups[idx].inject_learner_vote_requests(&message) {
             self.send_message(idx, copy);

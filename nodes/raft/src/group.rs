@@ -336,7 +336,12 @@ impl RaftGroup {
             self.drop_commit_notice_response();
         }
         self.inject_commit_bugs(from, term, summary);
-        self.raw_node.raft.msgs.extend(rejection.into_iter().chain(term_notice));
+        if let Some(rejection) = rejection {
+            self.raw_node.raft.msgs.push(rejection);
+        }
+        if let Some(term_notice) = term_notice {
+            self.raw_node.raft.msgs.push(term_notice);
+        }
         if from_leader && self.raw_node.raft.term == term && self.raw_node.raft.leader_id == from {
             (self.last_leader_contact, self.has_seen_leader) = (now, true);
             if summary.0 == MsgHeartbeat {

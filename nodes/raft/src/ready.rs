@@ -270,11 +270,10 @@ impl Driver {
         messages: Vec<Message>,
     ) -> Vec<Message> {
         let bugs = self.injected_bugs;
-        let disk_timeout = self.config.disk_stall_timeout();
         let disk_stalled = self
             .pending_writes
             .front()
-            .is_some_and(|o| self.now.since(o.queued_at) >= disk_timeout);
+            .is_some_and(|o| self.now.since(o.queued_at) >= self.config.disk_stall_timeout());
         let send_vote_requests =
             !disk_stalled && self.groups[group_index].try_begin_early_vote(number, &messages);
         let bug_injected =
@@ -291,8 +290,12 @@ impl Driver {
             MessageType::MsgHeartbeatResponse => send_heartbeat_responses,
             _ => false,
         };
-        let (now, later): (Vec<Message>, Vec<Message>) =
-            messages.into_iter().partition(can_send_now);
+        // Messages are large, and nearly always all on one side, where they need not be moved.
+        let (now, later) = match messages.iter().filter(|message| can_send_now(message)).count() {
+            0 => return messages,
+            count if count == messages.len() => (messages, Vec::new()),
+            _ => messages.into_iter().partition(can_send_now),
+        };
         let ack = self.highest_append_ack(group_index, &now);
         self.emit_ack_and_queue_messages(group_index, now, ack);
         later

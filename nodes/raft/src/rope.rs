@@ -75,6 +75,13 @@ impl<'a> RopeReader<'a> {
     /// Like `take`, but copies `N` bytes into an array. For short, temporary values.
     #[inline]
     pub fn take_array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        // A copy of constant length needs no call to `memcpy`.
+        if let Some(part) = self.rope.part_at_index(self.part_index)
+            && let Some(array) = part[self.offset_in_part..].first_chunk()
+        {
+            self.advance(part, N);
+            return Some(*array);
+        }
         let mut out = [0; N];
         if N as u64 > self.bytes_left {
             return None;
@@ -83,7 +90,7 @@ impl<'a> RopeReader<'a> {
         Some(out)
     }
 
-    #[inline]
+    #[cold]
     fn copy_to(&mut self, mut out: &mut [u8]) {
         while !out.is_empty() {
             let part =

@@ -11,6 +11,8 @@
 //! Here a bad entry only closes the sender's connection; in the log it would stop the node at every
 //! boot.
 
+use std::borrow::BorrowMut;
+
 use bytes::{BufMut, BytesMut};
 use host::{Chunks, IoClass};
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -55,9 +57,9 @@ pub(crate) struct OutgoingFrame {
 }
 
 /// Encodes messages into one frame for as long as `has_room` accepts the size so far. Takes at
-/// least one message.
+/// least one message. The entries' bodies are moved into the frame.
 pub(crate) fn encode_frame(
-    messages: &mut impl Iterator<Item = GroupMessage>,
+    messages: &mut impl Iterator<Item = impl BorrowMut<GroupMessage>>,
     has_room: impl Fn(u64) -> bool,
 ) -> OutgoingFrame {
     let mut flat = Vec::with_capacity(128);
@@ -67,7 +69,8 @@ pub(crate) fn encode_frame(
     let mut bytes = 0u64;
     let mut class = None;
     while count == 0 || (count < MAX_MESSAGES_PER_FRAME && has_room(bytes)) {
-        let Some(envelope) = messages.next() else { break };
+        let Some(mut envelope) = messages.next() else { break };
+        let envelope: &mut GroupMessage = envelope.borrow_mut();
         class = Some(merge_traffic_classes(class, traffic_class_of(&envelope.message)));
         bytes += 64 + message_entry_bytes(&envelope.message);
         put_group_message(&mut flat, &mut bodies, envelope);
@@ -91,9 +94,13 @@ fn frame_header_crc(numbers: &[u8], messages: &[u8]) -> u32 {
     sum.finalize()
 }
 
-fn put_group_message(flat: &mut Vec<u8>, bodies: &mut Vec<bytes::Bytes>, envelope: GroupMessage) {
-    let GroupMessage { group, mut message } = envelope;
-    flat.put_u32_le(group);
+fn put_group_message(
+    flat: &mut Vec<u8>,
+    bodies: &mut Vec<bytes::Bytes>,
+    envelope: &mut GroupMessage,
+) {
+    let GroupMessage { group, message } = envelope;
+    flat.put_u32_le(*group);
     let header_len_at = flat.len();
     flat.put_u32_le(0);
     let first = bodies.len();
@@ -101,7 +108,7 @@ fn put_group_message(flat: &mut Vec<u8>, bodies: &mut Vec<bytes::Bytes>, envelop
         bodies.push(std::mem::take(&mut entry.data));
     }
     let begin = flat.len();
-    proto::write_raft_message(flat, &message);
+    proto::write_raft_message(flat, message);
     let len = (flat.len() - begin) as u32;
     flat[header_len_at..header_len_at + 4].copy_from_slice(&len.to_le_bytes());
     bodies[first..].iter().for_each(|body| flat.put_u32_le(body.len() as u32));

@@ -122,10 +122,10 @@ impl PeerLink {
             batch.clear();
             return LinkSendOutcome { all_accepted: false, queued_bytes: 0 };
         }
-        let mut messages = batch.drain(..).peekable();
+        let mut messages = batch.iter_mut();
         let idle = !inner.is_sending && inner.queue.is_empty() && inner.stalled_frame.is_none();
         if self.is_stream_mode && idle && inner.phase == LinkPhase::Up {
-            while messages.peek().is_some() && inner.stalled_frame.is_none() {
+            while messages.len() > 0 && inner.stalled_frame.is_none() {
                 let frame = encode_frame(&mut messages, |bytes| bytes < self.target_frame_bytes);
                 let tx = inner.tx.as_mut().expect("a link that is up has a sender");
                 match tx.try_send(frame.traffic_class, frame.data.clone()) {
@@ -133,15 +133,16 @@ impl PeerLink {
                     Err(TrySendError::Full) => inner.stalled_frame = Some(frame),
                     Err(TrySendError::Closed) => {
                         inner.phase = LinkPhase::Down;
-                        messages.for_each(drop);
+                        batch.clear();
                         wake_link_task(inner);
                         return LinkSendOutcome { all_accepted: false, queued_bytes: 0 };
                     }
                 }
             }
         }
+        let unsent = messages.len();
         let mut dropped = false;
-        for envelope in messages {
+        for envelope in batch.drain(batch.len() - unsent..) {
             let bytes = 64 + message_entry_bytes(&envelope.message);
             if inner.queued_bytes > 0 && inner.queued_bytes + bytes > self.max_queued_bytes {
                 dropped = true;
@@ -150,6 +151,7 @@ impl PeerLink {
             inner.queued_bytes += bytes;
             inner.queue.push_back(envelope);
         }
+        batch.clear();
         let queued_bytes = inner.queued_bytes;
         if inner.phase == LinkPhase::Up
             && (inner.stalled_frame.is_some() || !inner.queue.is_empty())
@@ -175,12 +177,15 @@ impl PeerLink {
                 return None;
             }
             let LinkState { queue, queued_bytes, .. } = &mut *inner;
-            let mut messages = std::iter::from_fn(|| {
-                let envelope = queue.pop_front()?;
+            let mut messages = queue.iter_mut().inspect(|envelope| {
                 *queued_bytes -= 64 + message_entry_bytes(&envelope.message);
-                Some(envelope)
             });
-            Some(encode_frame(&mut messages, |bytes| bytes < self.target_frame_bytes))
+            let frame = encode_frame(&mut messages, |bytes| bytes < self.target_frame_bytes);
+            match messages.len() {
+                0 => queue.clear(),
+                unsent => drop(queue.drain(..queue.len() - unsent)),
+            }
+            Some(frame)
         });
         inner.is_sending = frame.is_some();
         frame

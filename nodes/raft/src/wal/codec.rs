@@ -114,7 +114,9 @@ fn record_header_crc(kind: u8, salt: u32, header: &[u8], context: &[u8]) -> u32 
     let mut hasher =
         crc32fast::Hasher::new_with_initial(if kind == KIND_SEGMENT_HEADER { 0 } else { salt });
     hasher.update(header);
-    hasher.update(context);
+    if !context.is_empty() {
+        hasher.update(context);
+    }
     hasher.finalize()
 }
 
