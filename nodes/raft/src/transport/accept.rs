@@ -11,16 +11,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::{Chunks, Conn, Host, IoClass, Listener, Mutex, Receiver, Sender, Task, Thread};
+use host::{Conn, Host, IoClass, Listener, Mutex, Receiver, Sender, Task, Thread};
 use raft::eraftpb::MessageType;
 
-use super::codec::{ChecksumMode, GroupMessage, InvalidFrame, decode_frame};
+use super::codec::{ChecksumMode, GroupMessage, InvalidFrame, read_frame};
 use super::{ConnectionPurpose, decode_hello};
 use crate::apply::{SharedReplica, reserve_restore_memory};
 use crate::config::{Config, SnapshotBuffering};
 use crate::driver::DriverInput;
 use crate::event::RaftEvent;
 use crate::mailbox::Mailbox;
+use crate::rope::RopeReader;
 use crate::snapshot::stream;
 
 /// How long to wait for the hello on a new connection.
@@ -170,13 +171,12 @@ async fn receive_messages(
             tx.abort();
             return;
         }
-        let (seq, frame) = match purpose {
-            ConnectionPurpose::RequestResponse if frame.len() > 8 => {
-                (Some(frame.slice(0, 8)), frame.slice(8, frame.len() - 8))
-            }
-            _ => (None, frame),
+        let mut reader = RopeReader::new(&frame);
+        let seq = match purpose {
+            ConnectionPurpose::RequestResponse => reader.take(8),
+            _ => None,
         };
-        if decode_peer_inputs(acceptor, from, &frame, &mut inputs).is_err() {
+        if decode_peer_inputs(acceptor, from, reader, &mut inputs).is_err() {
             tx.abort();
             return;
         }
@@ -184,7 +184,7 @@ async fn receive_messages(
             return;
         }
         if let Some(seq) = seq
-            && tx.send(IoClass("answer"), seq).await.is_err()
+            && tx.send(IoClass("answer"), seq.into()).await.is_err()
         {
             return;
         }
@@ -195,11 +195,11 @@ async fn receive_messages(
 fn decode_peer_inputs(
     acceptor: &PeerAcceptor,
     from: u64,
-    frame: &Chunks,
+    frame: RopeReader<'_>,
     inputs: &mut Vec<DriverInput>,
 ) -> Result<(), InvalidFrame> {
     let mut all_valid = true;
-    let outcome = decode_frame(frame, acceptor.checksum_mode, |envelope| {
+    let outcome = read_frame(frame, acceptor.checksum_mode, |envelope| {
         all_valid &= acceptor.is_valid_peer_message(from, &envelope);
         inputs.push(DriverInput::PeerMessage(envelope));
     });

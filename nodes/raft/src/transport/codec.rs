@@ -62,7 +62,18 @@ pub(crate) fn encode_frame(
     messages: &mut impl Iterator<Item = impl BorrowMut<GroupMessage>>,
     has_room: impl Fn(u64) -> bool,
 ) -> OutgoingFrame {
+    encode_frame_after(&[], messages, has_room)
+}
+
+/// Like `encode_frame`, but `preamble` precedes the frame, in the same buffer as its header.
+#[inline]
+pub(crate) fn encode_frame_after(
+    preamble: &[u8],
+    messages: &mut impl Iterator<Item = impl BorrowMut<GroupMessage>>,
+    has_room: impl Fn(u64) -> bool,
+) -> OutgoingFrame {
     let mut flat = Vec::with_capacity(128);
+    flat.put_slice(preamble);
     flat.put_bytes(0, FRAME_PREFIX_LEN);
     let mut bodies = Vec::new();
     let mut count = 0u32;
@@ -76,11 +87,12 @@ pub(crate) fn encode_frame(
         put_group_message(&mut flat, &mut bodies, envelope);
         count += 1;
     }
-    let len = u32::try_from(flat.len()).expect("headers are bounded by the count of messages");
-    flat[..4].copy_from_slice(&len.to_le_bytes());
-    flat[4..8].copy_from_slice(&count.to_le_bytes());
-    let sum = frame_header_crc(&flat[..8], &flat[FRAME_PREFIX_LEN..]);
-    flat[8..FRAME_PREFIX_LEN].copy_from_slice(&sum.to_le_bytes());
+    let header = &mut flat[preamble.len()..];
+    let len = u32::try_from(header.len()).expect("headers are bounded by the count of messages");
+    header[..4].copy_from_slice(&len.to_le_bytes());
+    header[4..8].copy_from_slice(&count.to_le_bytes());
+    let sum = frame_header_crc(&header[..8], &header[FRAME_PREFIX_LEN..]);
+    header[8..FRAME_PREFIX_LEN].copy_from_slice(&sum.to_le_bytes());
     let mut data = Chunks::from(flat);
     bodies.into_iter().for_each(|body| data.push(body));
     OutgoingFrame { traffic_class: class.unwrap_or(IoClass("raft")), data }
@@ -144,9 +156,17 @@ pub(crate) struct InvalidFrame(pub(crate) &'static str);
 pub(crate) fn decode_frame(
     frame: &Chunks,
     checksums: ChecksumMode,
+    on_message: impl FnMut(GroupMessage),
+) -> Result<(), InvalidFrame> {
+    read_frame(RopeReader::new(frame), checksums, on_message)
+}
+
+/// Like `decode_frame`, for a frame that is the unread part of `reader`.
+pub(crate) fn read_frame(
+    mut reader: RopeReader<'_>,
+    checksums: ChecksumMode,
     mut on_message: impl FnMut(GroupMessage),
 ) -> Result<(), InvalidFrame> {
-    let mut reader = RopeReader::new(frame);
     let head = reader.take_array::<FRAME_PREFIX_LEN>().ok_or(InvalidFrame("no header"))?;
     let mut n = LittleEndianReader(&head);
     let (len, count) = n.u32().zip(n.u32()).ok_or(InvalidFrame("no header"))?;

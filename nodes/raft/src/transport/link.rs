@@ -20,10 +20,11 @@ use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use bytes::BufMut;
-use host::{Addr, Chunks, DeliveryMode, Host, IoClass, Mutex, Receiver, Sender, TrySendError};
+use host::{Addr, DeliveryMode, Host, IoClass, Mutex, Receiver, Sender, TrySendError};
 
-use super::codec::{GroupMessage, OutgoingFrame, encode_frame, message_entry_bytes};
+use super::codec::{
+    GroupMessage, OutgoingFrame, encode_frame, encode_frame_after, message_entry_bytes,
+};
 use super::{ConnectionPurpose, encode_hello};
 use crate::driver::DriverInput;
 use crate::event::RaftEvent;
@@ -169,8 +170,8 @@ impl PeerLink {
         inner.queue.drain(..).collect()
     }
 
-    /// The next frame to send, if any.
-    fn next_frame(&self) -> Option<OutgoingFrame> {
+    /// The next frame to send, if any. In request mode, `preamble` is the sequence number.
+    fn next_frame(&self, preamble: &[u8]) -> Option<OutgoingFrame> {
         let mut inner = self.inner.lock();
         let frame = inner.stalled_frame.take().or_else(|| {
             if inner.queue.is_empty() {
@@ -180,7 +181,9 @@ impl PeerLink {
             let mut messages = queue.iter_mut().inspect(|envelope| {
                 *queued_bytes -= 64 + message_entry_bytes(&envelope.message);
             });
-            let frame = encode_frame(&mut messages, |bytes| bytes < self.target_frame_bytes);
+            let frame = encode_frame_after(preamble, &mut messages, |bytes| {
+                bytes < self.target_frame_bytes
+            });
             match messages.len() {
                 0 => queue.clear(),
                 unsent => drop(queue.drain(..queue.len() - unsent)),
@@ -273,7 +276,7 @@ async fn run_stream_mode(link: &PeerLink, tx: Sender, mut rx: Receiver) {
     link.set_phase(LinkPhase::Up, Some(tx));
     let mut broken = pin!(rx.recv());
     loop {
-        while let Some(frame) = link.next_frame() {
+        while let Some(frame) = link.next_frame(&[]) {
             let sending = match link.inner.lock().tx.as_mut() {
                 Some(tx) => tx.send(frame.traffic_class, frame.data),
                 None => return,
@@ -314,7 +317,7 @@ async fn run_request_mode(
                 if response.as_mut().poll(cx).is_ready() {
                     return Poll::Ready(None);
                 }
-                if let Some(frame) = link.next_frame() {
+                if let Some(frame) = link.next_frame(&seq.to_le_bytes()) {
                     return Poll::Ready(Some(frame));
                 }
                 ready!(link.poll_work(cx));
@@ -322,7 +325,7 @@ async fn run_request_mode(
         });
         let Some(frame) = next.await else { return };
         alarm.set(config.host.now() + timeout);
-        let sending = tx.send(frame.traffic_class, encode_request(seq, &frame.data));
+        let sending = tx.send(frame.traffic_class, frame.data);
         let mut exchange = pin!(async {
             sending.await?;
             response.await
@@ -335,13 +338,4 @@ async fn run_request_mode(
             return tx.abort();
         }
     }
-}
-
-/// Encodes a request: the sequence number followed by the frame.
-fn encode_request(seq: u64, data: &Chunks) -> Chunks {
-    let mut head = Vec::with_capacity(8);
-    head.put_u64_le(seq);
-    let mut out = Chunks::from(head);
-    out.extend(data);
-    out
 }
