@@ -25,7 +25,7 @@ use crate::engine::{Engine, EngineReport};
 use crate::history::History;
 use crate::madsim_clock::FOREVER;
 use crate::panics::catch_node_panic;
-use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
+use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, waker_call_count};
 use crate::shared::RunHandle;
 use crate::unsupported::CREATE_NODE_UNSUPPORTED;
 use crate::world::World;
@@ -82,9 +82,9 @@ pub(crate) fn run_to_completion(
 /// madsim does not show its pending timers, so this fires them, which is only possible after the
 /// run.
 fn any_task_waits_for_madsim_timer(runtime: &Runtime) -> bool {
-    let waker_calls = CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls);
+    let waker_calls = waker_call_count();
     fire_all_timers(runtime);
-    CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls) != waker_calls
+    waker_call_count() != waker_calls
 }
 
 fn fire_all_timers(runtime: &Runtime) {

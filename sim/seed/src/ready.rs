@@ -4,7 +4,7 @@
 //! A task that is woken during its own poll is queued again afterwards. Several wake-ups result in
 //! one poll.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::task::Waker;
 
 use host::{invariant, model_bug};
@@ -15,19 +15,34 @@ use crate::draw::SplitMix64;
 /// The range of virtual time that one poll takes.
 const POLL_DURATION_RANGE_NS: std::ops::Range<Time> = 50..100;
 
+/// Borrows this thread's run queue. Unlike `LocalKey::with_borrow_mut`, this is inlined.
+#[inline(always)]
+pub(crate) fn with_run_queue<T>(act: impl FnOnce(&mut RunQueue) -> T) -> T {
+    let result = CURRENT_RUN_QUEUE.try_with(
+        #[inline(always)]
+        |queue| act(&mut queue.borrow_mut()),
+    );
+    result.expect("the run's thread is not exiting")
+}
+
 /// Queues a task, unless it is queued already or has finished.
 #[inline]
 pub(crate) fn wake_task(task: u64) {
-    CURRENT_RUN_QUEUE.with_borrow_mut(|queue| queue.wake(task));
+    with_run_queue(|queue| queue.wake(task));
 }
 
 /// Like [`wake_task`], for a task's `Waker`. madsim's timers and tasks may call this between polls.
 #[inline]
 pub(crate) fn wake_task_from_waker(task: u64) {
-    CURRENT_RUN_QUEUE.with_borrow_mut(|queue| {
-        queue.waker_calls += 1;
-        queue.wake(task);
-    });
+    WAKER_CALLS.set(WAKER_CALLS.get() + 1);
+    wake_task(task);
+}
+
+/// How often a task's `Waker` has been called on this thread. A change while only madsim runs shows
+/// that a task uses madsim's timers.
+#[inline(always)]
+pub(crate) fn waker_call_count() -> u64 {
+    WAKER_CALLS.get()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +71,12 @@ pub(crate) struct RunQueue {
     schedule_rng: SplitMix64,
     /// Set while the executor has yielded to madsim.
     executor_waker: Option<Waker>,
-    waker_calls: u64,
 }
 
 thread_local! {
     pub(crate) static CURRENT_RUN_QUEUE: RefCell<RunQueue> = const { RefCell::new(RunQueue::new(0)) };
+    /// Not in the queue, because it is read twice per poll and a `Cell` needs no borrow.
+    static WAKER_CALLS: Cell<u64> = const { Cell::new(0) };
 }
 
 impl RunQueue {
@@ -71,7 +87,6 @@ impl RunQueue {
             poll_states: Vec::new(),
             schedule_rng: SplitMix64::new(seed),
             executor_waker: None,
-            waker_calls: 0,
         }
     }
 
@@ -96,13 +111,6 @@ impl RunQueue {
         if let Some(executor) = self.executor_waker.take() {
             executor.wake();
         }
-    }
-
-    /// How often a task's `Waker` has been called. A change while only madsim runs shows that a
-    /// task uses madsim's timers.
-    #[inline]
-    pub fn waker_calls(&self) -> u64 {
-        self.waker_calls
     }
 
     /// Checks that every woken task is going to be polled. Returns the number of tasks.

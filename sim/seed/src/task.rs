@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use host::backend::BoxFuture;
 
 use crate::panics::catch_node_panic;
-use crate::ready::{CURRENT_RUN_QUEUE, wake_task_from_waker};
+use crate::ready::{wake_task_from_waker, with_run_queue};
 use crate::shared::RunHandle;
 use crate::world::{EngineEvent, Env, TaskFuture, TracingWaker, World};
 
@@ -70,7 +70,7 @@ fn report_livelock(env: &mut Env, id: u64, polls: u64) {
 #[inline(always)]
 pub(crate) fn poll_task(shared: RunHandle, id: u64) {
     let has_finished = poll_if_admitted(shared, id);
-    CURRENT_RUN_QUEUE.with_borrow_mut(|queue| queue.end_poll(id, has_finished));
+    with_run_queue(|queue| queue.end_poll(id, has_finished));
 }
 
 /// Returns whether the task has finished.

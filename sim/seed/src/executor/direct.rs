@@ -16,7 +16,7 @@ use super::madsim_net::MadsimNet;
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
-use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
+use crate::ready::{RunQueue, waker_call_count, with_run_queue};
 use crate::shared::RunHandle;
 use crate::task::poll_task;
 
@@ -83,7 +83,7 @@ async fn direct_mode_loop(
                 break None;
             }
         }
-        if let Some(turn) = CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random) {
+        if let Some(turn) = with_run_queue(RunQueue::pop_random) {
             madsim.advance_to(now);
             poll_task(shared, turn.task);
             now = now.saturating_add(turn.duration_ns);
@@ -124,10 +124,10 @@ struct MadsimTimers {
 impl MadsimTimers {
     #[inline(always)]
     fn advance_to(&mut self, now: Time) {
-        let waker_calls = CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls);
+        let waker_calls = waker_call_count();
         self.clock.advance(now - self.now);
         self.now = now;
-        self.are_used |= CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls) != waker_calls;
+        self.are_used |= waker_call_count() != waker_calls;
     }
 
     /// Moves `now` to the event at `event_at`, or as far as a timer needs. Returns `false`, and does
@@ -152,19 +152,19 @@ impl MadsimTimers {
 
     /// Yields to madsim until `deadline`, or until one of its timers wakes a task.
     async fn wait_until(&mut self, deadline: Time) {
-        let waker_calls = CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls);
+        let waker_calls = waker_call_count();
         let mut is_armed = false;
         poll_fn(|cx| {
             if std::mem::replace(&mut is_armed, true) {
-                CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::clear_executor_waker);
+                with_run_queue(RunQueue::clear_executor_waker);
                 return Poll::Ready(());
             }
             self.clock.wake_at(deadline, cx.waker());
-            CURRENT_RUN_QUEUE.with_borrow_mut(|queue| queue.register_executor_waker(cx.waker()));
+            with_run_queue(|queue| queue.register_executor_waker(cx.waker()));
             Poll::Pending
         })
         .await;
         self.now = self.clock.now();
-        self.are_used |= CURRENT_RUN_QUEUE.with_borrow(RunQueue::waker_calls) != waker_calls;
+        self.are_used |= waker_call_count() != waker_calls;
     }
 }

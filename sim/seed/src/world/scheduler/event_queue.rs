@@ -101,6 +101,12 @@ impl EventQueue {
         Some((due_at, event))
     }
 
+    /// Drops the earliest event.
+    #[inline(never)]
+    pub fn discard_first(&mut self) {
+        self.pop();
+    }
+
     /// Replaces the first key with the earliest one in the heaps.
     fn advance_first(&mut self) {
         // `Reverse` makes the earlier key the greater one, and `None` is less than both.

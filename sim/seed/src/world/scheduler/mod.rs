@@ -86,12 +86,12 @@ impl Scheduler {
 
     /// The time of the next event. The timers of abandoned sleeps that precede it are dropped: most
     /// timeouts never expire, and the clock need not stop for them.
-    #[inline]
+    #[inline(always)]
     pub fn next_event_time(&mut self) -> Time {
         while let Some(ScheduledEvent::Timer(ticket)) = self.event_queue.peek()
             && !self.is_pending(*ticket)
         {
-            self.event_queue.pop();
+            self.event_queue.discard_first();
         }
         self.event_queue.peek_time().expect("every phase has a deadline")
     }
