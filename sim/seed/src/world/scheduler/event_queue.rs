@@ -5,7 +5,7 @@
 //! distant timeouts. The two kinds have separate heaps, so the frequent ones are sorted among only
 //! a few others. The heaps hold only keys, because events are large.
 
-use std::cmp::{Ordering, Reverse};
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use crate::Time;
@@ -14,26 +14,30 @@ use crate::world::scheduled_event::ScheduledEvent;
 /// An event that is due within this time goes into the heap of near events.
 const NEAR_HORIZON_NS: Time = 5_000_000;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct EventKey {
-    due_at: Time,
-    /// The insertion sequence number. The top bit is set for the start of a planned fault.
-    tie_breaker: u64,
-    slot: usize,
-}
+/// The bits of a key for the slot. That many slots would take over 6 GB.
+const SLOT_BITS: u32 = 26;
+/// The bits of a key for the insertion number. That many events would take a day of CPU time.
+const SEQUENCE_BITS: u32 = 63 - SLOT_BITS;
 
-impl Ord for EventKey {
-    #[inline]
-    fn cmp(&self, other: &EventKey) -> Ordering {
-        let packed = |key: &EventKey| u128::from(key.due_at) << 64 | u128::from(key.tie_breaker);
-        packed(self).cmp(&packed(other))
+/// From the highest bit down: the due time, whether the event starts a planned fault, the insertion
+/// number and the slot. A heap compares and moves a single integer fastest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct EventKey(u128);
+
+impl EventKey {
+    #[inline(always)]
+    fn new(due_at: Time, is_fault_begin: bool, sequence: u64, slot: usize) -> EventKey {
+        assert!(sequence < 1 << SEQUENCE_BITS, "a run has scheduled too many events");
+        let low = u64::from(is_fault_begin) << 63 | sequence << SLOT_BITS | slot as u64;
+        EventKey(u128::from(due_at) << 64 | u128::from(low))
     }
-}
 
-impl PartialOrd for EventKey {
-    #[inline]
-    fn partial_cmp(&self, other: &EventKey) -> Option<Ordering> {
-        Some(self.cmp(other))
+    fn due_at(self) -> Time {
+        (self.0 >> 64) as Time
+    }
+
+    fn slot(self) -> usize {
+        self.0 as usize & ((1 << SLOT_BITS) - 1)
     }
 }
 
@@ -55,26 +59,26 @@ impl EventQueue {
     pub fn push(&mut self, now: Time, due_at: Time, event: ScheduledEvent) {
         self.push_count += 1;
         self.foreground_count += usize::from(!event.is_bookkeeping());
-        let tie_breaker = u64::from(event.is_fault_begin()) << 63 | self.push_count;
         let slot = self.free_slots.pop().unwrap_or_else(|| self.add_slot());
+        let key = EventKey::new(due_at, event.is_fault_begin(), self.push_count, slot);
         self.slots[slot].get_or_insert(event);
-        self.push_key(now, due_at, tie_breaker, slot);
+        self.push_key(now, key);
     }
 
     #[cold]
     fn add_slot(&mut self) -> usize {
+        assert!(self.slots.len() < 1 << SLOT_BITS, "too many events are pending");
         self.slots.push(None);
         self.slots.len() - 1
     }
 
-    fn push_key(&mut self, now: Time, due_at: Time, tie_breaker: u64, slot: usize) {
-        let mut key = EventKey { due_at, tie_breaker, slot };
+    fn push_key(&mut self, now: Time, mut key: EventKey) {
         let Some(first) = &mut self.first else { return self.first = Some(key) };
         if key < *first {
             std::mem::swap(first, &mut key);
         }
         // The former first event would only return to the top of the distant heap.
-        let is_near = key.due_at.saturating_sub(now) <= NEAR_HORIZON_NS
+        let is_near = key.due_at().saturating_sub(now) <= NEAR_HORIZON_NS
             || self.distant.peek().is_some_and(|Reverse(distant)| key < *distant);
         if is_near { &mut self.near } else { &mut self.distant }.push(Reverse(key));
     }
@@ -82,23 +86,24 @@ impl EventQueue {
     /// The time of the earliest event.
     #[inline]
     pub fn peek_time(&self) -> Option<Time> {
-        self.first.map(|key| key.due_at)
+        self.first.map(|key| key.due_at())
     }
 
     /// The earliest event.
     #[inline]
     pub fn peek(&self) -> Option<&ScheduledEvent> {
-        self.slots[self.first?.slot].as_ref()
+        self.slots[self.first?.slot()].as_ref()
     }
 
     #[inline(always)]
     pub fn pop(&mut self) -> Option<(Time, ScheduledEvent)> {
-        let EventKey { due_at, slot, .. } = self.first?;
+        let key = self.first?;
+        let slot = key.slot();
         self.advance_first();
         self.free_slots.push(slot);
         let event = self.slots[slot].take()?;
         self.foreground_count -= usize::from(!event.is_bookkeeping());
-        Some((due_at, event))
+        Some((key.due_at(), event))
     }
 
     /// Drops the earliest event.
@@ -120,8 +125,8 @@ impl EventQueue {
         self.near.extend(self.first.map(Reverse));
         for heap in [&mut self.near, &mut self.distant] {
             heap.retain(|Reverse(key)| {
-                let removed = self.slots[key.slot].take_if(|event| predicate(event)).is_some();
-                self.free_slots.extend(removed.then_some(key.slot));
+                let removed = self.slots[key.slot()].take_if(|event| predicate(event)).is_some();
+                self.free_slots.extend(removed.then_some(key.slot()));
                 !removed
             });
         }
