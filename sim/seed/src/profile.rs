@@ -184,7 +184,7 @@ pub struct Profile {
     pub hardware: Hardware,
     /// Every constant that was set explicitly, with its provenance.
     pub constants: Vec<Constant>,
-    cpu_costs: BTreeMap<String, CpuCost>,
+    cpu_costs: Vec<(String, CpuCost)>,
     pub(crate) fsync_bursts: FsyncBursts,
 }
 
@@ -192,7 +192,10 @@ impl Profile {
     /// Returns how long `work` occupies its thread, in nanoseconds. Work without a configured cost
     /// is free.
     pub fn price(&self, work: Work) -> u64 {
-        let Some(cost) = self.cpu_costs.get(work.kind) else { return 0 };
+        // There are few kinds, and a test for equality rejects most by their length alone.
+        let Some((_, cost)) = self.cpu_costs.iter().find(|(kind, _)| kind == work.kind) else {
+            return 0;
+        };
         let bytes = u128::from(work.bytes) * u128::from(cost.per_mb_ns) / 1_000_000;
         cost.base_ns.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))
     }
@@ -214,7 +217,7 @@ impl Profile {
         {
             size.0 = (size.0 / factor).max(1);
         }
-        self.cpu_costs.values_mut().for_each(|cost| cost.per_mb_ns *= factor);
+        self.cpu_costs.iter_mut().for_each(|(_, cost)| cost.per_mb_ns *= factor);
     }
 
     /// Reads the `profile` section of a scenario's document.
@@ -250,7 +253,7 @@ impl Profile {
         reader.accept_below("profile.claims");
         let is_set = profile_constant_paths(reader);
         let constants = is_set.iter().map(|path| read_profile_constant(reader, path)).collect();
-        Profile { hardware, constants, cpu_costs, fsync_bursts }
+        Profile { hardware, constants, cpu_costs: cpu_costs.into_iter().collect(), fsync_bursts }
     }
 }
 

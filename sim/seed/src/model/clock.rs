@@ -57,7 +57,17 @@ impl HostClock {
     }
 
     /// The monotonic clock's reading at `now`.
+    #[inline]
     pub fn mono(&self, now: Time) -> Mono {
+        // Nodes read this clock all the time, so the usual case avoids 128-bit arithmetic.
+        if !self.is_stopped
+            && let Some(elapsed) = now.checked_sub(self.anchor_time)
+            && let Some(millionths) =
+                elapsed.checked_mul(PPM_SCALE.wrapping_add_signed(self.drift_ppm))
+            && let Some(millionths) = millionths.checked_add(self.anchor_mono_fraction)
+        {
+            return Mono(self.anchor_mono_ns.saturating_add(millionths / PPM_SCALE));
+        }
         Mono(self.mono_with_fraction(now).0)
     }
 
@@ -148,6 +158,7 @@ impl HostClock {
 
     /// Returns the monotonic clock's reading as nanoseconds and millionths of a nanosecond. A time
     /// before the last change of drift is treated as the time of that change.
+    #[inline(never)]
     fn mono_with_fraction(&self, now: Time) -> (u64, u64) {
         let elapsed =
             if self.is_stopped { 0 } else { u128::from(now.saturating_sub(self.anchor_time)) };

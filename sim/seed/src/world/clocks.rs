@@ -128,14 +128,26 @@ impl Clock {
     }
 
     /// The monotonic clock as the node reads it.
-    #[inline]
+    #[inline(always)]
     pub fn read_mono(&self, env: &mut Env) -> Mono {
-        self.count_rate_fault_effect(env);
-        env.faults.count_effect(self.resolutions_ns.latest_plan_entry());
-        let mono = self.round_down(self.full_resolution.mono(env.now()));
+        let mut mono = self.full_resolution.mono(env.now());
+        if self.has_rate_fault() || !self.resolutions_ns.is_empty() {
+            mono = self.apply_faults_to_reading(env, mono);
+        }
         let before = self.last_reading.replace(mono);
         invariant!(mono >= before, "a monotonic clock goes back from {before:?} to {mono:?}");
         mono
+    }
+
+    #[cold]
+    fn apply_faults_to_reading(&self, env: &mut Env, mono: Mono) -> Mono {
+        self.count_rate_fault_effect(env);
+        env.faults.count_effect(self.resolutions_ns.latest_plan_entry());
+        self.round_down(mono)
+    }
+
+    fn has_rate_fault(&self) -> bool {
+        !self.freeze_faults.is_empty() || !self.drifts_ppm.is_empty()
     }
 
     /// The monotonic clock as the node reads it, excluding the time that the host was suspended.

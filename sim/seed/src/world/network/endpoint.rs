@@ -125,7 +125,7 @@ impl Endpoint {
     }
 
     /// Builds the packet for an outgoing message, and reports the send to the observer.
-    #[inline]
+    #[inline(always)]
     pub fn build_packet(&self, env: &mut Env, class: IoClass, body: Chunks) -> Packet {
         env.sites.on_send(self.host);
         let mut number = 0;

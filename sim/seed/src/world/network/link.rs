@@ -113,6 +113,7 @@ impl Link {
         self.connections_opened
     }
 
+    #[inline(always)]
     pub fn sample_jitter(&mut self, env: &Env, route: HostPair) -> u64 {
         self.jitter.sample(&env.rng_streams, "link", env.hosts.link_rng_key(route), env.now())
     }
@@ -157,6 +158,7 @@ impl Link {
     }
 
     /// Counts the delay and the loss of a packet as effects of the faults that cause them.
+    #[inline(always)]
     fn count_fault_effects(&self, env: &mut Env, loss: u64) {
         if self.model.is_cut() {
             return;

@@ -96,6 +96,8 @@ impl Network {
                 Link::new(link.model().law.clone())
             }),
             read_throttles: (0..hosts).map(|_| SocketReadThrottle::default()).collect(),
+            // Endpoints are large and never removed, so growing would copy a lot.
+            endpoints: Vec::with_capacity(1024),
             ..Network::default()
         }
     }
@@ -210,6 +212,7 @@ impl Network {
 
     /// Whether a packet that this endpoint sends now can enter the link. A fault may still hold it
     /// there.
+    #[inline(always)]
     fn can_transmit(&self, env: &Env, end: usize) -> bool {
         let e = &self.endpoints[end];
         let open = env.hosts[e.peer_host].is_powered() && !self.link_model(e.route()).is_cut();

@@ -26,6 +26,15 @@ impl<T> PerLink<T> {
             clone_fn: copy,
         }
     }
+
+    /// Gives an unmodified link its own value.
+    #[cold]
+    fn add_value(&mut self, link: usize) -> &mut T {
+        let index = self.values.len();
+        self.value_indices[link] = u32::try_from(index).expect("the number of links fits in a u32");
+        self.values.push((self.clone_fn)(&self.values[0]));
+        &mut self.values[index]
+    }
 }
 
 impl<T> Default for PerLink<T> {
@@ -47,12 +56,11 @@ impl<T> Index<(usize, usize)> for PerLink<T> {
 impl<T> IndexMut<(usize, usize)> for PerLink<T> {
     #[inline]
     fn index_mut(&mut self, (from, to): (usize, usize)) -> &mut T {
-        let slot = &mut self.value_indices[from * self.host_count + to];
-        if *slot == 0 {
-            *slot = u32::try_from(self.values.len()).expect("the number of links fits in a u32");
-            self.values.push((self.clone_fn)(&self.values[0]));
+        let link = from * self.host_count + to;
+        match self.value_indices[link] {
+            0 => self.add_value(link),
+            index => &mut self.values[index as usize],
         }
-        &mut self.values[*slot as usize]
     }
 }
 

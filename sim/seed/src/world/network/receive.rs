@@ -115,10 +115,13 @@ impl Network {
         let peer = self.endpoints[end].peer_endpoint;
         let sender = &mut self.endpoints[peer];
         sender.window_used_bytes = sender.window_used_bytes.saturating_sub(bytes);
-        self.flush_send_queue(env, peer);
+        if !sender.send_queue.is_empty() {
+            self.flush_send_queue(env, peer);
+        }
     }
 
     /// Submits a request for the next message.
+    #[inline(always)]
     pub fn submit_recv(&mut self, env: &mut Env, host: usize, end: usize) -> Ticket {
         let e = &mut self.endpoints[end];
         let may_read = e.is_draining

@@ -18,7 +18,7 @@ use crate::world::scheduler::WaitReason;
 impl Network {
     /// Submits a send request, which completes once the window has room for the message. Returns
     /// `None` if it has room now.
-    #[inline]
+    #[inline(always)]
     pub fn submit_send(
         &mut self,
         env: &mut Env,
@@ -58,6 +58,7 @@ impl Network {
     }
 
     /// Sends a message, or returns it if it has to wait for the window.
+    #[inline(always)]
     fn send_if_window_allows(
         &mut self,
         env: &mut Env,
@@ -112,6 +113,7 @@ impl Network {
     }
 
     /// Charges a packet to the window, and sends it.
+    #[inline(always)]
     pub(super) fn send_on_stream(&mut self, env: &mut Env, end: usize, packet: Packet) {
         let bytes = packet.payload_len();
         self.endpoints[end].window_used_bytes += bytes;
@@ -124,6 +126,7 @@ impl Network {
     }
 
     /// Transmits a packet of a stream, or queues it after those that wait for retransmission.
+    #[inline(always)]
     pub(super) fn transmit_in_order(&mut self, env: &mut Env, end: usize, packet: Packet) {
         if self.endpoints[end].retransmit_queue.is_empty() {
             self.transmit_stream_packet(env, end, packet);
@@ -192,6 +195,7 @@ impl Network {
         self.schedule_arrival(env, end, at, packet);
     }
 
+    #[inline(always)]
     fn schedule_arrival(&mut self, env: &mut Env, end: usize, at: Time, packet: Packet) {
         self.buffered_bytes += packet.payload_len();
         env.scheduler.schedule(

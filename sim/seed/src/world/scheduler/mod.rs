@@ -56,7 +56,12 @@ pub(crate) struct Scheduler {
 /// Time and events.
 impl Scheduler {
     pub(super) fn new(hosts: usize) -> Scheduler {
-        Scheduler { host_tasks: vec![HostTasks::default(); hosts], ..Scheduler::default() }
+        Scheduler {
+            host_tasks: vec![HostTasks::default(); hosts],
+            // Tasks are large and never removed, so growing would copy a lot.
+            tasks: Vec::with_capacity(1024),
+            ..Scheduler::default()
+        }
     }
 
     #[inline]
