@@ -1,7 +1,7 @@
 //! A block device: its job queue, and the faults that stall or slow it. When slowdowns overlap, the
 //! largest applies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use filesystem::SyncRequest;
@@ -51,11 +51,14 @@ impl DeviceJobKind {
 /// A block device.
 #[derive(Default)]
 pub(crate) struct BlockDevice {
-    /// The fair queue, keyed by host, class and lane.
-    fair_queue: RoundRobin<(usize, &'static str, u64)>,
+    /// The fair queue, keyed by host, index in `classes` and lane.
+    fair_queue: RoundRobin<(usize, usize, u64)>,
+    /// The I/O classes so far. The queue compares its keys too often for them to hold names.
+    classes: Vec<&'static str>,
     /// The number of files that the device serves concurrently.
     lane_count: u64,
-    jobs: BTreeMap<u64, DeviceJob>,
+    /// The jobs by ascending id. They mostly finish in that order.
+    jobs: VecDeque<(u64, DeviceJob)>,
     /// For each job that a fault has delayed: since when.
     delayed_since: BTreeMap<u64, Time>,
     /// The time of the device's next scheduled event.
@@ -87,13 +90,18 @@ impl BlockDevice {
     ) {
         env.faults.count_effect((self.stall_depth > 0).then_some(self.stall_plan_entry));
         env.faults.count_effect(self.slowdown_factors.latest_plan_entry());
+        let class = self.classes.iter().position(|known| *known == class).unwrap_or_else(|| {
+            self.classes.push(class);
+            self.classes.len() - 1
+        });
         self.fair_queue.submit(
             env.now(),
             (job.host, class, job.file % self.lane_count),
             id,
             demand_ns,
         );
-        self.jobs.insert(id, job);
+        assert!(self.jobs.back().is_none_or(|(last, _)| *last < id), "job ids must ascend");
+        self.jobs.push_back((id, job));
         if self.stall_depth > 0 || self.slowdown_factors.latest_plan_entry().is_some() {
             self.mark_delayed(id, env.now());
         }
@@ -105,7 +113,7 @@ impl BlockDevice {
     }
 
     fn mark_all_delayed(&mut self, now: Time) {
-        for id in self.jobs.keys() {
+        for (id, _) in &self.jobs {
             self.delayed_since.entry(*id).or_insert(now);
         }
     }
@@ -117,8 +125,16 @@ impl BlockDevice {
         done
     }
 
+    fn remove_job(&mut self, id: u64) -> Option<DeviceJob> {
+        let entry = match self.jobs.binary_search_by_key(&id, |(id, _)| *id).ok()? {
+            0 => self.jobs.pop_front(),
+            index => self.jobs.remove(index),
+        };
+        entry.map(|(_, job)| job)
+    }
+
     pub(super) fn take_finished_job(&mut self, env: &mut Env, id: u64) -> Option<DeviceJob> {
-        let job = self.jobs.remove(&id)?;
+        let job = self.remove_job(id)?;
         if let Some(since) = self.delayed_since.remove(&id).filter(|_| job.kind.is_awaited()) {
             // A node may flush its files before it exits on an error.
             let delay = since..env.now();
@@ -140,9 +156,11 @@ impl BlockDevice {
 
     pub(super) fn drop_jobs_of_host(&mut self, now: Time, host: usize) -> Vec<DeviceJob> {
         let ids = self.fair_queue.drop_keys(now, |(owner, ..)| owner == host);
-        let dropped = ids.iter().filter_map(|id| self.jobs.remove(id)).collect();
-        self.delayed_since.retain(|id, _| self.jobs.contains_key(id));
-        assert!(self.jobs.values().all(|job| job.host != host), "a job outlived its host");
+        let dropped = ids.iter().filter_map(|id| self.remove_job(*id)).collect();
+        for id in &ids {
+            self.delayed_since.remove(id);
+        }
+        assert!(self.jobs.iter().all(|(_, job)| job.host != host), "a job outlived its host");
         dropped
     }
 
