@@ -142,6 +142,8 @@ struct EventSubscribers {
     event_name: &'static str,
     event_type: TypeId,
     check_indices: Vec<usize>,
+    /// Whether any trigger can match these events. `None` until that is first needed.
+    may_trigger: Option<bool>,
 }
 
 /// The consumers of a run's events: the checks, the plan's triggers and the trace.
@@ -242,7 +244,11 @@ impl History {
             self.had_leader |= role.word == "leader";
         }
         self.track_builtin_event(world, host, event);
-        self.fire_matching_triggers(world, host, event, event_name);
+        let subscribers =
+            find_subscribers(&mut self.subscribers, &self.active_checks, (event, event_name));
+        if self.triggers_armed && self.may_trigger(subscribers) {
+            self.fire_matching_triggers(world, host, event, event_name);
+        }
         if world.env.sites.watches(host) {
             sites::visit_event_site(&mut world.env, host, event);
         }
@@ -257,8 +263,7 @@ impl History {
         let mut findings = Vec::new();
         let seeks_target =
             self.target_sometimes_check.is_some() && self.sometimes_reached_at.is_none();
-        let subscribed =
-            subscribers_of(&mut self.subscribers, &self.active_checks, (event, event_name));
+        let subscribed = &self.subscribers[subscribers].check_indices;
         let is_measured =
             self.is_collecting_metrics && (!self.in_prepare_phase || world.env.hosts.is_node(host));
         for watch in subscribed {
@@ -361,6 +366,20 @@ impl History {
         }
     }
 
+    /// Makes a planned fault wait for `source`.
+    pub(crate) fn add_trigger(&mut self, source: TriggerSource, countdown: Countdown) {
+        self.triggers.push((source, countdown));
+        self.subscribers.iter_mut().for_each(|subscribers| subscribers.may_trigger = None);
+    }
+
+    /// Whether any trigger can match the events of the subscriber list at `index`.
+    fn may_trigger(&mut self, index: usize) -> bool {
+        let EventSubscribers { event_name, may_trigger, .. } = &mut self.subscribers[index];
+        *may_trigger.get_or_insert_with(|| {
+            self.triggers.iter().any(|(source, _)| source.may_match(event_name))
+        })
+    }
+
     fn fire_matching_triggers(
         &mut self,
         world: &World,
@@ -368,9 +387,6 @@ impl History {
         event: &dyn Event,
         name: &str,
     ) {
-        if !self.triggers_armed {
-            return;
-        }
         let is_from_node = world.env.hosts.is_node(host);
         for (source, countdown) in &mut self.triggers {
             // The output of a client counts only for a trigger that names it.
@@ -517,13 +533,12 @@ impl History {
     }
 }
 
-/// Returns the checks that subscribe to this event. The list is computed once per event name and
-/// cached.
-fn subscribers_of<'a>(
-    cache: &'a mut Vec<EventSubscribers>,
+/// Returns the index in `cache` of this event's subscribers. They are computed once per event name.
+fn find_subscribers(
+    cache: &mut Vec<EventSubscribers>,
     active_checks: &[ActiveCheck],
     (event, event_name): (&dyn Event, &'static str),
-) -> &'a [usize] {
+) -> usize {
     let event_type = (event as &dyn Any).type_id();
     // Names are compared by address. A name stored at two addresses merely gets two cache entries.
     let found = cache.iter().position(|cache| {
@@ -534,14 +549,14 @@ fn subscribers_of<'a>(
             |check: &dyn Check| check.hears().covers(event_type) && !check.ignores(event);
         let check_indices =
             (0..active_checks.len()).filter(|at| subscribes(&*active_checks[*at].check)).collect();
-        cache.push(EventSubscribers { event_name, event_type, check_indices });
+        cache.push(EventSubscribers { event_name, event_type, check_indices, may_trigger: None });
         cache.len() - 1
     });
     if at < MOVE_FORWARD_MIN_INDEX {
-        return &cache[at].check_indices;
+        return at;
     }
     cache.swap(at / 2, at);
-    &cache[at / 2].check_indices
+    at / 2
 }
 
 fn violation_from_finding(

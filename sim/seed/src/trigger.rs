@@ -120,6 +120,15 @@ impl TriggerSource {
         }
     }
 
+    /// Whether [`Self::matches`] can be true for an event with this name.
+    pub(crate) fn may_match(&self, event_name: &str) -> bool {
+        match self {
+            TriggerSource::Event(name) => name == event_name,
+            TriggerSource::Printed(_) => true,
+            TriggerSource::Disk(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => false,
+        }
+    }
+
     /// Whether an event of the history is an occurrence.
     #[inline]
     pub(crate) fn matches(

@@ -173,7 +173,7 @@ impl Engine {
                             let targets = named_targets(entry, world);
                             world.env.sites.add_trigger(*site, *follows, targets, countdown)
                         }
-                        _ => history.triggers.push((source.clone(), countdown)),
+                        _ => history.add_trigger(source.clone(), countdown),
                     }
                     continue;
                 }
