@@ -2,8 +2,24 @@
 
 /// Implements `Check::hears` for the listed event types. After `; no` come the variants of
 /// `RaftEvent` that the check ignores; `entries` stands for the four that are emitted for every log
-/// entry.
+/// entry. After `; no broker` come those of `BrokerEvent`; `batches` stands for the five that are
+/// emitted for every record batch.
 macro_rules! hears {
+    ($($event:ty),*; no broker batches) => {
+        hears!($($event),*);
+
+        fn ignores(&self, event: &dyn host::Event) -> bool {
+            crate::broker::partition::is_per_batch_event(event)
+        }
+    };
+    ($($event:ty),*; no broker $($name:ident),+) => {
+        hears!($($event),*);
+
+        fn ignores(&self, event: &dyn host::Event) -> bool {
+            let event = (event as &dyn std::any::Any).downcast_ref();
+            matches!(event, Some($(::broker::event::BrokerEvent::$name { .. })|+))
+        }
+    };
     ($($event:ty),*; no entries) => {
         hears!($($event),*; no Appended, AppendAcked, Committed, Applied);
     };

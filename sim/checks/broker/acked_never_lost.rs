@@ -273,7 +273,7 @@ impl AckedNeverLost {
 }
 
 impl Check for AckedNeverLost {
-    hears!(KernelEvent, BrokerEvent, RecordEvent, RecoveryEvent);
+    hears!(KernelEvent, BrokerEvent, RecordEvent, RecoveryEvent; no broker batches);
     compares!(|check| check.partitions.values().map(|partition| partition.max_acked_found).sum());
     violation_code!(|check| check.broken_rule);
 

@@ -130,7 +130,7 @@ impl BrokerMetrics {
 }
 
 impl Check for BrokerMetrics {
-    hears!(KernelEvent, BrokerEvent);
+    hears!(KernelEvent, BrokerEvent; no broker batches);
 
     fn observe(
         &mut self,

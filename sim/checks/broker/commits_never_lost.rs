@@ -133,7 +133,7 @@ impl CommitsNeverLost {
 }
 
 impl Check for CommitsNeverLost {
-    hears!(KernelEvent, BrokerEvent, GroupEvent);
+    hears!(KernelEvent, BrokerEvent, GroupEvent; no broker batches);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

@@ -111,7 +111,7 @@ impl DeletedStaysDeleted {
 }
 
 impl Check for DeletedStaysDeleted {
-    hears!(BrokerEvent);
+    hears!(BrokerEvent; no broker Appended, Synced, Served, Acked);
     compares!(|check| check.deletion_count);
     violation_code!(|check| check.broken_rule);
 

@@ -92,7 +92,7 @@ impl DeletedTopicsRemoved {
 }
 
 impl Check for DeletedTopicsRemoved {
-    hears!(BrokerEvent);
+    hears!(BrokerEvent; no broker batches);
     compares!(|check| check.removed_log_count);
     violation_code!("files_left");
 

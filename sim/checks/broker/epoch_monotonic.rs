@@ -176,7 +176,7 @@ impl EpochMonotonic {
 }
 
 impl Check for EpochMonotonic {
-    hears!(BrokerEvent);
+    hears!(BrokerEvent; no broker Synced, Served, Watermark, Acked);
     compares!(|check| check.partitions.values().map(|it| it.leader_by_epoch.len() as u64).sum());
     violation_code!(|check| check.broken_rule);
 

@@ -114,7 +114,7 @@ impl FullyReplicated {
 }
 
 impl Check for FullyReplicated {
-    hears!(KernelEvent, BrokerEvent);
+    hears!(KernelEvent, BrokerEvent; no broker batches);
     violation_code!(|check| match check.steady_state.broken_rule() {
         "" => "not_replicated",
         code => code,

@@ -122,7 +122,7 @@ impl HighWatermarkMonotonic {
 }
 
 impl Check for HighWatermarkMonotonic {
-    hears!(BrokerEvent);
+    hears!(BrokerEvent; no broker Appended, Synced, Acked);
     compares!(|check| check.compared_count);
     violation_code!("went_back");
 

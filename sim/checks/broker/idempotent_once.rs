@@ -152,7 +152,7 @@ impl IdempotentOnce {
 }
 
 impl Check for IdempotentOnce {
-    hears!(BrokerEvent, RecordEvent);
+    hears!(BrokerEvent, RecordEvent; no broker batches);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

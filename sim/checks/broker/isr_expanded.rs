@@ -6,17 +6,16 @@
 
 use std::cmp::Ordering;
 
-use broker::event::BrokerEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::broker::isr_shrunk::isr_resize_predicate;
-use crate::common::counter::event_count_check;
+use crate::broker::partition::state_change_count_check;
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a replica that had fallen behind rejoined the ISR", |a| {
-        event_count_check::<BrokerEvent>(a, isr_expanded_predicate())
+        state_change_count_check(a, isr_expanded_predicate())
     });
 
 fn isr_expanded_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {

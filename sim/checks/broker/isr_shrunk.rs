@@ -11,13 +11,12 @@ use broker::event::BrokerEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{PerPartition, get_or_default};
-use crate::common::counter::event_count_check;
+use crate::broker::partition::{PerPartition, get_or_default, state_change_count_check};
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a leader removed a replica from the ISR", |a| {
-        event_count_check::<BrokerEvent>(a, isr_shrunk_predicate())
+        state_change_count_check(a, isr_shrunk_predicate())
     });
 
 fn isr_shrunk_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {

@@ -8,13 +8,12 @@ use broker::event::BrokerEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{PerPartition, get_or_default};
-use crate::common::counter::event_count_check;
+use crate::broker::partition::{PerPartition, get_or_default, state_change_count_check};
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a partition's leadership moved to another broker", |a| {
-        event_count_check::<BrokerEvent>(a, leader_move_predicate())
+        state_change_count_check(a, leader_move_predicate())
     });
 
 fn leader_move_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {

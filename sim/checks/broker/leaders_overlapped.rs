@@ -12,14 +12,13 @@ use broker::event::BrokerEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{PerPartition, get_or_default};
-use crate::common::counter::event_count_check;
+use crate::broker::partition::{PerPartition, get_or_default, state_change_count_check};
 use crate::common::entry::define_coverage_check;
 use crate::common::node::termination_cause;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_coverage_check(
     "two brokers considered themselves leader of a partition at the same time",
-    |a| event_count_check::<BrokerEvent>(a, leader_overlap_predicate()),
+    |a| state_change_count_check(a, leader_overlap_predicate()),
 );
 
 fn leader_overlap_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {

@@ -8,12 +8,12 @@ use broker::event::BrokerEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::counter::event_count_check;
+use crate::broker::partition::state_change_count_check;
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a replica truncated records that its leader does not have", |a| {
-        event_count_check::<BrokerEvent>(a, is_truncation)
+        state_change_count_check(a, is_truncation)
     });
 
 fn is_truncation(observed: &ObservedEvent<'_>) -> bool {

@@ -142,7 +142,7 @@ impl NoAckAfterEpochEnd {
 }
 
 impl Check for NoAckAfterEpochEnd {
-    hears!(BrokerEvent);
+    hears!(BrokerEvent; no broker Appended, Synced, Served, Watermark);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

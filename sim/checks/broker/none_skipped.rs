@@ -80,7 +80,7 @@ impl NoneSkipped {
 }
 
 impl Check for NoneSkipped {
-    hears!(BrokerEvent, GroupEvent);
+    hears!(BrokerEvent, GroupEvent; no broker batches);
     compares!(|check| check.compared_count);
     violation_code!("skipped_records");
 

@@ -185,7 +185,7 @@ impl OffsetsUniqueAndGapless {
 }
 
 impl Check for OffsetsUniqueAndGapless {
-    hears!(BrokerEvent, RecordEvent);
+    hears!(BrokerEvent, RecordEvent; no broker Synced, Served, Watermark, Acked);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

@@ -10,12 +10,17 @@
 //! with an older leader that is still active. A follower with a corrupted disk causes no reset,
 //! because it refetches the lost records from its leader.
 
+use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
 use broker::internal::BrokerSet;
-use seed::check::{CheckView, ObservedEvent};
+use host::Event;
+use seed::check::{Check, CheckView, ObservedEvent};
+use seed::event::KernelEvent;
+
+use crate::common::counter::event_count_check_except;
 
 /// A value for each partition.
 pub(crate) type PerPartition<T> = BTreeMap<PartitionId, T>;
@@ -26,6 +31,25 @@ pub(crate) fn get_or_default<'a, T: Default>(
     partition_id: &PartitionId,
 ) -> &'a mut T {
     partitions.entry(partition_id.clone()).or_default()
+}
+
+/// Whether brokers emit this event for every record batch.
+pub(crate) fn is_per_batch_event(event: &dyn Event) -> bool {
+    use BrokerEvent::{Acked, Appended, Served, Synced, Watermark};
+    matches!(
+        (event as &dyn Any).downcast_ref(),
+        Some(Appended { .. } | Synced { .. } | Served { .. } | Watermark { .. } | Acked { .. })
+    )
+}
+
+/// Creates a check that counts the kernel and broker events that match `predicate`, which does not
+/// receive those that are emitted for every batch.
+pub(crate) fn state_change_count_check(
+    argument: Option<&str>,
+    predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
+) -> Result<Box<dyn Check>, String> {
+    let event_types = const { &[TypeId::of::<KernelEvent>(), TypeId::of::<BrokerEvent>()] };
+    event_count_check_except(argument, event_types, is_per_batch_event, predicate)
 }
 
 /// Returns the host index of a broker. An invalid broker id maps to an index that no host has.

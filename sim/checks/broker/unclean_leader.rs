@@ -9,12 +9,12 @@ use broker::event::BrokerEvent;
 use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::counter::event_count_check;
+use crate::broker::partition::state_change_count_check;
 use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("an out-of-sync replica became the leader of a partition", |a| {
-        event_count_check::<BrokerEvent>(a, is_unclean_election)
+        state_change_count_check(a, is_unclean_election)
     });
 
 fn is_unclean_election(observed: &ObservedEvent<'_>) -> bool {
