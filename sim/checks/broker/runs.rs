@@ -58,6 +58,14 @@ impl<T> ConsecutiveEntries<T> {
     }
 }
 
+impl<T: Eq> ConsecutiveEntries<T> {
+    /// Whether the runs have the same tag, and the same difference between value and key.
+    fn agrees_with(&self, other: &ConsecutiveEntries<T>) -> bool {
+        let difference = |run: &Self| run.first_value.wrapping_sub(run.first_key);
+        self.tag == other.tag && difference(self) == difference(other)
+    }
+}
+
 impl<T> Default for RunLengthMap<T> {
     fn default() -> RunLengthMap<T> {
         RunLengthMap { runs: BTreeMap::new() }
@@ -70,6 +78,19 @@ impl<T: Copy + Eq> RunLengthMap<T> {
         if run.len == 0 {
             return Ok(());
         }
+        // Usually at most one run touches the new one, from below, and one lookup is enough.
+        if let Some((_, last)) = self.runs.range_mut(..=run.end_key()).next_back()
+            && last.first_key <= run.first_key
+        {
+            if run.first_key <= last.end_key() && last.agrees_with(&run) {
+                last.len = last.len.max(run.end_key() - last.first_key);
+                return Ok(());
+            }
+            if last.end_key() <= run.first_key {
+                self.runs.insert(run.first_key, run);
+                return Ok(());
+            }
+        }
         let mut merged = run;
         let mut end = run.end_key();
         let mut joined = Vec::new();
@@ -78,11 +99,7 @@ impl<T: Copy + Eq> RunLengthMap<T> {
         for other in self.runs.range(from..=run.end_key()).map(|(_, other)| *other) {
             let low = run.first_key.max(other.first_key);
             let high = run.end_key().min(other.end_key());
-            // The runs agree if they have the same tag and the same difference between value and
-            // key.
-            let agrees = other.first_value.wrapping_sub(other.first_key)
-                == run.first_value.wrapping_sub(run.first_key)
-                && other.tag == run.tag;
+            let agrees = other.agrees_with(&run);
             if low < high && !agrees {
                 let existing = (other.tag, other.value_of(low));
                 return Err(InsertConflict {

@@ -32,9 +32,9 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 struct FsyncBeforeAck {
     /// The oldest segment of each node that no snapshot has replaced.
     oldest_segments: BTreeMap<usize, u64>,
-    /// The most recent segment and its file name, cached because there are thousands of
-    /// acknowledgements but only tens of segments.
-    cached_segment_name: Option<(u64, String)>,
+    /// Each host's latest segment with its file name. A run has thousands of acknowledgements but
+    /// only tens of segments.
+    segment_names: BTreeMap<usize, (u64, String)>,
     compared_count: u64,
 }
 
@@ -58,11 +58,12 @@ impl FsyncBeforeAck {
             return Ok(());
         }
         self.compared_count += 1;
-        let cached =
-            self.cached_segment_name.take().filter(|(segment, _)| *segment == ack.wal_segment);
-        let (_, file) = self
-            .cached_segment_name
-            .insert(cached.unwrap_or_else(|| (ack.wal_segment, wal_file(ack.wal_segment))));
+        let named_segment = || (ack.wal_segment, wal_file(ack.wal_segment));
+        let cached = self.segment_names.entry(host).or_insert_with(named_segment);
+        if cached.0 != ack.wal_segment {
+            *cached = named_segment();
+        }
+        let file = &cached.1;
         let missing = ack.wal_end_offset.saturating_sub(durable(file));
         if missing == 0 {
             return Ok(());

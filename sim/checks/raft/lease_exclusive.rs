@@ -110,7 +110,9 @@ impl LeaseTracker {
 
     /// The leases of a group, with their holders.
     pub(crate) fn in_group(&self, group: u32) -> impl Iterator<Item = (usize, &ReportedLease)> {
-        self.reported.range((group, 0)..=(group, usize::MAX)).map(|((_, host), l)| (*host, l))
+        // An open range needs one search instead of two.
+        let leases = self.reported.range((group, 0)..);
+        leases.take_while(move |((of, _), _)| *of == group).map(|((_, host), l)| (*host, l))
     }
 }
 
