@@ -24,7 +24,7 @@ use crate::wire::{self, RequestParseError};
 
 #[derive(Default)]
 struct ResponseQueueState {
-    requests: VecDeque<(QueuedRequest, u64)>,
+    requests: VecDeque<(Box<QueuedRequest>, u64)>,
     /// The number of requests whose response has not been sent.
     unanswered_requests: u64,
     /// The total size of the requests whose response has not been sent.
@@ -41,7 +41,7 @@ pub(crate) struct ResponseQueue {
 }
 
 impl ResponseQueue {
-    fn push(&self, request: QueuedRequest, bytes: u64) {
+    fn push(&self, request: Box<QueuedRequest>, bytes: u64) {
         let mut state = self.state.lock();
         state.unanswered_requests += 1;
         state.unanswered_bytes += bytes;
@@ -56,7 +56,7 @@ impl ResponseQueue {
         self.request_added.notify_one();
     }
 
-    async fn pop(&self) -> Option<(QueuedRequest, u64)> {
+    async fn pop(&self) -> Option<(Box<QueuedRequest>, u64)> {
         loop {
             {
                 let mut state = self.state.lock();
@@ -121,7 +121,7 @@ pub(crate) async fn receive_requests(
         let Some(frame) = frame else { return };
         let bytes = frame.len();
         match decode_and_begin_request(&broker, &thread, frame).await {
-            RequestAction::Queue(request) => queue.push(*request, bytes),
+            RequestAction::Queue(request) => queue.push(request, bytes),
             RequestAction::NoResponse => {}
             RequestAction::CloseConnection => return,
         }
@@ -161,7 +161,7 @@ pub(crate) async fn send_responses(
 ) {
     let caller = ConnectedClient { host_name, fetch_wakeup: Arc::default() };
     while let Some((request, bytes)) = queue.pop().await {
-        match serve::build_response(&broker, &thread, request, &caller).await {
+        match serve::build_response(&broker, &thread, *request, &caller).await {
             Ok(Some((class, frame))) => {
                 let work = Work { kind: "response", bytes: frame.len() };
                 thread.run_job(work, || ()).await;
@@ -185,8 +185,8 @@ mod tests {
 
     use super::*;
 
-    fn encoded_response(text: &'static str) -> QueuedRequest {
-        QueuedRequest::EncodedResponse(IoClass(text), Chunks::new())
+    fn encoded_response(text: &'static str) -> Box<QueuedRequest> {
+        Box::new(QueuedRequest::EncodedResponse(IoClass(text), Chunks::new()))
     }
 
     fn try_pop_message_class(queue: &ResponseQueue) -> Option<Option<&'static str>> {
@@ -194,7 +194,7 @@ mod tests {
             QueuedRequest::EncodedResponse(class, _) => class.0,
             QueuedRequest::ProduceAwaitingAck(_) | QueuedRequest::Unprocessed(_) => "other",
         };
-        poll_once(queue.pop()).map(|next| next.map(|(request, _)| class_name(request)))
+        poll_once(queue.pop()).map(|next| next.map(|(request, _)| class_name(*request)))
     }
 
     #[test]

@@ -293,9 +293,7 @@ impl Consumer {
         {
             for record in batch::decode_records(&batch, &self.limits).ok()? {
                 if record.offset >= from {
-                    let value = record.value.as_deref().map(Bytes::copy_from_slice);
-                    let value = value.unwrap_or_default();
-                    records.push((record.offset, value));
+                    records.push((record.offset, record.value.unwrap_or_default()));
                 }
             }
             next = next.max(batch.last_offset() + 1);

@@ -43,7 +43,7 @@ type TopicItems<T> = (Arc<str>, Vec<(i32, T)>);
 pub(super) fn group_by_topic<T>(
     all: impl IntoIterator<Item = (PartitionId, T)>,
 ) -> Vec<TopicItems<T>> {
-    let mut topics: Vec<TopicItems<T>> = Vec::new();
+    let mut topics: Vec<TopicItems<T>> = Vec::with_capacity(1);
     for (partition_id, item) in all {
         let entry = (partition_id.partition as i32, item);
         match topics.iter_mut().find(|(name, _)| *name == partition_id.topic) {
@@ -247,8 +247,10 @@ pub(crate) async fn fetch(
             response.error_code
         )));
     }
-    let topics = response.topics.into_iter();
-    Ok(topics
-        .flat_map(|t| with_partition_ids(&t.name, t.partitions, |part| part.partition))
-        .collect())
+    let mut fetched =
+        Vec::with_capacity(response.topics.iter().map(|topic| topic.partitions.len()).sum());
+    for topic in response.topics {
+        fetched.extend(with_partition_ids(&topic.name, topic.partitions, |part| part.partition));
+    }
+    Ok(fetched)
 }

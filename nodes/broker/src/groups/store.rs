@@ -59,7 +59,7 @@ impl StoredGroup {
 
     /// Returns the fingerprint of the group's state, excluding its offsets.
     fn metadata_hash_and_size(&self, group: &PrefixedString) -> HashAndSize {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(128);
         (group.clone(), self.has_assignments, self.idle_ms).encode_into(&mut out);
         self.metadata.encode_into(&mut out);
         HashAndSize::of_bytes(&out)
@@ -81,7 +81,7 @@ impl HashAndSize {
         (topic, partition): &(PrefixedString, u32),
         committed: &CommittedOffset,
     ) -> HashAndSize {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(128);
         group.encode_into(&mut out);
         to_offset_record((topic, *partition), committed).encode_into(&mut out);
         HashAndSize::of_bytes(&out)

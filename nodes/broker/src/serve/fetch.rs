@@ -76,10 +76,7 @@ pub(super) async fn handle_fetch(
     let broker_epoch = broker_epoch
         .and_then(|broker_epoch| broker_epoch[..].try_into().ok())
         .map_or(-1, i64::from_be_bytes);
-    let mut seen = BTreeSet::new();
-    let has_duplicates = request.topics.iter().any(|topic| {
-        topic.partitions.iter().any(|params| !seen.insert((topic.topic.clone(), params.partition)))
-    });
+    let has_duplicates = has_duplicate_partitions(&request);
     let class = IoClass(if follower_id.is_some() { REPLICA_FETCH_CLASS } else { "fetch" });
     let reject = |error: ResponseError| {
         let none = ZeroCopyFetchResponse { error_code: error.code(), topics: Vec::new() };
@@ -112,6 +109,20 @@ pub(super) async fn handle_fetch(
     }
     let fetched = fetch.wait_and_read(wait.min(MAX_FETCH_WAIT), min_bytes, signal).await;
     Ok(Some((class, fetched.encode_frame(version, correlation)?)))
+}
+
+fn has_duplicate_partitions(request: &FetchRequest) -> bool {
+    let partitions = || {
+        request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|params| (&topic.topic, params.partition))
+        })
+    };
+    // Most clients list partitions in order, which needs no set.
+    if partitions().is_sorted_by(|a, b| a < b) {
+        return false;
+    }
+    let mut seen = BTreeSet::new();
+    !partitions().all(|partition| seen.insert(partition))
 }
 
 impl PendingFetch<'_> {

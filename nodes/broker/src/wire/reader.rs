@@ -167,7 +167,7 @@ impl<'a> WireReader<'a> {
     }
 
     /// Reads a length prefix. `None` means null.
-    #[inline]
+    #[inline(always)]
     pub(super) fn read_length_prefix(&mut self, wide: bool) -> Result<Option<usize>, ParseError> {
         if self.flexible {
             return Ok(self.read_varint()?.checked_sub(1));
@@ -184,6 +184,11 @@ impl<'a> WireReader<'a> {
         let Some(length) = self.read_length_prefix(false)? else {
             return Ok(None);
         };
+        self.read_string(length).map(Some)
+    }
+
+    /// Reads a string of `length` bytes.
+    fn read_string(&mut self, length: usize) -> Result<Cow<'a, str>, ParseError> {
         if length > MAX_STRING_LEN {
             return Err("a string is too long");
         }
@@ -193,20 +198,32 @@ impl<'a> WireReader<'a> {
         if let Some((taken, rest)) = self.current_slice.split_at_checked(length) {
             (self.current_slice, self.remaining_bytes) = (rest, self.remaining_bytes - length);
             let text = std::str::from_utf8(taken).map_err(|_| INVALID_UTF8_ERROR)?;
-            return Ok(Some(Cow::Borrowed(text)));
+            return Ok(Cow::Borrowed(text));
         }
         let mut out = vec![0; length];
         self.read_exact(&mut out)?;
-        String::from_utf8(out).map(|text| Some(Cow::Owned(text))).map_err(|_| INVALID_UTF8_ERROR)
+        String::from_utf8(out).map(Cow::Owned).map_err(|_| INVALID_UTF8_ERROR)
     }
 
+    #[inline(always)]
+    fn validate_string(&mut self, is_nullable: bool) -> Result<(), ParseError> {
+        let Some(length) = self.read_length_prefix(false)? else {
+            return if is_nullable { Ok(()) } else { Err("non-nullable string is null") };
+        };
+        // Names are short and ASCII, which is much cheaper to test than UTF-8.
+        if length <= MAX_STRING_LEN
+            && self.current_slice.get(..length).is_some_and(<[u8]>::is_ascii)
+        {
+            return self.skip(length);
+        }
+        self.read_string(length).map(drop)
+    }
+
+    #[inline(always)]
     pub(super) fn validate_field(&mut self, kind: &WireType) -> Result<(), ParseError> {
         match kind {
             WireType::Fixed(n) => self.skip(*n),
-            WireType::Text(optional) => match self.read_nullable_string()? {
-                None if !optional => Err("non-nullable string is null"),
-                _ => Ok(()),
-            },
+            WireType::Text(optional) => self.validate_string(*optional),
             WireType::Blob => match self.read_length_prefix(true)? {
                 None => Ok(()),
                 Some(length) => self.skip(length),
@@ -214,6 +231,7 @@ impl<'a> WireReader<'a> {
             WireType::Array(of, optional) => match self.read_length_prefix(true)? {
                 None if *optional => Ok(()),
                 None => Err("non-nullable array is null"),
+                Some(0) => Ok(()),
                 Some(count) => self.validate_array(of, count),
             },
             WireType::Struct(group) => self.validate_struct(group),
@@ -268,6 +286,7 @@ impl<'a> WireReader<'a> {
     /// Reads the tagged fields at the end of a struct, if the version is flexible. `read` is called
     /// with each tag. It either consumes the whole field and returns `true`, or consumes nothing
     /// and returns `false`.
+    #[inline(always)]
     pub(super) fn read_tagged_fields(
         &mut self,
         mut read: impl FnMut(&mut Self, usize) -> Result<bool, ParseError>,
@@ -276,6 +295,9 @@ impl<'a> WireReader<'a> {
             return Ok(());
         }
         let count = self.read_varint()?;
+        if count == 0 {
+            return Ok(());
+        }
         // Each field takes at least two bytes: a tag and a length.
         if count > self.remaining_bytes / 2 {
             return Err("tagged field count exceeds the remaining bytes");

@@ -322,6 +322,9 @@ fn read_nullable_bytes(
     body: &mut WireReader<'_>,
 ) -> Result<Option<Chunks>, ParseError> {
     let Some(length) = body.read_length_prefix(true)? else { return Ok(None) };
+    if length == 0 {
+        return Ok(Some(Chunks::new()));
+    }
     let taken = frame.slice(frame.len() - body.remaining_bytes() as u64, length as u64);
     body.skip(length)?;
     Ok(Some(taken))
@@ -333,7 +336,12 @@ fn read_array<'a, T>(
     mut read_element: impl FnMut(&mut WireReader<'a>) -> Result<T, ParseError>,
 ) -> Result<Vec<T>, ParseError> {
     let count = body.read_length_prefix(true)?.unwrap_or(0);
-    (0..count).map(|_| read_element(body)).collect()
+    // Validation has bounded `count`.
+    let mut elements = Vec::with_capacity(count);
+    for _ in 0..count {
+        elements.push(read_element(body)?);
+    }
+    Ok(elements)
 }
 
 impl FetchedPartition {
