@@ -21,6 +21,8 @@ const MAX_MATCH_DISTANCE: usize = 64 << 10;
 const MAX_EXPANSION_RATIO: usize = 255;
 /// The expansion that is tried first.
 const USUAL_EXPANSION_RATIO: usize = 4;
+/// The most sequences of a block that are added up, instead of guessing its decompressed length.
+const MAX_MEASURED_SEQUENCES: usize = 64;
 const MALFORMED_FRAME: BatchError = BatchError::Corrupt("a batch has an invalid lz4 frame");
 
 const FLAG_INDEPENDENT_BLOCKS: u8 = 0x20;
@@ -92,7 +94,8 @@ fn decompress_block(block: &[u8], block_max: usize, out: &mut Vec<u8>) -> Result
     let window = out.len();
     let len_max = block_max.min(block.len().saturating_mul(MAX_EXPANSION_RATIO));
     // The buffer has to be zeroed, which for a small block would cost more than decompressing it.
-    let mut len = len_max.min(block.len().saturating_mul(USUAL_EXPANSION_RATIO));
+    let guess = block.len().saturating_mul(USUAL_EXPANSION_RATIO);
+    let mut len = len_max.min(len_of_few_sequences(block).unwrap_or(guess).max(1));
     loop {
         out.resize(window + len, 0);
         let (before, into) = out.split_at_mut(window);
@@ -107,6 +110,37 @@ fn decompress_block(block: &[u8], block_max: usize, out: &mut Vec<u8>) -> Result
             Err(_) => return Err(MALFORMED_FRAME),
         }
     }
+}
+
+/// Returns the decompressed length of a block with few sequences, such as one that hardly compressed.
+/// It is only a hint, because the block is not validated.
+fn len_of_few_sequences(mut block: &[u8]) -> Option<usize> {
+    const MIN_MATCH_LEN: usize = 4;
+    let mut len = 0;
+    for _ in 0..MAX_MEASURED_SEQUENCES {
+        let token = *block.split_off_first()?;
+        let literals = read_sequence_len(token >> 4, &mut block)?;
+        len += literals;
+        // The last sequence has no match. In the others, a two-byte offset follows the literals.
+        if literals == block.len() {
+            return Some(len);
+        }
+        block = block.get(literals + 2..)?;
+        len += MIN_MATCH_LEN + read_sequence_len(token & 15, &mut block)?;
+    }
+    None
+}
+
+/// Reads a length that starts as half of a token, and continues while all its bits are set.
+fn read_sequence_len(nibble: u8, rest: &mut &[u8]) -> Option<usize> {
+    let mut len = usize::from(nibble);
+    let mut continues = nibble == 15;
+    while continues {
+        let byte = *rest.split_off_first()?;
+        len += usize::from(byte);
+        continues = byte == u8::MAX;
+    }
+    Some(len)
 }
 
 fn read_u32(rest: &mut &[u8]) -> Result<u32, BatchError> {
