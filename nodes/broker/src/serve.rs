@@ -5,6 +5,7 @@
 //! Not supported: transactions. FindCoordinator returns an error code for them.
 
 mod commits;
+mod coordinator;
 mod fetch;
 mod groups;
 mod offsets;
@@ -235,7 +236,9 @@ async fn dispatch_request(
             let error = if valid { 0 } else { ResponseError::InvalidRequest.code() };
             respond!(wire::api_versions_response(error))
         }
-        Kind::FindCoordinator(body) => respond!(groups::find_coordinator(broker, &body, version)),
+        Kind::FindCoordinator(body) => {
+            respond!(coordinator::find_coordinator(broker, body, version))
+        }
         Kind::JoinGroup(body) => {
             respond!(groups::join_group(broker, caller, (body, client_id), version).await)
         }

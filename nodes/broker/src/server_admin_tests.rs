@@ -13,6 +13,9 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use kafka_protocol::messages::{
     BrokerId, CreatePartitionsRequest, DeleteGroupsRequest, DescribeGroupsRequest, GroupId,
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest,
@@ -147,6 +150,40 @@ fn negative_offsets_and_the_empty_group_id_match_kafka() {
         ];
         assert_eq!(codes, [24; 5], "INVALID_GROUP_ID");
         assert_eq!(delete_group(&channel, "").await, 0);
+    });
+}
+
+#[test]
+fn batched_requests_get_a_result_for_each_group() {
+    with_broker("batched", |channel| async move {
+        create_topic(&channel, "t", 2, 1).await;
+        for (key_type, code, node) in [(0, 0, 1), (1, 35, -1), (2, 42, -1)] {
+            let request = FindCoordinatorRequest::default()
+                .with_key_type(key_type)
+                .with_coordinator_keys(vec![str_bytes("a"), str_bytes("b")]);
+            let found = channel.call(4, &request).await.unwrap().coordinators;
+            let found: Vec<_> =
+                found.iter().map(|one| (&*one.key, one.error_code, one.node_id.0)).collect();
+            assert_eq!(found, [("a", code, node), ("b", code, node)]);
+        }
+
+        commit(&channel, "a", "t", 5).await;
+        commit(&channel, "b", "t", 7).await;
+        let topic = OffsetFetchRequestTopics::default()
+            .with_name(topic_name("t"))
+            .with_partition_indexes(vec![1, 0]);
+        let groups = [("a", None), ("b", Some(vec![topic]))].map(|(name, topics)| {
+            OffsetFetchRequestGroup::default().with_group_id(group_id(name)).with_topics(topics)
+        });
+        let request = OffsetFetchRequest::default().with_groups(groups.into());
+        let groups = channel.call(8, &request).await.unwrap().groups;
+        let mut offsets = Vec::new();
+        for group in &groups {
+            for part in &group.topics[0].partitions {
+                offsets.push((&**group.group_id, part.partition_index, part.committed_offset));
+            }
+        }
+        assert_eq!(offsets, [("a", 0, 5), ("b", 1, -1), ("b", 0, 7)]);
     });
 }
 

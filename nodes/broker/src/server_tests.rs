@@ -269,9 +269,11 @@ fn unsupported_and_unknown_cases_match_kafka() {
         };
         let response = channel.call(2, &request(0)).await.unwrap();
         assert_eq!((response.error_code, response.node_id.0, &*response.host), (0, 1, "127.0.0.1"));
-        let response = channel.call(2, &request(1)).await.unwrap();
-        let why = response.error_message.unwrap();
-        assert_eq!((response.error_code, &*why), (53, "this broker has no transactions"));
+        for (version, code) in [(2, 53), (3, 35)] {
+            let response = channel.call(version, &request(1)).await.unwrap();
+            assert_eq!(response.error_code, code);
+            assert!(response.error_message.unwrap().starts_with("transactions are not supported"));
+        }
     });
 }
 

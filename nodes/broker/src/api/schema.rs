@@ -157,8 +157,11 @@ schemas! {
         }
 
     FIND_COORDINATOR_SCHEMA flexible since 3
-        { TEXT, I8 since 1 }
-        => { I32 since 1, I16, (TEXT or none) since 1, I32, TEXT, I32 }
+        { TEXT until 3, I8 since 1, [TEXT] since 4 }
+        => {
+            I32 since 1, I16 until 3, (TEXT or none) since 1 until 3, I32 until 3, TEXT until 3, I32 until 3,
+            [{ TEXT, I32, TEXT, I32, I16, (TEXT or none) }] since 4
+        }
 
     // Version 1 is advertised but not served.
     OFFSET_COMMIT_SCHEMA flexible since 8
@@ -169,9 +172,13 @@ schemas! {
         => { I32 since 3, [{ TEXT, [{ I32, I16 }] }] }
 
     OFFSET_FETCH_SCHEMA flexible since 6
-        { TEXT, ([{ TEXT, [I32] }] or none), I8 since 7 }
+        {
+            TEXT until 7, ([{ TEXT, [I32] }] or none) until 7,
+            [{ TEXT, ([{ TEXT, [I32] }] or none) }] since 8, I8 since 7
+        }
         => {
-            I32 since 3, [{ TEXT, [{ I32, I64, I32 since 5, (TEXT or none), I16 }] }], I16 since 2
+            I32 since 3, [{ TEXT, [{ I32, I64, I32 since 5, (TEXT or none), I16 }] }] until 7,
+            I16 since 2 until 7, [{ TEXT, [{ TEXT, [{ I32, I64, I32, (TEXT or none), I16 }] }], I16 }] since 8
         }
 
     JOIN_GROUP_SCHEMA flexible since 6

@@ -275,7 +275,7 @@ fn any_broker_serves_controller_requests() {
         .with_transactional_id(Some(TransactionalId(StrBytes::from_static_str("x"))));
     let response =
         cluster.with_control_plane(1, |c| async move { c.init_producer_id(transactional).await });
-    assert_eq!((response.error_code, response.producer_id.0), (53, -1));
+    assert_eq!((response.error_code, response.producer_id.0), (35, -1));
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! A producer that requests an epoch bump gets a new id instead, as in Kafka for idempotent,
 //! non-transactional producers. No broker has any state for the new id.
 //!
-//! Not supported: transactions. A request with a transactional id gets an authorisation error.
+//! Not supported: transactions. A request with a transactional id gets `UNSUPPORTED_VERSION`.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
@@ -60,8 +60,7 @@ impl ControlPlane {
         let failure =
             InitProducerIdResponse::default().with_producer_id((-1).into()).with_producer_epoch(-1);
         if request.transactional_id.is_some() {
-            return failure
-                .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code());
+            return failure.with_error_code(ResponseError::UnsupportedVersion.code());
         }
         match self.host.clock().timeout(self.request_timeout(), self.allocate_producer_id()).await {
             Some(producer) => InitProducerIdResponse::default()

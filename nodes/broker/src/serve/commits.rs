@@ -12,9 +12,12 @@ use kafka_protocol::messages::offset_commit_response::{
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
 use kafka_protocol::messages::offset_fetch_response::{
-    OffsetFetchResponsePartition, OffsetFetchResponseTopic,
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
@@ -31,6 +34,8 @@ use crate::wire::{str_bytes, topic_name};
 
 /// The maximum size of a commit's metadata string, in bytes (Kafka's `offset.metadata.max.bytes`).
 const MAX_OFFSET_METADATA_BYTES: usize = 4096;
+/// The first OffsetFetch version that takes several groups (KIP-709).
+const BATCHED_FETCH_VERSION: i16 = 8;
 
 /// Handles OffsetCommit.
 pub(super) async fn commit_offsets(
@@ -123,6 +128,52 @@ fn all_committed_offsets(stored: &StoredGroup) -> Vec<OffsetFetchResponseTopic> 
 
 /// Handles OffsetFetch.
 pub(super) async fn fetch_committed_offsets(
+    broker: &Broker,
+    request: OffsetFetchRequest,
+    version: i16,
+) -> OffsetFetchResponse {
+    if version < BATCHED_FETCH_VERSION {
+        return fetch_single_group(broker, request, version).await;
+    }
+    let mut groups = Vec::with_capacity(request.groups.len());
+    for group in request.groups {
+        groups.push(fetch_batched_group(broker, group).await);
+    }
+    OffsetFetchResponse::default().with_groups(groups)
+}
+
+/// Serves one group of a batch. It has the fields of a single-group request, in different types.
+async fn fetch_batched_group(
+    broker: &Broker,
+    group: OffsetFetchRequestGroup,
+) -> OffsetFetchResponseGroup {
+    let requested_topic = |topic: OffsetFetchRequestTopics| {
+        OffsetFetchRequestTopic::default()
+            .with_name(topic.name)
+            .with_partition_indexes(topic.partition_indexes)
+    };
+    let request = OffsetFetchRequest::default()
+        .with_group_id(group.group_id.clone())
+        .with_topics(group.topics.map(|topics| topics.into_iter().map(requested_topic).collect()));
+    let response = fetch_single_group(broker, request, BATCHED_FETCH_VERSION).await;
+    let topics = response.topics.into_iter().map(|topic| {
+        let parts = topic.partitions.into_iter().map(|part| {
+            OffsetFetchResponsePartitions::default()
+                .with_partition_index(part.partition_index)
+                .with_committed_offset(part.committed_offset)
+                .with_committed_leader_epoch(part.committed_leader_epoch)
+                .with_metadata(part.metadata)
+                .with_error_code(part.error_code)
+        });
+        OffsetFetchResponseTopics::default().with_name(topic.name).with_partitions(parts.collect())
+    });
+    OffsetFetchResponseGroup::default()
+        .with_group_id(group.group_id)
+        .with_topics(topics.collect())
+        .with_error_code(response.error_code)
+}
+
+async fn fetch_single_group(
     broker: &Broker,
     request: OffsetFetchRequest,
     version: i16,

@@ -1,6 +1,5 @@
 //! Handlers for consumer group requests. They translate between Kafka messages and the types of
-//! `groups`. Any broker serves FindCoordinator. Only the coordinator serves the other requests, and
-//! other brokers return `NOT_COORDINATOR`.
+//! `groups`. Only the coordinator serves them, and other brokers return `NOT_COORDINATOR`.
 //!
 //! Not supported: throttling. Member metadata and assignments are opaque to the broker.
 
@@ -15,9 +14,9 @@ use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{
     DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
-    ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
+    GroupId, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse,
+    LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, SyncGroupRequest,
+    SyncGroupResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -28,8 +27,6 @@ use crate::groups::group::{GroupMemberIdentity, GroupResponse};
 use crate::server::Broker;
 use crate::wire::str_bytes;
 
-/// The FindCoordinator key type for consumer groups. Transactions use a different one.
-const GROUP_COORDINATOR_KEY_TYPE: i8 = 0;
 /// The value of `authorized_operations` when no authorisation information is reported.
 const AUTHORIZED_OPS_OMITTED: i32 = i32::MIN;
 /// The first JoinGroup version in which a member must obtain its id before joining (KIP-394).
@@ -55,32 +52,6 @@ fn member_identity(id: &StrBytes, instance: &Option<StrBytes>) -> GroupMemberIde
 
 fn error_code(outcome: Result<(), ResponseError>) -> i16 {
     outcome.err().map_or(0, |error| error.code())
-}
-
-/// Handles FindCoordinator. Requests for a transaction coordinator get a fatal error.
-pub(super) fn find_coordinator(
-    broker: &Broker,
-    request: &FindCoordinatorRequest,
-    version: i16,
-) -> FindCoordinatorResponse {
-    let out = FindCoordinatorResponse::default().with_node_id((-1).into()).with_port(-1);
-    let message = |text| (version > 0).then(|| StrBytes::from_static_str(text));
-    if request.key_type != GROUP_COORDINATOR_KEY_TYPE {
-        // librdkafka would retry after any of the more descriptive error codes.
-        return out
-            .with_error_code(ResponseError::TransactionalIdAuthorizationFailed.code())
-            .with_error_message(message("this broker has no transactions"));
-    }
-    let controller = match broker.control_plane.bugs().offsets_read_anywhere {
-        true => broker.replicas.context.rules.broker_id,
-        false => broker.control_plane.controller_id(),
-    };
-    match broker.control_plane.client_address_of(controller) {
-        Some((host, port)) => out.with_node_id(controller.into()).with_host(host).with_port(port),
-        None => out
-            .with_error_code(ResponseError::CoordinatorNotAvailable.code())
-            .with_error_message(message("no controller is known at the moment")),
-    }
 }
 
 /// Handles JoinGroup.

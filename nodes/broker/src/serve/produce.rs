@@ -91,8 +91,8 @@ pub(super) async fn append_produce_request(
     let acks = request.acks;
     let request_error = match acks {
         -1..=1 if request.transactional_id.is_none() => None,
-        -1..=1 => Some(ResponseError::TransactionalIdAuthorizationFailed),
-        _ => Some(ResponseError::InvalidRequiredAcks),
+        -1..=1 => Some((ResponseError::InvalidTxnState, "transactions are not supported")),
+        _ => Some((ResponseError::InvalidRequiredAcks, "acks must be 0, 1 or -1")),
     };
     // The request's timeout applies only to replication. The local disk gets the records in any
     // case.
@@ -114,7 +114,7 @@ pub(super) async fn append_produce_request(
         for data in topic.partition_data {
             let partition = data.index;
             let outcome = match request_error {
-                Some(code) => Err(code.into()),
+                Some((code, why)) => Err(ProduceError { code, message: Some(why.into()) }),
                 None => {
                     let target = (&topic.name, data, total_bytes as u64, open_deadline);
                     append_to_partition(broker, thread, target, (version, acks), (&pending, number))
