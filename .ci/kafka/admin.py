@@ -182,9 +182,21 @@ def settings(cluster):
     until("it is in force", lambda: cluster.produce("set", bytes(5000)) == "MSG_SIZE_TOO_LARGE")
     done(cluster.change("set", "max.message.bytes", None, AlterConfigOpType.DELETE))
     until("it is so no more", lambda: cluster.produce("set", bytes(5000)) is None)
-    refused(cluster.change("set", "cleanup.policy", "compact"), "cleanup.policy is `delete`")
+    refused(cluster.change("set", "cleanup.policy", "compact"), "cleanup.policy", "compaction is not supported")
     refused(cluster.change("set", "segment.bytes", "12"), "from 4096")
     return refused(cluster.change("set", "retention.ms", "1", AlterConfigOpType.APPEND), "no list")
+
+
+def rolled(cluster):
+    """Tuning hints are accepted, and segment.ms starts a new segment on every replica."""
+    cluster.create("rolled", segment_ms="200", segment_jitter_ms="0", flush_ms="1000", min_cleanable_dirty_ratio="0.5")
+    assert cluster.config(TOPIC, "rolled")["segment.ms"].value == "200"
+    for value in [b"one", b"two"]:
+        assert cluster.produce("rolled", value) is None
+        time.sleep(0.3)
+    until("two segments on each broker", lambda: len(list(cluster.brokers.dir.glob("n*/log/rolled-0/*.log"))) == 6)
+    assert cluster.read("rolled") == [(0, b"one"), (1, b"two")]
+    return refused(cluster.change("rolled", "remote.storage.enable", "true"), "tiered storage is not supported")
 
 
 def replaced(cluster):
@@ -243,7 +255,7 @@ def main():
     print("\nAdminClient, 3 brokers")
     with Brokers(3) as brokers:
         cluster = Cluster(brokers)
-        for check in [topics, grow, assigned, closed, settings, replaced, described, many, needed, absent]:
+        for check in [topics, grow, assigned, closed, settings, rolled, replaced, described, many, needed, absent]:
             why, said = "", ""
             try:
                 said = check(cluster)

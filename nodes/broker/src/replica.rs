@@ -316,6 +316,9 @@ impl Replica {
             retention_age: limit("retention.ms").map(Duration::from_millis),
             retention_bytes: limit("retention.bytes"),
             segment_bytes: limit("segment.bytes").unwrap_or(own.segment.0),
+            roll_after: limit("segment.ms")
+                .filter(|ms| *ms < i64::MAX as u64)
+                .map(Duration::from_millis),
         });
     }
 

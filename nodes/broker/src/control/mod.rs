@@ -31,6 +31,7 @@ mod deletion;
 mod eligible_replicas;
 mod encoding;
 mod groups;
+mod ignored_settings;
 mod image;
 #[cfg(test)]
 mod image_tests;

@@ -3,12 +3,14 @@
 //! numeric key. Unknown keys are preserved, so later versions can add settings.
 //!
 //! Some Kafka settings have only one supported value in this broker. Setting them to that value is
-//! accepted, because many clients send them with every topic.
+//! accepted, because many clients send them with every topic. For those that have no effect, see
+//! `ignored_settings`.
 //!
-//! Not supported: compaction, transactions, remote log storage settings.
+//! Not supported: compaction, tiered storage.
 
 use std::collections::BTreeMap;
 
+use super::ignored_settings::{self, Refusal};
 use crate::coding::BinaryCodec;
 use crate::config::BrokerSettings;
 
@@ -66,6 +68,9 @@ known! {
     "The size of a partition's segment files, in bytes."
         5 "segment.bytes" "log.segment.bytes" 4096..1_073_741_824
         |config| config.segment.0 as i64;
+    "The time after a segment's first append, in ms, from which the next append starts a new one."
+        6 "segment.ms" "log.roll.ms" 1..(i64::MAX)
+        |_| i64::MAX;
 }
 
 /// A Kafka setting that has the same value for every topic.
@@ -74,6 +79,8 @@ pub(crate) struct FixedTopicSetting {
     pub(crate) value: fn(&BrokerSettings) -> &'static str,
     /// Whether the value is a list.
     pub(crate) is_list: bool,
+    /// The missing feature that another value would need.
+    unsupported: &'static str,
     pub(crate) doc: &'static str,
 }
 
@@ -83,30 +90,28 @@ pub(crate) static FIXED_TOPIC_SETTINGS: &[FixedTopicSetting] = &[
         name: "cleanup.policy",
         value: |_| "delete",
         is_list: true,
+        unsupported: "compaction",
         doc: "Old records are deleted; compaction is not supported.",
     },
     FixedTopicSetting {
         name: "compression.type",
         value: |_| "producer",
         is_list: false,
+        unsupported: "recompression by the broker",
         doc: "Batches are stored with the producer's compression.",
     },
     FixedTopicSetting {
         name: "message.timestamp.type",
         value: |_| "CreateTime",
         is_list: false,
+        unsupported: "timestamping by the broker",
         doc: "Records keep the timestamp set by the producer.",
-    },
-    FixedTopicSetting {
-        name: "preallocate",
-        value: |_| "false",
-        is_list: false,
-        doc: "Segment files are not preallocated; they grow as they are written.",
     },
     FixedTopicSetting {
         name: "unclean.leader.election.enable",
         value: |config| if config.unclean_election { "true" } else { "false" },
         is_list: false,
+        unsupported: "overriding the broker's unclean_election",
         doc: "Whether an out-of-sync replica may become leader if no in-sync replica is available.",
     },
 ];
@@ -192,8 +197,8 @@ pub(crate) enum ConfigOp<'a> {
     Subtract(&'a str),
 }
 
-/// Validates an operation and converts it to a change. Returns `None` if a fixed setting already
-/// has the requested value, and an error message if the operation is invalid.
+/// Validates an operation and converts it to a change. Returns `None` if there is nothing to
+/// store, and an error message if the operation is invalid or unsupported.
 pub(crate) fn config_op_to_change(
     name: &str,
     op: ConfigOp<'_>,
@@ -210,17 +215,37 @@ pub(crate) fn config_op_to_change(
             }
         };
     }
+    if let Some(validate) = ignored_settings::validator_of(name) {
+        return match op {
+            ConfigOp::Reset => Ok(None),
+            ConfigOp::Set(text) => match validate(text.trim(), config) {
+                Ok(()) => Ok(None),
+                Err(Refusal::Expected(valid)) => {
+                    Err(format!("{name} must be {valid}, got `{text}`"))
+                }
+                Err(Refusal::Unsupported(feature)) => {
+                    Err(format!("{name}={text}: {feature} is not supported; omit this setting"))
+                }
+            },
+            ConfigOp::Append(_) | ConfigOp::Subtract(_) => {
+                Err(format!("{name} is not stored, so there is no list to change"))
+            }
+        };
+    }
     let fixed = FIXED_TOPIC_SETTINGS.iter().find(|fixed| fixed.name == name);
-    let fixed = fixed.ok_or_else(|| format!("unknown topic setting {name}"))?;
+    let fixed = fixed.ok_or_else(|| format!("topic setting {name} is not supported"))?;
     let value = (fixed.value)(config);
     match op {
         ConfigOp::Reset => Ok(None),
-        ConfigOp::Set(text) if text.trim() == value => Ok(None),
+        ConfigOp::Set(text) if text.trim().eq_ignore_ascii_case(value) => Ok(None),
         ConfigOp::Append(text) if fixed.is_list && text.trim() == value => Ok(None),
         ConfigOp::Append(_) | ConfigOp::Subtract(_) if !fixed.is_list => {
             Err(format!("{name} has a single value, so there is no list to change"))
         }
-        _ => Err(format!("{name} is `{value}` for all topics, and cannot be changed")),
+        _ => Err(format!(
+            "{name} is `{value}` for all topics, because {} is not supported",
+            fixed.unsupported
+        )),
     }
 }
 
@@ -258,7 +283,7 @@ mod tests {
             ("retention.ms", "-2", "must be at least -1, got -2"),
             ("segment.bytes", "4095", "must be from 4096 to 1073741824, got 4095"),
             ("max.message.bytes", "1MB", "must be an integer, got `1MB`"),
-            ("retention.hours", "1", "unknown topic setting retention.hours"),
+            ("retention.hours", "1", "topic setting retention.hours is not supported"),
         ];
         for (name, value, expected) in invalid {
             let why = parse_set_op(name, value).unwrap_err();
@@ -280,7 +305,10 @@ mod tests {
         }
         for value in ["compact", "compact,delete"] {
             let why = parse_set_op("cleanup.policy", value).unwrap_err();
-            assert_eq!(why, "cleanup.policy is `delete` for all topics, and cannot be changed");
+            assert_eq!(
+                why,
+                "cleanup.policy is `delete` for all topics, because compaction is not supported"
+            );
         }
         let config = BrokerSettings::default();
         assert_eq!(
@@ -297,10 +325,29 @@ mod tests {
                     .ends_with("no list to change")
             );
             assert!(
-                config_op_to_change("preallocate", op, &config)
+                config_op_to_change("compression.type", op, &config)
                     .unwrap_err()
                     .ends_with("no list to change")
             );
+        }
+    }
+
+    #[test]
+    fn ignored_settings_accept_only_values_that_break_no_promise() {
+        let never = i64::MAX.to_string();
+        let cases = [
+            ("delete.retention.ms", "86400000", "-1", "an integer of at least 0, got `-1`"),
+            ("min.cleanable.dirty.ratio", "0.5", "NaN", "a number from 0 to 1"),
+            ("preallocate", "True", "yes", "true or false"),
+            ("remote.storage.enable", "false", "true", "tiered storage is not supported"),
+            ("message.format.version", "3.0-IV1", "0.10.2", "older than 0.11 is not supported"),
+            ("message.timestamp.after.max.ms", &never, "1000", "validation is not supported"),
+            ("leader.replication.throttled.replicas", "", "*", "throttling is not supported"),
+        ];
+        for (name, accepted, refused, expected) in cases {
+            assert_eq!(parse_set_op(name, accepted), Ok(None));
+            let why = parse_set_op(name, refused).unwrap_err();
+            assert!(why.starts_with(name) && why.contains(expected), "{why}");
         }
     }
 

@@ -4,9 +4,7 @@
 //! Segments are deleted oldest first, and only if they are entirely below `delete_limit`, the
 //! offset that the whole ISR has reached. The same rules apply to the active segment, which is
 //! closed in order to be deleted. The `retention` module defines a segment's age. Source: Kafka's
-//! `retention.ms`, `retention.bytes` and `segment.bytes`.
-//!
-//! Not supported: time-based segment rolling.
+//! `retention.ms`, `retention.bytes`, `segment.bytes` and `segment.ms`.
 
 use std::time::Duration;
 
@@ -22,6 +20,8 @@ pub(crate) struct LogRetentionPolicy {
     pub(crate) retention_bytes: Option<u64>,
     /// The maximum segment size, in bytes.
     pub(crate) segment_bytes: u64,
+    /// How long a segment receives appends, or `None` for no time limit.
+    pub(crate) roll_after: Option<Duration>,
 }
 
 /// A segment that no longer receives appends.
@@ -45,6 +45,7 @@ impl LogRetentionPolicy {
             retention_age: Some(own.retention).filter(|age| !age.is_zero()),
             retention_bytes: Some(own.retention_bytes.0).filter(|bytes| *bytes > 0),
             segment_bytes: own.segment.0,
+            roll_after: None,
         }
     }
 
@@ -79,6 +80,8 @@ impl LogRetentionPolicy {
 mod tests {
     use super::*;
     use crate::config::settings_with;
+    use crate::log::state::LogState;
+    use crate::log::tests::{make_batch, open_empty_log};
 
     const NO_DELETE_LIMIT: i64 = i64::MAX;
 
@@ -134,6 +137,27 @@ mod tests {
             Some(10),
             "unreplicated records are kept"
         );
+    }
+
+    #[test]
+    fn segment_rolls_at_the_first_append_after_its_time_limit() {
+        let (_, mut fixture) = open_empty_log(&BrokerSettings::default());
+        let seconds = [100, 109, 110, 119, 500, 501];
+        for _ in seconds {
+            fixture.append(0, &make_batch(1, 10, None)).unwrap();
+        }
+        fixture.commit_until_idle();
+        let batches = fixture.read_all(1).unwrap();
+        let rolls = |roll_after| {
+            let mut state = LogState::default();
+            state.policy = LogRetentionPolicy { roll_after, ..retention_policy(0, 0) };
+            for (batch, second) in batches.iter().zip(seconds) {
+                state.enqueue_batch(batch, || host::Mono(second * 1_000_000_000));
+            }
+            state.pending_rolls.iter().map(|(base, _)| *base).collect::<Vec<_>>()
+        };
+        assert_eq!(rolls(Some(Duration::from_secs(10))), [2, 4]);
+        assert!(rolls(None).is_empty());
     }
 
     #[test]

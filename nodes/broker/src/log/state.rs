@@ -63,6 +63,8 @@ pub(crate) struct LogState {
     pub(crate) pending_rolls: VecDeque<(i64, Vec<u8>)>,
     /// The length that the last segment will have once all queued batches are written.
     pub(crate) projected_segment_len: u64,
+    /// The time of this boot's first append to the last segment under a policy with `roll_after`.
+    segment_started_at: Option<Mono>,
     /// Incremented when a truncation starts and again when it ends, so it is odd during one.
     pub(crate) truncation_seq: u64,
     pub(crate) pending_truncation: Option<TruncationRequest>,
@@ -139,7 +141,7 @@ impl LogState {
     }
 
     /// Queues a batch that starts at the log end offset. The caller has checked its leader epoch.
-    pub(crate) fn enqueue_batch(&mut self, batch: &RecordBatch, now: impl FnOnce() -> Mono) {
+    pub(crate) fn enqueue_batch(&mut self, batch: &RecordBatch, now: impl Fn() -> Mono) {
         assert_eq!(
             batch.first_offset(),
             self.end_offset,
@@ -154,13 +156,19 @@ impl LogState {
         );
         // A marker may precede each batch.
         let bytes = batch.len() + HEADER_OR_MARKER_LEN as u64;
-        if self.projected_segment_len.saturating_add(bytes) > self.policy.segment_bytes
+        let is_full = self.projected_segment_len.saturating_add(bytes) > self.policy.segment_bytes;
+        let is_due = self.policy.roll_after.is_some_and(|limit| {
+            let now = now();
+            now.since(*self.segment_started_at.get_or_insert(now)) >= limit
+        });
+        if (is_full || is_due)
             && self.projected_segment_len > HEADER_OR_MARKER_LEN as u64
             // An empty segment may hold markers.
             && self.segments.last().is_none_or(|last| last.base_offset != batch.first_offset())
         {
             self.pending_rolls.push_back((batch.first_offset(), self.producers.encode()));
             self.projected_segment_len = HEADER_OR_MARKER_LEN as u64;
+            self.segment_started_at = self.policy.roll_after.map(|_| now());
         }
         self.projected_segment_len += bytes;
         if self.queued_batch_count == 0 {
@@ -349,6 +357,7 @@ impl LogState {
         if self.pending_rolls.is_empty() {
             let markers = (self.queued_batch_count * HEADER_OR_MARKER_LEN) as u64;
             self.projected_segment_len = segment.file_len + markers + self.queued_bytes;
+            self.segment_started_at = None;
         }
         self.segments.push(segment);
     }
