@@ -26,9 +26,13 @@ Examples:
   echo hello | kcat -P -b 127.0.0.1:9092 -t greetings
 
 `store` and `broker` run a node. All other commands are store clients; for a broker, use Kafka's clients.
+Nodes have no authentication or encryption; keep their ports on a trusted network.
 `cargo real help COMMAND` describes a command and its exit codes.";
 
 const SERVE_HELP: &str = "\
+There is no authentication or encryption: any host that can reach the client or peer port can read,
+change and delete all data. Listening on an address other than loopback logs a warning.
+
 FILE is TOML, with the same units as in scenarios. Flags override it:
 
   me   = 1                        # this member's id; with --me and --data, all members can share one file

@@ -6,6 +6,7 @@
 
 use std::future::pending;
 use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -50,6 +51,7 @@ pub fn serve_node(spec: NodeSpec) -> Result<ExitCode, CliError> {
     kind::check_or_stamp_data_dir(&dir, node_type.name, node_type.data_dir_formats.clone())
         .map_err(failed)?;
     info!(target: "wavetank", host = name, "starts as {} in {}", node_type.name, dir.display());
+    warn_about_exposed_addresses(&members);
     let runtime = tokio_real::runtime::Builder::new_current_thread().enable_all().build();
     let outcome = runtime.and_then(|runtime| {
         runtime.block_on(run_node_until_exit(&machine, node_type.name, config, members))
@@ -65,6 +67,23 @@ pub fn serve_node(spec: NodeSpec) -> Result<ExitCode, CliError> {
     let why = outcome.map_err(failed)?;
     info!(target: "wavetank", host = name, syncs, "stopped: {why}; {syncs} device syncs");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Logs a warning for each of this node's listen addresses that other hosts may be able to reach.
+fn warn_about_exposed_addresses(members: &Members) {
+    let Some(me) = members.get(members.me) else { return };
+    let is_exposed = |resolved: SocketAddr| !resolved.ip().to_canonical().is_loopback();
+    for (role, addr) in [("client", &me.client_addr), ("peer", &me.peer_addr)] {
+        // An address that does not resolve is reported when the node binds it.
+        if addr.0.to_socket_addrs().into_iter().flatten().any(is_exposed) {
+            warn!(
+                target: "wavetank",
+                host = me.name,
+                "the {role} address {addr} is not loopback, and there is no authentication or \
+                 encryption; allow only trusted hosts to reach it"
+            );
+        }
+    }
 }
 
 /// Runs the node until it exits or its shutdown times out, and handles signals. Returns the reason

@@ -14,5 +14,7 @@ mod formats;
 mod garbage_traffic;
 mod hostile;
 #[cfg(target_os = "linux")]
+mod no_authentication;
+#[cfg(target_os = "linux")]
 mod no_stderr;
 mod three_processes;
