@@ -6,10 +6,11 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use proptest::prelude::*;
 
-use super::command::{CommandResult, ElectionPolicy, MetadataCommand};
+use super::command::{CommandResult, ElectionPolicy, MetadataCommand, ReplicaAssignment};
 use super::encoding;
 use super::image::{MetadataImage, PartitionState, rejected_result};
 use super::settings::TopicOverrides;
+use crate::coding::CountedList;
 
 const HOST_COUNT: i32 = 4;
 
@@ -18,9 +19,60 @@ const TOPIC_NAMES: [&str; 3] = ["a", "b", "c.d-e_F"];
 /// Random bytes that select a command and its arguments.
 type CommandChoices = [u8; 10];
 
-/// Builds a command whose ids and epochs are likely to be valid for `image`.
+/// Declares how often each command is generated. A new command does not compile until it has a
+/// weight here, and then an arm in `command_of_kind`.
+macro_rules! command_weights {
+    ($($kind:ident $weight:literal;)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq)]
+        enum CommandKind { $($kind),+ }
+
+        const WEIGHTED_KINDS: &[&[CommandKind]] = &[$(&[CommandKind::$kind; $weight]),+];
+
+        fn kind_of(command: &MetadataCommand) -> CommandKind {
+            match command { $(MetadataCommand::$kind { .. } => CommandKind::$kind),+ }
+        }
+    };
+}
+
+command_weights! {
+    RegisterBroker 4;
+    FenceBroker 4;
+    UnfenceBroker 4;
+    CreateTopic 2;
+    AlterIsr 6;
+    RaiseWatermarks 2;
+    DeleteTopic 1;
+    CreatePartitions 2;
+    CreateTopicV2 1;
+    ConfigureTopic 2;
+    AllocateProducerIds 2;
+    ApplyGroupEntry 1;
+    SetStrictMinIsr 1;
+    CreateAssignedTopic 1;
+    CreateAssignedPartitions 1;
+}
+
 fn command_from_choices(image: &MetadataImage, step: &CommandChoices) -> MetadataCommand {
-    let [kind, broker, name, partition, election, number, extra @ ..] = *step;
+    let kinds = WEIGHTED_KINDS.concat();
+    let kind = kinds[usize::from(step[0]) % kinds.len()];
+    let command = command_of_kind(kind, image, step);
+    assert_eq!(kind_of(&command), kind);
+    command
+}
+
+/// Builds `count` partitions of `replicas` consecutive hosts. Too many replicas repeat a host.
+fn assignment_from(first_host: i32, count: u32, replicas: usize) -> ReplicaAssignment {
+    let hosts = |first: i32| (first..).take(replicas).map(|id| (id - 1) % HOST_COUNT + 1).collect();
+    CountedList((first_host..).take(count as usize).map(hosts).map(CountedList).collect())
+}
+
+/// Builds a command whose ids and epochs are likely to be valid for `image`.
+fn command_of_kind(
+    kind: CommandKind,
+    image: &MetadataImage,
+    step: &CommandChoices,
+) -> MetadataCommand {
+    let [_, broker, name, partition, election, number, extra @ ..] = *step;
     let broker = i32::from(broker) % HOST_COUNT + 1;
     let name = TOPIC_NAMES[usize::from(name) % 3];
     let partition = u32::from(partition) % 4;
@@ -31,8 +83,10 @@ fn command_from_choices(image: &MetadataImage, step: &CommandChoices) -> Metadat
     let epoch_of =
         |broker: i32| image.brokers.get(&broker).map_or(1, |registered| registered.epoch);
     let broker_epoch = epoch_of(broker) - i64::from(one_in(10, extra[0]));
-    match kind % 29 {
-        0..3 => {
+    let mut settings = TopicOverrides::default();
+    settings.apply(&[(extra[1] % 3, true, u64::from(extra[2] % 4 + 1))]);
+    match kind {
+        CommandKind::RegisterBroker => {
             let incarnation = u128::from(number % 6);
             let disk_empty = one_in(5, extra[0]);
             MetadataCommand::RegisterBroker {
@@ -43,9 +97,13 @@ fn command_from_choices(image: &MetadataImage, step: &CommandChoices) -> Metadat
                 disk_empty,
             }
         }
-        3..7 => MetadataCommand::FenceBroker { broker, broker_epoch, election_policy },
-        7..11 => MetadataCommand::UnfenceBroker { broker, broker_epoch, election_policy },
-        11..13 => {
+        CommandKind::FenceBroker => {
+            MetadataCommand::FenceBroker { broker, broker_epoch, election_policy }
+        }
+        CommandKind::UnfenceBroker => {
+            MetadataCommand::UnfenceBroker { broker, broker_epoch, election_policy }
+        }
+        CommandKind::CreateTopic => {
             let placement_host_count = HOST_COUNT as u8;
             let replication_factor = number % 6;
             let name = name.into();
@@ -56,7 +114,7 @@ fn command_from_choices(image: &MetadataImage, step: &CommandChoices) -> Metadat
                 name,
             }
         }
-        13..19 => {
+        CommandKind::AlterIsr => {
             let state = image.partition(name, partition);
             // The request often comes from the leader. The new ISR always includes the requester.
             let leader = state.map(|state| state.leader).filter(|id| *id > 0 && number % 2 > 0);
@@ -74,18 +132,16 @@ fn command_from_choices(image: &MetadataImage, step: &CommandChoices) -> Metadat
                 isr: others.chain([broker]).collect(),
             }
         }
-        19..21 => MetadataCommand::RaiseWatermarks {
+        CommandKind::RaiseWatermarks => MetadataCommand::RaiseWatermarks {
             watermarks: vec![(topic_id, partition, i64::from(number % 50))],
         },
-        21..23 => MetadataCommand::DeleteTopic { topic_id },
-        23..25 => MetadataCommand::CreatePartitions {
+        CommandKind::DeleteTopic => MetadataCommand::DeleteTopic { topic_id },
+        CommandKind::CreatePartitions => MetadataCommand::CreatePartitions {
             topic_id,
             placement_host_count: HOST_COUNT as u8,
             total_partitions: u32::from(number % 8),
         },
-        25 => {
-            let mut settings = TopicOverrides::default();
-            settings.apply(&[(extra[1] % 3, true, u64::from(extra[2]))]);
+        CommandKind::CreateTopicV2 => {
             let placement_host_count = HOST_COUNT as u8;
             let replication_factor = number % 6;
             let name = name.into();
@@ -98,21 +154,51 @@ fn command_from_choices(image: &MetadataImage, step: &CommandChoices) -> Metadat
                 name,
             }
         }
-        26 => {
-            let changes = vec![(number % 3, extra[0] % 3 > 0, u64::from(extra[1]))];
+        CommandKind::ConfigureTopic => {
+            let changes = vec![(number % 3, extra[0] % 3 > 0, u64::from(extra[1] % 4 + 1))];
             MetadataCommand::ConfigureTopic { topic_id, changes }
         }
-        _ => MetadataCommand::AllocateProducerIds {
+        CommandKind::AllocateProducerIds => MetadataCommand::AllocateProducerIds {
             broker,
             broker_epoch: epoch_of(broker),
             count: 1 + 8 * u32::from(number),
             restart_from_zero: false,
         },
+        CommandKind::ApplyGroupEntry => MetadataCommand::ApplyGroupEntry { kind: number },
+        CommandKind::SetStrictMinIsr => MetadataCommand::SetStrictMinIsr { min_isr: number % 4 },
+        CommandKind::CreateAssignedTopic => MetadataCommand::CreateAssignedTopic {
+            assignment: assignment_from(broker, partition, usize::from(number % 6)),
+            settings,
+            name: name.into(),
+        },
+        CommandKind::CreateAssignedPartitions => {
+            let existing = image.topics.get(name).map_or(0, |topic| topic.partitions.len() as u32);
+            let replicas = image.partition(name, 0).map_or(1, |state| state.replicas.len());
+            MetadataCommand::CreateAssignedPartitions {
+                topic_id,
+                total_partitions: existing + partition + u32::from(one_in(10, extra[0])),
+                assignment: assignment_from(
+                    broker,
+                    partition,
+                    replicas + usize::from(one_in(10, number)),
+                ),
+            }
+        }
     }
 }
 
+/// Whether `command` replaces the last member of an ISR with several eligible replicas. Only that
+/// puts a fenced broker into an ISR that has other members.
+fn promotes_eligible_replicas(image: &MetadataImage, command: &MetadataCommand) -> bool {
+    let MetadataCommand::RegisterBroker { broker, disk_empty: true, .. } = command else {
+        return false;
+    };
+    let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    partitions.any(|state| state.isr == [*broker] && state.eligible_replicas.len() > 1)
+}
+
 /// Asserts the invariants that hold in every image.
-fn assert_invariants(image: &MetadataImage) {
+fn assert_invariants(image: &MetadataImage, has_promoted: bool) {
     for topic in image.topics.values() {
         for state in &topic.partitions {
             assert!(!state.isr.is_empty(), "{state:?}");
@@ -120,7 +206,15 @@ fn assert_invariants(image: &MetadataImage) {
             assert!(state.leader == -1 || state.isr.contains(&state.leader), "{state:?}");
             assert!(state.leader == -1 || image.is_alive(state.leader), "{state:?}");
             let dead = state.isr.iter().filter(|b| !image.is_alive(**b)).count();
-            assert!(dead == 0 || (dead == 1 && state.isr.len() == 1), "{state:?}");
+            assert!(dead == 0 || state.isr.len() == 1 || has_promoted, "{state:?}");
+            for eligible in &state.eligible_replicas {
+                assert!(
+                    state.replicas.contains(eligible) && !state.isr.contains(eligible),
+                    "{state:?}"
+                );
+                // A larger ISR would commit records that the eligible replica lacks.
+                assert!(state.isr.len() < image.strict_min_isr_of(topic), "{state:?}");
+            }
         }
     }
 }
@@ -138,9 +232,17 @@ fn assert_valid_transition(old: &PartitionState, new: &PartitionState, command: 
     }
     let elected = old.leader_epoch != new.leader_epoch && new.leader > 0;
     if elected {
+        let is_wiped = matches!(
+            command,
+            MetadataCommand::RegisterBroker { broker, disk_empty: true, .. } if *broker == new.leader
+        );
+        let was_complete =
+            old.isr.contains(&new.leader) || old.eligible_replicas.contains(&new.leader);
+        // A wiped broker is trusted only if no other replica has all committed records.
+        let is_distrusted = is_wiped && old.isr.len() + old.eligible_replicas.len() > 1;
         assert_eq!(
             new.elected_unclean,
-            !old.isr.contains(&new.leader),
+            !was_complete || is_distrusted,
             "{old:?} {new:?} {command:?}"
         );
         let clean = matches!(
@@ -162,6 +264,7 @@ proptest! {
         let mut allocated = Vec::new();
         let mut log = Vec::new();
         let mut snapshot = None;
+        let mut has_promoted = false;
         for (number, step) in steps.iter().enumerate() {
             if number == snapshot_at {
                 snapshot = Some(encoding::encode_snapshot(&image, None));
@@ -170,7 +273,8 @@ proptest! {
             let command = command_from_choices(&image, step);
             let before = image.clone();
             let (outcome, _) = image.apply(index, &command);
-            assert_invariants(&image);
+            has_promoted |= promotes_eligible_replicas(&before, &command);
+            assert_invariants(&image, has_promoted);
             for (name, topic) in &before.topics {
                 let Some(after) = image.topics.get(name) else {
                     prop_assert_eq!(&command, &MetadataCommand::DeleteTopic { topic_id: topic.id });
@@ -638,7 +742,6 @@ fn producer_ids_are_reused_only_with_injected_bug() {
 
 #[test]
 fn assigned_replicas_keep_their_order_and_fenced_ones_start_out_of_sync() {
-    use crate::coding::CountedList;
     let mut image = three_broker_image();
     let election_policy = ElectionPolicy::Clean;
     image.apply(9, &MetadataCommand::FenceBroker { broker: 2, broker_epoch: 2, election_policy });
