@@ -11,9 +11,11 @@ from kafka import KafkaAdminClient
 from kafka import TopicPartition as Part
 
 from brokers import Brokers, until
-from members import CLIENTS, Member, admin_of, create, produce, together
+from members import CLIENTS as FAILOVER_CLIENTS
+from members import Member, admin_of, create, produce, together
 
 PARTS = 6
+CLIENTS = [*FAILOVER_CLIENTS, "platformatic"]
 STATIC = ["kcat", "confluent", "kafka-python", "aiokafka"]
 COOPERATIVE = ["kcat", "confluent", "kafka-python"]
 
@@ -23,7 +25,8 @@ def exactly(members, numbers, old=-1):
     def read():
         return [number for member in members for number in member.read if number > old]
 
-    until(f"{len(numbers)} records", lambda: len(read()) >= len(numbers), 30, lambda: f"but {len(read())}")
+    until(f"{len(numbers)} records", lambda: len(read()) >= len(numbers), 30,
+          lambda: f"but {[(member.process.poll(), len(member.read), member.said[-2:]) for member in members]}")
     for member in members:
         member.stop()
     if sorted(read()) != list(numbers):
@@ -110,7 +113,8 @@ class Story:
 
 ROWS = {
     "three read, commit at intervals, go on": (Story.commits_at_intervals, CLIENTS),
-    "three read, commit by hand, go on": (Story.commits_by_hand, CLIENTS[1:]),
+    # This row rebalances with a backlog. platformatic does not wait for its buffered records then, so it repeats some.
+    "three read, commit by hand, go on": (Story.commits_by_hand, ["confluent", "kafka-python", "aiokafka", "kafkajs"]),
     "begins at the end": (Story.begins_at_the_end, CLIENTS),
     "begins nowhere": (Story.begins_nowhere, STATIC),
     "static member keeps its partitions": (Story.keeps_its_parts, STATIC),

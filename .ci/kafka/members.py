@@ -32,6 +32,8 @@ def command(client, asks):
         return ["kcat", "-b", asks["servers"], *options, "-G", asks["group"], asks["topic"]]
     if client == "kafkajs":
         return ["node", str(HERE / "member.js"), json.dumps(asks)]
+    if client == "platformatic":
+        return ["node", str(HERE / "platformatic.mjs"), "member", json.dumps(asks)]
     return [sys.executable, str(HERE / "member.py"), client, json.dumps(asks)]
 
 
