@@ -115,7 +115,9 @@ impl Replica {
             on_progress,
         )
         .await?;
-        log.set_disk_reserve(common.control_plane.disk_reserve().clone());
+        if !common.rules.injected_bugs.records_use_reserve {
+            log.set_disk_reserve(common.control_plane.disk_reserve().clone());
+        }
         let partition = Partition::new(partition_id.clone(), common.rules, log.start_offset());
         let state =
             Mutex::new(ReplicaState { partition, waiting_requests: WaitingRequests::default() });

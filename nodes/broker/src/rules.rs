@@ -47,6 +47,8 @@ host::plants! {
         deleted_too_early = "retention deletes records that some in-sync replicas do not have yet",
         deleted_comes_back = "deleted records reappear after a restart",
         deleted_topic_stays = "the files of a deleted topic are never removed",
+        records_use_reserve = "partition logs use the disk space that is reserved for the metadata log",
+        groups_use_reserve = "consumer groups use up the disk space that is reserved for the metadata log",
         emptied_in_sync = "a broker that restarts with an empty disk stays in the ISR",
         old_generation_commits = "a member of an old group generation can commit offsets",
         commit_before_log = "an offset commit is acknowledged before it is in the log",

@@ -15,6 +15,7 @@ const STALE_FETCH_SCENARIO: &str = "sim/tests/scenarios/emptied_speaker.toml";
 const CONSUMER_GROUP_SCENARIO: &str = "sim/tests/scenarios/readers.toml";
 const GROUP_SWARM_SCENARIO: &str = "swarm_groups";
 const SHORT_RETENTION_SCENARIO: &str = "sim/tests/scenarios/brief_logs.toml";
+const FULL_DISKS_SCENARIO: &str = "reserve_frees_full_brokers";
 
 /// The checks that immediately detect an in-sync replica with missing records.
 const INCOMPLETE_REPLICA_CHECKS: &[&str] = &["consumer_below_high_watermark", "isr_rules"];
@@ -149,7 +150,7 @@ const LIVENESS_BUGS: &[BugCase] = &[
         .allow_failed_checks(DATA_LOSS_CHECKS),
 ];
 
-/// Bugs in retention and in the deletion of topics.
+/// Bugs in retention, in the deletion of topics, and in the disk reserve that both need.
 const RETENTION_BUGS: &[BugCase] = &[
     bug_case("deleted_too_early", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 20)
         .allow_failed_checks(DATA_LOSS_CHECKS),
@@ -159,6 +160,8 @@ const RETENTION_BUGS: &[BugCase] = &[
     bug_case("deleted_topic_stays", "deleted_stays_deleted", GROUP_SWARM_SCENARIO, 10)
         .allow_failed_checks(&["deleted_topics_removed"]),
     bug_case("deleted_comes_back", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 40),
+    bug_case("records_use_reserve", "requests_succeed", FULL_DISKS_SCENARIO, 4),
+    bug_case("groups_use_reserve", "requests_succeed", FULL_DISKS_SCENARIO, 4),
 ];
 
 /// All tables of broker bugs.

@@ -137,7 +137,7 @@ impl ControlPlane {
     async fn propose_group_entry(&self, entry: &GroupLogEntry) -> Result<(), ResponseError> {
         let bytes: Bytes = entry.encode().into();
         let wal_bytes = bytes.len() as u64 + WAL_ENTRY_OVERHEAD_BYTES;
-        if !self.has_space_for_group_entry(wal_bytes) {
+        if !self.has_space_for_group_entry(wal_bytes) && !self.bugs.groups_use_reserve {
             return Err(ResponseError::CoordinatorNotAvailable);
         }
         self.disk_reserve.record_metadata_write(wal_bytes);
