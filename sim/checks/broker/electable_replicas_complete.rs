@@ -192,7 +192,7 @@ impl ElectableReplicasComplete {
 }
 
 impl Check for ElectableReplicasComplete {
-    hears!(BrokerEvent, MetadataAudit, ReplicaAudit);
+    hears!(BrokerEvent, MetadataAudit, ReplicaAudit; no broker Appended, Acked, Served);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

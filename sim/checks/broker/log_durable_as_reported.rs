@@ -60,7 +60,7 @@ impl LogDurableAsReported {
 }
 
 impl Check for LogDurableAsReported {
-    hears!(BrokerEvent, ReplicaAudit);
+    hears!(BrokerEvent, ReplicaAudit; no broker batches);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

@@ -202,7 +202,7 @@ impl LogStateMatches {
 }
 
 impl Check for LogStateMatches {
-    hears!(BrokerEvent, ReplicaAudit);
+    hears!(BrokerEvent, ReplicaAudit; no broker Synced, Watermark, Acked, Served);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

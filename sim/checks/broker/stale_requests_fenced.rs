@@ -179,7 +179,7 @@ impl StaleRequestsFenced {
 }
 
 impl Check for StaleRequestsFenced {
-    hears!(KernelEvent, BrokerEvent, MetadataAudit, ReplicaAudit);
+    hears!(KernelEvent, BrokerEvent, MetadataAudit, ReplicaAudit; no broker Synced, Watermark, Acked, Served);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 
