@@ -338,9 +338,7 @@ impl ReplicaFetcher {
                 // The leader has not verified the unwritten records, so neither its records nor
                 // its high watermark apply.
                 if full_logs.contains(&replica.partition_id) && part.diverging_epoch.is_none() {
-                    if replica.with_partition(|p| p.accepts_fetch_response(self.leader, *epoch)) {
-                        let _ = replica.log.advance_start_offset(start).await;
-                    }
+                    self.apply_start_offset(replica, *epoch, start).await;
                     backoffs.push(replica.partition_id.clone());
                     continue;
                 }
@@ -348,7 +346,7 @@ impl ReplicaFetcher {
                     // Advance the log start offset. Any remainder is deleted once this log has the
                     // records after it.
                     Ok(()) if start > replica.log.start_offset() => {
-                        let _ = replica.log.advance_start_offset(start).await;
+                        self.apply_start_offset(replica, *epoch, start).await;
                     }
                     Ok(()) => {}
                     Err(_) => backoffs.push(replica.partition_id.clone()),
@@ -356,6 +354,20 @@ impl ReplicaFetcher {
             }
         }
         backoffs
+    }
+
+    /// Deletes the records before the leader's log start offset, unless its `epoch` has ended.
+    async fn apply_start_offset(&self, replica: &Replica, epoch: i32, start: i64) {
+        if replica.with_partition(|partition| partition.accepts_fetch_response(self.leader, epoch))
+        {
+            self.audit_response(replica, epoch);
+            let _ = replica.log.advance_start_offset(start).await;
+        }
+    }
+
+    fn audit_response(&self, replica: &Replica, leader_epoch: i32) {
+        let place = replica.partition_id.clone();
+        self.context.host.emit(ReplicaAudit::ResponseApplied { place, leader_epoch });
     }
 
     /// Applies one partition's part of a response that has `response_bytes` bytes of records in
@@ -373,8 +385,7 @@ impl ReplicaFetcher {
             return Ok(());
         }
         if !part.records.is_empty() || part.diverging_epoch.is_some() || part.error_code != 0 {
-            let place = replica.partition_id.clone();
-            self.context.host.emit(ReplicaAudit::ResponseApplied { place, leader_epoch: epoch });
+            self.audit_response(replica, epoch);
         }
         if part.error_code == ResponseError::OffsetOutOfRange.code() && part.log_start_offset >= 0 {
             return replica.reset_to(part.log_start_offset).await;

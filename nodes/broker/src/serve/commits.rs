@@ -5,6 +5,8 @@
 //! Not supported: the per-commit retention time that clients could set before Kafka 2.1 (all groups
 //! have the same retention), and `require_stable` (there are no transactions).
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -136,7 +138,9 @@ pub(super) async fn fetch_committed_offsets(
         return fetch_single_group(broker, request, version).await;
     }
     let mut groups = Vec::with_capacity(request.groups.len());
-    for group in request.groups {
+    // Each repetition of a group would copy all its offsets again.
+    let mut seen = BTreeSet::new();
+    for group in request.groups.into_iter().filter(|group| seen.insert(group.group_id.clone())) {
         groups.push(fetch_batched_group(broker, group).await);
     }
     OffsetFetchResponse::default().with_groups(groups)
