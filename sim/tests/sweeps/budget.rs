@@ -45,7 +45,7 @@ fn every_swarm_runs_without_time_and_only_resume_adds_seeds() {
 #[test]
 fn range_of_seeds_ends_the_sweep_before_its_budget() {
     project("range")
-        .run_wavetank("sweep store --seeds 70..77")
+        .run_wavetank("sweep store --seeds 70..77 --budget 1h")
         .assert_exit_and_phrases(0, &["base seeds 70..77", "passed, 14 seeds"]);
 }
 

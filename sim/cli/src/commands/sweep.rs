@@ -199,7 +199,10 @@ fn build_sweep_config(
     config.seed_list = args.seeds_from.as_deref().map(SeedListFile::read).transpose()?;
     config.apply_ci_time_limit = args.ci
         || (target == SweepTarget::All && config.seeds.is_none() && config.seed_list.is_none());
-    let has_default_budget = target == SweepTarget::Node && !args.ci && config.seed_list.is_none();
+    let has_default_budget = target == SweepTarget::Node
+        && !args.ci
+        && config.seeds.is_none()
+        && config.seed_list.is_none();
     config.time_budget = args.budget.or(has_default_budget.then_some(NODE_BUDGET));
     if let Some(dir) = runner.out.clone().filter(|_| target != SweepTarget::Scenario) {
         config.results_dir = ResultsDirectory::SubdirectoryOf(dir);
