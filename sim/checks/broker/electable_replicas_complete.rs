@@ -1,6 +1,6 @@
 //! Every replica that the controller could elect now has all records below the high watermark, and
 //! none in the ISR has records whose deletion was confirmed. This is why a clean election loses
-//! nothing and brings nothing back, so the check needs no election to fail.
+//! nothing, so the check needs no election to fail.
 //!
 //! The electable replicas are the ISR and the eligible replicas of the committed metadata. The
 //! leader, whose ISR `isr_rules` checks, may not know them yet.

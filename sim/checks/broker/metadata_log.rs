@@ -76,6 +76,19 @@ impl Transition {
         }
     }
 
+    /// Whether the current leader requests the ISR that is in effect, as a retry does.
+    pub(crate) fn is_repeated_isr_change(&self) -> bool {
+        let MetadataChange::AlterIsr { topic_id, partition, leader_epoch, isr, .. } = self.change
+        else {
+            return false;
+        };
+        let mut partitions = self.before.partitions.iter();
+        partitions.any(|(id, it)| {
+            (it.topic_id, id.partition, it.leader_epoch, it.isr)
+                == (topic_id, partition, leader_epoch, isr)
+        })
+    }
+
     pub(crate) fn describe_change(&self) -> String {
         match self.change {
             MetadataChange::Register { broker, .. } => format!("the registration of n{broker}"),

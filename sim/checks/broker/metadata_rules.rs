@@ -261,6 +261,15 @@ impl MetadataRules {
 
     fn check_transition(&mut self, step: &Transition) -> Result<(), BrokenRule> {
         check_brokers(step)?;
+        for (place, old) in &step.before.partitions {
+            let is_kept =
+                step.after.partitions.get(place).is_some_and(|it| it.replicas == old.replicas);
+            require!(
+                is_kept || step.change == MetadataChange::ChangeTopics,
+                "replicas_changed",
+                "it must not change the replicas of {place}"
+            );
+        }
         let alive = step.after.brokers.iter().filter(|(_, it)| !it.is_fenced);
         let alive = alive.fold(0, |set, (id, _)| set | set_of_broker(*id));
         for (place, new) in &step.after.partitions {

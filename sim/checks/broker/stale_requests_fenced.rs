@@ -104,6 +104,12 @@ impl StaleRequestsFenced {
                 step.describe_change(),
                 describe_difference(&step.after, &step.before)
             );
+            require!(
+                !step.is_accepted || step.is_repeated_isr_change(),
+                "stale_command_accepted",
+                "accepted {} despite its old {epoch}",
+                step.describe_change()
+            );
         }
         Ok(())
     }

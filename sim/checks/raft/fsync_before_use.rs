@@ -2,6 +2,7 @@
 //!
 //! - It sends a vote once the vote, or a later term, is durable.
 //! - It responds to a heartbeat once the term is durable.
+//! - It starts from a recovered WAL once that is durable.
 //! - It records a snapshot in its WAL once the file and its name are durable.
 //!
 //! Durability comes from the simulator, so no power loss has to follow. `fsync_before_ack` does the
@@ -37,6 +38,7 @@ struct FsyncBeforeUse {
     records: BTreeMap<(u32, usize), Vec<VoteRecord>>,
     /// The oldest segment of each node. Later segments begin with the records of removed ones.
     oldest_segments: BTreeMap<usize, u64>,
+    newest_segments: BTreeMap<usize, u64>,
     compared_count: u64,
     broken_rule: &'static str,
 }
@@ -55,6 +57,18 @@ impl FsyncBeforeUse {
                     (group, host),
                     vec![VoteRecord { term, vote, wal_segment: 0, wal_end: 0 }],
                 );
+                let path = wal_file(self.newest_segments.get(&host).copied().unwrap_or(0));
+                let is_excused = view.has_disk_damage(host) || view.has_silent_data_loss(host);
+                require!(
+                    view.is_durable(host, &path)
+                        || view.file_bytes_with_prefix(host, &path) == 0
+                        || is_excused,
+                    "recovered_not_durable",
+                    "started from {path} before that file was durable"
+                );
+            }
+            Some(&RaftEvent::WalRolled { segment, .. }) => {
+                self.newest_segments.insert(host, segment);
             }
             Some(&RaftEvent::Compacted { first, .. }) => {
                 self.oldest_segments.insert(host, first);

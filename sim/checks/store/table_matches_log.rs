@@ -148,6 +148,8 @@ struct TableMatchesLog {
 impl TableMatchesLog {
     fn check_event(&mut self, observed: &ObservedEvent<'_>) -> Result<(), BrokenRule> {
         match observed.get().filter(|_| !self.has_diverged) {
+            // The model has no values, so it takes a node's word that one is malformed.
+            Some(TableAudit::Applied { result: ApplyResult::Malformed, .. }) => {}
             Some(TableAudit::Applied { index, command, result, row_count }) => {
                 self.compared_count += 1;
                 let model = &mut self.newest;

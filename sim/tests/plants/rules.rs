@@ -34,6 +34,7 @@ pub const RAFT_RULE_BUGS: &[BugCase] = &[
     raft("vote_before_fsync", "fsync_before_use", "swarm_elections", 4),
     raft("term_confirmed_before_fsync", "fsync_before_use", "swarm_settings", 20),
     raft("compact_before_snapshot_durable", "fsync_before_use", "swarm_busy", 4),
+    raft("recovery_trusts_fsync", "fsync_before_use", "swarm_disks", 10),
     raft("stale_leader_renews_promise", "kernel", "swarm_elections", 10),
     raft("stale_sequence_applied", "table_matches_log", "swarm_settings", 20),
     raft("retry_keeps_session_old", "table_matches_log", "swarm_settings", 20),

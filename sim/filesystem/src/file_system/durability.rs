@@ -88,6 +88,14 @@ impl FileSystem {
         if data_end == 0 { len.min(self.durable()[inode].size()) } else { len }
     }
 
+    /// Whether any power loss would leave all of a non-empty file unchanged, including its size, if
+    /// faked syncs were real.
+    pub fn is_acknowledged(&self, inode: InodeNumber) -> bool {
+        let size = self.tree()[inode].size();
+        self.acknowledged_len(inode) >= size.max(1)
+            && (self.faked_until(|_| true) > 0 || self.durable()[inode].size() == size)
+    }
+
     /// The length of the prefix that no pending operation or failed fsync affects. It ignores the
     /// file's changes before `data_end`, and the directory operations before `names_end`.
     pub(super) fn len_before_pending(

@@ -147,10 +147,7 @@ impl HostDisk {
     /// Whether a file has data, and its owner may take its name and all its bytes for durable.
     pub fn is_durable(&self, name: &str) -> bool {
         let files = self.files();
-        files
-            .tree()
-            .find_by_name(name)
-            .is_some_and(|file| files.acknowledged_len(file) >= files.tree()[file].size().max(1))
+        files.tree().find_by_name(name).is_some_and(|file| files.is_acknowledged(file))
     }
 
     /// The total length of the files whose names start with `prefix`.
