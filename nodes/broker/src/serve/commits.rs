@@ -60,7 +60,8 @@ pub(super) async fn commit_offsets(
                     topic: to_prefixed_string(&topic.name),
                     partition: number,
                     offset: part.committed_offset,
-                    leader_epoch_plus_one: (part.committed_leader_epoch.max(-1) + 1) as u32,
+                    leader_epoch_plus_one: u32::try_from(part.committed_leader_epoch)
+                        .map_or(0, |epoch| epoch + 1),
                     metadata: PrefixedString::from(metadata),
                 });
                 None
