@@ -295,8 +295,10 @@ impl PendingFetch<'_> {
                     return (out, false);
                 };
                 // The first partition with records returns a batch of any size, so that the client
-                // always makes progress.
-                if !first && head.len() > left {
+                // always makes progress (KIP-74). Followers do not rotate their partitions, so the
+                // partition's limit must not hold back their large batches.
+                let limit = if self.follower_id.is_some() { left } else { max };
+                if !first && head.len() > limit {
                     return (out, true);
                 }
                 more = tail.last_offset() + 1 < before;
