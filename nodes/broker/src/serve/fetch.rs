@@ -205,7 +205,7 @@ impl PendingFetch<'_> {
     }
 
     /// Reads the available records up to the size limits. Also returns whether records were left
-    /// out, in which case waiting longer would not help.
+    /// out or a partition failed, in which case waiting longer would not help.
     async fn read_available(&self) -> (ZeroCopyFetchResponse, bool) {
         let mut left = self.max_bytes;
         let mut first = true;
@@ -215,7 +215,7 @@ impl PendingFetch<'_> {
             let mut partitions = Vec::with_capacity(requested.len());
             for requested in requested {
                 let (part, rest) = self.read_partition(requested, left, first).await;
-                more |= rest;
+                more |= rest || part.error_code != 0;
                 first &= part.records.is_empty();
                 left = left.saturating_sub(part.records.len());
                 partitions.push(part);
