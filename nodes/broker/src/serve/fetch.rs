@@ -152,21 +152,21 @@ impl PendingFetch<'_> {
         })
     }
 
-    /// Returns whether the fetch must respond immediately, and whether any records are available.
-    fn check_readiness(&self) -> (bool, bool) {
+    /// Returns whether the fetch must respond immediately, and the number of available records.
+    fn check_readiness(&self) -> (bool, i64) {
         let mut urgent = false;
-        let mut any = false;
+        let mut available = 0;
         for RequestedPartition { replica, params } in self.partitions() {
             let found = replica.as_ref().map(|replica| self.lookup_fetch_offset(replica, params));
             match found {
                 Ok(FetchLookup::Readable { end_offset, .. }) => {
-                    any |= end_offset > params.fetch_offset
+                    available += (end_offset - params.fetch_offset).max(0)
                 }
                 Ok(FetchLookup::Error(ResponseError::OffsetNotAvailable)) => {}
                 _ => urgent = true,
             }
         }
-        (urgent, any)
+        (urgent, available)
     }
 
     /// Waits until `min_bytes` are available or the wait expires, and reads the records.
@@ -179,9 +179,9 @@ impl PendingFetch<'_> {
         let clock = self.broker.host.clock();
         let deadline = clock.now() + wait;
         loop {
-            let (urgent, any) = self.check_readiness();
+            let (urgent, available) = self.check_readiness();
             let timed_out = clock.now() >= deadline;
-            if urgent || any || timed_out || min_bytes == 0 {
+            if urgent || available > 0 || timed_out || min_bytes == 0 {
                 let (fetched, more) = self.read_available().await;
                 if urgent || timed_out || more || fetched.record_bytes() >= min_bytes {
                     return fetched;
@@ -189,6 +189,7 @@ impl PendingFetch<'_> {
             }
             let token = self.broker.unique_id();
             let watch = FetchWatchGuard { topics: &self.topics, token };
+            let mut available_now = 0;
             for RequestedPartition { replica, params } in self.partitions() {
                 let Ok(replica) = replica else { continue };
                 // Records that are already available but below `min_bytes` must not wake the fetch
@@ -197,9 +198,13 @@ impl PendingFetch<'_> {
                     FetchLookup::Readable { end_offset, .. } => end_offset.max(params.fetch_offset),
                     _ => params.fetch_offset,
                 };
+                available_now += seen - params.fetch_offset;
                 replica.add_fetch_watcher(seen, self.follower_id.is_some(), signal, token);
             }
-            let _ = clock.timeout(deadline.since(clock.now()), signal.notified()).await;
+            // Records that arrived during the read will not wake the watchers.
+            if available_now == available {
+                let _ = clock.timeout(deadline.since(clock.now()), signal.notified()).await;
+            }
             drop(watch);
         }
     }
