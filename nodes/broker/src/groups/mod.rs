@@ -343,6 +343,9 @@ impl GroupCoordinator {
             live_group.check_offset_commit(now, identity, generation)
         });
         if !bugs.old_generation_commits {
+            if checked.is_err() && generation >= 0 && !self.group_exists(group) {
+                return Err(ResponseError::IllegalGeneration);
+            }
             checked?;
         }
         let committer = (generation >= 0 || !identity.member_id.is_empty())
