@@ -36,6 +36,12 @@ pub(crate) struct MemberMetadata {
 }
 
 impl MemberMetadata {
+    /// Returns the member's metadata for `protocol`, which is empty if it lacks that protocol.
+    pub(super) fn protocol_metadata(&self, protocol: &PrefixedString) -> Bytes {
+        let metadata = self.protocols.0.iter().find(|(name, _)| name == protocol);
+        metadata.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
+    }
+
     /// The total size of the member's protocol names and metadata, in bytes.
     pub(crate) fn protocols_size_bytes(&self) -> usize {
         self.protocols.0.iter().map(|(name, metadata)| name.len() + metadata.len()).sum()

@@ -150,8 +150,10 @@ impl ConsumerGroup {
     pub(crate) fn protocol_and_members(
         &self,
     ) -> (&PrefixedString, &PrefixedString, Vec<(&MemberMetadata, Bytes)>) {
-        let members =
-            self.members.values().map(|m| (&m.metadata, m.protocol_metadata(&self.protocol)));
+        let members = self
+            .members
+            .values()
+            .map(|m| (&m.metadata, m.metadata.protocol_metadata(&self.protocol)));
         (&self.protocol_type, &self.protocol, members.collect())
     }
 
@@ -210,23 +212,23 @@ impl ConsumerGroup {
 
     /// Builds the JoinGroup response for a member of the current generation.
     fn join_response(&self, id: &PrefixedString) -> GroupResponse {
-        let all = || {
-            let members = self.members.values();
-            let entries = members.map(|m| {
-                (
-                    m.metadata.id.clone(),
-                    m.metadata.instance_id.clone(),
-                    m.protocol_metadata(&self.protocol),
-                )
-            });
-            entries.collect()
-        };
+        self.join_response_listing(id, self.members.values().map(|member| &member.metadata))
+    }
+
+    /// Like `join_response`, but the leader's response lists `members`.
+    fn join_response_listing<'a>(
+        &self,
+        id: &PrefixedString,
+        members: impl Iterator<Item = &'a MemberMetadata>,
+    ) -> GroupResponse {
+        let entries = members
+            .map(|m| (m.id.clone(), m.instance_id.clone(), m.protocol_metadata(&self.protocol)));
         GroupResponse::Joined(JoinGroupResult {
             generation: self.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             member_id: id.clone(),
-            members: if *id == self.leader { all() } else { Vec::new() },
+            members: if *id == self.leader { entries.collect() } else { Vec::new() },
         })
     }
 
@@ -333,10 +335,10 @@ impl ConsumerGroup {
     pub(crate) fn on_entry_committed(&mut self, now: Mono, entry: &GroupLogEntry) -> GroupEffects {
         let mut effects = GroupEffects::default();
         match entry {
-            GroupLogEntry::StartGeneration { .. }
+            GroupLogEntry::StartGeneration { metadata, .. }
                 if self.phase == RebalancePhase::LoggingGeneration =>
             {
-                self.send_join_responses(now, &mut effects)
+                self.send_join_responses(now, metadata, &mut effects)
             }
             GroupLogEntry::StoreAssignments { generation, assignments, .. }
                 if *generation == self.generation =>
@@ -379,10 +381,16 @@ impl ConsumerGroup {
     }
 
     /// Responds to the pending JoinGroup requests once the generation is in the log.
-    fn send_join_responses(&mut self, now: Mono, effects: &mut GroupEffects) {
+    fn send_join_responses(
+        &mut self,
+        now: Mono,
+        logged: &GenerationMetadata,
+        effects: &mut GroupEffects,
+    ) {
         let ids: Vec<PrefixedString> = self.members.keys().cloned().collect();
         for id in ids {
-            let joined = self.join_response(&id);
+            // A member that joined in the meantime belongs to the next generation.
+            let joined = self.join_response_listing(&id, logged.members.0.iter());
             let Some(member) = self.members.get_mut(&id) else { continue };
             if let Some(ticket) = member.join_commit_waiter.take() {
                 member.renew_session(now);

@@ -4,12 +4,10 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use host::Mono;
 
 use super::super::entry::MemberMetadata;
 use super::response::RequestTicket;
-use crate::coding::PrefixedString;
 
 /// A group member's metadata, session and pending requests.
 #[derive(Debug)]
@@ -50,10 +48,5 @@ impl GroupMember {
     pub(super) fn renew_session(&mut self, now: Mono) {
         self.session_expires_at =
             now + Duration::from_millis(u64::from(self.metadata.session_timeout_ms));
-    }
-
-    pub(super) fn protocol_metadata(&self, protocol: &PrefixedString) -> Bytes {
-        let metadata = self.metadata.protocols.0.iter().find(|(name, _)| name == protocol);
-        metadata.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 }
