@@ -97,7 +97,7 @@ fn to_offset_record(
         topic: topic.clone(),
         partition,
         offset,
-        leader_epoch_plus_one: u32::try_from(leader_epoch).map_or(0, |epoch| epoch + 1),
+        leader_epoch_plus_one: (leader_epoch + 1) as u32,
         metadata,
     }
 }
@@ -243,7 +243,7 @@ impl GroupStore {
                 } in &offsets.0
                 {
                     let leader_epoch =
-                        i32::try_from(i64::from(*leader_epoch_plus_one) - 1).unwrap_or(-1);
+                        i32::try_from(*leader_epoch_plus_one).map_or(-1, |epoch| epoch - 1);
                     let committed = CommittedOffset {
                         offset: *offset,
                         leader_epoch,
@@ -424,7 +424,7 @@ impl GroupStore {
             for OffsetCommitRecord { topic, partition, offset, leader_epoch_plus_one, metadata } in
                 CountedList::decode_from(from)?.0
             {
-                let leader_epoch = i32::try_from(i64::from(leader_epoch_plus_one) - 1).ok()?;
+                let leader_epoch = i32::try_from(leader_epoch_plus_one).ok()? - 1;
                 store.set_offset(
                     &group,
                     (topic, partition),

@@ -60,8 +60,9 @@ pub(super) async fn commit_offsets(
                     topic: to_prefixed_string(&topic.name),
                     partition: number,
                     offset: part.committed_offset,
-                    leader_epoch_plus_one: u32::try_from(part.committed_leader_epoch)
-                        .map_or(0, |epoch| epoch + 1),
+                    // The stored format ends one below the largest epoch.
+                    leader_epoch_plus_one: (part.committed_leader_epoch.clamp(-1, i32::MAX - 1) + 1)
+                        as u32,
                     metadata: PrefixedString::from(metadata),
                 });
                 None

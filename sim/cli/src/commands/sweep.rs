@@ -40,7 +40,7 @@ pub struct SweepArgs {
     /// scenarios with a ci.weight), or `all`.
     pub scenario: String,
     /// Run seeds for this much wall-clock time, which the swarms of a node share by their ci.weight
-    /// [default: 5min for a node, otherwise none].
+    /// [default: 5min for a node without --seeds, otherwise none].
     #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration)]
     #[arg(conflicts_with_all = ["ci", "seeds_from"])]
     pub budget: Option<Duration>,
