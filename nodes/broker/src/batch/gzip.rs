@@ -98,7 +98,7 @@ mod tests {
     fn only_incompressible_content_is_stored() {
         let random = random_bytes(2000);
         let digits = random.iter().map(|byte| b'0' + byte % 64).collect();
-        for (content, is_stored) in [(random.repeat(4), false), (digits, false), (random, true)] {
+        for (content, is_stored) in [(random.repeat(16), false), (digits, false), (random, true)] {
             let encoded = compress(&content);
             assert_eq!(stored_content(&encoded).is_some(), is_stored);
             assert_eq!(decode_with_library(&encoded), Some(content));

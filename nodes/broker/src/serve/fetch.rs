@@ -300,8 +300,8 @@ impl PendingFetch<'_> {
                     return (out, false);
                 };
                 // The first partition with records returns a batch of any size, so that the client
-                // always makes progress (KIP-74). Followers do not rotate their partitions, so the
-                // partition's limit must not hold back their large batches.
+                // always makes progress (KIP-74). A follower is exempt from the partition's limit,
+                // so that busy partitions cannot delay the replication of a large batch.
                 let limit = if self.follower_id.is_some() { left } else { max };
                 if !first && head.len() > limit {
                     return (out, true);
