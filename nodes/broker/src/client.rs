@@ -25,6 +25,8 @@ mod groups;
 mod link;
 mod member;
 mod membership;
+#[doc(hidden)]
+pub mod probe;
 mod producer;
 mod queue;
 mod requests;

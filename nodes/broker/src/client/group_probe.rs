@@ -22,7 +22,7 @@ use crate::event::{ConsumerEvent, format_error};
 use crate::wire::str_bytes;
 
 /// From this version of JoinGroup on, a new member must join twice (KIP-394).
-const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
+pub(super) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
 const NEEDS_MEMBER_ID: (&str, Option<ResponseError>) =
     ("JoinGroup without a member id", Some(ResponseError::MemberIdRequired));
 /// The member's timeouts are this multiple of `min_session`.
@@ -39,6 +39,24 @@ pub struct GroupProbe {
 /// A response that differs from the expected one, as a [`ConsumerEvent::UnexpectedResponse`].
 type ProbeResult<T = ()> = Result<T, ConsumerEvent>;
 
+/// Builds the JoinGroup protocol of a consumer that subscribes to `topic`.
+pub(super) fn consumer_protocol(
+    assignor: &str,
+    topic: &str,
+    user_data: Option<Bytes>,
+) -> JoinGroupRequestProtocol {
+    let subscription = ConsumerProtocolSubscription::default()
+        .with_topics(vec![str_bytes(topic)])
+        .with_user_data(user_data);
+    JoinGroupRequestProtocol::default()
+        .with_name(str_bytes(assignor))
+        .with_metadata(encode_with_version_prefix(0, &subscription))
+}
+
+pub(super) fn describe_wrong_code(code: i16, expected: i16) -> String {
+    format!("returned {} instead of {}", format_error(code), format_error(expected))
+}
+
 /// Describes the response to `request`, and names the setting if one is the likely cause.
 fn describe_mismatch(request: &str, expected: i16, code: Option<i16>) -> String {
     let hint = match code {
@@ -51,9 +69,7 @@ fn describe_mismatch(request: &str, expected: i16, code: Option<i16>) -> String 
         _ => "",
     };
     match code {
-        Some(code) => {
-            format!("returned {} instead of {}{hint}", format_error(code), format_error(expected))
-        }
+        Some(code) => describe_wrong_code(code, expected) + hint,
         None => format!("got no response{hint}"),
     }
 }
@@ -129,11 +145,7 @@ impl GroupProbe {
         assignor: &str,
         session: Duration,
     ) -> JoinGroupRequest {
-        let subscription = ConsumerProtocolSubscription::default()
-            .with_topics(vec![str_bytes(&self.partition_id.topic)]);
-        let protocol = JoinGroupRequestProtocol::default()
-            .with_name(str_bytes(assignor))
-            .with_metadata(encode_with_version_prefix(0, &subscription));
+        let protocol = consumer_protocol(assignor, &self.partition_id.topic, None);
         JoinGroupRequest::default()
             .with_group_id(admin.group_id())
             .with_session_timeout_ms(to_millis_i32(session))
