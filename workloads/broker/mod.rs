@@ -6,6 +6,7 @@ mod kafka_content;
 mod kafka_records;
 mod v8;
 
+use broker::client::probe::ProbeEvent;
 use broker::event::{ConsumerEvent, GroupEvent, RecordEvent};
 
 cfg_if! {
@@ -18,6 +19,8 @@ cfg_if! {
         mod kafka_consumer;
         #[events(RecordEvent, GroupEvent, ConsumerEvent)]
         mod kafka_group;
+        #[events(ProbeEvent)]
+        mod kafka_probe;
         #[events(RecordEvent)]
         mod kafka_sync;
         #[events(RecordEvent)]

@@ -47,6 +47,7 @@ cfg_if! {
         mod repeated_batch;
         mod replicas_equal_below_high_watermark;
         mod stale_requests_fenced;
+        mod responses_conform;
         mod unclean_leader;
     }
 }
