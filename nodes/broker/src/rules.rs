@@ -38,7 +38,6 @@ host::plants! {
         joins_before_deleting = "a follower joins the ISR while it still has deleted records",
         single_batch_not_synced = "a commit of a single batch is reported as durable without an fsync",
         truncation_keeps_producers = "a truncation does not revert the state of idempotent producers",
-        producer_epoch_unchecked = "a batch of a superseded producer epoch is appended",
         old_boot_registers = "a delayed registration replaces that of a later boot",
         partition_epoch_unchecked = "an ISR change is applied although the partition has changed since it was requested",
         rejected_commit_stored = "an offset commit is stored although it is rejected",
@@ -59,6 +58,8 @@ host::plants! {
         heartbeat_hides_rebalance = "a heartbeat response does not report that the group is rebalancing",
         delete_overtakes_leave = "LeaveGroup and DeleteGroups do not wait until the last member's departure is in the log",
         silence_ignored = "a group waits indefinitely for dead members",
+        producer_epoch_unchecked = "a batch of an old producer epoch is accepted if it has the next sequence number",
+        sync_deadline_dropped = "a member that never sends SyncGroup keeps its partitions once the leader has assigned them",
     }
 }
 

@@ -14,6 +14,7 @@ const WIPED_JOINER_SCENARIO: &str = "sim/tests/scenarios/emptied_joiner.toml";
 const STALE_FETCH_SCENARIO: &str = "sim/tests/scenarios/emptied_speaker.toml";
 const CONSUMER_GROUP_SCENARIO: &str = "sim/tests/scenarios/readers.toml";
 const GROUP_SWARM_SCENARIO: &str = "swarm_groups";
+const PROTOCOL_SWARM_SCENARIO: &str = "swarm_protocol";
 const SHORT_RETENTION_SCENARIO: &str = "sim/tests/scenarios/brief_logs.toml";
 const FULL_DISKS_SCENARIO: &str = "reserve_frees_full_brokers";
 
@@ -115,6 +116,7 @@ const PRODUCER_BUGS: &[BugCase] = &[
     // that producer's batch.
     bug_case("producer_id_reused", "idempotent_once", SWARM_SCENARIO, 60)
         .allow_failed_checks(&["acked_never_lost", "offsets_unique_and_gapless"]),
+    bug_case("producer_epoch_unchecked", "responses_conform", PROTOCOL_SWARM_SCENARIO, 10),
 ];
 
 /// Bugs in consumer groups.
@@ -130,6 +132,7 @@ const GROUP_BUGS: &[BugCase] = &[
     bug_case("offsets_read_anywhere", "commits_never_lost", CONSUMER_GROUP_SCENARIO, 10),
     bug_case("offset_one_ahead", "none_skipped", CONSUMER_GROUP_SCENARIO, 2),
     bug_case("silence_ignored", "group_settles", CONSUMER_GROUP_SCENARIO, 10),
+    bug_case("sync_deadline_dropped", "responses_conform", PROTOCOL_SWARM_SCENARIO, 40),
 ];
 
 /// The checks of the steady state. A cluster that is stuck often fails several of them.

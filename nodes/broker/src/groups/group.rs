@@ -358,7 +358,8 @@ impl ConsumerGroup {
                     effects
                         .respond(member.sync_waiter.take(), GroupResponse::Assignment(assignment));
                 }
-                let all_synced = self.members.values().all(|member| member.has_sent_sync);
+                let all_synced = self.bugs.sync_deadline_dropped
+                    || self.members.values().all(|member| member.has_sent_sync);
                 self.phase =
                     RebalancePhase::Stable { sync_deadline: (!all_synced).then_some(deadline) };
             }
