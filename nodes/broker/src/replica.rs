@@ -68,7 +68,7 @@ pub(crate) struct Replica {
     state: Mutex<ReplicaState>,
     batch_size_limits: Mutex<SizeLimits>,
     role_lock: RwLock<()>,
-    /// Notified when a follower's log start offset changes.
+    /// Notified when a follower's log start offset changes, or this replica's role.
     log_start_notify: Notify,
 }
 
@@ -167,6 +167,7 @@ impl Replica {
         }
         if effects.leader_epoch_ended || role_changed {
             state.waiting_requests.wake_all_watchers();
+            self.log_start_notify.notify_waiters();
         }
         if let Some((from, to, in_sync)) = effects.received_follower_ack
             && self.rules().registers_waiter_late

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use host::{CancelOnDrop, Host, Members, Mono, Mutex, Rng};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::protocol::Request;
 use tokio::sync::oneshot;
 
@@ -140,6 +141,11 @@ impl Conversation {
     pub(super) fn version<R: Request>(&self, min_version: i16) -> i16 {
         let (oldest, newest) = api_of::<R>().served_versions;
         self.0.rng.lock().between(oldest.max(min_version) as u64, newest as u64) as i16
+    }
+
+    /// Samples a version of OffsetFetch from before it took a batch of groups.
+    pub(super) fn single_group_fetch_version(&self) -> i16 {
+        self.version::<OffsetFetchRequest>(0).min(7)
     }
 
     /// Returns the ids of all brokers, starting with a random one.

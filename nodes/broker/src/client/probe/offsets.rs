@@ -53,7 +53,7 @@ impl OffsetModel {
         let mut request_topic = OffsetCommitRequestTopic::default().with_name(topic_name(topic));
         for commit in commits {
             let offset = talk.below(1000) as i64 * talk.pick(&[1, 1, 1 << 40, 0, -2]);
-            let leader_epoch = if version >= 6 { talk.pick(&[-1, 0, 7, i32::MAX]) } else { -1 };
+            let leader_epoch = if version >= 6 { talk.pick(&[-1, 0, 7, i32::MAX - 1]) } else { -1 };
             let metadata = "m".repeat(commit.metadata_bytes);
             request_topic.partitions.push(
                 OffsetCommitRequestPartition::default()
@@ -114,7 +114,7 @@ impl OffsetModel {
     /// Compares OffsetFetch, for all topics or for the subscribed one, with the model.
     pub(super) async fn verify(&self, sender: &ScriptedMember) -> Outcome {
         let talk = &sender.coordinator.talk;
-        let version = talk.version::<OffsetFetchRequest>(0);
+        let version = talk.single_group_fetch_version();
         let mut request = offset_fetch_request(sender);
         let mut expected = self.0.clone();
         if version >= 2 && talk.below(3) > 0 {

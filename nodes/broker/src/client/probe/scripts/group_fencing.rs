@@ -8,9 +8,7 @@ use kafka_protocol::ResponseError::{
     InconsistentGroupProtocol, InvalidGroupId, InvalidSessionTimeout, NotCoordinator,
     UnknownMemberId,
 };
-use kafka_protocol::messages::{
-    DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
-};
+use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, ListGroupsRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::client::probe::conversation::{Conversation, Outcome, SUCCESS};
@@ -180,7 +178,7 @@ pub(super) async fn invalid_group_requests(talk: &Conversation) -> Outcome {
 
 async fn expect_no_reads(talk: &Conversation, misdirected: &ScriptedMember) -> Outcome {
     let broker = &misdirected.coordinator;
-    let version = talk.version::<OffsetFetchRequest>(0);
+    let version = talk.single_group_fetch_version();
     let offsets = broker.call_in(version, &offset_fetch_request(misdirected)).await?;
     let code = if version >= 2 {
         offsets.error_code
