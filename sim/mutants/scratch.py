@@ -67,7 +67,7 @@ class Scratch:
             numbered = [(n, m) for n, m in enumerate(sample, start=1) if m.file == name]
             if numbered:
                 content = switch_mutants_in(content.decode(), numbered).encode()
-            if name in CRATE_ROOTS:
+            if sample and name in CRATE_ROOTS:
                 content += SWITCH_SOURCE.encode()
             copy = self.directory / name
             if not copy.exists() or copy.read_bytes() != content:
