@@ -211,6 +211,7 @@ impl Partition {
         }
         match epoch {
             _ if epoch < 0 || self.rules.injected_bugs.epoch_unchecked => Ok(()),
+            _ if self.rules.injected_bugs.fetch_epoch_unchecked => Ok(()),
             _ if epoch < self.leader_epoch => Err(ResponseError::FencedLeaderEpoch),
             _ if epoch > self.leader_epoch => Err(ResponseError::UnknownLeaderEpoch),
             _ => Ok(()),

@@ -564,14 +564,13 @@ impl Replica {
             self.log_start_notify.notify_waiters();
         }
         let effects = state.partition.on_follower_fetch(follower, offset, now)?;
-        if effects.received_follower_ack.is_some() || effects.isr_proposal.is_some() {
-            self.context.host.emit(ReplicaAudit::FetchCounted {
-                place: self.partition_id.clone(),
-                follower: id,
-                broker_epoch,
-                leader_epoch: epoch,
-            });
-        }
+
+        self.context.host.emit(ReplicaAudit::FetchCounted {
+            place: self.partition_id.clone(),
+            follower: id,
+            broker_epoch,
+            leader_epoch: epoch,
+        });
         self.apply_effects(&mut state, effects);
         Ok(())
     }

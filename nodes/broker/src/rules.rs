@@ -19,6 +19,7 @@ host::plants! {
         truncates_to_watermark = "a broker truncates its log to its own high watermark when it starts following",
         isr_shrunk_locally = "a leader removes a replica from the ISR before the controller confirms it",
         epoch_unchecked = "the leader epoch of a request is not checked",
+        fetch_epoch_unchecked = "a leader serves fetches of any leader epoch",
         window_of_one = "only the last batch of an idempotent producer is remembered",
         producers_not_rebuilt = "a new leader has no producer state for the batches it replicated",
         fetch_beyond_watermark = "consumers can read past the high watermark, up to the leader's log end offset",
@@ -58,7 +59,7 @@ host::plants! {
         heartbeat_hides_rebalance = "a heartbeat response does not report that the group is rebalancing",
         delete_overtakes_leave = "LeaveGroup and DeleteGroups do not wait until the last member's departure is in the log",
         silence_ignored = "a group waits indefinitely for dead members",
-        producer_epoch_unchecked = "a batch of an old producer epoch is accepted if it has the next sequence number",
+        producer_epoch_unchecked = "a batch of an old producer epoch is appended",
         sync_deadline_dropped = "a member that never sends SyncGroup keeps its partitions once the leader has assigned them",
     }
 }

@@ -312,6 +312,8 @@ impl RaftGroup {
         self.assert_unchanged(state_before);
     }
 
+    // Inlined, because a message is too large to move again.
+    #[inline(always)]
     fn step_admitted_message(&mut self, host: &Host, now: Mono, mut message: Message) {
         use MessageType::{MsgAppend, MsgHeartbeat, MsgSnapshot};
         self.report_committed_resend(host, &message);

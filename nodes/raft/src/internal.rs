@@ -34,6 +34,8 @@ host::events! {
         /// A leader without a lease admitted reads that were waiting at `since_ns` on its clock.
         ReadsConfirmed = "reads_confirmed" { group: u32, term: u64, index: u64, since_ns: u64 }
             => Fine, "confirms reads at index {index}";
+        /// A complete snapshot file is about to get its final name.
+        SnapshotNamed = "snapshot_named" { path: String } => Fine, "renames a file to {path}";
         /// A record was queued for the WAL, by which a snapshot file replaces the log.
         SnapshotRecorded = "snapshot_recorded" { group: u32, path: String }
             => Fine, "records {path} in its WAL";

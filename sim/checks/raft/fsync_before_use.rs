@@ -39,6 +39,8 @@ struct FsyncBeforeUse {
     /// The oldest segment of each node. Later segments begin with the records of removed ones.
     oldest_segments: BTreeMap<usize, u64>,
     newest_segments: BTreeMap<usize, u64>,
+    /// How many files have been given each name, by host.
+    snapshot_copies: BTreeMap<(usize, String), u32>,
     compared_count: u64,
     broken_rule: &'static str,
 }
@@ -100,7 +102,13 @@ impl FsyncBeforeUse {
                     format_group_suffix(group)
                 );
             }
-            Some(RaftAudit::SnapshotRecorded { path, .. }) => {
+            Some(RaftAudit::SnapshotNamed { path }) => {
+                *self.snapshot_copies.entry((host, path.clone())).or_default() += 1
+            }
+            // A second copy, as from a repeated transfer, may just be replacing the durable one.
+            Some(RaftAudit::SnapshotRecorded { path, .. })
+                if self.snapshot_copies.get(&(host, path.clone())) <= Some(&1) =>
+            {
                 self.compared_count += 1;
                 require!(
                     view.is_durable(host, path) || view.has_silent_data_loss(host),

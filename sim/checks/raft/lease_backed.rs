@@ -84,6 +84,9 @@ impl LeaseBacked {
             let promise_ns = if uses_leases { promise_ns } else { 0 };
             self.settings.insert(host, LeaseSettings { promise_ns, drift_ppm: lease_drift_ppm });
         }
+        if let Some(&RaftEvent::TransferStarted { group, term, .. }) = observed.get() {
+            self.transfers.insert((group, term));
+        }
         let Some(&LeaseSettings { promise_ns: promise_ns @ 1.., .. }) = self.settings.get(&host)
         else {
             return Ok(());
@@ -115,9 +118,7 @@ impl LeaseBacked {
             RaftEvent::ConfigChanged { .. } => {
                 member.membership = RaftMembership::from_event(event)
             }
-            RaftEvent::TransferStarted { term, .. } => {
-                self.transfers.insert((group, term));
-            }
+
             RaftEvent::Leader { .. } => member.own_promise = Expiry::default(),
             RaftEvent::LeaseEnded { .. } => member.lease = Expiry::default(),
             RaftEvent::LeaseHeld { term, until_ns, .. } => {

@@ -55,6 +55,8 @@ struct GroupState {
     /// By host.
     members: Vec<MemberState>,
     commit_index: u64,
+    /// The leader's last segment and its path, which is formatted only once.
+    wal_path: (u64, String),
 }
 
 impl GroupState {
@@ -155,10 +157,13 @@ impl GroupState {
                     "committed entry {index} of term {entry_term} as the leader of term {term}"
                 );
                 // Of the acknowledgements that a follower sends together, it reports the highest.
+                if self.wal_path.0 != wal_segment {
+                    self.wal_path = (wal_segment, wal_file(wal_segment));
+                }
                 let has_entry = |voter: usize| {
                     if voter == host {
                         return !waits_for_fsync
-                            || view.durable_len(host, &wal_file(wal_segment)) >= wal_end;
+                            || view.durable_len(host, &self.wal_path.1) >= wal_end;
                     }
                     self.members[voter]
                         .acked_by_term
@@ -240,7 +245,7 @@ impl QuorumBacked {
         let Some(&(waits_for_fsync, abstains)) = self.settings.get(&host) else { return Ok(()) };
         let state = self.groups.entry(group).or_insert_with(|| GroupState {
             members: (0..view.node_count()).map(|_| MemberState::default()).collect(),
-            commit_index: 0,
+            ..GroupState::default()
         });
         let result = match event {
             Some(event) => state.check_raft_event(host, event, abstains),

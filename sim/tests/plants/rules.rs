@@ -44,21 +44,21 @@ pub const RAFT_RULE_BUGS: &[BugCase] = &[
 pub const BROKER_RULE_BUGS: &[BugCase] = &[
     broker("restart_keeps_epoch", "metadata_rules", "swarm_replicas", 4),
     broker("unclean_elected", "metadata_rules", "swarm_replicas", 10),
-    broker("producer_id_reused", "metadata_rules", "swarm_broker", 60),
-    broker("joining_replica_not_counted", "electable_replicas_complete", "swarm_replicas", 10),
+    broker("producer_id_reused", "metadata_rules", "swarm_protocol", 4),
+    broker("joining_replica_not_counted", "electable_replicas_complete", "swarm_broker", 4),
     broker("emptied_in_sync", "electable_replicas_complete", "swarm_replicas", 4),
     broker("joins_before_deleting", "electable_replicas_complete", "swarm_groups", 40),
     broker("partition_epoch_unchecked", "stale_requests_fenced", "swarm_groups", 40),
     broker("old_boot_registers", "stale_requests_fenced", "swarm_groups", 40),
     broker("registration_unchecked", "stale_requests_fenced", "swarm_replicas", 10),
-    broker("epoch_unchecked", "stale_requests_fenced", "swarm_replicas", 20),
+    broker("fetch_epoch_unchecked", "stale_requests_fenced", "swarm_groups", 20),
     broker("truncation_keeps_producers", "log_state_matches", "swarm_groups", 10),
     broker("producer_epoch_unchecked", "log_state_matches", "swarm_protocol", 4),
     broker("single_batch_not_synced", "log_durable_as_reported", "swarm_replicas", 4),
     broker("deleted_topic_keeps_offsets", "groups_match_log", "swarm_groups", 10),
     broker("old_generation_commits", "groups_match_log", "swarm_groups", 4),
     broker("generation_announced_early", "groups_match_log", "swarm_groups", 4),
-    broker("rejected_commit_stored", "kernel", "swarm_groups", 40),
+    broker("rejected_commit_stored", "kernel", "swarm_groups", 4),
 ];
 
 #[test]

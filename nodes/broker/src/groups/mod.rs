@@ -342,7 +342,7 @@ impl GroupCoordinator {
         let checked = self.with_group_no_effects(group, |live_group, now| {
             live_group.check_offset_commit(now, identity, generation)
         });
-        if !bugs.old_generation_commits {
+        if !bugs.old_generation_commits && !bugs.rejected_commit_stored {
             if checked.is_err() && generation >= 0 && !self.group_exists(group) {
                 return Err(ResponseError::IllegalGeneration);
             }

@@ -108,7 +108,10 @@ impl ProducerTable {
                 _ => Err(AppendError::UnknownProducer),
             };
         };
-        if header.producer_epoch < known.epoch && !self.injected_bugs.producer_epoch_unchecked {
+        if header.producer_epoch < known.epoch {
+            if self.injected_bugs.producer_epoch_unchecked {
+                return Ok(SequenceCheck::New);
+            }
             return Err(AppendError::InvalidProducerEpoch);
         }
         if header.producer_epoch > known.epoch {

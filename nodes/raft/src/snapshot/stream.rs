@@ -18,6 +18,7 @@ use super::file::{MAX_SNAPSHOT_BYTES, SnapshotStreamVerifier, snapshot_path};
 use super::read::snapshot_chain_indices;
 use crate::driver::DriverInput;
 use crate::format::{UNKNOWN_FORMAT_MESSAGE, unknown_format_error};
+use crate::internal::RaftAudit;
 use crate::log::decode_snapshot_position;
 use crate::mailbox::Mailbox;
 use crate::transport::accept::PeerAcceptor;
@@ -182,6 +183,7 @@ async fn store_incoming_snapshot(
     verifier.finish().map_err(invalid)?;
     accept.reserve_restore_memory(envelope.group, position.index, len)?;
     file.sync(SNAPSHOT_IO_CLASS).await?;
+    accept.host.emit(RaftAudit::SnapshotNamed { path: target.clone() });
     disk.rename(&name, &target).await?;
     disk.sync_dir().await?;
     Ok(DriverInput::PeerMessage(envelope))

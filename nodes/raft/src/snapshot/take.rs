@@ -28,6 +28,7 @@ use super::read::{SnapshotFile, snapshot_chain_indices};
 use crate::apply::{ReplicaState, SharedReplica};
 use crate::driver::DriverInput;
 use crate::event::RaftEvent;
+use crate::internal::RaftAudit;
 use crate::log::LogPosition;
 use crate::mailbox::Mailbox;
 use crate::plants::InjectedBugs;
@@ -210,6 +211,7 @@ impl Snapshotter {
         if !self.injected_bugs.compact_before_snapshot_durable {
             file.sync(SNAPSHOT_IO_CLASS).await?;
         }
+        self.host.emit(RaftAudit::SnapshotNamed { path: target.to_string() });
         disk.rename(tmp, target).await?;
         disk.sync_dir().await
     }
