@@ -50,6 +50,13 @@ fn range_of_seeds_ends_the_sweep_before_its_budget() {
 }
 
 #[test]
+fn misspelt_weight_is_an_error() {
+    let dir = project("misspelt");
+    write_variant(&dir, "major", "ci.wieght = 3");
+    dir.run_wavetank("sweep store --budget 0s").assert_exit_and_phrases(65, &["wieght"]);
+}
+
+#[test]
 fn failure_is_reported_with_its_swarm_and_the_others_still_run() {
     let dir = project("failure");
     write_variant(&dir, "major", "ci.weight = 3\ncheck.always = ['wal_bounded(1B)']");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use host::settings::suggest_spelling;
 use host::text::is_toml;
-use seed::doc::TomlDoc;
+
 use seed::internal::ci_weight;
 
 use super::{Library, LoadError};
@@ -17,12 +17,8 @@ impl Library {
     pub fn swarms_by_node(&self) -> Result<BTreeMap<String, Vec<String>>, LoadError> {
         let mut swarms = Vec::new();
         for name in self.scenario_names() {
-            let (file, text) = self.read_named("scenarios", &self.registry.scenarios, &name)?;
-            // The key is not inherited, so the other scenarios need not be loaded.
-            let doc = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
-            if doc.get("ci.weight").is_some() {
-                swarms.push(self.load(&name, &[])?);
-            }
+            // A misspelt key shows only when the file is loaded.
+            swarms.push(self.load(&name, &[])?);
         }
         swarms.retain(|swarm| ci_weight(swarm) > 0);
         swarms.sort_by_cached_key(|swarm| Reverse(ci_weight(swarm)));
