@@ -17,7 +17,7 @@ crate::link_settings! {
     /// The parameters of `requests_late`.
     pub struct Params {
         /// The class of requests to hold, as named by the sending node.
-        class: Text = "client";
+        class: Text = "control";
         /// The fraction of that class's requests to hold.
         share: Ratio = "20%";
     }
@@ -25,8 +25,8 @@ crate::link_settings! {
 
 pub const FAULT_DESCRIPTION: &str = "\
     Holds requests of one class for `lasts`, and resets their connections. They arrive when the \
-    fault ends, even if their sender has restarted. The store's class is client; the broker's \
-    include control, replica_fetch, produce, group and offsets.";
+    fault ends, even if their sender has restarted. Brokers send control and replica_fetch. With \
+    `others = \"clients\"`, use client for the store, or produce, group or offsets for the broker.";
 
 pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();

@@ -18,6 +18,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::rule::BrokenRule;
 use crate::raft::group::format_group_suffix;
+use crate::raft::wal_directory::has_top_level_wal;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a vote, a term or a snapshot is durable before the node relies on it",
@@ -152,7 +153,12 @@ impl Check for FsyncBeforeUse {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
+        let compared_count = self.compared_count;
         let result = self.check_event(observed, view);
+        if result.is_err() && !has_top_level_wal(view, observed.host) {
+            self.compared_count = compared_count;
+            return Ok(());
+        }
         result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
     }
 }

@@ -6,6 +6,7 @@ mod configs;
 mod counter;
 mod files_bounded;
 mod group;
+mod wal_directory;
 
 cfg_if! {
     if #[cfg(all())] {

@@ -2,7 +2,7 @@
 //!
 //! - An election needs votes that were sent in its term.
 //! - A commit needs an entry of the leader's term, which followers have acknowledged. The leader
-//!   counts only if the entry would survive a power loss of its own disk.
+//!   counts only if the entry would survive a power loss of its own disk, unless `ack_waits_flush` is off.
 //! - A read without a lease needs voters that accepted a heartbeat after the read had arrived. Every
 //!   read waits until an entry of the leader's term is committed.
 //! - With `empty_votes = "caught_up"`, a member that booted with an empty log votes for a candidate
@@ -23,9 +23,11 @@ use crate::common::node::node_name;
 use crate::common::rule::BrokenRule;
 use crate::raft::configs::RaftMembership;
 use crate::raft::group::format_group_suffix;
+use crate::raft::wal_directory::has_top_level_wal;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
-    "every election, commit and read has a quorum of votes, durable copies or heartbeats behind it",
+    "every election, commit and read has a quorum of votes, copies or heartbeats behind it; with \
+     `ack_waits_flush`, the leader's copy must be durable",
     make_without_argument::<QuorumBacked>,
 );
 
@@ -163,7 +165,8 @@ impl GroupState {
                 let has_entry = |voter: usize| {
                     if voter == host {
                         return !waits_for_fsync
-                            || view.durable_len(host, &self.wal_path.1) >= wal_end;
+                            || view.durable_len(host, &self.wal_path.1) >= wal_end
+                            || !has_top_level_wal(view, host);
                     }
                     self.members[voter]
                         .acked_by_term

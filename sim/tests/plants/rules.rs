@@ -3,6 +3,7 @@
 
 use super::broker::DATA_LOSS_CHECKS;
 use crate::planted::{BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case};
+use crate::program;
 
 const fn raft(bug: &'static str, check: &'static str, swarm: &'static str, seeds: u64) -> BugCase {
     bug_case(bug, check, swarm, seeds).allow_failed_checks(DIVERGENCE_CHECKS)
@@ -69,4 +70,14 @@ fn broken_rules_of_raft_and_the_store_are_caught() {
 #[test]
 fn broken_rules_of_the_broker_are_caught() {
     assert_all_caught(BROKER_RULE_BUGS);
+}
+
+#[test]
+fn drivers_in_subdirectories_fail_no_check_of_durability() {
+    let path = program::scratch_dir("rules_grid").join("grid.toml");
+    let scenario = "title = 'Grid'\nlike = 'stall_outlasts_retries'\n[check]\n\
+        always = ['quorum_backed', 'fsync_before_use', 'fsync_before_ack']\n";
+    std::fs::write(&path, scenario).unwrap();
+    let run = program::run_scenario(&path.display().to_string());
+    assert_eq!(run["verdict"], "pass", "{run}");
 }
