@@ -61,7 +61,8 @@ class Scratch:
         names = subprocess.check_output(listing, cwd=self.project, text=True).split("\0")
         for name in names:
             source = self.project / name
-            if not source.is_file():
+            # A sweep replays the saved plans without a timeout, and they have injected bugs.
+            if not source.is_file() or name.startswith("faults/plans/"):
                 continue
             content = source.read_bytes()
             numbered = [(n, m) for n, m in enumerate(sample, start=1) if m.file == name]

@@ -157,11 +157,12 @@ const LIVENESS_BUGS: &[BugCase] = &[
 const RETENTION_BUGS: &[BugCase] = &[
     bug_case("deleted_too_early", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 20)
         .allow_failed_checks(DATA_LOSS_CHECKS),
+    // A recreated topic starts with the old records, which only some replicas have.
     bug_case("deleted_topic_stays", "deleted_topics_removed", GROUP_SWARM_SCENARIO, 4)
         .detected_earlier_by(&["deleted_stays_deleted"])
-        .allow_failed_checks(STEADY_STATE_CHECKS),
+        .allow_failed_checks(DATA_LOSS_CHECKS),
     bug_case("deleted_topic_stays", "deleted_stays_deleted", GROUP_SWARM_SCENARIO, 10)
-        .allow_failed_checks(&["deleted_topics_removed"]),
+        .allow_failed_checks(&["deleted_topics_removed", "consumer_below_high_watermark"]),
     bug_case("deleted_comes_back", "deleted_stays_deleted", SHORT_RETENTION_SCENARIO, 40),
     bug_case("records_use_reserve", "requests_succeed", FULL_DISKS_SCENARIO, 4),
     bug_case("groups_use_reserve", "requests_succeed", FULL_DISKS_SCENARIO, 4),

@@ -50,7 +50,7 @@ pub const BROKER_RULE_BUGS: &[BugCase] = &[
     broker("emptied_in_sync", "electable_replicas_complete", "swarm_replicas", 4),
     broker("joins_before_deleting", "electable_replicas_complete", "swarm_groups", 40),
     broker("partition_epoch_unchecked", "stale_requests_fenced", "swarm_groups", 40),
-    broker("old_boot_registers", "stale_requests_fenced", "swarm_groups", 40),
+    broker("old_boot_registers", "stale_requests_fenced", "swarm_weak", 40),
     broker("registration_unchecked", "stale_requests_fenced", "swarm_replicas", 10),
     broker("fetch_epoch_unchecked", "stale_requests_fenced", "swarm_groups", 20),
     broker("truncation_keeps_producers", "log_state_matches", "swarm_groups", 10),
