@@ -22,7 +22,12 @@ fn append_small_batches(fixture: &LogFixture, count: usize) {
 
 /// Returns the fsync events so far, each with its end offset and batch count.
 fn fsync_event_texts(fixture: &LogFixture) -> Vec<String> {
-    fixture.machine.event_texts().into_iter().filter(|event| event.contains("durable")).collect()
+    fixture
+        .machine
+        .event_texts()
+        .into_iter()
+        .filter(|event| event.contains("durable before"))
+        .collect()
 }
 
 fn format_fsync_event(end: i64, batches: u64) -> String {

@@ -372,7 +372,7 @@ mod tests {
     fn snapshot_reports_out_of_memory_and_gc_follows_success() {
         for (largest, last_event) in [
             (SNAPSHOT_BUFFER_BYTES - 1, "snapshot_failed"),
-            (SNAPSHOT_BUFFER_BYTES, "snapshot_started"),
+            (SNAPSHOT_BUFFER_BYTES, "snapshot_named"),
         ] {
             let machine = TestMachine::new().with_max_allocation(largest);
             let snapshotter = Snapshotter {
