@@ -42,7 +42,7 @@ fn raft_events_of_n5(seed: u64) -> Vec<String> {
 fn fresh_host_has_no_entries_before_the_snapshot() {
     for seed in 0..2 {
         let events = raft_events_of_n5(seed);
-        let first = events.first().expect("n5 starts");
+        let first = events.iter().find(|e| !e.starts_with("starts Raft")).expect("n5 starts");
         assert!(
             first.starts_with("recovered") && first.ends_with("term 0, last index 0, snapshot 0")
         );

@@ -75,7 +75,7 @@ fn broken_rules_of_the_broker_are_caught() {
 #[test]
 fn drivers_in_subdirectories_fail_no_check_of_durability() {
     let path = program::scratch_dir("rules_grid").join("grid.toml");
-    let scenario = "title = 'Grid'\nlike = 'stall_outlasts_retries'\n[check]\n\
+    let scenario = "title = 'Grid'\nlike = 'retries_outlast_stall'\n[check]\n\
         always = ['quorum_backed', 'fsync_before_use', 'fsync_before_ack']\n";
     std::fs::write(&path, scenario).unwrap();
     let run = program::run_scenario(&path.display().to_string());

@@ -307,7 +307,7 @@ fn every_printed_command_runs() {
             "storm" => Some(1),
             "check-program" => code.filter(|code| [0, 5].contains(code)),
             "calibrate" if cfg!(debug_assertions) => Some(64),
-            "run" if words.iter().any(|w| w == "--plant") => Some(1),
+            "run" | "sweep" if words.iter().any(|w| w == "--plant") => Some(1),
             _ => Some(0),
         };
         assert_eq!(code, expected_code, "{COMMAND_PREFIX}{}", words.join(" "));
