@@ -82,7 +82,8 @@ macro_rules! unfiltered_constructors {
     };
 }
 
-const UNFILTERED_CHECK_MAKERS: [MakeCheck; 110] = unfiltered_constructors![0 1 2 3 4 5 6 7 8 9 10];
+const UNFILTERED_CHECK_MAKERS: [MakeCheck; 130] =
+    unfiltered_constructors![0 1 2 3 4 5 6 7 8 9 10 11 12];
 
 fn unfiltered_checks_registry() -> Registry {
     let entries = checks::definitions();
