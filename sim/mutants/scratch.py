@@ -61,7 +61,7 @@ class Scratch:
         names = subprocess.check_output(listing, cwd=self.project, text=True).split("\0")
         for name in names:
             source = self.project / name
-            # A sweep replays the saved plans without a timeout, and they have injected bugs.
+            # A sweep replays the saved plans, which have injected bugs.
             if not source.is_file() or name.startswith("faults/plans/"):
                 continue
             content = source.read_bytes()

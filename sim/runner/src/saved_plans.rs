@@ -29,6 +29,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use host::text;
 use host::text::shell_quote;
@@ -126,6 +128,17 @@ pub fn replay_saved_plans(
     scenario: &Scenario,
     renew: bool,
 ) -> Result<Vec<PlanReplayReport>, Error> {
+    replay_saved_plans_within(session, scenario_name, scenario, renew, Duration::MAX)
+}
+
+/// Like [`replay_saved_plans`], but returns an error if a run exceeds `timeout` of wall time.
+pub(crate) fn replay_saved_plans_within(
+    session: &Session,
+    scenario_name: &str,
+    scenario: &Scenario,
+    renew: bool,
+    timeout: Duration,
+) -> Result<Vec<PlanReplayReport>, Error> {
     let root = session.project_root();
     let prefix = format!("{}-", sanitise_file_name(&scenario.name));
     let mut files = Vec::new();
@@ -139,7 +152,7 @@ pub fn replay_saved_plans(
     let plans: Vec<_> = files.iter().map(|f| session.load_plan(&root.join(f), scenario)).collect();
     let failures = plans.iter().flatten().filter_map(|plan| plan.expect.as_ref());
     let real_failure_plan_count = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
-    let policy = PlanReplaySettings { renew_envelopes: renew, real_failure_plan_count };
+    let policy = PlanReplaySettings { renew_envelopes: renew, real_failure_plan_count, timeout };
     let mut replayed = Vec::new();
     for (file, plan) in files.into_iter().zip(plans) {
         let run = plan.and_then(|plan| {
@@ -152,6 +165,7 @@ pub fn replay_saved_plans(
         });
         match run {
             Ok(run) => replayed.extend(run),
+            Err(error) if error.exit_code == exit::LIMIT => return Err(error),
             Err(error) => replayed.push(stale_plan_result_or_error(
                 session,
                 scenario_name,
@@ -164,12 +178,13 @@ pub fn replay_saved_plans(
     Ok(replayed)
 }
 
-/// The settings shared by all replays of a sweep: whether to update stale envelopes, and the number
-/// of plans without an injected bug.
+/// The settings shared by all replays of a sweep.
 #[derive(Clone, Copy)]
 struct PlanReplaySettings {
     renew_envelopes: bool,
+    /// The number of plans without an injected bug.
     real_failure_plan_count: u64,
+    timeout: Duration,
 }
 
 /// Reports a plan that cannot be run as `unreadable` if its envelope is stale. Otherwise the plan
@@ -231,12 +246,32 @@ struct PlanReplayer<'a> {
     scenario: Arc<Scenario>,
     options: Options,
     expected_failure: &'a ExpectedOutcome,
+    timeout: Duration,
 }
 
 impl PlanReplayer<'_> {
     fn run_with_interleaving(&self, interleaving: u64) -> Result<Outcome, Error> {
         let options = Options { weave: interleaving, ..self.options.clone() };
-        let run = seed::run::run(&self.scenario, self.session.registry, &options);
+        let scenario = self.scenario.clone();
+        let registry = self.session.registry;
+        let (sender, receiver) = mpsc::channel();
+        // A node that never yields cannot be stopped, so its thread is abandoned.
+        std::thread::spawn(move || {
+            drop(sender.send(seed::run::run(&scenario, registry, &options)))
+        });
+        let run = match receiver.recv_timeout(self.timeout) {
+            Ok(run) => run,
+            Err(RecvTimeoutError::Disconnected) => panic!("the replay of a saved plan panicked"),
+            Err(RecvTimeoutError::Timeout) => {
+                let text = format!(
+                    "{}: the saved plan is still running after {:?} of wall time (--seed-timeout); \
+                     a node may loop without awaiting",
+                    self.plan_path.display(),
+                    self.timeout
+                );
+                return Err(Error::new(exit::LIMIT, text));
+            }
+        };
         run.map_err(|why| error_with_plan_path(self.plan_path, Error::invalid_data(why)))
     }
 
@@ -321,7 +356,14 @@ fn replay_saved_plan(
     let options = Options { plan: Some(plan.clone()), ..options };
     let current = current_dependency_hashes(&session.project_root(), &scenario)?;
     let stale = changed_dependencies(&expected_failure.envelope, &current);
-    let replayer = PlanReplayer { session, plan_path: &file, scenario, options, expected_failure };
+    let replayer = PlanReplayer {
+        session,
+        plan_path: &file,
+        scenario,
+        options,
+        expected_failure,
+        timeout: policy.timeout,
+    };
     let (outcome, interleaving) = replayer.try_reproduce(extra_interleaving_count(
         expected_failure,
         !stale.is_empty(),

@@ -116,6 +116,26 @@ fn resumed_sweep_retries_seeds_that_exceeded_the_memory_limit() {
 }
 
 #[test]
+fn saved_plan_that_hangs_ends_the_sweep() {
+    let run = sweep_crashing_example("runner-fatal-seed", "0..9", &["--plant=aborts"]);
+    let (seed, _) = run.results_by_seed.iter().find(|(_, it)| it["verdict"] == "fail").unwrap();
+    let project = scratch_dir("runner-hanging-plan");
+    fs::create_dir_all(project.join("sim/scenarios")).unwrap();
+    fs::create_dir_all(project.join("faults/plans")).unwrap();
+    let plan = format!(
+        "[plan]\nseed = {seed}\n[expect]\ncheck = 'kernel'\nclass = 'panic'\nplants = ['hangs']\n\
+         [envelope]\nnodes = 'older'\n"
+    );
+    fs::write(project.join("faults/plans/mortal-kernel.toml"), plan).unwrap();
+    let mut sweep = crashing_example_command();
+    sweep.current_dir(&project).arg("sweep").arg(project_root().join(CRASHING_EXAMPLE_SCENARIO));
+    let output = sweep.args(["--seeds=0..1", "--seed-timeout=1s"]).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(8), "{stderr}");
+    assert!(stderr.contains("mortal-kernel.toml: the saved plan is still running"), "{stderr}");
+}
+
+#[test]
 fn seed_that_kills_its_worker_fails_alone() {
     let cases: [(&str, &str, &str, &[&str]); 5] = [
         ("aborts", "died", "worker died (signal 6: SIGABRT), twice", &[]),

@@ -151,11 +151,12 @@ impl<'a> Sweep<'a> {
         let (replayed_plans, provenance) = match &build_mismatch {
             Some(other) => (Vec::new(), other.stored_origin.clone()),
             None => (
-                saved_plans::replay_saved_plans(
+                saved_plans::replay_saved_plans_within(
                     session,
                     name_or_path,
                     scenario,
                     config.renew_plans,
+                    config.worker_config.timeout_for(scenario),
                 )?,
                 RunProvenance::current(scenario),
             ),

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use host::unit::Size;
 use seed::outcome::Verdict;
+use seed::scenario::Scenario;
 
 use super::rerun;
 use super::schedule::WORKER_LIFETIME_SEEDS;
@@ -70,6 +71,17 @@ impl Default for WorkerConfig {
             memory_limit: Size(4 << 30),
             seed_timeout: None,
         }
+    }
+}
+
+impl WorkerConfig {
+    /// Returns the wall time limit of one run of `scenario`.
+    pub(super) fn timeout_for(&self, scenario: &Scenario) -> Duration {
+        self.seed_timeout.unwrap_or(match self.isolation {
+            SeedIsolation::Threads => Duration::MAX,
+            SeedIsolation::Processes if has_external_programs(scenario) => PROGRAM_SEED_TIMEOUT,
+            SeedIsolation::Processes => SEED_TIMEOUT,
+        })
     }
 }
 
@@ -139,17 +151,12 @@ impl<'a> SeedRunner<'a> {
     }
 
     fn launch_config(&self, workers: &WorkerConfig) -> WorkerLaunchConfig {
-        let default_timeout = if has_external_programs(&self.loaded_spec.scenario) {
-            PROGRAM_SEED_TIMEOUT
-        } else {
-            SEED_TIMEOUT
-        };
         let arguments = worker::worker_arguments(&self.loaded_spec.spec, workers.memory_limit);
         WorkerLaunchConfig::new(
             self.session,
             arguments,
             self.loaded_spec.inputs_hash(),
-            workers.seed_timeout.unwrap_or(default_timeout),
+            workers.timeout_for(&self.loaded_spec.scenario),
         )
     }
 
