@@ -513,6 +513,11 @@ impl Partition {
         partition_epoch: i32,
     ) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
+        // A removed replica may be eligible under a `min.insync.replicas` that this broker has not
+        // seen yet. The metadata brings both changes in order.
+        if self.rules.strict_min_isr {
+            return effects;
+        }
         if epoch == self.leader_epoch && partition_epoch > self.partition_epoch {
             self.apply_isr(isr, partition_epoch, &mut effects);
         }

@@ -64,6 +64,22 @@ fn event_names(effects: &PartitionEffects) -> Vec<&'static str> {
 }
 
 #[test]
+fn watermark_waits_for_a_replica_that_a_new_min_isr_makes_eligible() {
+    let rules = ReplicationRules { strict_min_isr: true, ..default_rules() };
+    let mut partition = leader_with_rules(rules, ALL_REPLICAS, 0);
+    append_durably(&mut partition, 10);
+    partition.on_follower_fetch((2, 1), 10, mono_from_ms(1)).unwrap();
+    // The controller's response overtakes the metadata, in which the minimum is already 3.
+    partition.on_isr_confirmed(5, vec![1, 2], 8);
+    partition.set_min_isr(3);
+    let ends = EndOffsets { log_end: 10, durable_end: 10 };
+    partition.apply_metadata((&partition_state(1, 5, 8, &[1, 2]), &[]), ends, mono_from_ms(2));
+    assert_eq!(partition.high_watermark(), 0);
+    partition.set_min_isr(2);
+    assert_eq!(partition.high_watermark(), 10);
+}
+
+#[test]
 fn watermark_is_minimum_end_offset_of_isr() {
     let mut partition = leader_partition(ALL_REPLICAS, 0);
     append_durably(&mut partition, 10);

@@ -68,7 +68,7 @@ pub(crate) struct Replica {
     state: Mutex<ReplicaState>,
     batch_size_limits: Mutex<SizeLimits>,
     role_lock: RwLock<()>,
-    /// Notified when a follower's log start offset changes, or this replica's role.
+    /// Notified when a follower's log start offset changes, this replica's role or its metadata.
     log_start_notify: Notify,
 }
 
@@ -278,6 +278,7 @@ impl Replica {
             };
             partition.apply_metadata((reported_state, fenced), ends, now)
         });
+        self.log_start_notify.notify_waiters();
         if role_changes {
             self.log.audit_state();
         }
@@ -309,7 +310,7 @@ impl Replica {
     /// Applies the topic's current settings.
     pub(crate) fn apply_topic_settings(&self, settings: &TopicOverrides, own: &BrokerSettings) {
         let min_isr = settings.effective_value("min.insync.replicas", own);
-        self.state.lock().partition.set_min_isr(usize::try_from(min_isr).unwrap_or(1));
+        self.with_partition_mut(|it| it.set_min_isr(usize::try_from(min_isr).unwrap_or(1)));
         let max_message_bytes =
             u64::try_from(settings.effective_value("max.message.bytes", own)).unwrap_or(0);
         *self.batch_size_limits.lock() = SizeLimits::new(max_message_bytes, own.request_max.0);

@@ -1,5 +1,5 @@
 //! Every replica that the controller could elect now has all records below the high watermark, and
-//! none in the ISR has records whose deletion was confirmed. This is why a clean election loses
+//! none has records whose deletion was confirmed. This is why a clean election loses
 //! nothing, so the check needs no election to fail.
 //!
 //! The electable replicas are the ISR and the eligible replicas of the committed metadata. The
@@ -28,7 +28,7 @@ use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every replica that the controller could elect has all records below the high watermark, and no \
-     in-sync replica has deleted ones",
+     deleted ones",
     make_without_argument::<ElectableReplicasComplete>,
 );
 
@@ -68,7 +68,7 @@ impl PartitionRanges {
                 self.watermark
             );
             require!(
-                start >= self.confirmed_start || metadata.isr & set_of_broker(broker) == 0,
+                start >= self.confirmed_start,
                 "has_deleted_records",
                 "{}, and now n{broker} could be elected for {place} with a log that starts at offset \
                  {start}; the records before {} are deleted",
@@ -107,7 +107,7 @@ impl ElectableReplicasComplete {
         if let Some(ReplicaAudit::DeletionConfirmed { place, leader_epoch, start }) = observed.get()
         {
             let partition = get_or_default(&mut self.partitions, place);
-            // A deposed leader's successor may be an eligible replica, which is not waited for.
+            // A deposed leader's successor may be an unclean one, which is not waited for.
             if partition.metadata.is_some_and(|it| it.leader_epoch == *leader_epoch) {
                 partition.confirmed_start = partition.confirmed_start.max(*start);
                 return partition.check(place, || "responded to DeleteRecords".into());
@@ -178,11 +178,7 @@ impl ElectableReplicasComplete {
             if is_unclean || old.isr | old.eligible == set_of_broker(emptied) {
                 partition.start_over(new.leader_epoch);
             }
-            if new.isr & old.eligible != 0
-                && !matches!(step.change, MetadataChange::AlterIsr { .. })
-            {
-                partition.confirmed_start = 0;
-            }
+
             if *new != old || emptied > 0 {
                 partition.check(place, || format!("applied {}", step.describe_change()))?;
             }

@@ -2,9 +2,10 @@
 //! could become leader still has them. DeleteRecords therefore waits for the minimum log start
 //! offset, Kafka's low watermark.
 //!
-//! A replica counts if it is in the ISR, is joining it or is not fenced. A replica that was offline
-//! learns the log start offset from the leader before it can rejoin the ISR. Time- and size-based
-//! retention does not wait for the low watermark.
+//! A replica counts if it is in the ISR, is joining it or is not fenced. While the ISR is so small
+//! that the others may be eligible (KIP-966), all count. A replica that was offline learns the log
+//! start offset from the leader before it can rejoin the ISR. Time- and size-based retention does
+//! not wait for the low watermark.
 
 use super::{Partition, ReplicaRole};
 
@@ -23,13 +24,15 @@ impl Partition {
         known.is_some_and(|known| std::mem::replace(&mut known.start_offset, start) != start)
     }
 
-    /// Returns the minimum log start offset of the in-sync or unfenced replicas, or `None` if this
+    /// Returns the minimum log start offset of the replicas that could lead, or `None` if this
     /// broker is not the leader. `start` is the local log start offset.
     pub(crate) fn low_watermark(&self, start: i64) -> Option<i64> {
         let ReplicaRole::Leader(leader_state) = &self.role else { return None };
         let is_joining = |id: &i32| leader_state.pending_isr.iter().flatten().any(|it| it == id);
+        let may_have_eligible = self.rules.strict_min_isr && !self.has_min_isr();
         let counts = |id: &i32| {
-            leader_state.isr.contains(id)
+            may_have_eligible
+                || leader_state.isr.contains(id)
                 || is_joining(id)
                 || !leader_state.fenced_replicas.contains(id)
         };
@@ -57,6 +60,7 @@ mod tests {
     use super::super::tests::{default_rules, partition_state};
     use super::*;
     use crate::place::PartitionId;
+    use crate::rules::ReplicationRules;
 
     #[test]
     fn low_watermark_covers_every_replica_that_could_lead() {
@@ -72,5 +76,17 @@ mod tests {
         assert_eq!(partition.low_watermark(7), Some(7));
         partition.apply_metadata((&partition_state(1, 5, 7, &[1, 2]), &[]), ends, Mono(0));
         assert_eq!(partition.low_watermark(7), Some(0), "broker 3 is no longer fenced");
+    }
+
+    #[test]
+    fn low_watermark_covers_fenced_replicas_that_may_be_eligible() {
+        let rules = ReplicationRules { strict_min_isr: true, ..default_rules() };
+        let mut partition = Partition::new(PartitionId::new("t", 0), rules, 0);
+        let ends = EndOffsets { log_end: 10, durable_end: 10 };
+        partition.apply_metadata((&partition_state(1, 5, 7, &[1]), &[2, 3]), ends, Mono(0));
+        assert_eq!(partition.low_watermark(7), Some(-1));
+        partition.set_start_offsets(7, 2, 7);
+        partition.apply_metadata((&partition_state(1, 5, 8, &[1, 2]), &[3]), ends, Mono(0));
+        assert_eq!(partition.low_watermark(7), Some(7), "broker 3 is no longer eligible");
     }
 }

@@ -10,9 +10,12 @@ impl Partition {
         self.min_isr.min(self.replica_count)
     }
 
-    /// Sets the minimum ISR size for acks=all.
-    pub(crate) fn set_min_isr(&mut self, min_isr: usize) {
+    /// Sets the minimum ISR size for acks=all. A lower one may release the high watermark.
+    pub(crate) fn set_min_isr(&mut self, min_isr: usize) -> PartitionEffects {
         self.min_isr = min_isr;
+        let mut effects = PartitionEffects::default();
+        self.advance_watermark(&mut effects);
+        effects
     }
 
     /// Marks the topic as deleted.
