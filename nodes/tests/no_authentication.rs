@@ -1,4 +1,4 @@
-//! Tests that operators are told that the nodes have no authentication.
+//! Tests that operators are warned that the nodes have no authentication.
 
 use std::fs::File;
 use std::net::TcpListener;

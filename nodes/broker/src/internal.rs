@@ -163,6 +163,17 @@ host::events! {
         /// The log counts on the whole segment that starts at offset `base` being durable.
         SegmentSynced = "segment_synced" { place: PartitionId, base: i64 }
             => Fine, "segment {base} of {place} is durable";
+        /// The log counts `records` more as durable without an fsync. The limits are its settings,
+        /// or 0 for none.
+        FsyncDeferred = "fsync_deferred" {
+            place: PartitionId,
+            records: u64,
+            max_records: u64,
+            max_delay_ns: u64,
+        } => Fine, "defers the fsync of {records} records of {place}";
+        /// A truncation is about to shorten or unlink the segment that starts at offset `base`.
+        SegmentTruncating = "segment_truncating" { place: PartitionId, base: i64 }
+            => Fine, "truncates segment {base} of {place}";
         /// A leader took a fetch with these epochs as a follower's acknowledgement.
         FetchCounted = "fetch_counted" {
             place: PartitionId,
@@ -173,7 +184,7 @@ host::events! {
         /// A follower acts on the response to a fetch that it sent in `leader_epoch`.
         ResponseApplied = "fetch_response_applied" { place: PartitionId, leader_epoch: i32 }
             => Fine, "applies a response of epoch {leader_epoch} to {place}";
-        /// A leader reports that no in-sync replica has records before `start`.
+        /// A leader reports that no electable replica has records before `start`.
         DeletionConfirmed = "deletion_confirmed" { place: PartitionId, leader_epoch: i32, start: i64 }
             => Fine, "confirms that {place} starts at offset {start}";
     }

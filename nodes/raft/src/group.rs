@@ -255,7 +255,7 @@ impl RaftGroup {
     pub(crate) fn tick(&mut self, host: &Host, now: Mono) -> bool {
         if self.is_ticking_paused()
             || self.is_candidate_stuck_by_bug()
-            || self.is_catching_up()
+            || self.is_catching_up(host)
             || self.is_deferring_election(now)
         {
             return false;
@@ -286,7 +286,7 @@ impl RaftGroup {
     /// Handles a message from a peer.
     pub(crate) fn step(&mut self, host: &Host, now: Mono, mut message: Message) {
         if self.buffer_vote_response(&message)
-            || self.abstains_from(&message)
+            || self.abstains_from(host, &message)
             || self.requests_reserved_vote(now, &message)
         {
             return;

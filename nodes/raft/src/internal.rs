@@ -19,6 +19,12 @@ host::events! {
         /// A follower sent its first heartbeat response of a term.
         TermConfirmed = "term_confirmed" { group: u32, term: u64 }
             => Fine, "confirms term {term}";
+        /// An abstaining member received entries or a snapshot from a leader with this commit index.
+        CommitLearned = "commit_learned" { group: u32, term: u64, index: u64 }
+            => Fine, "learns that index {index} is committed in term {term}";
+        /// A member that booted with an empty log considers itself caught up.
+        AbstentionEnded = "abstention_ended" { group: u32, last_term: u64, last_index: u64 }
+            => Fine, "stops abstaining at index {last_index}";
         /// A new term or vote was queued for the WAL, where it ends at `wal_end`.
         VoteQueued = "vote_queued" { group: u32, term: u64, vote: u64, wal_segment: u64, wal_end: u64 }
             => Fine, "writes term {term} and its vote";

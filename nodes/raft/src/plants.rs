@@ -81,6 +81,7 @@ host::plants! {
         short_promise_echoed = "a voter echoes a lease stamp although its settings make no such promise",
         stale_leader_renews_promise = "a message from the leader of an earlier term counts as contact with the leader",
         term_confirmed_before_fsync = "a follower responds to a heartbeat before its term is fsynced",
+        abstention_ends_early = "a member that lost its disk votes once it has any entry of the leader's term",
         empty_disk_votes = "a member that lost its disk votes immediately, despite `empty_votes`",
         neutral_heartbeat_twice = "harmless: each heartbeat is sent twice",
         neutral_commit_synced = "harmless: a change of only the commit index is also written and fsynced",

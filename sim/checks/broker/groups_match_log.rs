@@ -20,7 +20,7 @@ use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every broker's consumer groups are those that the committed log gives, without the entries of \
-     superseded members, and members are told only what is in that log",
+     superseded members, and members receive only what is in that log",
     make_without_argument::<GroupsMatchLog>,
 );
 
@@ -138,7 +138,7 @@ impl GroupsMatchLog {
             require!(
                 self.logged.contains(&(group.clone(), *generation, is_assignment)),
                 "announced_before_logged",
-                "was told of {}generation {generation} of {group} before that was in the log",
+                "received {}generation {generation} of {group} before that was in the log",
                 if is_assignment { "its assignment in " } else { "" }
             );
         }

@@ -1,6 +1,8 @@
 //! What a partition's log reports as durable would survive a power loss at that moment: its last
 //! segment after an fsync, a roll, a truncation or a boot, and its `start` file after a deletion. A
-//! file's name must be durable too.
+//! file's name must be durable too. A write skips its fsync only within `log_flush_messages` and
+//! `log_flush_interval`. A truncation changes only the last segment, after deleting its index, so
+//! that a power loss leaves neither a gap nor a stale index.
 //!
 //! The other checks of replication trust the durable offsets that brokers report. This one takes
 //! durability from the simulator, so no power loss has to follow. Not checked: a host whose durable
@@ -11,6 +13,7 @@ use std::collections::BTreeMap;
 use broker::PartitionId;
 use broker::event::BrokerEvent;
 use broker::internal::ReplicaAudit;
+use host::unit::show_millis;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
@@ -23,8 +26,16 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_without_argument::<LogDurableAsReported>,
 );
 
+/// The writes to a log since its last fsync.
+struct UnsyncedWrites {
+    records: u64,
+    /// The time of the first, on the host's clock.
+    since_ns: u64,
+}
+
 #[derive(Default)]
 struct LogDurableAsReported {
+    unsynced: BTreeMap<(usize, PartitionId), UnsyncedWrites>,
     /// By base offset and partition. A run has thousands of fsyncs, but only tens of segments.
     segment_paths: BTreeMap<(i64, PartitionId), String>,
     compared_count: u64,
@@ -37,26 +48,96 @@ impl LogDurableAsReported {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), BrokenRule> {
-        let path = match (observed.get(), observed.get()) {
-            (Some(ReplicaAudit::SegmentSynced { place, base }), _) => &*self
-                .segment_paths
-                .entry((*base, place.clone()))
-                .or_insert_with(|| format!("log/{place}/{base:020}.log")),
-            (_, Some(BrokerEvent::LogStarts { place, .. })) => &format!("log/{place}/start"),
-            _ => return Ok(()),
-        };
-        if has_corrupted_disk(view, observed.host) {
-            return Ok(());
+        let host = observed.host;
+        match (observed.get(), observed.get()) {
+            (Some(ReplicaAudit::SegmentSynced { place, base }), _) => {
+                self.forget_unsynced(host, place);
+                self.compared_count += u64::from(!has_corrupted_disk(view, host));
+                let path = self.segment_paths.entry((*base, place.clone()));
+                check_durable(
+                    view,
+                    host,
+                    path.or_insert_with(|| format!("log/{place}/{base:020}.log")),
+                )
+            }
+            (
+                Some(&ReplicaAudit::FsyncDeferred {
+                    ref place,
+                    records,
+                    max_records,
+                    max_delay_ns,
+                }),
+                _,
+            ) => {
+                self.compared_count += 1;
+                let now_ns = view.mono_ns(host);
+                let unsynced = self.unsynced.entry((host, place.clone()));
+                let unsynced = unsynced.or_insert(UnsyncedWrites { records: 0, since_ns: now_ns });
+                unsynced.records += records;
+                require!(
+                    max_records == 0 || unsynced.records < max_records,
+                    "too_many_unsynced",
+                    "has not fsynced {} records of {place}; log_flush_messages is {max_records}",
+                    unsynced.records
+                );
+                let delay_ns = now_ns - unsynced.since_ns;
+                require!(
+                    max_delay_ns == 0 || delay_ns <= max_delay_ns,
+                    "unsynced_too_long",
+                    "still defers an fsync of {place} after {} ms; log_flush_interval is {} ms",
+                    show_millis(delay_ns),
+                    show_millis(max_delay_ns)
+                );
+                Ok(())
+            }
+            (Some(ReplicaAudit::SegmentTruncating { place, base }), _) => {
+                self.check_truncation(view, host, place, *base)
+            }
+            (_, Some(BrokerEvent::LogStarts { place, .. })) => {
+                check_durable(view, host, &format!("log/{place}/start"))
+            }
+            (_, Some(BrokerEvent::LogOpened { place, .. })) => {
+                self.forget_unsynced(host, place);
+                Ok(())
+            }
+            _ => Ok(()),
         }
-        self.compared_count += 1;
-        require!(
-            view.is_durable(observed.host, path),
-            "not_durable",
-            "counts on {path}, but only {} bytes of it would survive a power loss",
-            view.durable_len(observed.host, path)
-        );
+    }
+
+    fn forget_unsynced(&mut self, host: usize, place: &PartitionId) {
+        if !self.unsynced.is_empty() {
+            self.unsynced.remove(&(host, place.clone()));
+        }
+    }
+
+    fn check_truncation(
+        &self,
+        view: &CheckView<'_>,
+        host: usize,
+        place: &PartitionId,
+        base: i64,
+    ) -> Result<(), BrokenRule> {
+        let index = format!("log/{place}/{base:020}.index");
+        let later = self.segment_paths.iter().filter(|((at, of), _)| of == place && *at > base);
+        for path in later.map(|(_, path)| path).chain([&index]) {
+            require!(
+                view.file_count_with_prefix(host, path) == 0 || has_corrupted_disk(view, host),
+                "truncated_out_of_order",
+                "truncates segment {base} of {place} before deleting {path}"
+            );
+        }
         Ok(())
     }
+}
+
+fn check_durable(view: &CheckView<'_>, host: usize, path: &str) -> Result<(), BrokenRule> {
+    require!(
+        view.is_durable(host, path) || has_corrupted_disk(view, host),
+        "not_durable",
+        "counts on {path}, but only {} bytes of it would survive a power loss",
+        view.durable_len(host, path)
+    );
+    Ok(())
 }
 
 impl Check for LogDurableAsReported {

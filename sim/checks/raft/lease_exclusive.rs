@@ -142,15 +142,18 @@ impl<F: Fn(usize, &ReportedLease) -> Time> LeaseCheckContext<F> {
         action: &str,
         (holder, lease, end): (usize, &ReportedLease, Time),
     ) -> Result<(), Finding> {
+        let validity = if end == Time::MAX {
+            "for as long as its clock is stopped".to_string()
+        } else {
+            format!("until {} ms, {} ms later", show_millis(end), show_millis(end - self.now))
+        };
         let text = format!(
-            "{} {action}{} at {} ms, but the lease of {} (term {}) is valid until {} ms, {} ms later",
+            "{} {action}{} at {} ms, but the lease of {} (term {}) is valid {validity}",
             node_name(self.host),
             format_group_suffix(self.group),
             show_millis(self.now),
             node_name(holder),
-            lease.term,
-            show_millis(end),
-            show_millis(end - self.now)
+            lease.term
         );
         Err(Finding { hosts: vec![self.host, holder], text })
     }

@@ -6,7 +6,8 @@
 //! - A read without a lease needs voters that accepted a heartbeat after the read had arrived. Every
 //!   read waits until an entry of the leader's term is committed.
 //! - With `empty_votes = "caught_up"`, a member that booted with an empty log votes for a candidate
-//!   with entries only once it has a snapshot, or an entry of a term that it has followed.
+//!   with entries only once it has a snapshot, or an entry of a term that it has followed. It counts
+//!   as caught up only with all that the latest leader had committed at their first contact.
 //!
 //! A quorum is a majority of the leader's voters, and of both halves of a joint configuration.
 //! Source: Raft, sections 5.2, 5.4.2 and 8.
@@ -50,6 +51,8 @@ struct MemberState {
     has_entries: bool,
     /// While it must abstain: the term of the first leader that it followed, or `u64::MAX`.
     abstains_until_term: Option<u64>,
+    /// The term of the latest leader, and the first commit index that this boot learned from it.
+    catch_up_target: Option<(u64, u64)>,
 }
 
 #[derive(Default)]
@@ -84,6 +87,7 @@ impl GroupState {
         match *event {
             RaftEvent::Recovered { last, .. } => {
                 member.has_entries = last > 0;
+                member.catch_up_target = None;
                 member.abstains_until_term = (abstains && last == 0).then_some(u64::MAX);
             }
             RaftEvent::ConfigChanged { index, .. } => {
@@ -158,7 +162,7 @@ impl GroupState {
                     "committed_earlier_term",
                     "committed entry {index} of term {entry_term} as the leader of term {term}"
                 );
-                // Of the acknowledgements that a follower sends together, it reports the highest.
+
                 if self.wal_path.0 != wal_segment {
                     self.wal_path = (wal_segment, wal_file(wal_segment));
                 }
@@ -168,6 +172,7 @@ impl GroupState {
                             || view.durable_len(host, &self.wal_path.1) >= wal_end
                             || !has_top_level_wal(view, host);
                     }
+                    // Of the acknowledgements that a follower sends together, it reports the highest.
                     self.members[voter]
                         .acked_by_term
                         .range(term..)
@@ -179,6 +184,19 @@ impl GroupState {
                         "committed entry {index} when it was durable on {names}"
                     ));
                 }
+            }
+            RaftAudit::CommitLearned { term, index, .. } => {
+                let target = &mut self.members[host].catch_up_target;
+                *target = target.filter(|(known, _)| *known >= term).or(Some((term, index)));
+            }
+            RaftAudit::AbstentionEnded { last_term, last_index, .. } => {
+                let target = self.members[host].catch_up_target;
+                require!(
+                    target.is_some_and(|(term, index)| last_term >= term && last_index >= index),
+                    "abstention_ended_early",
+                    "booted with an empty log, and stopped abstaining at entry {last_index} of term \
+                     {last_term}, before it had all that a leader had committed"
+                );
             }
             RaftAudit::ReadsConfirmed { term, index, since_ns, .. } => {
                 self.check_read_index(host, term, index)?;
@@ -241,7 +259,14 @@ impl QuorumBacked {
                 self.compared_count += 1;
                 *group
             }
-            (Some(RaftAudit::HeartbeatAccepted { group, .. }), _) => *group,
+            (
+                Some(
+                    RaftAudit::HeartbeatAccepted { group, .. }
+                    | RaftAudit::CommitLearned { group, .. }
+                    | RaftAudit::AbstentionEnded { group, .. },
+                ),
+                _,
+            ) => *group,
             (_, Some(event)) => event.group(),
             _ => return Ok(()),
         };

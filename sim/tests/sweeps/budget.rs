@@ -16,7 +16,7 @@ check = { always = ["election_safety"], sometimes = ["leader_changed"] }
 ci = { seeds = 5, weight = 1 }
 "#;
 
-/// A project whose store has the swarms `major` and `base`. `variant` has no weight of its own.
+/// A project whose store has the swarms `major` and `base`. `variant` sets no weight.
 fn project(test: &str) -> TestDir {
     let dir = TestDir::new(&format!("budget_{test}"));
     fs::create_dir_all(dir.0.join("sim/scenarios")).unwrap();

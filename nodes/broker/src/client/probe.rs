@@ -1,10 +1,10 @@
-//! Scripted conversations that test the brokers against Kafka's protocol. Each script uses groups
-//! and topics of its own, so without faults every response is known in advance. It samples API
+//! Scripted conversations that test the brokers against Kafka's protocol. Each script uses new
+//! groups and topics, so without faults every response is known in advance. It samples API
 //! versions, sizes and the order of its steps, and stops at the first mismatch.
 //!
 //! `group` and `topic` model what the brokers must hold, and `scripts` states the rules. Where
 //! Kafka's result depends on a race, a script accepts each outcome. The few rules in which this
-//! broker deliberately differs from Kafka say so.
+//! broker deliberately differs from Kafka are marked.
 //!
 //! This module serves the workload `kafka_probe`, and is not part of the supported API.
 

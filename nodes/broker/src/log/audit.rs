@@ -22,6 +22,20 @@ impl LogShared {
         self.host.emit(ReplicaAudit::LogState { place: self.partition_id.clone(), log });
     }
 
+    pub(super) fn audit_deferred_fsync(&self, records: u64) {
+        let limits = &self.commit_limits;
+        self.host.emit(ReplicaAudit::FsyncDeferred {
+            place: self.partition_id.clone(),
+            records,
+            max_records: limits.fsync_after_records,
+            max_delay_ns: limits.max_fsync_delay.map_or(0, |delay| delay.as_nanos() as u64),
+        });
+    }
+
+    pub(super) fn audit_truncation_of(&self, base: i64) {
+        self.host.emit(ReplicaAudit::SegmentTruncating { place: self.partition_id.clone(), base });
+    }
+
     /// Reports that the log counts on all of its last segment being durable.
     pub(super) fn audit_last_segment_synced(&self) {
         if cfg!(madsim)

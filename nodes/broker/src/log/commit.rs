@@ -303,9 +303,11 @@ impl LogShared {
             self.advance_durable(end);
         }
         let records = end - batches.first().map_or(end, RecordBatch::first_offset);
-        if self.record_write_and_check_fsync(u64::try_from(records).unwrap_or(0)) {
+        let records = u64::try_from(records).unwrap_or(0);
+        if self.record_write_and_check_fsync(records) {
             self.fsync(writer, count).await?;
         } else {
+            self.audit_deferred_fsync(records);
             self.host.emit(BrokerEvent::Unsynced { place: self.partition_id.clone(), end });
         }
         self.advance_durable(end);
@@ -338,7 +340,7 @@ impl LogShared {
         }
         let now = self.host.now();
         let mut unsynced = self.unsynced.lock();
-        unsynced.count += records;
+        unsynced.count += if self.injected_bugs.flush_counts_writes { 1 } else { records };
         let since = *unsynced.first_written_at.get_or_insert(now);
         (flush > 0 && unsynced.count >= flush) || flush_wait.is_some_and(|w| now.since(since) >= w)
     }

@@ -16,11 +16,13 @@
 //!   Recovery in Viewstamped Replication (Liskov and Cowling, 2012, section 4.3) queries a majority
 //!   for the leader. Here `check_quorum` keeps that window short.
 
+use host::Host;
 use raft::RawNode;
 use raft::eraftpb::{Message, MessageType};
 
 use super::{RaftGroup, is_vote_request};
 use crate::config::{Config, EmptyDiskVoting};
+use crate::internal::RaftAudit;
 use crate::log::LogStore;
 
 /// Whether a member is abstaining from elections, and until when.
@@ -50,17 +52,26 @@ impl VoteAbstention {
 impl RaftGroup {
     /// Returns whether this node is abstaining and has a partial log. Ends the abstention once the
     /// node has caught up.
-    pub(super) fn is_catching_up(&mut self) -> bool {
+    pub(super) fn is_catching_up(&mut self, host: &Host) -> bool {
         if self.abstention == VoteAbstention::NotAbstaining {
             return false;
         }
         let log = &self.raw_node.raft.raft_log;
         let caught_up = match self.abstention {
             VoteAbstention::UntilCaughtUp { term, commit_index } => {
-                log.last_term() >= term && log.last_index() >= commit_index
+                log.last_term() >= term
+                    && (log.last_index() >= commit_index
+                        || self.injected_bugs.abstention_ends_early)
             }
             _ => false,
         };
+        if caught_up {
+            host.emit(RaftAudit::AbstentionEnded {
+                group: self.id,
+                last_term: log.last_term(),
+                last_index: log.last_index(),
+            });
+        }
         if caught_up || self.is_leader() {
             self.abstention = VoteAbstention::NotAbstaining;
         }
@@ -69,8 +80,8 @@ impl RaftGroup {
 
     /// Returns whether the message is a vote request that this node must ignore. If it is from a
     /// leader, records how far the log has to catch up.
-    pub(super) fn abstains_from(&mut self, message: &Message) -> bool {
-        self.is_catching_up();
+    pub(super) fn abstains_from(&mut self, host: &Host, message: &Message) -> bool {
+        self.is_catching_up(host);
         let known_term = match self.abstention {
             VoteAbstention::NotAbstaining => return false,
             VoteAbstention::EmptyDisk => 0,
@@ -79,9 +90,13 @@ impl RaftGroup {
         // A heartbeat's commit index is capped at the follower's match index, so it cannot be used.
         let has_leader_commit =
             matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot);
-        if has_leader_commit && message.term > known_term {
+        if has_leader_commit {
+            let term = message.term;
             let commit_index = message.commit.max(message.get_snapshot().get_metadata().index);
-            self.abstention = VoteAbstention::UntilCaughtUp { term: message.term, commit_index };
+            host.emit(RaftAudit::CommitLearned { group: self.id, term, index: commit_index });
+            if term > known_term {
+                self.abstention = VoteAbstention::UntilCaughtUp { term, commit_index };
+            }
         }
         is_vote_request(message) && message.index > 0 && !self.injected_bugs.empty_disk_votes
     }

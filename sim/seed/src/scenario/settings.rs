@@ -66,7 +66,7 @@ host::settings! {
     /// The keys in `[ci]`.
     pub struct OptionalCiKeys {
         /// The scenario's share of the time of `sweep NODE`, relative to the node's other
-        /// scenarios. With 0 it is left out. `like` does not inherit it.
+        /// scenarios. With 0 it is omitted. `like` does not inherit it.
         weight: u64 = "0", "0..1000";
     }
 

@@ -28,7 +28,7 @@ pub(super) async fn membership_changes(talk: &Conversation) -> Outcome {
         start_random_rebalance(talk, &mut group).await?;
         group.expect_state(GroupState::PreparingRebalance).await?;
 
-        talk.rule("a member that must rejoin is told so, and can still commit");
+        talk.rule("a member that must rejoin gets REBALANCE_IN_PROGRESS, and can still commit");
         let member = &group.members[usize::from(group.joins.contains_key(&0))];
         member.heartbeat(Some(RebalanceInProgress)).await?;
         member.sync(Some(RebalanceInProgress)).await?;
