@@ -54,6 +54,7 @@ pub(super) const SCRIPTS: &[Script] = &[
     script!(group_timeouts::pending_member_id),
     script!(group_timeouts::session_expiry),
     script!(partitions::deleted_topic),
+    script!(partitions::segments_by_time),
     script!(partitions::stale_metadata),
     script!(partitions::topic_changes),
     script!(producers::invalid_batches),

@@ -1,6 +1,8 @@
 //! Changes to topics, and requests that rest on stale metadata: a wrong leader epoch (KIP-320), a
 //! wrong leader, or a deleted topic.
 
+use std::time::Duration;
+
 use kafka_protocol::ResponseError::{
     self, FencedLeaderEpoch, InvalidPartitions, InvalidReplicaAssignment, NotLeaderOrFollower,
     TopicAlreadyExists, UnknownLeaderEpoch, UnknownTopicOrPartition,
@@ -8,6 +10,7 @@ use kafka_protocol::ResponseError::{
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
+use kafka_protocol::messages::create_topics_request::CreatableTopicConfig;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -20,9 +23,9 @@ use kafka_protocol::messages::{
 use crate::client::probe::conversation::{Conversation, Expected, Outcome, SUCCESS};
 use crate::client::probe::log::ScriptedBatch;
 use crate::client::probe::requests::{self, BROKER_TIMEOUT_MS, to_broker_ids};
-use crate::client::probe::topic::TopicModel;
+use crate::client::probe::topic::{TopicModel, sample_replicas};
 use crate::client::requests::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
-use crate::wire::str_bytes;
+use crate::wire::{str_bytes, topic_name};
 
 /// The resource type of a topic in requests about configs.
 const TOPIC_RESOURCE: i8 = 2;
@@ -199,4 +202,27 @@ async fn set_min_isr(topic: &TopicModel, min_isr: usize) -> Outcome {
         .call(&DescribeConfigsRequest::default().with_resources(vec![resource]))
         .await?;
     talk.expect_eq("value", talk.only(talk.only(described.results)?.configs)?.value, value)
+}
+
+pub(super) async fn segments_by_time(talk: &Conversation) -> Outcome {
+    let mut create = requests::create_topic(&topic_name(talk.subject()), &sample_replicas(talk), 1);
+    let setting = CreatableTopicConfig::default().with_name(str_bytes("segment.ms"));
+    create.topics[0].configs.push(setting.with_value(Some(str_bytes("5"))));
+    let mut topic = TopicModel::create_with(talk, &create).await?;
+    talk.rule("records and producer state outlive the segments that `segment.ms` closes");
+    let mut sequence = topic.new_producer().await?;
+    let mut batches = Vec::new();
+    for _ in 0..4 {
+        batches.push(topic.append_next(&mut sequence).await?);
+        talk.sleep(Duration::from_millis(talk.pick(&[1, 20]))).await;
+    }
+    for (batch, base_offset) in batches {
+        topic.expect_no_append(&batch, Ok(base_offset)).await?;
+        topic.delete_records(base_offset, SUCCESS).await?;
+        // A fetch may stop at the end of a segment, so only its first batch is certain.
+        let mut fetch = requests::fetch(&topic.name, &[(0, base_offset)], 1);
+        fetch.topics[0].partitions[0].partition_max_bytes = 1;
+        topic.fetch(0, &fetch).await?;
+    }
+    topic.delete().await
 }
