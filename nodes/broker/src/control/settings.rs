@@ -108,6 +108,13 @@ pub(crate) static FIXED_TOPIC_SETTINGS: &[FixedTopicSetting] = &[
         doc: "Records keep the timestamp set by the producer.",
     },
     FixedTopicSetting {
+        name: "preallocate",
+        value: |_| "false",
+        is_list: false,
+        unsupported: "preallocation",
+        doc: "Segment files are not preallocated; they grow as they are written.",
+    },
+    FixedTopicSetting {
         name: "unclean.leader.election.enable",
         value: |config| if config.unclean_election { "true" } else { "false" },
         is_list: false,
