@@ -39,7 +39,7 @@ impl SwarmTable {
                 &result.scenario.name,
                 &format_thousands(result.tally.seed_count),
                 &format!("{:.1} s", result.elapsed.as_secs_f64()),
-                SweepSummary(result).verdict_label().1,
+                &describe_result(result),
             ])
         }));
         let not_run = self.swarms.iter().skip(self.results.len());
@@ -59,6 +59,18 @@ impl SwarmTable {
             count_with_noun(seeds, "seeds"),
             self.started_at.elapsed().as_secs_f64()
         )
+    }
+}
+
+/// The verdict, with the `sometimes` checks that no seed reached.
+fn describe_result(result: &SweepResult) -> String {
+    let verdict = SweepSummary(result).verdict_label().1;
+    let unreached = result.tally.sometimes_counts.iter().filter(|(_, it)| it.times_reached == 0);
+    let names: Vec<&str> = unreached.map(|(name, _)| name.as_str()).collect();
+    if names.is_empty() {
+        verdict.into()
+    } else {
+        format!("{verdict} (never reached: {})", names.join(", "))
     }
 }
 

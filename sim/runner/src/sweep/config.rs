@@ -109,7 +109,8 @@ pub enum ResumeMode {
     /// different build.
     #[default]
     Auto,
-    /// Resumes if there are results, and never starts over.
+    /// Resumes if there are results. Only a sweep with a time budget starts over, if the default
+    /// directory has another build's results.
     IfPresent,
     /// Resumes, or summarises the results of a different build. Fails if there is no sweep to
     /// resume.
