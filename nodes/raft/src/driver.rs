@@ -302,7 +302,7 @@ impl Driver {
         let group = &mut self.groups[idx];
         group.applied_index = group.applied_index.max(index);
         group.advance_applied(index);
-        group.complete_applied_reads();
+        group.complete_applied_reads(&self.host);
         self.mark_group_dirty(idx);
     }
 

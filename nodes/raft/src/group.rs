@@ -291,6 +291,7 @@ impl RaftGroup {
         {
             return;
         }
+        let vote_request = self.describe_vote_request(&message);
         let is_timeout_now = message.get_msg_type() == MessageType::MsgTimeoutNow;
         let ignore = self.promise_forbids_vote(now, &message)
             || self.is_non_member_vote_request(now, &message);
@@ -310,6 +311,29 @@ impl RaftGroup {
         let state_before = self.state_if_sender_is_stale(&message);
         self.step_admitted_message(host, now, message);
         self.assert_unchanged(state_before);
+        if let Some((ballot, decision)) = vote_request
+            && ballot == (self.raw_node.raft.term, self.raw_node.raft.vote)
+        {
+            host.emit(decision);
+        }
+    }
+
+    /// If `message` asks for a vote that this node has not cast yet, returns its term and candidate,
+    /// and the event for granting it.
+    fn describe_vote_request(&self, message: &Message) -> Option<((u64, u64), RaftAudit)> {
+        let raft = &self.raw_node.raft;
+        let ballot = (message.term, message.from);
+        if message.get_msg_type() != MessageType::MsgRequestVote || ballot == (raft.term, raft.vote)
+        {
+            return None;
+        }
+        let decision = RaftAudit::VoteDecided {
+            group: self.id,
+            candidate: message.from,
+            candidate_log: (message.log_term, message.index),
+            own_log: (raft.raft_log.last_term(), raft.raft_log.last_index()),
+        };
+        Some((ballot, decision))
     }
 
     // Inlined, because a message is too large to move again.

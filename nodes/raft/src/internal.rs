@@ -25,6 +25,13 @@ host::events! {
         /// A member that booted with an empty log considers itself caught up.
         AbstentionEnded = "abstention_ended" { group: u32, last_term: u64, last_index: u64 }
             => Fine, "stops abstaining at index {last_index}";
+        /// A member decided to vote. The logs are given by the term and index of their last entries.
+        VoteDecided = "vote_decided" {
+            group: u32,
+            candidate: u64,
+            candidate_log: (u64, u64) = untold,
+            own_log: (u64, u64) = untold,
+        } => Fine, "decides to vote for n{candidate}";
         /// A new term or vote was queued for the WAL, where it ends at `wal_end`.
         VoteQueued = "vote_queued" { group: u32, term: u64, vote: u64, wal_segment: u64, wal_end: u64 }
             => Fine, "writes term {term} and its vote";
@@ -40,6 +47,9 @@ host::events! {
         /// A leader without a lease admitted reads that were waiting at `since_ns` on its clock.
         ReadsConfirmed = "reads_confirmed" { group: u32, term: u64, index: u64, since_ns: u64 }
             => Fine, "confirms reads at index {index}";
+        /// A read that was admitted at `index` may now use the state machine.
+        ReadReleased = "read_released" { group: u32, index: u64 }
+            => Fine, "releases a read at index {index}";
         /// A complete snapshot file is about to get its final name.
         SnapshotNamed = "snapshot_named" { path: String } => Fine, "renames a file to {path}";
         /// A record was queued for the WAL, by which a snapshot file replaces the log.

@@ -459,6 +459,10 @@ impl Driver {
             }
             Err(_) => 0,
         };
+        assert!(
+            durable(id) <= self.wal_layout.marked_snapshot_index(id),
+            "the WAL is compacted only up to a snapshot that it records"
+        );
         if !self.injected_bugs.log_never_compacted
             && let Some((first, bytes_removed)) = self.wal_layout.remove_covered_segments(durable)
         {

@@ -21,7 +21,7 @@ use seed::registry::CheckDefinition;
 use crate::broker::metadata_log::{MetadataLog, Transition};
 use crate::broker::partition::{
     FirstCheckedEpoch, PerPartition, broker_id_of_host, brokers_in, detect_history_reset,
-    get_or_default, set_of_broker,
+    get_or_default, has_corrupted_disk, set_of_broker,
 };
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::rule::BrokenRule;
@@ -102,7 +102,7 @@ impl ElectableReplicasComplete {
             get_or_default(&mut self.partitions, place).start_over(epoch);
         }
         if let Some(event) = observed.get() {
-            return self.check_broker_event(observed, event);
+            return self.check_broker_event(observed, event, view);
         }
         if let Some(ReplicaAudit::DeletionConfirmed { place, leader_epoch, start }) = observed.get()
         {
@@ -126,6 +126,7 @@ impl ElectableReplicasComplete {
         &mut self,
         observed: &ObservedEvent<'_>,
         event: &BrokerEvent,
+        view: &CheckView<'_>,
     ) -> Result<(), BrokenRule> {
         let (place, start, end) = match event {
             BrokerEvent::Watermark { place, epoch, end, leads: true } => {
@@ -153,6 +154,9 @@ impl ElectableReplicasComplete {
         let is_truncated = matches!(event, BrokerEvent::Truncated { .. });
         range.start = range.start.max(start);
         range.durable_end = if is_truncated { end } else { range.durable_end.max(end) };
+        if is_truncated && !has_corrupted_disk(view, observed.host) {
+            return partition.check(place, || "truncated its log".into());
+        }
         Ok(())
     }
 

@@ -3,12 +3,13 @@
 //! even on a broker that started from a snapshot.
 //!
 //! The model rejects what a superseded member or coordinator sends: an entry of another generation,
-//! or a commit of a non-member. Members learn of a generation, and get their assignments, only once
-//! these are in the log, so no later coordinator can contradict them.
+//! or a commit of a non-member. Members learn of a generation, an assignment or a successful commit
+//! only once it is in the log, so no later coordinator can contradict it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use broker::PartitionId;
 use broker::event::GroupEvent;
 use broker::internal::{GroupChange, GroupView, MetadataAudit, MetadataView};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
@@ -94,7 +95,7 @@ fn apply(group: &mut GroupView, change: &GroupChange, metadata: &MetadataView) -
 }
 
 fn has_topic(metadata: &MetadataView, topic: &Arc<str>) -> bool {
-    metadata.partitions.contains_key(&broker::PartitionId { topic: topic.clone(), partition: 0 })
+    metadata.partitions.contains_key(&PartitionId { topic: topic.clone(), partition: 0 })
 }
 
 fn describe_group(groups: &[(Arc<str>, GroupView)], position: usize) -> String {
@@ -123,6 +124,8 @@ struct GroupsMatchLog {
     log: BTreeMap<u64, ModelledEntry>,
     /// Each group and generation in the log, and again with `true` once its assignments are.
     logged: BTreeSet<(Arc<str>, i32, bool)>,
+    /// Each accepted commit, with its group.
+    logged_offsets: BTreeSet<(i64, PartitionId, Arc<str>)>,
     compared_count: u64,
     broken_rule: &'static str,
 }
@@ -140,6 +143,13 @@ impl GroupsMatchLog {
                 "announced_before_logged",
                 "received {}generation {generation} of {group} before that was in the log",
                 if is_assignment { "its assignment in " } else { "" }
+            );
+        }
+        if let Some(GroupEvent::Committed { place, group, offset, .. }) = observed.get() {
+            require!(
+                self.logged_offsets.contains(&(*offset, place.clone(), group.clone())),
+                "acknowledged_before_logged",
+                "got its commit of offset {offset} of {place} acknowledged before it was in the log"
             );
         }
         let Some(event) = observed.get() else { return Ok(()) };
@@ -196,6 +206,10 @@ impl GroupsMatchLog {
             is_valid(stored, change) && (stored.is_some() || self.groups.len() < MAX_GROUPS);
         if is_accepted && !apply(self.groups.entry(name.clone()).or_default(), change, metadata) {
             self.groups.remove(name);
+        }
+        if is_accepted && let GroupChange::CommitOffsets { offsets, .. } = change {
+            let commits = offsets.iter().map(|(place, at)| (*at, place.clone(), name.clone()));
+            self.logged_offsets.extend(commits);
         }
         let group = self.groups.get(name);
         self.logged.extend(group.map(|it| (name.clone(), it.generation, it.has_assignments)));

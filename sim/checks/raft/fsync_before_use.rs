@@ -40,7 +40,7 @@ struct FsyncBeforeUse {
     /// The oldest segment of each node. Later segments begin with the records of removed ones.
     oldest_segments: BTreeMap<usize, u64>,
     newest_segments: BTreeMap<usize, u64>,
-    /// How many files have been given each name, by host.
+    /// How many files have been given each name since the boot, by host.
     snapshot_copies: BTreeMap<(usize, String), u32>,
     compared_count: u64,
     broken_rule: &'static str,
@@ -56,6 +56,7 @@ impl FsyncBeforeUse {
         match observed.get() {
             Some(&RaftEvent::Recovered { group, term, vote, .. }) => {
                 self.oldest_segments.remove(&host);
+                self.snapshot_copies.retain(|(owner, _), _| *owner != host);
                 self.records.insert(
                     (group, host),
                     vec![VoteRecord { term, vote, wal_segment: 0, wal_end: 0 }],

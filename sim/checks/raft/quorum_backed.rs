@@ -1,10 +1,11 @@
 //! Checks that a quorum is behind each decision of a leader, at the moment of the decision:
 //!
-//! - An election needs votes that were sent in its term.
+//! - An election needs votes that were sent in its term, by members whose logs are not ahead of
+//!   the candidate's.
 //! - A commit needs an entry of the leader's term, which followers have acknowledged. The leader
 //!   counts only if the entry would survive a power loss of its own disk, unless `ack_waits_flush` is off.
 //! - A read without a lease needs voters that accepted a heartbeat after the read had arrived. Every
-//!   read waits until an entry of the leader's term is committed.
+//!   read waits until an entry of the leader's term is committed, and its index is applied.
 //! - With `empty_votes = "caught_up"`, a member that booted with an empty log votes for a candidate
 //!   with entries only once it has a snapshot, or an entry of a term that it has followed. It counts
 //!   as caught up only with all that the latest leader had committed at their first contact.
@@ -53,6 +54,7 @@ struct MemberState {
     abstains_until_term: Option<u64>,
     /// The term of the latest leader, and the first commit index that this boot learned from it.
     catch_up_target: Option<(u64, u64)>,
+    applied_index: u64,
 }
 
 #[derive(Default)]
@@ -88,6 +90,7 @@ impl GroupState {
             RaftEvent::Recovered { last, .. } => {
                 member.has_entries = last > 0;
                 member.catch_up_target = None;
+                member.applied_index = 0;
                 member.abstains_until_term = (abstains && last == 0).then_some(u64::MAX);
             }
             RaftEvent::ConfigChanged { index, .. } => {
@@ -107,6 +110,9 @@ impl GroupState {
                 *acked = index.max(*acked);
             }
             RaftEvent::Committed { index, .. } => self.commit_index = self.commit_index.max(index),
+            RaftEvent::Applied { last, .. } | RaftEvent::SnapshotInstalled { index: last, .. } => {
+                member.applied_index = last.max(member.applied_index)
+            }
             RaftEvent::Candidate { term, .. } => {
                 member.support_by_term.entry(term).or_default().has_entries = member.has_entries;
             }
@@ -181,9 +187,25 @@ impl GroupState {
                 if let Some(names) = self.lacks_quorum(host, has_entry) {
                     return Err(broken_rule!(
                         "committed_without_quorum",
-                        "committed entry {index} when it was durable on {names}"
+                        "committed entry {index} when {names} had stored it"
                     ));
                 }
+            }
+            RaftAudit::VoteDecided { candidate, candidate_log, own_log, .. } => {
+                require!(
+                    candidate_log >= own_log,
+                    "voted_for_stale_log",
+                    "voted for n{candidate}, whose last entry (term, index) is {candidate_log:?}; \
+                     its own is {own_log:?}"
+                );
+            }
+            RaftAudit::ReadReleased { index, .. } => {
+                let applied = self.members[host].applied_index;
+                require!(
+                    index <= applied,
+                    "read_before_applied",
+                    "served a read of index {index} when it had applied only entry {applied}"
+                );
             }
             RaftAudit::CommitLearned { term, index, .. } => {
                 let target = &mut self.members[host].catch_up_target;
@@ -263,7 +285,9 @@ impl QuorumBacked {
                 Some(
                     RaftAudit::HeartbeatAccepted { group, .. }
                     | RaftAudit::CommitLearned { group, .. }
-                    | RaftAudit::AbstentionEnded { group, .. },
+                    | RaftAudit::AbstentionEnded { group, .. }
+                    | RaftAudit::VoteDecided { group, .. }
+                    | RaftAudit::ReadReleased { group, .. },
                 ),
                 _,
             ) => *group,
@@ -286,7 +310,7 @@ impl QuorumBacked {
 }
 
 impl Check for QuorumBacked {
-    hears!(RaftEvent, RaftAudit; no Applied);
+    hears!(RaftEvent, RaftAudit);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

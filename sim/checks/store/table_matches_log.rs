@@ -8,7 +8,7 @@
 //! A value is identified by its version; the clients verify its bytes. Source: Ongaro's thesis,
 //! section 6.3.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
@@ -140,6 +140,7 @@ struct TableMatchesLog {
     initial: TableModel,
     newest: TableModel,
     log: BTreeMap<u64, ModelledEntry>,
+    malformed: BTreeSet<u64>,
     has_diverged: bool,
     compared_count: u64,
     broken_rule: &'static str,
@@ -148,9 +149,21 @@ struct TableMatchesLog {
 impl TableMatchesLog {
     fn check_event(&mut self, observed: &ObservedEvent<'_>) -> Result<(), BrokenRule> {
         match observed.get().filter(|_| !self.has_diverged) {
-            // The model has no values, so it takes a node's word that one is malformed.
-            Some(TableAudit::Applied { result: ApplyResult::Malformed, .. }) => {}
+            // The model has no values, so it only requires the nodes to agree on what is malformed.
+            Some(TableAudit::Applied { index, result: ApplyResult::Malformed, .. }) => {
+                self.malformed.insert(*index);
+                require!(
+                    !self.log.contains_key(index),
+                    "wrong_result",
+                    "rejected entry {index} as malformed, but another node applied it"
+                );
+            }
             Some(TableAudit::Applied { index, command, result, row_count }) => {
+                require!(
+                    !self.malformed.contains(index),
+                    "wrong_result",
+                    "applied entry {index}, which another node rejected as malformed"
+                );
                 self.compared_count += 1;
                 let model = &mut self.newest;
                 let expected = self.log.entry(*index).or_insert_with(|| ModelledEntry {
@@ -162,6 +175,7 @@ impl TableMatchesLog {
                 // `state_machine_safety` reports nodes that apply different entries.
                 if expected.command != *command {
                     self.has_diverged = true;
+                    self.compared_count = 0;
                     return Ok(());
                 }
                 require!(

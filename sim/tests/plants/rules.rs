@@ -33,6 +33,10 @@ pub const RAFT_RULE_BUGS: &[BugCase] = &[
     raft("read_before_own_term", "quorum_backed", "swarm_busy", 10),
     raft("empty_disk_votes", "quorum_backed", "swarm_wiped", 10),
     raft("abstention_ends_early", "quorum_backed", "swarm_wiped", 40),
+    raft("vote_for_stale_log", "quorum_backed", "swarm_elections", 10),
+    raft("read_before_applied", "quorum_backed", "swarm_lagging", 10),
+    raft("log_compacted_to_applied", "kernel", "swarm_busy", 4),
+    raft("snapshot_installed_before_durable", "kernel", "swarm_busy", 10),
     raft("vote_before_fsync", "fsync_before_use", "swarm_elections", 4),
     raft("term_confirmed_before_fsync", "fsync_before_use", "swarm_settings", 20),
     raft("compact_before_snapshot_durable", "fsync_before_use", "swarm_busy", 4),
@@ -58,7 +62,9 @@ pub const BROKER_RULE_BUGS: &[BugCase] = &[
     broker("producer_epoch_unchecked", "log_state_matches", "swarm_protocol", 4),
     broker("single_batch_not_synced", "log_durable_as_reported", "swarm_replicas", 4),
     broker("flush_counts_writes", "log_durable_as_reported", "swarm_weak", 40),
-    broker("truncation_keeps_index", "log_durable_as_reported", "swarm_weak", 60),
+    broker("truncation_keeps_index", "log_durable_as_reported", "swarm_groups", 10),
+    broker("commit_before_log", "groups_match_log", "swarm_groups", 4),
+    broker("truncates_to_watermark", "electable_replicas_complete", "swarm_replicas", 10),
     broker("deleted_topic_keeps_offsets", "groups_match_log", "swarm_groups", 10),
     broker("old_generation_commits", "groups_match_log", "swarm_groups", 4),
     broker("generation_announced_early", "groups_match_log", "swarm_groups", 4),
@@ -83,4 +89,5 @@ fn drivers_in_subdirectories_fail_no_check_of_durability() {
     std::fs::write(&path, scenario).unwrap();
     let run = program::run_scenario(&path.display().to_string());
     assert_eq!(run["verdict"], "pass", "{run}");
+    assert!(run["not_exercised"].to_string().contains("fsync_before_ack"), "{run}");
 }

@@ -82,7 +82,7 @@ impl RaftGroup {
                 self.report_confirmed_reads(host, index, now);
             }
             self.confirmed_reads.extend(self.new_reads.drain(..).map(|r| (index, r)));
-            self.complete_applied_reads();
+            self.complete_applied_reads(host);
             return;
         }
         if self.last_read_request_id - self.resolved_read_request_id
@@ -127,7 +127,7 @@ impl RaftGroup {
             self.report_confirmed_reads(host, index, since);
             self.confirmed_reads.extend(replies.into_iter().map(|r: ReadResponder| (index, r)));
         }
-        self.complete_applied_reads();
+        self.complete_applied_reads(host);
     }
 
     fn report_confirmed_reads(&self, host: &Host, index: u64, since: Mono) {
@@ -148,11 +148,14 @@ impl RaftGroup {
 
     /// Completes the reads whose index has been applied. The apply task responds to proposers
     /// itself.
-    pub(crate) fn complete_applied_reads(&mut self) {
+    pub(crate) fn complete_applied_reads(&mut self, host: &Host) {
         self.uncount_applied_proposals();
         let applied =
             if self.injected_bugs.read_before_applied { u64::MAX } else { self.applied_index };
         let due = self.confirmed_reads.extract_if(.., |(index, _)| *index <= applied);
+        let due = due.inspect(|(index, _)| {
+            host.emit(RaftAudit::ReadReleased { group: self.id, index: *index })
+        });
         if self.injected_bugs.neutral_reads_in_reverse {
             due.collect::<Vec<_>>().into_iter().rev().for_each(|(_, reply)| reply.respond(Ok(())));
             return;

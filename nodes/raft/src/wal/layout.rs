@@ -260,6 +260,12 @@ impl WalLayout {
         });
     }
 
+    /// The index of the group's latest snapshot mark in a closed batch, or 0.
+    pub(crate) fn marked_snapshot_index(&self, group: u32) -> u64 {
+        let mark = self.preamble_state.get(&group).and_then(|it| it.snapshot_mark.as_ref());
+        mark.map_or(0, |(position, _)| position.index)
+    }
+
     /// Removes the oldest segments whose entries are all covered by their groups' durable
     /// snapshots. Returns the oldest remaining segment and the number of bytes removed.
     pub(crate) fn remove_covered_segments(
