@@ -6,9 +6,16 @@
 //! The simulator counts tasks at every event of the node. The node counts its own waiters and emits
 //! an event whenever they exceed the previous maximum of that boot by 32, so an excess of up to 32
 //! can go unnoticed. Connections are counted only as tasks, and `in_flight_bounded` covers bytes.
+//!
+//! A process that resumes from a pause accepts its whole backlog of connections, most of which their
+//! clients have given up. That is not a leak, so its tasks count again only after `BACKLOG_DRAIN_NS`.
+
+use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
+use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
@@ -20,6 +27,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_check,
 );
 
+const BACKLOG_DRAIN_NS: Time = 10_000_000;
+
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     let example = "for example `waiters_bounded(500)`";
     let text = argument.ok_or(format!("a limit is required, {example}"))?;
@@ -30,11 +39,14 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
     if limit == 0 {
         return Err(format!("the limit must be greater than 0, {example}"));
     }
-    Ok(Box::new(WaitersBounded { limit, compared_count: 0 }))
+    Ok(Box::new(WaitersBounded { limit, ..WaitersBounded::default() }))
 }
 
+#[derive(Default)]
 struct WaitersBounded {
     limit: u64,
+    /// When each host last resumed from a pause.
+    resumed_at: BTreeMap<usize, Time>,
     compared_count: u64,
 }
 
@@ -44,6 +56,12 @@ impl WaitersBounded {
         observed: &ObservedEvent<'_>,
         tasks: u64,
     ) -> Result<(), Finding> {
+        let is_draining = || {
+            self.resumed_at
+                .get(&observed.host)
+                .is_some_and(|at| observed.at < at + BACKLOG_DRAIN_NS)
+        };
+        let tasks = if tasks > self.limit && is_draining() { 0 } else { tasks };
         let (count, what) = match observed.get() {
             Some(RaftEvent::WaitersGrew { count, .. }) if *count > tasks => {
                 (*count, "requests that wait for their outcome")
@@ -74,9 +92,13 @@ impl Check for WaitersBounded {
         if observed.host >= view.node_count() {
             return Ok(());
         }
+        let kernel_event = observed.get();
+        if let Some(KernelEvent::Resumed { .. }) = kernel_event {
+            self.resumed_at.insert(observed.host, observed.at);
+        }
         // A program is one task, whatever it does.
-        let is_from_node_code = observed.get::<seed::event::KernelEvent>().is_none()
-            && observed.get::<events::ProgramEvent>().is_none();
+        let is_from_node_code =
+            kernel_event.is_none() && observed.get::<events::ProgramEvent>().is_none();
         self.compared_count += u64::from(is_from_node_code);
         self.check_tasks_and_waiters(observed, view.task_count(observed.host) as u64)
     }
@@ -84,7 +106,6 @@ impl Check for WaitersBounded {
 
 #[cfg(test)]
 mod tests {
-    use seed::event::KernelEvent;
 
     use super::*;
 
@@ -96,8 +117,19 @@ mod tests {
     }
 
     #[test]
+    fn tasks_may_exceed_the_limit_only_just_after_a_pause() {
+        let check = WaitersBounded { limit: 100, resumed_at: [(2, 5)].into(), compared_count: 0 };
+        let event = &KernelEvent::StopAsked;
+        let passes = |at, host| {
+            check.check_tasks_and_waiters(&ObservedEvent { at, host, boot: 1, event }, 101).is_ok()
+        };
+        assert!(passes(6, 2));
+        assert!(!passes(6, 1) && !passes(5 + BACKLOG_DRAIN_NS, 2));
+    }
+
+    #[test]
     fn tasks_and_waiters_may_reach_but_not_exceed_limit() {
-        let check = WaitersBounded { limit: 100, compared_count: 0 };
+        let check = WaitersBounded { limit: 100, ..WaitersBounded::default() };
         let judge = |event: &dyn host::Event, tasks| {
             check
                 .check_tasks_and_waiters(&ObservedEvent { at: 1, host: 2, boot: 1, event }, tasks)
