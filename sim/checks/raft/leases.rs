@@ -9,9 +9,11 @@
 //! If a clock's drift changes between a lease's expiry and the next event of the run, the computed
 //! expiry is slightly off.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
+use raft_driver::internal::RaftAudit;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
 use seed::registry::CheckDefinition;
@@ -114,6 +116,10 @@ impl LeaseGapMetrics {
 }
 
 impl Check for LeaseGapMetrics {
+    fn ignores(&self, event: &dyn host::Event) -> bool {
+        (event as &dyn Any).is::<RaftAudit>()
+    }
+
     fn observe(
         &mut self,
         observed: &ObservedEvent<'_>,
