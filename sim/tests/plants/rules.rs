@@ -91,3 +91,12 @@ fn drivers_in_subdirectories_fail_no_check_of_durability() {
     assert_eq!(run["verdict"], "pass", "{run}");
     assert!(run["not_exercised"].to_string().contains("fsync_before_ack"), "{run}");
 }
+
+#[test]
+fn candidate_of_several_terms_waits_for_its_last_vote() {
+    for seed in 0..30 {
+        let scenario = "sim/tests/scenarios/repeated_campaigns.toml";
+        let run = program::run_scenario(&format!("{scenario} --seed {seed}"));
+        assert_eq!(run["verdict"], "pass", "{run}");
+    }
+}

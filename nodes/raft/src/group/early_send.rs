@@ -47,7 +47,8 @@ impl RaftGroup {
             return false;
         }
         let is_request = |m: &&Message| m.get_msg_type() == MessageType::MsgRequestVote;
-        let Some(request) = messages.iter().find(is_request) else { return false };
+        // After a pause, one Ready can hold several campaigns. Only the last can still win.
+        let Some(request) = messages.iter().rfind(is_request) else { return false };
         // Responses to an earlier request belong to an earlier term, so discard them.
         self.pre_fsync_vote_request = PreFsyncVoteRequest {
             self_vote_ready_and_term: Some((number, request.term)),
