@@ -26,12 +26,15 @@ pub(crate) static RANDOM_POOL: LazyLock<Bytes> =
     LazyLock::new(|| pseudo_random_bytes(POOL_START_OFFSET_COUNT + MAX_VALUE_LEN).into());
 
 /// The maximum length of a value from `SHORT_RANDOM_POOL`, in bytes.
+#[cfg(feature = "store")]
 const MAX_SHORT_VALUE_LEN: usize = 64 << 10;
 /// A prefix of `RANDOM_POOL`. Generating that whole pool costs a third as much as a short run.
+#[cfg(feature = "store")]
 static SHORT_RANDOM_POOL: LazyLock<Bytes> =
     LazyLock::new(|| pseudo_random_bytes(POOL_START_OFFSET_COUNT + MAX_SHORT_VALUE_LEN).into());
 
 /// Returns enough of `RANDOM_POOL` for values of up to `max_value_len` bytes.
+#[cfg(feature = "store")]
 pub(crate) fn random_pool_for(max_value_len: u64) -> &'static Bytes {
     if max_value_len <= MAX_SHORT_VALUE_LEN as u64 { &SHORT_RANDOM_POOL } else { &RANDOM_POOL }
 }
