@@ -27,6 +27,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_check,
 );
 
+/// A margin over the 0.4 ms that a broker needs to close about 80 abandoned connections.
 const BACKLOG_DRAIN_NS: Time = 10_000_000;
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
