@@ -250,7 +250,7 @@ fn has_majority(nodes: usize, is_included: impl Fn(usize) -> bool) -> bool {
 }
 
 /// Accumulates the periods in which something, such as a leader or a lease, is absent.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct AbsenceTracker {
     open_since: Option<Time>,
     total: Time,

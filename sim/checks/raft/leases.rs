@@ -6,16 +6,15 @@
 //! none of these metrics. `lease_gap_cut_off` is 1 if the heal phase starts during a gap, or before
 //! any lease was extended after the last fault.
 //!
-//! If a clock's drift changes between a lease's expiry and the next event of the run, the computed
-//! expiry is slightly off.
+//! An expiry moves in virtual time only when a fault begins or ends, so it is computed again at those
+//! events, and the frequent ones can be ignored.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use raft_driver::internal::RaftAudit;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{LAST_INSTANT_NS, UnresolvedFaults, cut_off_metric};
@@ -32,11 +31,34 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     make_without_argument::<LeaseGapMetrics>,
 );
 
-/// The gaps of each group, starting from its first lease.
+/// The gaps of one group, starting from its first lease.
+struct GroupGaps {
+    tracker: AbsenceTracker,
+    /// The latest expiry among the group's leases, as of the last event.
+    expiry: Time,
+}
+
+impl GroupGaps {
+    /// Returns the gaps at `now`, including one that has begun since the last event.
+    fn at(&self, now: Time) -> AbsenceTracker {
+        let mut tracker = self.tracker.clone();
+        if self.expiry <= now {
+            tracker.update(self.expiry, false);
+        }
+        tracker
+    }
+
+    fn set_expiry(&mut self, now: Time, expiry: Time) {
+        self.tracker = self.at(now);
+        self.tracker.update(now, expiry > now);
+        self.expiry = expiry;
+    }
+}
+
 #[derive(Default)]
 struct LeaseGapMetrics {
     leases: LeaseTracker,
-    gaps: BTreeMap<u32, AbsenceTracker>,
+    gaps: BTreeMap<u32, GroupGaps>,
     lease_reads: u64,
     /// The longest and total gap, fixed at the start of the heal phase.
     longest_and_total_at_heal: Option<(Time, Time)>,
@@ -57,45 +79,36 @@ impl LeaseGapMetrics {
         leases.in_group(group).map(|(host, lease)| end(host, lease)).max()
     }
 
-    /// Advances to `now`, and opens a gap in each group whose leases have all expired.
-    fn open_gaps_if_expired(&mut self, now: Time, end: impl Fn(usize, &ReportedLease) -> Time) {
-        for (group, gaps) in self.gaps.iter_mut().filter(|(_, gaps)| !gaps.is_open()) {
-            let last = Self::last_expiry(&self.leases, *group, &end).unwrap_or(now);
-            if last <= now {
-                gaps.update(last, false);
-            }
-        }
-    }
-
-    /// Processes an event that may grant or end a lease.
+    /// Processes an event that may grant or end a lease, or change a clock.
     fn record(
         &mut self,
         now: Time,
         observed: &ObservedEvent<'_>,
         end: impl Fn(usize, &ReportedLease) -> Time,
     ) {
+        let changed_group = self.leases.record(observed);
+        if observed.get::<KernelEvent>().is_some() {
+            for (group, gaps) in &mut self.gaps {
+                gaps.set_expiry(now, Self::last_expiry(&self.leases, *group, &end).unwrap_or(0));
+            }
+        }
         // The leases of the grid's partitions are measured by `grid_leases`.
-        let Some(group) = self.leases.record(observed).filter(|group| *group < GRID_GROUP_ID_BASE)
-        else {
-            return;
-        };
+        let Some(group) = changed_group.filter(|group| *group < GRID_GROUP_ID_BASE) else { return };
         let expiry = Self::last_expiry(&self.leases, group, end).unwrap_or(0);
         if expiry > self.latest_expiry {
             self.latest_expiry = expiry;
             self.faults_since_extension.on_success(now);
         }
-        let held = expiry > now;
-        if held {
-            self.gaps.entry(group).or_default();
-        }
         if let Some(gaps) = self.gaps.get_mut(&group) {
-            gaps.update(now, held);
+            gaps.set_expiry(now, expiry);
+        } else if expiry > now {
+            self.gaps.insert(group, GroupGaps { tracker: AbsenceTracker::default(), expiry });
         }
     }
 
     /// Returns the longest and total gap up to `now`.
     fn longest_and_total(&self, now: Time) -> (Time, Time) {
-        let of_groups = self.gaps.values().map(|gaps| gaps.total_and_longest(now));
+        let of_groups = self.gaps.values().map(|gaps| gaps.at(now).total_and_longest(now));
         of_groups.fold((0, 0), |(max, sum), (total, longest)| (max.max(longest), sum + total))
     }
 
@@ -116,9 +129,7 @@ impl LeaseGapMetrics {
 }
 
 impl Check for LeaseGapMetrics {
-    fn ignores(&self, event: &dyn host::Event) -> bool {
-        (event as &dyn Any).is::<RaftAudit>()
-    }
+    hears!(KernelEvent, RaftEvent; no entries);
 
     fn observe(
         &mut self,
@@ -132,12 +143,14 @@ impl Check for LeaseGapMetrics {
             return Ok(());
         }
         let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
-        self.open_gaps_if_expired(observed.at, end);
         self.faults_since_extension.observe(observed);
         self.record(observed.at, observed, end);
         if starts_phase(observed, "heal") {
             self.is_cut_off = self.faults_since_extension.remain_at(observed.at)
-                || self.gaps.values().any(|gaps| gaps.open_for(observed.at) > LAST_INSTANT_NS);
+                || self
+                    .gaps
+                    .values()
+                    .any(|gaps| gaps.tracker.open_for(observed.at) > LAST_INSTANT_NS);
             self.longest_and_total_at_heal = Some(self.longest_and_total(observed.at));
         }
         Ok(())
@@ -150,7 +163,6 @@ impl Check for LeaseGapMetrics {
 
 #[cfg(test)]
 mod tests {
-    use seed::event::KernelEvent;
 
     use super::*;
 
@@ -159,7 +171,6 @@ mod tests {
         let mut check = LeaseGapMetrics::default();
         for (at, host, event) in events {
             let end = |_: usize, lease: &ReportedLease| lease.expiry_ns;
-            check.open_gaps_if_expired(*at, end);
             check.record(*at, &ObservedEvent { at: *at, host: *host, boot: 1, event }, end);
         }
         check
@@ -187,9 +198,19 @@ mod tests {
     fn lease_ends_with_its_process() {
         let mut check = run_check_on_events(&[(10, 0, lease_held_event(1, 500))]);
         let event = KernelEvent::Crashed { tasks: 1 };
-        check.leases.record(&ObservedEvent { at: 60, host: 0, boot: 1, event: &event });
-        check.open_gaps_if_expired(60, |_, lease| lease.expiry_ns);
+        check.record(60, &ObservedEvent { at: 60, host: 0, boot: 1, event: &event }, |_, _| 60);
         assert_eq!(check.longest_and_total(100), (40, 40));
+    }
+
+    #[test]
+    fn change_of_a_clock_moves_only_an_expiry_that_lies_ahead() {
+        let gap_with_change_at = |at| {
+            let mut check = run_check_on_events(&[(10, 0, lease_held_event(1, 50))]);
+            let event = &KernelEvent::FaultOver { kind: "clock_drift" };
+            check.record(at, &ObservedEvent { at, host: 0, boot: 1, event }, |_, _| 70);
+            check.longest_and_total(100).0
+        };
+        assert_eq!([40, 70].map(gap_with_change_at), [30, 50]);
     }
 
     #[test]
