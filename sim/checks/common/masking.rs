@@ -5,7 +5,7 @@
 use events::HistoryEvent;
 use seed::Time;
 use seed::check::{CheckView, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{ClientEvent, KernelEvent};
 use seed::internal::ServiceEvent;
 
 use super::phase::starts_phase;
@@ -26,6 +26,9 @@ pub(crate) struct Masking {
 
 impl Masking {
     pub(crate) fn observe(&mut self, observed: &ObservedEvent<'_>, view: &CheckView<'_>) {
+        if observed.get::<ClientEvent>().is_some() {
+            return;
+        }
         self.has_unserved_client |=
             matches!(observed.get(), Some(ServiceEvent::Unserved { may_be_idle: false, .. }));
         if starts_phase(observed, "blackout") {

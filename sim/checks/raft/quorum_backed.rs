@@ -46,8 +46,8 @@ struct TermSupport {
 #[derive(Default)]
 struct MemberState {
     membership: Option<RaftMembership>,
-    /// The highest index that it has acknowledged in each term.
-    acked_by_term: BTreeMap<u64, u64>,
+    /// The highest index that it has acknowledged in each term, as (term, index), latest last.
+    acked_by_term: Vec<(u64, u64)>,
     support_by_term: BTreeMap<u64, TermSupport>,
     has_entries: bool,
     /// While it must abstain: the term of the first leader that it followed, or `u64::MAX`.
@@ -105,10 +105,10 @@ impl GroupState {
                 member.has_entries = true;
                 member.abstains_until_term.take_if(|term| term_last >= *term);
             }
-            RaftEvent::AppendAcked { term, index, .. } => {
-                let acked = member.acked_by_term.entry(term).or_default();
-                *acked = index.max(*acked);
-            }
+            RaftEvent::AppendAcked { term, index, .. } => match member.acked_by_term.last_mut() {
+                Some((last_term, acked)) if *last_term == term => *acked = index.max(*acked),
+                _ => member.acked_by_term.push((term, index)),
+            },
             RaftEvent::Committed { index, .. } => self.commit_index = self.commit_index.max(index),
             RaftEvent::Applied { last, .. } | RaftEvent::SnapshotInstalled { index: last, .. } => {
                 member.applied_index = last.max(member.applied_index)
@@ -179,10 +179,8 @@ impl GroupState {
                             || !has_top_level_wal(view, host);
                     }
                     // Of the acknowledgements that a follower sends together, it reports the highest.
-                    self.members[voter]
-                        .acked_by_term
-                        .range(term..)
-                        .any(|(_, acked)| *acked >= index)
+                    let mut acks = self.members[voter].acked_by_term.iter().rev();
+                    acks.any(|(acked_term, acked)| *acked_term >= term && *acked >= index)
                 };
                 if let Some(names) = self.lacks_quorum(host, has_entry) {
                     return Err(broken_rule!(
@@ -250,8 +248,8 @@ impl GroupState {
 #[derive(Default)]
 struct QuorumBacked {
     groups: BTreeMap<u32, GroupState>,
-    /// `ack_waits_flush` of each host, and whether it abstains with an empty log.
-    settings: BTreeMap<usize, (bool, bool)>,
+    /// By host: its `ack_waits_flush`, and whether it abstains with an empty log.
+    settings: Vec<Option<(bool, bool)>>,
     compared_count: u64,
     broken_rule: &'static str,
 }
@@ -267,7 +265,8 @@ impl QuorumBacked {
         let event = observed.get::<RaftEvent>();
         let group = match (audit, event) {
             (Some(&RaftAudit::Configured { ack_waits_flush, abstains_if_empty, .. }), _) => {
-                self.settings.insert(host, (ack_waits_flush, abstains_if_empty));
+                self.settings.resize(view.host_count(), None);
+                self.settings[host] = Some((ack_waits_flush, abstains_if_empty));
                 return Ok(());
             }
             (
@@ -294,7 +293,9 @@ impl QuorumBacked {
             (_, Some(event)) => event.group(),
             _ => return Ok(()),
         };
-        let Some(&(waits_for_fsync, abstains)) = self.settings.get(&host) else { return Ok(()) };
+        let Some(&Some((waits_for_fsync, abstains))) = self.settings.get(host) else {
+            return Ok(());
+        };
         let state = self.groups.entry(group).or_insert_with(|| GroupState {
             members: (0..view.node_count()).map(|_| MemberState::default()).collect(),
             ..GroupState::default()
@@ -310,7 +311,7 @@ impl QuorumBacked {
 }
 
 impl Check for QuorumBacked {
-    hears!(RaftEvent, RaftAudit);
+    hears!(RaftEvent, RaftAudit; no LeaseHeld);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 

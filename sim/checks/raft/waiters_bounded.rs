@@ -3,19 +3,21 @@
 //! parentheses. A waiter whose client is gone and that is never woken is a leak that no single
 //! request reveals.
 //!
-//! The simulator counts tasks at every event of the node. The node counts its own waiters and emits
+//! The simulator counts tasks at the events of the node. The node counts its own waiters and emits
 //! an event whenever they exceed the previous maximum of that boot by 32, so an excess of up to 32
 //! can go unnoticed. Connections are counted only as tasks, and `in_flight_bounded` covers bytes.
 //!
 //! A process that resumes from a pause accepts its whole backlog of connections, most of which their
 //! clients have given up. That is not a leak, so its tasks count again only after `BACKLOG_DRAIN_NS`.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
+use raft_driver::internal::RaftAudit;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{ClientEvent, KernelEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
@@ -84,6 +86,11 @@ impl WaitersBounded {
 impl Check for WaitersBounded {
     compares!(|check| check.compared_count);
     violation_code!("over_limit");
+
+    fn ignores(&self, event: &dyn host::Event) -> bool {
+        let event: &dyn Any = event;
+        event.is::<RaftAudit>() || event.is::<ClientEvent>()
+    }
 
     fn observe(
         &mut self,

@@ -51,11 +51,10 @@ impl SessionAppliedOps {
     fn record(&mut self, op: u64, applied_at: AppliedIndexAndHost) -> Result<(), String> {
         if let Some(first) = self.recent.get(&op) {
             let index = first.index;
-            let name = node_name(first.host);
             return if index == applied_at.index {
                 Ok(())
             } else {
-                Err(format!("which {name} had already applied at index {index}"))
+                Err(format!("which {} had already applied at index {index}", node_name(first.host)))
             };
         }
         if let Some((max_op, index)) = self.older_max_op_and_index

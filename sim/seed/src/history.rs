@@ -39,6 +39,13 @@ const TRACE_BYTES_MAX: u64 = 256 << 20;
 const MOVE_FORWARD_MIN_INDEX: usize = 4;
 /// The memory overhead of a trace line in bytes, excluding its text.
 const TRACE_LINE_OVERHEAD_BYTES: u64 = 128;
+/// The events that `History::track_builtin_event` receives.
+const BUILTIN_EVENT_TYPES: [TypeId; 4] = [
+    TypeId::of::<ClientEvent>(),
+    TypeId::of::<ServiceEvent>(),
+    TypeId::of::<ReadinessEvent>(),
+    TypeId::of::<KernelEvent>(),
+];
 
 /// How much of a run is recorded in its trace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -142,6 +149,8 @@ struct EventSubscribers {
     event_name: &'static str,
     event_type: TypeId,
     check_indices: Vec<usize>,
+    /// Whether the type is one of `BUILTIN_EVENT_TYPES`.
+    is_builtin: bool,
     /// Whether any trigger can match these events. `None` until that is first needed.
     may_trigger: Option<bool>,
 }
@@ -243,9 +252,11 @@ impl History {
             self.role_since[host] = now;
             self.had_leader |= role.word == "leader";
         }
-        self.track_builtin_event(world, host, event);
         let subscribers =
             find_subscribers(&mut self.subscribers, &self.active_checks, (event, event_name));
+        if self.subscribers[subscribers].is_builtin {
+            self.track_builtin_event(world, host, event);
+        }
         if self.triggers_armed && self.may_trigger(subscribers) {
             self.fire_matching_triggers(world, host, event, event_name);
         }
@@ -549,7 +560,14 @@ fn find_subscribers(
             |check: &dyn Check| check.hears().covers(event_type) && !check.ignores(event);
         let check_indices =
             (0..active_checks.len()).filter(|at| subscribes(&*active_checks[*at].check)).collect();
-        cache.push(EventSubscribers { event_name, event_type, check_indices, may_trigger: None });
+        let is_builtin = BUILTIN_EVENT_TYPES.contains(&event_type);
+        cache.push(EventSubscribers {
+            event_name,
+            event_type,
+            check_indices,
+            is_builtin,
+            may_trigger: None,
+        });
         cache.len() - 1
     });
     if at < MOVE_FORWARD_MIN_INDEX {
