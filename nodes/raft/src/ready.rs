@@ -25,9 +25,7 @@ impl Driver {
     pub(crate) fn process_ready(&mut self, group_slot: usize) {
         while self.groups[group_slot].raw_node.has_ready() {
             let mut ready = self.groups[group_slot].raw_node.ready();
-            for message in ready.take_messages() {
-                self.queue_message(group_slot, message);
-            }
+            self.queue_messages(group_slot, ready.take_messages());
             for state in ready.take_read_states() {
                 self.groups[group_slot].on_read_index(&self.host, &state.request_ctx, state.index);
             }
@@ -61,6 +59,21 @@ impl Driver {
         self.shared.set_leader(group_slot, leader);
         if self.groups[group_slot].raw_node.store().take_snapshot_request() {
             self.request_snapshot(group_slot);
+        }
+    }
+
+    /// Queues `messages`, and returns their buffer to Raft, which would allocate one for each `Ready`.
+    #[inline]
+    fn queue_messages(&mut self, group_slot: usize, mut messages: Vec<Message>) {
+        if messages.is_empty() {
+            return;
+        }
+        for message in messages.drain(..) {
+            self.queue_message(group_slot, message);
+        }
+        let outbox = &mut self.groups[group_slot].raw_node.raft.msgs;
+        if outbox.capacity() == 0 {
+            *outbox = messages;
         }
     }
 
@@ -334,9 +347,7 @@ impl Driver {
                 self.host.emit(event);
             }
         }
-        for message in messages {
-            self.queue_message(group_index, message);
-        }
+        self.queue_messages(group_index, messages);
     }
 
     /// Records that all batches up to `seq` are durable.

@@ -29,6 +29,8 @@ pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 64 << 30;
 const SNAPSHOT_MAGIC: u32 = u32::from_le_bytes(*b"wtks");
 /// The version of the file format, independent of the format of the state machine's image.
 const SNAPSHOT_FORMAT_VERSION: u32 = 0;
+/// Reading a shorter part costs less than combining its CRC-32 with that of the image.
+const CRC_COMBINE_MIN_LEN: usize = 4 << 10;
 
 /// A state machine's data as one rope, with its crc32.
 #[derive(Clone, Debug, Default)]
@@ -49,8 +51,11 @@ impl SnapshotImage {
         self.data.push(part);
     }
 
-    /// Appends `part`, whose CRC-32 is `crc`, without reading it.
+    /// Appends `part`, whose CRC-32 is `crc`, without reading it unless it is short.
     pub fn push_with_crc(&mut self, part: Bytes, crc: u32) {
+        if part.len() < CRC_COMBINE_MIN_LEN {
+            return self.push(part);
+        }
         let part_crc = crc32fast::Hasher::new_with_initial_len(crc, part.len() as u64);
         self.crc_hasher.combine(&part_crc);
         self.data.push(part);
@@ -340,7 +345,7 @@ mod tests {
     fn sample_file_and_image() -> (Chunks, Chunks) {
         let mut image = SnapshotImage::new();
         image.push(Bytes::from_static(b"head"));
-        let body = Bytes::from(vec![5u8; 3000]);
+        let body = Bytes::from(vec![5u8; CRC_COMBINE_MIN_LEN]);
         image.push_with_crc(body.clone(), crc32fast::hash(&body));
         image.push(Bytes::from_static(b"tail"));
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
