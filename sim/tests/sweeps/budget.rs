@@ -40,6 +40,9 @@ fn every_swarm_runs_without_time_and_only_resume_adds_seeds() {
     }
     dir.run_wavetank("sweep store --budget 0s --resume")
         .assert_exit_and_phrases(0, &["major seeds 0..8", "base seeds 0..8"]);
+    write_variant(&dir, "major", "ci.weight = 3\nduration = '3s'");
+    dir.run_wavetank("sweep store --budget 0s --resume")
+        .assert_exit_and_phrases(0, &["starting over", "major seeds 0..4", "base seeds 0..12"]);
 }
 
 #[test]
@@ -47,6 +50,14 @@ fn range_of_seeds_ends_the_sweep_before_its_budget() {
     project("range")
         .run_wavetank("sweep store --seeds 70..77 --budget 1h")
         .assert_exit_and_phrases(0, &["base seeds 70..77", "passed, 14 seeds"]);
+}
+
+#[test]
+fn table_names_the_states_that_a_swarm_never_reached() {
+    let dir = project("unreached");
+    write_variant(&dir, "major", "ci.weight = 3\ncheck.sometimes = ['snapshot_installed']");
+    dir.run_wavetank("sweep store --budget 0s")
+        .assert_exit_and_phrases(5, &["(never reached: snapshot_installed)"]);
 }
 
 #[test]

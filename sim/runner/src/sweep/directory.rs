@@ -19,6 +19,8 @@ pub struct OpenedSweepDirectory {
     pub result_lines_by_seed: LinesBySeed,
     /// The number of corrupt lines that were dropped.
     pub corrupt_lines: usize,
+    /// Whether results of another build, scenario or options were deleted.
+    pub has_discarded_results: bool,
     /// The stored envelope, if it is from a different build. In that case no results may be added.
     pub other_build_envelope: Option<SweepManifest>,
 }
@@ -57,6 +59,7 @@ pub fn open_sweep_directory(
                 results_file,
                 result_lines_by_seed,
                 corrupt_lines,
+                has_discarded_results: false,
                 other_build_envelope: Some(stored),
             });
         } else {
@@ -74,6 +77,7 @@ pub fn open_sweep_directory(
         results_file,
         result_lines_by_seed,
         corrupt_lines,
+        has_discarded_results: !same_inputs && !bytes.is_empty(),
         other_build_envelope: None,
     })
 }

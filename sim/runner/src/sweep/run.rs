@@ -112,9 +112,14 @@ impl<'a> Sweep<'a> {
             mut results_file,
             mut result_lines_by_seed,
             corrupt_lines,
+            has_discarded_results,
             other_build_envelope: other,
         } = directory::open_sweep_directory(&dir, &manifest, on_mismatch)?;
         let path = results_file.path.clone();
+        if has_discarded_results && matches!(config.resume_mode, ResumeMode::IfPresent) {
+            session.emit_diagnostic(&format!(
+"{}: starting over, because the results were of another build, scenario or options\n", dir.display()));
+        }
         if corrupt_lines > 0 {
             let corrupt = host::human::count_with_noun(corrupt_lines, "corrupt lines");
             session.emit_diagnostic(&format!(
