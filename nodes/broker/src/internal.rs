@@ -163,6 +163,9 @@ host::events! {
         /// The log counts on the whole segment that starts at offset `base` being durable.
         SegmentSynced = "segment_synced" { place: PartitionId, base: i64 }
             => Fine, "segment {base} of {place} is durable";
+        /// A marker was written, by which recovery will take that much of a segment for durable.
+        MarkerWritten = "marker_written" { place: PartitionId, base: i64, durable_bytes: u64 }
+            => Fine, "marks {durable_bytes} bytes of segment {base} of {place} as durable";
         /// The log counts `records` more as durable without an fsync. The limits are its settings,
         /// or 0 for none.
         FsyncDeferred = "fsync_deferred" {

@@ -113,6 +113,8 @@ pub(crate) type ProposalResponder = Responder<Applied>;
 pub(crate) struct PendingProposal {
     pub(crate) index: u64,
     pub(crate) term: u64,
+    /// The context of the proposed entry, which begins with the CRC-32 of its body.
+    pub(crate) context: Bytes,
     pub(crate) size_bytes: u64,
     pub(crate) reply: ProposalResponder,
 }
@@ -391,6 +393,10 @@ impl Applier {
                     waiter.term == entry.term || self.injected_bugs.answer_by_index_alone;
                 let outcome = match waiter.index == entry.index {
                     true if same_term => {
+                        assert!(
+                            waiter.context == entry.context,
+                            "a proposer gets the result of its own entry"
+                        );
                         Ok(Applied { index: entry.index, term: entry.term, reply: reply.clone() })
                     }
                     // A different entry was applied at this index, so the proposal never will be.

@@ -508,7 +508,8 @@ impl RaftGroup {
             }
             return;
         }
-        let sizes: Vec<u64> = entries.iter().map(admission::proposal_size).collect();
+        let proposed: Vec<_> =
+            entries.iter().map(|it| (admission::proposal_size(it), it.context.clone())).collect();
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
         message.from = self.raw_node.raft.id;
@@ -518,10 +519,15 @@ impl RaftGroup {
         if accepted {
             let last = self.raw_node.raft.raft_log.last_index();
             let first = last + 1 - replies.len() as u64;
-            self.pending_proposal_bytes += sizes.iter().sum::<u64>();
-            let waiter =
-                |((index, reply), size_bytes)| PendingProposal { index, term, size_bytes, reply };
-            self.commit_waiters.extend((first..).zip(replies).zip(sizes).map(waiter));
+            self.pending_proposal_bytes += proposed.iter().map(|(size, _)| size).sum::<u64>();
+            let waiter = |((index, reply), (size_bytes, context))| PendingProposal {
+                index,
+                term,
+                context,
+                size_bytes,
+                reply,
+            };
+            self.commit_waiters.extend((first..).zip(replies).zip(proposed).map(waiter));
         } else {
             // Raft accepts all entries of a message or none, so none of these is in any log.
             replies.into_iter().for_each(|reply| reply.respond(Err(ProposeError::Dropped)));

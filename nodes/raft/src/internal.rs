@@ -50,8 +50,11 @@ host::events! {
         /// A read that was admitted at `index` may now use the state machine.
         ReadReleased = "read_released" { group: u32, index: u64 }
             => Fine, "releases a read at index {index}";
-        /// A complete snapshot file is about to get its final name.
-        SnapshotNamed = "snapshot_named" { path: String } => Fine, "renames a file to {path}";
+        /// A complete snapshot file is about to get its final name. A delta names its `base`.
+        SnapshotNamed = "snapshot_named" { path: String, base: Option<String> = untold }
+            => Fine, "renames a file to {path}";
+        /// A snapshot file is about to be deleted.
+        SnapshotDeleting = "snapshot_deleting" { path: String } => Fine, "deletes {path}";
         /// A record was queued for the WAL, by which a snapshot file replaces the log.
         SnapshotRecorded = "snapshot_recorded" { group: u32, path: String }
             => Fine, "records {path} in its WAL";

@@ -2,7 +2,8 @@
 //! segment after an fsync, a roll, a truncation or a boot, and its `start` file after a deletion. A
 //! file's name must be durable too. A write skips its fsync only within `log_flush_messages` and
 //! `log_flush_interval`. A truncation changes only the last segment, after deleting its index, so
-//! that a power loss leaves neither a gap nor a stale index.
+//! that a power loss leaves neither a gap nor a stale index. A durability marker claims only bytes
+//! that are durable. After a failed fsync they are not, whatever a retry returns.
 //!
 //! The other checks of replication trust the durable offsets that brokers report. This one takes
 //! durability from the simulator, so no power loss has to follow. Not checked: a host whose durable
@@ -53,12 +54,18 @@ impl LogDurableAsReported {
             (Some(ReplicaAudit::SegmentSynced { place, base }), _) => {
                 self.forget_unsynced(host, place);
                 self.compared_count += u64::from(!has_corrupted_disk(view, host));
-                let path = self.segment_paths.entry((*base, place.clone()));
-                check_durable(
-                    view,
-                    host,
-                    path.or_insert_with(|| format!("log/{place}/{base:020}.log")),
-                )
+                check_durable(view, host, self.segment_path(place, *base))
+            }
+            (Some(ReplicaAudit::MarkerWritten { place, base, durable_bytes }), _) => {
+                let path = self.segment_path(place, *base);
+                let durable_len = view.durable_len(host, path);
+                require!(
+                    *durable_bytes <= durable_len || has_corrupted_disk(view, host),
+                    "marker_not_durable",
+                    "marks {durable_bytes} bytes of {path} as durable, but only {durable_len} would \
+                     survive a power loss"
+                );
+                Ok(())
             }
             (
                 Some(&ReplicaAudit::FsyncDeferred {
@@ -102,6 +109,11 @@ impl LogDurableAsReported {
             }
             _ => Ok(()),
         }
+    }
+
+    fn segment_path(&mut self, place: &PartitionId, base: i64) -> &str {
+        let path = self.segment_paths.entry((base, place.clone()));
+        path.or_insert_with(|| format!("log/{place}/{base:020}.log"))
     }
 
     fn forget_unsynced(&mut self, host: usize, place: &PartitionId) {

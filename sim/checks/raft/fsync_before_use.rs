@@ -3,7 +3,7 @@
 //! - It sends a vote once the vote, or a later term, is durable.
 //! - It responds to a heartbeat once the term is durable.
 //! - It starts from a recovered WAL once that is durable.
-//! - It records a snapshot in its WAL once the file and its name are durable.
+//! - It records a snapshot in its WAL once the file and its name are durable, and keeps its bases.
 //!
 //! Durability comes from the simulator, so no power loss has to follow. `fsync_before_ack` does the
 //! same for entries. Source: Raft, the persistent state in figure 2.
@@ -18,6 +18,7 @@ use seed::registry::CheckDefinition;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::rule::BrokenRule;
 use crate::raft::group::format_group_suffix;
+use crate::raft::snapshot_files::SnapshotFiles;
 use crate::raft::wal_directory::has_top_level_wal;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -40,8 +41,7 @@ struct FsyncBeforeUse {
     /// The oldest segment of each node. Later segments begin with the records of removed ones.
     oldest_segments: BTreeMap<usize, u64>,
     newest_segments: BTreeMap<usize, u64>,
-    /// How many files have been given each name since the boot, by host.
-    snapshot_copies: BTreeMap<(usize, String), u32>,
+    snapshots: BTreeMap<usize, SnapshotFiles>,
     compared_count: u64,
     broken_rule: &'static str,
 }
@@ -56,7 +56,7 @@ impl FsyncBeforeUse {
         match observed.get() {
             Some(&RaftEvent::Recovered { group, term, vote, .. }) => {
                 self.oldest_segments.remove(&host);
-                self.snapshot_copies.retain(|(owner, _), _| *owner != host);
+                self.snapshots.entry(host).or_default().on_boot();
                 self.records.insert(
                     (group, host),
                     vec![VoteRecord { term, vote, wal_segment: 0, wal_end: 0 }],
@@ -104,19 +104,15 @@ impl FsyncBeforeUse {
                     format_group_suffix(group)
                 );
             }
-            Some(RaftAudit::SnapshotNamed { path }) => {
-                *self.snapshot_copies.entry((host, path.clone())).or_default() += 1
+            Some(RaftAudit::SnapshotNamed { path, base }) => {
+                self.snapshots.entry(host).or_default().on_named(path, base.as_ref());
             }
-            // A second copy, as from a repeated transfer, may just be replacing the durable one.
-            Some(RaftAudit::SnapshotRecorded { path, .. })
-                if self.snapshot_copies.get(&(host, path.clone())) <= Some(&1) =>
-            {
+            Some(RaftAudit::SnapshotRecorded { group, path }) => {
                 self.compared_count += 1;
-                require!(
-                    view.is_durable(host, path) || view.has_silent_data_loss(host),
-                    "snapshot_not_durable",
-                    "let {path} replace its log before that file was durable"
-                );
+                self.snapshots.entry(host).or_default().check_recorded(view, host, *group, path)?;
+            }
+            Some(RaftAudit::SnapshotDeleting { path }) => {
+                self.snapshots.entry(host).or_default().check_deletion(view, host, path)?;
             }
             _ => {}
         }

@@ -6,6 +6,7 @@ mod configs;
 mod counter;
 mod files_bounded;
 mod group;
+mod snapshot_files;
 mod wal_directory;
 
 cfg_if! {

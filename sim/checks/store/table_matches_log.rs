@@ -245,3 +245,29 @@ impl Check for TableMatchesLog {
         result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_must_agree_on_whether_an_entry_is_malformed() {
+        let command = Command::OpenSession { max_sessions: 9 };
+        let opened = TableModel::default().apply(1, &command);
+        let passes = |results: [ApplyResult; 2]| {
+            let mut check = TableMatchesLog::default();
+            results.map(|result| {
+                let event = &TableAudit::Applied {
+                    index: 1,
+                    command: command.clone(),
+                    result,
+                    row_count: 1,
+                };
+                check.check_event(&ObservedEvent { at: 1, host: 0, boot: 1, event }).is_ok()
+            })
+        };
+        assert_eq!(passes([ApplyResult::Malformed; 2]), [true, true]);
+        assert_eq!(passes([ApplyResult::Malformed, opened]), [true, false]);
+        assert_eq!(passes([opened, ApplyResult::Malformed]), [true, false]);
+    }
+}

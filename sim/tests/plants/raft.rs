@@ -64,8 +64,6 @@ const APPLY_BUGS: &[BugCase] = &[
     bug_case("snapshot_mark_too_late", STATE_MACHINE_CHECK, SWARM_SCENARIO, 20)
         .allow_failed_checks(&["exactly_once"]),
     bug_case("session_expires_by_own_clock", STATE_MACHINE_CHECK, SWARM_SCENARIO, 10),
-    bug_case("answer_by_index_alone", "read_fresh", SWARM_SCENARIO, 60)
-        .allow_failed_checks(&["acked_durable"]),
 ];
 
 const ELECTION_BUGS: &[BugCase] = &[

@@ -1,6 +1,8 @@
 //! Each rule of `sim/docs/invariants.md`, with an injected bug that breaks it in a default swarm.
 //! `kernel` stands for an assertion in the node.
 
+use std::collections::BTreeSet;
+
 use super::broker::DATA_LOSS_CHECKS;
 use crate::planted::{BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case};
 use crate::program;
@@ -37,6 +39,8 @@ pub const RAFT_RULE_BUGS: &[BugCase] = &[
     raft("read_before_applied", "quorum_backed", "swarm_lagging", 10),
     raft("log_compacted_to_applied", "kernel", "swarm_busy", 4),
     raft("snapshot_installed_before_durable", "kernel", "swarm_busy", 10),
+    raft("answer_by_index_alone", "kernel", "swarm", 60),
+    raft("delta_base_forgotten", "fsync_before_use", "swarm_settings", 20),
     raft("vote_before_fsync", "fsync_before_use", "swarm_elections", 4),
     raft("term_confirmed_before_fsync", "fsync_before_use", "swarm_settings", 20),
     raft("compact_before_snapshot_durable", "fsync_before_use", "swarm_busy", 4),
@@ -62,6 +66,10 @@ pub const BROKER_RULE_BUGS: &[BugCase] = &[
     broker("producer_epoch_unchecked", "log_state_matches", "swarm_protocol", 4),
     broker("single_batch_not_synced", "log_durable_as_reported", "swarm_replicas", 4),
     broker("flush_counts_writes", "log_durable_as_reported", "swarm_weak", 40),
+    broker("flush_timer_restarts", "log_durable_as_reported", "swarm_weak", 40),
+    broker("marker_claims_unsynced", "log_durable_as_reported", "swarm_weak", 40),
+    broker("log_retries_fsync", "log_durable_as_reported", "swarm_broker", 40),
+    broker("truncation_deletes_last", "log_durable_as_reported", "swarm_groups", 40),
     broker("truncation_keeps_index", "log_durable_as_reported", "swarm_groups", 10),
     broker("commit_before_log", "groups_match_log", "swarm_groups", 4),
     broker("truncates_to_watermark", "electable_replicas_complete", "swarm_replicas", 10),
@@ -94,9 +102,24 @@ fn drivers_in_subdirectories_fail_no_check_of_durability() {
 
 #[test]
 fn candidate_of_several_terms_waits_for_its_last_vote() {
+    let scenario = "sim/tests/scenarios/repeated_campaigns.toml";
+    let mut has_repeated = false;
     for seed in 0..30 {
-        let scenario = "sim/tests/scenarios/repeated_campaigns.toml";
-        let run = program::run_scenario(&format!("{scenario} --seed {seed}"));
-        assert_eq!(run["verdict"], "pass", "{run}");
+        let output = program::run_wavetank(&[
+            "run",
+            scenario,
+            "--seed",
+            &seed.to_string(),
+            "--trace",
+            "full",
+        ]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success(), "{text}");
+        // The pause ends at 2 s.
+        let at_resume =
+            text.lines().filter(|it| it.contains("2.000 000") && it.contains("n2 candidate"));
+        let terms: BTreeSet<_> = at_resume.map(|it| it.split_whitespace().last()).collect();
+        has_repeated |= terms.len() > 1;
     }
+    assert!(has_repeated, "no seed campaigned in several terms at once");
 }

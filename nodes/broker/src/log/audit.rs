@@ -1,5 +1,6 @@
 //! Describes a log to the simulator's checks.
 
+use super::writer::LogWriter;
 use super::{LogShared, PartitionLog};
 use crate::internal::{LogView, ReplicaAudit};
 
@@ -34,6 +35,20 @@ impl LogShared {
 
     pub(super) fn audit_truncation_of(&self, base: i64) {
         self.host.emit(ReplicaAudit::SegmentTruncating { place: self.partition_id.clone(), base });
+    }
+
+    /// Reports what the marker that was just written claims.
+    pub(super) fn audit_marker(&self, writer: &LogWriter) {
+        if cfg!(madsim)
+            && let Some(active) = &writer.active_segment
+            && let Some(segment) = self.lock_state().segments.last()
+        {
+            self.host.emit(ReplicaAudit::MarkerWritten {
+                place: self.partition_id.clone(),
+                base: segment.base_offset,
+                durable_bytes: active.marker_confirmed_bytes,
+            });
+        }
     }
 
     /// Reports that the log counts on all of its last segment being durable.

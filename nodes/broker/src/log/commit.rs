@@ -247,6 +247,7 @@ impl LogShared {
             Err(error) if is_disk_full(&error) => Ok(()),
             Err(error) => Err(error),
             Ok(()) => {
+                self.audit_marker(writer);
                 let mut state = self.lock_state();
                 let segment = state.segments.last_mut().expect("a segment is open");
                 segment.record_durability_marker(self.index_interval_bytes);
@@ -307,6 +308,11 @@ impl LogShared {
         if self.record_write_and_check_fsync(records) {
             self.fsync(writer, count).await?;
         } else {
+            if self.injected_bugs.marker_claims_unsynced
+                && let Some(active) = &mut writer.active_segment
+            {
+                active.durable_bytes = active.file_len;
+            }
             self.audit_deferred_fsync(records);
             self.host.emit(BrokerEvent::Unsynced { place: self.partition_id.clone(), end });
         }
@@ -317,7 +323,10 @@ impl LogShared {
     async fn fsync(&self, writer: &mut LogWriter, batches: u64) -> io::Result<()> {
         *self.unsynced.lock() = UnsyncedRecords::default();
         if batches != 1 || !self.injected_bugs.single_batch_not_synced {
-            writer.sync().await?;
+            match writer.sync().await {
+                Err(_) if self.injected_bugs.log_retries_fsync => writer.sync().await?,
+                outcome => outcome?,
+            }
         }
         self.audit_last_segment_synced();
         let partition_id = self.partition_id.clone();
@@ -341,6 +350,7 @@ impl LogShared {
         let now = self.host.now();
         let mut unsynced = self.unsynced.lock();
         unsynced.count += if self.injected_bugs.flush_counts_writes { 1 } else { records };
+        unsynced.first_written_at.take_if(|_| self.injected_bugs.flush_timer_restarts);
         let since = *unsynced.first_written_at.get_or_insert(now);
         (flush > 0 && unsynced.count >= flush) || flush_wait.is_some_and(|w| now.since(since) >= w)
     }
@@ -412,6 +422,7 @@ impl LogShared {
             return self.roll_segment(writer, batches[0].first_offset()).await.map(|()| 0);
         }
         let markers = writer.append(&batches[..count]).await?;
+        self.audit_marker(writer);
         Ok(self.index_written_batches(&batches[..count], &markers))
     }
 

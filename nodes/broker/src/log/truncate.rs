@@ -106,6 +106,9 @@ impl LogShared {
         }
         let (replayed, replay) =
             self.replay_segment_up_to(writer, &segments, target, (end, rebuild_producers)).await?;
+        if truncates_files && !later.is_empty() && self.injected_bugs.truncation_deletes_last {
+            self.reopen_segment(writer, &replayed, true).await?;
+        }
         if truncates_files {
             self.delete_truncated_files(writer, &later, replayed.segment.base_offset).await?;
         }

@@ -72,6 +72,7 @@ impl LogWriter {
         let mut len = open.file_len;
         let mut last_marker = None;
         let mut batch_prefixes_crc = open.batch_prefixes_crc;
+        let mut confirmed_bytes = open.marker_confirmed_bytes;
         for (i, batch) in batches.iter().enumerate() {
             if last_marker.is_none_or(|at| len - at >= interval) {
                 let next_offset = batch.first_offset();
@@ -83,6 +84,7 @@ impl LogWriter {
                 };
                 chunks.push(Bytes::copy_from_slice(&mark.encode(open.salt)));
                 markers.push(i);
+                confirmed_bytes = mark.durable_bytes;
                 (last_marker, batch_prefixes_crc) = (Some(len), 0);
                 len += HEADER_OR_MARKER_LEN as u64;
             }
@@ -97,7 +99,7 @@ impl LogWriter {
             self.partition_id
         );
         (open.file_len, open.batch_prefixes_crc, open.marker_confirmed_bytes) =
-            (len, batch_prefixes_crc, open.durable_bytes);
+            (len, batch_prefixes_crc, confirmed_bytes);
         Ok(markers)
     }
 
@@ -112,14 +114,14 @@ impl LogWriter {
     /// it back soon.
     pub(crate) async fn append_durability_marker(&mut self, next_offset: i64) -> io::Result<()> {
         let Some(open) = &mut self.active_segment else { return Ok(()) };
-        // If this write fails, the next commit includes a marker anyway.
-        open.marker_confirmed_bytes = open.durable_bytes;
         let mark = DurabilityMarker {
             next_offset,
             file_position: open.file_len,
             durable_bytes: open.durable_bytes,
             batch_prefixes_crc: open.batch_prefixes_crc,
         };
+        // If this write fails, the next commit includes a marker anyway.
+        open.marker_confirmed_bytes = mark.durable_bytes;
         let mark = Bytes::copy_from_slice(&mark.encode(open.salt));
         open.file.append(LOG_IO_CLASS, mark.into()).await.map_err(wrap_write_error)?;
         open.file_len += HEADER_OR_MARKER_LEN as u64;

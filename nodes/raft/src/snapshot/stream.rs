@@ -183,7 +183,7 @@ async fn store_incoming_snapshot(
     verifier.finish().map_err(invalid)?;
     accept.reserve_restore_memory(envelope.group, position.index, len)?;
     file.sync(SNAPSHOT_IO_CLASS).await?;
-    accept.host.emit(RaftAudit::SnapshotNamed { path: target.clone() });
+    accept.host.emit(RaftAudit::SnapshotNamed { path: target.clone(), base: None });
     disk.rename(&name, &target).await?;
     disk.sync_dir().await?;
     Ok(DriverInput::PeerMessage(envelope))

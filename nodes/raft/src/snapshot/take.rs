@@ -164,7 +164,8 @@ impl Snapshotter {
         let _image = self.reserve_buffer(file_len)?;
         let target = snapshot_path(group, position.index);
         let tmp = format!("{target}.tmp");
-        if let Err(error) = self.write_atomically(&chunks, &tmp, &target).await {
+        let base = (since > 0).then(|| snapshot_path(group, since));
+        if let Err(error) = self.write_atomically(&chunks, &tmp, &target, base).await {
             let _ = self.host.disk().remove(&tmp).await;
             return Err(error);
         }
@@ -198,7 +199,13 @@ impl Snapshotter {
     }
 
     /// Writes and fsyncs `tmp`, renames it to `target` and fsyncs the directory.
-    async fn write_atomically(&self, chunks: &Chunks, tmp: &str, target: &str) -> io::Result<()> {
+    async fn write_atomically(
+        &self,
+        chunks: &Chunks,
+        tmp: &str,
+        target: &str,
+        base: Option<String>,
+    ) -> io::Result<()> {
         let disk = self.host.disk();
         let file = disk.open(tmp, OpenMode::Fresh).await?;
         let mut reader = RopeReader::new(chunks);
@@ -211,7 +218,7 @@ impl Snapshotter {
         if !self.injected_bugs.compact_before_snapshot_durable {
             file.sync(SNAPSHOT_IO_CLASS).await?;
         }
-        self.host.emit(RaftAudit::SnapshotNamed { path: target.to_string() });
+        self.host.emit(RaftAudit::SnapshotNamed { path: target.to_string(), base });
         disk.rename(tmp, target).await?;
         disk.sync_dir().await
     }
@@ -234,6 +241,7 @@ impl Snapshotter {
             oldest = snapshot_path(group, chain[0]);
         }
         for name in names.iter().filter(|n| **n < oldest && !n.contains('.')) {
+            self.host.emit(RaftAudit::SnapshotDeleting { path: name.clone() });
             let _ = disk.remove(name).await;
         }
     }
