@@ -29,8 +29,8 @@ pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 64 << 30;
 const SNAPSHOT_MAGIC: u32 = u32::from_le_bytes(*b"wtks");
 /// The version of the file format, independent of the format of the state machine's image.
 const SNAPSHOT_FORMAT_VERSION: u32 = 0;
-/// Reading a shorter part costs less than combining its CRC-32 with that of the image.
-const CRC_COMBINE_MIN_LEN: usize = 4 << 10;
+/// Reading a shorter part twice costs less than combining its CRC-32 with that of the image.
+const CRC_COMBINE_MIN_LEN: usize = 2 << 10;
 
 /// A state machine's data as one rope, with its crc32.
 #[derive(Clone, Debug, Default)]
@@ -51,9 +51,10 @@ impl SnapshotImage {
         self.data.push(part);
     }
 
-    /// Appends `part`, whose CRC-32 is `crc`, without reading it unless it is short.
+    /// Appends `part`, whose CRC-32 is `crc`, without reading it unless it is short. If the two
+    /// disagree, the snapshot will not load.
     pub fn push_with_crc(&mut self, part: Bytes, crc: u32) {
-        if part.len() < CRC_COMBINE_MIN_LEN {
+        if part.len() < CRC_COMBINE_MIN_LEN && crc32fast::hash(&part) == crc {
             return self.push(part);
         }
         let part_crc = crc32fast::Hasher::new_with_initial_len(crc, part.len() as u64);
@@ -345,7 +346,7 @@ mod tests {
     fn sample_file_and_image() -> (Chunks, Chunks) {
         let mut image = SnapshotImage::new();
         image.push(Bytes::from_static(b"head"));
-        let body = Bytes::from(vec![5u8; CRC_COMBINE_MIN_LEN]);
+        let body = Bytes::from(vec![5u8; 3000]);
         image.push_with_crc(body.clone(), crc32fast::hash(&body));
         image.push(Bytes::from_static(b"tail"));
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
@@ -384,6 +385,18 @@ mod tests {
             (7, &image),
         ));
         file
+    }
+
+    #[test]
+    fn damaged_part_gets_no_valid_checksum() {
+        for len in [1, CRC_COMBINE_MIN_LEN] {
+            let crc = crc32fast::hash(&vec![5; len]);
+            for byte in [5, 6] {
+                let mut image = SnapshotImage::new();
+                image.push_with_crc(vec![byte; len].into(), crc);
+                assert_eq!(image.crc_hasher.finalize(), crc);
+            }
+        }
     }
 
     fn crc_hasher_of(data: &Chunks) -> crc32fast::Hasher {
