@@ -6,8 +6,8 @@
 //! none of these metrics. `lease_gap_cut_off` is 1 if the heal phase starts during a gap, or before
 //! any lease was extended after the last fault.
 //!
-//! An expiry moves in virtual time only when a fault begins or ends, so it is computed again at those
-//! events, and the frequent ones can be ignored.
+//! An expiry moves in virtual time only when a fault changes a clock, so the frequent events can be
+//! ignored. If a fault slows a clock without any event, a gap may start too early.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ impl GroupGaps {
 
     fn set_expiry(&mut self, now: Time, expiry: Time) {
         self.tracker = self.at(now);
-        self.tracker.update(now, expiry > now);
+        self.tracker.update(now.min(expiry), expiry > now);
         self.expiry = expiry;
     }
 }
@@ -86,21 +86,21 @@ impl LeaseGapMetrics {
         observed: &ObservedEvent<'_>,
         end: impl Fn(usize, &ReportedLease) -> Time,
     ) {
-        let changed_group = self.leases.record(observed);
-        if observed.get::<KernelEvent>().is_some() {
-            for (group, gaps) in &mut self.gaps {
-                gaps.set_expiry(now, Self::last_expiry(&self.leases, *group, &end).unwrap_or(0));
-            }
+        for (group, gaps) in self.gaps.iter_mut().filter(|(_, gaps)| !gaps.tracker.is_open()) {
+            gaps.set_expiry(now, Self::last_expiry(&self.leases, *group, &end).unwrap_or(now));
         }
         // The leases of the grid's partitions are measured by `grid_leases`.
-        let Some(group) = changed_group.filter(|group| *group < GRID_GROUP_ID_BASE) else { return };
+        let Some(group) = self.leases.record(observed).filter(|group| *group < GRID_GROUP_ID_BASE)
+        else {
+            return;
+        };
         let expiry = Self::last_expiry(&self.leases, group, end).unwrap_or(0);
         if expiry > self.latest_expiry {
             self.latest_expiry = expiry;
             self.faults_since_extension.on_success(now);
         }
         if let Some(gaps) = self.gaps.get_mut(&group) {
-            gaps.set_expiry(now, expiry);
+            gaps.set_expiry(now, expiry.max(now));
         } else if expiry > now {
             self.gaps.insert(group, GroupGaps { tracker: AbsenceTracker::default(), expiry });
         }
@@ -163,7 +163,6 @@ impl Check for LeaseGapMetrics {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     /// Runs the check on events, with host clocks that equal virtual time.

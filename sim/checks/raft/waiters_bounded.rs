@@ -114,7 +114,6 @@ impl Check for WaitersBounded {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     #[test]
