@@ -272,8 +272,6 @@ impl History {
         let observed_event = ObservedEvent { at: now, host, boot, event };
         let view = CheckView { world, host_roles: &self.host_roles };
         let mut findings = Vec::new();
-        let seeks_target =
-            self.target_sometimes_check.is_some() && self.sometimes_reached_at.is_none();
         let subscribed = &self.subscribers[subscribers].check_indices;
         let is_measured =
             self.is_collecting_metrics && (!self.in_prepare_phase || world.env.hosts.is_node(host));
@@ -282,22 +280,18 @@ impl History {
             if active_check.has_failed || (active_check.metrics_only && !is_measured) {
                 continue;
             }
-            let observed = active_check.check.observe(&observed_event, &view);
-            if seeks_target
-                && self.sometimes_reached_at.is_none()
-                && self
-                    .target_sometimes_check
-                    .as_ref()
-                    .is_some_and(|event_name| *event_name == active_check.word)
-                && active_check.check.count() > 0
-            {
-                self.sometimes_reached_at = Some(now);
-            }
-            if let Err(finding) = observed {
+            if let Err(finding) = active_check.check.observe(&observed_event, &view) {
                 active_check.has_failed = true;
                 let kind = active_check.check.violation_kind(&view);
                 findings.push((active_check.word.clone(), finding, kind, active_check.expected));
             }
+        }
+        if let Some(target) = &self.target_sometimes_check
+            && self.sometimes_reached_at.is_none()
+        {
+            let mut checks = subscribed.iter().map(|at| &self.active_checks[*at]);
+            let is_reached = checks.any(|it| it.word == *target && it.check.count() > 0);
+            self.sometimes_reached_at = is_reached.then_some(now);
         }
         if findings.is_empty() {
             return;
