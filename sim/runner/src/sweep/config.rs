@@ -110,7 +110,7 @@ pub enum ResumeMode {
     #[default]
     Auto,
     /// Resumes if there are results. Only a sweep with a time budget starts over, if the default
-    /// directory has another build's results.
+    /// directory has the results of another build, scenario or options.
     IfPresent,
     /// Resumes, or summarises the results of a different build. Fails if there is no sweep to
     /// resume.

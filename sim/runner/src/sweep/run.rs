@@ -118,7 +118,9 @@ impl<'a> Sweep<'a> {
         let path = results_file.path.clone();
         if has_discarded_results && matches!(config.resume_mode, ResumeMode::IfPresent) {
             session.emit_diagnostic(&format!(
-"{}: starting over, because the results were of another build, scenario or options\n", dir.display()));
+                "{}: starting over, because the build, the scenario or an option has changed\n",
+                dir.display()
+            ));
         }
         if corrupt_lines > 0 {
             let corrupt = host::human::count_with_noun(corrupt_lines, "corrupt lines");
