@@ -175,7 +175,7 @@ host::events! {
             max_delay_ns: u64,
         } => Fine, "defers the fsync of {records} records of {place}";
         /// A truncation is about to shorten or unlink the segment that starts at offset `base`.
-        SegmentTruncating = "segment_truncating" { place: PartitionId, base: i64 }
+        SegmentTruncating = "segment_truncating" { place: PartitionId, base: i64, unlinks: bool }
             => Fine, "truncates segment {base} of {place}";
         /// A leader took a fetch with these epochs as a follower's acknowledgement.
         FetchCounted = "fetch_counted" {

@@ -94,7 +94,7 @@ pub(crate) async fn recover_driver(
     check_groups_configured(recovered.logs.keys(), &groups)?;
     let replica_states =
         restore_replicas(host, config, injected_bugs, &recovered.logs, &machines).await?;
-    remove_orphan_snapshots(host, &replica_states).await?;
+    remove_orphan_snapshots(host, &replica_states, injected_bugs).await?;
     let chained = uses_snapshot_chains(config, &replica_states);
     let listener = host.net().listen(&me.peer_addr).await?;
 
@@ -340,15 +340,20 @@ fn uses_snapshot_chains(config: &Config, replicas: &BTreeMap<u32, SharedReplica>
 async fn remove_orphan_snapshots(
     host: &Host,
     replicas: &BTreeMap<u32, SharedReplica>,
+    bugs: InjectedBugs,
 ) -> io::Result<()> {
-    let names = |(group, replica): (&u32, &SharedReplica)| {
-        let links = replica.lock().snapshot_files.clone();
-        links.into_iter().map(|link| snapshot_path(*group, link.last_index)).collect::<Vec<_>>()
-    };
-    let referenced: BTreeSet<String> = replicas.iter().flat_map(names).collect();
+    let mut referenced = BTreeSet::new();
+    for (&group, replica) in replicas {
+        let files = replica.lock().snapshot_files.clone();
+        let mut paths = files.iter().map(|file| snapshot_path(group, file.last_index));
+        let Some(newest) = paths.next_back() else { continue };
+        host.emit(RaftAudit::SnapshotLoaded { group, path: newest.clone() });
+        referenced.extend(paths.filter(|_| !bugs.boot_deletes_bases).chain([newest]));
+    }
     let disk = host.disk();
     for name in disk.list("snap/").await? {
         if !referenced.contains(&name) {
+            host.emit(RaftAudit::SnapshotDeleting { path: name.clone() });
             disk.remove(&name).await?;
         }
     }

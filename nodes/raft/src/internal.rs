@@ -55,8 +55,13 @@ host::events! {
             => Fine, "renames a file to {path}";
         /// A snapshot file is about to be deleted.
         SnapshotDeleting = "snapshot_deleting" { path: String } => Fine, "deletes {path}";
+        /// A boot has restored a group from this file.
+        SnapshotLoaded = "snapshot_loaded" { group: u32, path: String } => Fine, "loads {path}";
+        /// The next WAL records will tell recovery that their segment is durable up to `wal_end`.
+        WalMarkedDurable = "wal_marked_durable" { wal_segment: u64, wal_end: u64 }
+            => Fine, "marks {wal_end} bytes of WAL segment {wal_segment} as durable";
         /// A record was queued for the WAL, by which a snapshot file replaces the log.
-        SnapshotRecorded = "snapshot_recorded" { group: u32, path: String }
+        SnapshotRecorded = "snapshot_recorded" { group: u32, path: String, wal_segment: u64, wal_end: u64 }
             => Fine, "records {path} in its WAL";
     }
 }

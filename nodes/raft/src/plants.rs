@@ -12,9 +12,8 @@ host::plants! {
     /// - `own_log_before_fsync` loses committed entries. `leader_completeness` detects this when
     ///   the next leader lacks them; without that check, `acked_durable` does when clients read
     ///   back. It needs a dedicated scenario with a stalled leader disk and a lagging follower.
-    /// - `compact_before_snapshot_durable`, `snapshot_installed_before_durable` and
-    ///   `log_compacted_to_applied` leave a node that refuses to start, which ends the run. So does
-    ///   `frame_unchecked`, unless `log_matching` detects the corrupt entries first.
+    /// - `compact_before_snapshot_durable` leaves a node that refuses to start, which ends the run. So
+    ///   does `frame_unchecked`, unless `log_matching` detects the corrupt entries first.
     /// - Names that start with `neutral_` are harmless changes, which must not fail any check.
     pub(crate) struct InjectedBugs {
         vote_before_fsync = "a vote is sent before it is fsynced",
@@ -69,6 +68,9 @@ host::plants! {
         snapshot_installed_before_durable = "a peer's snapshot replaces the log before its WAL record is durable",
         snapshot_never_reported = "a failed snapshot transfer is not reported to the leader",
         snapshots_never_removed = "superseded snapshot files are never removed",
+        boot_deletes_bases = "a boot deletes all snapshot files but the newest",
+        snapshot_record_not_awaited = "the old snapshot is deleted before the WAL durably records the new one",
+        fsync_covers_queued_batches = "WAL records mark batches as durable that were queued during an fsync",
         delta_base_forgotten = "a snapshot is deleted although incremental snapshots depend on it",
         snapshot_mark_too_late = "a snapshot's position is read after its state was captured",
         log_compacted_to_applied = "the log is compacted up to the applied index, even without a snapshot",

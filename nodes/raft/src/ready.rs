@@ -18,7 +18,10 @@ use crate::log::{LogPosition, decode_snapshot_position};
 use crate::members::{Membership, is_conf_change};
 use crate::snapshot::file::snapshot_path;
 use crate::snapshot::take::{CompletedSnapshot, SnapshotJob};
-use crate::wal::layout::{FsyncUrgency, SegmentRoll};
+use crate::wal::layout::{FsyncUrgency, SegmentRoll, WalLayout};
+
+/// One WAL batch in this many reports what it marks as durable, because an event for each is costly.
+const DURABLE_MARK_AUDIT_INTERVAL: u64 = 8;
 
 impl Driver {
     /// Processes the `Ready`s of one group until none is left.
@@ -96,7 +99,7 @@ impl Driver {
         let conf = ready.snapshot().get_metadata().get_conf_state().clone();
         let group = &mut self.groups[group_index];
         self.wal_layout.add_snapshot_mark(group.id, position, &conf);
-        report_snapshot_record(&self.host, group.id, position);
+        report_snapshot_record(&self.host, &self.wal_layout, group.id, position);
         let membership = Membership::new(position.index, &conf);
         group.raw_node.mut_store().install_snapshot(position, conf);
         group.set_membership(&self.host, membership);
@@ -179,6 +182,14 @@ impl Driver {
             });
         }
         self.wal_layout.close_batch(sync);
+        if self.wal_layout.last_batch_seq().is_multiple_of(DURABLE_MARK_AUDIT_INTERVAL)
+            && let Some(end) = self.wal_layout.marked_durable_end()
+        {
+            self.host.emit(RaftAudit::WalMarkedDurable {
+                wal_segment: end.segment,
+                wal_end: end.end_offset,
+            });
+        }
         if let Some((first, last, term_last)) = range {
             let chain_last = self.groups[group_index]
                 .raw_node
@@ -352,7 +363,8 @@ impl Driver {
 
     /// Records that all batches up to `seq` are durable.
     pub(crate) fn on_wal_persisted(&mut self, seq: u64) {
-        self.wal_layout.mark_persisted(seq);
+        let covers_all = self.injected_bugs.fsync_covers_queued_batches;
+        self.wal_layout.mark_persisted(if covers_all { u64::MAX } else { seq });
         self.on_wal_written(seq);
     }
 
@@ -409,9 +421,12 @@ impl Driver {
             return;
         }
         self.wal_layout.add_snapshot_mark(snapshot.group, snapshot.position, &snapshot.conf_state);
-        report_snapshot_record(&self.host, snapshot.group, snapshot.position);
+        report_snapshot_record(&self.host, &self.wal_layout, snapshot.group, snapshot.position);
         self.wal_layout.close_batch(FsyncUrgency::Now);
         self.report_segment_rolls();
+        if self.injected_bugs.snapshot_record_not_awaited {
+            return self.on_snapshot_record_durable(group_slot, snapshot);
+        }
         let seq = self.wal_layout.last_batch_seq();
         self.groups[group_slot].pending_wal_batches += 1;
         let completes = WalCompletion::SnapshotRecord(snapshot);
@@ -483,6 +498,12 @@ impl Driver {
     }
 }
 
-fn report_snapshot_record(host: &Host, group: u32, position: LogPosition) {
-    host.emit(RaftAudit::SnapshotRecorded { group, path: snapshot_path(group, position.index) });
+fn report_snapshot_record(host: &Host, wal: &WalLayout, group: u32, position: LogPosition) {
+    let end = wal.end_of_batch();
+    host.emit(RaftAudit::SnapshotRecorded {
+        group,
+        path: snapshot_path(group, position.index),
+        wal_segment: end.segment,
+        wal_end: end.end_offset,
+    });
 }

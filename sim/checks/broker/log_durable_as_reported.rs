@@ -18,8 +18,8 @@ use host::unit::show_millis;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::has_corrupted_disk;
 use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -97,8 +97,8 @@ impl LogDurableAsReported {
                 );
                 Ok(())
             }
-            (Some(ReplicaAudit::SegmentTruncating { place, base }), _) => {
-                self.check_truncation(view, host, place, *base)
+            (Some(ReplicaAudit::SegmentTruncating { place, base, unlinks }), _) => {
+                self.check_truncation(view, host, place, *base, *unlinks)
             }
             (_, Some(BrokerEvent::LogStarts { place, .. })) => {
                 check_durable(view, host, &format!("log/{place}/start"))
@@ -128,14 +128,21 @@ impl LogDurableAsReported {
         host: usize,
         place: &PartitionId,
         base: i64,
+        unlinks: bool,
     ) -> Result<(), BrokenRule> {
         let index = format!("log/{place}/{base:020}.index");
         let later = self.segment_paths.iter().filter(|((at, of), _)| of == place && *at > base);
         for path in later.map(|(_, path)| path).chain([&index]) {
+            // Deletions reach the disk in order, but a new size can overtake them.
+            let remains = if unlinks {
+                view.file_count_with_prefix(host, path) > 0
+            } else {
+                view.may_survive(host, path)
+            };
             require!(
-                view.file_count_with_prefix(host, path) == 0 || has_corrupted_disk(view, host),
+                !remains || has_corrupted_disk(view, host),
                 "truncated_out_of_order",
-                "truncates segment {base} of {place} before deleting {path}"
+                "truncates segment {base} of {place} while {path} could survive a power loss"
             );
         }
         Ok(())

@@ -17,8 +17,8 @@ use broker::internal::{LogView, ProducedBatch, ReplicaAudit};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::has_corrupted_disk;
 use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(

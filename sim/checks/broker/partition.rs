@@ -21,6 +21,7 @@ use seed::check::{Check, CheckView, ObservedEvent};
 use seed::event::KernelEvent;
 
 use crate::common::counter::event_count_check_except;
+use crate::common::node::has_corrupted_disk;
 
 /// A value for each partition.
 pub(crate) type PerPartition<T> = BTreeMap<PartitionId, T>;
@@ -76,11 +77,6 @@ pub(crate) fn set_of_broker(broker: i32) -> BrokerSet {
 pub(crate) fn brokers_in(set: BrokerSet) -> impl Iterator<Item = i32> {
     (1..=(BrokerSet::BITS - set.leading_zeros()) as i32)
         .filter(move |id| set & set_of_broker(*id) != 0)
-}
-
-/// Whether the host may have lost durable data.
-pub(crate) fn has_corrupted_disk(view: &CheckView<'_>, host: usize) -> bool {
-    view.has_disk_damage(host) || view.has_silent_data_loss(host)
 }
 
 /// Returns the partition and epoch if the event resets a partition's history: its topic is deleted,

@@ -3,7 +3,9 @@
 //! - It sends a vote once the vote, or a later term, is durable.
 //! - It responds to a heartbeat once the term is durable.
 //! - It starts from a recovered WAL once that is durable.
-//! - It records a snapshot in its WAL once the file and its name are durable, and keeps its bases.
+//! - It records a snapshot in its WAL once the file and its name are durable.
+//! - It deletes a snapshot, or its bases, once the record of a later one is durable.
+//! - Its WAL records mark only durable bytes as durable. Nodes report a sample of these marks.
 //!
 //! Durability comes from the simulator, so no power loss has to follow. `fsync_before_ack` does the
 //! same for entries. Source: Raft, the persistent state in figure 2.
@@ -16,9 +18,10 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 use crate::raft::group::format_group_suffix;
-use crate::raft::snapshot_files::SnapshotFiles;
+use crate::raft::snapshot_files::{SnapshotFiles, SnapshotRecord};
 use crate::raft::wal_directory::has_top_level_wal;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -56,17 +59,15 @@ impl FsyncBeforeUse {
         match observed.get() {
             Some(&RaftEvent::Recovered { group, term, vote, .. }) => {
                 self.oldest_segments.remove(&host);
-                self.snapshots.entry(host).or_default().on_boot();
                 self.records.insert(
                     (group, host),
                     vec![VoteRecord { term, vote, wal_segment: 0, wal_end: 0 }],
                 );
                 let path = wal_file(self.newest_segments.get(&host).copied().unwrap_or(0));
-                let is_excused = view.has_disk_damage(host) || view.has_silent_data_loss(host);
                 require!(
                     view.is_durable(host, &path)
                         || view.file_bytes_with_prefix(host, &path) == 0
-                        || is_excused,
+                        || has_corrupted_disk(view, host),
                     "recovered_not_durable",
                     "started from {path} before that file was durable"
                 );
@@ -104,19 +105,36 @@ impl FsyncBeforeUse {
                     format_group_suffix(group)
                 );
             }
-            Some(RaftAudit::SnapshotNamed { path, base }) => {
-                self.snapshots.entry(host).or_default().on_named(path, base.as_ref());
+            Some(&RaftAudit::WalMarkedDurable { wal_segment, wal_end }) => {
+                let path = wal_file(wal_segment);
+                require!(
+                    view.durable_len(host, &path) >= wal_end || has_corrupted_disk(view, host),
+                    "mark_not_durable",
+                    "marks {wal_end} bytes of {path} as durable before they are"
+                );
             }
-            Some(RaftAudit::SnapshotRecorded { group, path }) => {
+            Some(RaftAudit::SnapshotNamed { path, base }) => {
+                self.snapshots(observed).on_named(path, base.as_ref());
+            }
+            Some(RaftAudit::SnapshotLoaded { group, path }) => {
+                self.snapshots(observed).on_loaded(*group, path);
+            }
+            Some(&RaftAudit::SnapshotRecorded { group, ref path, wal_segment, wal_end }) => {
                 self.compared_count += 1;
-                self.snapshots.entry(host).or_default().check_recorded(view, host, *group, path)?;
+                let record = SnapshotRecord { path: path.clone(), wal_segment, wal_end };
+                self.snapshots(observed).check_recorded(view, host, group, record)?;
             }
             Some(RaftAudit::SnapshotDeleting { path }) => {
-                self.snapshots.entry(host).or_default().check_deletion(view, host, path)?;
+                let oldest_segment = self.oldest_segments.get(&host).copied().unwrap_or(0);
+                self.snapshots(observed).check_deletion(view, host, oldest_segment, path)?;
             }
             _ => {}
         }
         Ok(())
+    }
+
+    fn snapshots(&mut self, observed: &ObservedEvent<'_>) -> &mut SnapshotFiles {
+        self.snapshots.entry(observed.host).or_default().in_boot(observed.boot)
     }
 
     fn is_durable(

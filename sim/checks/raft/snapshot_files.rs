@@ -1,11 +1,20 @@
 //! The rules of `fsync_before_use` for snapshots. A snapshot that replaces the log is durable, and it
-//! and its bases are kept until a later one replaces it.
+//! and its bases are kept until the WAL durably records a later one.
 
 use std::collections::BTreeMap;
 
+use raft_driver::event::wal_file;
 use seed::check::CheckView;
 
+use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
+
+/// A snapshot, and where its record ends in the WAL.
+pub(super) struct SnapshotRecord {
+    pub(super) path: String,
+    pub(super) wal_segment: u64,
+    pub(super) wal_end: u64,
+}
 
 /// The snapshot files of one host.
 #[derive(Default)]
@@ -15,14 +24,24 @@ pub(super) struct SnapshotFiles {
     bases: BTreeMap<String, Option<String>>,
     /// How many files have been given each name since the boot.
     copies: BTreeMap<String, u32>,
-    /// The snapshot that each group recorded last in this boot.
-    recorded: BTreeMap<u32, String>,
+    /// For each group, the snapshots that its next boot may start from, oldest first.
+    recorded: BTreeMap<u32, Vec<SnapshotRecord>>,
+    boot: u32,
 }
 
 impl SnapshotFiles {
-    pub(super) fn on_boot(&mut self) {
-        self.copies.clear();
-        self.recorded.clear();
+    /// Forgets what applied only to an earlier boot.
+    pub(super) fn in_boot(&mut self, boot: u32) -> &mut SnapshotFiles {
+        if std::mem::replace(&mut self.boot, boot) != boot {
+            self.copies.clear();
+            self.recorded.clear();
+        }
+        self
+    }
+
+    pub(super) fn on_loaded(&mut self, group: u32, path: &str) {
+        self.recorded
+            .insert(group, vec![SnapshotRecord { path: path.into(), wal_segment: 0, wal_end: 0 }]);
     }
 
     pub(super) fn on_named(&mut self, path: &str, base: Option<&String>) {
@@ -36,9 +55,9 @@ impl SnapshotFiles {
         view: &CheckView<'_>,
         host: usize,
         group: u32,
-        path: &str,
+        record: SnapshotRecord,
     ) -> Result<(), BrokenRule> {
-        self.recorded.insert(group, path.into());
+        let path = &record.path;
         // A second copy, as from a repeated transfer, may just be replacing the durable one.
         require!(
             view.is_durable(host, path)
@@ -49,25 +68,34 @@ impl SnapshotFiles {
         );
         for base in self.chain(path).skip(1) {
             require!(
-                view.file_count_with_prefix(host, base) > 0 || is_damaged(view, host),
+                view.file_count_with_prefix(host, base) > 0 || has_corrupted_disk(view, host),
                 "needed_snapshot_deleted",
                 "let {path} replace its log after deleting its base {base}"
             );
         }
+        self.recorded.entry(group).or_default().push(record);
         Ok(())
     }
 
     pub(super) fn check_deletion(
-        &self,
+        &mut self,
         view: &CheckView<'_>,
         host: usize,
+        oldest_segment: u64,
         path: &str,
     ) -> Result<(), BrokenRule> {
-        for recorded in self.recorded.values() {
+        for records in self.recorded.values_mut() {
+            let last_durable = records.iter().rposition(|it| {
+                it.wal_segment < oldest_segment
+                    || view.durable_len(host, &wal_file(it.wal_segment)) >= it.wal_end
+            });
+            records.drain(..last_durable.unwrap_or(0));
+        }
+        for SnapshotRecord { path: recorded, .. } in self.recorded.values().flatten() {
             require!(
-                self.chain(recorded).all(|it| it != path) || is_damaged(view, host),
+                self.chain(recorded).all(|it| it != path) || has_corrupted_disk(view, host),
                 "needed_snapshot_deleted",
-                "deletes {path}, without which it cannot start from {recorded}"
+                "deletes {path}, although its next boot may start from {recorded}"
             );
         }
         Ok(())
@@ -80,8 +108,4 @@ impl SnapshotFiles {
             self.bases.get(*path)?.as_deref().filter(|base| base < path)
         })
     }
-}
-
-fn is_damaged(view: &CheckView<'_>, host: usize) -> bool {
-    view.has_disk_damage(host) || view.has_silent_data_loss(host)
 }

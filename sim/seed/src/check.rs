@@ -161,6 +161,12 @@ impl CheckView<'_> {
         self.world.storage.disk(host).is_durable(path)
     }
 
+    /// Whether a file exists, or is durable and its deletion is not.
+    #[doc(hidden)]
+    pub fn may_survive(&self, host: usize, path: &str) -> bool {
+        self.world.storage.disk(host).files().may_survive(path)
+    }
+
     /// What the host's monotonic clock reads now, in nanoseconds.
     pub fn mono_ns(&self, host: usize) -> u64 {
         self.world.clocks[host].peek_mono(self.now()).0

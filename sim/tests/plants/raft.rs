@@ -75,11 +75,8 @@ const ELECTION_BUGS: &[BugCase] = &[
         .allow_failed_checks(&["converged"]),
 ];
 
-const SNAPSHOT_BUGS: &[BugCase] = &[
-    bug_case("snapshot_never_reported", "converged", LATE_FOLLOWERS_SCENARIO, 20),
-    bug_case("snapshot_installed_before_durable", "kernel", LATE_FOLLOWERS_SCENARIO, 60),
-    bug_case("log_compacted_to_applied", "kernel", LATE_FOLLOWERS_SCENARIO, 40),
-];
+const SNAPSHOT_BUGS: &[BugCase] =
+    &[bug_case("snapshot_never_reported", "converged", LATE_FOLLOWERS_SCENARIO, 20)];
 
 const DELTA_SNAPSHOT_BUGS: &[BugCase] = &[
     bug_case("delta_skips_removed", STATE_MACHINE_CHECK, "sim/tests/scenarios/deltas.toml", 20)

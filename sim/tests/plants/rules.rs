@@ -41,6 +41,9 @@ pub const RAFT_RULE_BUGS: &[BugCase] = &[
     raft("snapshot_installed_before_durable", "kernel", "swarm_busy", 10),
     raft("answer_by_index_alone", "kernel", "swarm", 60),
     raft("delta_base_forgotten", "fsync_before_use", "swarm_settings", 20),
+    raft("boot_deletes_bases", "fsync_before_use", "swarm_disks", 20),
+    raft("snapshot_record_not_awaited", "fsync_before_use", "swarm_busy", 20),
+    raft("fsync_covers_queued_batches", "fsync_before_use", "swarm_busy", 20),
     raft("vote_before_fsync", "fsync_before_use", "swarm_elections", 4),
     raft("term_confirmed_before_fsync", "fsync_before_use", "swarm_settings", 20),
     raft("compact_before_snapshot_durable", "fsync_before_use", "swarm_busy", 4),
@@ -68,8 +71,11 @@ pub const BROKER_RULE_BUGS: &[BugCase] = &[
     broker("flush_counts_writes", "log_durable_as_reported", "swarm_weak", 40),
     broker("flush_timer_restarts", "log_durable_as_reported", "swarm_weak", 40),
     broker("marker_claims_unsynced", "log_durable_as_reported", "swarm_weak", 40),
-    broker("log_retries_fsync", "log_durable_as_reported", "swarm_broker", 40),
+    broker("log_retries_fsync", "log_durable_as_reported", "swarm_broker", 60),
     broker("truncation_deletes_last", "log_durable_as_reported", "swarm_groups", 40),
+    broker("truncation_skips_dir_sync", "log_durable_as_reported", "swarm_groups", 10),
+    broker("segments_deleted_first", "kernel", "swarm_protocol", 10),
+    broker("idle_log_never_flushed", "kernel", "swarm_weak", 20),
     broker("truncation_keeps_index", "log_durable_as_reported", "swarm_groups", 10),
     broker("commit_before_log", "groups_match_log", "swarm_groups", 4),
     broker("truncates_to_watermark", "electable_replicas_complete", "swarm_replicas", 10),
@@ -87,6 +93,28 @@ fn broken_rules_of_raft_and_the_store_are_caught() {
 #[test]
 fn broken_rules_of_the_broker_are_caught() {
     assert_all_caught(BROKER_RULE_BUGS);
+}
+
+/// A node that refuses to start also fails `kernel`, so only the text shows that an assertion did.
+#[test]
+fn assertions_name_their_rules() {
+    let cases = RAFT_RULE_BUGS.iter().chain(BROKER_RULE_BUGS);
+    for BugCase { bug_name, scenario, .. } in cases.filter(|it| it.catching_check == "kernel") {
+        let rule = match *bug_name {
+            "log_compacted_to_applied" | "snapshot_installed_before_durable" => "is compacted only",
+            "answer_by_index_alone" => "result of its own entry",
+            "stale_leader_renews_promise" | "rejected_commit_stored" => "had an effect",
+            "segments_deleted_first" => "start file excludes it",
+            "idle_log_never_flushed" => "with a deferred fsync",
+            _ => panic!("add the assertion that {bug_name} trips"),
+        };
+        let trips = |seed| {
+            let run =
+                program::run_scenario(&format!("{scenario} --seed {seed} --plant {bug_name}"));
+            run["violations"].to_string().contains(rule)
+        };
+        assert!((0..60).any(trips), "{bug_name}");
+    }
 }
 
 #[test]

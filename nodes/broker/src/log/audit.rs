@@ -33,8 +33,12 @@ impl LogShared {
         });
     }
 
-    pub(super) fn audit_truncation_of(&self, base: i64) {
-        self.host.emit(ReplicaAudit::SegmentTruncating { place: self.partition_id.clone(), base });
+    pub(super) fn audit_truncation_of(&self, base: i64, unlinks: bool) {
+        self.host.emit(ReplicaAudit::SegmentTruncating {
+            place: self.partition_id.clone(),
+            base,
+            unlinks,
+        });
     }
 
     /// Reports what the marker that was just written claims.

@@ -201,6 +201,10 @@ impl LogShared {
                 }
             }
             CommitTaskAction::Wait(None) => {
+                assert!(
+                    self.commit_limits.max_fsync_delay.is_none() || self.unsynced.lock().count == 0,
+                    "a log with a deferred fsync sleeps only until it is due"
+                );
                 self.commit_wakeup.notified().await;
                 Some(Ok(()))
             }
@@ -357,6 +361,9 @@ impl LogShared {
 
     /// Returns the time until the next interval-based fsync, or `None` if none is pending.
     fn time_until_fsync(&self) -> Option<Duration> {
+        if self.injected_bugs.idle_log_never_flushed {
+            return None;
+        }
         let interval = self.commit_limits.max_fsync_delay?;
         let since = self.unsynced.lock().first_written_at?;
         Some(interval.saturating_sub(self.host.now().since(since)))

@@ -237,6 +237,9 @@ impl LogShared {
             .await?;
         }
         let start = LogStartCheckpoint::from_replay(&replay, first, base);
+        if self.injected_bugs.segments_deleted_first {
+            self.delete_obsolete_segments(&obsolete).await?;
+        }
         match start.write(&disk, partition_id).await {
             Err(error) if is_disk_full(&error) && !obsolete.is_empty() => {
                 // Deleting an index frees enough space, because it holds as many producers. It is
@@ -250,8 +253,17 @@ impl LogShared {
         }
         self.lock_state().set_start_offsets(first, base);
         self.host.emit(BrokerEvent::LogStarts { place: partition_id.clone(), start: first });
-        // Reads in progress have their segment open and are unaffected.
-        delete_segments(&disk, partition_id, obsolete.iter()).await
+        self.delete_obsolete_segments(&obsolete).await
+    }
+
+    /// Reads in progress have their segment open and are unaffected.
+    async fn delete_obsolete_segments(&self, bases: &[i64]) -> io::Result<()> {
+        let first_base = self.lock_state().first_segment_base;
+        assert!(
+            bases.iter().all(|base| *base < first_base),
+            "a segment is deleted only after the start file excludes it"
+        );
+        delete_segments(&self.host.disk(), &self.partition_id, bases.iter()).await
     }
 
     /// Has the commit task close the active segment if all its records are before `first`.

@@ -184,11 +184,14 @@ impl LogShared {
         let partition_id = &writer.partition_id;
         for segment in later.iter().rev() {
             remove_if_exists(disk, &index_path(partition_id, segment.base_offset)).await?;
-            self.audit_truncation_of(segment.base_offset);
+            self.audit_truncation_of(segment.base_offset, true);
             remove_if_exists(disk, &segment_path(partition_id, segment.base_offset)).await?;
         }
         if !self.injected_bugs.truncation_keeps_index {
             remove_if_exists(disk, &index_path(partition_id, target_base)).await?;
+        }
+        if self.injected_bugs.truncation_skips_dir_sync {
+            return Ok(());
         }
         disk.sync_dir().await
     }
@@ -204,7 +207,7 @@ impl LogShared {
         let name = segment_path(&writer.partition_id, segment.base_offset);
         let file = writer.disk.open(&name, host::OpenMode::Existing).await?;
         if truncates_files {
-            self.audit_truncation_of(segment.base_offset);
+            self.audit_truncation_of(segment.base_offset, false);
             file.truncate(segment.file_len).await?;
         }
         file.sync(LOG_IO_CLASS).await?;

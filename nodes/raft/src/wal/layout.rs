@@ -84,6 +84,8 @@ pub(crate) struct WalLayout {
     unsynced_batches: VecDeque<(u64, u64, FsyncUrgency)>,
     /// The total size of `unsynced_batches`.
     unsynced_bytes: u64,
+    /// The length of the current segment before its first batch.
+    preamble_len: u64,
     /// Whether a segment has been started since boot.
     rolled_since_boot: bool,
     /// New segments for which no event has been emitted yet.
@@ -114,6 +116,7 @@ impl WalLayout {
             last_batch_seq: 0,
             unsynced_batches: VecDeque::new(),
             unsynced_bytes: 0,
+            preamble_len: 0,
             rolled_since_boot: false,
             unreported_rolls: Vec::new(),
             unsubmitted_jobs: Vec::new(),
@@ -142,6 +145,14 @@ impl WalLayout {
     pub(crate) fn end_of_batch(&self) -> WalLocation {
         let segment = self.segments.back().expect("there is a current segment");
         WalLocation { segment: segment.number, end_offset: segment.file_len + self.encoder.len() }
+    }
+
+    /// Returns how much of the current segment new records mark as durable, if that includes a batch.
+    pub(crate) fn marked_durable_end(&self) -> Option<WalLocation> {
+        let segment = self.segments.back()?;
+        let end_offset = segment.file_len.checked_sub(self.unsynced_bytes)?;
+        (end_offset > self.preamble_len)
+            .then_some(WalLocation { segment: segment.number, end_offset })
     }
 
     pub(crate) fn add_hard_state(&mut self, group: u32, hard: &HardState) {
@@ -245,6 +256,7 @@ impl WalLayout {
             }
         }
         let file_len = encoder.len();
+        self.preamble_len = file_len;
         self.unsubmitted_jobs.push(WalJob::RollSegment { segment: number, data: encoder.finish() });
         self.segments.push_back(SegmentMeta {
             number,

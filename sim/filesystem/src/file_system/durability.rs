@@ -96,6 +96,13 @@ impl FileSystem {
             && (self.faked_until(|_| true) > 0 || self.durable()[inode].size() == size)
     }
 
+    /// Whether a power loss could leave a file of this name. After a faked sync, its owner cannot know
+    /// that a deletion is pending, so only the current names count.
+    pub fn may_survive(&self, name: &str) -> bool {
+        self.tree().find_by_name(name).is_some()
+            || (self.faked_until(|_| true) == 0 && self.durable().find_by_name(name).is_some())
+    }
+
     /// The length of the prefix that no pending operation or failed fsync affects. It ignores the
     /// file's changes before `data_end`, and the directory operations before `names_end`.
     pub(super) fn len_before_pending(
