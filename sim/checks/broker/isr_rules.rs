@@ -17,16 +17,17 @@
 //! responds at all. Source: Kafka's replication design, KIP-497 (the controller decides ISR
 //! changes), KIP-841 (which replicas may be elected).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker::event::BrokerEvent;
+use broker::internal::{BrokerSet, MetadataAudit};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::in_sync::IsrTracker;
 use crate::broker::partition::{
     FirstCheckedEpoch, PerPartition, broker_id_of_host, detect_history_reset, format_broker_names,
-    get_or_default, host_of_broker,
+    get_or_default, host_of_broker, set_of_broker,
 };
 use crate::common::entry::define_invariant;
 use crate::common::node::{has_corrupted_disk, node_name};
@@ -61,10 +62,9 @@ struct PossibleIsr {
     proposed_brokers: BTreeSet<i32>,
     /// The brokers that were in the ISR since it last had `min_isr` members.
     former_members: BTreeSet<i32>,
-    /// The first epoch that a follower entered before any leader had started.
-    first_followed_epoch: Option<i32>,
-    /// Whether `former_members` is incomplete, because the partition's first leader never started.
-    has_unknown_former_members: bool,
+    /// The eligible replicas of each leader epoch, from the metadata. No leader may have seen one in
+    /// its ISR, because a broker can apply several changes at once.
+    eligible_by_epoch: BTreeMap<i32, BrokerSet>,
     /// min.insync.replicas, once an acknowledgement has reported it.
     min_isr: Option<usize>,
     /// The highest high watermark that any leader has exposed.
@@ -94,11 +94,12 @@ impl PossibleIsr {
         let had_leader = !self.isr.is_empty();
         let was_in_isr = self.isr.contains(&leader) || self.proposed_brokers.contains(&leader);
         // An eligible leader replica (KIP-966) has left the ISR, but has every visible record.
-        let was_member = self.has_unknown_former_members || self.former_members.contains(&leader);
+        let was_member = self.former_members.contains(&leader)
+            || self
+                .eligible_by_epoch
+                .range(self.latest_epoch..epoch)
+                .any(|(_, set)| set & set_of_broker(leader) != 0);
         let is_eligible = was_member && durable_end >= self.max_watermark;
-        if let Some(first_epoch) = self.first_followed_epoch.take() {
-            self.has_unknown_former_members = first_epoch < epoch;
-        }
         let before = self.replace_isr(isr);
         self.latest_epoch = epoch;
         if !had_leader || was_in_isr || is_eligible || unclean {
@@ -117,7 +118,6 @@ impl PossibleIsr {
             self.former_members.extend(&self.isr);
         } else {
             self.former_members.clear();
-            self.has_unknown_former_members = false;
         }
         self.proposed_brokers.clear();
         std::mem::replace(&mut self.isr, isr.to_vec())
@@ -155,6 +155,11 @@ impl IsrRules {
         let partition = get_or_default(&mut self.partitions, partition_id);
         partition.first_checked_epoch.raise(epoch);
         partition.max_watermark = 0;
+    }
+
+    fn on_eligible(&mut self, partition_id: &broker::PartitionId, epoch: i32, brokers: BrokerSet) {
+        let partition = get_or_default(&mut self.partitions, partition_id);
+        *partition.eligible_by_epoch.entry(epoch).or_default() |= brokers;
     }
 
     /// Returns a violation text if the ISR change adds a replica that lacks records below the high
@@ -245,13 +250,6 @@ impl IsrRules {
                 get_or_default(&mut self.partitions, place).on_topic_deleted(*epoch);
                 (place, None)
             }
-            BrokerEvent::FollowerBegins { place, epoch, .. } => {
-                let partition = get_or_default(&mut self.partitions, place);
-                if partition.isr.is_empty() {
-                    partition.first_followed_epoch.get_or_insert(*epoch);
-                }
-                (place, None)
-            }
             BrokerEvent::IsrAsked { place, epoch, isr } => {
                 let partition = get_or_default(&mut self.partitions, place);
                 if *epoch == partition.latest_epoch {
@@ -295,7 +293,7 @@ impl IsrRules {
 }
 
 impl Check for IsrRules {
-    hears!(BrokerEvent);
+    hears!(BrokerEvent, MetadataAudit);
     compares!(|check| check.compared_count);
     violation_code!(|check| check.broken_rule);
 
@@ -304,6 +302,11 @@ impl Check for IsrRules {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
+        if let Some(MetadataAudit::Applied { image, .. }) = observed.get() {
+            for (place, partition) in image.partitions.iter().filter(|(_, it)| it.eligible != 0) {
+                self.on_eligible(place, partition.leader_epoch, partition.eligible);
+            }
+        }
         let Some(event) = observed.get() else { return Ok(()) };
         if let Some((partition_id, epoch)) = detect_history_reset(observed, view) {
             self.forget_epochs_before(partition_id, epoch);
@@ -421,18 +424,19 @@ mod tests {
     }
 
     #[test]
-    fn first_leader_that_never_started_was_in_the_isr() {
-        let elect_n1_after_following = |epoch| {
-            let follows = BrokerEvent::FollowerBegins { place: test_partition(), epoch, leader: 1 };
-            let n2_leads = leader_begins_event(2, 0, &[2]);
-            run_check_on_events(&[
-                (1, follows),
-                (1, n2_leads),
+    fn eligible_replica_may_lead_although_no_leader_saw_it_in_the_isr() {
+        let n1_may_lead = |eligible_epoch, eligible_broker, watermark| {
+            let mut check = IsrRules::default();
+            check.on_eligible(&test_partition(), eligible_epoch, set_of_broker(eligible_broker));
+            let events = [
+                (1, leader_begins_event(2, 0, &[2])),
+                (1, watermark_event(2, watermark)),
                 (0, leader_begins_event(4, 0, &[1])),
-            ])
+            ];
+            events.iter().all(|(host, event)| check.check_event(*host, event, |_| false).is_ok())
         };
-        elect_n1_after_following(1).unwrap();
-        elect_n1_after_following(2).unwrap_err();
+        assert!(n1_may_lead(2, 1, 0));
+        assert!(!n1_may_lead(1, 1, 0) && !n1_may_lead(2, 3, 0) && !n1_may_lead(2, 1, 5));
     }
 
     #[test]
