@@ -4,7 +4,7 @@
 //! - It responds to a heartbeat once the term is durable.
 //! - It starts from a recovered WAL once that is durable.
 //! - It records a snapshot in its WAL once the file and its name are durable.
-//! - It deletes a snapshot, or its bases, once the record of a later one is durable.
+//! - It compacts its log, and deletes the previous snapshot and its bases, once that record is durable.
 //! - Its WAL records mark only durable bytes as durable. Nodes report a sample of these marks.
 //!
 //! Durability comes from the simulator, so no power loss has to follow. `fsync_before_ack` does the
@@ -72,6 +72,9 @@ impl FsyncBeforeUse {
                     "started from {path} before that file was durable"
                 );
             }
+            Some(&RaftEvent::SnapshotFinished { group, index, .. }) => {
+                self.snapshots(observed, view).check_finished(view, host, group, index)?;
+            }
             Some(&RaftEvent::WalRolled { segment, .. }) => {
                 self.newest_segments.insert(host, segment);
             }
@@ -114,27 +117,33 @@ impl FsyncBeforeUse {
                 );
             }
             Some(RaftAudit::SnapshotNamed { path, base }) => {
-                self.snapshots(observed).on_named(path, base.as_ref());
+                self.snapshots(observed, view).on_named(path, base.as_ref());
             }
             Some(RaftAudit::SnapshotLoaded { group, path }) => {
-                self.snapshots(observed).on_loaded(*group, path);
+                self.snapshots(observed, view).on_loaded(*group, path);
             }
             Some(&RaftAudit::SnapshotRecorded { group, ref path, wal_segment, wal_end }) => {
                 self.compared_count += 1;
                 let record = SnapshotRecord { path: path.clone(), wal_segment, wal_end };
-                self.snapshots(observed).check_recorded(view, host, group, record)?;
+                self.snapshots(observed, view).check_recorded(view, host, group, record)?;
             }
             Some(RaftAudit::SnapshotDeleting { path }) => {
-                let oldest_segment = self.oldest_segments.get(&host).copied().unwrap_or(0);
-                self.snapshots(observed).check_deletion(view, host, oldest_segment, path)?;
+                self.snapshots(observed, view).check_deletion(view, host, path)?;
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn snapshots(&mut self, observed: &ObservedEvent<'_>) -> &mut SnapshotFiles {
-        self.snapshots.entry(observed.host).or_default().in_boot(observed.boot)
+    fn snapshots(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> &mut SnapshotFiles {
+        let host = observed.host;
+        let files = self.snapshots.entry(host).or_default().in_boot(observed.boot);
+        files.advance(view, host, self.oldest_segments.get(&host).copied().unwrap_or(0));
+        files
     }
 
     fn is_durable(

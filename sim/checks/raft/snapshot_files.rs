@@ -13,6 +13,7 @@ use crate::common::rule::BrokenRule;
 pub(super) struct SnapshotRecord {
     pub(super) path: String,
     pub(super) wal_segment: u64,
+    /// 0 once the record is known to be durable.
     pub(super) wal_end: u64,
 }
 
@@ -77,20 +78,44 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    pub(super) fn check_deletion(
-        &mut self,
-        view: &CheckView<'_>,
-        host: usize,
-        oldest_segment: u64,
-        path: &str,
-    ) -> Result<(), BrokenRule> {
+    /// Forgets the snapshots that a durable record has superseded.
+    pub(super) fn advance(&mut self, view: &CheckView<'_>, host: usize, oldest_segment: u64) {
         for records in self.recorded.values_mut() {
             let last_durable = records.iter().rposition(|it| {
                 it.wal_segment < oldest_segment
                     || view.durable_len(host, &wal_file(it.wal_segment)) >= it.wal_end
             });
-            records.drain(..last_durable.unwrap_or(0));
+            if let Some(at) = last_durable {
+                records.drain(..at);
+                records[0].wal_end = 0;
+            }
         }
+    }
+
+    /// Checks a node's own snapshot at `index`, up to which it will now compact its WAL.
+    pub(super) fn check_finished(
+        &self,
+        view: &CheckView<'_>,
+        host: usize,
+        group: u32,
+        index: u64,
+    ) -> Result<(), BrokenRule> {
+        let path = format!("snap/{group}-{index:016}");
+        let mut records = self.recorded.get(&group).into_iter().flatten();
+        require!(
+            records.all(|it| it.path != path || it.wal_end == 0) || has_corrupted_disk(view, host),
+            "snapshot_record_not_durable",
+            "compacts its log before the WAL's record of {path} is durable"
+        );
+        Ok(())
+    }
+
+    pub(super) fn check_deletion(
+        &self,
+        view: &CheckView<'_>,
+        host: usize,
+        path: &str,
+    ) -> Result<(), BrokenRule> {
         for SnapshotRecord { path: recorded, .. } in self.recorded.values().flatten() {
             require!(
                 self.chain(recorded).all(|it| it != path) || has_corrupted_disk(view, host),
