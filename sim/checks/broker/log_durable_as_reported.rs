@@ -6,8 +6,8 @@
 //! that are durable. After a failed fsync they are not, whatever a retry returns.
 //!
 //! The other checks of replication trust the durable offsets that brokers report. This one takes
-//! durability from the simulator, so no power loss has to follow. Not checked: a host whose durable
-//! data a fault has damaged.
+//! durability from the simulator, so no power loss has to follow. Damage to durable data does not
+//! affect it.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,6 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
-use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -53,14 +52,14 @@ impl LogDurableAsReported {
         match (observed.get(), observed.get()) {
             (Some(ReplicaAudit::SegmentSynced { place, base }), _) => {
                 self.forget_unsynced(host, place);
-                self.compared_count += u64::from(!has_corrupted_disk(view, host));
+                self.compared_count += 1;
                 check_durable(view, host, self.segment_path(place, *base))
             }
             (Some(ReplicaAudit::MarkerWritten { place, base, durable_bytes }), _) => {
                 let path = self.segment_path(place, *base);
                 let durable_len = view.durable_len(host, path);
                 require!(
-                    *durable_bytes <= durable_len || has_corrupted_disk(view, host),
+                    *durable_bytes <= durable_len,
                     "marker_not_durable",
                     "marks {durable_bytes} bytes of {path} as durable, but only {durable_len} would \
                      survive a power loss"
@@ -99,6 +98,13 @@ impl LogDurableAsReported {
             }
             (Some(ReplicaAudit::SegmentTruncating { place, base, unlinks }), _) => {
                 self.check_truncation(view, host, place, *base, *unlinks)
+            }
+            // A reset has discarded the writes.
+            (Some(ReplicaAudit::LogState { place, log }), _)
+                if log.end == log.first_segment_base =>
+            {
+                self.forget_unsynced(host, place);
+                Ok(())
             }
             (_, Some(BrokerEvent::LogStarts { place, .. })) => {
                 check_durable(view, host, &format!("log/{place}/start"))
@@ -140,7 +146,7 @@ impl LogDurableAsReported {
                 view.may_survive(host, path)
             };
             require!(
-                !remains || has_corrupted_disk(view, host),
+                !remains,
                 "truncated_out_of_order",
                 "truncates segment {base} of {place} while {path} could survive a power loss"
             );
@@ -151,7 +157,7 @@ impl LogDurableAsReported {
 
 fn check_durable(view: &CheckView<'_>, host: usize, path: &str) -> Result<(), BrokenRule> {
     require!(
-        view.is_durable(host, path) || has_corrupted_disk(view, host),
+        view.is_durable(host, path),
         "not_durable",
         "counts on {path}, but only {} bytes of it would survive a power loss",
         view.durable_len(host, path)

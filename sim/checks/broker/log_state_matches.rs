@@ -6,8 +6,8 @@
 //! A leader appends only the batch that this state expects next from its producer, and none of a
 //! superseded producer epoch.
 //!
-//! Not checked: a host whose durable data a fault has damaged, and a log after a change of
-//! `max_producers`. Source: KIP-98 and KIP-101.
+//! Not checked: a host whose durable data a fault has damaged, a log that was recovered from a disk
+//! that has lost data, and a log after a change of `max_producers`. Source: KIP-98 and KIP-101.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,6 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
-use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -32,6 +31,8 @@ const DUPLICATE_WINDOW: usize = 5;
 
 #[derive(Default)]
 struct LogModel {
+    /// The boot in which the log was last empty.
+    boot: u32,
     /// All batches of idempotent producers since the log was created or reset.
     history: Vec<(i64, ProducedBatch)>,
     epochs: Vec<(i32, i64)>,
@@ -187,10 +188,17 @@ impl LogStateMatches {
         if log.end == 0 || was_reset {
             self.logs.insert(
                 key.clone(),
-                LogModel { max_producers: log.max_producers, was_reset, ..LogModel::default() },
+                LogModel {
+                    boot: observed.boot,
+                    max_producers: log.max_producers,
+                    was_reset,
+                    ..LogModel::default()
+                },
             );
-        } else if has_corrupted_disk(view, host)
-            || self.logs.get(&key).is_some_and(|it| it.max_producers != log.max_producers)
+        } else if let Some(model) = self.logs.get(&key)
+            && (view.has_disk_damage(host)
+                || (view.has_silent_data_loss(host) && model.boot != observed.boot)
+                || model.max_producers != log.max_producers)
         {
             self.logs.remove(&key);
         }

@@ -18,7 +18,6 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
-use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 use crate::raft::group::format_group_suffix;
 use crate::raft::snapshot_files::{SnapshotFiles, SnapshotRecord};
@@ -65,15 +64,13 @@ impl FsyncBeforeUse {
                 );
                 let path = wal_file(self.newest_segments.get(&host).copied().unwrap_or(0));
                 require!(
-                    view.is_durable(host, &path)
-                        || view.file_bytes_with_prefix(host, &path) == 0
-                        || has_corrupted_disk(view, host),
+                    view.is_durable(host, &path) || view.file_bytes_with_prefix(host, &path) == 0,
                     "recovered_not_durable",
                     "started from {path} before that file was durable"
                 );
             }
             Some(&RaftEvent::SnapshotFinished { group, index, .. }) => {
-                self.snapshots(observed, view).check_finished(view, host, group, index)?;
+                self.snapshots(observed, view).check_finished(group, index)?;
             }
             Some(&RaftEvent::WalRolled { segment, .. }) => {
                 self.newest_segments.insert(host, segment);
@@ -111,7 +108,7 @@ impl FsyncBeforeUse {
             Some(&RaftAudit::WalMarkedDurable { wal_segment, wal_end }) => {
                 let path = wal_file(wal_segment);
                 require!(
-                    view.durable_len(host, &path) >= wal_end || has_corrupted_disk(view, host),
+                    view.durable_len(host, &path) >= wal_end,
                     "mark_not_durable",
                     "marks {wal_end} bytes of {path} as durable before they are"
                 );

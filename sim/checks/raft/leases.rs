@@ -6,6 +6,8 @@
 //! none of these metrics. `lease_gap_cut_off` is 1 if the heal phase starts during a gap, or before
 //! any lease was extended after the last fault.
 //!
+//! A lease on a stopped clock does not expire, so it leaves no gap even if its holder serves nothing.
+//!
 //! An expiry moves in virtual time only when a fault changes a clock, so the frequent events can be
 //! ignored. If a fault slows a clock without any event, a gap may start too early.
 

@@ -1,12 +1,12 @@
 //! The rules of `fsync_before_use` for snapshots. A snapshot that replaces the log is durable, and it
-//! and its bases are kept until the WAL durably records a later one.
+//! and its bases are kept until the WAL durably records a later one. A node finds the bases through
+//! the files' headers, so on a damaged disk it may delete one.
 
 use std::collections::BTreeMap;
 
 use raft_driver::event::wal_file;
 use seed::check::CheckView;
 
-use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 
 /// A snapshot, and where its record ends in the WAL.
@@ -61,15 +61,13 @@ impl SnapshotFiles {
         let path = &record.path;
         // A second copy, as from a repeated transfer, may just be replacing the durable one.
         require!(
-            view.is_durable(host, path)
-                || self.copies.get(path) > Some(&1)
-                || view.has_silent_data_loss(host),
+            view.is_durable(host, path) || self.copies.get(path) > Some(&1),
             "snapshot_not_durable",
             "let {path} replace its log before that file was durable"
         );
         for base in self.chain(path).skip(1) {
             require!(
-                view.file_count_with_prefix(host, base) > 0 || has_corrupted_disk(view, host),
+                view.file_count_with_prefix(host, base) > 0 || view.has_disk_damage(host),
                 "needed_snapshot_deleted",
                 "let {path} replace its log after deleting its base {base}"
             );
@@ -93,17 +91,11 @@ impl SnapshotFiles {
     }
 
     /// Checks a node's own snapshot at `index`, up to which it will now compact its WAL.
-    pub(super) fn check_finished(
-        &self,
-        view: &CheckView<'_>,
-        host: usize,
-        group: u32,
-        index: u64,
-    ) -> Result<(), BrokenRule> {
+    pub(super) fn check_finished(&self, group: u32, index: u64) -> Result<(), BrokenRule> {
         let path = format!("snap/{group}-{index:016}");
         let mut records = self.recorded.get(&group).into_iter().flatten();
         require!(
-            records.all(|it| it.path != path || it.wal_end == 0) || has_corrupted_disk(view, host),
+            records.all(|it| it.path != path || it.wal_end == 0),
             "snapshot_record_not_durable",
             "compacts its log before the WAL's record of {path} is durable"
         );
@@ -118,7 +110,7 @@ impl SnapshotFiles {
     ) -> Result<(), BrokenRule> {
         for SnapshotRecord { path: recorded, .. } in self.recorded.values().flatten() {
             require!(
-                self.chain(recorded).all(|it| it != path) || has_corrupted_disk(view, host),
+                self.chain(recorded).all(|it| it != path) || view.has_disk_damage(host),
                 "needed_snapshot_deleted",
                 "deletes {path}, although its next boot may start from {recorded}"
             );

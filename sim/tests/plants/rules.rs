@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::broker::DATA_LOSS_CHECKS;
-use crate::planted::{BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case};
+use crate::planted::{
+    BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case, failed_checks_in_sweep,
+};
 use crate::program;
 
 const fn raft(bug: &'static str, check: &'static str, swarm: &'static str, seeds: u64) -> BugCase {
@@ -115,6 +117,25 @@ fn assertions_name_their_rules() {
         };
         assert!((0..60).any(trips), "{bug_name}");
     }
+}
+
+#[test]
+fn wiped_disk_is_checked_like_any_other() {
+    for (node, bug, check) in [
+        ("broker", "marker_claims_unsynced", "log_durable_as_reported"),
+        ("store", "compact_before_snapshot_durable", "fsync_before_use"),
+    ] {
+        let scenario = format!("sim/tests/scenarios/wiped_{node}.toml");
+        assert_eq!(program::run_scenario(&scenario)["verdict"], "pass");
+        let run = program::run_scenario(&format!("{scenario} --plant {bug}"));
+        assert_eq!(run["violations"][0]["check"], check, "{run}");
+    }
+}
+
+#[test]
+fn reset_log_owes_no_fsync() {
+    let line = "sim/tests/scenarios/follower_resets.toml --seeds 0..10";
+    assert_eq!(failed_checks_in_sweep("resets", line), BTreeSet::new());
 }
 
 #[test]
