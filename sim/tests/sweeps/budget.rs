@@ -40,9 +40,11 @@ fn every_swarm_runs_without_time_and_only_resume_adds_seeds() {
     }
     dir.run_wavetank("sweep store --budget 0s --resume")
         .assert_exit_and_phrases(0, &["major seeds 0..8", "base seeds 0..8"]);
-    write_variant(&dir, "major", "ci.weight = 3\nduration = '3s'");
+    write_variant(&dir, "variant", "ci.weight = 1");
+    dir.run_wavetank("sweep variant --budget 0s").assert_exit_and_phrases(0, &["seeds 0..4"]);
+    write_variant(&dir, "variant", "ci.weight = 1\nduration = '3s'");
     dir.run_wavetank("sweep store --budget 0s --resume")
-        .assert_exit_and_phrases(0, &["starting over", "major seeds 0..4", "base seeds 0..12"]);
+        .assert_exit_and_phrases(0, &["starting over", "variant seeds 0..4", "base seeds 0..12"]);
 }
 
 #[test]
@@ -57,7 +59,7 @@ fn table_names_the_states_that_a_swarm_never_reached() {
     let dir = project("unreached");
     write_variant(&dir, "major", "ci.weight = 3\ncheck.sometimes = ['snapshot_installed']");
     dir.run_wavetank("sweep store --budget 0s")
-        .assert_exit_and_phrases(5, &["(never reached: snapshot_installed)"]);
+        .assert_exit_and_phrases(0, &["(never reached: snapshot_installed)"]);
 }
 
 #[test]
