@@ -40,7 +40,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: sweep
-          image: registry.example/wavetank:0.1.0
+          image: registry.example/wavetank:0.2.0
           command:
             - sh
             - -c
@@ -76,7 +76,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: merge
-          image: registry.example/wavetank:0.1.0
+          image: registry.example/wavetank:0.2.0
           command:
             - sh
             - -c
