@@ -324,8 +324,9 @@ macro_rules! link_settings {
                 direction: crate::Direction = "both";
                 /// The hosts on the other side: the other nodes, the clients, or both.
                 others: crate::LinkPeers = "nodes";
-                /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1",
-                /// "n2"], ["n3"]].
+                /// Instead of `on`: one link, `["n1", "n3"]`, or all links between groups,
+                /// `[["n1", "n2"], ["n3"]]`. Other links are unaffected. `leader` and `follower` may
+                /// replace a name, and `direction = "out"` means left to right.
                 between: seed::plan::HostGroups = "";
             }
         }

@@ -16,7 +16,7 @@ pub use changes::{CheckFlags, RunOverrideArgs};
 pub use debug::{GdbProcessArg, ProgramDebugArgs, StopArg};
 pub use findings::CiReportArgs;
 pub use runner::{InconclusiveLimitArgs, SweepRunnerArgs};
-pub use search::SearchArgs;
+pub use search::{SearchArgs, detached_file_error, word_after_search};
 pub use values::{
     crash_model_parser, parse_env_var, parse_memory_limit, parse_seed, parse_seed_range, setting,
 };

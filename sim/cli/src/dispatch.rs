@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use kernel::error::Error;
 use kernel::outcome::exit;
@@ -20,7 +20,7 @@ use crate::help;
 /// The parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "cargo wavetank", bin_name = "cargo wavetank", version)]
-struct CommandLine {
+pub struct CommandLine {
     /// The command to run.
     #[command(subcommand)]
     command: Option<CliCommand>,
@@ -106,9 +106,22 @@ pub fn main(session: &Session) -> Result<i32, Error> {
         .override_help(help)
         .try_get_matches_from(crate::args::expand_aimed_seed(std::env::args_os()));
     match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
-        Ok(CommandLine { command: Some(command) }) => dispatch(session, command),
+        Ok(CommandLine { command: Some(command) }) => {
+            if let CliCommand::Merge(_) = command
+                && let Some(file) = crate::args::word_after_search(&arguments)
+                && !Path::new(file).is_dir()
+            {
+                return Err(crate::args::detached_file_error(file));
+            }
+            dispatch(session, command)
+        }
         Ok(CommandLine { command: None }) => tour::cmd_tour(session, &tour::TourArgs::default()),
-        Err(error) => Ok(report_clap_error(&error)),
+        Err(error) => match crate::args::word_after_search(&arguments) {
+            Some(file) if is_surplus_positional(&error) => {
+                Err(crate::args::detached_file_error(file))
+            }
+            _ => Ok(report_clap_error(&error)),
+        },
     }
 }
 
@@ -119,7 +132,7 @@ fn dispatch(session: &Session, command: CliCommand) -> Result<i32, Error> {
         CliCommand::Storm(args) => storm::cmd_storm(session, &args),
         CliCommand::Crash(args) => crash::cmd_crash(session, &args),
         CliCommand::List(args) => list::cmd_list(session, &args),
-        CliCommand::Explain(args) => explain::cmd_explain(session, &args),
+        CliCommand::Explain(args) => explain::cmd_explain(session, CommandLine::command(), &args),
         CliCommand::Show(args) => show::cmd_show(session, &args),
         CliCommand::Run(args) => run::cmd_run(session, &args),
         CliCommand::Verify(args) => verify::cmd_verify(session, &args),
@@ -150,6 +163,11 @@ fn dispatch(session: &Session, command: CliCommand) -> Result<i32, Error> {
         CliCommand::Witness(args) => witness::cmd_witness(session, &args),
         CliCommand::Study(args) => study::cmd_study(session, &args),
     }
+}
+
+fn is_surplus_positional(error: &clap::Error) -> bool {
+    error.kind() == ErrorKind::UnknownArgument
+        && error.get(ContextKind::InvalidArg).is_some_and(|it| !it.to_string().starts_with('-'))
 }
 
 /// Prints a clap error and returns the exit code. Help and version go to stdout and succeed;

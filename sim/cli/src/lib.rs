@@ -37,6 +37,21 @@ mod commands;
 mod compat;
 mod dispatch;
 mod help;
+mod reference;
+
+/// For this repository's tests. It may change in any version.
+#[doc(hidden)]
+pub mod internal {
+    use clap::CommandFactory;
+    pub use report::reference::markdown::render_pages;
+    pub use report::reference::{Entry, Topic};
+
+    /// Returns every entry of the reference.
+    pub fn reference_entries(registry: &kernel::registry::Registry) -> Vec<Entry> {
+        let root = crate::dispatch::CommandLine::command();
+        report::reference::entries(registry, crate::reference::command_entries(root, "wavetank"))
+    }
+}
 
 #[cfg(not(without_compat))]
 #[doc(hidden)]

@@ -7,86 +7,68 @@
 /// A term and its definition.
 pub(crate) type GlossaryEntry = (&'static str, &'static str);
 
-/// The whole glossary, as category names with their terms.
-pub(crate) const GLOSSARY_BY_CATEGORY: &[(&str, &[GlossaryEntry])] = &[
-    ("verdict of a run", VERDICT_TERMS),
-    ("failure class", FAILURE_CLASS_TERMS),
-    ("reason why a fault had no effect", NO_EFFECT_REASON_TERMS),
-    ("status of a saved plan", PLAN_STATUS_TERMS),
-    ("heading or column", HEADING_TERMS),
-    ("term", GENERAL_TERMS),
-];
-
-const GENERAL_TERMS: &[GlossaryEntry] = &[
-    (
-        "blackout",
-        "The final fault of a run: all hosts lose power at the same time, and clients then read \
-         back their acknowledged writes.",
-    ),
-    (
-        "digest",
-        "A hash of everything that happened in a run. Two runs with the same digest are identical.",
-    ),
-    (
-        "heal",
-        "The phase in which all faults end. `eventually` checks must then hold within the time \
-         given by `settle`.",
-    ),
-    (
-        "plant",
-        "An injected bug: a deliberate defect in a node, enabled with --plant, to test whether a \
-         check detects it.",
-    ),
-];
-
-const VERDICT_TERMS: &[GlossaryEntry] = &[
-    ("pass", "All checks held, and at least `min_acks` operations were acknowledged."),
+pub(crate) const VERDICT_TERMS: &[GlossaryEntry] = &[
+    ("pass", "No check failed, and the run tested something. Exit code 0."),
     (
         "fail",
-        "A check was violated, or the run hit an error or a limit. The failure class says which.",
+        "A check failed, a node panicked, or the run hit a limit. The failure class says which, \
+         and determines the exit code.",
     ),
     (
         "shown",
-        "All checks held, and the run had every symptom that the scenario lists under [shows].",
+        "The run had every symptom in `shows.symptoms`, and no other check failed. Next to its \
+         fix, a scenario is labelled `reproduced`, and the fix `fixed`. Exit code 0.",
     ),
     (
         "not_shown",
-        "All checks held, but a symptom that the scenario lists under [shows] was missing.",
+        "All checks held, but a symptom that the scenario lists under [shows] was missing. Exit \
+         code 5.",
     ),
-    ("vacuous", "Fewer than `min_acks` operations were acknowledged, so the run tested nothing."),
+    (
+        "vacuous",
+        "No check failed, but the run tested nothing: it had fewer than `check.min_acks` \
+         acknowledged operations, or a workload or check had nothing to work on. Each is judged \
+         separately, so a busy producer does not hide an idle consumer; `explain NAME` gives its \
+         rule. A run in which no check compared anything is vacuous too, unless it has only the \
+         default checks of programs. Exit code 6.",
+    ),
     (
         "unknown",
-        "A check was inconclusive, or the seed could not be run. A sweep tolerates a small \
-         fraction of such seeds.",
+        "The simulator could not decide, for example after an unsupported syscall, or the seed \
+         could not be run. A sweep tolerates a small fraction of such seeds. Exit code 6.",
     ),
     (
         "flaky",
         "A sweep ran the seed twice and the runs differed, so neither result is reliable. See \
-         `verify`.",
+         `verify`. Exit code 4.",
     ),
 ];
 
-const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
-    ("safety", "An invariant (an `always` check) was violated."),
+pub(crate) const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
+    ("safety", "An invariant (an `always` check) was violated. Exit code 1."),
     (
         "liveness",
         "A liveness property (an `eventually` check) did not hold in time after all faults were \
-         healed.",
+         healed. Exit code 2.",
     ),
-    ("panic", "A node panicked, and no injected fault explains the panic."),
-    ("nondeterminism", "Two runs of the same seed differed."),
-    ("livelock", "A task keeps waking itself, so virtual time does not advance."),
-    ("deadlock", "All tasks are blocked waiting for each other."),
+    ("panic", "A node panicked, and no injected fault explains the panic. Exit code 3."),
+    ("nondeterminism", "Two runs of the same seed differed. Exit code 4."),
+    ("livelock", "A task keeps waking itself, so virtual time does not advance. Exit code 7."),
+    ("deadlock", "All tasks are blocked waiting for each other. Exit code 7."),
     (
         "memory",
         "The run used more memory than `limits.memory`, or its process or programs used more than \
-         the sweep's --memory, or a program printed without end.",
+         the sweep's --memory, or a program printed without end. Exit code 8.",
     ),
-    ("time", "The run exceeded `limits.polls`, or took more wall time than --seed-timeout."),
-    ("died", "The worker process died while running the seed, on both attempts."),
+    (
+        "time",
+        "The run exceeded `limits.polls`, or took more wall time than --seed-timeout. Exit code \
+         8.",
+    ),
+    ("died", "The worker process died while running the seed, on both attempts. Exit code 8."),
 ];
 
-const NO_EFFECT_REASON_TERMS: &[GlossaryEntry] = &[
+pub(crate) const NO_EFFECT_REASON_TERMS: &[GlossaryEntry] = &[
     ("late", "The load phase or the run ended before the fault was due."),
     ("no_event", "The event that triggers the fault did not occur, or did not occur often enough."),
     (
@@ -103,7 +85,7 @@ const NO_EFFECT_REASON_TERMS: &[GlossaryEntry] = &[
     ("unmet", "The fault fired, but there was no activity for it to affect."),
 ];
 
-const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
+pub(crate) const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
     ("fails", "The plan still fails in the same way: the bug is not fixed. This fails the sweep."),
     (
         "fails_otherwise",
@@ -132,7 +114,7 @@ const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
 ];
 
 #[rustfmt::skip]
-const HEADING_TERMS: &[GlossaryEntry] = &[
+pub(crate) const HEADING_TERMS: &[GlossaryEntry] = &[
     // Runs.
     ("symptoms", "The symptoms listed under [shows], each with its measured value and whether it was present."),
     ("plan", "The faults that fired: time, kind, hosts, trigger, duration and parameters."),
@@ -226,7 +208,7 @@ pub const fn checked_glossary_term(word: &'static str) -> &'static str {
         }
         i += 1;
     }
-    panic!("this heading has no definition; add it to HEADINGS in glossary.rs")
+    panic!("this heading has no definition; add it to HEADING_TERMS in glossary.rs")
 }
 
 /// Applies [`checked_glossary_term`] to each non-empty column name, and returns the names.

@@ -51,6 +51,8 @@ pub mod list;
 #[cfg(feature = "full")]
 pub mod log;
 pub mod progress;
+#[cfg(feature = "full")]
+pub mod reference;
 pub mod run;
 #[cfg(feature = "full")]
 pub mod show;

@@ -6,38 +6,98 @@ use std::collections::{BTreeMap, BTreeSet};
 use kernel::session::Session;
 use serde::Serialize;
 
-use crate::explain::trigger_event_groups;
+use crate::reference::Topic;
+use crate::reference::programs::{self, Support};
+use crate::reference::registered::trigger_event_groups;
 use crate::table::{render_table, truncate_line, wrap_text};
 use crate::terminal::ColourMode;
 
 /// A heading, and names with their descriptions.
 type ListSection = (&'static str, Vec<(String, String)>);
 
-fn list_sections(session: &Session) -> [ListSection; 10] {
+/// Which names to list.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Every name.
+    All,
+    /// Only what applies to unmodified programs.
+    Programs,
+}
+
+impl Scope {
+    fn includes(self, topic: Topic, name: &str) -> bool {
+        self == Scope::All || programs::support(topic, name) != Support::No
+    }
+
+    fn includes_scenario(self, session: &Session, name: &str) -> bool {
+        self == Scope::All
+            || session.library.load(name, &[]).is_ok_and(|it| it.cluster.node.0 == programs::NODE)
+    }
+
+    fn includes_study(self, session: &Session, name: &str) -> bool {
+        self == Scope::All
+            || session
+                .library
+                .study(name)
+                .is_ok_and(|it| self.includes_scenario(session, &it.scenario))
+    }
+}
+
+fn swarms_by_node(session: &Session, scope: Scope) -> BTreeMap<String, Vec<String>> {
+    let mut swarms = session.library.swarms_by_node().unwrap_or_default();
+    swarms.retain(|node, _| scope.includes(Topic::Node, node));
+    swarms
+}
+
+/// Returns (emitters, event names).
+fn event_groups(session: &Session, scope: Scope) -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
+    let mut groups: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
+    for (mut emitters, events) in trigger_event_groups(session.registry) {
+        emitters
+            .retain(|it| session.registry.node(it).is_none() || scope.includes(Topic::Node, it));
+        match groups.iter_mut().find(|(known, _)| *known == emitters) {
+            Some((_, known)) => known.extend(events),
+            None if emitters.is_empty() => {}
+            None => groups.push((emitters, events)),
+        }
+    }
+    groups
+}
+
+fn list_sections(session: &Session, scope: Scope) -> [ListSection; 10] {
     let library = &session.library;
     let registry = session.registry;
     let titled = |names: Vec<String>, title: &dyn Fn(&str) -> Option<String>| {
         let title = |name: &str| title(name).unwrap_or_else(|| "(unreadable)".to_string());
         names.into_iter().map(|name| (name.clone(), title(&name))).collect()
     };
-    let to_owned = |all: &mut dyn Iterator<Item = (&str, &str)>| {
+    let to_owned = |topic, all: &mut dyn Iterator<Item = (&str, &str)>| {
+        let all = all.filter(|(word, _)| scope.includes(topic, word));
         all.map(|(word, about)| (word.to_string(), about.to_string())).collect()
     };
     // Several nodes may have the same injected bug.
     let mut seen = BTreeSet::new();
     let bugs = registry.nodes.iter().flat_map(|n| n.plants).copied();
     let mut bugs = bugs.filter(|(word, _)| seen.insert(*word));
+    let mut scenarios = library.scenario_names();
+    scenarios.retain(|name| scope.includes_scenario(session, name));
+    let mut studies = library.study_names_for_listing();
+    studies.retain(|name| scope.includes_study(session, name));
+    let reports = if scope == Scope::All { library.published_report_names() } else { Vec::new() };
     [
-        ("scenarios", titled(library.scenario_names(), &|name| library.scenario_title(name))),
+        ("scenarios", titled(scenarios, &|name| library.scenario_title(name))),
         ("suites", titled(library.suite_names(), &|name| library.scenario_title(name))),
-        ("studies", titled(library.study_names_for_listing(), &|name| library.study_title(name))),
-        ("reports", titled(library.published_report_names(), &|name| library.report_title(name))),
-        ("nodes", to_owned(&mut registry.nodes.iter().map(|w| (w.word, w.about)))),
-        ("workloads", to_owned(&mut registry.workloads.iter().map(|w| (w.word, w.about)))),
-        ("faults", to_owned(&mut registry.faults.iter().map(|w| (w.word, w.about)))),
-        ("checks", to_owned(&mut registry.checks.iter().map(|w| (w.word, w.about)))),
-        ("injected bugs (--plant)", to_owned(&mut bugs)),
-        ("metrics", to_owned(&mut registry.measures.iter().copied())),
+        ("studies", titled(studies, &|name| library.study_title(name))),
+        ("reports", titled(reports, &|name| library.report_title(name))),
+        ("nodes", to_owned(Topic::Node, &mut registry.nodes.iter().map(|w| (w.word, w.about)))),
+        (
+            "workloads",
+            to_owned(Topic::Workload, &mut registry.workloads.iter().map(|w| (w.word, w.about))),
+        ),
+        ("faults", to_owned(Topic::Fault, &mut registry.faults.iter().map(|w| (w.word, w.about)))),
+        ("checks", to_owned(Topic::Check, &mut registry.checks.iter().map(|w| (w.word, w.about)))),
+        ("injected bugs (--plant)", to_owned(Topic::InjectedBug, &mut bugs)),
+        ("metrics", to_owned(Topic::Metric, &mut registry.measures.iter().copied())),
     ]
 }
 
@@ -76,16 +136,16 @@ fn entry_names((_, entries): &ListSection) -> Vec<&str> {
 }
 
 /// The list as one line of JSON.
-pub fn render_json(session: &Session) -> String {
+pub fn render_json(session: &Session, scope: Scope) -> String {
     let registry = session.registry;
     let [scenarios, suites, studies, reports, nodes, workloads, faults, checks, bugs, metrics] =
-        &list_sections(session);
+        &list_sections(session, scope);
     let documents = reports.1.iter().map(|(name, title)| NameAndTitleJson {
         name: registry.lookup_published_report(name).1,
         title,
     });
     let mut by_emitter: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (emitters, words) in trigger_event_groups(registry) {
+    for (emitters, words) in event_groups(session, scope) {
         for emitter in emitters {
             by_emitter.entry(emitter).or_default().extend(&words);
         }
@@ -102,19 +162,22 @@ pub fn render_json(session: &Session) -> String {
         checks: entry_names(checks),
         plants: entry_names(bugs),
         measures: entry_names(metrics),
-        swarms: session.library.swarms_by_node().unwrap_or_default(),
+        swarms: swarms_by_node(session, scope),
         events: by_emitter,
     })
 }
 
 /// The list as text.
-pub fn render_text(session: &Session) -> String {
+pub fn render_text(session: &Session, scope: Scope) -> String {
     let registry = session.registry;
     let colour = ColourMode::for_stdout();
     let needs_argument =
         |word: &str| registry.check(word).is_some_and(|check| (check.make)(None).is_err());
     let mut text = String::new();
-    for (heading, entries) in &list_sections(session) {
+    for (heading, entries) in &list_sections(session, scope) {
+        if entries.is_empty() && scope == Scope::Programs {
+            continue;
+        }
         text.push_str(&format!("{}\n", colour.bold(heading)));
         if entries.is_empty() {
             text.push_str("  none\n\n");
@@ -126,7 +189,7 @@ pub fn render_text(session: &Session) -> String {
         });
         text.push_str(&format!("{}\n", render_table(rows.collect(), 2, None)));
     }
-    let swarms_by_node = session.library.swarms_by_node().unwrap_or_default();
+    let swarms_by_node = swarms_by_node(session, scope);
     if !swarms_by_node.is_empty() {
         text.push_str(&format!("{}\n", colour.bold("swarms (sweep NODE)")));
         for (node, swarms) in swarms_by_node {
@@ -135,7 +198,7 @@ pub fn render_text(session: &Session) -> String {
         text.push('\n');
     }
     text.push_str(&format!("{}\n", colour.bold("events that can trigger a fault")));
-    for (emitters, registry) in trigger_event_groups(registry) {
+    for (emitters, registry) in event_groups(session, scope) {
         text.push_str(&format!(
             "  {}\n{}",
             emitters.join(", "),

@@ -30,7 +30,7 @@ use host::unit::{Ratio, Size};
 use crate::check::{CheckSettings, Measure};
 use crate::claims::Claims;
 use crate::condition::{parse_quantity, validate_quantity};
-use crate::doc::{EffectiveSetting, Problem, SettingsReader, TomlDoc};
+use crate::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
 use crate::draw::RandomStreams;
 use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::{FaultEntry, FaultSpec, FiredFault, Swarm};
@@ -47,23 +47,27 @@ use settings::{OptionalKeys, pick_values};
 host::settings! {
     /// The top-level keys of a scenario.
     pub struct TopLevelKeys {
-        /// A one-line summary of the scenario.
+        /// A one-line summary of the scenario. Required.
         title: Text = "";
         /// A description of what happens in the scenario and why it matters.
         about: Text = "";
-        /// A base scenario, from which this one inherits every key that it does not set, except
-        /// `title`, `about`, `varies`, `[shows]` and `[[claim]]`. A `[[workload]]` or `[[fault]]`
-        /// without `kind` modifies the inherited entry at the same position. `fault = []` removes
-        /// all inherited faults.
+        /// A base scenario: a built-in one, or a file in the same directory. This one inherits
+        /// every key that it does not set, except `title`, `about`, `varies`, `sibling_of`,
+        /// `ci.weight`, `[shows]`, `[[claim]]` and `[incident]`. A `[[workload]]` or `[[fault]]`
+        /// without `kind` modifies the inherited entry at the same position, and one with `kind`
+        /// replaces it. `fault = []` removes all inherited faults.
         like: Text = "";
-        /// The hardware profile: the name of a file in sim/profiles.
+        /// The hardware: a built-in profile such as `ssd_lan`, the name of a file in your
+        /// `profiles/`, or a `.toml` path relative to the scenario. Required.
         profile: Text = "";
         /// The maximum length of the load phase. It ends sooner if the workloads finish.
         duration: Duration = "60s", "1ms..24h";
         /// How long clients keep running after all faults are healed, unless they finish sooner.
         recovery: Duration = "0ns", "0ns..24h";
-        /// The time allowed for the `eventually` checks to pass, after all faults are healed and
-        /// the clients have stopped.
+        /// The time allowed for the `eventually` checks to pass and for programs to recover, after
+        /// all faults are healed and the clients have stopped. The default is extended to the
+        /// deadline of `leader_within`. It must exceed the timeouts that recovery can wait for,
+        /// such as the store's `snapshot_stall`.
         settle: Duration = "10s", "1ms..24h";
         /// The time from the start of the run to the start of the load phase. For programs with
         /// `ready`, it is the minimum time, and the default is zero.
@@ -76,21 +80,24 @@ host::settings! {
 
     /// The `[cluster]` table: the system under test.
     pub struct Cluster {
-        /// The name of the node (the system under test) to run.
+        /// The name of the node (the system under test) to run. Required, unless `program` is set.
         node: Text = "";
-        /// The number of hosts that run the node.
+        /// The number of hosts that run the node. They are named `n1`, `n2` and so on.
         hosts: u64 = "5", "1..64";
     }
 
     /// The keys of `[check]` other than its lists of checks.
     pub struct CheckTable {
-        /// A run with fewer acknowledged operations is vacuous.
+        /// A run with fewer acknowledged operations is vacuous. 0 also turns off the other rules
+        /// that make a run vacuous, except the one about reading back. A sweep whose checks
+        /// compared nothing still fails.
         min_acks: u64 = "1", "0..1000000000";
     }
 
     /// The keys of `[shows]` other than `symptoms`.
     pub struct ShowsSection {
-        /// The scenario with the fix, in which the symptoms must not occur.
+        /// The scenario with the fix, in which the symptoms must not occur. `run` prints both side
+        /// by side.
         cure: Text = "";
         /// The percentage of a sweep's seeds that must show the symptoms.
         share: Ratio = "100%";
@@ -102,7 +109,7 @@ host::settings! {
     pub struct CiBudget {
         /// The number of seeds to run, starting at seed 0.
         seeds: u64 = "20", "1..1000000";
-        /// The time budget in seconds. No new seed starts after it.
+        /// The budget of wall time, in seconds. No new seed starts after it.
         seconds: u64 = "60", "1..3600";
     }
 
@@ -340,6 +347,7 @@ impl Scenario {
         let limits = r.read_settings("limits", "");
         let claims = Claims::read(r, registry);
         PublishedIncident::read(r);
+        reject_values_for_tables(r);
         r.finish();
         if !reader.problems.is_empty() {
             return Err(reader.problems);
@@ -431,6 +439,24 @@ impl Scenario {
         definition
             .make(&self.config_of_seed(streams))
             .map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
+    }
+}
+
+/// Reports `NAME = VALUE` where `NAME` is a table. An empty list is a valid list of tables.
+fn reject_values_for_tables(r: &mut SettingsReader<'_>) {
+    let tables = keys::table_schemas().into_iter().map(|(name, _)| name);
+    // `when` is a table only inside a fault.
+    for name in tables.filter(|name| !["", "when"].contains(name)).chain(["extra_fault"]) {
+        let Some(item) = r.doc.get(name) else { continue };
+        r.declare_key("", name);
+        if !["workload", "fault", "extra_fault", "claim"].contains(&name) {
+            r.add_problem(name, format!("expected a table: write [{name}], then its keys"));
+        } else if !matches!(&item.value, RawValue::Many(values) if values.is_empty()) {
+            r.add_problem(
+                name,
+                format!("expected tables: write [[{name}]] before each one's keys"),
+            );
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use std::fs;
 use kernel::doc::TomlDoc;
 
 use crate::program::{project_root, run_wavetank};
+use crate::test_dir::TestDir;
 
 #[test]
 fn every_key_of_the_built_in_scenarios_is_explained() {
@@ -26,4 +27,25 @@ fn every_key_of_the_built_in_scenarios_is_explained() {
     let unknown = |key: &&String| !run_wavetank(&["explain", key.as_str()]).status.success();
     let unknown: Vec<&String> = keys.iter().filter(unknown).collect();
     assert!(unknown.is_empty(), "`explain` has no entry for {unknown:?}");
+}
+
+#[test]
+fn terms_commands_and_qualified_keys_are_explained() {
+    let dir = TestDir::new("explained");
+    for (query, phrases) in [
+        ("storm", &["storm term", "storm command", "help storm"][..]),
+        ("studies", &["study term"]),
+        ("final fault", &["final fault term", "check.final_fault scenario key"]),
+        ("blackout", &["final fault term"]),
+        ("NOT TESTED", &["verdict of a sweep", "Exit code 6"]),
+        ("fault.0.when.nth", &["fault.when.nth scenario key"]),
+        ("cluster.config.heartbeat", &["node `store`"]),
+        ("p5..p95", &["heading or column"]),
+        ("kv_write", &["Vacuous if"]),
+        ("redis", &["redis scenario"]),
+    ] {
+        dir.run_wavetank(&format!("explain {query}")).assert_exit_and_phrases(0, phrases);
+    }
+    assert!(!dir.run_wavetank("explain ci.seeds").raw_text.contains("heading"));
+    dir.run_wavetank("explain check.min_ack").assert_exit_and_phrases(64, &["`min_acks`"]);
 }

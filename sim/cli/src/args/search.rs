@@ -1,5 +1,6 @@
 //! `--search[=FILE]`, of `sweep`, `storm` and `merge`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use kernel::error::Error;
@@ -48,4 +49,18 @@ impl SearchArgs {
         let path = self.file().filter(|_| is_whole);
         path.map_or(Ok(()), |path| SiteMemory::add_to_file(path, &result.tally.search))
     }
+}
+
+/// The word that follows a bare `--search`. clap takes it for a positional argument, because
+/// `sweep --search store` is valid.
+pub fn word_after_search(arguments: &[OsString]) -> Option<&str> {
+    let own = arguments.iter().take_while(|it| *it != "--");
+    let word = own.skip_while(|it| *it != "--search").nth(1)?;
+    word.to_str().filter(|word| !word.starts_with('-'))
+}
+
+/// The error for `--search FILE`.
+pub fn detached_file_error(file: &str) -> Error {
+    let file = host::text::shell_quote(file);
+    Error::usage(format!("unexpected argument; to give --search a file, write --search={file}"))
 }

@@ -1,4 +1,4 @@
-//! `explain WORD`: prints the description and parameters of a name or term.
+//! `explain NAME`: prints the description and parameters of a name or term.
 
 use kernel::error::Error;
 use kernel::outcome::exit;
@@ -8,13 +8,20 @@ use report::terminal::print_stdout;
 /// The arguments of `explain`.
 #[derive(Debug, clap::Args)]
 pub struct ExplainArgs {
-    /// The name of a node, workload, fault, check, metric, injected bug, event, scenario, study or
-    /// profile; a scenario key; or a verdict, heading or column in the output.
-    pub word: String,
+    /// A term such as `sweep` or `final fault`; a command; a scenario key; the name of a node,
+    /// workload, fault, check, metric, injected bug, event, scenario, study or profile; or a
+    /// verdict, heading or column in the output.
+    #[arg(required = true, value_name = "NAME")]
+    pub words: Vec<String>,
 }
 
-/// Prints every definition of the given name.
-pub fn cmd_explain(session: &Session, args: &ExplainArgs) -> Result<i32, Error> {
-    print_stdout(&report::explain::render_explanation(session, &args.word)?);
+/// Prints every definition of the given name. `root` defines the commands.
+pub fn cmd_explain(
+    session: &Session,
+    root: clap::Command,
+    args: &ExplainArgs,
+) -> Result<i32, Error> {
+    let commands = crate::reference::command_entries(root, session.registry.launch_command());
+    print_stdout(&report::explain::render_explanation(session, commands, &args.words.join(" "))?);
     Ok(exit::OK)
 }

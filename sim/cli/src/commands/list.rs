@@ -4,6 +4,7 @@ use clap::Args;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::session::Session;
+use report::list::Scope;
 use report::terminal::print_stdout;
 
 use crate::args::OutputFormat;
@@ -11,6 +12,9 @@ use crate::args::OutputFormat;
 /// The arguments of `list`.
 #[derive(Debug, Args)]
 pub struct ListArgs {
+    /// List only what applies to unmodified programs.
+    #[arg(long)]
+    pub programs: bool,
     /// The output format.
     #[arg(long, value_enum, default_value = "human")]
     pub format: OutputFormat,
@@ -18,9 +22,10 @@ pub struct ListArgs {
 
 /// Prints all names.
 pub fn cmd_list(session: &Session, args: &ListArgs) -> Result<i32, Error> {
+    let scope = if args.programs { Scope::Programs } else { Scope::All };
     print_stdout(&match args.format {
-        OutputFormat::Json => report::list::render_json(session),
-        OutputFormat::Human => report::list::render_text(session),
+        OutputFormat::Json => report::list::render_json(session, scope),
+        OutputFormat::Human => report::list::render_text(session, scope),
     });
     Ok(exit::OK)
 }

@@ -28,7 +28,7 @@ host::settings! {
         /// How many hosts may have durable data corrupted in a way that checksums detect: a number,
         /// or `minority`.
         damages: Text = "minority";
-        /// How many hosts may lose durable data undetectably.
+        /// How many hosts may lose durable data undetectably. Plain Raft tolerates none.
         forgets: u64 = "0", "0..64";
     }
 }

@@ -130,12 +130,18 @@ const CLUSTER_KEY_DOCS: KeyDocs = &[
     ),
 ];
 const WORKLOAD_KEY_DOCS: KeyDocs = &[
-    ("kind", "workload", "The name of the client workload. `explain KIND` lists its other keys."),
+    (
+        "kind",
+        "workload",
+        "The name of the client workload. `explain KIND` lists its other keys. Required.",
+    ),
     (
         "before",
         "on or off",
         "Runs this workload to completion before the other workloads, the faults and the client \
-         metrics start. Use it to start a run with a long log or a backlog.",
+         metrics start. Use it to start a run with a long log or a backlog. Checks observe it. It \
+         costs as much CPU time as any other workload, and may take at most an hour of virtual \
+         time. Off by default.",
     ),
 ];
 const SWARM_KEY_DOCS: KeyDocs = &[(
@@ -148,23 +154,24 @@ const FAULT_KEY_DOCS: KeyDocs = &[
     (
         "when",
         "duration range",
-        "When the fault fires. Either a time or range after the load phase starts; or an event, \
-     { event = NAME, nth = N, after = TIME }; or a condition such as \"write_p99 > 100ms\", \
-     which fires the first time it holds for the load phase so far. With nth = \"each\" the \
-     fault fires at every occurrence of the event, even while it is still active, up to `times` \
-     if that is set.",
+        "When the fault fires; by default, at the start of the load phase. Either a time or range \
+         after that start; or an event, `{ event = NAME, nth = N, after = TIME }`; or a condition \
+         such as `\"write_p99 > 100ms\"`, which fires the first time it holds. Its metric covers \
+         the whole load phase so far, not a sliding window. It is evaluated every 50 ms, and \
+         after 5 s at intervals of 1% of the elapsed time.",
     ),
     (
         "copy_from",
         "name",
-        "Instead of `kind`: a built-in scenario or a file in the same directory. The entry stands for \
-     that scenario's faults at `positions`.",
+        "Instead of `kind`: a built-in scenario or a file in the same directory, which must list \
+         all of its faults itself. The entry stands for that scenario's faults at `positions`, \
+         and later entries are numbered after them.",
     ),
     (
         "positions",
         "list of ranges",
-        "With `copy_from`: the faults to copy, counted from 0, such as [\"0..4\", \"9\"]. A range \
-     includes both ends.",
+        "With `copy_from`: the faults to copy, counted from 0 as `show` prints them, such as \
+         `[\"0..4\", \"9\"]`. A range includes both ends.",
     ),
 ];
 const WHEN_KEY_DOCS: KeyDocs = &[
@@ -172,8 +179,9 @@ const WHEN_KEY_DOCS: KeyDocs = &[
     (
         "nth",
         "count",
-        "Which occurrence of the event triggers the fault (1 = first). `each` triggers it at \
-         every occurrence.",
+        "Which occurrence triggers the fault, counted from 1 at the start of the load phase: a \
+         number or a range. `each` triggers it at every occurrence, even while it is still \
+         active, up to `times` if that is set.",
     ),
     (
         "after",
@@ -182,12 +190,23 @@ const WHEN_KEY_DOCS: KeyDocs = &[
     ),
 ];
 const CHECK_KEY_DOCS: KeyDocs = &[
-    ("always", "list of checks", "Invariants (safety checks) that must hold at all times."),
-    ("eventually", "list of checks", "Liveness checks that must pass after all faults are healed."),
+    (
+        "always",
+        "list of checks",
+        "Invariants (safety checks) that must hold at all times. If neither this nor `eventually` \
+         is set, the node's default checks apply; `always = []` turns them off.",
+    ),
+    (
+        "eventually",
+        "list of checks",
+        "Liveness checks that must pass within `settle` after all faults are healed, such as \
+         `leader_within(5s)`. Setting it also turns off the node's default `always` checks.",
+    ),
     (
         "sometimes",
         "list of checks",
-        "Situations that at least one seed of a sweep must reach. The sweep fails if none does.",
+        "Situations that at least one seed must reach. A sweep of at least `ci.seeds` seeds fails \
+         if none does.",
     ),
 ];
 const SHOWS_TABLE_KEY_DOCS: KeyDocs = &[(

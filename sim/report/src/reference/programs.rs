@@ -1,0 +1,72 @@
+//! Which names apply to unmodified programs. The registry cannot say: a check runs with any node,
+//! and merely compares nothing without the events that it needs. `sim/tests/programs/listed.rs`
+//! compares these lists with a run of programs under every check.
+
+use super::entry::Topic;
+
+/// The node that runs a command.
+pub(crate) const NODE: &str = "program";
+
+const WORKLOADS: &[&str] = &["antithesis", "final_command", "program", "setup", "wire_put"];
+
+/// Faults act on hosts, so all others apply.
+const FAULTS_OF_RUST_NODES: &[&str] = &[
+    // A program's messages have no classes.
+    "class_lossy",
+    "requests_late",
+    // Only the clients of the store and the broker obey these.
+    "ids_duplicated",
+    "retry_storm",
+    // A program has threads, not tasks.
+    "task_panic",
+];
+
+#[rustfmt::skip]
+const CHECKS: &[&str] = &[
+    "acked_durable", "assertion", "command_succeeds", "consistent", "final_command_succeeds",
+    "goodput_back", "latency", "linearizable", "never_printed", "no_corruption_reported",
+    "no_process_crash", "reads_valid", "requests_succeed", "sanitizer", "service_recovers",
+    "tail_lost", "test_setup", "unanswered", "unchecked",
+];
+
+#[rustfmt::skip]
+const METRICS: &[&str] = &[
+    "acks", "calls_unanswered", "device_syncs", "disk_used_max", "failures", "frame_bytes", "frames",
+    "goodput_calm", "goodput_end", "goodput_ratio", "lost_bytes", "no_ack_cut_off", "no_ack_max",
+    "nodes_excused", "nodes_refused", "read_p50", "read_p99", "reads_cut_off", "request_rate",
+    "tails_lost", "throughput", "unfinished", "unknowns", "write_max", "write_mean", "write_p50",
+    "write_p99", "write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean",
+    "write_slowdown", "writes_cut_off", "writes_failed",
+];
+
+/// The workloads, checks and metrics that observe the roles which `leader_when` reads from a log.
+#[rustfmt::skip]
+const NEEDING_ROLES: &[&str] = &[
+    "await_leader", "election_safety", "elections", "leader_changed", "leader_changes",
+    "leader_within", "needless_elections", "no_leader_cut_off", "no_leader_max", "no_leader_total",
+    "no_needless_election", "reelections",
+];
+
+/// Whether a name applies to unmodified programs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Support {
+    Yes,
+    /// Only if the scenario sets `leader_when`.
+    WithRoles,
+    No,
+}
+
+pub(crate) fn support(topic: Topic, name: &str) -> Support {
+    let applies = match topic {
+        Topic::Node => name == NODE,
+        Topic::Fault => !FAULTS_OF_RUST_NODES.contains(&name),
+        Topic::Workload | Topic::Check | Topic::Metric if NEEDING_ROLES.contains(&name) => {
+            return Support::WithRoles;
+        }
+        Topic::Workload => WORKLOADS.contains(&name),
+        Topic::Check => CHECKS.contains(&name),
+        Topic::Metric => METRICS.contains(&name),
+        _ => false,
+    };
+    if applies { Support::Yes } else { Support::No }
+}
