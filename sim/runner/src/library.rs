@@ -14,11 +14,12 @@ mod here;
 mod incidents;
 mod like;
 pub mod machine;
+mod omitted_keys;
 mod suites;
 mod swarms;
 mod variables;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -182,6 +183,21 @@ impl Library {
     /// The title of a scenario; `None` if its file cannot be read.
     pub fn scenario_title(&self, name: &str) -> Option<String> {
         self.read_title("scenarios", &self.registry.scenarios, name)
+    }
+
+    /// The node that a scenario runs. Unlike [`Self::load`], this does not validate the scenario, so
+    /// its program need not be installed.
+    #[doc(hidden)]
+    pub fn node_of_scenario(&self, name_or_path: &str) -> Option<String> {
+        let text = if is_toml(name_or_path) {
+            read_text_file(Path::new(name_or_path)).ok()?
+        } else {
+            self.read_named("scenarios", &self.registry.scenarios, name_or_path).ok()?.1
+        };
+        let doc = TomlDoc::parse(name_or_path, &text, "").ok()?;
+        let (mut doc, _) = self.resolve_inheritance(doc, name_or_path).ok()?;
+        expand_program_shorthand(&mut doc);
+        machine::scalar_value(&doc, "cluster.node")
     }
 
     /// Returns the names of all studies.
@@ -365,10 +381,19 @@ impl Library {
         for (key, value) in sets {
             let key = resolve_set_key(key, &known)
                 .or_else(|unknown| self.resolve_cost_key(key).ok_or(unknown))
-                .or_else(|unknown| self.resolve_unset_node_key(&doc, key, &known).ok_or(unknown));
+                .or_else(|unknown| self.resolve_unset_node_key(&doc, key, &known).ok_or(unknown))
+                .or_else(|error| match error {
+                    ScenarioError::UnknownKey { .. } => {
+                        let omitted = omitted_keys::of(&doc, self.registry);
+                        let all = known.iter().copied().chain(omitted.iter().map(String::as_str));
+                        resolve_set_key(key, &Vec::from_iter(BTreeSet::from_iter(all)))
+                    }
+                    other => Err(other),
+                });
             // An error in the file may be the reason why the key is unknown.
             let key = key.map_err(|unknown| read(&original).err().unwrap_or(unknown))?;
             let value = &value.replace(HERE_PLACEHOLDER, &here);
+            omitted_keys::add_if_list(&mut doc, &key);
             doc.set(&key, value);
             // The shorthand has already been expanded.
             if key == "cluster.program" {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::program::{project_root, scratch_dir, wavetank_command};
+use crate::test_dir::TestDir;
 
 /// Runs the program in `dir`, and returns its exit code and all of its output.
 fn run_wavetank_in(dir: &Path, line: &str) -> (Option<i32>, String) {
@@ -79,4 +80,69 @@ fn first_help_screen_is_short_and_all_lists_the_rest() {
     assert_eq!(code, Some(0));
     assert!(short.lines().count() <= 40 && !short.contains("\n  calibrate "), "{short}");
     assert!(all.contains("\n  calibrate ") && all.contains("Exit codes"), "{all}");
+}
+
+#[test]
+fn set_accepts_keys_that_the_file_omits() {
+    let dir = TestDir::new("trap_omitted");
+    let workload = "[[workload]]\nkind = 'program'\nrun = 'true'\n";
+    let fault = "[[fault]]\nkind = 'task_panic'\nwhen = { event = 'synced' }\n";
+    dir.write_file("s.toml", &format!("{SCENARIO_TOML}{workload}{workload}{fault}"));
+    for (set, code, phrase) in [
+        ("workload.1.image=", 0, "workload.1.image"),
+        ("workload.2.env=A=b", 0, "workload.2.env A=b"),
+        ("workload.0.before=on", 0, "workload.0.before on"),
+        ("task=apply", 0, "fault.0.task apply"),
+        ("fault.0.when.on=n2", 0, "fault.0.when.on n2"),
+        ("check.sometimes=tail_lost,leader_changed", 0, "tail_lost, leader_changed"),
+        ("check.always=log_matching,election_safety", 0, "log_matching, election_safety"),
+        ("env=A=b", 64, "use workload.1.env or workload.2.env"),
+        ("workload.1.imag=x", 64, "did you mean `workload.1.image`"),
+        ("workload.3.env=A=b", 64, "unknown key"),
+        ("like=swarm", 64, "unknown key"),
+    ] {
+        dir.run_wavetank(&format!("show s.toml --set {set}"))
+            .assert_exit_and_phrases(code, &[phrase]);
+    }
+}
+
+#[test]
+fn empty_list_of_faults_is_valid_and_other_values_are_not_tables() {
+    let dir = TestDir::new("trap_no_faults");
+    for (line, code, phrase) in [
+        ("fault = []", 0, "kv_write"),
+        ("fault = ['crash']", 65, "write [[fault]]"),
+        ("check = 'converged'", 65, "write [check]"),
+    ] {
+        dir.write_file("s.toml", &format!("{line}\n{SCENARIO_TOML}"));
+        dir.run_wavetank("show s.toml").assert_exit_and_phrases(code, &[phrase]);
+    }
+}
+
+#[test]
+fn search_file_without_equals_sign_gets_a_hint() {
+    let dir = TestDir::new("trap_search");
+    for line in [
+        "sweep swarm --search sites.txt",
+        "sweep --search sites.txt swarm",
+        "storm --search sites.txt -- true",
+        "merge --out all --search sites.txt shard",
+    ] {
+        dir.run_wavetank(line).assert_exit_and_phrases(64, &["write --search=sites.txt"]);
+    }
+    dir.run_wavetank("sweep --search swarm --sedes 1").assert_exit_and_phrases(64, &["--sedes"]);
+}
+
+#[test]
+fn placeholder_in_the_name_of_a_directory_is_not_expanded() {
+    let dir = TestDir::new("trap_{id} {hosts:1}{other}");
+    let scenario = "title = 't'\nprofile = 'ssd_lan'\n\
+        [cluster]\nhosts = 1\nprogram = '{here}/server {id}'\n\
+        config = { files = '{here}/client:/copy', env = 'FILE={here}/client', ready = 'log:^up 1$' }\n\
+        [[workload]]\nkind = 'program'\nrun = 'sh {here}/client'\ncount = 1\n\
+        [check]\nalways = ['command_succeeds']\nfinal_command = '{here}/client'\n";
+    dir.write_file("s.toml", scenario)
+        .write_file("server", "#!/bin/sh\ncmp /copy \"$FILE\" && echo up $1 && exec sleep 1000\n")
+        .write_file("client", "#!/bin/sh\n");
+    dir.run_wavetank("run s.toml").assert_exit_and_phrases(0, &["PASS"]);
 }

@@ -19,7 +19,7 @@ const ENVIRONMENT: &[&str] =
     &["HOME=/data", "USER=user", "LANG=C.UTF-8", "TZ=UTC", NO_LEAK_DETECTION];
 
 fn split(line: &str) -> Result<Vec<String>, String> {
-    require_command(line, shlex::split(line))
+    require_command(line, shlex::split(&super::placeholders::unescape(line)))
 }
 
 /// Checks the result of splitting `line`.

@@ -109,6 +109,17 @@ impl<'a> Placeholders<'a> {
     }
 }
 
+/// Turns `{=NAME}` into `{NAME}` for the built-in names, so that an executable can be looked up
+/// before there is a host.
+pub(super) fn unescape(text: &str) -> String {
+    let members = Members { me: 0, all: Vec::new() };
+    let built_in = Placeholders::without_scenario("", &members);
+    replace_placeholders(text, &|placeholder| {
+        let name = placeholder.strip_prefix('=')?;
+        built_in.value_of(name.trim_start_matches('=')).map(|_| format!("{{{name}}}"))
+    })
+}
+
 /// Replaces each `{..}` for whose content `value_of` has a value. Other pairs of braces may contain
 /// placeholders.
 fn replace_placeholders(text: &str, value_of: &dyn Fn(&str) -> Option<String>) -> String {

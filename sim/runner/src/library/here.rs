@@ -1,12 +1,14 @@
 //! Quotes what `{here}` has expanded to in the settings that are split like a shell's command line, so
-//! that a scenario works in a directory with a space or a quote.
+//! that a scenario works in a directory with a space, a quote or `{id}` in its name.
 
 use host::text::shell_quote;
 use seed::doc::{RawValue, TomlDoc};
 
 /// The last parts of the keys that hold a command line or a list of words.
-const SPLIT_KEYS: [&str; 10] = [
+const SPLIT_KEYS: [&str; 12] = [
     "run",
+    "entrypoint",
+    "final_command",
     "others",
     "init",
     "pre_start",
@@ -18,12 +20,15 @@ const SPLIT_KEYS: [&str; 10] = [
     "set",
 ];
 
+/// Those of [`SPLIT_KEYS`] in which programs do not expand placeholders.
+const PATH_KEYS: [&str; 3] = ["files", "templates", "volumes"];
+
 /// Returns `doc` with each of `directories` quoted where its characters would be special.
 pub(super) fn quote_directories(doc: &TomlDoc, directories: &[String]) -> TomlDoc {
     let mut doc = doc.clone();
     let mut directories: Vec<&str> = directories.iter().map(String::as_str).collect();
     directories
-        .retain(|it| it.contains(|c: char| c.is_whitespace() || "'\"\\$`&;()|<>*?".contains(c)));
+        .retain(|it| it.contains(|c: char| c.is_whitespace() || "'\"\\$`&;()|<>*?{".contains(c)));
     if directories.is_empty() {
         return doc;
     }
@@ -49,19 +54,35 @@ pub(super) fn quote_directories(doc: &TomlDoc, directories: &[String]) -> TomlDo
             }
             _ => continue,
         };
-        lines.iter_mut().for_each(|line| *line = quote_in_line(line, &directories));
+        let is_expanded = !PATH_KEYS.contains(&name);
+        lines.iter_mut().for_each(|line| *line = quote_in_line(line, &directories, is_expanded));
         doc.remove(&key);
         doc.set_if_absent(&key, item);
     }
     doc
 }
 
-fn quote_in_line(mut rest: &str, directories: &[&str]) -> String {
+/// Writes each built-in placeholder as `{=NAME}`, which a program receives as `{NAME}`.
+fn escape_placeholders(directory: &str) -> String {
+    let mut parts = directory.split('{');
+    let start = parts.next().unwrap_or_default().to_string();
+    parts.fold(start, |text, part| {
+        let name = part.split_once('}').map_or("", |(name, _)| name.trim_start_matches('='));
+        let (list, _port) = name.split_once(':').unwrap_or((name, ""));
+        let is_placeholder = ["id", "host"].contains(&name) || ["hosts", "peers"].contains(&list);
+        text + if is_placeholder { "{=" } else { "{" } + part
+    })
+}
+
+fn quote_in_line(mut rest: &str, directories: &[&str], is_expanded: bool) -> String {
     let mut line = String::new();
     while let Some(first) = rest.chars().next() {
         let longest =
             directories.iter().filter(|it| rest.starts_with(**it)).max_by_key(|it| it.len());
         match longest {
+            Some(directory) if is_expanded => {
+                line += &quote_after(&line, &escape_placeholders(directory))
+            }
             Some(directory) => line += &quote_after(&line, directory),
             None => line.push(first),
         }
@@ -108,7 +129,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_directory_stays_one_word_in_any_quotes(directory in r#"/d[ '"$\\é]{1,4}d"#) {
-            let split = |line: &str| shlex::split(&quote_in_line(&line.replace("HERE", &directory), &[&directory])).unwrap();
+            let split = |line: &str| shlex::split(&quote_in_line(&line.replace("HERE", &directory), &[&directory], true)).unwrap();
             let path = format!("{directory}/x");
             prop_assert_eq!(split(r#"HERE/x 'HERE/x' "HERE"/x"#), [&*path; 3]);
             let script = split(r#"sh -ec 'HERE/x "HERE/x"'"#).remove(2);
