@@ -22,8 +22,9 @@ host::settings! {
         /// The dropped messages: all between the two sides, those sent by the selected hosts, or
         /// those sent to them.
         direction: Direction = "both";
-        /// Instead of `on`: one link, ["n1", "n3"], or all links between groups, [["n1", "n2"],
-        /// ["n3"]].
+        /// Instead of `on`: one link, `["n1", "n3"]`, or all links between groups, `[["n1", "n2"],
+        /// ["n3"]]`. Other links are unaffected. `leader` and `follower` may replace a name, and
+        /// `direction = "out"` means left to right.
         between: HostGroups = "";
     }
 }

@@ -30,7 +30,8 @@ const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the steady state, every consumer and consumer group processes each record \
-     within the time in parentheses, unless a member starts, stops or stalls meanwhile",
+     within the time in parentheses, unless a member starts, stops or stalls meanwhile, or it is \
+     still gaining on an older backlog",
     |argument| {
         Ok(Box::new(ConsumersKeepUp {
             limit: DelayLimit::parse(NAME, argument)?,

@@ -30,7 +30,8 @@ const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the steady state, once no member of a consumer group has started, stopped \
-     or stalled for the time in parentheses, every partition has an owner and there is no rebalance",
+     or stalled for the time in parentheses, every partition has an owner, commits succeed and \
+     there is no rebalance; only a member that stalled may be removed",
     |argument| {
         Ok(Box::new(GroupsStable {
             limit: DelayLimit::parse(NAME, argument)?,

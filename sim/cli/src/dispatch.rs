@@ -19,7 +19,7 @@ use crate::help;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
-#[command(name = "cargo wavetank", bin_name = "cargo wavetank", version)]
+#[command(name = "wavetank", version)]
 pub struct CommandLine {
     /// The command to run.
     #[command(subcommand)]

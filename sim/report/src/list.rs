@@ -31,7 +31,7 @@ impl Scope {
 
     fn includes_scenario(self, session: &Session, name: &str) -> bool {
         self == Scope::All
-            || session.library.load(name, &[]).is_ok_and(|it| it.cluster.node.0 == programs::NODE)
+            || session.library.node_of_scenario(name).is_some_and(|node| node == programs::NODE)
     }
 
     fn includes_study(self, session: &Session, name: &str) -> bool {

@@ -74,3 +74,13 @@ fn listed_checks_and_metrics_are_those_that_observe_programs() {
     let faults = names(&list, "faults");
     assert!(faults.contains("power_loss") && !faults.contains("task_panic"));
 }
+
+#[test]
+fn scenarios_of_programs_are_listed_even_if_the_program_is_missing() {
+    let dir = TestDir::new("listed_scenarios");
+    std::fs::create_dir_all(dir.0.join("sim/scenarios")).unwrap();
+    dir.write_file("sim/scenarios/base.toml", "title = 'a'\ncluster.program = './unbuilt'")
+        .write_file("sim/scenarios/rust.toml", "title = 'b'\ncluster.node = 'store'")
+        .write_file("sim/scenarios/variant.toml", "title = 'c'\nlike = 'base'");
+    dir.run_wavetank("list --programs").assert_exit_and_phrases(0, &["scenarios base a variant c"]);
+}

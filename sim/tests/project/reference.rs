@@ -83,7 +83,9 @@ fn every_accepted_scenario_key_is_described() {
     }
     for (location, keys) in lists {
         let table = location.rsplit(' ').next().unwrap().replace(".0.", ".");
-        for key in keys.split(", ").map(|key| format!("{table}{key}")) {
+        // A scenario is read together with its profile, whose keys are another format.
+        let keys = keys.split(", ").filter(|key| !key.starts_with("profile."));
+        for key in keys.map(|key| format!("{table}{key}")) {
             assert!(described.contains(&key), "sim/seed/src/scenario/keys.rs lacks `{key}`");
         }
     }

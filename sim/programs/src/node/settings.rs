@@ -38,7 +38,7 @@ host::settings! {
         folder: Text = "/data";
         /// The initial files on each host's disk. Either a local directory, which is copied to the
         /// root (`DIR/etc/x.conf` becomes `/etc/x.conf`), or space-separated `SOURCE:/DESTINATION`
-        /// pairs.
+        /// pairs. Modes and links are kept.
         files: Text = "";
         /// The program's environment variables, as space-separated `NAME=value` pairs.
         /// Placeholders expand as in `run`.
@@ -60,7 +60,8 @@ host::settings! {
         templates: Text = "";
         /// A command that prepares a new disk before `run`, such as `initdb`. Its files become
         /// durable together when it exits with 0. If a fault interrupts it, it starts again on an
-        /// empty disk.
+        /// empty disk. If no fault can hit it, a sweep's worker runs it once, and all seeds get the
+        /// same disk.
         init: Text = "";
         /// A command that runs before `run` at every start, as `ExecStartPre` does in systemd.
         pre_start: Text = "";
@@ -70,7 +71,8 @@ host::settings! {
         /// `log:PATTERN` (it prints a line), `command:COMMAND` (that exits with 0 on the host), or
         /// `setup_complete` (any host reports that through an Antithesis SDK).
         ready: Readiness = "";
-        /// The time from the start of the run within which `ready` must hold.
+        /// The time from the start of the run within which `ready` must hold. A host that misses it
+        /// makes the run vacuous.
         ready_within: Duration = "60s", "1ms..1h";
         /// The time from the first start to the first run of a `command:` probe. An entrypoint may
         /// start a temporary server, which an early probe would take for the real one.
