@@ -14,13 +14,15 @@ use std::rc::Rc;
 
 use super::loader::{self, Interpreter};
 use super::{AddressSpace, Image, Thread, exit};
-use crate::abi::{AccessMode, Errno, Fd, PrctlOption, Ptr, Signal, SysResult, WaitStatus};
+use crate::abi::{
+    AccessMode, Errno, Fd, PrctlOption, Ptr, Resource, Signal, SysResult, WaitStatus,
+};
 use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::launch::Shebang;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::{SCRATCH_BYTES, SimulatorPages};
-use crate::tracer::{Memory, Resume, Tracee, maps, real_memory, scan_file};
+use crate::tracer::{Memory, Resume, Tracee, confined, maps, real_memory, scan_file};
 use crate::vfs::path::{self, Entry, LastLink, Place};
 use crate::vfs::{copy_to_memory_file, path_for_tracees};
 
@@ -172,6 +174,9 @@ fn prepare_new_program(
     interpreter: Option<&Interpreter>,
 ) -> SysResult {
     let process = &thread.process;
+    if confined::is_confined() {
+        confined::relocate(&thread.tracee, process.limits.borrow().soft(Resource::RLIMIT_STACK))?;
+    }
     let memory = process.memory();
     let ids = ctx.credentials();
     let mut vdso = None;

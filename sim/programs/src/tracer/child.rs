@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::sync::OnceLock;
 
+use super::confined::is_confined;
 use super::seccomp::Filter;
 use super::sys::{self, HostPid, RunUntil, Stop};
 use super::{real_limits, reap};
@@ -18,12 +19,15 @@ const SPAWN_STACK_BYTES: usize = 64 << 10;
 
 /// The step that failed in the child, as the rest of a sentence that starts with "cannot".
 type Failure = (&'static str, io::Error);
+pub(super) const START_STEP: &str = "start a process (see `ulimit -u`)";
+pub(super) const TRACE_STEP: &str = "call `ptrace`";
 
 /// What a new process needs for [`prepare`].
 struct ChildSetup<'a> {
     directory: &'a CStr,
     inherited: RawFd,
     filter: &'a Filter,
+    is_confined: bool,
     failure: OnceLock<Failure>,
 }
 
@@ -38,6 +42,7 @@ pub fn spawn(directory: &CStr, inherited: BorrowedFd<'_>, filter: &Filter) -> io
         directory,
         inherited: inherited.as_raw_fd(),
         filter,
+        is_confined: is_confined(),
         failure: OnceLock::new(),
     };
     let mut stack = Vec::<u128>::with_capacity(SPAWN_STACK_BYTES / size_of::<u128>());
@@ -48,10 +53,9 @@ pub fn spawn(directory: &CStr, inherited: BorrowedFd<'_>, filter: &Filter) -> io
     let child = unsafe {
         libc::clone(child_main, stack_top.cast(), flags, (&raw const setup).cast_mut().cast())
     };
-    let describe = |(step, error): &Failure| {
-        io::Error::other(format!("the real machine cannot {step}: {error}"))
-    };
-    check("start a process (see `ulimit -u`)", child).map_err(|failure| describe(&failure))?;
+    let describe =
+        |(step, error): &Failure| io::Error::other(format!("the simulator cannot {step}: {error}"));
+    check(START_STEP, child).map_err(|failure| describe(&failure))?;
     let stop = run_to_first_syscall(child);
     match stop {
         Ok(Stop::Syscall) => return Ok(child),
@@ -104,7 +108,7 @@ fn prepare(setup: &ChildSetup<'_>) -> Result<(), Failure> {
         check("pass a file to a program", libc::dup2(setup.inherited, INHERITED_FD))?;
         check("pass a file to a program", libc::fcntl(INHERITED_FD, libc::F_SETFD, 0))?;
         check(
-            "call `close_range`, which needs Linux 5.9",
+            "call `close_range`",
             libc::syscall(libc::SYS_close_range, INHERITED_FD + 1, c_uint::MAX, 0),
         )?;
         let default_action = [0_u64; 4];
@@ -118,19 +122,17 @@ fn prepare(setup: &ChildSetup<'_>) -> Result<(), Failure> {
             "unblock signals",
             libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &0_u64, 0, 8),
         )?;
-        check(
-            "disable address randomisation (in a container, allow the `personality` syscall)",
-            libc::personality(libc::ADDR_NO_RANDOMIZE as _),
-        )?;
+        if !setup.is_confined {
+            check(
+                "disable address randomisation",
+                libc::personality(libc::ADDR_NO_RANDOMIZE as _),
+            )?;
+        }
         check(
             "make `rdtsc` trap, which replay needs",
             libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV),
         )?;
-        check(
-            "trace a program (allow `ptrace` in the container or in `kernel.yama.ptrace_scope`, \
-             and do not use `strace -f`)",
-            libc::ptrace(libc::PTRACE_TRACEME, 0, 0, 0),
-        )?;
+        check(TRACE_STEP, libc::ptrace(libc::PTRACE_TRACEME, 0, 0, 0))?;
         check("stop a program", libc::kill(libc::getpid(), libc::SIGSTOP))?;
         if !setup.filter.apply() {
             return Err(("install a seccomp filter", io::Error::last_os_error()));

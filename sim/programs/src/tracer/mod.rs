@@ -4,6 +4,7 @@
 pub mod affinity;
 pub mod call_sites;
 pub mod child;
+pub mod confined;
 pub mod elf;
 pub mod fast_path_code;
 pub mod instructions;
@@ -11,6 +12,7 @@ mod jump;
 pub mod maps;
 mod memory;
 mod page_ioctls;
+pub mod preflight;
 pub mod rdtsc_sites;
 pub mod real_limits;
 pub mod real_memory;

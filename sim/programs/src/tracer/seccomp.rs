@@ -14,6 +14,7 @@ use seccompiler::{
 };
 use syscalls::Sysno;
 
+use super::confined::is_confined;
 use super::vdso::SimulatorPages;
 use super::{Memory, Tracee};
 use crate::abi::structs::ToUser;
@@ -43,8 +44,17 @@ const NATIVE_ADVICE: [i32; 9] = [
 /// Whether the real kernel grants a larger mapping may depend on its memory.
 pub const NATIVE_MAPPING_BYTES_MAX: u64 = 1 << 30;
 
-/// The compiled BPF program.
-pub struct Filter(BpfProgram);
+/// The data of a stop at an `mmap` that is for the real kernel, but needs an address first.
+pub const PLACE: u32 = 1;
+
+/// Whether the filter lets a syscall through, at least with some arguments.
+pub fn may_be_native(number: u64) -> bool {
+    let mut all = NATIVE_SYSCALLS.iter().chain(&[Sysno::mmap, Sysno::mprotect, Sysno::madvise]);
+    all.any(|syscall| syscall.id() as u64 == number)
+}
+
+/// The compiled BPF programs. If several stop a syscall, the tracer gets the data of the last.
+pub struct Filter(Vec<BpfProgram>);
 
 pub static FILTER: LazyLock<Filter> = LazyLock::new(Filter::compile);
 
@@ -76,28 +86,35 @@ impl Filter {
         let advice =
             NATIVE_ADVICE.iter().flat_map(|advice| rule(vec![argument_bits(2, -1, *advice)]));
         allowed.insert(libc::SYS_madvise, advice.collect());
+        assert!(allowed.keys().all(|number| may_be_native(*number as u64)));
         let otherwise = SeccompAction::Trace(0);
         let filter =
             SeccompFilter::new(allowed, otherwise, SeccompAction::Allow, TargetArch::x86_64);
-        Filter(filter.and_then(BpfProgram::try_from).expect("the rules are constant"))
+        let main = filter.and_then(BpfProgram::try_from).expect("the rules are constant");
+        let placement = is_confined().then(|| intercept_only(libc::SYS_mmap, PLACE));
+        Filter(placement.into_iter().chain([main]).collect())
     }
 
     /// Installs the filter on the calling thread, without allocating.
     pub fn apply(&self) -> bool {
-        apply_filter(&self.0).is_ok()
+        self.0.iter().all(|program| apply_filter(program).is_ok())
     }
+}
+
+fn intercept_only(syscall: i64, data: u32) -> BpfProgram {
+    let rules = [(syscall, Vec::new())].into();
+    let filter = SeccompFilter::new(
+        rules,
+        SeccompAction::Allow,
+        SeccompAction::Trace(data),
+        TargetArch::x86_64,
+    );
+    filter.and_then(BpfProgram::try_from).expect("the rules are constant")
 }
 
 /// Adds a filter to all threads of a process, so that every `mprotect` stops them.
 pub fn intercept_mprotect(tracee: &Tracee, pages: SimulatorPages) -> io::Result<()> {
-    let rules = [(libc::SYS_mprotect, Vec::new())].into();
-    let filter = SeccompFilter::new(
-        rules,
-        SeccompAction::Allow,
-        SeccompAction::Trace(0),
-        TargetArch::x86_64,
-    );
-    let program = filter.and_then(BpfProgram::try_from).expect("the rules are constant");
+    let program = intercept_only(libc::SYS_mprotect, 0);
     // A `struct sock_fprog`, and then the instructions to which it points.
     let mut bytes = [program.len() as u64, pages.scratch() + 16].to_bytes();
     for step in program {

@@ -131,11 +131,24 @@ pub struct InterceptedSyscall {
     pub return_address: u64,
 }
 
-/// This is cheaper than reading all registers.
-pub fn intercepted_syscall(thread: HostPid) -> io::Result<InterceptedSyscall> {
+fn syscall_info(thread: HostPid) -> io::Result<libc::ptrace_syscall_info> {
     // SAFETY: the type consists of integers.
     let mut info = unsafe { std::mem::zeroed::<libc::ptrace_syscall_info>() };
     ptrace(libc::PTRACE_GET_SYSCALL_INFO, thread, size_of_val(&info), &raw mut info as usize)?;
+    Ok(info)
+}
+
+/// At a [`Stop::SyscallBoundary`], the number of the syscall if the thread is entering it.
+pub fn entered_syscall(thread: HostPid) -> io::Result<Option<u64>> {
+    let info = syscall_info(thread)?;
+    // SAFETY: every member of the union consists of integers.
+    let number = unsafe { info.u.entry.nr };
+    Ok((info.op == libc::PTRACE_SYSCALL_INFO_ENTRY).then_some(number))
+}
+
+/// This is cheaper than reading all registers.
+pub fn intercepted_syscall(thread: HostPid) -> io::Result<InterceptedSyscall> {
+    let info = syscall_info(thread)?;
     // SAFETY: every member of the union consists of integers.
     let syscall = unsafe { info.u.seccomp };
     Ok(InterceptedSyscall {
@@ -160,11 +173,12 @@ pub fn vector_registers(thread: HostPid) -> io::Result<Vec<u8>> {
     Ok(state)
 }
 
-/// The id of the thread whose creation `thread` has just reported.
-pub fn new_thread_id(thread: HostPid) -> io::Result<HostPid> {
+/// The detail of the event that `thread` has just reported: the id of a new thread, or the data of
+/// the seccomp filter that stopped it.
+pub fn event_message(thread: HostPid) -> io::Result<u64> {
     let mut message: libc::c_ulong = 0;
     ptrace(libc::PTRACE_GETEVENTMSG, thread, 0, &raw mut message as usize)?;
-    Ok(message as HostPid)
+    Ok(message)
 }
 
 /// The signal that is about to be delivered.
@@ -226,6 +240,41 @@ pub fn cpu_time(process: HostPid) -> Duration {
     // SAFETY: `time` outlives the call. It is a raw syscall because madsim replaces the C function.
     unsafe { libc::syscall(libc::SYS_clock_gettime, clock, &mut time) };
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// Whether `personality(ADDR_NO_RANDOMIZE)` is allowed.
+pub fn can_disable_randomisation() -> bool {
+    // SAFETY: the arguments are integers, and the calling thread gets its personality back.
+    unsafe {
+        let previous = libc::personality(libc::ADDR_NO_RANDOMIZE as _);
+        previous != -1 && libc::personality(previous as _) != -1
+    }
+}
+
+/// Whether the kernel has `PR_SET_MM_MAP`, which comes with `CONFIG_CHECKPOINT_RESTORE`.
+pub fn can_set_memory_map() -> bool {
+    let mut size: c_uint = 0;
+    // SAFETY: `size` outlives the call.
+    unsafe { libc::prctl(libc::PR_SET_MM, libc::PR_SET_MM_MAP_SIZE, &mut size, 0_u64, 0_u64) == 0 }
+}
+
+/// Whether neither is implemented, as in qemu-user.
+pub fn lacks_ptrace_and_seccomp() -> bool {
+    // No thread has the id 0, so Linux answers `ESRCH`.
+    let errno = resume(0, RunUntil::NextStop, Signal::NONE).err().and_then(|it| it.raw_os_error());
+    // SAFETY: the argument is an integer.
+    errno == Some(libc::ENOSYS) && unsafe { libc::prctl(libc::PR_GET_SECCOMP) } == -1
+}
+
+/// The real kernel's version, as `uname -r` prints it.
+pub fn kernel_release() -> String {
+    // SAFETY: the type consists of bytes, and `names` outlives the call.
+    let release = unsafe {
+        let mut names = std::mem::zeroed::<libc::utsname>();
+        libc::uname(&mut names);
+        names.release
+    };
+    release.iter().take_while(|byte| **byte != 0).map(|byte| char::from(*byte as u8)).collect()
 }
 
 /// A set of real CPUs, as `sched_setaffinity` takes it.

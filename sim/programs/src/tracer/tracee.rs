@@ -2,6 +2,8 @@
 //! into it. An injected syscall uses the thread's registers, which are restored when it resumes, so
 //! the program does not notice.
 
+mod confined;
+
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::mem::offset_of;
@@ -9,6 +11,7 @@ use std::mem::offset_of;
 use syscalls::Sysno;
 
 use super::affinity::Affinity;
+use super::confined::Placement;
 use super::sys::{self, HostPid, InterceptedSyscall, Registers, RunUntil, Stop};
 use crate::abi::{Errno, Signal, SysResult};
 
@@ -16,6 +19,8 @@ use crate::abi::{Errno, Signal, SysResult};
 const SYSCALL_INSTRUCTION_BYTES: u64 = 2;
 /// The value of `orig_rax` that makes the kernel skip a syscall, and never restart it.
 const NO_SYSCALL: u64 = u64::MAX;
+/// The bit of `rflags` that makes the CPU execute single steps.
+const TRAP_FLAG: u64 = 0x100;
 /// The signal of the watchdog timer. It cannot be blocked, and programs never receive it.
 pub const WATCHDOG_SIGNAL: Signal = Signal::SIGSTOP;
 
@@ -54,6 +59,8 @@ pub struct Tracee {
     /// The thread's syscall, once its registers have been read.
     syscall: Cell<Option<SuspendedSyscall>>,
     affinity: Affinity,
+    /// Set if the real kernel would place new mappings at random.
+    placement: Cell<Option<Placement>>,
     /// Signals that arrived during an injected syscall. They are sent again on resume.
     deferred_signals: RefCell<Vec<Signal>>,
 }
@@ -66,6 +73,7 @@ impl Tracee {
             intercepted: Cell::new(None),
             syscall: Cell::new(None),
             affinity: Affinity::default(),
+            placement: Cell::new(None),
             deferred_signals: RefCell::default(),
         }
     }
@@ -148,12 +156,16 @@ impl Tracee {
 
     /// Runs the thread until it stops.
     pub fn run(&self, until: RunUntil, signal: Signal) -> io::Result<Stop> {
-        self.resume(until, signal)?;
-        let stop = self.wait()?;
+        let stop = if let Some(placement) = self.placement.get() {
+            self.run_confined(placement, until, signal)?
+        } else {
+            self.resume(until, signal)?;
+            self.wait()?
+        };
         if stop == Stop::Syscall && until == RunUntil::NextInstruction {
             let mut registers = sys::registers(self.host_tid)?;
             // `syscall` copies the flags to r11, including the trap flag of a single step.
-            registers.r11 &= !0x100;
+            registers.r11 &= !TRAP_FLAG;
             self.suspend_syscall(registers, true);
         } else if stop == Stop::Syscall {
             self.intercepted.set(Some(sys::intercepted_syscall(self.host_tid)?));
@@ -205,6 +217,13 @@ impl Tracee {
 
     /// Makes the thread execute a syscall on the real kernel. Missing arguments are zero.
     pub fn inject(&self, number: Sysno, args: &[u64]) -> SysResult<i64> {
+        match self.placement.get() {
+            Some(placement) => self.inject_placed(placement, number, padded(args)),
+            None => self.inject_unchanged(number, args),
+        }
+    }
+
+    fn inject_unchanged(&self, number: Sysno, args: &[u64]) -> SysResult<i64> {
         self.start_injection(number, args)?;
         match self.run_to_boundary()? {
             Stop::SyscallBoundary => self.injection_result(),
@@ -256,7 +275,8 @@ impl Tracee {
                 other => return Err(unexpected_stop(other).into()),
             }
         }
-        let child = Tracee::new(sys::new_thread_id(self.host_tid)?, group);
+        let child = Tracee::new(sys::event_message(self.host_tid)? as HostPid, group);
+        child.placement.set(self.placement.get());
         self.run_to_boundary()?;
         self.injection_result()?;
         if sys::wait(child.host_tid)? != Stop::Signal(Signal::SIGSTOP) {
@@ -315,8 +335,7 @@ impl Tracee {
         let suspended = self.suspended();
         self.syscall.set(Some(SuspendedSyscall { is_at_entry: false, ..suspended }));
         let mut r = suspended.registers;
-        [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9] =
-            std::array::from_fn(|index| args.get(index).copied().unwrap_or(0));
+        [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9] = padded(args);
         if suspended.is_at_entry {
             r.orig_rax = number.id() as u64;
             return sys::set_registers(self.host_tid, &r);
@@ -360,6 +379,10 @@ pub fn reap(thread: HostPid) {
         }
         let _ = sys::resume(thread, RunUntil::NextStop, Signal::NONE);
     }
+}
+
+fn padded(args: &[u64]) -> SyscallArgs {
+    std::array::from_fn(|index| args.get(index).copied().unwrap_or(0))
 }
 
 fn unexpected_stop(stop: Stop) -> io::Error {

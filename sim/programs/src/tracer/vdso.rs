@@ -73,10 +73,7 @@ impl SimulatorPages {
     pub fn install(tracee: &Tracee, vdso: u64) -> SysResult<SimulatorPages> {
         let memory = Memory(tracee.host_tid);
         let functions = function_offsets(memory, vdso);
-        // The new program has no known `syscall` instruction yet, so borrow a function's place.
-        let borrowed = vdso + functions.get(REPLACEMENTS[0].0).ok_or(Errno::ENOEXEC)?;
-        memory.patch([(borrowed, SYSCALL_OPCODE)])?;
-        tracee.set_syscall_instruction(borrowed);
+        borrow_syscall_instruction(tracee, vdso)?;
         let pages = SimulatorPages::map(tracee)?;
         memory.write_bytes(pages.0, vdso_code::code())?;
         memory.write_bytes(pages.fast_path().start, fast_path_code::code())?;
@@ -141,6 +138,16 @@ impl SimulatorPages {
     pub fn scratch(self) -> u64 {
         self.0 + SCRATCH_OFFSET
     }
+}
+
+/// Prepares a new program for injections. It has no known `syscall` instruction yet, so this writes
+/// one over a function that will be replaced, and returns its address.
+pub(super) fn borrow_syscall_instruction(tracee: &Tracee, vdso: u64) -> SysResult<u64> {
+    let memory = Memory(tracee.host_tid);
+    let offset = function_offsets(memory, vdso).get(REPLACEMENTS[0].0).ok_or(Errno::ENOEXEC)?;
+    memory.patch([(vdso + offset, SYSCALL_OPCODE)])?;
+    tracee.set_syscall_instruction(vdso + offset);
+    Ok(vdso + offset)
 }
 
 /// The offsets of the functions in the vDSO, which is the same in every process.
