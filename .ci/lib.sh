@@ -81,8 +81,8 @@ install_packages() {
         fail "apt-get could not install ${missing[*]}"
 }
 
-# conda_create PREFIX PACKAGE: installs PACKAGE from conda-forge into PREFIX. Calls share micromamba's package cache,
+# conda_create PREFIX PACKAGE...: installs from conda-forge into PREFIX. Calls share micromamba's package cache,
 # so they run one at a time.
 conda_create() {
-    flock --close "$ci_dir" micromamba create --quiet --yes --prefix "$1" --channel conda-forge "$2"
+    flock --close "$ci_dir" micromamba create --quiet --yes --prefix "$1" --channel conda-forge "${@:2}"
 }

@@ -1,0 +1,53 @@
+# The gate for every change, and `.ci/run --full` once a week and before a release.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_call:
+    inputs:
+      full:
+        type: boolean
+        required: true
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    # The tests run the servers of Debian 12, and need network namespaces and `perf trace`.
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init --volume /sys/kernel/tracing:/sys/kernel/tracing
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # The compatibility checks read the released commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Prepare the container
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update -qq
+          apt-get install -qq -y python3-pip python3-venv default-jdk-headless
+      - run: .ci/run --keep-going ${{ (inputs.full || github.event_name == 'schedule') && '--full' || '' }}
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: logs
+          path: target/ci
