@@ -54,6 +54,14 @@ macro_rules! violation_code {
     ($code:literal) => {
         violation_code!(|_check| $code);
     };
+    (steady_state or $code:literal) => {
+        fn violation_kind(
+            &self,
+            _: &seed::check::CheckView<'_>,
+        ) -> Option<seed::evidence::ViolationKind> {
+            Some(self.steady_state.violation_kind($code))
+        }
+    };
     (|$check:ident| $code:expr) => {
         fn violation_kind(
             &self,

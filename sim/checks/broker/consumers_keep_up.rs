@@ -151,7 +151,7 @@ impl ConsumersKeepUp {
 impl Check for ConsumersKeepUp {
     hears!(KernelEvent, BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent);
     compares!(|check| check.checked_count);
-    violation_code!("lagging");
+    violation_code!(steady_state or "lagging");
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;

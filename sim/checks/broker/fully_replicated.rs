@@ -115,10 +115,7 @@ impl FullyReplicated {
 
 impl Check for FullyReplicated {
     hears!(KernelEvent, BrokerEvent; no broker batches);
-    violation_code!(|check| match check.steady_state.broken_rule() {
-        "" => "not_replicated",
-        code => code,
-    });
+    violation_code!(steady_state or "not_replicated");
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)

@@ -204,7 +204,7 @@ impl GroupsStable {
 impl Check for GroupsStable {
     hears!(KernelEvent, ConsumerEvent, GroupEvent);
     compares!(|check| check.checked_periods.len() as u64);
-    violation_code!(|check| check.steady_state.broken_rule());
+    violation_code!(steady_state or "");
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;

@@ -36,7 +36,7 @@ struct ResponsesConform {
 impl Check for ResponsesConform {
     hears!(ProbeEvent);
     compares!(|check| check.checked_scripts);
-    violation_code!(|check| check.steady_state.broken_rule());
+    violation_code!(steady_state or "");
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)

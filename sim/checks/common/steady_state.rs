@@ -7,7 +7,7 @@
 use host::unit::{nanos, parse_duration, show_duration, show_millis};
 use seed::Time;
 use seed::check::{CheckSettings, CheckView, LivenessStatus, SteadyPeriod};
-use seed::evidence::CheckEvidence;
+use seed::evidence::{CheckEvidence, ViolationKind};
 
 use super::rule::BrokenRule;
 
@@ -16,6 +16,7 @@ use super::rule::BrokenRule;
 pub(crate) struct SteadyState {
     period: Option<SteadyPeriod>,
     violation: Option<BrokenRule>,
+    violated_at: Option<Time>,
 }
 
 impl SteadyState {
@@ -58,6 +59,7 @@ impl SteadyState {
         text: impl AsRef<str>,
     ) {
         let start = self.started_at(view).unwrap_or(view.now());
+        self.violated_at.get_or_insert(view.now());
         self.violation.get_or_insert_with(|| {
             let now = show_millis(view.now());
             let start = show_millis(start);
@@ -71,9 +73,12 @@ impl SteadyState {
         self.violation.clone().map_or(LivenessStatus::Holds, |it| LivenessStatus::Awaits(it.text))
     }
 
-    /// The code of the violation, if there is one.
-    pub(crate) fn broken_rule(&self) -> &'static str {
-        self.violation.as_ref().map_or("", |violation| violation.code)
+    /// The kind of the violation, or `default_code` if the check has failed outside the steady state.
+    pub(crate) fn violation_kind(&self, default_code: &str) -> ViolationKind {
+        let mut kind =
+            ViolationKind::new(self.violation.as_ref().map_or(default_code, |it| it.code));
+        kind.occurred_at_ns = self.violated_at;
+        kind
     }
 
     /// Returns the evidence of a check that examined `count` items. If there were none, the run is

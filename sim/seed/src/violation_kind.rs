@@ -23,6 +23,10 @@ pub struct ViolationKind {
     #[serde(skip)]
     #[doc(hidden)]
     pub was_retried: bool,
+    /// When the rule was broken, if the check reports that only later.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub occurred_at_ns: Option<Time>,
 }
 
 impl ViolationKind {

@@ -99,7 +99,7 @@ impl RequestsSucceed {
 impl Check for RequestsSucceed {
     hears!(KernelEvent, ClientEvent, ServiceEvent);
     compares!(|check| check.checked_count);
-    violation_code!(|check| check.steady_state.broken_rule());
+    violation_code!(steady_state or "");
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;
