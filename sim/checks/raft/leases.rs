@@ -9,7 +9,7 @@
 //! A lease on a stopped clock does not expire, so it leaves no gap even if its holder serves nothing.
 //!
 //! An expiry moves in virtual time only when a fault changes a clock, so the frequent events can be
-//! ignored. If a fault slows a clock without any event, a gap may start too early.
+//! ignored.
 
 use std::collections::BTreeMap;
 

@@ -150,6 +150,7 @@ impl Engine {
             control.replayed_power_losses = fired.recorded_survivors().cloned();
         }
         fault.again(&mut control, hosts, number);
+        control.announce_clock_changes(plan.kind_and_params().0);
         let survivors = control.power_loss_outcomes;
         let repeats = control.follow_ups;
         let survivors = survivors_by_host_name(&world, survivors);
@@ -177,7 +178,9 @@ impl Engine {
             fault_stream_key(&self.config.fault_plan[plan_entry].0),
             RNG_STEP_FAULT_END,
         );
-        self.config.fault_plan[plan_entry].1.end(&mut control, &hosts);
+        let (plan, fault) = &self.config.fault_plan[plan_entry];
+        fault.end(&mut control, &hosts);
+        control.announce_clock_changes(plan.kind_and_params().0);
     }
 }
 

@@ -30,6 +30,8 @@ pub struct FaultControl<'a> {
     pub(crate) follow_ups: Vec<(Time, u64)>,
     /// The latest time at which this fault ends.
     pub(crate) latest_end_time: Time,
+    /// The hosts whose clocks this action has sped up, slowed or stopped.
+    pub(crate) hosts_with_new_clock_rate: Vec<usize>,
 }
 
 impl FaultControl<'_> {
@@ -56,6 +58,7 @@ impl FaultControl<'_> {
             power_loss_outcomes: outcomes,
             follow_ups,
             latest_end_time: Time::MAX,
+            hosts_with_new_clock_rate: Vec::new(),
         }
     }
 
@@ -97,6 +100,18 @@ impl FaultControl<'_> {
     pub fn emit_fault_ended(&mut self, kind: &'static str, hosts: &[usize]) {
         for host in hosts {
             self.world.env.event_outbox.push(*host, KernelEvent::FaultOver { kind });
+        }
+    }
+
+    /// Emits an event if this action has changed a clock's rate without one. Checks convert the
+    /// expiry of a lease to virtual time only at events.
+    pub(crate) fn announce_clock_changes(&mut self, kind: &str) {
+        if !self.world.env.event_outbox.is_empty() {
+            return;
+        }
+        for host in std::mem::take(&mut self.hosts_with_new_clock_rate) {
+            let text = format!("changes the clock rate of {}", self.host_name(host));
+            self.world.env.event_outbox.push(host, KernelEvent::Fault { kind: kind.into(), text });
         }
     }
 

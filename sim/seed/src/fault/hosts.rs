@@ -64,11 +64,13 @@ impl FaultControl<'_> {
     /// Makes the host's clocks run fast by `ppm` parts per million, in addition to their normal
     /// drift. Overlapping faults add up.
     pub fn drift_clock(&mut self, host: usize, ppm: i64) {
+        self.hosts_with_new_clock_rate.push(host);
         self.world.clocks[host].begin_drift(&mut self.world.env, self.plan_entry_index, ppm);
     }
 
     /// Undoes this fault's `drift_clock`.
     pub fn undrift_clock(&mut self, host: usize) {
+        self.hosts_with_new_clock_rate.push(host);
         self.world.clocks[host].end_drift(&mut self.world.env, self.plan_entry_index);
     }
 
@@ -90,11 +92,13 @@ impl FaultControl<'_> {
 
     /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.
     pub fn stop_clock(&mut self, host: usize) {
+        self.hosts_with_new_clock_rate.push(host);
         self.world.clocks[host].begin_clock_stop(&mut self.world.env, self.plan_entry_index);
     }
 
     /// Undoes this fault's `stop_clock`. The clocks never catch up on the time that they missed.
     pub fn unstop_clock(&mut self, host: usize) {
+        self.hosts_with_new_clock_rate.push(host);
         self.world.clocks[host].end_clock_stop(&mut self.world.env, self.plan_entry_index);
     }
 

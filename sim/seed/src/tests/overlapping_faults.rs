@@ -203,3 +203,21 @@ fn overlapping_faults_add_up_or_the_worst_applies() {
     assert_eq!((middle.disk_speed, middle.free_space), (125_000, 100));
     assert_eq!(middle.clock_drift_ppm - found[0].clock_drift_ppm, 2_000);
 }
+
+#[test]
+fn change_of_a_clock_rate_has_exactly_one_event() {
+    let counts = run_and_collect_reports(("500ms", 1, 1, ""), |_, reports| async move {
+        let mut world = madsim::plugin::simulator::<MadsimPlugin>().shared.world();
+        world.env.faults.set_plan_len(1);
+        for has_own_event in [false, true] {
+            world.env.event_outbox.take_all();
+            let mut control = FaultControl::new(&mut world, 0, 0, 0);
+            control.drift_clock(0, -1_000);
+            control.emit_fault_ended("drift", if has_own_event { &[0] } else { &[] });
+            control.announce_clock_changes("drift");
+            reports.lock().unwrap().push(world.env.event_outbox.take_all().len());
+        }
+        Ok(())
+    });
+    assert_eq!(counts, [1, 1]);
+}
