@@ -31,10 +31,11 @@ use seed::registry::CheckDefinition;
 
 use crate::broker::candidates::CleanElectionCandidates;
 use crate::broker::offsets_unique_and_gapless::partition_of;
-use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
+use crate::broker::partition::{
+    PerPartition, detect_history_reset, get_or_default, has_corrupted_disk,
+};
 use crate::broker::runs::{ConsecutiveEntries, RangeSet, RunLengthMap};
 use crate::common::entry::define_invariant;
-use crate::common::node::has_corrupted_disk;
 use crate::common::phase::starts_phase;
 use crate::common::rule::BrokenRule;
 

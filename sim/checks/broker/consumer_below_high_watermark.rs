@@ -18,9 +18,11 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::in_sync::IsrTracker;
-use crate::broker::partition::{PerPartition, detect_history_reset, get_or_default};
+use crate::broker::partition::{
+    PerPartition, detect_history_reset, get_or_default, has_corrupted_disk,
+};
 use crate::common::entry::{define_invariant, make_without_argument};
-use crate::common::node::{has_corrupted_disk, node_name};
+use crate::common::node::node_name;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "consumers read only records that are durable on every in-sync replica",

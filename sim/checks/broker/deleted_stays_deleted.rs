@@ -16,9 +16,9 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::{PerPartition, get_or_default};
+use crate::broker::partition::{PerPartition, get_or_default, has_corrupted_disk};
 use crate::common::entry::{define_invariant, make_without_argument};
-use crate::common::node::{has_corrupted_disk, node_name};
+use crate::common::node::node_name;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "brokers delete records only below the high watermark, and deleted records never reappear",

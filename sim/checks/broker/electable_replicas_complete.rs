@@ -21,10 +21,9 @@ use seed::registry::CheckDefinition;
 use crate::broker::metadata_log::{MetadataLog, Transition};
 use crate::broker::partition::{
     FirstCheckedEpoch, PerPartition, broker_id_of_host, brokers_in, detect_history_reset,
-    get_or_default, set_of_broker,
+    get_or_default, has_corrupted_disk, set_of_broker,
 };
 use crate::common::entry::{define_invariant, make_without_argument};
-use crate::common::node::has_corrupted_disk;
 use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(

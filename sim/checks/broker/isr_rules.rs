@@ -27,10 +27,10 @@ use seed::registry::CheckDefinition;
 use crate::broker::in_sync::IsrTracker;
 use crate::broker::partition::{
     FirstCheckedEpoch, PerPartition, broker_id_of_host, detect_history_reset, format_broker_names,
-    get_or_default, host_of_broker, set_of_broker,
+    get_or_default, has_corrupted_disk, host_of_broker, set_of_broker,
 };
 use crate::common::entry::define_invariant;
-use crate::common::node::{has_corrupted_disk, node_name};
+use crate::common::node::node_name;
 use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(

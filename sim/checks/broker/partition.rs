@@ -21,7 +21,6 @@ use seed::check::{Check, CheckView, ObservedEvent};
 use seed::event::KernelEvent;
 
 use crate::common::counter::event_count_check_except;
-use crate::common::node::has_corrupted_disk;
 
 /// A value for each partition.
 pub(crate) type PerPartition<T> = BTreeMap<PartitionId, T>;
@@ -110,6 +109,11 @@ impl FirstCheckedEpoch {
     pub(crate) fn is_checked(self, epoch: i32) -> bool {
         self.0.is_none_or(|floor| epoch >= floor)
     }
+}
+
+/// Whether the host may have lost durable data.
+pub(crate) fn has_corrupted_disk(view: &CheckView<'_>, host: usize) -> bool {
+    view.has_disk_damage(host) || view.has_silent_data_loss(host)
 }
 
 #[cfg(test)]

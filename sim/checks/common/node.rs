@@ -1,7 +1,5 @@
-//! Helpers to name a node, and to detect the end of its process or damage to its disk.
+//! Helpers to name a node, and to detect the end of its process.
 
-#[cfg(feature = "broker")]
-use seed::check::CheckView;
 use seed::check::ObservedEvent;
 use seed::event::KernelEvent;
 
@@ -21,10 +19,4 @@ pub(crate) fn termination_cause(observed: &ObservedEvent<'_>) -> Option<&'static
         KernelEvent::Panicked { .. } => Some("panic"),
         _ => None,
     }
-}
-
-/// Whether the host may have lost durable data.
-#[cfg(feature = "broker")]
-pub(crate) fn has_corrupted_disk(view: &CheckView<'_>, host: usize) -> bool {
-    view.has_disk_damage(host) || view.has_silent_data_loss(host)
 }
