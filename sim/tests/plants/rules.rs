@@ -136,6 +136,15 @@ fn wiped_disk_is_checked_like_any_other() {
 fn reset_log_owes_no_fsync() {
     let line = "sim/tests/scenarios/follower_resets.toml --seeds 0..10";
     assert_eq!(failed_checks_in_sweep("resets", line), BTreeSet::new());
+    // Retention keeps the last segment, so only a reset empties a log that has had records.
+    let run = program::run_wavetank(&[
+        "run",
+        "sim/tests/scenarios/follower_resets.toml",
+        "--trace",
+        "full",
+    ]);
+    let trace = String::from_utf8(run.stdout).unwrap();
+    assert!(trace.split_once("now starts at offset").unwrap().1.contains("has the epochs []"));
 }
 
 #[test]
