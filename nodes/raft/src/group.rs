@@ -350,7 +350,7 @@ impl RaftGroup {
         let from_leader = matches!(message.get_msg_type(), MsgAppend | MsgHeartbeat | MsgSnapshot);
         let elapsed = self.elapsed_ticks_to_undo_reset(&message);
         let timer = self.save_election_timer(&message);
-        let rejection = self.rejection_if_entries_lost(&mut message);
+        let rejection = self.rejection_if_entries_lost(host, &mut message);
         self.reset_progress_if_log_lost(&message);
         let summary = (message.get_msg_type(), message.commit, message.reject);
         let is_empty_append = message.get_msg_type() == MsgAppend && message.entries.is_empty();

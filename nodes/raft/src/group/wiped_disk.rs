@@ -13,6 +13,7 @@
 //! host. Until it has caught up, the cluster tolerates one failure fewer, so operators should wipe
 //! one disk at a time.
 
+use host::{Host, NoteKind};
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 
@@ -21,13 +22,21 @@ use super::RaftGroup;
 impl RaftGroup {
     /// If a heartbeat commits entries that this node has lost, clears its commit index and returns
     /// the rejection to send.
-    pub(super) fn rejection_if_entries_lost(&self, message: &mut Message) -> Option<Message> {
+    pub(super) fn rejection_if_entries_lost(
+        &self,
+        host: &Host,
+        message: &mut Message,
+    ) -> Option<Message> {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let raft = &self.raw_node.raft;
         let current = message.term >= raft.term;
         let last = raft.raft_log.last_index();
-        let lacks = message.commit > last && (last == 0 || !self.config.ack_waits_flush);
-        if !is_heartbeat || !current || !lacks {
+        if !is_heartbeat || !current || message.commit <= last {
+            return None;
+        }
+        if last > 0 && self.config.ack_waits_flush {
+            // raft-rs panics on this message, with "to_commit is out of range".
+            explain_lost_entries(host, last, message.commit);
             return None;
         }
         let index = message.commit;
@@ -56,4 +65,14 @@ impl RaftGroup {
             peer.next_idx = last + 1;
         }
     }
+}
+
+#[cold]
+fn explain_lost_entries(host: &Host, last_index: u64, acked_index: u64) {
+    let text = format!(
+        "the log of {} ends at index {last_index}, but the leader has its acknowledgement of index \
+         {acked_index}. Acknowledged entries are lost, as after a restore from an old copy of the disk",
+        host.name()
+    );
+    host.note(NoteKind::Hint, &text);
 }
