@@ -129,7 +129,21 @@ impl ViolationExplainer<'_> {
         if violation.more > 0 {
             lines.push(format!("related operations that are not shown: {}", violation.more));
         }
-        let text = format!("{label}; {}: {}", self.describe_operation(blamed), lines.join("; "));
+        let operation = self.describe_operation(blamed);
+        let text = match lines.as_slice() {
+            // The read of a whole set is long, so the offending element comes first.
+            [_, element]
+                if kind.code == "lost_write"
+                    && report.model.as_str() == "set"
+                    && violation.more == 0 =>
+            {
+                format!("{label}; {element}; {operation}")
+            }
+            _ if report.model.as_str() == "set" => {
+                format!("{label}; {}; {operation}", lines.join("; "))
+            }
+            _ => format!("{label}; {operation}: {}", lines.join("; ")),
+        };
         let around: Vec<usize> = violation.around.iter().filter_map(|bar| named(&bar.id)).collect();
         // The lines from `judge` refer to operations by their `:index`.
         self.build_explanation(text, kind, blamed, &around, !violation.anomalies.is_empty())

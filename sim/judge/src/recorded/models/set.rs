@@ -82,6 +82,7 @@ pub(super) fn check_set(
     let SetIndex { first_add_invoked_at, known_present_at, last_seen_at, reads } =
         build_set_index(history, views)?;
     let before = outcome.findings.len();
+    let mut has_duplicate = false;
     for (i, (view, found)) in reads.iter().enumerate() {
         if let Some(unexpected) = found.iter().find(|e| {
             first_add_invoked_at.get(**e).is_none_or(|at| *at > view.latest_effect_position())
@@ -96,12 +97,15 @@ pub(super) fn check_set(
         if listed.len() > found.len()
             && let Some(twice) = listed.iter().find(|element| !seen.insert(*element))
         {
-            outcome.add_finding(
-                view.make_finding(
-                    "duplicate",
-                    format!("{} was read twice", abbreviated_edn(twice)),
-                ),
-            );
+            let mut finding = view
+                .make_finding("duplicate", format!("{} was read twice", abbreviated_edn(twice)));
+            // Every later read may have the duplicate too, so only the first searches for its adds.
+            if !std::mem::replace(&mut has_duplicate, true) {
+                finding
+                    .related_ops
+                    .extend(views.iter().filter(|add| add.input == twice).map(|add| add.op_index));
+            }
+            outcome.add_finding(finding);
         }
         if history.allows_stale_reads() {
             continue;
