@@ -5,6 +5,7 @@
 
 mod assertion;
 mod corruption;
+pub mod fatal_output;
 mod history;
 mod log;
 mod names;

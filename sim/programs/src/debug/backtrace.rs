@@ -2,7 +2,6 @@
 //! and names the frames from DWARF or the symbol table.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use addr2line::Loader;
 use addr2line::gimli::{CfaRule, RegisterRule, UnwindContext};
@@ -21,46 +20,13 @@ const RBP: usize = 6;
 const RSP: usize = 7;
 const RIP: usize = 16;
 
-/// Parts of the names and paths of frames that only pass a syscall on.
-const WRAPPERS: &[&str] = &[
-    " in libc.",
-    " in libc-",
-    " in libstdc++",
-    " at ./",
-    "/sysdeps/",
-    "/rustc/",
-    "/usr/include/",
-    "/go/src/",
-];
-/// The starts of their function names.
-const WRAPPER_PREFIXES: &[&str] =
-    &["std::", "<std::", "core::", "_IO_", "__", "syscall.", "os.", "runtime", "internal/"];
-/// Programs whose own functions say nothing about the script that they run.
-const INTERPRETERS: &[&str] = &["bash", "dash", "java", "node", "perl", "python", "ruby"];
-
 /// Returns one line for each frame, innermost first.
 pub fn of_thread(thread: &Thread) -> Vec<String> {
     frames(thread).iter().enumerate().map(|(index, frame)| format!("#{index} {frame}")).collect()
 }
 
-/// The innermost function outside the standard libraries that has led to the thread's syscall, or
-/// else the name of the program. Source files are shown relative to `directory`.
-pub fn caller_of_syscall(thread: &Thread, directory: &Path) -> String {
-    let image = thread.process.image();
-    let executable = image.executable.rsplit('/').next().unwrap_or_default();
-    let is_interpreter = INTERPRETERS.iter().any(|name| executable.starts_with(name));
-    let is_own = |frame: &String| {
-        let is_named = frame.contains(" in ") || frame.contains(" at ");
-        is_named
-            && !WRAPPERS.iter().any(|part| frame.contains(part))
-            && !WRAPPER_PREFIXES.iter().any(|prefix| frame.starts_with(prefix))
-    };
-    let frames = if is_interpreter { Vec::new() } else { frames(thread) };
-    let caller = frames.into_iter().find(is_own).unwrap_or_else(|| image.name().to_string());
-    caller.replace(&format!(" at {}/", directory.display()), " at ")
-}
-
-fn frames(thread: &Thread) -> Vec<String> {
+/// Describes each frame, innermost first.
+pub(super) fn frames(thread: &Thread) -> Vec<String> {
     let Ok(r) = thread.tracee.registers() else { return Vec::new() };
     let memory = thread.process.memory();
     let mappings = maps::read(thread.process.host_pid);

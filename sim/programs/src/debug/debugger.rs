@@ -4,7 +4,7 @@
 //! When gdb continues, the whole run does, in the order that the seed dictates. Breakpoints are in
 //! memory only while a thread of the debugged process runs, so no fork or syscall sees them.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -29,11 +29,18 @@ pub struct Debugger {
     pub log: Log,
     pub(super) options: Option<Arc<DebugOptions>>,
     session: RefCell<Option<Session>>,
+    /// The number of wakeups in this boot for which a caller was wanted.
+    pub(super) unwound_wakeups: Cell<u64>,
 }
 
 impl Debugger {
     pub fn new(host: &Host) -> Debugger {
-        Debugger { log: Log::of(host), options: host.attachment(), session: RefCell::default() }
+        Debugger {
+            log: Log::of(host),
+            options: host.attachment(),
+            session: RefCell::default(),
+            unwound_wakeups: Cell::new(0),
+        }
     }
 
     /// The request for gdb, if it is for this host and the run has not stopped for it yet.

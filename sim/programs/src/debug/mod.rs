@@ -3,6 +3,7 @@
 
 pub mod backtrace;
 pub mod blocked;
+pub mod caller;
 mod core_file;
 pub mod crash;
 mod debugger;

@@ -72,11 +72,16 @@ impl ServerContacts {
 
     /// Describes a server that did not serve the command's last request to it, if there is one.
     pub fn unanswered(&self) -> Option<String> {
-        self.lock().last_responses.iter().find_map(|(server, response)| {
+        let contacts = self.lock();
+        contacts.last_responses.iter().find_map(|(server, response)| {
+            let earlier = contacts.last_error.as_ref().filter(|(sender, _)| sender == server);
+            let earlier = earlier.map_or(String::new(), |(_, status)| {
+                format!(" in time; earlier it replied `{status}`")
+            });
             let server = format_endpoint(*server);
             match response {
                 Response::NoConnection => Some(format!("{server} accepts no connection")),
-                Response::NoReply => Some(format!("{server} does not reply")),
+                Response::NoReply => Some(format!("{server} does not reply{earlier}")),
                 Response::Unavailable(status) => Some(format!("{server} replies `{status}`")),
                 Response::Reply | Response::Error => None,
             }

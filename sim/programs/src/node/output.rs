@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use events::RoleEvent;
+use events::fatal_output::{is_fatal_message, is_rust_panic, is_trailer};
 use host::program::ReadinessEvent;
 use host::{Host, LinePattern, Mono};
 
@@ -11,18 +12,14 @@ use crate::boot::CRASH_TO_EXIT_MAX;
 
 /// How much of a program's last line an error quotes.
 const QUOTED_CHARS_MAX: usize = 300;
-/// The starts of the lines with which Go and Java explain an exit, before a stack trace.
-const FATAL_LINE_STARTS: [&str; 4] =
-    ["panic: ", "fatal error: ", "Exception in thread ", "Caused by: "];
-/// Such a line explains an exit only if it was printed at most this long before the last line.
+/// A fatal message explains an exit only if it was printed at most this long before the last line.
 const FATAL_LINE_AGE_MAX: Duration = Duration::from_millis(100);
 
 const RUST_PANIC_CODE: i32 = 101;
 
 /// Recognises Rust's message, and the start of the trace of Go's failing goroutine.
 fn reports_panic(line: &str) -> bool {
-    line.starts_with("thread '") && line.contains(" panicked at ")
-        || line.starts_with("goroutine ") && line.ends_with("]:")
+    is_rust_panic(line) || line.starts_with("goroutine ") && line.ends_with("]:")
 }
 
 /// The state of one boot.
@@ -81,7 +78,16 @@ impl OutputWatcher {
     }
 
     fn remember(&mut self, line: &str) {
-        if FATAL_LINE_STARTS.iter().any(|start| line.starts_with(start)) {
+        if is_rust_panic(&self.last_line) && self.last_line.ends_with(':') {
+            self.last_line.push(' ');
+            self.last_line.extend(line.chars().take(QUOTED_CHARS_MAX));
+            return;
+        }
+        if is_trailer(line) {
+            self.fatal_line_at = Some(self.host.now());
+            return;
+        }
+        if is_fatal_message(line) || is_rust_panic(line) {
             self.fatal_line_at = Some(self.host.now());
         } else if self
             .fatal_line_at

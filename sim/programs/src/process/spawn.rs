@@ -13,6 +13,7 @@ use crate::abi::{
     AccessMode, CloneFlags, Errno, Fd, Pid, Ptr, Resource, Signal, SysResult, WaitStatus,
 };
 use crate::context::Context;
+use crate::debug::caller;
 use crate::fd::{FdTable, Listener};
 use crate::machine::Machine;
 use crate::quota::{PROCESSES_MAX, THREADS_MAX};
@@ -151,6 +152,9 @@ pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
         if is_thread { ctx.process().clone() } else { add_child(ctx, id, tracee.host_tid, flags) };
     let thread = Thread::add(machine, &process, id, tracee);
     thread.name.replace(ctx.thread.name.borrow().clone());
+    if is_thread {
+        thread.woken_by.replace(caller::of_wakeup(ctx));
+    }
     machine.scheduler.make_runnable(&thread, Resume::Return(0));
     // Linux ignores bad addresses here.
     if flags.contains(CloneFlags::CLONE_PARENT_SETTID) {

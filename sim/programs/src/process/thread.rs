@@ -66,6 +66,8 @@ pub struct Thread {
     pub steps_before_hold: Cell<Option<u64>>,
     /// Whether its last turn ended that way, at an arbitrary instruction.
     pub is_held_in_code: Cell<bool>,
+    /// The function that last woke or started the thread. See `debug::caller`.
+    pub woken_by: RefCell<Option<String>>,
 }
 
 impl Thread {
@@ -99,6 +101,7 @@ impl Thread {
             was_preempted: Cell::new(false),
             steps_before_hold: Cell::new(None),
             is_held_in_code: Cell::new(false),
+            woken_by: RefCell::default(),
         });
         process.threads.borrow_mut().insert(tid, thread.clone());
         machine.scheduler.add(thread.clone());

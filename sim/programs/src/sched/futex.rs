@@ -52,6 +52,8 @@ pub struct Waiter {
     key: Cell<FutexKey>,
     bitset: u32,
     pub is_woken: Cell<bool>,
+    /// The function that has woken it. See `debug::caller`.
+    pub woken_by: Cell<Option<String>>,
     pub queue: Rc<WaitQueue>,
 }
 
@@ -67,6 +69,7 @@ impl Futexes {
             key: Cell::new(key),
             bitset,
             is_woken: Cell::new(false),
+            woken_by: Cell::new(None),
             queue: Rc::default(),
         });
         self.0.borrow_mut().push_back(waiter.clone());
@@ -75,7 +78,24 @@ impl Futexes {
 
     /// Wakes up to `limit` waiters, and returns their number.
     pub fn wake(&self, key: FutexKey, bitset: u32, limit: usize) -> usize {
-        self.wake_matching(limit, |waiter| waiter.key.get() == key && waiter.bitset & bitset != 0)
+        self.wake_from(key, bitset, limit, || None)
+    }
+
+    /// Like [`Self::wake`], and tells each woken waiter the result of `caller`.
+    pub fn wake_from(
+        &self,
+        key: FutexKey,
+        bitset: u32,
+        limit: usize,
+        caller: impl Fn() -> Option<String>,
+    ) -> usize {
+        self.wake_matching(limit, |waiter| {
+            let matches = waiter.key.get() == key && waiter.bitset & bitset != 0;
+            if matches {
+                waiter.woken_by.set(caller());
+            }
+            matches
+        })
     }
 
     /// Wakes a process's waiters on shared memory spuriously, as futex(2) allows.

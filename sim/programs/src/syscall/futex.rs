@@ -7,6 +7,7 @@ use crate::abi::structs::{robust_list_head, timespec};
 use crate::abi::time::TimeValue;
 use crate::abi::{Errno, FutexCommand, FutexOperation, Pid, Ptr, SysResult};
 use crate::context::{Context, Wakeup};
+use crate::debug::caller;
 use crate::sched::futex::{ANY_BITSET, FutexKey};
 use crate::sched::{Deadline, TimerClock};
 
@@ -40,8 +41,8 @@ pub async fn futex(
             expect(val)?;
             wait(ctx, key, bitset, deadline).await.map(|()| 0)
         }
-        FutexCommand::FUTEX_WAKE => Ok(futexes.wake(key, ANY_BITSET, wake_limit(val))),
-        FutexCommand::FUTEX_WAKE_BITSET => Ok(futexes.wake(key, val3, wake_limit(val))),
+        FutexCommand::FUTEX_WAKE => Ok(wake(ctx, key, ANY_BITSET, val)),
+        FutexCommand::FUTEX_WAKE_BITSET => Ok(wake(ctx, key, val3, val)),
         FutexCommand::FUTEX_REQUEUE | FutexCommand::FUTEX_CMP_REQUEUE => {
             if !futex_op.is_private {
                 ctx.memory().read(Ptr::<u32>::new(uaddr2.0))?;
@@ -97,6 +98,10 @@ fn check_arguments(uaddr: Address, futex_op: FutexOperation, val3: u32) -> SysRe
     Ok(())
 }
 
+fn wake(ctx: &Context, key: FutexKey, bitset: u32, val: u32) -> usize {
+    ctx.machine.futexes.wake_from(key, bitset, wake_limit(val), || caller::of_wakeup(ctx))
+}
+
 /// Linux compares the count with the limit only after it has woken a waiter.
 fn wake_limit(val: u32) -> usize {
     (val as i32).max(1) as usize
@@ -125,7 +130,10 @@ async fn wait(ctx: &Context, key: FutexKey, bitset: u32, deadline: Option<Deadli
     loop {
         let wakeup = ctx.wait([queued.waiter.queue.clone()], deadline).await;
         match wakeup {
-            _ if queued.waiter.is_woken.get() => return Ok(()),
+            _ if queued.waiter.is_woken.get() => {
+                ctx.thread.woken_by.replace(queued.waiter.woken_by.take());
+                return Ok(());
+            }
             Ok(Wakeup::Notified) => {}
             Ok(Wakeup::TimedOut) => return Err(Errno::ETIMEDOUT),
             Err(errno) if deadline.is_some() => return Err(errno.without_restart()),

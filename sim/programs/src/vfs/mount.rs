@@ -15,7 +15,7 @@ use host::{Clock, Host};
 use super::inotify::Watches;
 use crate::abi::{AccessMode, InotifyMask, SysResult};
 use crate::context::Context;
-use crate::debug::backtrace;
+use crate::debug::caller;
 use crate::sched::round_down;
 
 pub(super) fn now(clock: &Clock) -> Timestamp {
@@ -94,11 +94,22 @@ impl Mount {
         let made = first..self.files().next_operation();
         for id in probe.wanted_callers.get(host).into_iter().flat_map(|ids| ids.range(made.clone()))
         {
-            let caller =
-                backtrace::caller_of_syscall(&ctx.thread, &ctx.machine.vfs.real.project.directory);
+            let caller = caller::of_syscall(ctx);
             probe.observed().callers.insert((host.to_string(), *id), caller);
         }
         result
+    }
+
+    /// Whether one of the next few operations has to be attributed to its caller.
+    pub fn wants_caller_soon(&self, ctx: &Context) -> bool {
+        /// Other threads may come first, and one job may have several operations.
+        const LOOKAHEAD: u64 = 8;
+        let wanted =
+            self.probe.as_ref().and_then(|it| it.wanted_callers.get(ctx.machine.host.name()));
+        wanted.is_some_and(|ids| {
+            let next = self.files().next_operation();
+            ids.range(next..next + LOOKAHEAD).next().is_some()
+        })
     }
 
     /// Changes the file system, and lets the disk schedule a journal commit.
