@@ -24,6 +24,11 @@ fn has_command(params: &Params) -> bool {
     commands(params).next().is_some() || has_image(params)
 }
 
+/// Whether any node runs from a container image. Such an application takes seconds to start.
+pub fn has_images(scenario: &Scenario) -> bool {
+    node_settings(scenario).iter().any(has_image)
+}
+
 /// Returns whether any node or client of the scenario is an external program.
 pub fn has_external_programs(scenario: &Scenario) -> bool {
     !program_hosts(scenario).is_empty()

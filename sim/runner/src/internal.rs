@@ -5,8 +5,8 @@ use std::sync::Arc;
 use host::backend::Attachment;
 use seed::internal::try_run;
 pub use seed::internal::{
-    FinalLoss, IDLE_GAP_NS, SiteId, ci_weight, exit_process, explicit_settings, groups_by_host,
-    with_sites,
+    FinalLoss, IDLE_GAP_NS, PROGRAM_EXIT_KIND, SiteId, ci_weight, exit_process, explicit_settings,
+    groups_by_host, with_sites,
 };
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
@@ -15,6 +15,7 @@ use seed::scenario::Scenario;
 
 pub use crate::default_faults::selected_default_faults_toml;
 use crate::error::Error;
+pub use crate::external_programs::has_images;
 use crate::session::Session;
 pub use crate::shrink::strategy::last_occurrence;
 #[cfg(feature = "full")]

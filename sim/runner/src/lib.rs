@@ -34,6 +34,7 @@ pub mod error;
 mod external_programs;
 pub mod library;
 pub mod origin;
+mod preflight;
 pub mod replay;
 pub mod result;
 pub mod saved_plans;
@@ -73,6 +74,8 @@ pub mod hash;
 pub mod histories;
 #[doc(hidden)]
 pub mod internal;
+#[doc(hidden)]
+pub mod investigation;
 #[doc(hidden)]
 pub mod json;
 #[doc(hidden)]

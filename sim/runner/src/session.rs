@@ -17,6 +17,7 @@ use seed::scenario::Scenario;
 use crate::changes::RunOverrides;
 use crate::error::{Error, join_problems};
 use crate::library::{Library, configured_state_dir};
+use crate::preflight::check_machine_for;
 use crate::seeds::seed_or_default;
 
 /// The registry, the scenario library, and the sink for diagnostics.
@@ -113,6 +114,7 @@ impl Session {
         overrides: &RunOverrides,
         trace: Trace,
     ) -> Result<Options, Error> {
+        check_machine_for(scenario)?;
         let node = self
             .registry
             .node(&scenario.cluster.node.0)

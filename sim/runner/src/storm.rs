@@ -189,6 +189,7 @@ impl StormConfig {
         path: Option<&Path>,
         settings: &[(String, String)],
     ) -> Result<(String, ProbeReport), Error> {
+        crate::preflight::check_machine()?;
         let unprobed = self.write_scenario(session, path)?;
         if self.client_command.is_some() || self.runs_test_template() {
             return Ok((unprobed, ProbeReport::default()));

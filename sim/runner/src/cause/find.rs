@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use seed::Time;
 use seed::history::Trace;
+use seed::internal::FinalLoss;
 use seed::outcome::Outcome;
+use seed::plan::Plan;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -89,15 +91,21 @@ pub fn find_cause(
     let Some(violation) = outcome.violations.iter().find(|v| v.check == kind.check) else {
         return Ok(None);
     };
-    if options.plan.is_some() || options.branch.is_some() {
-        let text = "cannot search for a cause with --plan or --branch, because the search varies the \
-             seed's own random choices; remove these flags";
+    if options.branch.is_some() {
+        let text = "cannot search for the cause of a branch, because the search branches the run itself; \
+             use `shrink` to find the faults that matter";
         return Err(Error::usage(text));
     }
+    // A fault that waits for an event gets the time at which it has fired in this run.
+    let plan = options.plan.as_ref().map(|original| {
+        let mut plan = Plan { drawn: Vec::new(), exact: outcome.fired.clone(), ..original.clone() };
+        FinalLoss::of_plan(original).unwrap_or_default().record_in(&mut plan);
+        plan
+    });
     let failure = FailureToExplain {
         scenario: scenario.clone(),
         registry: session.registry,
-        options: Options { trace: Trace::Off, ..options.clone() },
+        options: Options { trace: Trace::Off, plan, ..options.clone() },
         kind,
         branches: config.branches_per_instant,
         jobs: jobs_or_cpu_count(None),

@@ -22,6 +22,7 @@ use crate::branch::Branch;
 use crate::parallel::parallel_map;
 use crate::shrink::FailureIdentity;
 use seed::Time;
+use seed::internal::FinalLoss;
 use seed::registry::Registry;
 use seed::run::{Options, run};
 use seed::scenario::Scenario;
@@ -153,6 +154,10 @@ pub fn search_for_knee(
             let point = run_branches_at(failure, at)?;
             on_rung(&point);
             measured_instants.push(point);
+            // Shrinking often leaves a plan that always fails. Its rate cannot rise.
+            if failure.options.plan.is_some() && at == from && point.failed == point.runs {
+                return Ok(KneeSearchResult { measured_instants, is_complete: true });
+            }
         }
         measured_instants.sort_by_key(|point| point.at);
         let Some((i, j)) = knee(&measured_instants) else { break };
@@ -165,9 +170,16 @@ pub fn search_for_knee(
 }
 
 fn run_branches_at(failure: &FailureToExplain, at: Time) -> Result<BranchPoint, String> {
+    // A branch of a seed replaces the faults that have not fired. A plan has no others, so it drops them.
+    let plan = failure.options.plan.as_ref().map(|original| {
+        let mut plan = original.clone();
+        plan.exact.retain(|fault| fault.at < at);
+        FinalLoss::of_plan(original).unwrap_or_default().record_in(&mut plan);
+        plan
+    });
     let fails_alike = |index: usize| -> Result<bool, String> {
         let branch = Some(Branch { at, number: index as u64 + 1 });
-        let options = Options { branch, ..failure.options.clone() };
+        let options = Options { branch, plan: plan.clone(), ..failure.options.clone() };
         let outcome = run(&failure.scenario, failure.registry, &options)?;
         Ok(FailureIdentity::of(&outcome, &failure.scenario).as_ref() == Some(&failure.kind))
     };

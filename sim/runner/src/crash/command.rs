@@ -191,6 +191,7 @@ impl Checker<'_> {
 
 impl CommandTest {
     fn job(&self, line: &str) -> Result<Job, Error> {
+        crate::preflight::check_machine()?;
         let mut job = Job::new(line, self.timeout).map_err(Error::usage)?;
         job.launch.crash_model = self.model;
         self.env.iter().for_each(|variable| job.launch.set_variable(variable));

@@ -13,7 +13,7 @@ use super::clients::ClientActivity;
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 use super::trial::CandidateRunner;
 use crate::error::Error;
-use crate::external_programs::has_external_programs;
+use crate::external_programs::{has_external_programs, has_images};
 use crate::parallel::{ShouldStopFn, parallel_map};
 use crate::session::Session;
 
@@ -263,6 +263,10 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
 
     fn has_slow_runs(&self) -> bool {
         self.runner.has_programs
+    }
+
+    fn has_slow_starts(&self) -> bool {
+        has_images(&self.runner.scenario)
     }
 
     fn is_skippable(&self, op: ClientOpId) -> bool {

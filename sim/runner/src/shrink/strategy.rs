@@ -153,6 +153,11 @@ pub trait ShrinkJudge {
     fn has_slow_runs(&self) -> bool {
         false
     }
+    /// Whether even the shortest run takes seconds, so that only faults and duration are reduced.
+    #[doc(hidden)]
+    fn has_slow_starts(&self) -> bool {
+        false
+    }
     /// Whether a plan can skip this operation of a failing case. The search does not try to drop
     /// the others.
     fn is_skippable(&self, _op: ClientOpId) -> bool {
@@ -169,6 +174,10 @@ pub fn shrink(start: FailingCase, judge: &mut dyn ShrinkJudge) -> FailingCase {
         out_of_budget: false,
         interleavings_per_case: 1,
     };
+    if work.judge.has_slow_starts() {
+        work.shrink_faults_and_load();
+        return work.smallest_case;
+    }
     if work.judge.has_slow_runs() {
         work.shrink_slow_runs();
         return work.smallest_case;

@@ -16,6 +16,7 @@ use super::tasks::{CellSeedRange, CellSeedRangeQueue};
 use super::worker;
 use crate::error::Error;
 use crate::parallel::ShouldStopFn;
+use crate::preflight::check_machine_for;
 use crate::result_store::OnResultsMismatch;
 use crate::session::Session;
 use crate::worker::{WorkerLaunchConfig, WorkerMessage, WorkerPool};
@@ -85,6 +86,7 @@ impl<'a> ValidatedStudy<'a> {
         stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(StudyProgress),
     ) -> Result<Option<StudyResult>, Error> {
+        check_machine_for(&*self.loaded_study.load_cell_scenario(self.session, 0)?)?;
         let mut store = self.open_store()?;
         let tasks = self.pending_tasks(&store);
         let seeds = self.seed_count();

@@ -45,6 +45,16 @@ impl ShrinkState<'_> {
         }
     }
 
+    /// The other steps take a hundred runs, and mostly make numbers rounder.
+    pub(super) fn shrink_faults_and_load(&mut self) {
+        self.run_step("fewer faults", ShrinkState::drop_faults);
+        if self.run_step("shorter load", ShrinkState::shorten_load)
+            && self.smallest_case.size().0 > 1
+        {
+            self.run_step("fewer faults", ShrinkState::drop_faults);
+        }
+    }
+
     fn has_faults(&self) -> bool {
         !self.smallest_case.case.plan.exact.is_empty()
     }

@@ -1,0 +1,146 @@
+//! Finds a few of a failing run's faults that suffice for its failure, by replaying it without the
+//! others. Unlike `shrink`, it changes nothing else, so the result describes the run that is reported.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use seed::history::Trace;
+use seed::internal::FinalLoss;
+use seed::observe::RunObservers;
+use seed::outcome::{OutcomeWithEvidence, Violation};
+use seed::plan::Plan;
+use seed::run::{Options, run_with_evidence};
+use seed::scenario::Scenario;
+
+use super::failed_at;
+use crate::session::Session;
+
+/// The work that all replays together may do, in polls; it takes a few seconds. A limit on work
+/// instead of time gives the same report on every machine.
+const WORK_MAX: u64 = 600_000;
+/// The cost of a syscall, in polls.
+const SYSCALL_WORK: u64 = 8;
+const REPLAYS_MAX: u64 = 60;
+/// No replay starts after this time, in case the nodes compute much more than they poll.
+pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+/// How much later than the original a replay may fail.
+const SLACK_NS: u64 = 500_000_000;
+
+/// The faults with which a failure recurs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NeededFaults {
+    /// Their indices in `Outcome::fired`.
+    pub indices: Vec<usize>,
+    /// Whether the failure disappears without any one of them.
+    pub is_minimal: bool,
+}
+
+/// Returns `None` if the run did not fail, or is too long to replay.
+pub fn find_needed_faults(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    run: &OutcomeWithEvidence,
+) -> Option<NeededFaults> {
+    let outcome = &run.outcome;
+    let violation = outcome.class.and(outcome.violations.first())?;
+    let work = outcome.polls + run.syscalls * SYSCALL_WORK;
+    let mut replays = 0..(WORK_MAX / work.max(1)).min(REPLAYS_MAX);
+    let until_ns = failed_at(&run.evidence, violation.at_ns);
+    let is_suspect = |index: &usize| {
+        let fault = &outcome.fired[*index];
+        !fault.hosts.is_empty() && fault.at <= until_ns
+    };
+    let suspects: Vec<usize> = (0..outcome.fired.len()).filter(is_suspect).collect();
+    if replays.is_empty() && !suspects.is_empty() {
+        return None;
+    }
+    let code_of = |run: &OutcomeWithEvidence| {
+        run.evidence.violation_kind.as_ref().map(|it| (it.code.clone(), it.place.clone()))
+    };
+    let deadline = Instant::now() + SEARCH_TIME_MAX;
+    let fails_with = |indices: &[usize]| {
+        replays.next().filter(|_| Instant::now() < deadline)?;
+        let exact = indices.iter().map(|index| outcome.fired[*index].clone()).collect();
+        let mut plan =
+            Plan { drawn: Vec::new(), exact, ..options.plan.clone().unwrap_or_default() };
+        options.plan.as_ref().and_then(FinalLoss::of_plan).unwrap_or_default().record_in(&mut plan);
+        let options = Options {
+            plan: Some(plan),
+            trace: Trace::Off,
+            window: 0..0,
+            until: (!run.evidence.is_complete).then_some(outcome.virtual_ns + SLACK_NS),
+            ..options.clone()
+        };
+        let replay =
+            run_with_evidence(scenario, session.registry, &options, RunObservers::default());
+        Some(replay.is_ok_and(|replay| {
+            // On another host, the failure may come from a fault that was harmless in this run.
+            let is_same = replay.outcome.violations.first().is_some_and(|it| {
+                it.check == violation.check
+                    && (indices.is_empty() || subject(it) == subject(violation))
+            });
+            is_same && replay.outcome.class == outcome.class && code_of(&replay) == code_of(run)
+        }))
+    };
+    Some(minimise(suspects, fails_with))
+}
+
+/// The node that a violation names first. Liveness checks and panics list no hosts.
+fn subject(violation: &Violation) -> Option<&str> {
+    let words = violation.text.split(|c: char| !c.is_alphanumeric());
+    let mut names = violation.hosts.iter().map(String::as_str).chain(words);
+    names.find(|name| name.strip_prefix('n').is_some_and(|number| number.parse::<u16>().is_ok()))
+}
+
+/// Drops all faults, then halves, quarters and so on. The latest go first, because that leaves the run
+/// the same for longest. `fails_with` returns `None` once no replays are left.
+fn minimise(
+    mut indices: Vec<usize>,
+    mut fails_with: impl FnMut(&[usize]) -> Option<bool>,
+) -> NeededFaults {
+    let mut passing: Vec<Vec<usize>> = Vec::new();
+    let mut size = indices.len();
+    while size > 0 {
+        let count_before = indices.len();
+        let mut end = count_before;
+        while end > 0 {
+            let start = end.saturating_sub(size);
+            let candidate = [&indices[..start], &indices[end..]].concat();
+            end = start;
+            if passing.contains(&candidate) {
+                continue;
+            }
+            match fails_with(&candidate) {
+                Some(true) => indices = candidate,
+                Some(false) => passing.push(candidate),
+                None => return NeededFaults { indices, is_minimal: false },
+            }
+        }
+        size = if size > 1 { size.div_ceil(2) } else { usize::from(indices.len() < count_before) };
+    }
+    NeededFaults { indices, is_minimal: true }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn result_fails_and_is_minimal_if_it_says_so(
+            needed in prop::collection::btree_set(0..20usize, 0..4),
+            replays_max in 0..80,
+        ) {
+            let fails = |kept: &[usize]| needed.iter().all(|index| kept.contains(index));
+            let mut replays = 0..replays_max;
+            let found = minimise((0..20).collect(), |kept| replays.next().map(|_| fails(kept)));
+            prop_assert!(fails(&found.indices));
+            prop_assert!(found.is_minimal || replays_max < 40);
+            prop_assert!(!found.is_minimal || found.indices.len() == needed.len());
+        }
+    }
+}
