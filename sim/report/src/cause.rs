@@ -8,6 +8,7 @@ use kernel::changes::RunOverrides;
 use kernel::outcome::Outcome;
 use serde::Serialize;
 
+use crate::run::death::BUILT_IN_CHECK;
 use crate::run::timeline;
 use crate::table::{render_table, table_row};
 use crate::terminal::ColourMode;
@@ -49,10 +50,13 @@ fn render_failure_rates(
     outcome: &Outcome,
     colour: ColourMode,
 ) -> String {
+    let failure = match result.violated_check.as_str() {
+        BUILT_IN_CHECK => "The run fails".to_string(),
+        check => format!("{check} is violated"),
+    };
     let mut text = format!(
-        "  {} is violated at {} s. Each row reruns the seed with different random choices\n  \
+        "  {failure} at {} s. Each row reruns the seed with different random choices\n  \
          from that time on, and counts the branches that fail in the same way:\n\n",
-        result.violated_check,
         format_virtual_time(result.violated_at)
     );
     let knee = knee(&result.measured_instants);
@@ -77,7 +81,11 @@ fn render_failure_rates(
     match knee.map(|(i, j)| (result.measured_instants[i].at, result.measured_instants[j].at)) {
         None => text.push_str(&match result.early_stop {
             Some(stopped) => early_stop_note(stopped, "before it found the deciding interval"),
-            None => {
+            None if result.measured_instants.first().is_some_and(|it| it.failed == it.runs) => {
+"\n  No deciding interval: every branch fails from the start of the load phase, so the failure\n  \
+                 depends neither on the faults of that phase nor on its timing.\n".to_string()
+}
+None => {
                 "\n  No deciding interval: the failure rate does not rise significantly at any \
                  time.\n"
                     .to_string()

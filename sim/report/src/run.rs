@@ -2,6 +2,7 @@
 
 #[cfg(feature = "full")]
 pub mod breakpoint;
+pub(crate) mod death;
 pub mod files;
 #[cfg(feature = "full")]
 pub mod gdb;
@@ -12,5 +13,6 @@ pub mod labels;
 pub mod logs;
 pub mod progress;
 mod record;
+mod relevance;
 pub mod text;
 pub(crate) mod timeline;

@@ -96,6 +96,12 @@ pub fn render_plan(result: &ShrinkResult, command: &str) -> String {
     if let Some(load_ns) = plan.load {
         text.push_str(&format!("    the load phase ends after {}\n", format_seconds(load_ns)));
     }
+    if result.clients.is_empty()
+        && result.original_size.ops > 0
+        && result.failure.check == "acked_durable"
+    {
+        text.push_str("    the writes of the new clients, just before the final fault, suffice\n");
+    }
     for client in &result.clients {
         text.push_str(&wrap_text(&describe_client(client), 4, 100));
     }

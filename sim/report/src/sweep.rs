@@ -2,6 +2,7 @@
 //! for the terminal, `json`, `html`, and `findings` for CI jobs, which has one module per format.
 
 mod coverage;
+mod failures;
 mod findings;
 mod github;
 mod html;

@@ -3,6 +3,7 @@
 
 mod branches;
 mod break_on;
+mod failure_reports;
 mod gdb;
 mod kept_plans;
 mod logs;

@@ -70,11 +70,16 @@ fn refusals_and_hints_appear_once_and_only_if_the_run_fails() {
             return 1;
         }"#;
     let Some(project) = Project::with_c_server("refusals", source, "") else { return };
-    let failed = project.run("run test.toml");
+    // Nothing connects the refusal with the exit, a second later.
+    assert!(!project.run("run test.toml").stdout.contains("refused"));
+    let failed = project.run("run test.toml --trace short");
     let hint = "hint: server did not find `server.c`";
     failed.assert(3, &[hint, "--copy-project", "refused syscalls server socket(", "EAFNOSUPPORT"]);
     assert_eq!(failed.stdout.matches("EAFNOSUPPORT").count(), 1, "{}", failed.stdout);
     assert_eq!(note_kinds(&project.run("run test.toml --format json").json()), ["refusal", "hint"]);
+
+    project.write_scenario("sh -c '{here}/server; echo Address family not supported; exit 1'");
+    project.run("run test.toml").assert(3, &["refused syscalls", "EAFNOSUPPORT"]);
 
     project.write_scenario("./server stay");
     let passed = project.run("run test.toml");

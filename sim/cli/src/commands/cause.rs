@@ -89,7 +89,7 @@ pub fn find_cause_with_progress(
     config: &CauseSearchConfig,
     interrupt: &InterruptHandler,
 ) -> Result<Option<CauseSearchResult>, Error> {
-    let mut progress = ProgressLine::new("cause", config.max_instants());
+    let mut progress = ProgressLine::new("cause", config.max_instants()).with_item_noun("instants");
     let stop = || interrupt.is_stopped();
     let mut tick = |done| progress.tick(done, 0);
     let result =

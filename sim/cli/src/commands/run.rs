@@ -5,6 +5,7 @@
 //! runs with different faults could not be compared.
 
 mod debug;
+mod findings;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,6 +40,7 @@ use report::terminal::{print_stderr, print_stdout};
 use super::cause;
 use crate::args::{OutputFormat, ProgramDebugArgs, RunOverrideArgs, parse_seed};
 use debug::ProgramDebugging;
+use findings::Findings;
 
 /// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -68,7 +70,8 @@ pub struct RunArgs {
     /// Save the faults that fired to a plan file, for exact replay with --plan.
     #[arg(long, value_name = "FILE")]
     pub keep_plan: Option<PathBuf>,
-    /// Print the event trace; `off` also hides the timeline.
+    /// Print the event trace, and the whole plan and metrics of a failing run; `off` hides the
+    /// timeline too.
     #[arg(long, value_enum)]
     pub trace: Option<TraceLevel>,
     /// Print logs to stderr, using a tracing-subscriber filter such as `debug` or `wavetank=debug`.
@@ -137,8 +140,12 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     })?;
     debugging.finish()?;
     files.finish(&mut run)?;
+    let mut findings = Findings::default();
     if args.debug.gdb.is_none() && args.log.is_none() {
         explain_with_progress(session, &scenario, &options, &mut run)?;
+        if options.trace != Trace::Off {
+            findings = Findings::of(session, &scenario, &options, &run);
+        }
     }
     let outcome = &run.outcome;
     session.check_metric_columns(&scenario, outcome)?;
@@ -168,6 +175,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let page = RunReport {
         override_args: args.changes.to_shell_arguments(),
         evidence: &run.evidence,
+        needed_faults: findings.needed_faults.as_ref(),
+        detailed_trace: findings.detailed_trace.as_ref(),
         diagnosis: match args.format {
             OutputFormat::Human => {
                 diagnose_with_progress(session, &args.scenario, &args.changes, &run)?
@@ -218,10 +227,13 @@ pub fn run_and_render(
     overrides: &RunOverrides,
     seed: u64,
 ) -> Result<String, Error> {
-    let (scenario, run) = load_and_run(session, name_or_path, overrides, seed)?;
+    let (scenario, options, run) = load_and_run(session, name_or_path, overrides, seed)?;
+    let findings = Findings::of(session, &scenario, &options, &run);
     let report = RunReport {
         override_args: overrides.to_shell_arguments(),
         evidence: &run.evidence,
+        needed_faults: findings.needed_faults.as_ref(),
+        detailed_trace: findings.detailed_trace.as_ref(),
         diagnosis: diagnose_with_progress(session, name_or_path, overrides, &run)?,
         metric_filter: MetricFilter::Listed,
         ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
@@ -236,7 +248,7 @@ pub fn run_and_render_notes(
     overrides: &RunOverrides,
     seed: u64,
 ) -> Result<String, Error> {
-    let (scenario, run) = load_and_run(session, name_or_path, overrides, seed)?;
+    let (scenario, _, run) = load_and_run(session, name_or_path, overrides, seed)?;
     let report = RunReport::new(session, name_or_path, &scenario, &run.outcome);
     Ok(RunReport { evidence: &run.evidence, ..report }.render_notes())
 }
@@ -246,13 +258,13 @@ fn load_and_run(
     name_or_path: &str,
     overrides: &RunOverrides,
     seed: u64,
-) -> Result<(Arc<Scenario>, OutcomeWithEvidence), Error> {
+) -> Result<(Arc<Scenario>, Options, OutcomeWithEvidence), Error> {
     let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
     let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
     let debugging = ProgramDebugging::with_core_files(session, &scenario, seed);
     let mut run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
     explain_with_progress(session, &scenario, &options, &mut run)?;
-    Ok((scenario, run))
+    Ok((scenario, options, run))
 }
 
 /// Adds a note on what a power loss dropped, if that made the run fail.

@@ -12,8 +12,8 @@ use clap::Args;
 use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::internal::run_seed;
-use kernel::outcome::exit;
+use kernel::internal::{has_images, run_seed_with_evidence};
+use kernel::outcome::{OutcomeWithEvidence, exit};
 use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
 use kernel::replay::save_shrunk_plan;
 use kernel::session::Session;
@@ -37,9 +37,9 @@ pub struct ShrinkArgs {
     /// Save the smallest plan in faults/plans, so that every sweep of the scenario replays it.
     #[arg(long)]
     pub keep: bool,
-    /// The time limit for the search.
-    #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration, default_value = "60s")]
-    pub budget: Duration,
+    /// The time limit for the search [default: 60s, or 10min if nodes run from images].
+    #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration)]
+    pub budget: Option<Duration>,
     /// Try at most N candidate plans; for a given --jobs, the result then does not depend on
     /// timing.
     #[arg(long, value_name = "N")]
@@ -57,19 +57,26 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Ops)?;
     let started = Instant::now();
-    let outcome = run_seed(session, &scenario, &options, "")?;
+    let OutcomeWithEvidence { outcome, evidence, .. } =
+        run_seed_with_evidence(session, &scenario, &options, "")?;
     let failure = FailureIdentity::of(&outcome, &scenario)
         .ok_or_else(|| report::shrink::no_failure_error(&outcome))?;
     let is_human = args.format == OutputFormat::Human;
     if is_human {
         let page = RunReport::new(session, &args.scenario, &scenario, &outcome);
         print_stdout(
-            &RunReport { override_args: args.changes.to_shell_arguments(), ..page }
-                .render_verdict_header(),
+            &RunReport {
+                override_args: args.changes.to_shell_arguments(),
+                evidence: &evidence,
+                ..page
+            }
+            .render_verdict_header(),
         );
     }
     let interrupt = InterruptHandler::install()?;
-    let mut budget = ShrinkBudget::new(args.budget, jobs_or_cpu_count(args.jobs));
+    let default_time = Duration::from_secs(if has_images(&scenario) { 600 } else { 60 });
+    let mut budget =
+        ShrinkBudget::new(args.budget.unwrap_or(default_time), jobs_or_cpu_count(args.jobs));
     budget.runs_max = args.runs.unwrap_or(u64::MAX);
     let shrinker = Shrinker::new(session, &scenario, &options, &outcome, failure)?;
     if is_human {

@@ -26,6 +26,7 @@ use kernel::storm::{ClientProtocol, ProbeReport, StormConfig};
 use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
 use report::run::text::format_labelled;
+use report::sweep::SweepSummary;
 use report::sweep::{CiReporter, SweepHtmlReport};
 use report::terminal::{print_stderr, print_stdout};
 
@@ -287,10 +288,12 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         overrides.settings.extend(aimed.map(AimedRun::setting));
         (overrides, aimed.map_or(number, AimedRun::seed))
     };
-    if let Some(failed) =
-        result.tally.listed_failures.iter().find(|failed| failed.rerun_shows_violation())
+    let first = result.tally.listed_failures.iter().find(|failed| failed.rerun_shows_violation());
+    let mut kinds = result.tally.failures_by_kind.values();
+    if let Some(failures) = first.and_then(|first| kinds.find(|it| it.seeds.contains(&first.seed)))
     {
-        let (overrides, seed) = replay_of(failed.seed);
+        let (overrides, seed) =
+            replay_of(SweepSummary(&result).simplest_example(failures).failed_seed.seed);
         print_stdout(&super::run::run_and_render(session, scenario, &overrides, seed)?);
     } else if let Some(seed) = first_untested_seed(&result.tally).filter(|_| code == exit::VACUOUS)
     {

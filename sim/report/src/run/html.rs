@@ -7,6 +7,7 @@ use kernel::outcome::Verdict;
 use kernel::run::format_metric;
 use serde::Serialize;
 
+use super::death;
 use super::labels::HostLabels;
 use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::{
@@ -56,11 +57,19 @@ fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
         Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => VerdictSeverity::Warn,
         Verdict::Fail | Verdict::Flaky => VerdictSeverity::Bad,
     };
-    let class = o.class.map(|class| format!("  {}", class.word())).unwrap_or_default();
+    let kind = report.evidence.violation_kind.as_ref();
+    let class = o
+        .class
+        .map(|class| format!("  {}", death::class_label(class.word(), kind)))
+        .unwrap_or_default();
     let sentence =
         |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
     let changes = Html::element("code", "", [sentence(&report.override_args)]);
     let explanation = match report.deciding_violation() {
+        Some(v) if v.check == death::BUILT_IN_CHECK => {
+            let text = death::describe_crash(v, report.evidence).unwrap_or_else(|| v.text.clone());
+            sentence(&format!("failed at {}: {text}", format_seconds(v.at_ns)))
+        }
         Some(v) => Html::from_iter([
             Html::element("strong", "bad", [escaped_text(&v.check)]),
             sentence(&format!(" violated at {}: {}", format_seconds(v.at_ns), v.text)),
@@ -131,7 +140,7 @@ struct DiagramData<'a> {
 #[derive(Serialize)]
 struct DiagramTimelineEntry<'a> {
     at: u64,
-    host: &'a str,
+    host: String,
     source: &'a str,
     word: &'a str,
     text: String,
@@ -158,12 +167,12 @@ struct DiagramViolation<'a> {
 
 fn build_diagram_data<'a>(report: &RunReport<'a>) -> DiagramData<'a> {
     let o = report.outcome;
-    let selection = report.select_timeline_events(timeline::TIMELINE_LINES_MAX);
+    let (trace, selection) = report.select_timeline_events(timeline::TIMELINE_LINES_MAX);
     let timeline = selection.event_indexes.iter().map(|at| {
-        let line = &o.trace[*at];
+        let line = &trace[*at];
         DiagramTimelineEntry {
             at: line.at,
-            host: &line.host,
+            host: line.host.clone(),
             source: line.source,
             word: line.word,
             text: RunRecording::format_event_text(line.source, &line.text),

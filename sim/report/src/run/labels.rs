@@ -36,6 +36,12 @@ impl HostLabels {
         text.split_inclusive([' ', ',']).map(label).collect()
     }
 
+    /// Labels the host with which a sentence starts. The rest may be the user's text.
+    pub(crate) fn label_subject(&self, text: &str) -> String {
+        let (subject, rest) = text.split_at(text.find([' ', ':']).unwrap_or(0));
+        self.label(subject) + rest
+    }
+
     /// The labels of all hosts that have a group, in the order of their numbers.
     pub(crate) fn legend(&self) -> Option<String> {
         let mut hosts: Vec<&String> = self.0.keys().collect();

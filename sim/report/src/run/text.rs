@@ -5,8 +5,12 @@
 
 mod diagnosis;
 mod evidence;
+mod failure;
+mod footer;
 mod notes;
+mod output;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -14,22 +18,24 @@ use kernel::check::Measure;
 use kernel::claims::SimulatedQuantity;
 use kernel::draw::RandomStreams;
 use kernel::evidence::{CheckEvidence, NoteKind};
-use kernel::outcome::{FailureClass, Outcome, SymptomResult, Verdict, Violation, exit};
+use kernel::investigation::{DetailedTrace, NeededFaults};
+use kernel::outcome::{Outcome, RunTraceLine, SymptomResult, Verdict, Violation};
 use kernel::plan::FiredFault;
 use kernel::registry::Registry;
 use kernel::result::reported_notes;
-use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM, format_metric};
+use kernel::run::format_metric;
 use kernel::scenario::{Scenario, Symptom};
 
 use super::labels::HostLabels;
 use crate::glossary::{checked_glossary_term, require_defined_headings};
+use crate::run::death;
 use crate::run::idle;
 use crate::run::timeline;
 use crate::table::{render_table, table_row, with_row_notes, wrap_text};
 use crate::terminal::ColourMode;
-use crate::text::{format_seconds, format_thousands, humanise_units};
+use crate::text::{format_seconds, humanise_units};
 use host::text::shell_quote;
-use kernel::origin::RunProvenance;
+
 use kernel::session::Session;
 
 pub use diagnosis::Diagnosis;
@@ -58,6 +64,10 @@ pub struct RunReport<'a> {
     pub evidence: &'a CheckEvidence,
     /// The result of rerunning the seed with one setting changed.
     pub diagnosis: Option<Diagnosis>,
+    /// The faults that suffice for the failure.
+    pub needed_faults: Option<&'a NeededFaults>,
+    /// A fuller trace of the failure than the outcome has.
+    pub detailed_trace: Option<&'a DetailedTrace>,
     /// The result of the scenario's fix (`shows.cure`) with the same seed.
     pub fix_outcome: Option<&'a Outcome>,
     /// Whether to use colours.
@@ -132,6 +142,8 @@ impl<'a> RunReport<'a> {
             outcome,
             evidence: &NO_EVIDENCE,
             diagnosis: None,
+            needed_faults: None,
+            detailed_trace: None,
             fix_outcome: None,
             colour_mode: ColourMode::for_stdout(),
             digest_visibility: DigestVisibility::Shown,
@@ -143,27 +155,23 @@ impl<'a> RunReport<'a> {
 
     /// Renders the report.
     pub fn render(&self) -> String {
-        let mut parts = vec![self.render_header()];
-        if let Some(violation) = self.deciding_violation() {
-            parts.push(self.render_violation(violation));
-        }
         let notes = reported_notes(self.outcome, self.evidence);
+        if let Some(violation) = self.deciding_violation() {
+            return self.render_failure(violation, &notes);
+        }
+        let mut parts = vec![self.render_header()];
         parts.extend(notes::render_power_losses(&notes));
-        parts.extend(notes::render_crashes(&notes));
-        parts.extend(notes::render_blocked_threads(&notes));
+        parts.extend(notes::render_crashes(&notes, true));
+        parts.extend(notes::render_blocked_threads(&notes, true));
         parts.extend(notes::render_remarks(&notes));
         parts.extend(self.render_symptoms());
-        parts.extend(evidence::render_involved_ops(self.evidence));
+        parts.extend(evidence::render_involved_ops(self.evidence, true));
         parts.extend(self.render_fault_plan());
         parts.extend(
             self.render_timeline(timeline::TIMELINE_LINES_MAX)
                 .map(|story| story + &self.render_omitted_hint()),
         );
-        parts.extend(
-            self.deciding_violation().and_then(|violation| {
-                evidence::render_last_output(self.outcome, violation, &notes)
-            }),
-        );
+
         parts.extend(notes::render_refusals(&notes));
         parts.extend(self.render_metrics_table());
         parts.push(self.render_footer());
@@ -184,7 +192,7 @@ impl<'a> RunReport<'a> {
     pub fn render_notes(&self) -> String {
         let mut notes = reported_notes(self.outcome, self.evidence);
         notes.retain(|note| note.kind != NoteKind::ReplayRisk);
-        let mut parts = notes::render_crashes(&notes);
+        let mut parts = notes::render_crashes(&notes, true);
         parts.extend(notes::render_remarks(&notes));
         parts.extend(notes::render_refusals(&notes));
         parts.join("\n")
@@ -210,10 +218,13 @@ impl<'a> RunReport<'a> {
         let o = self.outcome;
         let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.override_args);
         let left = left.trim_end();
-        let verdict = coloured_verdict(o, self.colour_mode);
+        let verdict = coloured_verdict(o, self.evidence, self.colour_mode);
         let title = &self.scenario.head.title.0;
         let checked = self.render_checked_summary();
-        let mut head = format!("{left:<VERDICT_COLUMN$}  {verdict}\n{checked}\n  {title}\n");
+        let mut head = format!("{left:<VERDICT_COLUMN$}  {verdict}\n{checked}");
+        if o.class.is_none() {
+            head += &format!("\n  {title}\n");
+        }
         let scale = self.scenario.head.scale;
         if scale > 1 {
             head.push_str(&format!(
@@ -238,15 +249,27 @@ impl<'a> RunReport<'a> {
         self.outcome.violations.iter().find(|v| !expected(&v.check))
     }
 
+    fn invariant_of(&self, violation: &Violation) -> Option<&'static str> {
+        Some(self.registry.check(violation.check.split('(').next()?)?.about)
+    }
+
     fn render_violation(&self, v: &Violation) -> String {
-        let word = v.check.split('(').next().unwrap_or_default();
-        let description = match self.registry.check(word) {
-            Some(check) => format!("  {}: {}\n", self.colour_mode.bold(&v.check), check.about),
-            None => String::new(),
-        };
+        let description = self.invariant_of(v).map_or(String::new(), |about| {
+            wrap_text(&format!("{}: {about}", self.colour_mode.bold(&v.check)), 2, 120)
+        });
+        let text = death::describe_crash(v, self.evidence).unwrap_or_else(|| v.text.clone());
+        let v =
+            &Violation { text: HostLabels::of(self.scenario).label_subject(&text), ..v.clone() };
         let others = self.outcome.violations.iter().filter(|o| o.check != v.check);
         let mut others: Vec<&str> = others.map(|o| o.check.as_str()).collect();
         others.dedup();
+        others.retain(|check| *check != death::BUILT_IN_CHECK);
+        let mut deaths = self
+            .outcome
+            .violations
+            .iter()
+            .filter(|it| it.check == death::BUILT_IN_CHECK && it.check != v.check);
+        let death = deaths.next().map_or(String::new(), |it| violation_message(it, 2));
         let also = match others.as_slice() {
             [] => String::new(),
             many => format!("  also violated: {}\n", many.join(", ")),
@@ -254,7 +277,7 @@ impl<'a> RunReport<'a> {
         let diagnosis = self.diagnosis.as_ref().map_or(String::new(), |it| {
             wrap_text(&it.describe(self.test_command.is_some()), 2, 100)
         });
-        format!("{description}{}{also}{diagnosis}", violation_message(v, 2))
+        format!("{description}{}{also}{death}{diagnosis}", violation_message(v, 2))
     }
 
     /// Returns the violation that a symptom expects, if it occurred.
@@ -310,9 +333,15 @@ impl<'a> RunReport<'a> {
         Some(text)
     }
 
+    fn labelled_fault_cells(&self, fault: &FiredFault) -> Vec<String> {
+        let mut cells = fault_table_cells(fault);
+        cells[2] = HostLabels::of(self.scenario).label_all(&cells[2]);
+        cells
+    }
+
     /// Returns the table row of a fired fault, with a note if it had no effect or was healed early.
     fn fault_row(&self, index: usize, line: &FiredFault) -> Vec<String> {
-        let mut cells = fault_table_cells(line);
+        let mut cells = self.labelled_fault_cells(line);
         let ineffective =
             self.outcome.idle.iter().find(|ineffective| ineffective.fired == Some(index));
         let no_effect = ineffective.map(|ineffective| format!("no effect: {}", ineffective.text));
@@ -330,39 +359,41 @@ impl<'a> RunReport<'a> {
     /// Renders the timeline with at most `max_lines` events, or returns `None` if there is no
     /// trace.
     pub(crate) fn render_timeline(&self, max_lines: usize) -> Option<String> {
-        let trace = &self.outcome.trace;
-        (!trace.is_empty()).then(|| {
+        (!self.outcome.trace.is_empty()).then(|| {
+            let (trace, selection) = self.select_timeline_events(max_lines);
             timeline::render_labelled_timeline(
-                trace,
-                &self.select_timeline_events(max_lines),
+                &trace,
+                &selection,
                 &HostLabels::of(self.scenario),
                 self.colour_mode,
             )
         })
     }
 
-    /// Selects the events of the trace that form the timeline.
-    pub(crate) fn select_timeline_events(&self, max_lines: usize) -> timeline::TimelineSelection {
+    /// Returns a trace, and those of its events that form the timeline.
+    pub(crate) fn select_timeline_events(
+        &self,
+        max_lines: usize,
+    ) -> (Cow<'_, [RunTraceLine]>, timeline::TimelineSelection) {
         let trace = &self.outcome.trace;
-        match self.deciding_violation() {
-            _ if !self.evidence.violation_operations.is_empty() => {
-                timeline::select_operation_events(
-                    trace,
-                    &self.evidence.violation_operations,
-                    max_lines,
-                )
-            }
-            Some(violation) => timeline::select_before_violation(trace, violation, max_lines),
-            None if self.scenario.shows.is_some() => {
-                timeline::select_around_election(trace, max_lines)
-            }
-            None => timeline::select_around_fault(trace, max_lines),
+        let of_operations = self
+            .outcome
+            .violations
+            .first()
+            .filter(|_| !self.evidence.violation_operations.is_empty());
+        if let Some(violation) = self.deciding_violation().or(of_operations) {
+            let (events, selection) = self.relevant_events(violation, BTreeSet::new(), max_lines);
+            (events.into(), selection)
+        } else if self.scenario.shows.is_some() {
+            (trace.into(), timeline::select_around_election(trace, max_lines))
+        } else {
+            (trace.into(), timeline::select_around_fault(trace, max_lines))
         }
     }
 
     /// Renders a hint about the events that the timeline omits.
     fn render_omitted_hint(&self) -> String {
-        let shown = self.select_timeline_events(timeline::TIMELINE_LINES_MAX).event_indexes.len();
+        let shown = self.select_timeline_events(timeline::TIMELINE_LINES_MAX).1.event_indexes.len();
         match self.outcome.trace.len() - shown {
             omitted if omitted > 0 && !self.with_trace => {
                 let more = host::human::count_with_noun(omitted, "more events");
@@ -424,71 +455,6 @@ impl<'a> RunReport<'a> {
         let setting = |(key, value): &(String, String)| format!("{key}={}", shell_quote(value));
         format_labelled("this seed has", &sampled.iter().map(setting).collect::<Vec<_>>().join(" "))
     }
-
-    fn render_footer(&self) -> String {
-        let o = self.outcome;
-        let mut text = String::new();
-        let sometimes: Vec<String> =
-            o.sometimes.iter().map(|(name, count)| format!("{name} {count}")).collect();
-        if !sometimes.is_empty() {
-            // The names of a program's assertions are sentences.
-            let separator =
-                if sometimes.iter().any(|it| it.contains('"')) { "\n             " } else { ", " };
-            text.push_str(&format!("  sometimes  {}\n", sometimes.join(separator)));
-        }
-        if let Some(command) = self.test_command {
-            return format!("{text}  rerun      {command}\n");
-        }
-        let digest = match self.digest_visibility {
-            DigestVisibility::Shown => &o.digest[..12.min(o.digest.len())],
-            DigestVisibility::Masked => "(masked)",
-        };
-        text.push_str(&format!(
-            "  cost       {} virtual time, {} events, {} polls ({} of virtual time); digest \
-             {digest}\n",
-            format_seconds(o.virtual_ns),
-            format_thousands(o.events),
-            format_thousands(o.polls),
-            format_ppm_as_percent(o.poll_tax_ppm),
-        ));
-        text.push_str(&self.poll_overhead_warning());
-        if o.exit_code() != exit::OK && self.digest_visibility == DigestVisibility::Shown {
-            text.push_str(&format!("  origin     {}\n", RunProvenance::current(self.scenario)));
-        }
-        let program = self.registry.launch_command();
-        let scenario_arg = shell_quote(self.scenario_arg);
-        let seed = o.seed;
-        let change_args = &self.override_args;
-        text.push_str(&format!(
-            "  rerun      {program} run {scenario_arg} --seed {seed}{change_args} --trace full\n"
-        ));
-        if o.class.is_some() {
-            text.push_str(&format!(
-                "  shrink     {program} shrink {scenario_arg} --seed {seed}{change_args}\n"
-            ));
-        }
-        if let Some(crash) = self.evidence.notes.iter().find(|note| note.kind == NoteKind::Crash) {
-            text.push_str(&format!(
-                "  debug      {program} run {scenario_arg} --seed {seed}{change_args} --gdb {}\n",
-                crash.host
-            ));
-        }
-        text
-    }
-
-    fn poll_overhead_warning(&self) -> String {
-        let overhead = format_ppm_as_percent(self.outcome.poll_tax_ppm);
-        let line = match self.outcome.poll_tax_ppm {
-            ppm if ppm > POLL_OVERHEAD_MAX_PPM => self.colour_mode.bad(&format!(
-                "polls took {overhead} of virtual time: the measured times are not valid"
-            )),
-            ppm if ppm > POLL_OVERHEAD_WARN_PPM => self.colour_mode.warn(&format!(
-                "polls took {overhead} of virtual time: the measured times are inflated"
-            )),
-            _ => return String::new(),
-        };
-        format!("  warning    {line}\n")
-    }
 }
 
 /// Formats parts per million as a percentage with two decimals.
@@ -499,8 +465,9 @@ pub fn format_ppm_as_percent(ppm: u64) -> String {
 /// Renders the time and the message of a violation. Lines after the first are a program's output.
 fn violation_message(v: &Violation, indent: usize) -> String {
     let mut lines = v.text.lines();
+    let verb = if v.check == death::BUILT_IN_CHECK { "failed" } else { "violated" };
     let sentence =
-        format!("violated at {}: {}", format_seconds(v.at_ns), lines.next().unwrap_or_default());
+        format!("{verb} at {}: {}", format_seconds(v.at_ns), lines.next().unwrap_or_default());
     lines.fold(wrap_text(&sentence, indent, 100), |all, line| {
         format!("{all}{:indent$}  {line}\n", "")
     })
@@ -515,9 +482,11 @@ fn uncoloured_verdict(outcome: &Outcome) -> String {
     verdict_label(outcome.verdict)
 }
 
-fn coloured_verdict(outcome: &Outcome, colour: ColourMode) -> String {
+fn coloured_verdict(outcome: &Outcome, evidence: &CheckEvidence, colour: ColourMode) -> String {
     let word = verdict_label(outcome.verdict);
-    let class = outcome.class.map(FailureClass::word);
+    let class = outcome
+        .class
+        .map(|class| death::class_label(class.word(), evidence.violation_kind.as_ref()));
     let text = class.map_or(word.clone(), |class| format!("{word}  {class}"));
     match outcome.verdict {
         Verdict::Pass | Verdict::Shown => colour.good(&text),

@@ -1,7 +1,7 @@
 //! The timeline of a run: up to 20 relevant events, each with the state of every node at that time.
 //!
-//! For a failed run, it shows the notable events that led to the violation, and the violating event
-//! itself. For a scenario with `[shows]`, it centres on the first re-election, and for other runs
+//! For a failed run, `relevance` selects the events.
+//! For a scenario with `[shows]`, it centres on the first re-election, and for other runs
 //! on the first fault. If there is neither, it shows the first occurrences of each kind of event.
 //!
 //! Elections are detected from the nodes' state symbols, so this module is independent of node
@@ -11,8 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::EventWeight;
-use kernel::evidence::ViolationOperation;
-use kernel::outcome::{RunTraceLine, Violation};
+use kernel::outcome::RunTraceLine;
 
 use super::labels::HostLabels;
 use crate::terminal::ColourMode;
@@ -20,9 +19,7 @@ use crate::text::{format_virtual_time, humanise_units};
 
 /// The maximum number of lines in a timeline.
 pub const TIMELINE_LINES_MAX: usize = 20;
-/// How many of the `TIMELINE_LINES_MAX` lines are reserved for earlier events of the violating
-/// host, however old.
-const VIOLATING_HOST_LINES_MAX: usize = 8;
+
 /// How many of the `TIMELINE_LINES_MAX` lines precede the election, or the fault, on which a
 /// timeline centres.
 const LINES_BEFORE_ELECTION: usize = 9;
@@ -47,85 +44,6 @@ pub struct TimelineSelection {
     pub event_indexes: Vec<usize>,
     /// The events marked with `!`: faults, and the events on which the timeline centres.
     pub highlighted: BTreeSet<usize>,
-}
-
-/// Selects up to `max_lines` events that led to a violation.
-pub fn select_before_violation(
-    trace: &[RunTraceLine],
-    violation: &Violation,
-    max_lines: usize,
-) -> TimelineSelection {
-    let until = trace.partition_point(|l| l.at <= violation.at_ns);
-    let past = &trace[..until];
-    let culprit = past.iter().rposition(|l| {
-        l.at == violation.at_ns && violation.hosts.contains(&l.host) && l.source != "fault"
-    });
-    // Include the violating host's earlier events of the same kind, even minor ones, and its host
-    // events (such as boots and power losses), however old they are. Fill the rest with the most
-    // recent notable events.
-    let kind = culprit.map(|c| (&past[c].host, past[c].word));
-    let is_culprits = |l: &RunTraceLine| {
-        kind.is_some_and(|(host, word)| l.host == *host && (l.word == word || l.source == "host"))
-    };
-    let last = |mut lines: Vec<usize>, max_lines: usize| {
-        lines.split_off(lines.len().saturating_sub(max_lines))
-    };
-    let lines = |is_wanted: &dyn Fn(&RunTraceLine) -> bool| {
-        (0..past.len()).filter(|i| is_wanted(&past[*i])).collect()
-    };
-    let mut chosen =
-        last(lines(&is_culprits), VIOLATING_HOST_LINES_MAX * max_lines / TIMELINE_LINES_MAX);
-    let others = lines(&|l| l.weight >= EventWeight::Story && !is_culprits(l));
-    chosen.extend(last(others, max_lines - chosen.len()));
-    chosen.sort_unstable();
-    highlight_faults_and_anchor(trace, chosen, culprit)
-}
-
-/// Selects and highlights the events of these operations, and adds notable events up to the last of
-/// them.
-pub fn select_operation_events(
-    trace: &[RunTraceLine],
-    operations: &[ViolationOperation],
-    max_lines: usize,
-) -> TimelineSelection {
-    let find_event = |operation: &ViolationOperation, at: u64, word: &str| {
-        let is_match = |line: &RunTraceLine| {
-            let text = line.text.split_once(' ').map_or("", |(_, text)| text);
-            // The events of a Rust node's client do not spell out the operation.
-            let is_node_result = word == "client_completed"
-                && matches!(line.word, "op_ok" | "op_read" | "read_back");
-            line.host == operation.host
-                && (is_node_result || line.word == word && operation.text.contains(text))
-        };
-        let first = trace.partition_point(|line| line.at < at);
-        (first..trace.len()).take_while(|i| trace[*i].at == at).find(|i| is_match(&trace[*i]))
-    };
-    let mut marked = BTreeSet::new();
-    for operation in operations {
-        marked.extend(
-            operation.completed_ns.and_then(|at| find_event(operation, at, "client_completed")),
-        );
-        marked.extend(
-            find_event(operation, operation.invoked_ns, "client_invoked")
-                .filter(|_| operation.blamed),
-        );
-    }
-    let last_ns = operations.iter().filter_map(|operation| operation.completed_ns).max();
-    let end =
-        last_ns.map_or(trace.len(), |last_ns| trace.partition_point(|line| line.at < last_ns));
-    let end = marked.last().map_or(end, |last| end.max(*last));
-    let start = marked.first().copied().unwrap_or_default();
-    // Prefer events between the operations to earlier ones, and within each group prefer faults.
-    let mut context: Vec<usize> =
-        notable_events(&trace[..end]).filter(|i| !marked.contains(i)).collect();
-    context.sort_by_key(|i| (*i > start, trace[*i].source == "fault", *i));
-    let free_lines = max_lines.saturating_sub(marked.len());
-    let mut lines: Vec<usize> =
-        context.into_iter().rev().take(free_lines).chain(marked.clone()).collect();
-    lines.sort_unstable();
-    let mut selection = highlight_faults_and_anchor(trace, lines, None);
-    selection.highlighted.extend(marked);
-    selection
 }
 
 /// Selects up to `max_lines` events around the first re-election, or else the first fault.
@@ -281,12 +199,15 @@ pub(crate) fn render_labelled_timeline(
         let (head, note) = split_summary_and_details(line, labels);
         let times =
             if repeat_count > 0 { format!("  {} times", repeat_count + 1) } else { String::new() };
+        // After a long line of output, the symbols would seem to be part of it.
+        let is_overlong = line.word == "printed" && head.chars().count() > width;
+        let states = if is_overlong { String::new() } else { format_node_states(line) };
         let mark = if highlighted { "!" } else { " " };
         let text = format!(
             "  {mark} {:>clock$}  {:<sources$}  {head:<width$}   {}  {note}{times}",
             format_virtual_time(line.at),
             line.source,
-            format_node_states(line)
+            states
         );
         let text = text.trim_end();
         out.push_str(&if highlighted { colour.bold(text) } else { text.to_string() });
@@ -324,7 +245,11 @@ fn format_node_states(line: &RunTraceLine) -> String {
 
 /// Splits an event into its summary (host and action) and its details.
 fn split_summary_and_details<'a>(line: &'a RunTraceLine, labels: &HostLabels) -> (String, &'a str) {
-    let (head, note) = line.text.split_once(", ").unwrap_or((&line.text, ""));
+    let (head, note) = line
+        .text
+        .split_once(", ")
+        .filter(|(head, _)| !head.contains(['{', '[']))
+        .unwrap_or((&line.text, ""));
     match line.source {
         "fault" => (labels.label_all(&humanise_units(&line.text)), ""),
         "phase" => (line.text.clone(), ""),
@@ -350,25 +275,6 @@ mod tests {
         let text = format!("{word}, term {term}");
         let source = if word == "crash" { "fault" } else { "raft" };
         RunTraceLine { at, host, source, word, text, weight, marks: marks.chars().collect() }
-    }
-
-    fn violation_at(at_ns: u64, host: &str) -> Violation {
-        let check = "one_vote_per_term".to_string();
-        let text = "twice".to_string();
-        Violation { check, at_ns, hosts: vec![host.to_string()], text }
-    }
-
-    #[test]
-    fn failure_timeline_ends_with_the_violating_event_even_if_minor() {
-        let mut trace: Vec<RunTraceLine> =
-            (0..30).map(|i| make_trace_line(i, "n1", "tick", EventWeight::Story, "..")).collect();
-        trace[25] = make_trace_line(25, "n1", "crash", EventWeight::Story, "#.");
-        trace.push(make_trace_line(30, "n2", "vote", EventWeight::Detail, ".."));
-        trace.push(make_trace_line(31, "n1", "later", EventWeight::Story, ".."));
-        let selection =
-            select_before_violation(&trace, &violation_at(30, "n2"), TIMELINE_LINES_MAX);
-        assert_eq!(selection.event_indexes, (11..=30).collect::<Vec<_>>());
-        assert_eq!(selection.highlighted, BTreeSet::from([25, 30]));
     }
 
     #[test]
@@ -437,11 +343,7 @@ mod tests {
             make_trace_line(20_288_114_000, "n1", "candidate", EventWeight::Story, "C...."),
             make_trace_line(20_301_305_000, "n3", "crash", EventWeight::Story, "C.#.."),
         ];
-        let selection = select_before_violation(
-            &trace,
-            &violation_at(20_301_305_000, "n3"),
-            TIMELINE_LINES_MAX,
-        );
+        let selection = select_around_fault(&trace, TIMELINE_LINES_MAX);
         let text = render_timeline(&trace, &selection, ColourMode::Off);
         let want = [
             "  timeline                                 n1  n2  n3  n4  n5",

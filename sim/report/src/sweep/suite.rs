@@ -7,6 +7,7 @@ use kernel::sweep::kind::FailureKindKey;
 use kernel::sweep::tally::FailuresOfKind;
 
 use super::summary::SweepSummary;
+use crate::run::death::BUILT_IN_CHECK;
 use crate::table::truncate_line;
 use crate::terminal::ColourMode;
 use crate::text::format_thousands;
@@ -56,7 +57,10 @@ pub struct ScenarioSweepReport {
 impl FailureGroup {
     pub fn title(&self) -> String {
         let seen = if self.is_known { ", seen before" } else { "" };
-        format!("{} ({}{seen})", self.kind.check, self.kind.class)
+        match (self.kind.check.as_str(), self.kind.class.as_str()) {
+            (BUILT_IN_CHECK, "panic") => format!("a node died{seen}"),
+            (check, class) => format!("{check} ({class}{seen})"),
+        }
     }
 
     pub fn short_reason(&self) -> String {

@@ -1,4 +1,4 @@
-//! The terminal summary of a sweep, modelled on nextest's: a rerun command per failure, the
+//! The terminal summary of a sweep, modelled on nextest's: a rerun command per kind of failure, the
 //! `sometimes` conditions reached, the faults' effects and the metrics. A sweep without failures
 //! ends with an upper bound on the failure rate. Count metrics also show in how many seeds they
 //! were nonzero, for example how many seeds had a needless election.
@@ -10,7 +10,7 @@ use kernel::evidence::NoteKind;
 use kernel::outcome::{Verdict, exit};
 use kernel::saved_plans::PlanReplayStatus;
 use kernel::sweep::tally::{
-    FailedSeed, FailuresOfKind, FaultKindTotals, InconclusiveSeeds, MetricSummary, SometimesCounts,
+    FailedSeed, FaultKindTotals, InconclusiveSeeds, MetricSummary, SometimesCounts,
 };
 use kernel::sweep::{MissingSweepPart, SweepResult};
 
@@ -175,13 +175,14 @@ impl SweepSummary<'_> {
         }
         let parts = [
             notes,
-            failures,
             self.render_host_notes(),
             sometimes,
             self.render_fault_counts(colour) + &search::render_waste(&self.tally),
             search::render_sites(&self.tally),
             coverage::render_coverage(&self.tally.coverage, &self.tally.search),
             self.render_metrics(),
+            // Last, so that they are on the screen when the sweep ends.
+            failures,
         ];
         let mut text: String =
             parts.into_iter().filter(|p| !p.is_empty()).map(|p| format!("{p}\n")).collect();
@@ -216,71 +217,6 @@ impl SweepSummary<'_> {
             .chain(kept)
             .chain([self.render_verdict(colour)])
             .collect()
-    }
-
-    fn render_failed_seeds(&self, colour: ColourMode) -> String {
-        let failures = &self.tally.listed_failures;
-        let rows = failures
-            .iter()
-            .map(|f| table_row([&f.class, &f.check, &self.rerun_command(f)]))
-            .collect();
-        let lines = if failures.is_empty() { String::new() } else { render_table(rows, 0, None) };
-        let head = colour.bad("FAIL");
-        let mut text = String::new();
-        for (line, failed) in lines.lines().zip(failures) {
-            text.push_str(&format!("  {head}  {line}\n"));
-            if let Some(why) = &failed.unreplayable_reason {
-                text.push_str(&format!("        {why}\n"));
-            }
-        }
-        let known = self
-            .tally
-            .failures_by_kind
-            .iter()
-            .filter(|(kind, _)| self.tally.known_failure_kinds.contains(kind));
-        let mut more = self.tally.failed_count - failures.len() as u64;
-        let mut seen = String::new();
-        for (kind, FailuresOfKind { seeds, first_example, .. }) in known {
-            let count = seeds.len() as u64;
-            let command = self.rerun_command(&first_example.failed_seed);
-            more -= if self.tally.fail_on_new_only { count } else { 0 };
-            let head = colour.warn("seen before");
-            let count = count_with_noun(count, "seeds");
-            seen.push_str(&format!(
-                "  {head}, {count}  {}  {}  {command}\n",
-                kind.class, kind.check
-            ));
-            if let Some(before) = self.tally.exceeded_frequency(kind) {
-                let text = format!(
-                    "much more frequent than before: {} of {} seeds, against {} of {}",
-                    seeds.len(),
-                    self.tally.seed_count,
-                    before.failed,
-                    before.seeds
-                );
-                seen.push_str(&format!("    {}\n", colour.bad(&text)));
-            }
-        }
-        if more > 0 {
-            text.push_str(&format!(
-                "  and {} more; see the results file\n",
-                format_thousands(more)
-            ));
-        }
-        for FailuresOfKind { seeds, first_example, .. } in self.tally.failures_by_kind.values() {
-            if first_example.failed_seed.rerun_shows_violation() {
-                let count = count_with_noun(seeds.len() as u64, "seeds");
-                let label = format!("{count}, first is {}", self.name_run(seeds[0]));
-                text.push_str(&format_labelled(&label, &first_example.reason));
-            }
-        }
-        text.extend(
-            self.tally
-                .first_test_mistake
-                .iter()
-                .map(|text| format_labelled("mistake in the test", text)),
-        );
-        text + &seen
     }
 
     /// Renders the warnings, and what was not checked.
@@ -457,9 +393,17 @@ impl SweepSummary<'_> {
         match t.failure_rate_bound() {
             Some(bound) => {
                 let rate = format!("failure rate below {}", host::human::format_percent(bound));
-                text.push_str(&format!("  0 of {seeds} failed: {rate} (95% confidence)\n"));
+                let scope =
+                    if t.search.aimed_count() > 0 { "; aimed runs do not count" } else { "" };
+                text.push_str(&format!("  0 of {seeds} failed: {rate} (95% confidence{scope})\n"));
             }
             None => text.push_str(&format!("  {failed} of {seeds} failed\n")),
+        }
+        if t.failed_count == 0 && t.faults_had_no_effect(&self.scenario) {
+            text.push_str(&format!(
+                "  {}\n",
+                colour.bad("the sweep fails nevertheless, because its faults had no effect")
+            ));
         }
         let failed_plans = self.replayed_plans.iter().filter(|plan| plan.code != exit::OK).count();
         if failed_plans > 0 {

@@ -14,6 +14,7 @@ use runner::diagnosis::{replay_with_longer_settle, replay_without_final_fault};
 use runner::error::Error;
 use runner::files::write_atomically;
 use runner::internal::{run_seed_attached, run_seed_with_evidence};
+use runner::investigation::find_needed_faults;
 use runner::loss_cause::add_power_loss_note;
 use runner::replay::save_shrunk_plan;
 use runner::search::AimedRun;
@@ -191,7 +192,9 @@ impl Test {
             run_seed_attached(&self.session, scenario, options, observers, Arc::new(RecordOutput))?;
         files.finish(&mut shown)?;
         shown.evidence.notes.clone_from(&plain.evidence.notes);
+        let needed_faults = find_needed_faults(&self.session, scenario, options, &plain);
         let report = RunReport {
+            needed_faults: needed_faults.as_ref(),
             evidence: &shown.evidence,
             diagnosis: self.diagnose(run, &plain)?,
             digest_visibility: DigestVisibility::Masked,

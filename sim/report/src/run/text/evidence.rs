@@ -1,26 +1,21 @@
 //! The parts of a run's report that show its evidence: how much a passing run checked, why a run is
-//! `vacuous` or `unknown`, and, for a violation, the client operations involved and the hosts' last
-//! output. The text comes from [`kernel::evidence`] and from the trace; this module only formats
-//! it.
+//! `vacuous` or `unknown`, and, for a violation, the client operations involved. The text comes from
+//! [`kernel::evidence`]; this module only formats it.
 
 use std::collections::BTreeSet;
 
-use host::internal::PRINTED_PREFIX;
-use kernel::evidence::{CheckEvidence, RunNote, ViolationOperation};
-use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
+use kernel::evidence::{CheckEvidence, ViolationOperation};
+use kernel::outcome::{Outcome, Verdict};
 
 use crate::run::idle;
 use crate::table::{render_table, table_row, wrap_text};
 use crate::terminal::ColourMode;
-use crate::text::{count_with_noun, format_seconds, truncate_with_ellipsis};
+use crate::text::{count_with_noun, format_seconds};
 
 /// The width at which sentences wrap.
 const WRAP_WIDTH: usize = 100;
-/// The number of output lines to quote, divided among the hosts. Each host gets at least
-/// `QUOTED_LINES_PER_HOST_MIN`.
-const QUOTED_LINES_TOTAL: usize = 12;
-const QUOTED_LINES_PER_HOST_MIN: usize = 3;
-const QUOTED_LINE_CHARS_MAX: usize = 200;
+/// The number of operations that a short report lists.
+const OPERATIONS_MAX: usize = 8;
 
 /// Renders what a run that did not fail has tested: the operations checked, the faults that had an
 /// effect, and the checks that held. For any verdict, also lists the excused violations.
@@ -89,7 +84,7 @@ pub fn render_why_inconclusive(outcome: &Outcome, evidence: &CheckEvidence) -> S
 }
 
 /// Renders the client operations involved in the violation.
-pub fn render_involved_ops(evidence: &CheckEvidence) -> Option<String> {
+pub fn render_involved_ops(evidence: &CheckEvidence, is_complete: bool) -> Option<String> {
     let cells = |operation: &ViolationOperation| {
         let completed = operation.completed_ns.map_or("never".to_string(), format_seconds);
         let mark = if operation.blamed { "!" } else { "" };
@@ -102,40 +97,16 @@ pub fn render_involved_ops(evidence: &CheckEvidence) -> Option<String> {
         ])
     };
     let mut rows = vec![table_row(["", "client", "invoked", "completed", "operation"])];
-    rows.extend(evidence.violation_operations.iter().map(cells));
-    (rows.len() > 1).then(|| render_table(rows, 2, None))
-}
-
-/// Renders the last lines that the servers, and the clients involved, printed before the violation.
-/// A sanitizer's report is omitted, because `notes` already show it.
-pub fn render_last_output(
-    outcome: &Outcome,
-    violation: &Violation,
-    notes: &[&RunNote],
-) -> Option<String> {
-    let noted: BTreeSet<&str> = notes.iter().flat_map(|note| note.text.lines().skip(1)).collect();
-    let is_involved =
-        |line: &RunTraceLine| line.host.starts_with('n') || violation.hosts.contains(&line.host);
-    let printed = outcome.trace.iter().filter(|line| line.word == "printed");
-    let printed = printed.filter(|line| !noted.contains(printed_text(line)));
-    let printed: Vec<&RunTraceLine> =
-        printed.filter(|line| line.at <= violation.at_ns && is_involved(line)).collect();
-    let hosts: BTreeSet<&str> = printed.iter().map(|line| line.host.as_str()).collect();
-    let lines_per_host =
-        QUOTED_LINES_TOTAL.checked_div(hosts.len())?.max(QUOTED_LINES_PER_HOST_MIN);
-    let mut text = "  last output\n".to_string();
-    for host in hosts {
-        let host_lines: Vec<_> = printed.iter().filter(|line| line.host == host).collect();
-        for line in &host_lines[host_lines.len().saturating_sub(lines_per_host)..] {
-            let output = truncate_with_ellipsis(printed_text(line), QUOTED_LINE_CHARS_MAX);
-            text.push_str(&format!("    {}  {host} | {output}\n", format_seconds(line.at)));
-        }
+    let all = &evidence.violation_operations;
+    let blamed = all.iter().position(|it| it.blamed).unwrap_or(all.len());
+    let count = if is_complete { all.len() } else { OPERATIONS_MAX.min(all.len()) };
+    let start = (blamed + 2).clamp(count, all.len()) - count;
+    rows.extend(all[start..start + count].iter().map(cells));
+    if count < all.len() {
+        let more = count_with_noun((all.len() - count) as u64, "more operations");
+        rows.push(table_row(["", "", "", "", &format!("... and {more}")]));
     }
-    Some(text)
-}
-
-fn printed_text(line: &RunTraceLine) -> &str {
-    line.text.strip_prefix(PRINTED_PREFIX).unwrap_or(&line.text)
+    (rows.len() > 1).then(|| render_table(rows, 2, None))
 }
 
 /// Renders `label: text`. The first line is wrapped; any further lines are a program's output, and

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use kernel::evidence::{NoteKind, RunNote};
+use kernel::outcome::Violation;
 
 use super::evidence::format_labelled;
 use crate::table::{render_table, table_row};
@@ -11,33 +12,78 @@ use crate::text::{count_with_noun, format_seconds};
 
 /// A program that restarts may crash many times in the same way.
 const CRASHES_MAX: usize = 3;
-/// The lines shown of a backtrace or of a sanitizer's report.
-const CRASH_LINES_MAX: usize = 80;
+/// The lines that a short report shows of a backtrace, a sanitizer's report or the blocked threads.
+const NOTE_LINES_MAX: usize = 16;
+/// A refusal this shortly before a failure may have caused it.
+const REFUSAL_AGE_MAX_NS: u64 = 100_000_000;
+/// The errors of refusals, and how programs print them.
+const REFUSAL_ERRORS: [(&str, &str); 11] = [
+    ("EAFNOSUPPORT", "not supported"),
+    ("EAGAIN", "temporarily unavailable"),
+    ("EINVAL", "invalid argument"),
+    ("ENETUNREACH", "unreachable"),
+    ("ENOPROTOOPT", "protocol not available"),
+    ("ENOSYS", "not implemented"),
+    ("ENOTTY", "inappropriate ioctl"),
+    ("EOPNOTSUPP", "not supported"),
+    ("EPERM", "not permitted"),
+    ("EPROTONOSUPPORT", "not supported"),
+    ("EROFS", "read-only"),
+];
 /// The width of a line of refused syscalls.
 const REFUSALS_WIDTH: usize = 84;
 
-/// Renders each crash with its backtrace, or with the sanitizer's report.
-pub fn render_crashes(notes: &[&RunNote]) -> Vec<String> {
+/// Renders the crashes with their backtraces, or with the sanitizer's report. A short report has only
+/// the last.
+pub fn render_crashes(notes: &[&RunNote], is_complete: bool) -> Vec<String> {
+    let render = |note: &&RunNote| {
+        let text =
+            abridge(&note.text, is_complete).replace('\n', "\n    ").replace("\n    \n", "\n\n");
+        format!("  crash on {} at {}: {text}\n", note.host, format_seconds(note.at_ns))
+    };
     let crashes = notes.iter().filter(|note| note.kind == NoteKind::Crash);
-    crashes.take(CRASHES_MAX).map(|note| render_crash(note)).collect()
+    if is_complete {
+        crashes.take(CRASHES_MAX).map(render).collect()
+    } else {
+        crashes.rev().take(1).map(render).collect()
+    }
 }
 
-fn render_crash(note: &RunNote) -> String {
-    let mut lines = note.text.lines();
-    let sentence = lines.next().unwrap_or_default();
-    let mut text =
-        format!("  crash on {} at {}: {sentence}\n", note.host, format_seconds(note.at_ns));
-    for line in lines.by_ref().take(CRASH_LINES_MAX) {
-        text += format!("    {line}").trim_end();
-        text += "\n";
+/// Keeps the start of each paragraph, such as each stack of a sanitizer's report.
+fn abridge(text: &str, is_complete: bool) -> String {
+    let total = text.lines().count();
+    if is_complete || total <= NOTE_LINES_MAX {
+        return text.to_string();
     }
-    match lines.count() {
-        0 => text,
-        omitted => {
-            let more = count_with_noun(omitted as u64, "more lines");
-            format!("{text}    ... {more}; use --format json to see them\n")
+    let mut ranked: Vec<(usize, usize, &str)> = Vec::new();
+    // AddressSanitizer ends with a dump of its shadow memory.
+    for paragraph in text.split("\nSUMMARY: ").next().unwrap_or(text).split("\n\n") {
+        for (rank, line) in paragraph.lines().enumerate() {
+            let is_frame = line.trim_start().starts_with('#');
+            let frames_before = ranked.iter().rev().take(rank).filter(|it| it.0 > 0).count();
+            ranked.push((if is_frame { frames_before + 1 } else { 0 }, ranked.len(), line));
         }
     }
+    ranked.sort_unstable();
+    ranked.truncate(NOTE_LINES_MAX);
+    ranked.sort_unstable_by_key(|it| it.1);
+    let mut lines: Vec<String> = ranked.iter().map(|it| it.2.to_string()).collect();
+    if lines.len() < total {
+        lines.push(format!("... {}", count_with_noun((total - lines.len()) as u64, "more lines")));
+    }
+    lines.join("\n")
+}
+
+/// Whether a refusal may have caused the violation: it lost a write, it came just before, or its error
+/// appears in `report`. Most programs merely probe for features, and do without them.
+pub fn may_explain(note: &RunNote, violation: &Violation, report: &str) -> bool {
+    let is_quoted = |(errno, message): &(&str, &str)| {
+        note.text.ends_with(errno)
+            && (report.contains(errno) || report.to_lowercase().contains(message))
+    };
+    note.refusal.as_ref().is_some_and(|it| it.changes_real_file)
+        || violation.at_ns.checked_sub(note.at_ns).is_some_and(|age| age <= REFUSAL_AGE_MAX_NS)
+        || REFUSAL_ERRORS.iter().any(is_quoted)
 }
 
 /// Renders what the power losses dropped that made the run fail.
@@ -50,9 +96,12 @@ pub fn render_power_losses(notes: &[&RunNote]) -> Vec<String> {
 }
 
 /// Renders the threads that were blocked when the run gave up waiting.
-pub fn render_blocked_threads(notes: &[&RunNote]) -> Option<String> {
+pub fn render_blocked_threads(notes: &[&RunNote], is_complete: bool) -> Option<String> {
     let note = notes.iter().find(|note| note.kind == NoteKind::Blocked)?;
-    Some(format_labelled(&format!("at {}", format_seconds(note.at_ns)), &note.text))
+    Some(format_labelled(
+        &format!("at {}", format_seconds(note.at_ns)),
+        &abridge(&note.text, is_complete),
+    ))
 }
 
 /// Renders the refused syscalls and flags, grouped by program.

@@ -1,0 +1,179 @@
+//! The report of a failing run, on one screen: the verdict, the cause, the evidence and the next
+//! commands. With `--trace`, the whole plan and the metrics follow.
+
+use std::collections::BTreeSet;
+
+use host::EventWeight;
+use host::unit::show_millis;
+use kernel::evidence::{NoteKind, RunNote};
+use kernel::investigation::{DisturbedMessage, MessageFate, failed_at};
+use kernel::outcome::{FailureClass, RunTraceLine, Violation};
+
+use super::{RunReport, evidence, notes, output};
+use crate::run::labels::HostLabels;
+use crate::run::relevance::{self, CAUSAL_MESSAGE, LOST_MESSAGE, Query};
+use crate::run::timeline::{self, TIMELINE_LINES_MAX, TimelineSelection};
+use crate::table::render_table;
+use crate::text::truncate_with_ellipsis;
+
+/// The timeline gets the lines of the screen that the other parts leave.
+const SCREEN_LINES: usize = 40;
+const TIMELINE_LINES_MIN: usize = 6;
+/// Its heading, its legends and the empty line after it.
+const TIMELINE_FRAME_LINES: usize = 4;
+const EVENT_CHARS_MAX: usize = 120;
+/// More faults than this are counted, and appear only in the timeline.
+const LISTED_FAULTS_MAX: usize = 5;
+
+impl RunReport<'_> {
+    pub(super) fn render_failure(&self, violation: &Violation, notes: &[&RunNote]) -> String {
+        let labels = HostLabels::of(self.scenario);
+        let mut parts = vec![self.render_header(), self.render_violation(violation)];
+        parts.extend(notes::render_power_losses(notes));
+        parts.extend(self.render_needed_faults(violation));
+        parts.extend(notes::render_crashes(notes, self.with_trace));
+        parts.extend(notes::render_blocked_threads(notes, self.with_trace));
+        parts.extend(notes::render_remarks(notes));
+        parts.extend(evidence::render_involved_ops(self.evidence, self.with_trace));
+        let timeline_position = parts.len();
+        let quoted = output::select_last_output(self.outcome, violation, notes);
+        parts.extend(output::render_last_output(&self.outcome.trace, &quoted, &labels));
+        if self.with_trace {
+            parts.extend(notes::render_refusals(notes));
+            parts.extend(self.render_symptoms());
+            parts.extend(self.render_fault_plan());
+            parts.extend(self.render_metrics_table());
+        } else {
+            let context = parts.concat();
+            let suspects =
+                notes.iter().copied().filter(|note| notes::may_explain(note, violation, &context));
+            parts.extend(notes::render_refusals(&suspects.collect::<Vec<_>>()));
+        }
+        parts.push(self.render_footer());
+        let used_lines = parts.join("\n").lines().count() + TIMELINE_FRAME_LINES;
+        let free_lines =
+            if self.with_trace { usize::MAX } else { SCREEN_LINES.saturating_sub(used_lines) };
+        let max_lines = free_lines.clamp(TIMELINE_LINES_MIN, TIMELINE_LINES_MAX);
+        let (mut events, selection) = self.relevant_events(violation, quoted, max_lines);
+        if !events.is_empty() {
+            events
+                .iter_mut()
+                .for_each(|it| it.text = truncate_with_ellipsis(&it.text, EVENT_CHARS_MAX));
+            let text =
+                timeline::render_labelled_timeline(&events, &selection, &labels, self.colour_mode);
+            parts.insert(timeline_position, text);
+        }
+        parts.join("\n")
+    }
+
+    /// Returns the events that explain the violation, apart from the `quoted` lines of the outcome's
+    /// trace, and a selection of all of them.
+    pub(crate) fn relevant_events(
+        &self,
+        violation: &Violation,
+        quoted: BTreeSet<usize>,
+        max_lines: usize,
+    ) -> (Vec<RunTraceLine>, TimelineSelection) {
+        let detailed = self.detailed_trace.map(|it| with_messages(&it.lines, &it.chain.messages));
+        let trace = detailed.as_ref().unwrap_or(&self.outcome.trace);
+        let losses = self.evidence.notes.iter().filter(|note| note.kind == NoteKind::PowerLoss);
+        let power_losses: Vec<_> = losses.map(|note| note.at_ns).collect();
+        let fired = &self.outcome.fired;
+        let query = Query {
+            violation,
+            invariant: self.invariant_of(violation).unwrap_or_default(),
+            is_liveness: self.outcome.class == Some(FailureClass::Liveness),
+            failed_at: failed_at(self.evidence, violation.at_ns),
+            operations: &self.evidence.violation_operations,
+            needed_faults: self
+                .needed_faults
+                .map(|it| it.indices.iter().map(|index| &fired[*index]).collect()),
+            power_losses,
+            chain: self.detailed_trace.map(|it| &it.chain),
+            quoted: if detailed.is_some() { BTreeSet::new() } else { quoted },
+        };
+        let TimelineSelection { event_indexes, highlighted } =
+            relevance::select(trace, &query, max_lines);
+        let all = 0..event_indexes.len();
+        let selection = TimelineSelection {
+            highlighted: all
+                .clone()
+                .filter(|at| highlighted.contains(&event_indexes[*at]))
+                .collect(),
+            event_indexes: all.collect(),
+        };
+        (event_indexes.iter().map(|index| trace[*index].clone()).collect(), selection)
+    }
+
+    fn render_needed_faults(&self, violation: &Violation) -> Option<String> {
+        let until = failed_at(self.evidence, violation.at_ns);
+        let fired = &self.outcome.fired;
+        let earlier: Vec<usize> = (0..fired.len())
+            .filter(|at| !fired[*at].hosts.is_empty() && fired[*at].at <= until)
+            .collect();
+        let needed = self.needed_faults.map_or(&earlier, |it| &it.indices);
+        let is_minimal = self.needed_faults.is_some_and(|it| it.is_minimal);
+        let is_explained = self.needed_faults.is_none()
+            && self.evidence.notes.iter().any(|note| note.kind == NoteKind::PowerLoss);
+        let total = earlier.len();
+        let sentence = match needed.len() {
+            _ if self.outcome.faults.is_empty() || is_explained => return None,
+            _ if earlier.is_empty() => "none had fired yet".to_string(),
+            0 if total == 1 => "1 had fired, but the failure also occurs without it".to_string(),
+            0 => format!("{total} had fired, but the failure also occurs without them"),
+            count if count < earlier.len() => {
+                let rest = if is_minimal { "" } else { "; fewer may suffice" };
+                format!(
+                    "{total} had fired; the failure also occurs with only {count} of them{rest}"
+                )
+            }
+            1 if is_minimal => "1 had fired, and the failure does not occur without it".to_string(),
+            _ if is_minimal => {
+                format!("{total} had fired, and this run fails only with all of them")
+            }
+            _ => format!("{total} had fired; shrinking finds those that matter"),
+        };
+        let mut text = format!("  faults: {sentence}\n");
+        if (1..=LISTED_FAULTS_MAX).contains(&needed.len()) {
+            let rows = needed.iter().map(|index| self.labelled_fault_cells(&fired[*index]));
+            text += &render_table(rows.collect(), 4, None);
+        }
+        Some(text)
+    }
+}
+
+/// Adds a line for each message, where it was read or lost.
+fn with_messages(trace: &[RunTraceLine], messages: &[DisturbedMessage]) -> Vec<RunTraceLine> {
+    let line_of = |DisturbedMessage { from, to, class, at_ns, fate, .. }: &DisturbedMessage| {
+        let (host, word, text) = match fate {
+            MessageFate::Late(age) => (
+                to,
+                CAUSAL_MESSAGE,
+                format!(
+                    "reads a late `{class}` from {from}, sent {} ms earlier",
+                    show_millis(*age)
+                ),
+            ),
+            MessageFate::Corrupted => {
+                (to, CAUSAL_MESSAGE, format!("reads a corrupted `{class}` from {from}"))
+            }
+            MessageFate::Lost(why) => {
+                (from, LOST_MESSAGE, format!("`{class}` to {to} is lost, {why}"))
+            }
+        };
+        let previous = trace[..trace.partition_point(|line| line.at < *at_ns)].last();
+        let marks = previous.map(|line| line.marks.clone()).unwrap_or_default();
+        RunTraceLine {
+            at: *at_ns,
+            host: host.clone(),
+            source: "link",
+            word,
+            text,
+            weight: EventWeight::Detail,
+            marks,
+        }
+    };
+    let mut lines: Vec<_> = messages.iter().map(line_of).chain(trace.iter().cloned()).collect();
+    lines.sort_by_key(|line| line.at);
+    lines
+}

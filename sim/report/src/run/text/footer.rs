@@ -1,0 +1,87 @@
+//! The end of a run's report: its cost, its origin and the next commands.
+
+use host::text::shell_quote;
+use kernel::evidence::NoteKind;
+use kernel::origin::RunProvenance;
+use kernel::outcome::exit;
+use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM};
+
+use super::{DigestVisibility, RunReport, format_ppm_as_percent};
+use crate::text::{format_seconds, format_thousands};
+
+impl RunReport<'_> {
+    pub(super) fn render_footer(&self) -> String {
+        let o = self.outcome;
+        let mut text = String::new();
+        let sometimes: Vec<String> =
+            o.sometimes.iter().map(|(name, count)| format!("{name} {count}")).collect();
+        let is_brief = o.class.is_some() && !self.with_trace;
+        if !sometimes.is_empty() && !is_brief {
+            // The names of a program's assertions are sentences.
+            let separator =
+                if sometimes.iter().any(|it| it.contains('"')) { "\n             " } else { ", " };
+            text.push_str(&format!("  sometimes  {}\n", sometimes.join(separator)));
+        }
+        if let Some(command) = self.test_command {
+            return format!("{text}  rerun      {command}\n");
+        }
+        let digest = match self.digest_visibility {
+            DigestVisibility::Shown => &o.digest[..12.min(o.digest.len())],
+            DigestVisibility::Masked => "(masked)",
+        };
+        if !is_brief {
+            text.push_str(&format!(
+                "  cost       {} virtual time, {} events, {} polls ({} of virtual time); digest \
+             {digest}\n",
+                format_seconds(o.virtual_ns),
+                format_thousands(o.events),
+                format_thousands(o.polls),
+                format_ppm_as_percent(o.poll_tax_ppm),
+            ));
+            text.push_str(&self.poll_overhead_warning());
+        }
+        if o.exit_code() != exit::OK && self.digest_visibility == DigestVisibility::Shown {
+            let digest = if is_brief { format!("; digest {digest}") } else { String::new() };
+            text.push_str(&format!(
+                "  origin     {}{digest}\n",
+                RunProvenance::current(self.scenario)
+            ));
+        }
+        text + &self.render_next_commands(is_brief)
+    }
+
+    fn render_next_commands(&self, is_brief: bool) -> String {
+        let command = |label: &str, verb: &str, flags: &str| {
+            format!(
+                "  {label:<11}{} {verb} {} --seed {}{}{flags}\n",
+                self.registry.launch_command(),
+                shell_quote(self.scenario_arg),
+                self.outcome.seed,
+                self.override_args
+            )
+        };
+        let mut text =
+            command("rerun", "run", if is_brief { " --trace short" } else { " --trace full" });
+        if self.outcome.class.is_some() {
+            text += &command("shrink", "shrink", "");
+        }
+        if let Some(crash) = self.evidence.notes.iter().find(|note| note.kind == NoteKind::Crash) {
+            text += &command("debug", "run", &format!(" --gdb {}", crash.host));
+        }
+        text
+    }
+
+    fn poll_overhead_warning(&self) -> String {
+        let overhead = format_ppm_as_percent(self.outcome.poll_tax_ppm);
+        let line = match self.outcome.poll_tax_ppm {
+            ppm if ppm > POLL_OVERHEAD_MAX_PPM => self.colour_mode.bad(&format!(
+                "polls took {overhead} of virtual time: the measured times are not valid"
+            )),
+            ppm if ppm > POLL_OVERHEAD_WARN_PPM => self.colour_mode.warn(&format!(
+                "polls took {overhead} of virtual time: the measured times are inflated"
+            )),
+            _ => return String::new(),
+        };
+        format!("  warning    {line}\n")
+    }
+}

@@ -1,0 +1,174 @@
+//! The default report of a failure has its cause, and little else.
+
+use super::notes::CRASHING_SERVER;
+use super::project::{Printed, Project};
+use crate::program::run_scenario;
+use crate::seeds::seed_with_property;
+
+const SCREEN_LINES: usize = 40;
+
+/// The arguments for a run that violates `check`.
+fn failing_run(scenario: &str, bug: &str, check: &str) -> String {
+    let arguments = |seed| format!("{scenario} --seed {seed} --plant {bug}");
+    let fails = |seed| run_scenario(&arguments(seed))["violations"][0]["check"] == check;
+    arguments(seed_with_property(&format!("report/{bug}"), 0..400, fails))
+}
+
+#[track_caller]
+fn assert_lacks(report: &Printed, phrases: &[&str]) {
+    assert!(report.stdout.lines().count() <= SCREEN_LINES, "{}", report.stdout);
+    for phrase in phrases {
+        assert!(!report.stdout.contains(phrase), "`{phrase}` is in:\n{}", report.stdout);
+    }
+}
+
+#[test]
+fn some_seed_shows_the_commit_and_the_offset_that_was_read_back() {
+    let project = Project::new("report_offset");
+    let arguments = failing_run("swarm_groups", "offset_one_ahead", "none_skipped");
+    let report = project.run(&format!("run {arguments}"));
+    report.assert(
+        1,
+        &["timeline", " commits ", "committed offset of", " processed ", "!", " commits "],
+    );
+    assert_lacks(&report, &["metrics", "archive-0", "snapshot"]);
+    project
+        .run(&format!("run {arguments} --trace short"))
+        .assert(1, &["timeline", "metrics", "cost"]);
+}
+
+#[test]
+fn some_seed_shows_where_a_follower_got_stuck() {
+    let arguments = failing_run("swarm_busy", "snapshot_never_reported", "converged");
+    let report = Project::new("report_stuck").run(&format!("run {arguments}"));
+    report.assert(2, &["faults:", "timeline", "snapshot", "sent to"]);
+    // The final power loss follows the violation in the same instant.
+    assert_lacks(&report, &["blackout", "17.000 0"]);
+}
+
+#[test]
+fn some_seed_shows_nothing_after_a_violation_in_the_steady_state() {
+    let arguments = failing_run("swarm_groups", "leave_starts_no_rebalance", "consumers_keep_up");
+    let report = Project::new("report_steady").run(&format!("run {arguments}"));
+    report.assert(2, &["timeline", " left "]);
+    let first_number =
+        |text: &str| text.split_whitespace().find_map(|word| word.parse::<f64>().ok());
+    let violated_ms = first_number(report.stdout.split_once("(at").unwrap().1).unwrap();
+    let timeline = report.stdout.split("\n\n").find(|part| part.starts_with("  timeline")).unwrap();
+    assert!(
+        timeline.lines().filter_map(first_number).all(|seconds| seconds * 1e3 <= violated_ms),
+        "{timeline}"
+    );
+}
+
+/// The server fails at its second start, and only one of three faults restarts it.
+fn project_that_fails_after_a_crash(name: &str) -> Project {
+    let project = Project::new(name);
+    project.write_scenario("sh -c 'mkdir lock && exec sleep 1000'");
+    let mut text = std::fs::read_to_string(project.directory.join("test.toml")).unwrap();
+    text += "final_fault = 'none'\n";
+    for (kind, host, at) in
+        [("pause", "n1", "100ms"), ("crash", "n2", "600ms"), ("pause", "n1", "700ms")]
+    {
+        text +=
+            &format!("[[fault]]\nkind = '{kind}'\non = '{host}'\nwhen = '{at}'\nlasts = '300ms'\n");
+    }
+    project.write("test.toml", &text);
+    project
+}
+
+#[test]
+fn only_the_needed_fault_is_listed() {
+    let report = project_that_fails_after_a_crash("report_faults").run("run test.toml");
+    report.assert(
+        3,
+        &[
+            "FAIL exit",
+            "3 had fired",
+            "only 1 of them 0.600 s crash n2 load + 600.000 ms for 300.000 ms timeline",
+        ],
+    );
+}
+
+#[test]
+fn why_finds_the_fault_of_a_plan() {
+    let project = project_that_fails_after_a_crash("report_why");
+    let shrunk = project.run("shrink test.toml --runs 6 --jobs 1");
+    let line =
+        format!("cause test.toml --plan {} --branches 5 --rounds 1", shrunk.after("--plan "));
+    project.run(&line).assert(0, &["0 of 5", "deciding interval starts", "5 of 5", "crash n2"]);
+}
+
+#[test]
+fn sweep_lists_each_kind_once() {
+    let sweep =
+        project_that_fails_after_a_crash("report_sweep").run("sweep test.toml --seeds 0..10");
+    sweep.assert(3, &["FAIL exit", "run test.toml --seed 0", "File exists", "10 seeds: 0, 1, 2"]);
+    assert_lacks(&sweep, &["--seed 1", "kernel", "panic"]);
+}
+
+#[test]
+fn crash_is_named_by_its_signal_and_line() {
+    let aborts = CRASHING_SERVER.replace("*slot = value", "__builtin_abort()");
+    for (signal, source) in [("SIGSEGV", CRASHING_SERVER), ("SIGABRT", &aborts)] {
+        let Some(project) = Project::with_c_server("report_crash", source, "") else { return };
+        let report = project.run("run test.toml");
+        report
+            .assert(3, &["FAIL crash", &format!("was killed by {signal} at server.c:2, in store")]);
+        assert_lacks(&report, &["kernel", "panic"]);
+        let json = project.run("run test.toml --format json").json();
+        assert_eq!([&json["class"], &json["violations"][0]["check"]], ["panic", "kernel"]);
+    }
+}
+
+#[test]
+fn quoted_output_identifies_the_error() {
+    let frames = |line: &str| format!("{line}\n").repeat(30);
+    let traces = [
+        format!("panic: THE ERROR\n\ngoroutine 1 [running]:\n{}", frames("main.f()")),
+        format!("SIGABRT: THE ERROR\n{}", frames("gs 0x0")),
+        format!("Traceback (most recent call last):\n{}KeyError: THE ERROR\n", frames("  File x")),
+        format!("TypeError: THE ERROR\n{}\nNode.js v20.1.0\n", frames("    at f (a.js:1:2)")),
+        format!(
+            "thread 'main' panicked at a.rs:1:2:\nTHE ERROR\nstack backtrace:\n{}",
+            frames("  0: f")
+        ),
+    ];
+    let project = Project::new("report_output");
+    project.write_scenario("sh -c 'echo up on {id}; sleep {id}; cat {here}/trace; exit 2'");
+    for trace in traces {
+        project.write("trace", &trace);
+        let report = project.run("run test.toml");
+        report.assert(
+            3,
+            &["the program exited with 2", "THE ERROR", "timeline", "last output", "THE ERROR"],
+        );
+        assert_lacks(&report, &["up on 2"]);
+    }
+}
+
+#[test]
+fn write_on_a_thread_pool_is_attributed_to_the_function_that_asked_for_it() {
+    // The names that start with two underscores stand for a runtime.
+    let source = r#"#include <fcntl.h>
+        #include <pthread.h>
+        #include <semaphore.h>
+        #include <unistd.h>
+        sem_t job;
+        void *__worker(void *unused) { sem_wait(&job); write(creat("a.tmp", 0644), "new", 3); return 0; }
+        void save(void) { sem_post(&job); }
+        int main(void) {
+            pthread_t thread;
+            sem_init(&job, 0, 0);
+            pthread_create(&thread, 0, __worker, 0);
+            sleep(1);
+            save();
+            pthread_join(thread, 0);
+            return link("a.tmp", "a");
+        }"#;
+    let Some(project) = Project::with_c_server("report_pool", source, "") else { return };
+    project.write_executable("check", "#!/bin/sh\n[ ! -e a ] || grep -q new a\n");
+    project
+        .run("crash --check ./check -- ./server")
+        .assert(1, &["write(", "last woken by save at server.c:7"]);
+}
