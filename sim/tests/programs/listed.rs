@@ -59,9 +59,8 @@ fn listed_checks_and_metrics_are_those_that_observe_programs() {
     let run = dir.run_json("run s.toml --format json").remove(0);
     let list = run_json("list --programs").remove(0);
 
-    // It counts the reads, but a program's have no versions to compare.
     let unlisted = &nonzero(&run["compared"]) - &names(&list, "checks");
-    assert_eq!(unlisted, BTreeSet::from(["read_fresh"]), "{run}");
+    assert_eq!(unlisted, BTreeSet::new(), "{run}");
     // These hold the profile's overhead of a process, not the program's memory.
     let unlisted = &nonzero(&run["measures"]) - &names(&list, "measures");
     assert_eq!(unlisted, BTreeSet::from(["heap_end", "heap_max"]), "{run}");

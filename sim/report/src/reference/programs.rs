@@ -25,7 +25,7 @@ const FAULTS_OF_RUST_NODES: &[&str] = &[
 const CHECKS: &[&str] = &[
     "acked_durable", "assertion", "command_succeeds", "consistent", "final_command_succeeds",
     "goodput_back", "latency", "linearizable", "never_printed", "no_corruption_reported",
-    "no_process_crash", "reads_valid", "requests_succeed", "sanitizer", "service_recovers",
+    "no_process_crash", "read_fresh", "reads_valid", "requests_succeed", "sanitizer", "service_recovers",
     "tail_lost", "test_setup", "unanswered", "unchecked",
 ];
 
