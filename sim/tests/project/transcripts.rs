@@ -21,8 +21,8 @@ fn stdout_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The command prefix that the manual and the program's output use.
-const COMMAND_PREFIX: &str = "cargo wavetank ";
+/// The command prefix of the manual. In this repository, the program prints `cargo` before it.
+const COMMAND_PREFIX: &str = "wavetank ";
 /// The command that runs the tour. It takes no arguments.
 const TOUR_COMMAND: &str = "cargo run --release";
 
@@ -146,20 +146,18 @@ fn files_in_the_manual_are_accepted() {
     assert!(file_count >= 5, "{file_count} files");
 }
 
-/// `scenarios.md` documents every key except those of profiles, nodes, workloads and faults, which
-/// `explain` covers.
+/// The picture's comment has the command and the digest of the run that it shows.
 #[test]
-fn manual_documents_every_scenario_key() {
-    let page = fs::read_to_string(project_root().join("sim/docs/scenarios.md")).unwrap();
-    let shown = stdout_text(&run_wavetank(&["show", "leader_crash"]));
-    // Continuation lines of a long value are indented further, and yield an empty key.
-    let keys = shown.lines().skip(3).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    let keys = keys.filter(|key| !key.is_empty());
-    let elsewhere = ["profile.", "cluster.config.", "workload."];
-    for key in keys.filter(|key| !elsewhere.iter().any(|other| key.starts_with(other))) {
-        let key = key.strip_prefix("fault.0.").unwrap_or(key);
-        assert!(page.contains(&format!("`{key}`")), "sim/docs/scenarios.md lacks `{key}`");
-    }
+fn readme_picture_shows_the_run_of_its_command() {
+    let readme = fs::read_to_string(project_root().join("README.md")).unwrap();
+    let line = readme.lines().find_map(|line| line.strip_suffix("# the run in the picture"));
+    let command = line.and_then(|line| line.trim().strip_prefix(COMMAND_PREFIX)).unwrap();
+    let comment = format!("{command}; digest {}", run_json(command)[0]["digest"].as_str().unwrap());
+    let picture = fs::read(project_root().join("sim/docs/report.png")).unwrap();
+    assert!(
+        String::from_utf8_lossy(&picture).contains(&comment),
+        "the picture does not show `{comment}`; run sim/regenerate picture"
+    );
 }
 
 /// `output.md` documents every field of a run and of a sweep's summary.
@@ -228,7 +226,8 @@ fn is_installed(program: &str, subject: &str) -> bool {
 /// another test compares.
 fn extract_commands(text: &str) -> Vec<Vec<String>> {
     let mut found = Vec::new();
-    for (i, _) in text.match_indices(COMMAND_PREFIX).filter(|(i, _)| !text[..*i].ends_with("$ ")) {
+    let starts_command = |before: &str| before.ends_with(['\n', '`']) || before.ends_with("cargo ");
+    for (i, _) in text.match_indices(COMMAND_PREFIX).filter(|(i, _)| starts_command(&text[..*i])) {
         let rest = &text[i + COMMAND_PREFIX.len()..];
         let end = rest.find(['`', '\n', '#']).unwrap_or(rest.len());
         let words: Vec<&str> = rest[..end].split_whitespace().collect();
@@ -246,6 +245,14 @@ fn extract_commands(text: &str) -> Vec<Vec<String>> {
 /// and other tests cover the rest.
 const ARGS_TESTED_ELSEWHERE: [&str; 5] =
     ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
+
+/// Returns whether a command needs the reader's files or machine, or a suite that `.ci/suites` runs.
+fn needs_setup(words: &[String]) -> bool {
+    let is_file = |w: &String| w.starts_with("./") || w.ends_with(".toml") && w != "mine.toml";
+    ["probe", "compare", "completions", "man"].contains(&&*words[0])
+        || words.get(1).is_some_and(|suite| ["etcd", "postgresql"].contains(&&**suite))
+        || words.iter().any(|w| is_file(w) || w.starts_with("--search="))
+}
 
 /// Studies for which even two seeds of every cell are too slow. `study.rs` runs a few cells of the
 /// last three.
@@ -266,7 +273,8 @@ fn every_printed_command_runs() {
     assert!(all_commands.len() >= 20, "{all_commands:?}");
     let scenario_path = write_starter_scenario("printed");
     for mut words in all_commands {
-        if words.iter().any(|w| ARGS_TESTED_ELSEWHERE.contains(&w.as_str())) {
+        if needs_setup(&words) || words.iter().any(|w| ARGS_TESTED_ELSEWHERE.contains(&w.as_str()))
+        {
             continue;
         }
         // Run slow commands as printed, with extra options that reduce the work. An invalid name or

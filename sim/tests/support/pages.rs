@@ -6,7 +6,8 @@ use std::path::Path;
 
 use crate::{excerpt, update};
 
-/// Returns the path and text of every page.
+/// Returns the path and text of every page, apart from the guide and the generated reference, which
+/// have separate tests.
 pub fn read_doc_pages(root: &Path) -> Vec<(String, String)> {
     let pages = fs::read_dir(root.join("sim/docs")).expect("sim/docs exists");
     let mut paths: Vec<_> = pages.map(|page| page.expect("a page").path()).collect();

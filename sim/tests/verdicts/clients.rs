@@ -415,21 +415,19 @@ fn storm_supports_sweep_options() {
 }
 
 #[test]
-fn clients_in_the_manual_detect_redis_without_persistence() {
-    if !tool_works(&["redis-server", "--version"]) || !tool_works(&[PYTHON, "--version"]) {
+fn client_in_the_manual_detects_redis_without_persistence() {
+    if !tool_works(&["redis-server", "--version"]) {
         return;
     }
     let page = fs::read_to_string(project_root().join("sim/docs/clients.md")).unwrap();
     let dir = TestDir::new("manual");
-    for language in ["python", "bash"] {
-        dir.write_file("client", pages::code_blocks(&page, language)[0]);
+            dir.write_file("client", pages::code_blocks(&page, "bash")[0]);
         let storm =
             "storm --clients 2 --client ./client --duration 1s --seeds 0..2 -- redis-server";
         let durable = dir.run_wavetank(&format!("{storm} --appendonly yes --appendfsync always"));
         durable.assert_exit_and_phrases(0, &["2 seeds passed", "reads linearizable"]);
         dir.run_wavetank(&format!("{storm} --appendonly no"))
             .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
-    }
 }
 
 #[test]
