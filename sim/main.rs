@@ -18,8 +18,8 @@ use kernel::registry::{EmbeddedFile, Registry};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
-    let in_repository = std::env::current_dir()
-        .is_ok_and(|here| here.ancestors().any(|dir| dir.join("sim/main.rs").exists()));
+    let in_repository =
+        std::env::current_dir().is_ok_and(|here| here.ancestors().any(has_cargo_alias));
     // Outside the repository, printed commands use the path that the binary was started with, or
     // `wavetank` if it was found on `PATH`.
     let invoked_as = std::env::args().next().filter(|invoked_as| invoked_as.contains('/'));
@@ -27,6 +27,12 @@ fn main() {
         invoked_as.map_or("wavetank", |invoked_as| host::text::shell_quote(&invoked_as).leak());
     let program = if in_repository { "" } else { invoked_as };
     std::process::exit(cli::main(Registry { program, ..builtin_registry() }));
+}
+
+/// Whether `cargo wavetank` works in `directory` and below it.
+fn has_cargo_alias(directory: &std::path::Path) -> bool {
+    let config = std::fs::read_to_string(directory.join(".cargo/config.toml"));
+    config.is_ok_and(|text| text.lines().any(|line| line.starts_with("wavetank = [")))
 }
 
 /// Returns the registry of all built-in code and files. The benchmarks use it too.

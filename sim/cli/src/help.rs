@@ -47,7 +47,7 @@ Examples:
 ";
 
 /// Returns the top-level help for a binary that is invoked as `program`. The examples are shown
-/// only for `cargo wavetank`, because other binaries may have different scenarios.
+/// only for `wavetank`, because other binaries may have different scenarios.
 /// With `all`, it also lists the less common commands and the exit codes.
 pub fn format_top_level_help(program: &str, command: &Command, all: bool) -> String {
     let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
@@ -61,7 +61,9 @@ pub fn format_top_level_help(program: &str, command: &Command, all: bool) -> Str
         let lines: String = names.iter().map(line).collect();
         text.push_str(&format!("{group}:\n{lines}\n"));
     }
-    text.push_str(if program == "cargo wavetank" { EXAMPLES_HELP } else { "" });
+    if program.ends_with("wavetank") {
+        text.push_str(&EXAMPLES_HELP.replace("cargo wavetank", program));
+    }
     text.push_str(&format!("`{program} help COMMAND` describes one command.\n"));
     if all {
         format!("{text}\n{EXIT_CODES_HELP}")

@@ -21,7 +21,7 @@ A and B are each SCENARIO@SEED or a trace file from `run --keep-trace`. --set, -
 --mute, --interleaving and --branch apply to the run that they follow. Exits with 0 if the runs are
 identical, and with 4 if they diverge.
 
-  cargo wavetank diff swarm@7 swarm@7 --interleaving 1")]
+  wavetank diff swarm@7 swarm@7 --interleaving 1")]
 pub struct DiffArgs {
     /// The two runs, each followed by its own options: A [OPTIONS] B [OPTIONS].
     #[arg(required = true, num_args = 2.., trailing_var_arg = true, allow_hyphen_values = true)]

@@ -31,6 +31,11 @@ pub fn cmd_show(session: &Session, args: &ShowArgs) -> Result<i32, Error> {
     } else {
         let scenario = session.load_scenario(&args.scenario, &args.sets)?;
         print_stdout(&report::show::render_scenario_definition(&scenario, args.seed));
+        if session.library.root().is_none() {
+            session.emit_diagnostic(
+                "note: files under sim/ are built in; the packages have copies in share/doc/wavetank\n",
+            );
+        }
     }
     Ok(exit::OK)
 }
