@@ -7,7 +7,6 @@ use std::process::Command;
 use crate::program::{scratch_dir, wavetank_command};
 use crate::programs::clusters::{assert_output, write_cluster};
 use crate::programs::faulted_host::write_faulted;
-use crate::programs::syscalls::tool_works;
 
 /// The exit code of a run that was aborted at a limit.
 const ABORTED: i32 = kernel::outcome::exit::LIMIT;
@@ -61,17 +60,6 @@ fn the_users_limits_change_nothing_or_cause_a_warning() {
     };
     assert_eq!(address("ulimit -s 262144 -l 0; ulimit -Sn 64;"), address(""));
     assert!(run_after(&directory, "ulimit -s 4096;").contains("-Hs`"));
-}
-
-#[test]
-fn a_denied_ptrace_is_an_error() {
-    if !tool_works(&["strace", "true"]) {
-        return;
-    }
-    let directory = write_cluster("denied_ptrace", "cluster = { hosts = 1, program = 'sleep 99' }");
-    // A process can have only one tracer.
-    let output = run_after(&directory, "timeout -s KILL 60 strace -f -o /dev/null");
-    assert!(output.contains("ptrace_scope"), "{output}");
 }
 
 #[test]

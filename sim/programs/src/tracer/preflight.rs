@@ -34,14 +34,14 @@ fn trial() -> io::Result<()> {
         return Err(io::Error::other("neither `personality` nor `PR_SET_MM_MAP` is available"));
     }
     let process = child::spawn(c"/", File::open("/dev/null")?.as_fd(), &seccomp::FILTER)?;
-    let result = access_code(process);
+    let result = access_memory(process);
     sys::kill(process, Signal::SIGKILL);
     reap(process);
     result
 }
 
-/// Reads a byte of the code of a stopped process, and writes it back.
-fn access_code(process: HostPid) -> io::Result<()> {
+/// Tries each way in which the tracer accesses the memory of a stopped process.
+fn access_memory(process: HostPid) -> io::Result<()> {
     let failed = |step: &str, error: io::Error| io::Error::other(format!("{step} failed: {error}"));
     let syscall = sys::intercepted_syscall(process);
     let address =
@@ -49,6 +49,11 @@ fn access_code(process: HostPid) -> io::Result<()> {
     let mut byte = [0];
     if sys::read_memory(process, address, &mut byte) == 0 {
         return Err(failed("`process_vm_readv`", io::Error::last_os_error()));
+    }
+    // A new process shares the simulator's memory.
+    let mut scratch = 0_u8;
+    if sys::write_memory(process, &raw mut scratch as u64, &byte) == 0 {
+        return Err(failed("`process_vm_writev`", io::Error::last_os_error()));
     }
     Memory(process).patch([(address, byte)]).map_err(|error| failed("writing /proc/PID/mem", error))
 }

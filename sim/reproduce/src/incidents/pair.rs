@@ -7,7 +7,7 @@ use kernel::history::Trace;
 use kernel::internal::run_seed;
 use kernel::library::IncidentEntry;
 use kernel::outcome::Outcome;
-use kernel::run::{Options, format_metric};
+use kernel::run::format_metric;
 use kernel::scenario::{Scenario, Symptom};
 use kernel::session::Session;
 
@@ -25,8 +25,8 @@ impl IncidentRunPair {
         seed: u64,
         trace: Trace,
     ) -> Result<IncidentRunPair, Error> {
-        let outcome = |scenario, trace| {
-            let options = Options { trace, ..Options::seed(seed) };
+        let outcome = |scenario: &Arc<Scenario>, trace| {
+            let options = session.run_options(scenario, Some(seed), &Default::default(), trace)?;
             run_seed(session, scenario, &options, &incident.name)
         };
         let scenario = session.load_scenario(&incident.name, &[])?;

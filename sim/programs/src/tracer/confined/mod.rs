@@ -11,7 +11,7 @@
 //!   answer these too. The real kernel never executes them.
 //! - `userfaultfd` and `pidfd_getfd`. The users of `write_tracker` have their own fallback.
 //!
-//! A seed that fails in a container therefore replays outside it, on the same files and kernel.
+//! A seed that fails in a container therefore replays outside it, within the limits of `placement`.
 
 mod placement;
 mod relocation;
