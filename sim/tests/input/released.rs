@@ -121,6 +121,8 @@ fn plan_of_format_2_opens_whole() {
     let written = plan.to_toml();
     let is_value = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let values = |text: &str| text.lines().filter(is_value).map(String::from).collect::<Vec<_>>();
+    // The first `tool` is the version that writes the file.
+    let text = text.replacen("0.1.0", env!("CARGO_PKG_VERSION"), 1);
     assert_eq!(values(&written), values(&text));
     assert!(text.contains("survivors = \"sampled\"") && text.contains("[[final_survivors]]"));
 }
