@@ -212,7 +212,19 @@ fn candidates<'a>(past: &'a [RunTraceLine], quoted: &BTreeSet<usize>) -> Vec<Can
 /// Whether a line of output reports a problem.
 pub fn looks_like_error(text: &str) -> bool {
     let text = text.to_lowercase();
-    ["error", "fatal", "panic", "fail", "exception", "corrupt", "cannot", "warn", "reject"]
-        .iter()
-        .any(|it| text.contains(it))
+    [
+        "error",
+        "fatal",
+        "panic",
+        "fail",
+        "exception",
+        "corrupt",
+        "cannot",
+        "warn",
+        "reject",
+        "unknown",
+        "timed out",
+    ]
+    .iter()
+    .any(|it| text.contains(it))
 }

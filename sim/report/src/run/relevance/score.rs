@@ -27,7 +27,7 @@ pub(super) fn assign(
     hosts.extend(culprit.map(|line| line.host.clone()));
     let needed_faults = query.needed_fault_events(past);
     add_shared_terms(candidates, &wanted, &Terms::of(query.invariant));
-    if hosts.is_empty() {
+    if hosts.is_empty() && !wanted.names.is_empty() {
         // A consumer group that lags names no host. The best match is by its member.
         hosts.extend(
             candidates
@@ -40,6 +40,9 @@ pub(super) fn assign(
     add_importance(candidates, query, &needed_faults);
 
     let sorts: BTreeSet<String> = wanted.names.iter().map(|name| without_digits(name)).collect();
+    let on_subject = candidates.iter().filter(|it| !it.terms.names.is_disjoint(&wanted.names));
+    let kinds_on_subject: BTreeSet<&str> =
+        on_subject.map(|it| it.line.word).filter(|word| *word != "printed").collect();
     let load_start =
         past.iter().find(|it| (it.source, it.word) == ("phase", "load")).map_or(0, |it| it.at);
     let mut later_kinds = BTreeSet::new();
@@ -47,7 +50,9 @@ pub(super) fn assign(
         let involvement = involvement(candidate, &hosts);
         let Candidate { index, line, terms, score, .. } = candidate;
         let is_about_another = terms.names.is_disjoint(&wanted.names)
-            && terms.names.iter().any(|name| sorts.contains(&without_digits(name)));
+            && terms.names.iter().any(|name| {
+                kinds_on_subject.contains(line.word) || sorts.contains(&without_digits(name))
+            });
         let is_needless_fault = line.source == "fault"
             && query.needed_faults.is_some()
             && !needed_faults.contains(index);
@@ -67,7 +72,7 @@ pub(super) fn assign(
             *score *= 0.7;
         } else if later_kinds.insert((&line.host, line.word)) {
             // A host's last event of each kind shows the state in which it was left.
-            *score += 0.8;
+            *score = 1.2 * *score + 0.4;
         }
         let nearness = instants
             .iter()
@@ -111,8 +116,8 @@ fn add_shared_terms(candidates: &mut [Candidate<'_>], wanted: &Terms, invariant:
     for word in wanted.words.union(&invariant.words) {
         // A word that the description lacks is particular to this failure, such as a group's name.
         let weight = match (wanted.words.contains(word), invariant.words.contains(word)) {
-            (true, false) => 2.2,
-            (true, true) => 1.2,
+            (true, false) if !word.contains(' ') => 2.2,
+            (true, _) => 1.3,
             _ => 0.6,
         };
         add(weight, &|terms| terms.words.contains(word));
@@ -128,6 +133,10 @@ fn decisive_instants(
     // A read after the final fault only reveals what went wrong earlier.
     let is_read_back = query.operations.iter().any(|it| it.blamed && it.is_final);
     let mut instants = vec![(query.failed_at, if is_read_back { 0.5 } else { 1.0 })];
+    // A liveness check may give up long after the clients have.
+    let last_request =
+        candidates.iter().rfind(|it| query.is_liveness && it.line.source == "client");
+    instants.extend(last_request.map(|it| (it.line.at, 0.7)));
     let faults = query.needed_faults.as_deref().unwrap_or_default();
     let weight = 0.8 / (faults.len() as f64).sqrt();
     instants.extend(faults.iter().flat_map(|it| [(it.at, weight), (it.at + it.lasts, weight)]));
@@ -174,7 +183,7 @@ fn involvement(Candidate { line, terms, .. }: &Candidate<'_>, hosts: &BTreeSet<S
         0.4
     } else if line.source != "fault" && hosts.contains(&line.host) {
         1.0
-    } else if !terms.hosts.is_disjoint(hosts) {
+    } else if !terms.hosts.is_disjoint(hosts) || hosts.is_empty() {
         0.85
     } else if line.host.starts_with('n') && !hosts.iter().any(|host| host.starts_with('n')) {
         // Only clients are named, so any node may be at fault.

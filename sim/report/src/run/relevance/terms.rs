@@ -17,8 +17,9 @@ const COUNTERS: &[&str] = &[
     "sequence",
 ];
 /// A number before one of these words is an amount.
-const UNITS: &[&str] =
-    &["ms", "s", "bytes", "batch", "batches", "record", "records", "tasks", "read"];
+const UNITS: &[&str] = &[
+    "ms", "s", "bytes", "batch", "batches", "record", "records", "tasks", "read", "percent", "per",
+];
 const STOP_WORDS: &[&str] = &[
     "after", "all", "although", "and", "any", "are", "before", "but", "can", "every", "for",
     "from", "had", "has", "have", "its", "may", "more", "node", "not", "now", "one", "only",
@@ -45,7 +46,7 @@ pub struct Terms {
 impl Terms {
     pub fn of(text: &str) -> Terms {
         let is_separator = |c: char| !c.is_alphanumeric() && !"-_.".contains(c);
-        let text = text.replace("..=", " to ").replace("..", " to ");
+        let text = text.replace("..=", " to ").replace("..", " to ").replace('%', " percent");
         let tokens = text.split(is_separator).map(|token| token.trim_matches(['.', '-']));
         let tokens: Vec<&str> = tokens.filter(|token| !token.is_empty()).take(TOKENS_MAX).collect();
         let mut terms = Terms::default();
