@@ -14,7 +14,13 @@ const FATAL_LINE_STARTS: &[&str] = &[
     "Caused by: ",
 ];
 /// The starts of the lines that Rust and Node.js print after the message of an error.
-const TRAILER_STARTS: &[&str] = &["note: run with `RUST_BACKTRACE", "stack backtrace:", "    at "];
+const TRAILER_STARTS: &[&str] = &[
+    "note: run with `RUST_BACKTRACE",
+    "note: Some details",
+    "stack backtrace:",
+    "    at ",
+    "Node.js v",
+];
 
 /// Parts of the paths of standard libraries and runtimes.
 const RUNTIME_PATHS: &[&str] = &[
@@ -25,17 +31,15 @@ const RUNTIME_PATHS: &[&str] = &[
     "/rustc/",
     " at library/",
     "/usr/include/",
-    "/go/src/",
+    "/usr/local/go/src/",
+    "/usr/lib/go",
     " at ./nptl/",
     " at ./libio/",
     " at ./stdlib/",
     " at ./assert/",
     " at ./malloc/",
     " at ./stdio-common/",
-    " at ./io/",
-    " at ./misc/",
     " at ./csu/",
-    " at ./debug/",
 ];
 /// The starts of their function names.
 const RUNTIME_FUNCTIONS: &[&str] = &[
@@ -53,6 +57,9 @@ const RUNTIME_FUNCTIONS: &[&str] = &[
     "runtime.",
     "runtime/",
     "internal/",
+    "bufio.",
+    "io.",
+    "fmt.",
     "start_thread ",
     "clone3 ",
 ];
@@ -70,8 +77,9 @@ pub fn is_rust_panic(line: &str) -> bool {
 }
 
 /// Whether the line comes after the message of an error, and says less than it.
-pub fn is_trailer(line: &str) -> bool {
+pub fn is_trailer(line: &str, follows_trailer: bool) -> bool {
     TRAILER_STARTS.iter().any(|start| line.starts_with(start))
+        || follows_trailer && (line.starts_with(' ') || line == "}")
 }
 
 /// Whose code a frame runs. The program's own sorts first.

@@ -10,7 +10,7 @@ use super::backtrace;
 use crate::context::Context;
 
 /// Programs whose own functions say nothing about the script that they run.
-const INTERPRETERS: &[&str] = &["bash", "dash", "java", "node", "perl", "python", "ruby"];
+const INTERPRETERS: &[&str] = &["bash", "dash", "java", "node", "nodejs", "perl", "python", "ruby"];
 /// A program may wake threads for a long time between two file operations.
 const UNWOUND_WAKEUPS_MAX: u64 = 100;
 
@@ -38,7 +38,8 @@ pub fn of_wakeup(ctx: &Context) -> Option<String> {
 fn own_function(ctx: &Context) -> Option<String> {
     let image = ctx.process().image();
     let executable = image.executable.rsplit('/').next().unwrap_or_default();
-    if INTERPRETERS.iter().any(|name| executable.starts_with(name)) {
+    if INTERPRETERS.contains(&executable.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
+    {
         return None;
     }
     let frames = backtrace::frames(&ctx.thread);

@@ -32,6 +32,8 @@ pub struct OutputWatcher {
     last_line: String,
     /// When `last_line` was printed, if it is a fatal one. Lines that follow soon do not replace it.
     fatal_line_at: Option<Mono>,
+    /// Whether the latest line belongs to the stack trace after `last_line`.
+    is_in_trailer: bool,
     /// When the runtime of Go or Rust last reported a panic.
     panic_at: Option<Mono>,
 }
@@ -52,6 +54,7 @@ impl OutputWatcher {
             },
             last_line: String::new(),
             fatal_line_at: None,
+            is_in_trailer: false,
             panic_at: None,
         }
     }
@@ -83,8 +86,8 @@ impl OutputWatcher {
             self.last_line.extend(line.chars().take(QUOTED_CHARS_MAX));
             return;
         }
-        if is_trailer(line) {
-            self.fatal_line_at = Some(self.host.now());
+        self.is_in_trailer = is_trailer(line, self.is_in_trailer);
+        if self.is_in_trailer {
             return;
         }
         if is_fatal_message(line) || is_rust_panic(line) {
