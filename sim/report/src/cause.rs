@@ -82,10 +82,11 @@ fn render_failure_rates(
         None => text.push_str(&match result.early_stop {
             Some(stopped) => early_stop_note(stopped, "before it found the deciding interval"),
             None if result.measured_instants.first().is_some_and(|it| it.failed == it.runs) => {
-"\n  No deciding interval: every branch fails from the start of the load phase, so the failure\n  \
-                 depends neither on the faults of that phase nor on its timing.\n".to_string()
-}
-None => {
+                "\n  No deciding interval: every branch fails from the start of the load phase, so the \
+                 failure\n  depends neither on the faults of that phase nor on its timing.\n"
+                    .to_string()
+            }
+            None => {
                 "\n  No deciding interval: the failure rate does not rise significantly at any \
                  time.\n"
                     .to_string()

@@ -3,7 +3,7 @@
 use super::notes::CRASHING_SERVER;
 use super::project::{Printed, Project};
 use crate::program::run_scenario;
-use crate::seeds::seed_with_property;
+use crate::seeds::{recorded_seed, seed_with_property};
 
 const SCREEN_LINES: usize = 40;
 
@@ -35,6 +35,20 @@ fn some_seed_shows_the_commit_and_the_offset_that_was_read_back() {
     project
         .run(&format!("run {arguments} --trace short"))
         .assert(1, &["timeline", "metrics", "cost"]);
+}
+
+#[test]
+fn both_votes_are_shown() {
+    let line =
+        format!("run swarm --seed {} --plant vote_before_fsync", recorded_seed("forgotten_vote"));
+    let report = Project::new("report_votes").run(&line);
+    let words: Vec<&str> = report.after("violated at").split_whitespace().collect();
+    let [_, _, voter, "voted", "for", first, ..] = words[..] else { panic!("{words:?}") };
+    let vote = format!("{voter} votes for");
+    report.assert(
+        1,
+        &["timeline", &format!("{vote} {first}"), &format!("{voter} power lost"), &vote],
+    );
 }
 
 #[test]
@@ -101,10 +115,31 @@ fn why_finds_the_fault_of_a_plan() {
 
 #[test]
 fn sweep_lists_each_kind_once() {
-    let sweep =
-        project_that_fails_after_a_crash("report_sweep").run("sweep test.toml --seeds 0..10");
-    sweep.assert(3, &["FAIL exit", "run test.toml --seed 0", "File exists", "10 seeds: 0, 1, 2"]);
-    assert_lacks(&sweep, &["--seed 1", "kernel", "panic"]);
+    let project = Project::new("report_sweep");
+    project.write_scenario("sh -c 'sleep 1; exit $(shuf -i 1-2 -n 1)'");
+    let sweep = project.run("sweep test.toml --seeds 0..16");
+    for code in [1, 2] {
+        sweep.assert(
+            3,
+            &["FAIL exit", &format!("exited with {code}"), "seeds: ", "16 of 16 failed"],
+        );
+    }
+    assert_eq!(sweep.stdout.matches("run test.toml --seed").count(), 2, "{}", sweep.stdout);
+    assert_lacks(&sweep, &["kernel", "panic"]);
+}
+
+#[test]
+fn fault_is_not_blamed_for_what_happens_later_without_it() {
+    let project = project_that_fails_after_a_crash("report_later");
+    let text = std::fs::read_to_string(project.directory.join("test.toml")).unwrap();
+    for (id, phrase) in [(2, "also occurs without them"), (1, "without faults, n1 fails instead")] {
+        let script = format!("mkdir lock 2>&- && sleep 1.8 && [ {{id}} != {id} ] &&");
+        project.write(
+            "test.toml",
+            &text.replace("mkdir lock &&", &script).replace("count = 4", "count = 6"),
+        );
+        project.run("run test.toml").assert(3, &["n2 gave up", phrase]);
+    }
 }
 
 #[test]
@@ -116,6 +151,9 @@ fn crash_is_named_by_its_signal_and_line() {
         report
             .assert(3, &["FAIL crash", &format!("was killed by {signal} at server.c:2, in store")]);
         assert_lacks(&report, &["kernel", "panic"]);
+        project
+            .run("sweep test.toml --seeds 0..1")
+            .assert(3, &["FAIL crash", &format!("was killed by {signal}")]);
         let json = project.run("run test.toml --format json").json();
         assert_eq!([&json["class"], &json["violations"][0]["check"]], ["panic", "kernel"]);
     }
@@ -125,6 +163,7 @@ fn crash_is_named_by_its_signal_and_line() {
 fn quoted_output_identifies_the_error() {
     let frames = |line: &str| format!("{line}\n").repeat(30);
     let traces = [
+        format!("Warning: handled\n{}FATAL: THE ERROR\n", frames("    at f (a.js:1:2)")),
         format!("panic: THE ERROR\n\ngoroutine 1 [running]:\n{}", frames("main.f()")),
         format!("SIGABRT: THE ERROR\n{}", frames("gs 0x0")),
         format!("Traceback (most recent call last):\n{}KeyError: THE ERROR\n", frames("  File x")),

@@ -218,7 +218,7 @@ fn shrink_does_not_trade_one_bug_for_another() {
             sleep(1000);
         }"#;
     let cases = [
-        ("-DORIGINAL='(abort(), 0)' -DOTHER=2", 3, "exited with 134/SIGABRT"),
+        ("-DORIGINAL='(abort(), 0)' -DOTHER=2", 3, "killed by SIGABRT"),
         (
             "-fsanitize=address -DORIGINAL='(free(buffer), *buffer)' -DOTHER='buffer[8]'",
             1,

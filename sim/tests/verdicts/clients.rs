@@ -421,13 +421,12 @@ fn client_in_the_manual_detects_redis_without_persistence() {
     }
     let page = fs::read_to_string(project_root().join("sim/docs/clients.md")).unwrap();
     let dir = TestDir::new("manual");
-            dir.write_file("client", pages::code_blocks(&page, "bash")[0]);
-        let storm =
-            "storm --clients 2 --client ./client --duration 1s --seeds 0..2 -- redis-server";
-        let durable = dir.run_wavetank(&format!("{storm} --appendonly yes --appendfsync always"));
-        durable.assert_exit_and_phrases(0, &["2 seeds passed", "reads linearizable"]);
-        dir.run_wavetank(&format!("{storm} --appendonly no"))
-            .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
+    dir.write_file("client", pages::code_blocks(&page, "bash")[0]);
+    let storm = "storm --clients 2 --client ./client --duration 1s --seeds 0..2 -- redis-server";
+    let durable = dir.run_wavetank(&format!("{storm} --appendonly yes --appendfsync always"));
+    durable.assert_exit_and_phrases(0, &["2 seeds passed", "reads linearizable"]);
+    dir.run_wavetank(&format!("{storm} --appendonly no"))
+        .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
 }
 
 #[test]

@@ -24,6 +24,15 @@ fn fatal_signal(kind: &ViolationKind) -> Option<&str> {
     status.split_once('/').map(|(_, signal)| signal)
 }
 
+/// Rewords "n1 gave up: the program exited with 139/SIGSEGV" as "n1 was killed by SIGSEGV".
+pub fn name_signal(text: &str, kind: &ViolationKind) -> String {
+    let reworded = fatal_signal(kind).and_then(|signal| {
+        let (host, rest) = text.split_once(" gave up: the program exited with ")?;
+        Some(format!("{host} was killed by {}", &rest[rest.find(signal)?..]))
+    });
+    reworded.unwrap_or_else(|| text.to_string())
+}
+
 /// Returns a sentence such as "n1 was killed by SIGSEGV at kv.c:41, in handle", if a signal has killed
 /// a server.
 pub fn describe_crash(violation: &Violation, evidence: &CheckEvidence) -> Option<String> {

@@ -69,6 +69,9 @@ pub fn select(trace: &[RunTraceLine], query: &Query<'_>, max_lines: usize) -> Ti
     let mut candidates = candidates(past, &query.quoted);
     score::assign(&mut candidates, query, past, culprit);
     let mut chosen = highlighted.clone();
+    if query.chain.is_some() && query.operations.is_empty() {
+        chosen.extend(culprit.and_then(|index| predecessor(&candidates, index)));
+    }
     candidates.retain(|it| it.score >= SCORE_MIN && !chosen.contains(&it.index));
     while chosen.len() < max_lines {
         let best = (0..candidates.len())
@@ -81,6 +84,18 @@ pub fn select(trace: &[RunTraceLine], query: &Query<'_>, max_lines: usize) -> Ti
         });
     }
     TimelineSelection { event_indexes: chosen.into_iter().collect(), highlighted }
+}
+
+/// The same host's previous event of the same kind and subject. Many checks compare the two, such as
+/// two votes.
+fn predecessor(candidates: &[Candidate<'_>], culprit: usize) -> Option<usize> {
+    let (last, earlier) = candidates.split_last().filter(|(last, _)| last.index == culprit)?;
+    let is_alike = |it: &&Candidate<'_>| {
+        it.line.word == last.line.word
+            && it.line.host == last.line.host
+            && it.terms.names == last.terms.names
+    };
+    earlier.iter().rfind(is_alike).map(|it| it.index)
 }
 
 impl Candidate<'_> {

@@ -3,7 +3,7 @@
 use kernel::sweep::tally::{FailureExample, FailuresOfKind};
 
 use super::summary::SweepSummary;
-use crate::run::death::{BUILT_IN_CHECK, class_label};
+use crate::run::death::{BUILT_IN_CHECK, class_label, name_signal};
 use crate::run::labels::HostLabels;
 use crate::run::text::format_labelled;
 use crate::table::wrap_text;
@@ -82,6 +82,7 @@ impl SweepSummary<'_> {
         text += &format!("  {}\n", self.rerun_command(failed_seed));
         let shown_reason = failed_seed.rerun_shows_violation().then_some(reason);
         if let Some(reason) = failed_seed.unreplayable_reason.as_ref().or(shown_reason) {
+            let reason = name_signal(reason, &failures.kind);
             let mut lines = reason.lines();
             let sentence =
                 HostLabels::of(&self.scenario).label_subject(lines.next().unwrap_or_default());

@@ -1,7 +1,7 @@
 //! Finds a few of a failing run's faults that suffice for its failure, by replaying it without the
 //! others. Unlike `shrink`, it changes nothing else, so the result describes the run that is reported.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use seed::history::Trace;
@@ -9,6 +9,7 @@ use seed::internal::FinalLoss;
 use seed::observe::RunObservers;
 use seed::outcome::{OutcomeWithEvidence, Violation};
 use seed::plan::Plan;
+use seed::registry::Registry;
 use seed::run::{Options, run_with_evidence};
 use seed::scenario::Scenario;
 
@@ -21,8 +22,8 @@ const WORK_MAX: u64 = 600_000;
 /// The cost of a syscall, in polls.
 const SYSCALL_WORK: u64 = 8;
 const REPLAYS_MAX: u64 = 60;
-/// No replay starts after this time, in case the nodes compute much more than they poll.
-pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
+/// The search gives up after this time, in case the nodes compute much more than they poll.
+pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);
 /// How much later than the original a replay may fail.
 const SLACK_NS: u64 = 500_000_000;
 
@@ -32,8 +33,10 @@ const SLACK_NS: u64 = 500_000_000;
 pub struct NeededFaults {
     /// Their indices in `Outcome::fired`.
     pub indices: Vec<usize>,
-    /// Whether the failure disappears without any one of them.
+    /// Whether the run gets past the failure without any one of them.
     pub is_minimal: bool,
+    /// Another node that fails in the same way without any fault.
+    pub other_failing_node: Option<String>,
 }
 
 /// Returns `None` if the run did not fail, or is too long to replay.
@@ -60,6 +63,7 @@ pub fn find_needed_faults(
         run.evidence.violation_kind.as_ref().map(|it| (it.code.clone(), it.place.clone()))
     };
     let deadline = Instant::now() + SEARCH_TIME_MAX;
+    let mut other_failing_node = None;
     let fails_with = |indices: &[usize]| {
         replays.next().filter(|_| Instant::now() < deadline)?;
         let exact = indices.iter().map(|index| outcome.fired[*index].clone()).collect();
@@ -70,21 +74,39 @@ pub fn find_needed_faults(
             plan: Some(plan),
             trace: Trace::Off,
             window: 0..0,
-            until: (!run.evidence.is_complete).then_some(outcome.virtual_ns + SLACK_NS),
+            until: (!run.evidence.is_complete && !indices.is_empty())
+                .then_some(outcome.virtual_ns + SLACK_NS),
             ..options.clone()
         };
-        let replay =
-            run_with_evidence(scenario, session.registry, &options, RunObservers::default());
-        Some(replay.is_ok_and(|replay| {
-            // On another host, the failure may come from a fault that was harmless in this run.
-            let is_same = replay.outcome.violations.first().is_some_and(|it| {
-                it.check == violation.check
-                    && (indices.is_empty() || subject(it) == subject(violation))
-            });
-            is_same && replay.outcome.class == outcome.class && code_of(&replay) == code_of(run)
-        }))
+        let replay = replay_until(deadline, scenario.clone(), session.registry, options)?;
+        let is_alike = replay.outcome.class == outcome.class && code_of(&replay) == code_of(run);
+        let found =
+            replay.outcome.violations.first().filter(|it| is_alike && it.check == violation.check);
+        // On another node, the failure may have a cause that this run lacks.
+        let is_same = found.is_some_and(|it| subject(it) == subject(violation));
+        if indices.is_empty() && !is_same {
+            other_failing_node = found.and_then(subject).map(String::from);
+        }
+        Some(is_same)
     };
-    Some(minimise(suspects, fails_with))
+    let (indices, is_minimal) = minimise(suspects, fails_with);
+    Some(NeededFaults { indices, is_minimal, other_failing_node })
+}
+
+/// With other faults, a node may compute for ever. A run cannot be cancelled, so its thread is then
+/// left behind until the process exits.
+fn replay_until(
+    deadline: Instant,
+    scenario: Arc<Scenario>,
+    registry: &'static Registry,
+    options: Options,
+) -> Option<OutcomeWithEvidence> {
+    let (sender, result) = mpsc::channel();
+    let replay = move || {
+        _ = sender.send(run_with_evidence(&scenario, registry, &options, RunObservers::default()))
+    };
+    std::thread::Builder::new().spawn(replay).ok()?;
+    result.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()?.ok()
 }
 
 /// The node that a violation names first. Liveness checks and panics list no hosts.
@@ -95,11 +117,12 @@ fn subject(violation: &Violation) -> Option<&str> {
 }
 
 /// Drops all faults, then halves, quarters and so on. The latest go first, because that leaves the run
-/// the same for longest. `fails_with` returns `None` once no replays are left.
+/// the same for longest. `fails_with` returns `None` once no replays are left. Returns the rest, and
+/// whether it is minimal.
 fn minimise(
     mut indices: Vec<usize>,
     mut fails_with: impl FnMut(&[usize]) -> Option<bool>,
-) -> NeededFaults {
+) -> (Vec<usize>, bool) {
     let mut passing: Vec<Vec<usize>> = Vec::new();
     let mut size = indices.len();
     while size > 0 {
@@ -115,12 +138,12 @@ fn minimise(
             match fails_with(&candidate) {
                 Some(true) => indices = candidate,
                 Some(false) => passing.push(candidate),
-                None => return NeededFaults { indices, is_minimal: false },
+                None => return (indices, false),
             }
         }
         size = if size > 1 { size.div_ceil(2) } else { usize::from(indices.len() < count_before) };
     }
-    NeededFaults { indices, is_minimal: true }
+    (indices, true)
 }
 
 #[cfg(test)]
@@ -137,10 +160,10 @@ mod tests {
         ) {
             let fails = |kept: &[usize]| needed.iter().all(|index| kept.contains(index));
             let mut replays = 0..replays_max;
-            let found = minimise((0..20).collect(), |kept| replays.next().map(|_| fails(kept)));
-            prop_assert!(fails(&found.indices));
-            prop_assert!(found.is_minimal || replays_max < 40);
-            prop_assert!(!found.is_minimal || found.indices.len() == needed.len());
+            let (indices, is_minimal) = minimise((0..20).collect(), |kept| replays.next().map(|_| fails(kept)));
+            prop_assert!(fails(&indices));
+            prop_assert!(is_minimal || replays_max < 40);
+            prop_assert!(!is_minimal || indices.len() == needed.len());
         }
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn assign(
             *score *= 0.2;
         } else if line.at < load_start {
             // The events of the first boot are rare, but every run has them.
-            *score *= 0.7;
+            *score *= 0.45;
         } else if later_kinds.insert((&line.host, line.word)) {
             // A host's last event of each kind shows the state in which it was left.
             *score = 1.2 * *score + 0.4;

@@ -31,7 +31,9 @@ impl RunReport<'_> {
         let mut parts = vec![self.render_header(), self.render_violation(violation)];
         parts.extend(notes::render_power_losses(notes));
         parts.extend(self.render_needed_faults(violation));
-        parts.extend(notes::render_crashes(notes, self.with_trace));
+        let crashes =
+            if self.with_trace { notes.to_vec() } else { Vec::from_iter(self.decisive_crash()) };
+        parts.extend(notes::render_crashes(&crashes, self.with_trace));
         parts.extend(notes::render_blocked_threads(notes, self.with_trace));
         parts.extend(notes::render_remarks(notes));
         parts.extend(evidence::render_involved_ops(self.evidence, self.with_trace));
@@ -64,6 +66,13 @@ impl RunReport<'_> {
             parts.insert(timeline_position, text);
         }
         parts.join("\n")
+    }
+
+    /// The last crash on a host that the violation blames, or else on any host.
+    pub(super) fn decisive_crash(&self) -> Option<&RunNote> {
+        let hosts = self.deciding_violation().map(relevance::blamed_hosts).unwrap_or_default();
+        let crashes = self.evidence.notes.iter().filter(|note| note.kind == NoteKind::Crash);
+        crashes.max_by_key(|note| hosts.contains(&note.host))
     }
 
     /// Returns the events that explain the violation, apart from the `quoted` lines of the outcome's
@@ -129,11 +138,16 @@ impl RunReport<'_> {
             }
             1 if is_minimal => "1 had fired, and the failure does not occur without it".to_string(),
             _ if is_minimal => {
-                format!("{total} had fired, and this run fails only with all of them")
+                format!(
+                    "{total} had fired, and without any one of them the run gets past this point"
+                )
             }
             _ => format!("{total} had fired; shrinking finds those that matter"),
         };
-        let mut text = format!("  faults: {sentence}\n");
+        let other = self.needed_faults.and_then(|it| it.other_failing_node.as_ref());
+        let other =
+            other.map_or(String::new(), |node| format!("; without faults, {node} fails instead"));
+        let mut text = format!("  faults: {sentence}{other}\n");
         if (1..=LISTED_FAULTS_MAX).contains(&needed.len()) {
             let rows = needed.iter().map(|index| self.labelled_fault_cells(&fired[*index]));
             text += &render_table(rows.collect(), 4, None);

@@ -1,7 +1,7 @@
 //! The end of a run's report: its cost, its origin and the next commands.
 
 use host::text::shell_quote;
-use kernel::evidence::NoteKind;
+
 use kernel::origin::RunProvenance;
 use kernel::outcome::exit;
 use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM};
@@ -65,7 +65,7 @@ impl RunReport<'_> {
         if self.outcome.class.is_some() {
             text += &command("shrink", "shrink", "");
         }
-        if let Some(crash) = self.evidence.notes.iter().find(|note| note.kind == NoteKind::Crash) {
+        if let Some(crash) = self.decisive_crash() {
             text += &command("debug", "run", &format!(" --gdb {}", crash.host));
         }
         text

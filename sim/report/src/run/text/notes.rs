@@ -33,8 +33,7 @@ const REFUSAL_ERRORS: [(&str, &str); 11] = [
 /// The width of a line of refused syscalls.
 const REFUSALS_WIDTH: usize = 84;
 
-/// Renders the crashes with their backtraces, or with the sanitizer's report. A short report has only
-/// the last.
+/// Renders the crashes with their backtraces, or with the sanitizer's report.
 pub fn render_crashes(notes: &[&RunNote], is_complete: bool) -> Vec<String> {
     let render = |note: &&RunNote| {
         let text =
@@ -42,11 +41,7 @@ pub fn render_crashes(notes: &[&RunNote], is_complete: bool) -> Vec<String> {
         format!("  crash on {} at {}: {text}\n", note.host, format_seconds(note.at_ns))
     };
     let crashes = notes.iter().filter(|note| note.kind == NoteKind::Crash);
-    if is_complete {
-        crashes.take(CRASHES_MAX).map(render).collect()
-    } else {
-        crashes.rev().take(1).map(render).collect()
-    }
+    crashes.take(CRASHES_MAX).map(render).collect()
 }
 
 /// Keeps the start of each paragraph, such as each stack of a sanitizer's report.

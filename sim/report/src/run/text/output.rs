@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use events::fatal_output::{is_fatal_message, is_rust_panic};
+use events::fatal_output::{is_fatal_message, is_rust_panic, is_trailer};
 use host::internal::PRINTED_PREFIX;
 use kernel::Time;
 use kernel::evidence::RunNote;
@@ -66,13 +66,12 @@ fn identifying_part<'a>(trace: &[RunTraceLine], lines: &'a [usize], count: usize
     let text_at = |at: usize| lines.get(at).map_or("", |index| printed_text(&trace[*index]));
     let recent =
         lines.partition_point(|index| trace[*index].at + TRACE_TIME_MAX_NS < last_at)..lines.len();
-    let is_top = |at: &usize| {
-        is_fatal_message(text_at(*at))
-            || is_rust_panic(text_at(*at))
-            || text_at(at + 1).starts_with("    at ")
-    };
+    let is_top = |at: &usize| is_fatal_message(text_at(*at)) || is_rust_panic(text_at(*at));
     let root_cause = recent.clone().rfind(|at| text_at(*at).starts_with("Caused by: "));
-    let top = root_cause.or_else(|| recent.clone().find(is_top));
+    // A trace that other lines follow is of an error that was handled.
+    let last_message = recent.clone().rfind(|at| !is_trailer(text_at(*at), true));
+    let before_trace = last_message.filter(|at| is_trailer(text_at(at + 1), false));
+    let top = root_cause.or_else(|| recent.clone().find(is_top)).or(before_trace);
     let start = top.unwrap_or(lines.len().saturating_sub(count));
     &lines[start..lines.len().min(start + count)]
 }
