@@ -29,6 +29,10 @@ jobs:
       - run: sudo apt-get update -qq && sudo apt-get install -qq -y patchelf
       - run: rustup toolchain install
       - run: .ci/package
+      - name: Run a program under Docker's default profile
+        run: |
+          docker run --rm -v "$PWD/target/package:/packages:ro" debian:12 sh -c \
+            'dpkg -i /packages/*.deb && wavetank storm --client true --seed 0 --calm --duration 1s -- sleep 1000'
       - uses: actions/upload-artifact@v7
         with:
           name: packages
