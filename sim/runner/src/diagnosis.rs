@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use seed::check::FinalFault;
 use seed::history::Trace;
+use seed::internal::final_fault_of;
 use seed::outcome::{OutcomeWithEvidence, Verdict, Violation};
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -43,10 +44,8 @@ pub fn replay_without_final_fault(
     if !is_final || run.outcome.class.is_none() {
         return Ok(None);
     }
-    let final_fault = session
-        .load_scenario(scenario_name, &overrides.settings)?
-        .settings_for_checks()
-        .final_fault;
+    let original = session.load_scenario(scenario_name, &overrides.settings)?;
+    let final_fault = final_fault_of(&original, run.outcome.seed);
     if !matches!(final_fault, FinalFault::PowerLoss | FinalFault::Crash) {
         return Ok(None);
     }

@@ -383,8 +383,13 @@ impl StormConfig {
             Some(_) => "\"command_succeeds\"",
             None => "\"no_corruption_reported\"",
         });
+        let chance = if self.application.is_some() && !self.final_fault_only {
+            "# The final fault would restart a worker that is stuck.\nfinal_fault_chance = \"60%\"\n"
+        } else {
+            ""
+        };
         format!(
-            "[check]\nalways = [{}]\nservice_recovers = true\n{}",
+            "[check]\nalways = [{}]\nservice_recovers = true\n{chance}{}",
             always.join(", "),
             format_toml_assignments(&self.check_table_entries)
         )

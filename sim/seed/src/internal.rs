@@ -15,6 +15,7 @@ pub use crate::panics::{
 };
 pub use crate::plan::losses::FinalLoss;
 pub use crate::plan::released::printed_pattern_in;
+pub use crate::run::setup::final_fault_of;
 pub use crate::run::simulate::try_run;
 pub use crate::scenario::details::{
     aimable_fault_kinds, ci_weight, explicit_settings, groups_by_host, node_settings, with_sites,

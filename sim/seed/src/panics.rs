@@ -204,7 +204,9 @@ fn take_panic(_payload: Box<dyn std::any::Any + Send>) -> Box<NodeFailure> {
 
 /// Runs madsim's executor, and catches a panic in one of its tasks. A panic inside
 /// [`run_as_simulator_code`] continues to unwind.
-pub(crate) fn catch_madsim_task_panic<T>(block_on: impl FnOnce() -> T) -> Result<T, CaughtPanic> {
+pub(crate) fn catch_madsim_task_panic<T>(
+    block_on: impl FnOnce() -> T,
+) -> Result<T, Box<CaughtPanic>> {
     EXECUTION_CONTEXT.set(ExecutionContext::MadsimTask);
     MadsimHeartbeat::set_in_madsim(true);
     let result = catch_unwind(AssertUnwindSafe(block_on));
@@ -212,7 +214,7 @@ pub(crate) fn catch_madsim_task_panic<T>(block_on: impl FnOnce() -> T) -> Result
     let running = EXECUTION_CONTEXT.replace(ExecutionContext::Simulator);
     result.map_err(|payload| match running {
         ExecutionContext::Simulator => resume_unwind(payload),
-        _ => LAST_PANIC.take().unwrap_or_default(),
+        _ => Box::new(LAST_PANIC.take().unwrap_or_default()),
     })
 }
 

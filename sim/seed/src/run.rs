@@ -7,7 +7,7 @@ mod isolated;
 mod metrics;
 mod options;
 mod resumable;
-mod setup;
+pub(crate) mod setup;
 pub(crate) mod simulate;
 mod tokio_rng;
 mod verdict;

@@ -63,7 +63,7 @@ services:
 fn the_default_faults_find_a_stale_lock_file() {
     let compose = "services: {app: {image: test, restart: always, init: true, command: sh -c 'mkdir /run/lock && sleep 999'}}";
     let Some(directory) = write_project("compose_bug", compose) else { return };
-    assert_storm(&directory, STORM, 2, &["n1 is in a crash loop", "n1/app"]);
+    assert_storm(&directory, STORM, 2, &["n1/app is in a crash loop"]);
     fs::write(directory.join("fix.yaml"), "services: {app: {tmpfs: /run}}").unwrap();
     assert_storm(&directory, &format!("{STORM} --compose fix.yaml"), 0, &[]);
 }
@@ -104,7 +104,7 @@ fn a_service_that_stops_working_does_not_pass() {
         (
             "command: sh -c 'touch up; sleep 4; rm up; sleep 999', healthcheck: {test: cat up}",
             2,
-            "n1 was not ready again after all faults",
+            "n1/app was not ready again after all faults",
         ),
         (
             "command: sleep 4.5, healthcheck: {test: 'true'}",
@@ -145,4 +145,26 @@ fn a_service_may_have_the_name_of_a_host() {
     };
     assert_storm(&directory, STORM, 0, &[]);
     assert_output(&directory, "run s.toml --logs", 0, &["n1/n1 out | n1"]);
+}
+
+/// A worker that a restart repairs stays broken only in the seeds without the final fault.
+#[test]
+fn only_some_seeds_restart_all_services_before_the_read_back() {
+    let compose = "services: {app: {image: test, command: sleep 999}}";
+    let Some(directory) = write_project("compose_final_fault", compose) else { return };
+    assert_storm(&directory, STORM, 0, &[]);
+    let restarts = |seed: &u64| {
+        let line = format!("run s.toml --seed {seed} --trace short");
+        let output =
+            wavetank_command(&directory, &Vec::from_iter(line.split(' '))).output().unwrap();
+        String::from_utf8(output.stdout)
+            .unwrap()
+            .rsplit_once("blackout")
+            .unwrap()
+            .1
+            .contains("power lost")
+    };
+    assert!((1..12).contains(&(0..12).filter(restarts).count()));
+    assert_storm(&directory, &format!("{STORM} --calm"), 0, &[]);
+    assert_eq!((0..12).filter(restarts).count(), 12);
 }

@@ -4,6 +4,7 @@
 //! The last three run only if a check requires data to survive the final fault. They run even after
 //! a liveness failure, because data loss is more serious and only the read-back can reveal it.
 
+use host::internal::services::RestartPolicy;
 use host::program::ReadinessEvent;
 use host::unit::{nanos, show_duration};
 
@@ -396,6 +397,12 @@ impl Engine {
             (0..).zip(&self.config.client_workloads).filter(|(number, (_, first))| number == first);
         self.report.untested_reasons =
             workloads.filter_map(|(_, (workload, _))| workload.untested()).collect();
+        // The checks may yet find that a write is missing, because a worker is stuck.
+        let is_application =
+            self.config.service_specs.iter().any(|it| it.restart != RestartPolicy::Unset);
+        if is_application && self.config.final_fault == FinalFault::None {
+            record_blocked_threads(self.run_handle);
+        }
         self.report.completed_all_phases = true;
         self.phase = RunPhase::Finished;
     }

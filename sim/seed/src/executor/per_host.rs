@@ -67,7 +67,7 @@ pub(super) fn run_in_per_host_mode(
         // A panic in any madsim task unwinds out of `block_on`. All other tasks survive that.
         match catch_madsim_task_panic(|| runtime.block_on(finished)) {
             Ok(()) => break,
-            Err(panic) => handle_panic(&mut shared.world(), &ids, panic),
+            Err(panic) => handle_panic(&mut shared.world(), &ids, *panic),
         }
     }
     let report = dispatcher.lock().expect("a panic in a worker ends the run").report.take();

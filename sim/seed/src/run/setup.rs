@@ -6,6 +6,7 @@ use host::unit::nanos;
 
 use super::options::Options;
 use crate::Time;
+use crate::check::FinalFault;
 use crate::draw::RandomStreams;
 use crate::engine::{EngineConfig, FaultPlanEntry};
 use crate::history::ActiveCheck;
@@ -144,7 +145,7 @@ pub(super) fn build_run_setup(
         is_control_run: false,
         skips_load: false,
         ends_at_first_write: false,
-        final_fault: scenario.settings_for_checks().final_fault,
+        final_fault: sample_final_fault(scenario, details, options.seed),
         recorded_final_loss: FinalLoss::of_plan(plan).map(|loss| loss.0),
         operation_mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
@@ -157,6 +158,17 @@ pub(super) fn build_run_setup(
         isolator: None,
         attachment: None,
     })
+}
+
+/// The final fault of this seed.
+pub fn final_fault_of(scenario: &Scenario, seed: u64) -> FinalFault {
+    sample_final_fault(scenario, &scenario.details(), seed)
+}
+
+fn sample_final_fault(scenario: &Scenario, details: &Details, seed: u64) -> FinalFault {
+    let chance = details.keys.check.final_fault_chance;
+    let has_fault = RandomStreams::new(seed).stream("final fault", 0, 0).chance(chance.0);
+    if has_fault { scenario.settings_for_checks().final_fault } else { FinalFault::None }
 }
 
 /// Returns the maximum duration of the load phase for this seed: `duration`, lengthened by

@@ -7,7 +7,7 @@ use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
 use crate::engine::{EngineReport, FaultPlanEntry};
-use crate::evidence::{CheckEvidence, TestMistakeKind};
+use crate::evidence::{CheckEvidence, NoteKind, RunNote, TestMistakeKind};
 use crate::history::{ControlResults, History};
 use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
@@ -58,6 +58,13 @@ pub(super) fn build_outcome(
     evidence.violation_kind = violations.first().and_then(|violation| history.kind_of(violation));
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
+    } else if evidence.violation_kind.as_ref().is_some_and(|kind| kind.code == "lost_write")
+        && report.failure_class.is_none()
+        && !history.has_timed_out
+        && let Some(threads) = world.env.blocked_threads.take()
+    {
+        let text = "no final fault restarted the services, so the missing writes may be waiting for a worker that is stuck";
+        evidence.notes.extend([RunNote::new(NoteKind::Hint, virtual_ns, "", text), threads]);
     }
     let min_acks = plan.min_acks(scenario.min_acks);
     let inconclusive =

@@ -36,6 +36,9 @@ host::settings! {
         /// The fault injected into all nodes simultaneously before clients read their data back:
         /// `power_loss`, `crash` or `none`.
         final_fault: FinalFaultSetting = "power_loss";
+        /// The share of seeds that have the final fault. It restarts a background worker that is
+        /// stuck, so only the other seeds can show one. `storm --compose` sets 60%.
+        final_fault_chance: Ratio = "100%";
         /// Moves the steady state, which `requests_succeed` and similar checks examine, from the
         /// second half of `recovery` into the load phase: it begins this long after the start of
         /// that phase. The cluster must then serve its clients despite the faults that are active.
