@@ -155,7 +155,10 @@ pub fn add_power_loss_note(
         } else {
             test_other_runs(number, power_loss)
         };
-        if is_cause == Some(false) {
+        // A hang depends on what is in flight at some fault, so nearly any change makes it disappear.
+        let is_hang =
+            run.evidence.violation_kind.as_ref().is_some_and(|it| it.timed_out_at_ns.is_some());
+        if !is_cause.unwrap_or(!is_hang) {
             break;
         }
         let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
