@@ -196,9 +196,9 @@ impl TimeoutTuningResult {
             "shortest timeout"
         };
         parts.push(SectionPart::Text(format!(
-            "This setting has the {criterion} among those that had no election in any seed under the \
-             disruptions below. There is no safety margin beyond those disruptions; add worse \
-             ones with --survive."
+            "Of the timeouts that were tried, this has the {criterion} among those that had no election in \
+             any seed under the disruptions below; --now tries another. There is no safety margin beyond \
+             those disruptions; add worse ones with --survive."
         )));
         if best.timing == current.timing {
             parts.push(SectionPart::Text("This is your current setting, so keep it.".to_string()));
