@@ -12,6 +12,7 @@ use kernel::replay::SavedPlan;
 use kernel::shrink::{ClientActivity, FailingRunSize, ShrinkResult};
 use serde::Serialize;
 
+use crate::run::labels::HostLabels;
 use crate::run::text::{fault_table_cells, verdict_label};
 use crate::table::{render_table, wrap_text};
 use crate::text::{format_seconds, format_thousands, truncate_with_ellipsis};
@@ -88,8 +89,11 @@ pub fn render_plan(result: &ShrinkResult, command: &str) -> String {
     };
     text.push_str(&format!("  smallest   {faults}, {ops}{jitter}\n"));
     let boot = host::unit::nanos(result.scenario.head.boot);
-    let rows: Vec<Vec<String>> =
-        plan.exact.iter().map(|line| shrunk_fault_cells(line, boot)).collect();
+    let rows: Vec<Vec<String>> = plan
+        .exact
+        .iter()
+        .map(|line| shrunk_fault_cells(line, boot, &HostLabels::of(&result.scenario)))
+        .collect();
     if !rows.is_empty() {
         text.push_str(&render_table(rows, 4, None));
     }
@@ -149,8 +153,9 @@ fn describe_operations(client: &ClientActivity) -> Option<String> {
 }
 
 /// Returns the table cells of one fault of the plan.
-fn shrunk_fault_cells(fault: &FiredFault, boot: u64) -> Vec<String> {
+fn shrunk_fault_cells(fault: &FiredFault, boot: u64, labels: &HostLabels) -> Vec<String> {
     let mut cells = fault_table_cells(fault);
+    cells[2] = labels.label_all(&cells[2]);
     if fault.trigger.is_empty() {
         cells[3] = When::At(fault.at.saturating_sub(boot)).show();
     }

@@ -169,7 +169,12 @@ fn a_restart_policy_excuses_an_exit_but_no_crash() {
             (&script, &format!("restart = '{policy}'")),
             IDLE,
         );
-        assert_output(&directory, TRACE, code, &[if code == 0 { "is back" } else { "n1 gave up" }]);
+        assert_output(
+            &directory,
+            TRACE,
+            code,
+            &[if code == 0 { "is back" } else { "n1/db gave up" }],
+        );
     }
 }
 
@@ -179,12 +184,12 @@ fn a_crash_loop_after_the_heal_is_a_liveness_failure() {
     let top = "fault = [{ kind = 'crash', on = 'n1', when = '1s' }]";
     let db = ("mkdir lock || { sleep 1; exit 1; }; sleep 999", "restart = 'always'");
     let directory = write_services("service_crash_loop", top, db, IDLE);
-    assert_output(&directory, "run s.toml", 2, &["n1 is in a crash loop", "File exists"]);
+    assert_output(&directory, "run s.toml", 2, &["n1/db is in a crash loop", "File exists"]);
     assert_output(
         &directory,
         "run s.toml --set cluster.group.db.restart=on-failure:2",
         3,
-        &["n1 gave up"],
+        &["n1/db gave up"],
     );
     assert_output(&directory, "run s.toml --set fault.0.on=n2", 0, &[]);
 }

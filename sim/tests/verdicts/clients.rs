@@ -345,7 +345,7 @@ fn store_without_fsync_fails_at_any_duration() {
     };
     let cause = "The final power loss of all hosts causes the failure";
     storm("--seeds 0..3", "never")
-        .assert_exit_and_phrases(1, &["acknowledged writes lost", cause, "n1 | serving"]);
+        .assert_exit_and_phrases(1, &["acknowledged writes lost", cause, "n1 power lost"]);
     storm("--seed 0 --duration 1s", "fsync")
         .assert_exit_and_phrases(0, &["read back", "reads linearizable"]);
     storm("--seed 0 --duration 1s --final-fault crash", "never")

@@ -10,6 +10,7 @@ use crate::glossary::{self, GlossaryEntry};
 pub(crate) const OTHER_SPELLINGS: &[(&str, &str)] = &[
     ("atlas", "tolerates"),
     ("blackout", "final fault"),
+    ("no leader", "outage"),
     ("cure", "fix"),
     ("document", "claim.report"),
     ("guided", "search"),
@@ -45,6 +46,10 @@ const TERMS: &[GlossaryEntry] = &[
     (
         "fault",
         "A failure that the simulator injects, such as a crash, a partition or a disk error.",
+    ),
+    (
+        "outage",
+        "The time after a crash in which a cluster does not serve. The metric `no_leader_max` ends with the next election, and `no_ack_max` with the next acknowledged write. `tune` shows the mean of the first as `no leader`.",
     ),
     (
         "final fault",

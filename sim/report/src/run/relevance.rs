@@ -116,7 +116,7 @@ impl Query<'_> {
         // The next phase starts in the instant in which a liveness check gives up.
         let is_next_phase =
             |line: &RunTraceLine| line.at == self.failed_at && line.source == "phase";
-        &trace[..trace.iter().position(is_next_phase).unwrap_or(end)]
+        &trace[..trace.iter().position(is_next_phase).filter(|_| self.is_liveness).unwrap_or(end)]
     }
 
     fn violating_event(&self, past: &[RunTraceLine]) -> Option<usize> {

@@ -162,7 +162,7 @@ impl<'a> RunReport<'a> {
         let mut parts = vec![self.render_header()];
         parts.extend(notes::render_power_losses(&notes));
         parts.extend(notes::render_crashes(&notes, true));
-        parts.extend(notes::render_blocked_threads(&notes, true));
+        parts.extend(notes::render_blocked_threads(&notes, &HostLabels::of(self.scenario), true));
         parts.extend(notes::render_remarks(&notes));
         parts.extend(self.render_symptoms());
         parts.extend(evidence::render_involved_ops(self.evidence, true));

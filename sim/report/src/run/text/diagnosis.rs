@@ -36,7 +36,7 @@ fn describe_longer_rerun(diagnosis: &TimeoutDiagnosis, is_test: bool) -> String 
             format!("More time does not help: the seed also fails with {flag}.")
         }
         Verdict::Pass | Verdict::Shown => format!(
-            "The service is only slow: with {flag} the seed passes. Raise `settle` if that is acceptable."
+            "The service or the client is only slow: with {flag} the seed passes. Raise `settle` if that is acceptable."
         ),
         verdict => {
             format!("With {flag} the service recovers, and the verdict is `{}`.", verdict.word())

@@ -22,8 +22,9 @@ const TIMELINE_LINES_MIN: usize = 6;
 /// Its heading, its legends and the empty line after it.
 const TIMELINE_FRAME_LINES: usize = 4;
 const EVENT_CHARS_MAX: usize = 120;
-/// More faults than this are counted, and appear only in the timeline.
+/// Of more faults than this, only the latest are listed.
 const LISTED_FAULTS_MAX: usize = 5;
+const LATEST_FAULT_COUNT: usize = 3;
 
 impl RunReport<'_> {
     pub(super) fn render_failure(&self, violation: &Violation, notes: &[&RunNote]) -> String {
@@ -34,7 +35,7 @@ impl RunReport<'_> {
         let crashes =
             if self.with_trace { notes.to_vec() } else { Vec::from_iter(self.decisive_crash()) };
         parts.extend(notes::render_crashes(&crashes, self.with_trace));
-        parts.extend(notes::render_blocked_threads(notes, self.with_trace));
+        parts.extend(notes::render_blocked_threads(notes, &labels, self.with_trace));
         parts.extend(notes::render_remarks(notes));
         parts.extend(evidence::render_involved_ops(self.evidence, self.with_trace));
         let timeline_position = parts.len();
@@ -147,9 +148,16 @@ impl RunReport<'_> {
         let other = self.needed_faults.and_then(|it| it.other_failing_node.as_ref());
         let other =
             other.map_or(String::new(), |node| format!("; without faults, {node} fails instead"));
-        let mut text = format!("  faults: {sentence}{other}\n");
-        if (1..=LISTED_FAULTS_MAX).contains(&needed.len()) {
-            let rows = needed.iter().map(|index| self.labelled_fault_cells(&fired[*index]));
+        // The search drops the latest faults first, so the last that remain are the likeliest cause.
+        let listed = if needed.len() > LISTED_FAULTS_MAX {
+            &needed[needed.len() - LATEST_FAULT_COUNT..]
+        } else {
+            needed
+        };
+        let which = if listed.len() < needed.len() { ". The latest:" } else { "" };
+        let mut text = format!("  faults: {sentence}{other}{which}\n");
+        if !listed.is_empty() {
+            let rows = listed.iter().map(|index| self.labelled_fault_cells(&fired[*index]));
             text += &render_table(rows.collect(), 4, None);
         }
         Some(text)

@@ -7,6 +7,7 @@ use kernel::evidence::{NoteKind, RunNote};
 use kernel::outcome::Violation;
 
 use super::evidence::format_labelled;
+use crate::run::labels::HostLabels;
 use crate::table::{render_table, table_row};
 use crate::text::{count_with_noun, format_seconds};
 
@@ -91,11 +92,16 @@ pub fn render_power_losses(notes: &[&RunNote]) -> Vec<String> {
 }
 
 /// Renders the threads that were blocked when the run gave up waiting.
-pub fn render_blocked_threads(notes: &[&RunNote], is_complete: bool) -> Option<String> {
+pub fn render_blocked_threads(
+    notes: &[&RunNote],
+    labels: &HostLabels,
+    is_complete: bool,
+) -> Option<String> {
     let note = notes.iter().find(|note| note.kind == NoteKind::Blocked)?;
+    let lines: Vec<String> = note.text.lines().map(|line| labels.label_subject(line)).collect();
     Some(format_labelled(
         &format!("at {}", format_seconds(note.at_ns)),
-        &abridge(&note.text, is_complete),
+        &abridge(&lines.join("\n"), is_complete),
     ))
 }
 
