@@ -26,6 +26,8 @@ pub struct FinalFaultDiagnosis {
     pub verdict_without_fault: Verdict,
     /// The replay's violation of the check that the original run violated first, if any.
     pub violation_without_fault: Option<Violation>,
+    /// Whether any power loss of the original run dropped anything.
+    pub has_dropped_data: bool,
 }
 
 /// A function that runs a seed. The caller supplies it so that it can show progress.
@@ -60,6 +62,7 @@ pub fn replay_without_final_fault(
         final_fault,
         verdict_without_fault: replay.verdict,
         violation_without_fault,
+        has_dropped_data: run.first_lossy_power_loss_at.is_some(),
     }))
 }
 

@@ -55,6 +55,13 @@ fn describe_final_fault_rerun(diagnosis: &FinalFaultDiagnosis, is_test: bool) ->
             let kind = violation.text.split(';').next().unwrap_or_default();
             format!("The seed also fails without the final {fault}. With {flag}: {kind}.")
         }
+        None if diagnosis.verdict_without_fault == Verdict::Pass && !diagnosis.has_dropped_data => {
+            format!(
+                "The restart after the final {fault} reveals the failure: with {flag} the seed passes. No \
+                 unsynced data was dropped, so the files never had the write, or the service removed it, or \
+                 recovery misses it."
+            )
+        }
         None if diagnosis.verdict_without_fault == Verdict::Pass => {
             format!(
                 "The final {fault} of all hosts causes the failure: with {flag} \
