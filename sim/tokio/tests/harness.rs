@@ -145,8 +145,13 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
     assert!(seed.contains("--cfg madsim"));
     assert!(seed.ends_with(" harness::failing -- --exact --include-ignored"));
     let replay = |command: &str| run("failing", command.split_once(" cargo test ").unwrap().0).1;
+    // The violation and its operations. The timelines differ, since only the replay explains its own power loss.
     let report = |output: &str| {
-        output.split("  timeline  ").nth(1).unwrap().split("rerun  ").next().unwrap().to_string()
+        let is_compared = |part: &&str| part.contains("violated at") || part.contains("invoked  ");
+        let parts: Vec<String> =
+            output.split("\n\n").filter(is_compared).map(String::from).collect();
+        assert_eq!(parts.len(), 2, "{output}");
+        parts
     };
     assert_eq!(report(&replay(seed)), report(&output));
     assert!(replay(plan).contains("power loss on n1"));

@@ -8,7 +8,7 @@ use events::ProgramEvent;
 use host::NoteKind;
 use host::text::shell_quote;
 use report::run::files::RunOutputFiles;
-use report::run::text::{Diagnosis, DigestVisibility, MetricFilter, RunReport, format_labelled};
+use report::run::text::{Diagnosis, DigestVisibility, MetricFilter, RunReport};
 use runner::changes::RunOverrides;
 use runner::diagnosis::{replay_with_longer_settle, replay_without_final_fault};
 use runner::error::Error;
@@ -21,6 +21,7 @@ use runner::search::AimedRun;
 use runner::seeds::parse_seed;
 use runner::session::Session;
 use runner::shrink::{FailureIdentity, ShrinkBudget, Shrinker};
+use seed::evidence::RunNote;
 use seed::history::Trace;
 use seed::internal::format_seconds;
 use seed::observe::RunObservers;
@@ -61,8 +62,8 @@ struct Run {
     overrides: RunOverrides,
     options: Options,
     command: String,
-    /// Whether its smallest plan has explained the power loss, which is quicker and more exact.
-    is_loss_explained: bool,
+    /// What a power loss drops in its smallest plan, where that is quicker to find and more exact.
+    loss_in_smallest_plan: Option<RunNote>,
 }
 
 impl Test {
@@ -127,7 +128,7 @@ impl Test {
     ) -> Result<Run, Error> {
         let scenario = self.session.load_scenario(&self.name, &overrides.settings)?;
         let options = self.session.run_options(&scenario, seed, &overrides, Trace::Ops)?;
-        Ok(Run { scenario, overrides, options, command, is_loss_explained: false })
+        Ok(Run { scenario, overrides, options, command, loss_in_smallest_plan: None })
     }
 
     /// The command repeats the flags, without which cargo might leave out the test and succeed.
@@ -179,7 +180,9 @@ impl Test {
         // The first run may initialise statics of libraries, and so differ from the later ones.
         self.execute(run)?;
         let mut plain = self.execute(run)?;
-        if !run.is_loss_explained {
+        if let Some(note) = &run.loss_in_smallest_plan {
+            plain.evidence.notes.push(note.clone());
+        } else {
             add_power_loss_note(&self.session, scenario, options, &mut plain)?;
         }
 
@@ -256,10 +259,12 @@ impl Test {
         let mut replay = self.execute(&smallest)?;
         add_power_loss_note(&self.session, &smallest.scenario, &smallest.options, &mut replay)?;
         if let Some(note) = replay.evidence.notes.iter().find(|it| it.kind == NoteKind::PowerLoss) {
-            run.is_loss_explained = true;
-            text += "\n";
-            text +=
-                &format_labelled(&format!("power loss on {} in that plan", note.host), &note.text);
+            let text = format!(
+                "in the smallest plan, below, {} loses power, and {}",
+                note.host, note.text
+            );
+            run.loss_in_smallest_plan =
+                Some(RunNote::new(NoteKind::Hint, note.at_ns, &note.host, text));
         }
         Ok(text)
     }
