@@ -52,10 +52,6 @@ pub(crate) const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
          healed. Exit code 2.",
     ),
     ("panic", "A node panicked, and no injected fault explains the panic. Exit code 3."),
-    (
-        "exit",
-        "A node returned an error or a server exited, and no injected fault explains that. If a signal killed it, reports say `crash`. In JSON, both have the class `panic`. Exit code 3.",
-    ),
     ("nondeterminism", "Two runs of the same seed differed. Exit code 4."),
     ("livelock", "A task keeps waking itself, so virtual time does not advance. Exit code 7."),
     ("deadlock", "All tasks are blocked waiting for each other. Exit code 7."),

@@ -283,11 +283,13 @@ fn every_printed_command_runs() {
             "plants" => &["--seeds", "0..20", "--budget", "1ns"],
             "calibrate" => &["--rounds", "3"],
             "tune" => &["--seeds", "0..2"],
+            "storm" if !words.iter().any(|word| word.starts_with("--seed")) => &["--seeds", "0..4"],
             // The system's SQLite may have the shipped bugs, which are both in WAL mode.
             "sweep" if words[1] == "sqlite" => &["--set", "journal_mode=delete"],
             _ => &[],
         };
-        words.extend(limits.iter().map(|word| (*word).to_string()));
+        let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+        words.splice(end..end, limits.iter().map(|word| (*word).to_string()));
         if words[0] == "study" && LONG_STUDIES.contains(&&*words[1]) {
             // `show` reads a study and its scenario as `study` does.
             words[0] = "show".to_string();

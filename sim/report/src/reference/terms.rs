@@ -48,6 +48,10 @@ const TERMS: &[GlossaryEntry] = &[
         "A failure that the simulator injects, such as a crash, a partition or a disk error.",
     ),
     (
+        "exit",
+        "A node returned an error or a server exited, and no injected fault explains that. If a signal killed it, reports say `crash`. In JSON, both have the class `panic`. Exit code 3.",
+    ),
+    (
         "outage",
         "The time after a crash in which a cluster does not serve. The metric `no_leader_max` ends with the next election, and `no_ack_max` with the next acknowledged write. `tune` shows the mean of the first as `no leader`.",
     ),

@@ -219,5 +219,6 @@ fn change_of_a_clock_rate_has_exactly_one_event() {
         }
         Ok(())
     });
-    assert_eq!(counts, [1, 1]);
+    // The node returns, and so runs again after the heal phase restarts it.
+    assert_eq!(counts, [1; 4]);
 }
