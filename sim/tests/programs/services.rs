@@ -169,12 +169,8 @@ fn a_restart_policy_excuses_an_exit_but_no_crash() {
             (&script, &format!("restart = '{policy}'")),
             IDLE,
         );
-        assert_output(
-            &directory,
-            TRACE,
-            code,
-            &[if code == 0 { "is back" } else { "n1/db gave up" }],
-        );
+        let death = if end.starts_with("kill -") { "n1/db was killed by" } else { "n1/db gave up" };
+        assert_output(&directory, TRACE, code, &[if code == 0 { "is back" } else { death }]);
     }
 }
 

@@ -56,10 +56,11 @@ fn vote_is_forgotten_in_some_seed() {
 fn failure_report_of_an_injected_bug_is_golden() {
     let output = run_failing_seed(seeds::recorded_seed("forgotten_vote"));
     assert_eq!(output.status.code(), Some(1));
-    let mask = |line: &str| match line.split_once("; digest ") {
-        Some((before, _)) => format!("{before}; digest ............\n"),
-        None if line.starts_with("  origin ") => "  origin     ............\n".to_string(),
-        None => format!("{line}\n"),
+    let mask = |line: &str| {
+        format!(
+            "{}\n",
+            if line.starts_with("  origin ") { "  origin     ............" } else { line }
+        )
     };
     let masked: String = stdout_text(&output).trim_end().lines().map(mask).collect();
     program::assert_golden("vote_before_fsync.txt", &masked);

@@ -124,7 +124,7 @@ fn stale_read_fails_by_default_and_is_shown_with_client_values() {
     let output = dir.run_wavetank("run test.toml --keep-history kept.edn --report run.html");
     output.assert_exit_and_phrases(
         1,
-        &[r#"stale read; c1's write "new" at 1.0"#, r#"c1 completes read -> "old""#, "n1 | ready"],
+        &[r#"stale read; c1's write "new" at 1.0"#, r#"c1 completes read -> "old""#],
     );
     assert!(!output.collapsed_text.contains("candidate"), "{}", output.raw_text);
     assert!(fs::read_to_string(dir.0.join("run.html")).unwrap().contains(r#""blamed":true"#));

@@ -260,7 +260,7 @@ impl Test {
         add_power_loss_note(&self.session, &smallest.scenario, &smallest.options, &mut replay)?;
         if let Some(note) = replay.evidence.notes.iter().find(|it| it.kind == NoteKind::PowerLoss) {
             let text = format!(
-                "in the smallest plan, below, {} loses power, and {}",
+                "in the smallest plan, below, there is a power loss on {}, and {}",
                 note.host, note.text
             );
             run.loss_in_smallest_plan =
