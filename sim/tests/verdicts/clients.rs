@@ -127,6 +127,7 @@ fn stale_read_fails_by_default_and_is_shown_with_client_values() {
         &[r#"stale read; c1's write "new" at 1.0"#, r#"c1 completes read -> "old""#],
     );
     assert!(!output.collapsed_text.contains("candidate"), "{}", output.raw_text);
+    assert!(!output.collapsed_text.contains("n1 | ready"), "n1 is healthy: {}", output.raw_text);
     assert!(fs::read_to_string(dir.0.join("run.html")).unwrap().contains(r#""blamed":true"#));
     dir.run_wavetank("judge kept.edn").assert_exit_and_phrases(1, &["violated"]);
     dir.run_wavetank("run test.toml --allow-stale-reads")

@@ -153,7 +153,11 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
         assert_eq!(parts.len(), 2, "{output}");
         parts
     };
+    // The log has every printed line with its virtual time, and the replay writes it again.
+    let log = read("output  ");
+    std::fs::remove_file(values(&output, "output  ")[0]).unwrap();
     assert_eq!(report(&replay(seed)), report(&output));
+    assert_eq!(read("output  "), log);
     assert!(replay(plan).contains("power loss on n1"));
 }
 
