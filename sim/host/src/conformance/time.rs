@@ -236,14 +236,18 @@ async fn ensure_runs_exclusively(
     Ok(span)
 }
 
-/// Busy-waits until `until`. In simulation that time has already passed. On the real backend, this
-/// loop is what takes the time.
+/// Busy-waits until `until`, or until it is clear that the clock stands still, as a simulated one does.
 fn spin_until(clock: &Clock, until: Mono) -> Mono {
-    let mut spins = 0u64;
-    while clock.now() < until && spins < 1 << 27 {
-        spins += 1;
+    // These take longer than a tick of the coarsest real clock.
+    const EQUAL_READINGS_MAX: usize = 1 << 20;
+    let mut now = clock.now();
+    while now < until {
+        match (0..EQUAL_READINGS_MAX).map(|_| clock.now()).find(|later| *later > now) {
+            Some(later) => now = later,
+            None => break,
+        }
     }
-    clock.now()
+    now
 }
 
 pub(super) async fn run_excludes_other_tasks(env: Arc<dyn ConformanceEnv>) -> CaseResult {
