@@ -266,7 +266,9 @@ fn run_that_exceeded_the_memory_limit_is_retried() {
         let out = out.display().to_string();
         let args = ["study", "interval_bloats_json_log", "--vary=snapshot_every=100000"];
         let options = ["--seeds=0..1", "--format=json", "--memory", memory, "--out", &out];
-        let output = wavetank_command(project_root(), &[&args[..], &options].concat()).output();
+        let shorter = ["--set", "workload.0.count=120", "shows.symptoms=wal_bytes_max >= 100MB"];
+        let output =
+            wavetank_command(project_root(), &[&args[..], &options, &shorter].concat()).output();
         parse_json_lines(&output.unwrap().stdout).remove(0)["failed"].take()
     };
     assert_eq!(failed_runs("64MiB"), serde_json::json!([1]));

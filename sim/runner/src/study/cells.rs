@@ -53,12 +53,12 @@ impl LoadedStudy {
         let mut fixed = Vec::new();
         let mut others = Vec::new();
         for (key, value) in sets {
-            if value.is_empty() || value.contains('=') {
-                return Err(Error::usage(format!(
-                    "--set: expected NAME=VALUE, found `{key}={value}`"
-                )));
-            }
             match study.param_index(key) {
+                Some(_) if value.is_empty() || value.contains('=') => {
+                    return Err(Error::usage(format!(
+                        "--set: expected NAME=VALUE, found `{key}={value}`"
+                    )));
+                }
                 Some(param) if fixed.iter().any(|(known, _)| *known == param) => {
                     return Err(Error::usage(format!("--set: `{key}` is given twice")));
                 }
