@@ -211,3 +211,52 @@ fn write_on_a_thread_pool_is_attributed_to_the_function_that_asked_for_it() {
         .run("crash --check ./check -- ./server")
         .assert(1, &["write(", "last woken by save at server.c:7"]);
 }
+
+#[test]
+fn html_report_does_not_depend_on_the_output_format() {
+    let project = Project::new("report_html");
+    let [human, json] = ["human", "json"].map(|format| {
+        let run = format!(
+            "run swarm --seed {} --plant vote_before_fsync",
+            recorded_seed("forgotten_vote")
+        );
+        project.run(&format!("{run} --format {format} --report run.html")).assert(1, &[]);
+        std::fs::read(project.directory.join("run.html")).unwrap()
+    });
+    assert!(human == json);
+}
+
+#[test]
+fn member_with_an_old_disk_is_explained() {
+    let project = Project::new("report_old_disk");
+    let scenario = "title = 'test'
+        profile = 'ssd_lan'
+        duration = '2s'
+        cluster = { node = 'store', hosts = 3 }
+        workload = [{ kind = 'kv_write', count = 1000, think = '50ms' }]
+        fault = [{ kind = 'disk_restored', on = 'follower', when = '200ms', lasts = '1s' }]
+        tolerates.forgets = 1";
+    project.write("test.toml", scenario);
+    project.run("run test.toml").assert(3, &["disk_restored", "hint:", "an old copy of the disk"]);
+}
+
+/// Only the crash keeps n2 from its endless loop.
+#[test]
+fn replay_that_never_ends_does_not_hold_back_the_report() {
+    let project = Project::new("report_endless");
+    project.write(
+        "server",
+        "mkdir lock || exit 1\nsleep 1.8\nwhile [ $1 = 2 ]; do i=$((i + 1)); done\nsleep 999\n",
+    );
+    let scenario = "title = 'test'
+        profile = 'ssd_lan'
+        duration = '3s'
+        cluster = { hosts = 2, program = 'sh {here}/server {id}' }
+        workload = [{ kind = 'program', count = 1, run = 'sleep 2' }]
+        fault = [{ kind = 'crash', on = 'n2', when = '600ms', lasts = '300ms' }]
+        check.always = ['command_succeeds']";
+    project.write("test.toml", scenario);
+    let report = project.run("run test.toml");
+    report.assert(3, &["FAIL exit", "crash n2"]);
+    assert_lacks(&report, &["does not occur without"]);
+}

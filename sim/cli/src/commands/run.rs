@@ -143,7 +143,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let mut findings = Findings::default();
     if args.debug.gdb.is_none() && args.log.is_none() {
         explain_with_progress(session, &scenario, &options, &mut run)?;
-        if options.trace != Trace::Off {
+        if options.trace != Trace::Off || args.report.is_some() {
             findings = Findings::of(session, &scenario, &options, &run);
         }
     }
