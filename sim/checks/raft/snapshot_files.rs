@@ -65,14 +65,21 @@ impl SnapshotFiles {
             "snapshot_not_durable",
             "let {path} replace its log before that file was durable"
         );
+        self.check_bases(path, |base| {
+            view.file_count_with_prefix(host, base) > 0 || view.has_disk_damage(host)
+        })?;
+        self.recorded.entry(group).or_default().push(record);
+        Ok(())
+    }
+
+    fn check_bases(&self, path: &str, may_exist: impl Fn(&str) -> bool) -> Result<(), BrokenRule> {
         for base in self.chain(path).skip(1) {
             require!(
-                view.file_count_with_prefix(host, base) > 0 || view.has_disk_damage(host),
+                may_exist(base),
                 "needed_snapshot_deleted",
                 "let {path} replace its log after deleting its base {base}"
             );
         }
-        self.recorded.entry(group).or_default().push(record);
         Ok(())
     }
 
@@ -124,5 +131,20 @@ impl SnapshotFiles {
         std::iter::successors(Some(path), |path| {
             self.bases.get(*path)?.as_deref().filter(|base| base < path)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshot_needs_every_base_back_to_a_full_snapshot() {
+        let mut files = SnapshotFiles::default();
+        for (path, base) in [("1", None), ("2", None), ("3", Some("2")), ("4", Some("3"))] {
+            files.on_named(path, base.map(String::from).as_ref());
+        }
+        let is_needed = |deleted| files.check_bases("4", |base| base != deleted).is_err();
+        assert_eq!(["1", "2", "3"].map(is_needed), [false, true, true]);
     }
 }

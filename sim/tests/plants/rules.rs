@@ -133,6 +133,14 @@ fn wiped_disk_is_checked_like_any_other() {
 }
 
 #[test]
+fn producers_are_checked_on_a_wiped_disk() {
+    let run =
+        program::run_scenario("sim/tests/scenarios/wiped_broker.toml --set idempotent=on acks=all");
+    assert_eq!(run["verdict"], "pass");
+    assert!(run["compared"]["log_state_matches"].as_u64() > Some(10), "{run}");
+}
+
+#[test]
 fn reset_log_owes_no_fsync() {
     let line = "sim/tests/scenarios/follower_resets.toml --seeds 0..10";
     assert_eq!(failed_checks_in_sweep("resets", line), BTreeSet::new());
