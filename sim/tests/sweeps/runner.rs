@@ -102,7 +102,13 @@ fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
 fn resumed_sweep_retries_seeds_that_exceeded_the_memory_limit() {
     let sweep = |out: &Path, memory: &str| {
         let out = out.display().to_string();
-        let args = ["sweep", "interval_bloats_json_log", "--seeds=0..1", "--format=json"];
+        let args = [
+            "sweep",
+            "interval_bloats_json_log",
+            "--seeds=0..1",
+            "--set=count=120",
+            "--format=json",
+        ];
         parse_sweep(&run_wavetank(&[&args[..], &["--memory", memory, "--out", &out]].concat()))
     };
     let out = scratch_dir("runner-raised-limit");

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 
 use crate::program::{project_root, scratch_dir};
 use crate::programs::syscalls::tool_works;
+use crate::seeds::seed_with_property;
 use crate::test_dir::{CommandOutput, TestDir};
 
 static SERVICE: LazyLock<PathBuf> = LazyLock::new(|| {
@@ -64,9 +65,11 @@ impl TestDir {
 }
 
 const CALM: &str = "--calm --seed 0 --duration 1s";
+/// A report for people replays a stuck service for two more minutes, which is slow with a client in bash.
+const WITHOUT_REPLAYS: &str = "--format json";
 
 #[test]
-fn no_service_that_stays_broken_passes_a_storm() {
+fn every_service_that_stays_broken_fails_a_storm_in_some_seed() {
     let dir = project("broken");
     let one_host = [
         ("leaked_pool", "replies with a server error"),
@@ -86,14 +89,18 @@ fn no_service_that_stays_broken_passes_a_storm() {
     let one_host = one_host.map(|(mode, phrase)| (1, mode.to_string(), phrase));
     let two_hosts = two_hosts.map(|(mode, phrase)| (2, format!("{mode} 0 {{peers}}"), phrase));
     for (hosts, service, phrase) in one_host.into_iter().chain(two_hosts) {
-        // The seeds are swept in parts, to stop soon after the first failure.
-        let sweep = |first: u64| {
-            let options = format!("--hosts {hosts} --duration 2s --seeds {first}..{}", first + 3);
-            dir.storm(None, &options, &service)
+        let mut last_output = None;
+        let fails = |seed| {
+            let options = format!("--hosts {hosts} --duration 2s --seed {seed}");
+            (1..=3).contains(&last_output.insert(dir.storm(None, &options, &service)).exit_code)
         };
         // The rarest, `call_without_timeout`, shows in about one seed of 150.
-        let failure = (0..600).step_by(3).map(sweep).find(|output| output.exit_code != 0);
-        let mut failure = failure.unwrap_or_else(|| panic!("{service} passed"));
+        seed_with_property(
+            &format!("recovery/{}", service.split(' ').next().unwrap()),
+            0..600,
+            fails,
+        );
+        let mut failure = last_output.unwrap();
         // Pids vary by seed.
         let parts = failure.collapsed_text.split_inclusive("service[");
         failure.collapsed_text = parts.map(|it| it.trim_start_matches(char::is_numeric)).collect();
@@ -146,6 +153,7 @@ fn an_outage_is_a_liveness_failure_and_a_loss_is_a_safety_failure() {
             .assert_exit_and_phrases(1, &["gave up on \"c1-0\""]);
         dir.storm(None, &options, "warms_up 1000")
             .assert_exit_and_phrases(2, &["the service is down"]);
+        let options = format!("{options} {WITHOUT_REPLAYS}");
         for style in ["short", "exit_code"] {
             dir.storm(Some(style), &options, "loses_table")
                 .assert_exit_and_phrases(1, &["a client failed"]);
@@ -196,7 +204,8 @@ fn a_scenario_without_checks_gets_a_warning() {
         0,
         &["warning: no write was acknowledged from", "service_recovers = true"],
     );
-    dir.run_service("read_only_after_crash", "steady", CRASH, "--set check.service_recovers=true")
+    let options = format!("--set check.service_recovers=true {WITHOUT_REPLAYS}");
+    dir.run_service("read_only_after_crash", "steady", CRASH, &options)
         .assert_exit_and_phrases(2, &["no service after all faults were healed"]);
 }
 
@@ -360,7 +369,8 @@ fn a_failure_that_the_server_reports_is_not_service() {
     for (service, style) in [("runs_out_of_writes", "cas"), ("loses_table", "lock")] {
         dir.run_service("healthy", style, &tables, "")
             .assert_exit_and_phrases(0, &["1 new client"]);
-        dir.run_service(service, style, &tables, "").assert_exit_and_phrases(2, &["`HTTP 500`"]);
+        dir.run_service(service, style, &tables, WITHOUT_REPLAYS)
+            .assert_exit_and_phrases(2, &["`HTTP 500`"]);
     }
     for (service, phrase) in [
         ("busy_after_restart", "429"),
