@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::clusters::assert_output;
 use super::images::test_image;
 use crate::program::{scratch_dir, wavetank_command};
+use crate::seeds::seed_with_property;
 
 /// A project in which the test image is called `test`.
 pub fn write_project(name: &str, compose: &str) -> Option<PathBuf> {
@@ -167,4 +168,39 @@ fn only_some_seeds_restart_all_services_before_the_read_back() {
     assert!((1..12).contains(&(0..12).filter(restarts).count()));
     assert_storm(&directory, &format!("{STORM} --calm"), 0, &[]);
     assert_eq!((0..12).filter(restarts).count(), 12);
+}
+
+#[test]
+fn worker_that_never_reconnects_fails_in_some_seed() {
+    let compose = "services:
+      queue: {image: test, command: httpd -f, restart: always}
+      worker: {image: test, command: sh /work, restart: always, tmpfs: /tmp, volumes: ['./work:/work:ro']}";
+    let Some(directory) = write_project("compose_stuck_worker", compose) else { return };
+    let write_worker = |after_error: &str| {
+        let script = format!(
+            "poll() {{ sleep 0.5; nc -w 1 queue 80 < /dev/null; }}
+             httpd -h /tmp
+             while true; do
+                 until poll; do :; done
+                 touch /tmp/working
+                 while poll; do :; done
+                 rm /tmp/working
+                 {after_error}
+             done"
+        );
+        fs::write(directory.join("work"), script).unwrap();
+    };
+    let client = "sh -c 'sleep 1; [ $WAVETANK_PHASE = load ] || busybox wget -qO- worker/working'";
+    let exit_code = |seed: u64, options: &str| {
+        _ = fs::remove_dir_all(directory.join("out"));
+        let line =
+            format!("--compose . --duration 3s --format json --out out --seed {seed} {options}");
+        let mut storm = wavetank_command(&directory, &["storm", "--client", client]);
+        storm.args(line.split_whitespace()).output().unwrap().status.code()
+    };
+    write_worker("sleep 999");
+    let seed = seed_with_property("stuck_worker", 0..100, |seed| exit_code(seed, "") == Some(1));
+    assert_eq!(exit_code(seed, "--set check.final_fault_chance=100%"), Some(0));
+    write_worker("");
+    assert_eq!(exit_code(seed, ""), Some(0));
 }
