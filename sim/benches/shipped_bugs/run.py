@@ -149,7 +149,7 @@ def main() -> int:
     parser.add_argument("names", nargs="*", metavar="BUG", help=f"bugs, or {', '.join(BUDGETS)} (default: all)")
     parser.add_argument("--arm", choices=ARMS, default="search", help="default: search")
     parser.add_argument("--control", action="store_true", help="search the fixed versions")
-    parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="concurrent searches")
+    parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="concurrent searches or replays")
     parser.add_argument("--table", action="store_true", help="only print the stored results")
     parser.add_argument("--replay", action="store_true", help="only check one stored run of each bug")
     arguments = parser.parse_args()
@@ -162,7 +162,8 @@ def main() -> int:
         searches = {name: scored_searches(found, name, bug) for name, bug in chosen.items()}
         hits = {name: [run for it in searches[name] for run in it.with_symptom] for name in chosen}
         stored = {name: bugs[name].get("replay_run", runs[0]) for name, runs in hits.items() if runs}
-        replayed = [replay(name, bugs[name], run) for name, run in stored.items()]
+        with ThreadPoolExecutor(arguments.jobs) as pool:
+            replayed = list(pool.map(lambda name: replay(name, bugs[name], stored[name]), stored))
         return 0 if replayed and all(replayed) else 1
     if not arguments.table:
         version = "fixed" if arguments.control else "faulty"
