@@ -123,7 +123,9 @@ def build_rust_server(package: Path, crates: list[str], executable: Path) -> Non
         # This fails if the server cannot use the version.
         run("cargo", "update", "--quiet", name, "--precise", number, cwd=package, **variables)
     build = ["cargo", "install", "--quiet", "--locked", "--no-track", "--path", ".", "--target-dir", str(target)]
-    with tempfile.TemporaryDirectory() as root:
+    with tempfile.TemporaryDirectory() as root, open(f"{target}.lock", "w") as lock:
+        # All versions of a server are linked to the same path.
+        fcntl.flock(lock, fcntl.LOCK_EX)
         run(*build, "--root", root, cwd=package, PATH=f"{os.environ['PATH']}:{root}/bin", **variables)
         shutil.move(next(Path(root, "bin").iterdir()), executable)
 
