@@ -5,7 +5,7 @@
 use host::unit::show_duration;
 use kernel::cause::{BranchPoint, CauseSearchResult, EarlyStopReason, knee};
 use kernel::changes::RunOverrides;
-use kernel::outcome::Outcome;
+use kernel::outcome::{Outcome, RunTraceLine};
 use serde::Serialize;
 
 use crate::run::death::BUILT_IN_CHECK;
@@ -54,8 +54,9 @@ fn render_failure_rates(
         BUILT_IN_CHECK => "The run fails".to_string(),
         check => format!("{check} is violated"),
     };
+    let faults = if result.follows_plan { " and no further faults" } else { "" };
     let mut text = format!(
-        "  {failure} at {} s. Each row reruns the seed with different random choices\n  \
+        "  {failure} at {} s. Each row reruns the seed with different random choices{faults}\n  \
          from that time on, and counts the branches that fail in the same way:\n\n",
         format_virtual_time(result.violated_at)
     );
@@ -97,6 +98,7 @@ fn render_failure_rates(
             let b = format_virtual_time(to);
             text.push_str(&format!("\n  Events between {a} and {b} s\n"));
             text.push_str(&render_events_between(outcome, from, to, colour));
+if result.follows_plan { text.push_str(&render_faults_before(outcome, from, colour)); }
             text.extend(
                 result
                     .early_stop
@@ -140,20 +142,42 @@ fn render_rate_bar(fraction: f64, low: f64, high: f64) -> String {
     format!("|{}|", (0..BAR_WIDTH).map(cell).collect::<String>())
 }
 
-/// Renders the last events between `from` and `to`.
+/// A shrunk plan needs all of its faults, so the last one decides. The damage may come from any.
+fn render_faults_before(outcome: &Outcome, until: u64, colour: ColourMode) -> String {
+    let faults: Vec<_> = outcome
+        .trace
+        .iter()
+        .filter(|line| line.at < until && starts_fault(line))
+        .cloned()
+        .collect();
+    if faults.is_empty() {
+        return String::new();
+    }
+    let trace = timeline::render_full_trace(&faults, colour);
+    format!("\n  The plan's earlier faults, which may have done the damage\n{trace}")
+}
+
+fn starts_fault(line: &RunTraceLine) -> bool {
+    line.source == "fault" && line.word == "fault"
+}
+
+/// Renders the faults and the last events between `from` and `to`.
 fn render_events_between(outcome: &Outcome, from: u64, to: u64, colour: ColourMode) -> String {
     let events: Vec<_> =
         outcome.trace.iter().filter(|l| l.at >= from && l.at <= to).cloned().collect();
     if events.is_empty() {
         return "    no events were recorded in this interval\n".to_string();
     }
-    let omitted = events.len().saturating_sub(LISTED_EVENTS_MAX);
+    let (earlier, last) = events.split_at(events.len().saturating_sub(LISTED_EVENTS_MAX));
+    let listed: Vec<_> =
+        earlier.iter().filter(|line| starts_fault(line)).chain(last).cloned().collect();
+    let omitted = events.len() - listed.len();
     let omitted_note = if omitted > 0 {
         format!("    ... {}\n", host::human::count_with_noun(omitted, "earlier events"))
     } else {
         String::new()
     };
-    omitted_note + &timeline::render_full_trace(&events[omitted..], colour)
+    omitted_note + &timeline::render_full_trace(&listed, colour)
 }
 
 #[derive(Serialize)]

@@ -114,6 +114,20 @@ fn why_finds_the_fault_of_a_plan() {
 }
 
 #[test]
+fn why_names_every_fault_that_a_plan_needs() {
+    let project = project_that_fails_after_a_crash("report_why_two");
+    let text = std::fs::read_to_string(project.directory.join("test.toml")).unwrap();
+    let text = text.replace("mkdir lock", "(mkdir spare || mkdir lock)")
+        + "[[fault]]\nkind = 'stop'\non = 'n2'\nwhen = '50ms'\nlasts = '100ms'\n";
+    project.write("test.toml", &text);
+    project.run("run test.toml --keep-plan plan.toml").assert(3, &[]);
+    project.run("cause test.toml --plan plan.toml --branches 5 --rounds 1").assert(
+        0,
+        &["no further faults", "Events between", "crash n2", "earlier faults", "stop n2"],
+    );
+}
+
+#[test]
 fn sweep_lists_each_kind_once() {
     let project = Project::new("report_sweep");
     project.write_scenario("sh -c 'sleep 1; exit $(shuf -i 1-2 -n 1)'");
@@ -215,15 +229,17 @@ fn write_on_a_thread_pool_is_attributed_to_the_function_that_asked_for_it() {
 #[test]
 fn html_report_does_not_depend_on_the_output_format() {
     let project = Project::new("report_html");
-    let [human, json] = ["human", "json"].map(|format| {
-        let run = format!(
-            "run swarm --seed {} --plant vote_before_fsync",
-            recorded_seed("forgotten_vote")
-        );
-        project.run(&format!("{run} --format {format} --report run.html")).assert(1, &[]);
-        std::fs::read(project.directory.join("run.html")).unwrap()
-    });
-    assert!(human == json);
+    let [human, json, untraced] =
+        ["--format human", "--format json", "--trace off"].map(|option| {
+            let run = format!(
+                "run swarm --seed {} --plant vote_before_fsync",
+                recorded_seed("forgotten_vote")
+            );
+            let printed = project.run(&format!("{run} {option} --report run.html"));
+            assert_eq!(printed.stdout.contains("timeline"), option == "--format human", "{option}");
+            std::fs::read(project.directory.join("run.html")).unwrap()
+        });
+    assert!(human == json && human == untraced);
 }
 
 #[test]

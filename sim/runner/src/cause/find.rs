@@ -63,6 +63,8 @@ pub struct CauseSearchResult {
     pub measured_instants: Vec<BranchPoint>,
     /// Why the search ended early, if it did.
     pub early_stop: Option<EarlyStopReason>,
+    /// Whether the run follows a plan. Its branches then have no further faults, instead of new ones.
+    pub follows_plan: bool,
 }
 
 /// Why a search ended before it had measured every instant.
@@ -135,5 +137,6 @@ pub fn find_cause(
         violated_at: violation.at_ns,
         measured_instants,
         early_stop: (!searched.is_complete).then_some(reason),
+        follows_plan: options.plan.is_some(),
     }))
 }
