@@ -161,7 +161,7 @@ fn seed_gives_every_cell_the_same_workload_and_faults() {
 #[test]
 fn invalid_arguments_are_rejected() {
     let out = scratch_dir("study-wrong");
-    let cases: [(&[&str], i32, &str); 12] = [
+    let cases: [(&[&str], i32, &str); 13] = [
         (&["--vary", "hosst=3,5"], 64, "error: --vary: unknown key `hosst`"),
         (&["--vary", "cluster.hosts=3,x"], 64, "error: --vary: cluster.hosts: `x` is not"),
         (&["--scenario", "nowhere"], 64, "error: --scenario: unknown scenario `nowhere`"),
@@ -170,6 +170,7 @@ fn invalid_arguments_are_rejected() {
         (&["--set", "cluster.config.heartbeat=5ms"], 64, "use its parameter `heartbeat`"),
         (&["--set", "heartbeat="], 64, "expected NAME=VALUE"),
         (&["--set", "heartbeat=1=2"], 64, "expected NAME=VALUE"),
+        (&["--set", "duration=1s=2"], 64, "expected NAME=VALUE"),
         (&["--set", "heartbeat=5ms", "heartbeat=6ms"], 64, "`heartbeat` is given twice"),
         (&["--seeds", "5..5"], 64, "the seed range 5..5 is empty"),
         (&["--format", "xml"], 64, "xml"),

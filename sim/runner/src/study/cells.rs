@@ -53,12 +53,19 @@ impl LoadedStudy {
         let mut fixed = Vec::new();
         let mut others = Vec::new();
         for (key, value) in sets {
+            // Such a value is a slip, unless the key takes text, such as a command line.
+            let is_text = || {
+                study.param_index(key).is_none()
+                    && session
+                        .load_scenario(&study.scenario, &[(key.clone(), value.clone())])
+                        .is_ok()
+            };
+            if (value.is_empty() || value.contains('=')) && !is_text() {
+                return Err(Error::usage(format!(
+                    "--set: expected NAME=VALUE, found `{key}={value}`"
+                )));
+            }
             match study.param_index(key) {
-                Some(_) if value.is_empty() || value.contains('=') => {
-                    return Err(Error::usage(format!(
-                        "--set: expected NAME=VALUE, found `{key}={value}`"
-                    )));
-                }
                 Some(param) if fixed.iter().any(|(known, _)| *known == param) => {
                     return Err(Error::usage(format!("--set: `{key}` is given twice")));
                 }
