@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::clusters::assert_output;
 use super::images::test_image;
 use crate::program::{scratch_dir, wavetank_command};
-use crate::seeds::seed_with_property;
+use crate::seeds::search_from_recorded_seed;
 
 /// A project in which the test image is called `test`.
 pub fn write_project(name: &str, compose: &str) -> Option<PathBuf> {
@@ -190,17 +190,34 @@ fn worker_that_never_reconnects_fails_in_some_seed() {
         );
         fs::write(directory.join("work"), script).unwrap();
     };
-    let client = "sh -c 'sleep 1; [ $WAVETANK_PHASE = load ] || busybox wget -qO- worker/working'";
-    let exit_code = |seed: u64, options: &str| {
+    // A job counts as done if the worker is still working.
+    let client = r#"sleep 1
+        if [ $WAVETANK_PHASE = load ]; then
+            echo '{"f": "write", "key": "job", "in": 1}'
+        else
+            sleep 3
+            busybox wget -qO- worker/working && done=1
+            echo '{"f": "read", "key": "job", "out": '${done:-null}'}'
+        fi"#;
+    fs::write(directory.join("client"), client).unwrap();
+    let run = |seed: u64, options: &str| {
         _ = fs::remove_dir_all(directory.join("out"));
-        let line =
-            format!("--compose . --duration 3s --format json --out out --seed {seed} {options}");
-        let mut storm = wavetank_command(&directory, &["storm", "--client", client]);
-        storm.args(line.split_whitespace()).output().unwrap().status.code()
+        let line = format!("--compose . --duration 3s --out out --seed {seed} {options}");
+        let mut storm = wavetank_command(&directory, &["storm", "--client", "sh ./client"]);
+        storm.args(line.split_whitespace()).output().unwrap()
     };
     write_worker("sleep 999");
-    let seed = seed_with_property("stuck_worker", 0..100, |seed| exit_code(seed, "") == Some(1));
-    assert_eq!(exit_code(seed, "--set check.final_fault_chance=100%"), Some(0));
+    let mut report = String::new();
+    let seed = search_from_recorded_seed("stuck_worker", 0..100, |seed| {
+        let output = run(seed, "");
+        report =
+            Vec::from_iter(String::from_utf8_lossy(&output.stdout).split_whitespace()).join(" ");
+        output.status.code() == Some(1)
+    });
+    for phrase in ["acknowledged writes lost", "a worker that is stuck", "in clock_nanosleep()"] {
+        assert!(report.contains(phrase), "`{phrase}` is not in: {report}");
+    }
+    assert!(run(seed, "--set check.final_fault_chance=100%").status.success());
     write_worker("");
-    assert_eq!(exit_code(seed, ""), Some(0));
+    assert!(run(seed, "").status.success());
 }

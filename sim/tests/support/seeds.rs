@@ -74,11 +74,24 @@ pub fn seed_with_property(
         );
         return seed;
     }
+    search_from_recorded_seed(name, candidates, property)
+}
+
+/// Like [`seed_with_property`], but tries `candidates` whenever the recorded seed lacks the property.
+/// A run of programs also depends on the machine's compiler and libraries.
+pub fn search_from_recorded_seed(
+    name: &str,
+    candidates: impl IntoIterator<Item = u64>,
+    mut property: impl FnMut(u64) -> bool,
+) -> u64 {
+    update::assert_test_name_contains("some_seed");
     let recorded = find_recorded_seed(name);
     let others = candidates.into_iter().filter(|seed| Some(*seed) != recorded);
     let found = recorded.into_iter().chain(others).find(|seed| property(*seed));
     let seed = found.unwrap_or_else(|| panic!("no candidate seed has the property `{name}`"));
-    save_named_seed(name, seed);
+    if update::is_update_mode() {
+        save_named_seed(name, seed);
+    }
     seed
 }
 

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use crate::program::{project_root, scratch_dir};
 use crate::programs::syscalls::tool_works;
-use crate::seeds::seed_with_property;
+use crate::seeds::search_from_recorded_seed;
 use crate::test_dir::{CommandOutput, TestDir};
 
 static SERVICE: LazyLock<PathBuf> = LazyLock::new(|| {
@@ -95,7 +95,7 @@ fn every_service_that_stays_broken_fails_a_storm_in_some_seed() {
             (1..=3).contains(&last_output.insert(dir.storm(None, &options, &service)).exit_code)
         };
         // The rarest, `call_without_timeout`, shows in about one seed of 150.
-        seed_with_property(
+        search_from_recorded_seed(
             &format!("recovery/{}", service.split(' ').next().unwrap()),
             0..600,
             fails,
