@@ -56,7 +56,11 @@ pub const PROGRAM_ROWS: &[ProgramRow] = &[
     ProgramRow::new("100 MB of output", PRINTING, "true"),
     ProgramRow::new("ten times the output", PRINTING, "true")
         .with(&[("cluster.program", "sim/benches/programs/printing.sh 1GB")]),
-    ProgramRow::new("NATS", "sim/benches/programs/nats.toml", "nats-server --version"),
+    ProgramRow::new(
+        "NATS",
+        "sim/benches/programs/nats.toml",
+        "NAME=n1 nats-server -t --config sim/benches/programs/nats.conf",
+    ),
     ProgramRow::new(
         "ZooKeeper",
         "sim/benches/programs/zookeeper.toml",
