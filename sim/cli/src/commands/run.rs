@@ -200,7 +200,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
-            print_stdout(&RunReport { outcome, detailed_trace: None, ..page }.render());
+            let page = RunReport { outcome, needed_faults: None, detailed_trace: None, ..page };
+            print_stdout(&page.render());
         }
         OutputFormat::Human => print_stdout(&page.render_with_optional_trace()),
     }
