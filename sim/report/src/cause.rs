@@ -98,7 +98,9 @@ fn render_failure_rates(
             let b = format_virtual_time(to);
             text.push_str(&format!("\n  Events between {a} and {b} s\n"));
             text.push_str(&render_events_between(outcome, from, to, colour));
-if result.follows_plan { text.push_str(&render_faults_before(outcome, from, colour)); }
+            if result.follows_plan {
+                text.push_str(&render_faults_before(outcome, from, colour));
+            }
             text.extend(
                 result
                     .early_stop
