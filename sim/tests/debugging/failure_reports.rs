@@ -235,7 +235,9 @@ fn html_report_does_not_depend_on_the_output_format() {
                 "run swarm --seed {} --plant vote_before_fsync",
                 recorded_seed("forgotten_vote")
             );
+            _ = std::fs::remove_file(project.directory.join("run.html"));
             let printed = project.run(&format!("{run} {option} --report run.html"));
+            printed.assert(1, &[]);
             assert_eq!(printed.stdout.contains("timeline"), option == "--format human", "{option}");
             std::fs::read(project.directory.join("run.html")).unwrap()
         });

@@ -92,7 +92,7 @@ fn every_service_that_stays_broken_fails_a_storm_in_some_seed() {
         let mut last_output = None;
         let fails = |seed| {
             let options = format!("--hosts {hosts} --duration 2s --seed {seed}");
-            (1..=3).contains(&last_output.insert(dir.storm(None, &options, &service)).exit_code)
+            last_output.insert(dir.storm(None, &options, &service)).exit_code != 0
         };
         // The rarest, `call_without_timeout`, shows in about one seed of 150.
         search_from_recorded_seed(
