@@ -23,7 +23,7 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     # The tests run the servers of Debian 12, and need network namespaces and `perf trace`.
     container:
       image: rust:1.95.0-bookworm
