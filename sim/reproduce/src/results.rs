@@ -2,8 +2,8 @@
 //!
 //! It has a page (a text or Markdown file) for each scenario with `[shows]` or `[measure]`, for
 //! each published report and for each study, plus an index. No file depends on the wall clock or on
-//! the machine, so `--check` compares them byte by byte. Digests are masked, because any code
-//! change alters them.
+//! the machine, so `--check` compares them byte by byte. They have no digests or counts of
+//! events, because most code changes alter those.
 
 mod diff;
 mod directory;

@@ -122,7 +122,7 @@ pub fn listed_metrics(scenario: &Scenario) -> Vec<&str> {
 pub enum DigestVisibility {
     /// Print the first 12 digits.
     Shown,
-    /// Omit the digest and the build, which change with every code change.
+    /// Omit the digest, the build and the counts of events, which most code changes move.
     Masked,
 }
 
@@ -396,7 +396,10 @@ impl<'a> RunReport<'a> {
         let shown = self.select_timeline_events(timeline::TIMELINE_LINES_MAX).1.event_indexes.len();
         match self.outcome.trace.len() - shown {
             omitted if omitted > 0 && !self.with_trace => {
-                let more = host::human::count_with_noun(omitted, "more events");
+                let more = match self.digest_visibility {
+                    DigestVisibility::Masked if self.test_command.is_none() => "more events".into(),
+                    _ => host::human::count_with_noun(omitted, "more events"),
+                };
                 let hint = match self.test_command {
                     Some(_) => "the HTML report has them",
                     None => "use --trace short to see them",

@@ -25,11 +25,9 @@ impl RunReport<'_> {
         if let Some(command) = self.test_command {
             return format!("{text}  rerun      {command}\n");
         }
-        let digest = match self.digest_visibility {
-            DigestVisibility::Shown => &o.digest[..12.min(o.digest.len())],
-            DigestVisibility::Masked => "(masked)",
-        };
-        if !is_brief {
+        let digest = &o.digest[..12.min(o.digest.len())];
+        let is_stored = self.digest_visibility == DigestVisibility::Masked;
+        if !is_brief && !is_stored {
             text.push_str(&format!(
                 "  cost       {} virtual time, {} events, {} polls ({} of virtual time); digest \
              {digest}\n",
@@ -38,9 +36,11 @@ impl RunReport<'_> {
                 format_thousands(o.polls),
                 format_ppm_as_percent(o.poll_tax_ppm),
             ));
+        }
+        if !is_brief {
             text.push_str(&self.poll_overhead_warning());
         }
-        if o.exit_code() != exit::OK && self.digest_visibility == DigestVisibility::Shown {
+        if o.exit_code() != exit::OK && !is_stored {
             let digest = if is_brief { format!("; digest {digest}") } else { String::new() };
             text.push_str(&format!(
                 "  origin     {}{digest}\n",
