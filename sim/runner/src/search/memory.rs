@@ -130,8 +130,31 @@ mod tests {
         #[test]
         fn whatever_parses_round_trips(body in "[a-c=0-9 \t\n]{0,60}") {
             if let Ok(memory) = SiteMemory::parse(&format!("{HEADER_START}1\n{body}")) {
-                prop_assert!(SiteMemory::parse(&memory.to_text()).is_ok());
+                let text = memory.to_text();
+                prop_assert_eq!(SiteMemory::parse(&text).unwrap().to_text(), text);
             }
+        }
+
+        #[test]
+        fn every_count_survives_a_round_trip(
+            sites in prop::collection::btree_map(
+                "[a-c]{1,3}( [a-c/]{1,3})?",
+                prop::collection::btree_map("[a-c_]{1,3}", 1..1000u32, 1..4),
+                0..6,
+            ),
+        ) {
+            let mut text = format!("{HEADER_START}1\n");
+            for (site, tries) in &sites {
+                let counts: Vec<_> = tries.iter().map(|(kind, n)| format!("{kind}={n}")).collect();
+                text += &format!("{site}\t{}\n", counts.join(" "));
+            }
+            let memory = SiteMemory::parse(&text).unwrap();
+            for (site, tries) in &sites {
+                for (kind, count) in tries {
+                    prop_assert_eq!(memory.tries(site, kind), u64::from(*count));
+                }
+            }
+            prop_assert_eq!(memory.to_text(), text);
         }
     }
 }
