@@ -21,7 +21,7 @@ visit("the README's picture shows both votes and the violation", report("readme"
   await drawn(page);
   assert.match(await page.textContent("header"), /voted for .* after its power loss/);
   // `cargo test` compares this comment with the run of the README's command.
-  const { digest } = JSON.parse(wavetank(1, command, "--format", "json"));
-  const picture = withComment(await page.screenshot(), `${command}; digest ${digest}`);
+  const { violations } = JSON.parse(wavetank(1, command, "--format", "json"));
+  const picture = withComment(await page.screenshot(), `${command}; ${violations[0].text}`);
   fs.writeFileSync(process.env.UPDATE ? "sim/docs/report.png" : scratch("readme.png"), picture);
 });

@@ -147,13 +147,14 @@ fn files_in_the_manual_are_accepted() {
     assert!(file_count >= 5, "{file_count} files");
 }
 
-/// The picture's comment has the command and the digest of the run that it shows.
+/// The picture's comment has the command of the run that it shows, and its violation with the times.
 #[test]
 fn readme_picture_shows_the_run_of_its_command() {
     let readme = fs::read_to_string(project_root().join("README.md")).unwrap();
     let line = readme.lines().find_map(|line| line.strip_suffix("# the run in the picture"));
     let command = line.and_then(|line| line.trim().strip_prefix(COMMAND_PREFIX)).unwrap();
-    let comment = format!("{command}; digest {}", run_json(command)[0]["digest"].as_str().unwrap());
+    let violation = &run_json(command)[0]["violations"][0]["text"];
+    let comment = format!("{command}; {}", violation.as_str().unwrap());
     let picture = fs::read(project_root().join("sim/docs/report.png")).unwrap();
     assert!(
         String::from_utf8_lossy(&picture).contains(&comment),
