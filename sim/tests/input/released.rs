@@ -10,7 +10,7 @@ use kernel::plan::Plan;
 use serde_json::Value;
 
 use crate::program::{
-    parse_json_lines, project_root, run_json, run_scenario, run_wavetank, scratch_dir,
+    parse_json_lines, project_root, run_json, run_scenario, run_wavetank, scratch_dir, wavetank_command,
 };
 use crate::seeds;
 
@@ -143,4 +143,33 @@ fn stored_search_and_its_sites_open_whole() {
     assert_eq!((&summary["seeds"], &summary["aimed"]), (&4.into(), &1.into()));
     assert!(lines[3]["replay_seed"].as_str().unwrap().contains("/3:"));
     assert_eq!(fs::read_to_string(sites).unwrap(), stored_sites);
+}
+
+/// `study/` has a study, its scenario and its profile, what the release stored for it, and the JSON
+/// that the release printed. The runs are found by a hash of each cell's settings, so this also
+/// fails if a change alters that hash.
+#[test]
+fn stored_study_opens_whole() {
+    let sample = released_sample_path("study");
+    let dir = scratch_dir("released-study");
+    let files = ["envelope.json", "results.jsonl"];
+    for file in files {
+        fs::copy(sample.join(file), dir.join(file)).unwrap();
+    }
+    let study = |seeds: &str| {
+        let line = ["study", "study.toml", "--seeds", seeds, "--format", "json", "--out"];
+        let output = wavetank_command(&sample, &line).arg(&dir).output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(65) && stderr.contains("different build"), "{stderr}");
+        parse_json_lines(&output.stdout)
+    };
+    let printed = parse_json_lines(&fs::read(sample.join("printed.json")).unwrap()).remove(0);
+    let opened = study("0..3").remove(0);
+    for (field, value) in printed.as_object().unwrap() {
+        assert_eq!(&opened[field], value, "{field}");
+    }
+    assert_eq!(study("0..4"), [] as [Value; 0], "a table must not have missing runs");
+    for file in files {
+        assert_eq!(fs::read(dir.join(file)).unwrap(), fs::read(sample.join(file)).unwrap());
+    }
 }

@@ -12,7 +12,7 @@ use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
-use kernel::study::{StudyConfig, ValidatedStudy};
+use kernel::study::{StudyConfig, StudyResult, ValidatedStudy};
 use report::interrupt::InterruptHandler;
 use report::study::{StudyReport, heat_map_file_name, progress_callback};
 use report::terminal::{ColourMode, print_stderr, print_stdout};
@@ -109,19 +109,36 @@ pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
         ));
         std::process::exit(exit::INTERRUPTED);
     });
-    let result = runner.run(&|| interrupt.is_stopped(), &mut progress_callback(&runner))?;
+    let result = match runner.run(&|| interrupt.is_stopped(), &mut progress_callback(&runner)) {
+        Ok(result) => result,
+        Err(refusal) => {
+            // Stored results stay readable after an upgrade. The command still fails, so that a CI
+            // job cannot take them for results of this build.
+            if let Some(stored) = runner.result_of_other_build() {
+                print_stderr("showing the stored results of another build; nothing was run\n");
+                print_result(args, &stored)?;
+            }
+            return Err(refusal);
+        }
+    };
     let Some(result) = result else {
         if interrupt.claim_output_if_stopped() {
             print_stderr("interrupted; run the command again to resume\n");
         }
         return Ok(exit::INTERRUPTED);
     };
-    let report = StudyReport::new(&result);
-    for (column, svg) in report.render_heat_maps() {
+    for (column, svg) in StudyReport::new(&result).render_heat_maps() {
         let path = runner.results_dir().join(heat_map_file_name("map", column));
         write_atomically(&path, &svg)?;
         print_stderr(&format!("heat map written to {}\n", path.display()));
     }
+    print_result(args, &result)?;
+    Ok(result.exit_code)
+}
+
+/// Prints the result in the requested format, and writes the HTML report.
+fn print_result(args: &StudyArgs, result: &StudyResult) -> Result<(), Error> {
+    let report = StudyReport::new(result);
     if let Some(path) = &args.report {
         report.build_html_layout().write_html(path)?;
     }
@@ -133,7 +150,7 @@ pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
         StudyFormat::Json => report.render_json(),
         StudyFormat::Csv => report.render_csv(),
     });
-    Ok(result.exit_code)
+    Ok(())
 }
 
 /// Runs the study and writes its files to `results/studies`.

@@ -56,7 +56,8 @@ pub struct StudyStore {
     rows: RowsByCellAndSeed,
 }
 
-type RowsByCellAndSeed = BTreeMap<(String, u64), StudyRunRow>;
+/// Runs by the hash of their cell, and their seed.
+pub(super) type RowsByCellAndSeed = BTreeMap<(String, u64), StudyRunRow>;
 
 impl StudyStore {
     /// Opens or creates a directory. `on_mismatch` decides whether results from a different build are
@@ -96,6 +97,20 @@ impl StudyStore {
             corrupt_lines,
             other_build_runs: foreign,
         })
+    }
+
+    /// Reads the runs that another build has stored in `dir`, and changes nothing there. Returns
+    /// `None` if the runs are this build's, or in a later format.
+    pub(super) fn read_other_build(dir: &Path) -> Option<RowsByCellAndSeed> {
+        let envelope: StudyEnvelopeJson =
+            parse_envelope_json(&std::fs::read(dir.join("envelope.json")).ok()?);
+        let is_readable = envelope.schema == SCHEMA_VERSION;
+        let (rows, _) = parse_rows(&std::fs::read(dir.join("results.jsonl")).ok()?);
+        (is_readable && envelope.program != executable_hash().ok()?).then_some(rows)
+    }
+
+    pub(super) fn rows(&self) -> &RowsByCellAndSeed {
+        &self.rows
     }
 
     /// Discards all stored results.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::advice::{Advice, AdviceContext, StudyCell, StudyTable};
 use super::cells::LoadedStudy;
 use super::definition::Constraint;
-use super::directory::StudyStore;
+use super::directory::RowsByCellAndSeed;
 use super::exclusion::{describe_deciding_lower_bound, find_exclusions, warn_of_late_faults};
 use super::interval::NO_INTERVAL;
 use super::row::StudyRunRow;
@@ -62,7 +62,7 @@ impl StudyResult {
         loaded_study: LoadedStudy,
         keys: &[String],
         seed_range: Range<u64>,
-        store: &StudyStore,
+        rows: &RowsByCellAndSeed,
         cli_name: &'static str,
     ) -> StudyResult {
         let columns = &loaded_study.study.columns;
@@ -73,7 +73,7 @@ impl StudyResult {
         for (first_cell, (key, params)) in keys.iter().zip(&loaded_study.cell_params).enumerate() {
             let mut values = vec![Vec::new(); columns.len()];
             for first_seed in seed_range.clone() {
-                let row = store.stored_result(key, first_seed);
+                let row = rows.get(&(key.clone(), first_seed));
                 if let Some(kind) = row.and_then(StudyRunRow::failure_name) {
                     failed_runs_per_cell[first_cell] += 1;
                     match failures_by_kind.iter_mut().find(|f| f.kind == kind) {
@@ -99,7 +99,7 @@ impl StudyResult {
             table.cells.push(StudyCell::of(params.clone(), values));
         }
         let runs_of = |key: &String| {
-            seed_range.clone().filter_map(|seed| store.stored_result(key, seed)).collect()
+            seed_range.clone().filter_map(|seed| rows.get(&(key.clone(), seed))).collect()
         };
         let runs_by_cell: Vec<Vec<&StudyRunRow>> = keys.iter().map(runs_of).collect();
         let lower_bounds: Vec<_> = runs_by_cell.iter().map(|runs| cut_off_columns(runs)).collect();

@@ -10,7 +10,7 @@ use std::time::Instant;
 use super::advice::constraint_unit_error;
 use super::cells::LoadedStudy;
 use super::config::StudyConfig;
-use super::directory::{OpenedStudyStore, StudyStore};
+use super::directory::{OpenedStudyStore, RowsByCellAndSeed, StudyStore};
 use super::outcome::StudyResult;
 use super::tasks::{CellSeedRange, CellSeedRangeQueue};
 use super::worker;
@@ -118,18 +118,28 @@ impl<'a> ValidatedStudy<'a> {
             count_with_noun(missing, "runs"),
             rate / seeds as f64
         ));
-        let program = self.session.registry.launch_command();
-        let result = StudyResult::new(
-            self.loaded_study.clone(),
-            &self.cell_hashes,
-            self.seeds.clone(),
-            &store,
-            program,
-        );
+        let result = self.aggregate(store.rows());
         match result.table.constraint_unit_error(&self.loaded_study.study) {
             Some(why) => Err(Error::invalid_data(format!("{}: {why}", self.name()))),
             None => Ok(Some(result)),
         }
+    }
+
+    /// The result of this study as another build has stored it, if [`run`](Self::run) refuses the
+    /// directory for that reason and it has every run.
+    #[doc(hidden)]
+    pub fn result_of_other_build(&self) -> Option<StudyResult> {
+        let rows = StudyStore::read_other_build(&self.results_dir)?;
+        let has_cell = |cell: &String| {
+            self.seeds.clone().all(|seed| rows.contains_key(&(cell.clone(), seed)))
+        };
+        self.cell_hashes.iter().all(has_cell).then(|| self.aggregate(&rows))
+    }
+
+    fn aggregate(&self, rows: &RowsByCellAndSeed) -> StudyResult {
+        let program = self.session.registry.launch_command();
+        let study = self.loaded_study.clone();
+        StudyResult::new(study, &self.cell_hashes, self.seeds.clone(), rows, program)
     }
 
     fn open_store(&self) -> Result<StudyStore, Error> {
