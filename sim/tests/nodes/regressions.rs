@@ -9,7 +9,7 @@ use kernel::library::Library;
 use kernel::run::leak;
 use serde_json::Value;
 
-use crate::program::{run_json, scratch_dir};
+use crate::program::{run_json, run_scenario, scratch_dir};
 use crate::tank;
 
 fn run_passing_sweep(scenario: &str, seeds: &str) -> Vec<Value> {
@@ -24,13 +24,18 @@ fn run_passing_sweep(scenario: &str, seeds: &str) -> Vec<Value> {
     lines
 }
 
-/// Before the fix, 1 seed in 300 ended with a node that had no snapshot for its log. In 1 seed, a
-/// leader was not recognised because of a term that only a dead node had seen.
+/// Only a power loss within a millisecond turns an early removal into a node without a snapshot, so
+/// `fsync_before_use` checks the order of the two steps in every run.
 #[test]
 fn data_replaced_by_a_snapshot_is_removed_only_after_its_marker_is_durable() {
-    let seeds = run_passing_sweep("removal_waits_for_mark", "0..300");
-    let installed = |run: &Value| run["measures"]["snapshots_installed"].as_f64().unwrap_or(0.0);
-    assert!(seeds.iter().filter(|run| installed(run) > 0.0).count() > 200);
+    let line = "sim/tests/scenarios/removal_waits_for_mark.toml --seed 0";
+    let run = run_scenario(line);
+    assert_eq!(run["verdict"], "pass", "{run}");
+    assert!(run["measures"]["snapshots_installed"].as_f64() > Some(0.0), "{run}");
+    for bug in ["snapshot_record_not_awaited", "compact_before_snapshot_durable"] {
+        let run = run_scenario(&format!("{line} --plant {bug}"));
+        assert_eq!(run["violations"][0]["check"], "fsync_before_use", "{run}");
+    }
 }
 
 /// Before the fix, the slowest write in every seed took the full 5 s for which the disk was full.
