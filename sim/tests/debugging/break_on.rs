@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::pages::code_blocks;
 use crate::program::{assert_exits_with, project_root, run_scenario, scratch_dir};
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 use crate::seeds;
 
 /// The arguments of `run` for a seed in which a node votes twice in one term.
@@ -35,9 +35,7 @@ fn stops(stderr: &str) -> Vec<&str> {
 
 #[test]
 fn session_in_the_manual_stops_in_the_node() {
-    if !tool_works(&["gdb", "--version"]) {
-        return;
-    }
+    require_tool(&["gdb", "--version"]);
     let page = fs::read_to_string(project_root().join("sim/docs/debugging.md")).unwrap();
     let blocks = code_blocks(&page, "text");
     let session = blocks.iter().find(|block| block.contains("--break-on")).expect("a session");
@@ -62,9 +60,7 @@ fn is_path(word: &&str) -> bool {
 
 #[test]
 fn host_and_time_select_the_stops_and_the_run_is_unchanged() {
-    if !tool_works(&["gdb", "--version"]) {
-        return;
-    }
+    require_tool(&["gdb", "--version"]);
     let run = failing_run();
     let outcome = run_scenario(&run);
     let report = scratch_dir("break-on").join("run.html");
@@ -96,9 +92,7 @@ fn host_and_time_select_the_stops_and_the_run_is_unchanged() {
 
 #[test]
 fn breakpoint_that_never_matches_is_explained() {
-    if !tool_works(&["gdb", "--version"]) {
-        return;
-    }
+    require_tool(&["gdb", "--version"]);
     for (breakpoint, why) in [
         ("vote_grantd", "this run has no event `vote_grantd`; did you mean `vote_granted`?"),
         ("vote_granted:leader", "unknown host `leader`"),

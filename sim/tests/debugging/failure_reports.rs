@@ -160,7 +160,7 @@ fn fault_is_not_blamed_for_what_happens_later_without_it() {
 fn crash_is_named_by_its_signal_and_line() {
     let aborts = CRASHING_SERVER.replace("*slot = value", "__builtin_abort()");
     for (signal, source) in [("SIGSEGV", CRASHING_SERVER), ("SIGABRT", &aborts)] {
-        let Some(project) = Project::with_c_server("report_crash", source, "") else { return };
+        let project = Project::with_c_server("report_crash", source, "");
         let report = project.run("run test.toml");
         report
             .assert(3, &["FAIL crash", &format!("was killed by {signal} at server.c:2, in store")]);
@@ -219,7 +219,7 @@ fn write_on_a_thread_pool_is_attributed_to_the_function_that_asked_for_it() {
             pthread_join(thread, 0);
             return link("a.tmp", "a");
         }"#;
-    let Some(project) = Project::with_c_server("report_pool", source, "") else { return };
+    let project = Project::with_c_server("report_pool", source, "");
     project.write_executable("check", "#!/bin/sh\n[ ! -e a ] || grep -q new a\n");
     project
         .run("crash --check ./check -- ./server")

@@ -9,7 +9,7 @@ use super::notes::CRASHING_SERVER;
 use super::project::{Printed, Project};
 use crate::pages::code_blocks;
 use crate::program::project_root;
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 
 /// A run that is killed if a test fails, because it would wait for gdb forever.
 struct KillOnDrop(Child);
@@ -59,9 +59,7 @@ fn assert_source_lines_of(session: &str, gdb: &Printed) {
 /// Seeds and times depend on the build, so they come from the output and not from the manual.
 #[test]
 fn manual_leads_from_storm_to_a_use_after_free() {
-    if !tool_works(&["gdb", "--version"]) || !tool_works(&["cc", "--version"]) {
-        return;
-    }
+    require_tool(&["gdb", "--version"]);
     let read = |path| fs::read_to_string(project_root().join(path)).unwrap();
     let page = read("sim/docs/debugging.md");
     let blocks = code_blocks(&page, "text");
@@ -103,10 +101,8 @@ fn manual_leads_from_storm_to_a_use_after_free() {
 
 #[test]
 fn stop_at_a_violation_finds_the_crashed_process_and_its_peers() {
-    let Some(project) = Project::with_c_server("violation", CRASHING_SERVER, "") else { return };
-    if !tool_works(&["gdb", "--version"]) {
-        return;
-    }
+    let project = Project::with_c_server("violation", CRASHING_SERVER, "");
+    require_tool(&["gdb", "--version"]);
     project.write_scenario("sh -c '[ {id} = 2 ] && exec server; sleep 1000 & tail -f /dev/null'");
     let (run, gdb) = debug(&project, "run test.toml --gdb n2 --at violation", &["print value"]);
     run.assert(3, &["n2: server (pid ", "received SIGSEGV at 1.0"]);
@@ -124,12 +120,8 @@ fn default_stop_is_at_a_sanitizers_report() {
         int main(int argc, char **argv) {
             return atoi(argv[1]) == 1 ? pause() : read_freed(malloc(4), 7);
         }";
-    let Some(project) = Project::with_c_server("report", source, "-fsanitize=address") else {
-        return;
-    };
-    if !tool_works(&["gdb", "--version"]) {
-        return;
-    }
+    let project = Project::with_c_server("report", source, "-fsanitize=address");
+    require_tool(&["gdb", "--version"]);
     project.write_scenario("./server {id}");
     let commands = ["frame function read_freed", "print tag"];
     let (run, gdb) = debug(&project, "run test.toml --gdb n2", &commands);
@@ -144,10 +136,8 @@ fn gdb_cannot_change_the_run_and_may_take_its_time() {
         #include <unistd.h>
         int ticks;
         int main(void) { for (;;) { fprintf(stderr, \"%d\\n\", ++ticks); sleep(1); } }";
-    let Some(project) = Project::with_c_server("read_only", source, "") else { return };
-    if !tool_works(&["gdb", "--version"]) {
-        return;
-    }
+    let project = Project::with_c_server("read_only", source, "");
+    require_tool(&["gdb", "--version"]);
     // Longer than the watchdog's time slice, and than the delay before the first progress line.
     let commands = ["set var ticks = 99", "shell sleep 6", "print ticks"];
     let (run, gdb) = debug(&project, "run test.toml --gdb n1 --at 1.5s", &commands);
@@ -192,10 +182,8 @@ fn breakpoints_work_on_instructions_that_the_simulator_traps() {
                     total++;
             }
         }"#;
-    let Some(project) = Project::with_c_server("traps", source, "") else { return };
-    if !tool_works(&["gdb", "--version"]) {
-        return;
-    }
+    let project = Project::with_c_server("traps", source, "");
+    require_tool(&["gdb", "--version"]);
     let commands = ["break *identify", "break server.c:11", "c", "x/i $pc", "c", "c", "c"];
     let (run, gdb) = debug(&project, "run test.toml --gdb n1 --at 0.5s", &commands);
     gdb.assert(0, &["Breakpoint 1,", ": cpuid", "Breakpoint 2,", "Breakpoint 2,", "Breakpoint 2,"]);

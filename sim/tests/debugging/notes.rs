@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::project::Project;
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 
 /// Crashes in `store`, at line 2, after one second.
 pub const CRASHING_SERVER: &str = "#include <unistd.h>
@@ -18,7 +18,7 @@ fn note_kinds(run: &Value) -> Vec<&str> {
 
 #[test]
 fn crash_has_a_symbolised_backtrace_and_a_core_file() {
-    let Some(project) = Project::with_c_server("crash", CRASHING_SERVER, "") else { return };
+    let project = Project::with_c_server("crash", CRASHING_SERVER, "");
     let phrases =
         ["crash on n", "killed by SIGSEGV", "store", "server.c:2", "main", "server.c:3", "--gdb n"];
     let run = project.run("run test.toml");
@@ -32,10 +32,9 @@ fn crash_has_a_symbolised_backtrace_and_a_core_file() {
 
     let command = run.after("core file: ");
     assert!(command.contains(project.state.to_str().unwrap()), "{command}");
-    if tool_works(&["gdb", "--version"]) {
-        let gdb = project.shell(&format!("{command} -nx -batch -ex backtrace"));
-        gdb.assert(0, &["SIGSEGV", "store (slot=0x0, value=42)", "in main ()"]);
-    }
+    require_tool(&["gdb", "--version"]);
+    let gdb = project.shell(&format!("{command} -nx -batch -ex backtrace"));
+    gdb.assert(0, &["SIGSEGV", "store (slot=0x0, value=42)", "in main ()"]);
 }
 
 #[test]
@@ -43,7 +42,7 @@ fn sweep_reports_a_worker_that_crashed_in_passing_seeds() {
     let source = "#include <stdlib.h>
         #include <unistd.h>
         int main(void) { if (fork() == 0) abort(); sleep(1000); }";
-    let Some(project) = Project::with_c_server("worker", source, "") else { return };
+    let project = Project::with_c_server("worker", source, "");
     let warning = "a process crashed in 3 of the seeds that did not fail, first in seed 2";
     project.run("sweep test.toml --seeds 2..5").assert(0, &[warning, "SIGABRT"]);
     let json = project.run("sweep test.toml --seeds 2..5 --format json").json();
@@ -53,7 +52,7 @@ fn sweep_reports_a_worker_that_crashed_in_passing_seeds() {
 #[test]
 fn storm_shows_the_backtrace_of_a_crash_at_startup() {
     let source = CRASHING_SERVER.replace("sleep(1);", "");
-    let Some(project) = Project::with_c_server("startup", &source, "") else { return };
+    let project = Project::with_c_server("startup", &source, "");
     let storm = project.run("storm --client true --seed 0 -- ./server");
     storm.assert(6, &["NOT TESTED", "crash on n1", "store", "server.c:2", "core file: "]);
 }
@@ -69,7 +68,7 @@ fn refusals_and_hints_appear_once_and_only_if_the_run_fails() {
             sleep(argc > 1 ? 1000 : 1);
             return 1;
         }"#;
-    let Some(project) = Project::with_c_server("refusals", source, "") else { return };
+    let project = Project::with_c_server("refusals", source, "");
     // Nothing connects the refusal with the exit, a second later.
     assert!(!project.run("run test.toml").stdout.contains("refused"));
     let failed = project.run("run test.toml --trace short");
@@ -97,7 +96,7 @@ fn generated_code_is_a_replay_risk_in_every_command() {
             mmap(0, 4096, PROT_READ | PROT_WRITE | PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
             sleep(1000);
         }";
-    let Some(project) = Project::with_c_server("jit", source, "-rdynamic") else { return };
+    let project = Project::with_c_server("jit", source, "-rdynamic");
     let warning = "server generates machine code at run time";
     for line in [
         "run test.toml",
@@ -136,9 +135,7 @@ fn address_sanitizer_reports_are_grouped_by_bug() {
             usleep(dice[0] * 1000);
             return (dice[1] % 2 ? read_freed : read_beyond)(malloc(sizeof(int)));
         }";
-    let Some(project) = Project::with_c_server("asan", source, "-fsanitize=address") else {
-        return;
-    };
+    let project = Project::with_c_server("asan", source, "-fsanitize=address");
     let phrases =
         ["FAIL safety", "sanitizer:", "AddressSanitizer: heap-", "server.c:", "crash on n"];
     let run = project.run("run test.toml");
@@ -164,9 +161,7 @@ fn address_sanitizer_reports_are_grouped_by_bug() {
 fn undefined_behaviour_fails_the_run_with_any_options() {
     let source = "#include <unistd.h>
         int main(int argc, char **argv) { volatile int sum = 2147483647; sum += argc; sleep(1000); }";
-    let Some(project) = Project::with_c_server("ubsan", source, "-fsanitize=undefined") else {
-        return;
-    };
+    let project = Project::with_c_server("ubsan", source, "-fsanitize=undefined");
     for options in ["", "print_stacktrace=1", "print_summary=1", "color=always", "log_path=log"] {
         project.write_scenario(&format!("env UBSAN_OPTIONS={options} ./server"));
         let phrases = ["FAIL safety", "UndefinedBehaviorSanitizer: signed integer", "server.c:2"];
@@ -183,9 +178,7 @@ fn program_that_prints_like_a_sanitizer_passes() {
             fputs("ERROR: AddressSanitizer: old\nSUMMARY: AddressSanitizer: old\n", stderr);
             sleep(1000);
         }"#;
-    let Some(project) = Project::with_c_server("quotes", source, "-fsanitize=address") else {
-        return;
-    };
+    let project = Project::with_c_server("quotes", source, "-fsanitize=address");
     project.run("run test.toml --logs").assert(0, &["runtime error", "PASS"]);
 }
 
@@ -195,7 +188,7 @@ fn stripped_static_sanitizer_is_recognised() {
         #include <unistd.h>
         int main(void) { if (fork() == 0) return ((volatile char *)malloc(1))[1]; sleep(1000); }";
     let flags = "-fsanitize=address -static-libasan -s";
-    let Some(project) = Project::with_c_server("stripped", source, flags) else { return };
+    let project = Project::with_c_server("stripped", source, flags);
     project.run("run test.toml").assert(1, &["AddressSanitizer: heap-buffer-overflow"]);
 }
 
@@ -227,9 +220,7 @@ fn shrink_does_not_trade_one_bug_for_another() {
     ];
     for (flags, code, failure) in cases {
         let name = format!("shrink_{code}");
-        let Some(project) = Project::with_c_server(&name, source, &format!("-w {flags}")) else {
-            return;
-        };
+        let project = Project::with_c_server(&name, source, &format!("-w {flags}"));
         let fault = "[[fault]]\\nkind = 'crash'\\nwhen = '1s..1.5s'\\nlasts = '20ms'\\n";
         let shrunk =
             project.shell(&format!("printf \"{fault}\" >> test.toml; wavetank shrink test.toml"));
@@ -249,7 +240,7 @@ fn data_race_fails_the_run_although_the_program_continues() {
             pthread_create(&thread, 0, count, 0);
             count(0);
         }";
-    let Some(project) = Project::with_c_server("tsan", source, "-fsanitize=thread") else { return };
+    let project = Project::with_c_server("tsan", source, "-fsanitize=thread");
     let phrases = ["FAIL safety", "ThreadSanitizer: data race", "server.c:4 in count", "Previous"];
     project.run("run test.toml").assert(1, &phrases);
     project.run("run test.toml --mute sanitizer").assert(0, &["PASS", "data race"]);
@@ -267,9 +258,7 @@ fn sanitizer_report_at_the_first_request_is_no_setup_mistake() {
             char request[4];
             read(accept(listener, 0, 0), request, 100);
         }";
-    let Some(project) = Project::with_c_server("first", source, "-w -fsanitize=address") else {
-        return;
-    };
+    let project = Project::with_c_server("first", source, "-w -fsanitize=address");
     let storm = project.run("storm --speaks http --port 80 --seed 0 --calm -- ./server");
     storm.assert(1, &["FAIL safety sanitizer", "stack-buffer-overflow"]);
 }

@@ -8,7 +8,6 @@ use std::process::{Command, Output};
 use serde_json::Value;
 
 use crate::program::{parse_json_lines, scratch_dir, wavetank_command};
-use crate::programs::syscalls::tool_works;
 
 pub struct Project {
     pub directory: PathBuf,
@@ -31,16 +30,13 @@ impl Project {
         Project { directory, state: scratch.join("state") }
     }
 
-    /// Creates a project with the executable `server`, or returns `None` if there is no compiler.
-    pub fn with_c_server(name: &str, source: &str, flags: &str) -> Option<Project> {
-        if !tool_works(&["cc", "--version"]) {
-            return None;
-        }
+    /// Creates a project with the executable `server`.
+    pub fn with_c_server(name: &str, source: &str, flags: &str) -> Project {
         let project = Project::new(name);
         project.write("server.c", source);
         project.shell(&format!("cc -g -pthread {flags} -o server server.c")).assert(0, &[]);
         project.write_scenario("./server");
-        Some(project)
+        project
     }
 
     pub fn write(&self, name: &str, text: &str) {

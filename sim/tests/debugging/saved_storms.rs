@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::project::{Printed, Project};
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 
 const STORM: &str = "storm --seed 0 --calm --duration 1s --format json";
 
@@ -97,11 +97,10 @@ fn fingerprint_of_a_copy_covers_what_affects_the_run() {
 }
 
 #[test]
+#[ignore = "slow tier: needs Python's venv"]
 fn activated_virtualenv_is_found_without_activation() {
     let project = Project::new("virtualenv");
-    if !tool_works(&["python3", "-c", "import venv"]) {
-        return;
-    }
+    require_tool(&["python3", "-c", "import venv"]);
     let setup = "/usr/bin/python3 -m venv --without-pip .venv && \
                  echo 'print(\"imported\", flush=True)' > $(echo .venv/lib/*/site-packages)/dependency.py";
     project.shell(setup).assert(0, &[]);

@@ -4,7 +4,7 @@
 use std::fs;
 
 use crate::program::{run_json, run_scenario, run_wavetank, scratch_dir};
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 
 /// Each run writes its number. The third then reads a stale value.
 const STALE_CLIENT: &str = r#"[ "$WAVETANK_PHASE" = load ] || exit 0
@@ -78,10 +78,9 @@ fn program_client_is_described_by_the_runs_of_its_command() {
 
 /// `wire_put` follows some writes with a read, which a plan cannot skip on its own.
 #[test]
+#[ignore = "slow tier: needs redis"]
 fn search_ends_although_reads_cannot_be_skipped() {
-    if !tool_works(&["redis-server", "--version"]) {
-        return;
-    }
+    require_tool(&["redis-server", "--version"]);
     let path = scratch_dir("shrink-reads").join("shrink-reads.toml");
     let scenario = "title = \"redis forgets\"\nprofile = \"ssd_lan\"\nduration = \"200ms\"\n\
                     [cluster]\nhosts = 1\nprogram = \"redis-server --protected-mode no\"\n\

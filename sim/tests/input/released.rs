@@ -10,7 +10,8 @@ use kernel::plan::Plan;
 use serde_json::Value;
 
 use crate::program::{
-    parse_json_lines, project_root, run_json, run_scenario, run_wavetank, scratch_dir, wavetank_command,
+    parse_json_lines, project_root, run_json, run_scenario, run_wavetank, scratch_dir,
+    wavetank_command,
 };
 use crate::seeds;
 

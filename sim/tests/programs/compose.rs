@@ -5,18 +5,21 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use super::clusters::assert_output;
-use super::images::test_image;
+use super::images::{busybox_image, test_image};
 use crate::program::{scratch_dir, wavetank_command};
 use crate::seeds::search_from_recorded_seed;
 
 /// A project in which the test image is called `test`.
-pub fn write_project(name: &str, compose: &str) -> Option<PathBuf> {
-    let image = test_image()?;
+pub fn write_project(name: &str, compose: &str) -> PathBuf {
+    write_project_with(test_image(), name, compose)
+}
+
+fn write_project_with(image: &Path, name: &str, compose: &str) -> PathBuf {
     let directory = scratch_dir(name);
     fs::create_dir(directory.join("images")).unwrap();
     symlink(image.join("saved.tar"), directory.join("images/test.tar")).unwrap();
     fs::write(directory.join("compose.yaml"), compose).unwrap();
-    Some(directory)
+    directory
 }
 
 /// Like [`assert_output`], for a storm. Its results go to the project, because tests run concurrently.
@@ -46,7 +49,7 @@ services:
     container_name: sql
     healthcheck: {test: "test -d /app"}
 "#;
-    let Some(directory) = write_project("compose_scenario", compose) else { return };
+    let directory = write_project("compose_scenario", compose);
     fs::write(directory.join("motd"), "welcome\n").unwrap();
     fs::write(directory.join(".env"), "WORD=end\n").unwrap();
     assert_storm(&directory, STORM, 0, &["are ignored: labels"]);
@@ -63,7 +66,7 @@ services:
 #[test]
 fn the_default_faults_find_a_stale_lock_file() {
     let compose = "services: {app: {image: test, restart: always, init: true, command: sh -c 'mkdir /run/lock && sleep 999'}}";
-    let Some(directory) = write_project("compose_bug", compose) else { return };
+    let directory = write_project("compose_bug", compose);
     assert_storm(&directory, STORM, 2, &["n1/app is in a crash loop"]);
     fs::write(directory.join("fix.yaml"), "services: {app: {tmpfs: /run}}").unwrap();
     assert_storm(&directory, &format!("{STORM} --compose fix.yaml"), 0, &[]);
@@ -78,12 +81,10 @@ fn mistakes_are_named() {
         ("image: test, scale: 64", "65 replicas"),
         ("image: 'absent:1'", "docker save"),
     ] {
-        let Some(directory) = write_project(
+        let directory = write_project(
             "compose_mistakes",
             &format!("services: {{a: {{{service}}}, b: {{image: test}}}}"),
-        ) else {
-            return;
-        };
+        );
         // Without a PATH there is no container engine to ask.
         let output = wavetank_command(&directory, &Vec::from_iter(STORM.split(' ')))
             .env("PATH", &directory)
@@ -127,23 +128,18 @@ fn a_service_that_stops_working_does_not_pass() {
             "PASS",
         ),
     ] {
-        let Some(directory) =
-            write_project("compose_health", &format!("services: {{app: {{image: test, {keys}}}}}"))
-        else {
-            return;
-        };
+        let directory =
+            write_project("compose_health", &format!("services: {{app: {{image: test, {keys}}}}}"));
         assert_storm(&directory, &format!("{STORM} --calm"), code, &[text]);
     }
 }
 
 #[test]
 fn a_service_may_have_the_name_of_a_host() {
-    let Some(directory) = write_project(
+    let directory = write_project(
         "compose_n1",
         "services: {control: {image: test}, n1: {image: test, command: sh -c 'hostname; sleep 999'}}",
-    ) else {
-        return;
-    };
+    );
     assert_storm(&directory, STORM, 0, &[]);
     assert_output(&directory, "run s.toml --logs", 0, &["n1/n1 out | n1"]);
 }
@@ -152,7 +148,7 @@ fn a_service_may_have_the_name_of_a_host() {
 #[test]
 fn only_some_seeds_restart_all_services_before_the_read_back() {
     let compose = "services: {app: {image: test, command: sleep 999}}";
-    let Some(directory) = write_project("compose_final_fault", compose) else { return };
+    let directory = write_project("compose_final_fault", compose);
     assert_storm(&directory, STORM, 0, &[]);
     let restarts = |seed: &u64| {
         let line = format!("run s.toml --seed {seed} --trace short");
@@ -171,11 +167,12 @@ fn only_some_seeds_restart_all_services_before_the_read_back() {
 }
 
 #[test]
+#[ignore = "slow tier: needs busybox and musl"]
 fn worker_that_never_reconnects_fails_in_some_seed() {
     let compose = "services:
       queue: {image: test, command: httpd -f, restart: always}
       worker: {image: test, command: sh /work, restart: always, tmpfs: /tmp, volumes: ['./work:/work:ro']}";
-    let Some(directory) = write_project("compose_stuck_worker", compose) else { return };
+    let directory = write_project_with(busybox_image(), "compose_stuck_worker", compose);
     let write_worker = |after_error: &str| {
         let script = format!(
             "poll() {{ sleep 0.5; nc -w 1 queue 80 < /dev/null; }}

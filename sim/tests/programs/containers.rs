@@ -8,7 +8,7 @@ use kernel::outcome::exit;
 
 use crate::program::project_root;
 use crate::programs::clusters::write_cluster;
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 
 /// Prefixes for [`run_under`]. The numbers are those of a syscall and an errno.
 const DOCKER: &str = "./confine -1 1";
@@ -101,11 +101,16 @@ fn the_refusal_names_its_reason() {
     refused(WITHOUT_PROCESS_VM_READV, "`process_vm_readv` failed");
     refused(WITHOUT_PROCESS_VM_WRITEV, "`process_vm_writev` failed");
     refused(OLD_KERNEL_WITHOUT_CLOSE_RANGE, "Use Linux 5.9 or later");
-    if tool_works(&["strace", "true"]) {
-        refused("timeout -s KILL 60 strace -f -o /dev/null", "only one tracer");
-    }
-    if tool_works(&["qemu-x86_64", "--version"]) {
-        refused("qemu-x86_64", "x86-64 is emulated");
-        assert_eq!(run_under(&directory, "qemu-x86_64", "run cold_start_elects").0, 0);
-    }
+}
+
+#[test]
+#[ignore = "slow tier: needs strace and qemu"]
+fn the_refusal_names_a_tracer_or_an_emulator() {
+    let directory = prepare("container_tools", "true");
+    let refused = |prefix, reason| assert_refused(&directory, prefix, "run s.toml", reason);
+    require_tool(&["strace", "true"]);
+    refused("timeout -s KILL 60 strace -f -o /dev/null", "only one tracer");
+    require_tool(&["qemu-x86_64", "--version"]);
+    refused("qemu-x86_64", "x86-64 is emulated");
+    assert_eq!(run_under(&directory, "qemu-x86_64", "run cold_start_elects").0, 0);
 }

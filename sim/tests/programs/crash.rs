@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::program::{parse_json_lines, project_root, scratch_dir, wavetank_command};
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 
 /// Returns the exit code, and stdout followed by stderr.
 fn crash(directory: &Path, arguments: &[&str]) -> (i32, String) {
@@ -184,9 +184,7 @@ fn deletions_timestamps_and_background_processes_are_not_overlooked() {
 /// Each script puts `new` at offset 4096 of `db`, which must then be durable, or must not.
 #[test]
 fn each_syscall_promises_what_linux_does() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let directory = scratch_dir("crash_promises");
     fs::write(directory.join("db"), "old.".repeat(3072)).unwrap();
     let prelude = "from os import *\nimport ctypes, mmap, time\nfd = open('db', O_RDWR)\n\
@@ -249,9 +247,7 @@ fn write_store_scenario(name: &str, finish: &str) -> PathBuf {
 
 #[test]
 fn a_server_loses_power_at_every_fsync_and_rename() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let fixed = write_store_scenario("crash_server_fixed", "os.fsync(os.open('.', os.O_RDONLY))");
     let result = crash_json(&fixed, &["store.toml"]);
     assert!(result["verdict"] == "pass" && result["tried"] == 15, "{result}");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::program::{SYSTEM_PATH, scratch_dir, wavetank_command};
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_python;
 
 /// Prints the result of each expression in `attempts`, or the name of its error.
 const PRELUDE: &str = "from os import *
@@ -48,22 +48,17 @@ fn printed_lines(directory: &Path) -> Vec<String> {
     lines.map(|line| line.trim_end_matches([' ', '.', '~']).into()).collect()
 }
 
-fn has_python() -> bool {
-    tool_works(&["python3", "--version"])
-}
-
 #[test]
 fn a_full_disk_spares_reserved_space_and_memory() {
     let script = "log, reserved = new('log'), new('reserved'); posix_fallocate(reserved, 0, 20000)
 time.sleep(2.5)
 show(*[lambda fd=fd: write(fd, bytes(20000)) for fd in [log, log, reserved, new('/dev/shm/a'), memfd_create('a')]])";
     let fault = "{ kind = 'disk_full', leaves = '8KiB', when = '1s', lasts = '1s' }";
-    if has_python() {
-        assert_eq!(
-            printed_lines(&write_scenario("files_full", script, fault)),
-            ["8192 ENOSPC 20000 20000 20000"]
-        );
-    }
+    require_python();
+    assert_eq!(
+        printed_lines(&write_scenario("files_full", script, fault)),
+        ["8192 ENOSPC 20000 20000 20000"]
+    );
 }
 
 #[test]
@@ -73,10 +68,9 @@ fn a_full_disk_has_an_effect_on_a_program_that_only_asks_for_the_free_space() {
         let directory = write_scenario("files_statfs", "time.sleep(2.5); statvfs('.')", &fault);
         !report_of(wavetank_command(&directory, &RUN)).contains("no effect")
     };
-    if has_python() {
-        assert!(has_effect("8KiB"));
-        assert!(!has_effect("5GB"));
-    }
+    require_python();
+    assert!(has_effect("8KiB"));
+    assert!(!has_effect("5GB"));
 }
 
 #[test]
@@ -87,10 +81,9 @@ time.sleep(2.5); write(first, b'data'); show(lambda: fsync(first), lambda: fsync
 time.sleep(1); show(*[lambda fd=fd: fsync(fd) for fd in [first, second, second, new('log')]])";
     let faults = "{ kind = 'sync_error', share = '100%', when = '1s', lasts = '1s' }, \
                   { kind = 'power_loss', when = '4s', lasts = '100ms' }";
-    if has_python() {
-        let lines = printed_lines(&write_scenario("files_fsync_error", script, faults));
-        assert_eq!(lines[..4], ["0", "EIO None", "None EIO None None", "0"]);
-    }
+    require_python();
+    let lines = printed_lines(&write_scenario("files_fsync_error", script, faults));
+    assert_eq!(lines[..4], ["0", "EIO None", "None EIO None None", "0"]);
 }
 
 #[test]
@@ -102,11 +95,10 @@ show(lambda: [(it.st_ino, it.st_nlink, it.st_mtime, it.st_mode) for it in map(st
 show(lambda: path.exists('/run/pid'))
 write(new('temporary'), bytes(1 << 20)); unlink('temporary'); sync()";
     let faults = "{ kind = 'crash', when = '1s', lasts = '100ms' }, { kind = 'power_loss', when = '3s', lasts = '100ms' }";
-    if has_python() {
-        let lines = printed_lines(&write_scenario("files_reboots", script, faults));
-        assert!(lines[0].starts_with("[(12, 2, 5.0, 33152), (12, 2, 5.0, 33152)]"), "{lines:?}");
-        assert_eq!(lines, [&lines[0], "True", &lines[0], "True", &lines[0], "False"]);
-    }
+    require_python();
+    let lines = printed_lines(&write_scenario("files_reboots", script, faults));
+    assert!(lines[0].starts_with("[(12, 2, 5.0, 33152), (12, 2, 5.0, 33152)]"), "{lines:?}");
+    assert_eq!(lines, [&lines[0], "True", &lines[0], "True", &lines[0], "False"]);
 }
 
 #[test]
@@ -115,12 +107,11 @@ fn a_program_on_the_simulated_disk_can_be_executed() {
 shutil.copy('/bin/echo', 'say'); system('./say binary')
 fd = new('script'); write(fd, b'#!/data/say interpreted\\n'); close(fd); system('./script')
 chmod('say', 0o644); show(lambda: execv('./say', ['say']))";
-    if has_python() {
-        assert_eq!(
-            printed_lines(&write_scenario("files_exec", script, "")),
-            ["binary", "interpreted ./script", "EACCES"]
-        );
-    }
+    require_python();
+    assert_eq!(
+        printed_lines(&write_scenario("files_exec", script, "")),
+        ["binary", "interpreted ./script", "EACCES"]
+    );
 }
 
 #[test]
@@ -134,10 +125,9 @@ if not path.exists('db'):
 show(lambda: read(new('db'), 9))";
     let faults =
         [1, 2, 3].map(|at| format!("{{ kind = 'power_loss', when = '{at}s', lasts = '100ms' }}"));
-    if has_python() {
-        let lines = printed_lines(&write_scenario("files_stores", script, &faults.join(", ")));
-        assert_eq!(lines, ["executed", "b'new'", "b'new'", "b'new'", "b'new'"]);
-    }
+    require_python();
+    let lines = printed_lines(&write_scenario("files_stores", script, &faults.join(", ")));
+    assert_eq!(lines, ["executed", "b'new'", "b'new'", "b'new'", "b'new'"]);
 }
 
 #[test]
@@ -146,16 +136,13 @@ fn a_writable_mapping_shows_bit_rot_and_does_not_undo_it() {
 for _ in range(30): time.sleep(0.1)
 show(lambda: any(view[:]), lambda: pread(fd, 8192, 0) == view[:])";
     let fault = "{ kind = 'bit_rot', shows = 'now', end = 'hit', under = 'data/', when = '1s' }";
-    if has_python() {
-        assert_eq!(printed_lines(&write_scenario("files_rot", script, fault)), ["True True"]);
-    }
+    require_python();
+    assert_eq!(printed_lines(&write_scenario("files_rot", script, fault)), ["True True"]);
 }
 
 #[test]
 fn state_exports_the_cached_or_the_durable_files() {
-    if !has_python() {
-        return;
-    }
+    require_python();
     let directory = write_scenario(
         "files_export",
         "fd = new('log'); write(fd, b'synced'); fsync(fd); write(fd, b' cached')",
@@ -181,9 +168,7 @@ os.execv(sys.argv[1], sys.argv[1:])";
 
 #[test]
 fn stores_to_mappings_are_found_alike_with_and_without_userfaultfd() {
-    if !has_python() {
-        return;
-    }
+    require_python();
     let script = "import random, zlib
 fd = new('table'); ftruncate(fd, 1 << 20); view = mmap.mmap(fd, 0)
 for round in range(60):

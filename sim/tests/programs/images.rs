@@ -7,33 +7,39 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use super::clusters::{assert_output, times_of, write_cluster};
-use crate::program::{
-    parse_json_lines, project_root, report_skipped, scratch_dir, wavetank_command,
-};
+use crate::program::{SYSTEM_PATH, parse_json_lines, project_root, scratch_dir, wavetank_command};
 
-/// The directory with the output of `images/build.sh`. `None` if its tools are missing.
-pub fn test_image() -> Option<&'static Path> {
-    static BUILT: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-        for tool in ["umoci", "skopeo", "busybox", "musl-gcc", "patchelf"] {
-            Command::new(tool).arg("--help").output().ok()?;
-        }
-        let directory = scratch_dir("test_image");
-        let build = Command::new(project_root().join("sim/tests/programs/images/build.sh"))
-            .arg(&directory)
-            .output()
-            .unwrap();
-        assert!(build.status.success(), "{build:?}");
-        Some(directory)
-    });
-    if BUILT.is_none() {
-        report_skipped("the test image needs umoci, skopeo, busybox, musl-tools and patchelf");
-    }
-    BUILT.as_deref()
+/// Runs `images/build.sh`, and returns the directory with its output.
+fn build_image(flavour: &str) -> PathBuf {
+    let directory = scratch_dir(&format!("test_image_{flavour}"));
+    let build = Command::new(project_root().join("sim/tests/programs/images/build.sh"))
+        .arg(&directory)
+        .arg(flavour)
+        .env("PATH", SYSTEM_PATH)
+        .output()
+        .unwrap();
+    assert!(build.status.success(), "{build:?}");
+    directory
+}
+
+/// An image of this machine's own shell, utilities and C library.
+pub fn test_image() -> &'static Path {
+    static BUILT: LazyLock<PathBuf> = LazyLock::new(|| build_image("system"));
+    &BUILT
+}
+
+/// An image of busybox and musl, which has network tools too. Only the slow tier may use it.
+pub fn busybox_image() -> &'static Path {
+    static BUILT: LazyLock<PathBuf> = LazyLock::new(|| build_image("busybox"));
+    &BUILT
 }
 
 /// A host that runs `script` in the test image. `keys` are those of `[cluster.config]`.
-fn write_host(name: &str, top: &str, keys: &str, script: &str) -> Option<PathBuf> {
-    let image = test_image()?;
+fn write_host(name: &str, top: &str, keys: &str, script: &str) -> PathBuf {
+    write_host_in(test_image(), name, top, keys, script)
+}
+
+fn write_host_in(image: &Path, name: &str, top: &str, keys: &str, script: &str) -> PathBuf {
     let directory = write_cluster(
         name,
         &format!(
@@ -44,7 +50,7 @@ fn write_host(name: &str, top: &str, keys: &str, script: &str) -> Option<PathBuf
     fs::write(directory.join("script"), format!("{script}\nexec sleep 9999")).unwrap();
     symlink(image.join("saved.tar"), directory.join("app.tar")).unwrap();
     symlink(image.join("layout"), directory.join("layout")).unwrap();
-    Some(directory)
+    directory
 }
 
 const LOGS: &str = "run s.toml --logs";
@@ -53,11 +59,11 @@ const LOGS: &str = "run s.toml --logs";
 fn a_host_has_the_configuration_and_only_the_files_of_its_image() {
     let script =
         "echo pid $$ in $PWD: $GREETING $VIA $HOME $(id); ls /usr/bin/env /project; lookup c1";
-    let Some(directory) = write_host("image_config", "", "", script) else { return };
+    let directory = write_host("image_config", "", "", script);
     let lines = [
         "pid 1 in /app: hello entrypoint /root uid=0(root)",
-        "/usr/bin/env: No such",
-        "/project: No such",
+        "'/usr/bin/env': No such",
+        "'/project': No such",
         "lookup found 10.1.0.1",
     ];
     assert_output(&directory, LOGS, 0, &lines);
@@ -69,7 +75,7 @@ fn a_host_has_the_configuration_and_only_the_files_of_its_image() {
         &directory,
         &overrides,
         0,
-        &["pid 7 in /new: hi /app uid=70(app) gid=71(app) groups=5(ssl),71(app)"],
+        &["pid 7 in /new: hi /app uid=70(app) gid=71(app) groups=71(app),5(ssl)"],
     );
     assert_output(
         &directory,
@@ -83,31 +89,30 @@ fn a_host_has_the_configuration_and_only_the_files_of_its_image() {
 fn a_seed_does_not_depend_on_where_its_image_is() {
     let digest = |name| {
         let directory =
-            write_host(name, "", "", "lookup c1; cat /proc/self/maps; ls -liR /app /libc")?;
+            write_host(name, "", "", "lookup c1; cat /proc/self/maps; ls -liR /app /libc");
         let mut run = wavetank_command(&directory, &["run", "s.toml", "--format", "json"]);
         let result = parse_json_lines(
             &run.env("WAVETANK_STATE", directory.join("state")).output().unwrap().stdout,
         )
         .remove(0);
         assert_eq!(result["verdict"], "pass");
-        Some(result["digest"].clone())
+        result["digest"].clone()
     };
     assert_eq!(digest("image_here"), digest("image_in_a_directory_with_a_much_longer_name"));
 }
 
 #[test]
+#[ignore = "slow tier: needs root"]
 fn users_and_permissions_agree_with_linux() {
-    let Some(directory) = write_host("image_users", "", "", "users $SEED") else { return };
-    if !rustix::process::geteuid().is_root() {
-        return report_skipped("comparing users with Linux needs root");
-    }
+    let directory = write_host("image_users", "", "", "users $SEED");
+    assert!(rustix::process::geteuid().is_root(), "`chroot` needs root");
     for seed in 0..8 {
         let script = format!(
             "mkdir root{seed} && tar -xf \"$0/root.tar\" -C root{seed} && /usr/sbin/chroot root{seed} /bin/users {seed}"
         );
         let real = Command::new("sh")
             .args(["-c", &script])
-            .arg(test_image().unwrap())
+            .arg(test_image())
             .current_dir(&directory)
             .output()
             .unwrap();
@@ -134,7 +139,7 @@ fn changes_to_an_image_survive_a_power_loss_if_they_are_synced() {
         touch /ran; sleep 2; sed -i s/original/changed/ config; rm doomed; mv old new; rm -r cache; mkdir cache; $SYNC; echo done";
     let top =
         "boot = '1s'\nfault = [{ kind = 'power_loss', when = { printed = 'done' }, lasts = '1s' }]";
-    let Some(directory) = write_host("image_changes", top, "", script) else { return };
+    let directory = write_host("image_changes", top, "", script);
     let has_all_changes = |sync: &str, seed| {
         let output = assert_output(
             &directory,
@@ -153,24 +158,22 @@ fn mounts_hide_the_image_and_never_change_the_real_machine() {
     let script = "echo sees $(cat own cache/file) $(ls /run/scratch /app) .; echo changed > own; touch /var/run/scratch/x /conf/x /x
         ln own cache/link; mv cache moved; ls .git";
     let keys = "volumes = 'src:/app /app/cache src:/conf:ro tmpfs:/var/run/scratch /:ro'";
-    let Some(directory) = write_host(
+    let directory = write_host(
         "image_mounts",
         "fault = [{ kind = 'crash', when = '1s', lasts = '1s' }]",
         keys,
         script,
-    ) else {
-        return;
-    };
+    );
     fs::create_dir_all(directory.join("src/.git")).unwrap();
     fs::write(directory.join("src/own"), "mine\n").unwrap();
     let lines = [
         "sees mine original /app: cache own /run/scratch: .",
         "sees changed original /app: cache own /run/scratch: .",
-        "/conf/x: Read-only",
-        " /x: Read-only",
+        "'/conf/x': Read-only",
+        "'/x': Read-only",
         "cross-device link",
         "resource busy",
-        ".git: No such",
+        "'.git': No such",
     ];
     assert_output(&directory, LOGS, 0, &lines);
     assert_eq!(fs::read_to_string(directory.join("src/own")).unwrap(), "mine\n");
@@ -179,10 +182,7 @@ fn mounts_hide_the_image_and_never_change_the_real_machine() {
 #[test]
 fn pid_1_ignores_a_signal_that_it_does_not_handle() {
     let top = "boot = '1s'\nfault = [{ kind = 'stop', when = '0s', lasts = '1ms' }]";
-    let Some(directory) = write_host("image_pid_1", top, "stop_grace_period = '3s'", "echo starts")
-    else {
-        return;
-    };
+    let directory = write_host("image_pid_1", top, "stop_grace_period = '3s'", "echo starts");
     for (pid_1, restart_at) in [("on", 4.0), ("off", 1.0)] {
         let trace = assert_output(
             &directory,
@@ -196,7 +196,7 @@ fn pid_1_ignores_a_signal_that_it_does_not_handle() {
 
 #[test]
 fn an_interpreter_is_looked_up_on_the_simulated_disk() {
-    let Some(image) = test_image() else { return };
+    let image = test_image();
     let directory = write_cluster(
         "own_interpreter",
         "[cluster]\nnode = 'program'\nhosts = 1\n[cluster.config]\nfiles = 'root/libc:/libc root/bin/lookup:/data/lookup'\n\
@@ -209,13 +209,21 @@ fn an_interpreter_is_looked_up_on_the_simulated_disk() {
 #[test]
 fn a_container_gets_a_new_hosts_file_at_each_start() {
     let top = "fault = [{ kind = 'address_change', when = '1s', lasts = '1s' }]";
-    let Some(directory) = write_host(
+    let directory = write_host(
         "image_hosts_file",
         top,
         "",
         "echo 10.9.9.9 extra >> /etc/hosts; echo $(hostname -i) has $(grep -c extra /etc/hosts)",
-    ) else {
-        return;
-    };
+    );
     assert_output(&directory, LOGS, 0, &["10.0.0.1 has 1", "10.2.0.1 has 1"]);
+}
+
+/// musl has its own loader and resolver, and busybox its own use of syscalls.
+#[test]
+#[ignore = "slow tier: needs busybox and musl"]
+fn an_image_of_busybox_and_musl_runs() {
+    let script = "echo pid $$ $(id -u) $(hostname -i); lookup c1; echo 10.9.9.9 extra >> /etc/hosts; lookup extra";
+    let directory = write_host_in(busybox_image(), "image_musl", "", "", script);
+    let lines = ["pid 1 0 10.0.0.1", "lookup found 10.1.0.1", "lookup found 10.9.9.9"];
+    assert_output(&directory, LOGS, 0, &lines);
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::program::{SYSTEM_PATH, assert_golden, scratch_dir, wavetank_command};
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 
 /// Creates a project with `files`. Those that start with `#!` are executable.
 fn create_project(name: &str, files: &[(&str, &str)]) -> PathBuf {
@@ -72,9 +72,7 @@ fn commands_are_found_in_path_and_in_node_modules() {
 
 #[test]
 fn virtualenv_and_python_modules_work() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let main = "import installed, os\nprint(installed.NAME, os.getcwd())\n";
     let project = create_project("project_venv", &[("app/__main__.py", main)]);
     let install = "python3 -m venv --without-pip .venv && cd .venv/lib/*/site-packages && \

@@ -7,25 +7,29 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
-use crate::program::{SYSTEM_PATH, report_skipped, run_wavetank, scratch_dir};
+use crate::program::{SYSTEM_PATH, build_example, run_wavetank, scratch_dir};
 
 /// Returns the path of the `conform` example, which exercises common syscalls.
 fn conform_example_path() -> PathBuf {
-    let tests = std::env::current_exe().unwrap();
-    tests.parent().and_then(|deps| deps.parent()).unwrap().join("examples/conform")
+    static PATH: LazyLock<PathBuf> = LazyLock::new(|| build_example("conform"));
+    PATH.clone()
 }
 
-/// Returns whether an optional tool works, by running the command `probe`. If it does not, the
-/// caller returns early.
-pub fn tool_works(probe: &[&str]) -> bool {
+/// Fails the test with a clear message unless the command `probe` succeeds.
+pub fn require_tool(probe: &[&str]) {
     let error = match Command::new(probe[0]).args(&probe[1..]).env("PATH", SYSTEM_PATH).output() {
-        Ok(output) if output.status.success() => return true,
+        Ok(output) if output.status.success() => return,
         Ok(output) => format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)),
         Err(error) => error.to_string(),
     };
-    report_skipped(&format!("`{}` failed: {}", probe.join(" "), error.trim()));
-    false
+    let probe = probe.join(" ");
+    panic!("this test needs `{probe}` ({}); `.ci/run --only tools_slow` installs it", error.trim());
+}
+
+pub fn require_python() {
+    require_tool(&["python3", "--version"]);
 }
 
 /// Writes a scenario with one idle host and one client that runs `command` once. Returns its path.
@@ -88,18 +92,14 @@ fn common_syscalls_match_the_real_kernel() {
 
 #[test]
 fn rare_syscalls_match_the_real_kernel() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tests/programs/conform/asks.py");
     assert_matches_native("asks", &["python3", script], 56);
 }
 
 #[test]
 fn futexes_stops_locks_and_options_match_the_real_kernel() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let script =
         concat!(env!("CARGO_MANIFEST_DIR"), "/sim/tests/programs/conform/test_semantics.py");
     assert_matches_native("semantics", &["python3", script], 28);
@@ -149,9 +149,7 @@ fn seed_determines_all_randomness_that_a_program_sees() {
 
 #[test]
 fn unsupported_syscall_does_not_pass() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     // Syscall 179 is `quotactl`, which simulated hosts do not support.
     let call = "import ctypes; ctypes.CDLL(None).syscall(179, 0, 0, 0, 0)";
     let path = write_scenario("unanswered", &format!("python3 -c '{call}'"), "");
@@ -231,10 +229,9 @@ fn syscall_modifies_file(call: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow tier: needs permission to run perf"]
 fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
-    if !tool_works(&[&PERF_TRACE_COMMAND[..], &["true"]].concat()) {
-        return;
-    }
+    require_tool(&[&PERF_TRACE_COMMAND[..], &["true"]].concat());
     let program = conform_example_path().display().to_string();
 
     // Positive control: outside the simulator, the trace must show both kinds of syscall.
@@ -267,9 +264,7 @@ fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
 
 #[test]
 fn random_file_syscalls_match_the_real_kernel() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/examples/conform/random_files.py");
     assert_matches_native("random_files", &["python3", script, "0", "12", "300"], 12 * 300);
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use crate::program::{SYSTEM_PATH, project_root, run_wavetank, scratch_dir};
-use crate::programs::syscalls::{client_output, tool_works};
+use crate::programs::syscalls::{client_output, require_tool};
 
 /// Runs a command as root of new namespaces, whose processes all end with it.
 const IN_NAMESPACES: [&str; 7] =
@@ -32,13 +32,11 @@ fn write_scenario(name: &str, server: &str, client: &str, fault: &str) -> String
 }
 
 #[test]
+#[ignore = "slow tier: needs network namespaces"]
 fn tcp_between_hosts_matches_the_real_kernel() {
     let make_link = ["ip", "link", "add", "type", "veth"];
-    if !tool_works(&["python3", "--version"])
-        || !tool_works(&[&IN_NAMESPACES[..], &make_link].concat())
-    {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
+    require_tool(&[&IN_NAMESPACES[..], &make_link].concat());
     let directory = project_root().join("sim/examples/conform");
     let real = Command::new(IN_NAMESPACES[0])
         .args(&IN_NAMESPACES[1..])
@@ -95,9 +93,7 @@ fn read_boundaries(path: &str, seed: u64) -> Vec<usize> {
 
 #[test]
 fn writes_are_split_only_at_segment_boundaries_unless_a_fault_is_active() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let is_natural =
         |offset: &usize| offset.is_multiple_of(1448) || [60_000, 60_100].contains(offset);
     let calm = write_scenario("segments", WRITER, READER, "");
@@ -120,9 +116,7 @@ fn writes_are_split_only_at_segment_boundaries_unless_a_fault_is_active() {
 /// The writes are frequent, so that they would take the fast path.
 #[test]
 fn write_can_find_a_reset_that_poll_did_not_report() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let client = r#"-c "
 import socket, time
 for _ in range(20):
@@ -150,9 +144,7 @@ for _ in range(20):
 /// Linux took 1.3 s for this program: 1 s from the first probe, which follows 200 ms of silence.
 #[test]
 fn user_timeout_at_a_zero_window_counts_from_the_first_probe() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let client = r#"-c "
 import socket, time
 peer = socket.create_connection(('n1', 7000))
@@ -172,9 +164,7 @@ except TimeoutError:
 /// timeout of the second.
 #[test]
 fn user_timeout_restarts_when_the_window_closes_again() {
-    if !tool_works(&["python3", "--version"]) {
-        return;
-    }
+    require_tool(&["python3", "--version"]);
     let server = r#"-c "
 import socket, time
 listener = socket.create_server(('', 7000))

@@ -19,15 +19,15 @@ services:
 "#;
 const STORM: &str = "storm --compose . --seed 0 --save s.toml";
 
-fn write_template(name: &str, commands: &[(&str, &str)]) -> Option<PathBuf> {
-    let directory = write_project(name, COMPOSE)?;
+fn write_template(name: &str, commands: &[(&str, &str)]) -> PathBuf {
+    let directory = write_project(name, COMPOSE);
     fs::create_dir_all(directory.join("v1/main")).unwrap();
     for (name, script) in commands {
         let path = directory.join("v1/main").join(name);
         fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
-    Some(directory)
+    directory
 }
 
 #[test]
@@ -44,10 +44,7 @@ fn commands_are_scheduled_as_their_prefixes_say() {
         "helper_a",
     ];
     let script = "name=${0##*/}; echo begin ${name%%_*}; sleep 0.6; echo end ${name%%_*}";
-    let Some(directory) = write_template("template_schedule", &names.map(|name| (name, script)))
-    else {
-        return;
-    };
+    let directory = write_template("template_schedule", &names.map(|name| (name, script)));
     assert_storm(&directory, STORM, 0, &[]);
     let is_driver = |kind: &&str| ["parallel", "serial", "singleton"].contains(kind);
     let mut seen = BTreeSet::new();
@@ -100,20 +97,15 @@ fn a_command_that_fails_or_hangs_fails_the_run() {
         ("finally_x", "exit 1", "main/finally_x exits with 0"),
         ("eventually_x", "sleep 9999", "no exit within"),
     ] {
-        let Some(directory) =
-            write_template("template_failure", &[("serial_driver_a", "true"), (name, script)])
-        else {
-            return;
-        };
+        let directory =
+            write_template("template_failure", &[("serial_driver_a", "true"), (name, script)]);
         assert_storm(&directory, STORM, 1, &[text]);
     }
 }
 
 #[test]
 fn a_template_that_cannot_run_is_vacuous() {
-    let Some(directory) = write_template("template_mistakes", &[("driver_a", "true")]) else {
-        return;
-    };
+    let directory = write_template("template_mistakes", &[("driver_a", "true")]);
     assert_storm(&directory, STORM, 6, &["found no driver"]);
     fs::write(directory.join("v1/main/serial_driver_a"), "#!/bin/sh\n").unwrap();
     assert_storm(&directory, STORM, 6, &["Permission denied"]);
@@ -127,23 +119,19 @@ fn a_template_that_cannot_run_is_vacuous() {
 
 #[test]
 fn a_driver_that_outlasts_the_load_gets_to_its_checks() {
-    let Some(directory) = write_template(
+    let directory = write_template(
         "template_long",
         &[("singleton_driver_a", "sleep 20; exit 1"), ("eventually_a", "true")],
-    ) else {
-        return;
-    };
+    );
     assert_storm(&directory, STORM, 1, &["main/singleton_driver_a exits with 0"]);
 }
 
 #[test]
 fn a_sweep_fails_if_faults_always_keep_finally_from_running() {
-    let Some(directory) = write_template(
+    let directory = write_template(
         "template_skipped",
         &[("parallel_driver_a", "sleep 2"), ("finally_a", "exit 1")],
-    ) else {
-        return;
-    };
+    );
     let storm =
         "storm --compose . --seeds 0..20 --set fault.0.on=n2 fault.0.chance=100% fault.0.when=1s";
     assert_storm(

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, process};
 
-use crate::program::{self, project_root};
+use crate::program::project_root;
+use crate::programs::syscalls::require_python;
 use crate::project::chapter::{Chapter, apply_diff, run_shell};
 
 const GUIDE_WORDS_MAX: usize = 12_000;
@@ -36,14 +37,6 @@ fn runs_whole_guide() -> bool {
     env::var_os("WAVETANK_WHOLE_GUIDE").is_some()
 }
 
-fn has_python() -> bool {
-    let exists = Path::new("/usr/bin/python3").exists();
-    if !exists {
-        program::report_skipped("the guide needs /usr/bin/python3");
-    }
-    exists
-}
-
 #[test]
 fn guide_and_readme_stay_short() {
     let words = |path: PathBuf| fs::read_to_string(path).unwrap().split_whitespace().count();
@@ -73,9 +66,7 @@ fn rust_service_is_golden() {
 
 #[test]
 fn program_and_its_ci_job_are_golden() {
-    if !has_python() {
-        return;
-    }
+    require_python();
     let dir = ReaderDir::new("program");
     Chapter::read("program").follow(&dir.0, runs_whole_guide());
     let ci = Chapter::read("ci-to-fix");
@@ -106,9 +97,7 @@ fn timeouts_are_golden() {
 /// A fix in an imported module leaves the hashes in the saved plan unchanged.
 #[test]
 fn fix_in_an_imported_module_is_not_taken_for_nondeterminism() {
-    if !has_python() {
-        return;
-    }
+    require_python();
     let chapter = Chapter::read("program");
     let dir = ReaderDir::new("module");
     fs::write(dir.0.join("kv.py"), "#!/usr/bin/python3\nimport service\n").unwrap();

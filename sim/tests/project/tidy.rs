@@ -91,11 +91,10 @@ fn no_debug_or_todo_markers_remain() {
     let mut problems = Vec::new();
     for path in files_with_extension("rs").into_iter().filter(|p| !p.ends_with("tidy.rs")) {
         let text = fs::read_to_string(&path).unwrap();
-        // Other tests in these files run their ignored ones.
-        let has_fixtures =
-            path.ends_with("storm_api.rs") || path.ends_with("tokio/tests/harness.rs");
-        let is_allowed = |marker: &str| marker == "#[ignore" && has_fixtures;
         for (i, line) in text.lines().enumerate() {
+            // `cargo slow-test` runs the slow tier, and other tests run the fixtures.
+            let is_run = line.contains(r#"= "slow"#) || line.contains(r#"= "a fixture"]"#);
+            let is_allowed = |marker: &str| marker == "#[ignore" && is_run;
             if markers.iter().any(|w| line.contains(w) && !is_allowed(w)) {
                 problems.push(format!("{}:{}: {}", relative_path(&path), i + 1, line.trim()));
             }

@@ -24,7 +24,7 @@ fn stdout_text(output: &Output) -> String {
 /// The command prefix of the manual. In this repository, the program prints `cargo` before it.
 const COMMAND_PREFIX: &str = "wavetank ";
 /// The command that runs the tour. It takes no arguments.
-const TOUR_COMMAND: &str = "cargo run --release";
+const TOUR_COMMAND: &str = "cargo run";
 
 fn run_failing_seed(seed: u64) -> Output {
     run_wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
@@ -68,6 +68,16 @@ fn failure_report_of_an_injected_bug_is_golden() {
 
 #[test]
 fn transcripts_in_the_manual_are_golden() {
+    assert_transcripts(|arguments| simulated_program(arguments).is_none());
+}
+
+#[test]
+#[ignore = "slow tier: needs the manual's servers"]
+fn transcripts_of_servers_are_golden() {
+    assert_transcripts(|arguments| simulated_program(arguments).is_some());
+}
+
+fn assert_transcripts(is_selected: impl Fn(&[&str]) -> bool) {
     let tour = pages::find_transcripts(project_root(), TOUR_COMMAND)
         .into_iter()
         .filter(|t| t.arguments.is_empty());
@@ -76,6 +86,9 @@ fn transcripts_in_the_manual_are_golden() {
     assert!(all.len() >= 2);
     for transcript in all {
         let args: Vec<&str> = transcript.arguments.split_whitespace().collect();
+        if !is_selected(&args) || runs_readers_program(&args) {
+            continue;
+        }
         let printed = match args[..] {
             // A study takes half a minute, so use its stored output. `update-results --check`
             // verifies that file.
@@ -83,7 +96,6 @@ fn transcripts_in_the_manual_are_golden() {
                 let result = format!("results/studies/{name}.txt");
                 fs::read_to_string(project_root().join(result)).unwrap()
             }
-            _ if !is_program_available(&args) => continue,
             _ => stdout_text(&run_wavetank(&args)),
         };
         transcript.assert_excerpt_of(&printed);
@@ -118,11 +130,24 @@ fn first_scenario_of_the_manual_injects_two_faults() {
 /// Every complete scenario, study and plan in the manual is valid.
 #[test]
 fn files_in_the_manual_are_accepted() {
-    let path = scratch_dir("manual_files").join("mine.toml").display().to_string();
-    let out = scratch_dir("manual_study").display().to_string();
+    assert!(count_accepted_files("manual_files", |block| !block.contains(PROGRAM_KEY)) >= 4);
+}
+
+#[test]
+#[ignore = "slow tier: needs the manual's servers"]
+fn scenarios_of_servers_in_the_manual_are_accepted() {
+    assert!(count_accepted_files("manual_servers", |block| block.contains(PROGRAM_KEY)) >= 1);
+}
+
+const PROGRAM_KEY: &str = "\nprogram = [\"";
+
+fn count_accepted_files(scratch: &str, is_selected: impl Fn(&str) -> bool) -> usize {
+    let directory = scratch_dir(scratch);
+    let path = directory.join("mine.toml").display().to_string();
+    let out = directory.join("study").display().to_string();
     let mut file_count = 0;
     for (name, page) in pages::read_doc_pages(project_root()) {
-        for block in pages::code_blocks(&page, "toml") {
+        for block in pages::code_blocks(&page, "toml").into_iter().filter(|it| is_selected(it)) {
             let command: &[&str] = match block {
                 plan if plan.starts_with("[plan]") => &["run", "leader_crash", "--plan", &path],
                 part if !part.starts_with("title = ") => continue,
@@ -132,19 +157,12 @@ fn files_in_the_manual_are_accepted() {
                 _ => &["show", &path],
             };
             file_count += 1;
-            let program =
-                block.split("\nprogram = [\"").nth(1).and_then(|rest| rest.split('"').next());
-            if program
-                .is_some_and(|program| !is_installed(program, &format!("a scenario in {name}")))
-            {
-                continue;
-            }
             fs::write(&path, block).unwrap();
             let output = run_wavetank(command);
             assert!(output.status.success(), "{name}: {output:?}\n{block}");
         }
     }
-    assert!(file_count >= 5, "{file_count} files");
+    file_count
 }
 
 /// The picture's comment has the command of the run that it shows, and its violation with the times.
@@ -203,25 +221,15 @@ fn links_paths_and_functions_in_the_manual_exist() {
     }
 }
 
-/// Returns whether the program that a command would simulate, if any, is available.
-fn is_program_available(words: &[&str]) -> bool {
+/// Returns the program that a command would simulate.
+fn simulated_program<'a>(words: &[&'a str]) -> Option<&'a str> {
     let program = words.iter().position(|w| *w == "--").and_then(|at| words.get(at + 1));
-    let program = program.or(words.get(1).filter(|_| words[0] == "check-program"));
-    // A relative path stands for the reader's own program.
-    program.is_none_or(|name| {
-        !name.starts_with("./") && is_installed(name, &format!("`{}`", words.join(" ")))
-    })
+    program.or(words.get(1).filter(|_| words[0] == "check-program")).copied()
 }
 
-/// Returns whether `program` is installed. If not, reports `subject` as skipped. CI installs every
-/// program that the manual uses.
-fn is_installed(program: &str, subject: &str) -> bool {
-    // Exit code 5 means that the program exists, but may make an unsupported system call.
-    let installed = matches!(run_wavetank(&["check-program", program]).status.code(), Some(0 | 5));
-    if !installed {
-        program::report_skipped(&format!("{subject}: {program} is not installed"));
-    }
-    installed
+/// A relative path stands for the reader's own program.
+fn runs_readers_program(words: &[&str]) -> bool {
+    simulated_program(words).is_some_and(|name| name.starts_with("./"))
 }
 
 /// Extracts every `wavetank` command without placeholders from `text`. Skips transcripts, which
@@ -235,7 +243,7 @@ fn extract_commands(text: &str) -> Vec<Vec<String>> {
         let words: Vec<&str> = rest[..end].split_whitespace().collect();
         let placeholder =
             |w: &&str| w.chars().all(|c| c.is_ascii_uppercase()) || w.contains(['<', '[']);
-        if !words.is_empty() && !words.iter().any(placeholder) && is_program_available(&words) {
+        if !words.is_empty() && !words.iter().any(placeholder) && !runs_readers_program(&words) {
             found.push(words.iter().map(|w| (*w).to_string()).collect());
         }
     }
@@ -262,6 +270,7 @@ const LONG_STUDIES: [&str; 5] =
     ["timeout_table", "metastorage_apart", "lost_leases", "snapshot_elections", "wal_bloat"];
 
 #[test]
+#[ignore = "slow tier: needs the manual's servers"]
 fn every_printed_command_runs() {
     let run_report = stdout_text(&run_wavetank(&["run", "leader_crash", "--seed", "1"]));
     let failing = fs::read_to_string(project_root().join("sim/tests/golden/vote_before_fsync.txt"));

@@ -8,12 +8,11 @@ use crate::program::{run_json, scratch_dir};
 use crate::studies::probe::{is_empty_dir, signal_and_wait, spawn_until_created};
 
 #[test]
+#[ignore = "slow tier: needs network namespaces"]
 fn both_sides_get_the_same_kills_and_changes() {
     let dir = scratch_dir("compare");
-    // Without this, `compare` falls back to loopback where it cannot create network namespaces.
-    let links = std::env::var_os("CI_REQUIRE_TOOLS").map_or("", |_| "--links namespaces");
     let line = format!("compare {} --runs 2 --kills 3 --steady 3s --rate 40/s", dir.display());
-    let report = run_json(&format!("{line} {links}")).remove(0);
+    let report = run_json(&format!("{line} --links namespaces")).remove(0);
     assert!(is_empty_dir(&dir));
     assert!(report["profile"].as_str().unwrap().contains("Measured on "));
     assert!(report["profile"].as_str().unwrap().contains("[disk_burst_length]"));

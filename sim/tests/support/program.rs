@@ -4,23 +4,12 @@
 //! hand.
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
 
 use crate::update;
-
-/// Reports that a test skips something because a tool is missing. Under `.ci/run`, which sets
-/// `CI_REQUIRE_TOOLS`, it fails the test instead.
-pub fn report_skipped(reason: &str) {
-    assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "CI may not skip this: {reason}");
-    let thread = std::thread::current();
-    let line = format!("SKIPPED  {}: {reason}\n", thread.name().unwrap_or("a test"));
-    // The test harness captures `eprintln!` and discards it when the test passes.
-    std::io::stderr().write_all(line.as_bytes()).unwrap();
-}
 
 /// The `PATH` of simulated programs in tests, so that a developer's own Python does not change them.
 pub const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -6,7 +6,7 @@ use std::fs;
 
 use crate::pages;
 use crate::program::project_root;
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 use crate::test_dir::TestDir;
 
 /// The interpreter in the shebang lines of these tests and of the manual, whatever is on `PATH`.
@@ -237,9 +237,7 @@ fn server_that_cannot_restart_after_a_fault_fails() {
 
 #[test]
 fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
-    if !tool_works(&[PYTHON, "--version"]) {
-        return;
-    }
+    require_tool(&[PYTHON, "--version"]);
     let dir = TestDir::new("hangs");
     dir.write_file("store.py", HTTP_STORE_SCRIPT);
     // Without `sync`, the final power loss could remove the lock file, which would end the hang.
@@ -334,9 +332,7 @@ http.server.ThreadingHTTPServer((sys.argv[1], 8080), Store).serve_forever()
 
 #[test]
 fn store_without_fsync_fails_at_any_duration() {
-    if !tool_works(&[PYTHON, "--version"]) {
-        return;
-    }
+    require_tool(&[PYTHON, "--version"]);
     let dir = TestDir::new("fsync");
     dir.write_file("store.py", HTTP_STORE_SCRIPT);
     let storm = |more: &str, fsync_mode: &str| {
@@ -355,9 +351,7 @@ fn store_without_fsync_fails_at_any_duration() {
 
 #[test]
 fn misconfiguration_is_reported_and_stops_the_storm() {
-    if !tool_works(&[PYTHON, "--version"]) {
-        return;
-    }
+    require_tool(&[PYTHON, "--version"]);
     let dir = TestDir::new("setup");
     dir.write_file("store.py", HTTP_STORE_SCRIPT).write_file("seed.txt", "x");
     for (options, address, cause) in [
@@ -416,10 +410,9 @@ fn storm_supports_sweep_options() {
 }
 
 #[test]
+#[ignore = "slow tier: needs redis"]
 fn client_in_the_manual_detects_redis_without_persistence() {
-    if !tool_works(&["redis-server", "--version"]) {
-        return;
-    }
+    require_tool(&["redis-server", "--version"]);
     let page = fs::read_to_string(project_root().join("sim/docs/clients.md")).unwrap();
     let dir = TestDir::new("manual");
     dir.write_file("client", pages::code_blocks(&page, "bash")[0]);

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use crate::program::{project_root, scratch_dir};
-use crate::programs::syscalls::tool_works;
+use crate::programs::syscalls::require_tool;
 use crate::seeds::search_from_recorded_seed;
 use crate::test_dir::{CommandOutput, TestDir};
 
@@ -384,10 +384,9 @@ fn a_failure_that_the_server_reports_is_not_service() {
 }
 
 #[test]
+#[ignore = "slow tier: needs redis"]
 fn consumers_and_clients_that_cannot_restart_pass_on_a_correct_server() {
-    if !tool_works(&["redis-server", "--version"]) {
-        return;
-    }
+    require_tool(&["redis-server", "--version"]);
     let dir = TestDir::new("recovery_redis");
     dir.write_file("client", include_str!("recovery/redis_client.bash"));
     for (style, clients, phrase) in [

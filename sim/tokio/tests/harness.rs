@@ -8,38 +8,38 @@ use crate::register::{Bug, client, server};
 use crate::support::{ms, on_host};
 
 #[test]
-#[ignore = "another test runs it"]
-fn failing() {
+#[ignore = "a fixture"]
+fn fixture_failing() {
     server(Bug::NoDirectorySync).client(client).run();
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn passing() {
+#[ignore = "a fixture"]
+fn fixture_passing() {
     server(Bug::None).client(client).run();
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn exiting() {
+#[ignore = "a fixture"]
+fn fixture_exiting() {
     on_host(|| async { std::process::exit(0) }).run();
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn deadlocked() {
+#[ignore = "a fixture"]
+fn fixture_deadlocked() {
     on_host(|| async { std::thread::park() }).run();
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn with_madsim_files() {
+#[ignore = "a fixture"]
+fn fixture_with_madsim_files() {
     crate::madsim_code::boot_counter().run();
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn weak() {
+#[ignore = "a fixture"]
+fn fixture_weak() {
     let sim = || server(Bug::None).seeds(0..2);
     sim().client(|_| async { Ok(()) }).run();
     sim()
@@ -57,8 +57,8 @@ fn weak() {
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn with_panic_hook() {
+#[ignore = "a fixture"]
+fn fixture_with_panic_hook() {
     on_host(|| async {
         drop(tokio::spawn(async {
             std::panic::set_hook(Box::new(|_| {}));
@@ -69,8 +69,8 @@ fn with_panic_hook() {
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn lenient() {
+#[ignore = "a fixture"]
+fn fixture_lenient() {
     on_host(|| async { drop(tokio::spawn(async { panic!("two leaders") })) })
         .allow_task_panics()
         .run();
@@ -85,20 +85,20 @@ fn lenient() {
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn with_logger() {
+#[ignore = "a fixture"]
+fn fixture_with_logger() {
     on_host(|| async { tracing_subscriber::fmt().init() }).run();
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn deadlocked_in_madsim() {
+#[ignore = "a fixture"]
+fn fixture_deadlocked_in_madsim() {
     on_host(|| async { drop(madsim::task::spawn(async { std::thread::park() })) }).run();
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn polling() {
+#[ignore = "a fixture"]
+fn fixture_polling() {
     on_host(|| async {
         loop {
             std::thread::sleep(ms(1))
@@ -108,8 +108,8 @@ fn polling() {
 }
 
 #[test]
-#[ignore = "another test runs it"]
-fn with_exiting_panic_hook() {
+#[ignore = "a fixture"]
+fn fixture_with_exiting_panic_hook() {
     on_host(|| async {
         let previous = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
@@ -123,8 +123,9 @@ fn with_exiting_panic_hook() {
 
 /// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
 fn run(subject: &str, variables: &str) -> (bool, String) {
-    let line =
-        format!("{variables} \"$0\" --ignored --exact --show-output harness::{subject} 2>&1");
+    let line = format!(
+        "{variables} \"$0\" --ignored --exact --show-output harness::fixture_{subject} 2>&1"
+    );
     let test = std::env::current_exe().unwrap();
     let output = Command::new("sh").args(["-c", &line]).arg(test).output().unwrap();
     (output.status.success(), String::from_utf8_lossy(&output.stdout).into())
@@ -143,7 +144,7 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
     assert!(read("output  ").contains("n1  stored 1\n"));
     let [seed, plan] = values(&output, "rerun  ")[..] else { panic!("{output}") };
     assert!(seed.contains("--cfg madsim"));
-    assert!(seed.ends_with(" harness::failing -- --exact --include-ignored"));
+    assert!(seed.ends_with(" harness::fixture_failing -- --exact --include-ignored"));
     let replay = |command: &str| run("failing", command.split_once(" cargo test ").unwrap().0).1;
     // The violation and its operations. The timelines differ, since only the replay explains its own power loss.
     let report = |output: &str| {

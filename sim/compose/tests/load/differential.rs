@@ -10,6 +10,7 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow tier: needs docker-compose"]
 fn long_and_short_syntaxes_with_profiles() {
     for profiles in ["", "other,debug", "*"] {
         assert_agrees(
@@ -20,18 +21,21 @@ fn long_and_short_syntaxes_with_profiles() {
 }
 
 #[test]
+#[ignore = "slow tier: needs docker-compose"]
 fn variables() {
     assert_agrees(&fixture("variables"), &[]);
     assert_agrees(&fixture("variables"), &[("SET", "outer"), ("COMPOSE_PROJECT_NAME", "other")]);
 }
 
 #[test]
+#[ignore = "slow tier: needs docker-compose"]
 fn override_extends_and_include() {
     assert_agrees(&fixture("merge"), &[]);
     assert_agrees(&fixture("merge"), &[("COMPOSE_FILE", "compose.yaml"), ("TAG", "outer")]);
 }
 
 #[test]
+#[ignore = "slow tier: needs docker-compose"]
 fn bom_and_crlf() {
     let yaml = "\u{feff}services:\r\n  api:\r\n    image: api:$TAG\r\n";
     assert_agrees(
@@ -41,6 +45,7 @@ fn bom_and_crlf() {
 }
 
 #[test]
+#[ignore = "slow tier: needs docker-compose"]
 fn layouts_that_compose_tolerates() {
     for command in [
         "[\n      a,\n    ]",

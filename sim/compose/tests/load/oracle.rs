@@ -8,23 +8,13 @@ use std::time::Duration;
 use compose::{Condition, Healthcheck, Mount, MountSource, Restart, Service};
 use serde_json::Value;
 
-fn program() -> Option<PathBuf> {
-    std::env::var_os("DOCKER_COMPOSE").map(PathBuf::from).or_else(|| {
-        let path = std::env::var_os("PATH")?;
-        std::env::split_paths(&path).map(|it| it.join("docker-compose")).find(|it| it.is_file())
-    })
-}
-
 /// Loads the project in `directory` and compares every field of every service.
 pub fn assert_agrees(directory: &Path, variables: &[(&str, &str)]) {
     let variables: BTreeMap<_, _> =
         variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let project = compose::load(&[directory.to_owned()], &variables).unwrap();
-    let Some(program) = program() else {
-        assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "install docker-compose");
-        eprintln!("skipped: docker-compose is not on the PATH, and DOCKER_COMPOSE is not set");
-        return;
-    };
+    let program = std::env::var_os("DOCKER_COMPOSE");
+    let program = program.expect("set DOCKER_COMPOSE to the path of docker-compose");
     let output = Command::new(program)
         .args(["config", "--format", "json"])
         .current_dir(directory)

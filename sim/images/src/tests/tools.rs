@@ -31,14 +31,8 @@ fn assert_same(image: &Image, id: NodeId, real: &Path) {
 }
 
 #[test]
+#[ignore = "slow tier: needs umoci and skopeo"]
 fn the_tree_equals_that_of_umoci() {
-    for tool in ["umoci", "skopeo"] {
-        if Command::new(tool).arg("--version").output().is_err() {
-            assert!(std::env::var_os("CI_REQUIRE_TOOLS").is_none(), "install {tool}");
-            eprintln!("skipped: {tool} is not installed");
-            return;
-        }
-    }
     let sandbox = Sandbox::new();
     let layers = [
         "usr/lib/a=1 lib->usr/lib etc/old=2 etc/sub/old=3 gone/a=4 file=5 directory/a=6",
