@@ -10,7 +10,12 @@ releases=(
     b5ddb177db75956f471a7389d46a95aada6059b0
     f94f6b12bab7dc66edc0b58a3c35f3ae8ab6cad7
     fc6327efefe4749f791b0faf1461f7fafbd122ea
+    c9522820b8c10e4dde8126cf117750a63769cfce
 )
+
+# The Cargo profile of the simulator and its tests, and the program under test.
+export CI_PROFILE=${CI_PROFILE:-dev}
+export WAVETANK=${WAVETANK:-${ci_dir%/*}/target/${CI_PROFILE/dev/debug}/wavetank}
 
 # fail MESSAGE: prints MESSAGE and exits with 1.
 fail() {
@@ -85,4 +90,18 @@ install_packages() {
 # so they run one at a time.
 conda_create() {
     flock --close "$ci_dir" micromamba create --quiet --yes --prefix "$1" --channel conda-forge "${@:2}"
+}
+
+# steps_for_paths: reads the names of changed files, and prints the steps that .ci/slow-paths selects for them.
+steps_for_paths() {
+    awk '
+        NR == FNR { if (NF && !/^#/) rules[++count] = $0; next }
+        {
+            for (i = 1; i <= count; i++) {
+                split(rules[i], sides, / *: */)
+                if (!(i in matched) && $0 ~ "^(" sides[1] ")") matched[i] = sides[2]
+            }
+        }
+        END { for (i in matched) print matched[i] }
+    ' "$ci_dir/slow-paths" - | xargs --no-run-if-empty printf '%s\n' | sort -u
 }

@@ -65,7 +65,7 @@ SWEPT_CPU_SECONDS = 3.0
 COMMAND_CPU_SECONDS = 1.0
 WALL_SECONDS_MAX = 600
 
-COMMAND_PREFIX = re.compile(r"(?:\$ )?(?:(?:cargo )?(?:wavetank|tank) (?!=)|cargo run --release *(?=#|$))")
+COMMAND_PREFIX = re.compile(r"(?:\$ )?(?:(?:cargo )?(?:wavetank|tank) (?!=)|cargo run(?: --release)? *(?=#|$))")
 # These measure the real machine, contact other machines or wait for a debugger.
 REAL_WORLD_WORDS = frozenset({"probe", "compare", "--gdb", "--break-on"})
 OUTPUT_FLAGS = frozenset({"--save", "--out", "--keep-plan"})

@@ -24,7 +24,7 @@ export function scratch(name) {
 
 /** Runs wavetank with the words of `line` followed by `more`, asserts that it exits with `code`, and returns stdout. */
 export function wavetank(code, line, ...more) {
-  const done = spawnSync("target/release/wavetank", [...line.split(" "), ...more], { encoding: "utf8" });
+  const done = spawnSync(process.env.WAVETANK, [...line.split(" "), ...more], { encoding: "utf8" });
   assert.equal(done.status, code, `${line}\n${done.error ?? done.stdout + done.stderr}`);
   return done.stdout;
 }

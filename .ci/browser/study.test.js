@@ -34,7 +34,7 @@ looks(report("tune", 0, "tune --for tikv --rate 10/s --seeds 0..3", "--out", scr
 // Whether `compare` meets its targets depends on the host, so exit code 5 is accepted too.
 const compared = scratch("compare.html");
 const small = "compare --runs 2 --kills 2 --steady 2s --slower-syncs 0ms --slower-links 0ms --report".split(" ");
-const done = spawnSync("target/release/wavetank", [...small, compared], { encoding: "utf8" });
+const done = spawnSync(process.env.WAVETANK, [...small, compared], { encoding: "utf8" });
 assert.ok([0, 5].includes(done.status), done.stderr);
 
 looks(compared, async (page) => assert.equal(await page.locator("main tbody tr").count(), 5));

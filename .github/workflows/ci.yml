@@ -1,4 +1,5 @@
-# The gate for every change, and `.ci/run --full` once a week and before a release.
+# The gate for every change, with the slow steps that a pull request can affect. All slow steps run every night,
+# with fresh seeds, and before a release.
 name: CI
 
 on:
@@ -6,10 +7,10 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 3 * * 1"
+    - cron: "17 3 * * *"
   workflow_call:
     inputs:
-      full:
+      release:
         type: boolean
         required: true
 
@@ -23,7 +24,7 @@ concurrency:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 300
     # The tests run the servers of Debian 12, and need network namespaces and `perf trace`.
     container:
       image: rust:1.95.0-bookworm
@@ -45,7 +46,23 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
           apt-get install -qq -y python3-pip python3-venv default-jdk-headless
-      - run: .ci/run --keep-going ${{ (inputs.full || github.event_name == 'schedule') && '--full' || '' }}
+      # The builds of dependencies. Pull requests read what main has saved, and a release starts from nothing.
+      - uses: Swatinem/rust-cache@v2
+        if: ${{ !inputs.release }}
+        with:
+          key: ${{ github.event_name == 'schedule' && 'release' || 'dev' }}
+          workspaces: |
+            . -> target
+            . -> target/real
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - name: Run CI
+        env:
+          MODE: >-
+            ${{ inputs.release && '--release'
+            || github.event_name == 'schedule' && '--nightly'
+            || github.event_name == 'pull_request' && format('--full --since {0}', github.event.pull_request.base.sha)
+            || '' }}
+        run: echo "$MODE" | xargs .ci/run --keep-going
       - uses: actions/upload-artifact@v7
         if: failure()
         with:

@@ -12,7 +12,7 @@ jobs:
   ci:
     uses: ./.github/workflows/ci.yml
     with:
-      full: true
+      release: true
 
   package:
     runs-on: ubuntu-24.04

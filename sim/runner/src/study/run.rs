@@ -130,9 +130,8 @@ impl<'a> ValidatedStudy<'a> {
     #[doc(hidden)]
     pub fn result_of_other_build(&self) -> Option<StudyResult> {
         let rows = StudyStore::read_other_build(&self.results_dir)?;
-        let has_cell = |cell: &String| {
-            self.seeds.clone().all(|seed| rows.contains_key(&(cell.clone(), seed)))
-        };
+        let has_cell =
+            |cell: &String| self.seeds.clone().all(|seed| rows.contains_key(&(cell.clone(), seed)));
         self.cell_hashes.iter().all(has_cell).then(|| self.aggregate(&rows))
     }
 
