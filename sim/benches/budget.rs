@@ -110,11 +110,7 @@ impl BenchRunner {
             let total = instructions::count_instructions(index, row.seed_count, named)
                 .map_err(|why| count_error = Some(why));
             let instructions = total.ok().map(|total| total / row.seed_count);
-            print(&table::format_row(
-                row.name,
-                row.cpu_time_budget,
-                &SeedCost { instructions, ..figures },
-            ));
+            print(&table::format_row(row.name, &SeedCost { instructions, ..figures }));
         }
         Ok((peak.unwrap_or(0), count_error))
     }

@@ -15,8 +15,6 @@ pub struct BenchRow<'a> {
     pub scenario: &'a str,
     pub overrides: &'a [(&'a str, &'a str)],
     pub seed_count: u64,
-    /// The target CPU time per seed.
-    pub cpu_time_budget: &'a str,
     /// Whether CI also counts this row's instructions, which takes a few seconds.
     pub checked_in_ci: bool,
 }
@@ -24,14 +22,7 @@ pub struct BenchRow<'a> {
 impl<'a> BenchRow<'a> {
     /// Creates a row for a scenario without overrides.
     pub const fn new(scenario: &'a str, seed_count: u64) -> BenchRow<'a> {
-        BenchRow {
-            name: scenario,
-            scenario,
-            overrides: &[],
-            seed_count,
-            cpu_time_budget: "",
-            checked_in_ci: false,
-        }
+        BenchRow { name: scenario, scenario, overrides: &[], seed_count, checked_in_ci: false }
     }
 
     const fn with_overrides(
@@ -40,10 +31,6 @@ impl<'a> BenchRow<'a> {
         overrides: &'a [(&'a str, &'a str)],
     ) -> BenchRow<'a> {
         BenchRow { name, overrides, ..self }
-    }
-
-    const fn with_budget(self, cpu_time_budget: &'a str) -> BenchRow<'a> {
-        BenchRow { cpu_time_budget, ..self }
     }
 
     const fn also_run_in_ci(self) -> BenchRow<'a> {
@@ -60,7 +47,7 @@ pub const BENCH_ROWS: &[BenchRow<'static>] = &[
     BenchRow::new("snapshot_starves_heartbeat", 1),
     BenchRow::new("fsync_stall_loses_lease", 1),
     BenchRow::new("interval_bloats_wal", 1),
-    BenchRow::new("swarm", 10).with_budget("30 ms").also_run_in_ci(),
+    BenchRow::new("swarm", 10).also_run_in_ci(),
     BenchRow::new("swarm_broker", 3).also_run_in_ci(),
     BenchRow::new("swarm_busy", 3),
     BenchRow::new("swarm_calm", 3),
@@ -69,16 +56,11 @@ pub const BENCH_ROWS: &[BenchRow<'static>] = &[
     BenchRow::new("swarm_three", 3),
     BenchRow::new(FAULT_FREE_SCENARIO, 50)
         .with_overrides("start-up of a seed", MINIMAL_RUN_OVERRIDES)
-        .with_budget("0.2 ms")
         .also_run_in_ci(),
     BenchRow::new(FAULT_FREE_SCENARIO, 10)
         .with_overrides("five idle nodes, 10 s", IDLE_OVERRIDES)
-        .with_budget("4 ms")
         .also_run_in_ci(),
-    BenchRow::new(FAULT_FREE_SCENARIO, 2)
-        .with_overrides("10,000 proposals", &[])
-        .with_budget("80 ms")
-        .also_run_in_ci(),
+    BenchRow::new(FAULT_FREE_SCENARIO, 2).with_overrides("10,000 proposals", &[]).also_run_in_ci(),
     BenchRow::new(FAULT_FREE_SCENARIO, 1).with_overrides(
         "ten times the log",
         &[("count", "100000"), ("cluster.config.snapshot_every", "1000000")],
@@ -91,6 +73,5 @@ pub const BENCH_ROWS: &[BenchRow<'static>] = &[
     BenchRow::new(FAULTS_SCENARIO, 2)
         .with_overrides("ten times the faults", &[("fault.0.times", "200")]),
     BenchRow::new("sim/benches/brokers.toml", 1)
-        .with_overrides("50,000 records/s into five brokers, 10 s", &[])
-        .with_budget("2 s"),
+        .with_overrides("50,000 records/s into five brokers, 10 s", &[]),
 ];

@@ -9,8 +9,8 @@ const CHANGE_THRESHOLD_PERCENT: f64 = 3.0;
 
 /// The table's header.
 pub const TABLE_HEADER: &str = "\
-| one seed of | CPU time | budget | instructions (thousands) | per message | per fsync | per poll |
-| --- | ---: | ---: | ---: | ---: | ---: | ---: |";
+| one seed of | CPU time | instructions (thousands) | per message | per fsync | per poll |
+| --- | ---: | ---: | ---: | ---: | ---: |";
 
 /// The cost of one seed.
 pub struct SeedCost {
@@ -21,7 +21,7 @@ pub struct SeedCost {
 }
 
 /// Formats one row of the table.
-pub fn format_row(name: &str, budget: &str, cost: &SeedCost) -> String {
+pub fn format_row(name: &str, cost: &SeedCost) -> String {
     let per = |count: u64| {
         let each = cost.instructions.and_then(|thousands| thousands.checked_div(count));
         each.map_or("-".to_string(), |each| each.to_string())
@@ -29,7 +29,7 @@ pub fn format_row(name: &str, budget: &str, cost: &SeedCost) -> String {
     let time = cost.cpu_time;
     let thousands = per(1000);
     let parts = cost.messages_fsyncs_polls.map(per).join(" | ");
-    format!("| {name} | {time:.2?} | {budget} | {thousands} | {parts} |")
+    format!("| {name} | {time:.2?} | {thousands} | {parts} |")
 }
 
 /// Describes how `instructions` differs from the named row of the saved table. Returns `None` if
@@ -37,7 +37,7 @@ pub fn format_row(name: &str, budget: &str, cost: &SeedCost) -> String {
 pub fn describe_change(saved: &str, name: &str, instructions: u64) -> Option<String> {
     let cells = saved.lines().map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
     let row = cells.into_iter().find(|cells| cells.get(1) == Some(&name));
-    let Some(before) = row.and_then(|cells| cells.get(4)?.parse::<u64>().ok()) else {
+    let Some(before) = row.and_then(|cells| cells.get(3)?.parse::<u64>().ok()) else {
         return Some(format!("{name}: the saved table has no instruction count for this row"));
     };
     let now = instructions / 1000;

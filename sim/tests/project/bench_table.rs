@@ -11,10 +11,9 @@ fn changes_above_three_percent_are_reported() {
     let instructions = Some(200_000_000);
     let row = format_row(
         "swarm",
-        "30 ms",
         &SeedCost { cpu_time, instructions, messages_fsyncs_polls: [1000, 0, 50_000] },
     );
-    assert_eq!(row, "| swarm | 5.00ms | 30 ms | 200000 | 200000 | - | 4000 |");
+    assert_eq!(row, "| swarm | 5.00ms | 200000 | 200000 | - | 4000 |");
     let baseline = format!("{TABLE_HEADER}\r\n{row}\r\n");
     let report = |benchmark, instructions| {
         describe_change(&baseline, benchmark, instructions).unwrap_or_default()
