@@ -8,7 +8,6 @@ The results are added to found/ARM.json after each search, and searches that are
 
 import argparse
 import fcntl
-import itertools
 import json
 import os
 import statistics
@@ -23,12 +22,12 @@ from search import ROOT, RUNS_MAX, Bug, Search, has_symptom, open_subject, run_o
 
 HERE = Path(__file__).resolve().parent
 WAVETANK = os.environ.get("WAVETANK", str(ROOT / "target/release/wavetank"))
-# `released` needs WAVETANK to be a build of fc6327ef. `seeds` is this build without the search.
-ARMS = ["released", "seeds", "search"]
+# `seeds` runs plain seeds, and `search` also aims faults.
+ARMS = ["seeds", "search"]
 # By set of bugs: the CPU seconds of a search, and the number of searches.
 BUDGETS = {"tuned": (180, 3), "working": (180, 3), "untouched": (600, 2)}
 CONTROL_SECONDS = 180
-# The comparison of times leaves out the bugs that the earlier arm finds sooner than this.
+# The comparison of times leaves out the bugs that plain seeds find sooner than this.
 HARD_SECONDS = 30
 
 # By bug: the lists of searches of `faulty` and `fixed`.
@@ -121,14 +120,13 @@ def table_row(name: str, bug: Bug, found: dict[str, Found]) -> list[str]:
     return [*cells, *([f"{len(it.with_symptom)}, {it.other_alarms} in {it.runs}" for it in controls] or [""])]
 
 
-def print_ratios(bugs: dict[str, Bug], found: dict[str, Found]) -> None:
-    """Compares the mean times of two arms, as a geometric mean over the bugs that take the earlier arm long."""
-    for earlier, later in itertools.combinations(ARMS, 2):
-        pairs = [[scored_searches(found[arm], name, bug) for arm in [earlier, later]] for name, bug in bugs.items()]
-        times = [(mean_seconds(old), mean_seconds(new)) for old, new in pairs if old and new]
-        if ratios := [new / old for old, new in times if old > HARD_SECONDS]:
-            mean = statistics.geometric_mean(ratios)
-            print(f"{later} against {earlier}: {mean:.2f} of the time, over {len(ratios)} bugs above {HARD_SECONDS} s")
+def print_ratio(bugs: dict[str, Bug], found: dict[str, Found]) -> None:
+    """Compares the mean times of the arms, as a geometric mean over the bugs that take plain seeds long."""
+    pairs = [[scored_searches(found[arm], name, bug) for arm in ARMS] for name, bug in bugs.items()]
+    times = [(mean_seconds(plain), mean_seconds(aimed)) for plain, aimed in pairs if plain and aimed]
+    if ratios := [aimed / plain for plain, aimed in times if plain > HARD_SECONDS]:
+        mean = statistics.geometric_mean(ratios)
+        print(f"search against seeds: {mean:.2f} of the time, over {len(ratios)} bugs above {HARD_SECONDS} s")
 
 
 def print_tables(bugs: dict[str, Bug]) -> None:
@@ -138,9 +136,9 @@ def print_tables(bugs: dict[str, Bug]) -> None:
         names = [name for name, bug in bugs.items() if bug["set_of_bugs"] == group]
         rows = [columns, ["---"] * len(columns), *(table_row(name, bugs[name], found) for name in names)]
         print(f"\n{group}\n\n" + "\n".join("| " + " | ".join(row) + " |" for row in rows) + "\n")
-        print_ratios({name: bugs[name] for name in names}, found)
+        print_ratio({name: bugs[name] for name in names}, found)
     print("\nall\n")
-    print_ratios(bugs, found)
+    print_ratio(bugs, found)
 
 
 def main() -> int:

@@ -69,9 +69,6 @@ def open_subject(wavetank: str, bug: Bug, version: str) -> Iterator[Subject]:
             return
         scenario = f"{work}/storm.toml"
         options = ["--speaks", "redis", "--port", "7000", *bug.get("storm", []), "--seed", "0", "--save", scenario]
-        # The clients of fc6327ef can only use the first host.
-        if b"--spread-clients" not in subprocess.check_output([wavetank, "help", "storm"]):
-            options = [option for option in options if option != "--spread-clients"]
         server = [f"{prefix}/bin/server", *bug.get("arguments", [])]
         subprocess.run([wavetank, "storm", *options, "--", *server], cwd=ROOT, capture_output=True, check=False)
         yield Subject(wavetank, [scenario], ROOT)
