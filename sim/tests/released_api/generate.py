@@ -133,6 +133,9 @@ class Workspace:
             if member["visibility"] != "public":
                 continue
             use = member["inner"].get("use")
+            # The JSON keeps the re-export of a hidden item, but not the item.
+            if use and not any(str(use["id"]) in crate.json[table] for table in ("index", "paths")):
+                continue
             path = f"{prefix}::{(use or member)['name']}"
             found = self.resolve(crate, use["id"]) if use else (crate, member)
             if found is None:
@@ -154,6 +157,8 @@ class Workspace:
 
     def name(self, crate: Crate, item_id: int) -> str:
         """Returns a public path for an id in `crate`'s JSON."""
+        if str(item_id) not in crate.json["paths"]:
+            raise UnnameableError("a hidden item")
         key = crate.key(item_id)
         definition = key[0].split("::")
         if definition[0] not in self.crates:
@@ -241,8 +246,11 @@ class Printer:
             return name + self.call(body["inputs"], body["output"])
         arguments = [self.argument(argument) for argument in body.get("args", [])]
         for constraint in body.get("constraints", []):
-            value = self.type(constraint["binding"]["equality"]["type"])
-            arguments.append(f"{constraint['name']} = {value}")
+            kind, binding = variant_of(constraint["binding"])
+            if kind == "equality":
+                arguments.append(f"{constraint['name']} = {self.type(binding['type'])}")
+            else:
+                arguments.append(f"{constraint['name']}: {self.bounds(binding)}")
         return name + angled([*arguments, *extra])
 
     def argument(self, node: Json) -> str:
