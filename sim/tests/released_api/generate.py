@@ -8,7 +8,8 @@ Each line of the output is one item that compiles only while the API that it nam
 with the release. Items hidden from the docs are included if the JSON has them.
 An item of an internal crate is included only where another crate re-exports it.
 
-Not checked: types that have no public path, enum discriminants and the values of constants.
+Not checked: types that have no public path, generic methods that take one, enum
+discriminants and the values of constants.
 """
 
 import json
@@ -32,6 +33,8 @@ PRELUDE = frozenset(
 )
 # Traits that stable code cannot or need not name in a bound.
 IGNORED_TRAITS = frozenset({"Drop", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"})
+# Traits with a hidden required method, which the JSON omits. Users cannot implement them.
+SEALED_TRAITS = frozenset({"wavetank_tokio::net::ToSocketAddrs", "wavetank_tokio::sim::HostResult"})
 
 
 class UnnameableError(Exception):
@@ -60,6 +63,10 @@ def dependency_path(definition: list[str]) -> str:
     if crate == "madsim":
         return "::".join([crate, *(m for m in modules if m != "sim"), name])
     if crate == "tokio":
+        # These define their items in private modules.
+        for public in ("io", "task"):
+            if public in modules:
+                return f"tokio::{public}::{name}"
         return "::".join(definition)
     return f"{crate.removesuffix('_core')}::{name}"
 
@@ -139,7 +146,9 @@ class Workspace:
             path = f"{prefix}::{(use or member)['name']}"
             found = self.resolve(crate, use["id"]) if use else (crate, member)
             if found is None:
-                yield Export(path, crate, None)
+                # What a dependency's glob exports is that dependency's promise.
+                if not use["is_glob"]:
+                    yield Export(path, crate, None)
             elif use and use["is_glob"]:
                 yield from self.walk(prefix, *found)
             else:
@@ -421,7 +430,8 @@ def trait_checks(printer: Printer, path: str, item: Json) -> Iterator[str]:
     required = [text for text, is_required in definitions if is_required]
     supertraits = printer.bounds(trait["bounds"])
     where = f" where Self: {supertraits}" if supertraits else ""
-    for body in dict.fromkeys([" ".join(required), " ".join(text for text, _ in definitions)]):
+    bodies = [" ".join(required), " ".join(text for text, _ in definitions)]
+    for body in dict.fromkeys([] if path in SEALED_TRAITS else bodies):
         header = f"impl<X: {path}> {path} for {UNIQUE}<X>{where}"
         yield f"struct {UNIQUE}<X>(X); {header} {{ {body} }}"
     if supertraits:
@@ -484,10 +494,11 @@ def impl_checks(workspace: Workspace, crate: Crate) -> Iterator[str]:
                 continue
         except UnnameableError:
             continue
-        for member in members:
-            yield member_check(printer, impl, member)
+        yield from filter(None, (member_check(printer, impl, member) for member in members))
     for (self_type, generics), bounds in traits.items():
         output = f" -> impl {' + '.join(sorted(bounds))}"
+        if self_type == "str" or (self_type.startswith("[") and ";" not in self_type):
+            self_type, output = f"&'static {self_type}", f" -> &'static ({output[4:]} + ?Sized)"
         yield f"{generics.signature(UNIQUE, f'x: {self_type}', output)} {{ x }}"
 
 
@@ -509,7 +520,7 @@ def associated_types(printer: Printer, members: list[Json]) -> tuple[str, ...]:
     )
 
 
-def member_check(printer: Printer, impl: Json, member: Json) -> str:
+def member_check(printer: Printer, impl: Json, member: Json) -> str | None:
     """Uses one method or constant of an inherent impl."""
     path = f"<{printer.self_type}>::{member['name']}"
     kind, body = variant_of(member["inner"])
@@ -518,6 +529,9 @@ def member_check(printer: Printer, impl: Json, member: Json) -> str:
             return call_check(printer, path, body, impl["generics"])
         return f"const _: {printer.type(body['type'])} = {path};"
     except UnnameableError:
+        if kind == "function" and any(param["kind"].get("type") for param in body["generics"]["params"]):
+            # Its type parameters cannot be inferred without a call.
+            return None
         return f"{printer.generics(impl['generics']).signature(UNIQUE, '')} {{ let _ = {path}; }}"
 
 

@@ -4,263 +4,262 @@ const _: [(&'static str, &'static str); 6] = <kernel::claims::accept::ClaimAgree
 const _: [kernel::saved_plans::PlanReplayStatus; 7] = <kernel::saved_plans::PlanReplayStatus>::ALL;
 const fn c2(a0: kernel::saved_plans::PlanReplayStatus) -> &'static str { <kernel::saved_plans::PlanReplayStatus>::word(a0) }
 fn c3() { let _ = <kernel::shrink::Shrinker>::run; }
-fn c4() { let _ = <kernel::sweep::LockedSweep<'_>>::run; }
-fn c5() { let _ = <kernel::sweep::SweepTally>::is_excused; }
-fn c6(a0: &'static seed::registry::Registry) -> kernel::library::Library { <kernel::library::Library>::builtin(a0) }
-fn c7(a0: &'static seed::registry::Registry) -> kernel::library::Library { <kernel::library::Library>::discover(a0) }
-fn c8(a0: &'static seed::registry::Registry) -> kernel::session::Session { <kernel::session::Session>::new(a0) }
-fn c9(a0: &[f64]) -> Option<kernel::study::statistics::SummaryStatistics> { <kernel::study::statistics::SummaryStatistics>::of(a0) }
-fn c10(a0: &[f64], a1: f64) -> Option<kernel::study::statistics::SummaryStatistics> { <kernel::study::statistics::SummaryStatistics>::of_bounded(a0, a1) }
-fn c11(a0: &kernel::cause::BranchPoint) -> (f64, f64, f64) { <kernel::cause::BranchPoint>::failure_rate(a0) }
-fn c12(a0: &kernel::cause::CauseSearchConfig) -> u64 { <kernel::cause::CauseSearchConfig>::max_instants(a0) }
-fn c13(a0: &kernel::changes::RunOverrides) -> String { <kernel::changes::RunOverrides>::to_shell_arguments(a0) }
-fn c14(a0: &kernel::changes::RunOverrides) -> Vec<String> { <kernel::changes::RunOverrides>::to_arguments(a0) }
-fn c15(a0: &kernel::claims::accept::Spread) -> bool { <kernel::claims::accept::Spread>::is_narrow(a0) }
-fn c16(a0: &kernel::library::Library) -> Option<std::path::PathBuf> { <kernel::library::Library>::results_dir(a0) }
-fn c17(a0: &kernel::library::Library) -> Result<Vec<kernel::library::IncidentEntry>, kernel::library::LoadError> { <kernel::library::Library>::incidents(a0) }
-fn c18(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::profile_names(a0) }
-fn c19(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::published_report_names(a0) }
-fn c20(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::scenario_names(a0) }
-fn c21(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::study_names(a0) }
-fn c22(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::study_names_for_listing(a0) }
-fn c23(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::suite_names(a0) }
-fn c24(a0: &kernel::library::Library, a1: &str) -> Option<String> { <kernel::library::Library>::report_title(a0, a1) }
-fn c25(a0: &kernel::library::Library, a1: &str) -> Option<String> { <kernel::library::Library>::scenario_title(a0, a1) }
-fn c26(a0: &kernel::library::Library, a1: &str) -> Option<String> { <kernel::library::Library>::study_title(a0, a1) }
-fn c27(a0: &kernel::library::Library, a1: &str) -> Result<(String, String), kernel::library::LoadError> { <kernel::library::Library>::profile_text(a0, a1) }
-fn c28(a0: &kernel::library::Library, a1: &str) -> Result<(String, String), kernel::library::LoadError> { <kernel::library::Library>::report_layout_text(a0, a1) }
-fn c29(a0: &kernel::library::Library, a1: &str) -> Result<String, kernel::library::LoadError> { <kernel::library::Library>::study_text(a0, a1) }
-fn c30(a0: &kernel::library::Library, a1: &str) -> Result<host::doc::TomlDoc, kernel::library::LoadError> { <kernel::library::Library>::profile(a0, a1) }
-fn c31(a0: &kernel::library::Library, a1: &str) -> Result<kernel::study::Study, kernel::library::LoadError> { <kernel::library::Library>::study(a0, a1) }
-fn c32(a0: &kernel::library::Library, a1: &str) -> bool { <kernel::library::Library>::is_study(a0, a1) }
-fn c33(a0: &kernel::library::Library, a1: &str, a2: &[(String, String)]) -> Result<seed::scenario::Scenario, kernel::library::LoadError> { <kernel::library::Library>::load(a0, a1, a2) }
-fn c34(a0: &kernel::origin::RunProvenance) -> String { <kernel::origin::RunProvenance>::to_recorded_by_arg(a0) }
-fn c35(a0: &kernel::origin::RunProvenance, a1: &str, a2: &kernel::origin::RunProvenance) -> String { <kernel::origin::RunProvenance>::not_reproduced_warning(a0, a1, a2) }
-fn c36(a0: &kernel::replay::ReplayComparison) -> Option<String> { <kernel::replay::ReplayComparison>::not_reproduced_warning(a0) }
-fn c37(a0: &kernel::result::SeedResult) -> bool { <kernel::result::SeedResult>::has_run(a0) }
-fn c38(a0: &kernel::result::SeedResult) -> i32 { <kernel::result::SeedResult>::exit_code(a0) }
-fn c39(a0: &kernel::seeds::SeedSet) -> u64 { <kernel::seeds::SeedSet>::count(a0) }
-fn c40(a0: &kernel::seeds::SeedSet, a1: u64) -> Option<u64> { <kernel::seeds::SeedSet>::first_at_or_after(a0, a1) }
-fn c41(a0: &kernel::seeds::SeedSet, a1: u64) -> bool { <kernel::seeds::SeedSet>::contains(a0, a1) }
-fn c42(a0: &kernel::session::Session) -> std::path::PathBuf { <kernel::session::Session>::project_root(a0) }
-fn c43(a0: &kernel::session::Session, a1: &kernel::study::StudySpec) -> Result<kernel::study::LoadedStudy, kernel::error::Error> { <kernel::study::LoadedStudy>::new(a0, a1) }
-fn c44(a0: &kernel::session::Session, a1: &seed::scenario::Scenario) -> Result<Option<std::sync::Arc<seed::scenario::Scenario>>, kernel::error::Error> { <kernel::session::Session>::load_fix_scenario(a0, a1) }
-fn c45(a0: &kernel::session::Session, a1: &seed::scenario::Scenario, a2: &seed::outcome::Outcome) -> Result<(), kernel::error::Error> { <kernel::session::Session>::check_metric_columns(a0, a1, a2) }
-fn c46(a0: &kernel::session::Session, a1: &seed::scenario::Scenario, a2: Option<u64>, a3: &kernel::changes::RunOverrides, a4: seed::history::Trace) -> Result<seed::run::Options, kernel::error::Error> { <kernel::session::Session>::run_options(a0, a1, a2, a3, a4) }
-fn c47(a0: &kernel::session::Session, a1: &std::path::Path, a2: &seed::scenario::Scenario) -> Result<seed::plan::Plan, kernel::error::Error> { <kernel::session::Session>::load_plan(a0, a1, a2) }
-fn c48(a0: &kernel::session::Session, a1: &std::sync::Arc<seed::scenario::Scenario>, a2: &seed::run::Options, a3: &seed::outcome::Outcome, a4: kernel::shrink::FailureIdentity) -> Result<kernel::shrink::Shrinker, kernel::error::Error> { <kernel::shrink::Shrinker>::new(a0, a1, a2, a3, a4) }
-fn c49(a0: &kernel::session::Session, a1: &str) -> std::path::PathBuf { <kernel::session::Session>::state_dir(a0, a1) }
-fn c50(a0: &kernel::session::Session, a1: &str) { <kernel::session::Session>::emit_diagnostic(a0, a1) }
-fn c51(a0: &kernel::session::Session, a1: &str, a2: &[(String, String)]) -> Result<std::sync::Arc<seed::scenario::Scenario>, kernel::error::Error> { <kernel::session::Session>::load_scenario(a0, a1, a2) }
-fn c52(a0: &kernel::session::Session, a1: &str, a2: &seed::scenario::Scenario) -> bool { <kernel::session::Session>::is_fix_scenario(a0, a1, a2) }
-fn c53(a0: &kernel::shrink::FailingCase) -> (usize, usize) { <kernel::shrink::FailingCase>::size(a0) }
-fn c54(a0: &kernel::shrink::FailingCase) -> kernel::shrink::FailingRunSize { <kernel::shrink::FailingRunSize>::of(a0) }
-fn c55(a0: &kernel::study::Constraint, a1: f64) -> bool { <kernel::study::Constraint>::holds(a0, a1) }
-fn c56(a0: &kernel::study::LoadedStudy) -> Vec<usize> { <kernel::study::LoadedStudy>::fixed_inputs(a0) }
-fn c57(a0: &kernel::study::LoadedStudy, a1: &[String]) -> Vec<String> { <kernel::study::LoadedStudy>::param_labels(a0, a1) }
-fn c58(a0: &kernel::study::LoadedStudy, a1: &kernel::session::Session, a2: usize) -> Result<std::sync::Arc<seed::scenario::Scenario>, kernel::error::Error> { <kernel::study::LoadedStudy>::load_cell_scenario(a0, a1, a2) }
-fn c59(a0: &kernel::study::LoadedStudy, a1: usize) -> Vec<(String, String)> { <kernel::study::LoadedStudy>::cell_overrides(a0, a1) }
-fn c60(a0: &kernel::study::Study, a1: &[(usize, String)]) -> Vec<Vec<String>> { <kernel::study::Study>::cells(a0, a1) }
-fn c61(a0: &kernel::study::Study, a1: &[String]) -> Vec<(String, String)> { <kernel::study::Study>::cell_overrides(a0, a1) }
-fn c62(a0: &kernel::study::Study, a1: &str) -> Option<usize> { <kernel::study::Study>::param_index(a0, a1) }
-fn c63(a0: &kernel::study::StudyResult) -> Vec<bool> { <kernel::study::StudyResult>::pareto_front(a0) }
-fn c64(a0: &kernel::study::StudyResult) -> Vec<kernel::study::advice::Advice> { <kernel::study::StudyResult>::advice(a0) }
-fn c65(a0: &kernel::study::StudyResult, a1: &kernel::study::Constraint) -> String { <kernel::study::StudyResult>::describe_where_bound_holds(a0, a1) }
-fn c66(a0: &kernel::study::StudyResult, a1: usize, a2: usize) -> bool { <kernel::study::StudyResult>::is_lower_bound(a0, a1, a2) }
-fn c67(a0: &kernel::study::StudySpec, a1: &kernel::session::Session) -> Result<kernel::study::Study, kernel::error::Error> { <kernel::study::StudySpec>::load(a0, a1) }
-fn c68(a0: &kernel::study::advice::Advice, a1: usize) -> bool { <kernel::study::advice::Advice>::recommends(a0, a1) }
-fn c69(a0: &kernel::study::advice::StudyCell, a1: usize) -> Option<f64> { <kernel::study::advice::StudyCell>::mean(a0, a1) }
-fn c70(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study) -> Option<String> { <kernel::study::advice::StudyTable>::constraint_unit_error(a0, a1) }
-fn c71(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study) -> Vec<bool> { <kernel::study::advice::StudyTable>::pareto_front(a0, a1) }
-fn c72(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study) -> Vec<kernel::study::advice::Advice> { <kernel::study::advice::StudyTable>::advice(a0, a1) }
-fn c73(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study, a2: &kernel::study::Constraint) -> String { <kernel::study::advice::StudyTable>::describe_where_bound_holds(a0, a1, a2) }
-fn c74(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study, a2: usize) -> String { <kernel::study::advice::StudyTable>::unit(a0, a1, a2) }
-fn c75(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study, a2: usize) -> Vec<kernel::study::turns::ParamEffect> { <kernel::study::advice::StudyTable>::cumulative_param_effects(a0, a1, a2) }
-fn c76(a0: &kernel::study::column::Column) -> String { <kernel::study::column::Column>::prose_name(a0) }
-fn c77(a0: &kernel::study::column::Column, a1: kernel::study::column::RawMetric, a2: seed::Time) -> Option<f64> { <kernel::study::column::Column>::convert_raw_value(a0, a1, a2) }
-fn c78(a0: &kernel::study::column::Column, a1: seed::check::MetricUnit) -> String { <kernel::study::column::Column>::unit(a0, a1) }
-fn c79(a0: &kernel::study::design::StudyDesign, a1: &[kernel::study::design::Param]) -> usize { <kernel::study::design::StudyDesign>::count(a0, a1) }
-fn c80(a0: &kernel::study::design::StudyDesign, a1: &[kernel::study::design::Param], a2: &[(usize, String)]) -> Vec<Vec<String>> { <kernel::study::design::StudyDesign>::cells(a0, a1, a2) }
-fn c81(a0: &kernel::study::statistics::Estimate) -> bool { <kernel::study::statistics::Estimate>::has_interval(a0) }
-fn c82(a0: &kernel::study::statistics::Estimate) -> bool { <kernel::study::statistics::Estimate>::may_be_zero(a0) }
-fn c83(a0: &kernel::study::statistics::SummaryStatistics) -> Option<[f64; 2]> { <kernel::study::statistics::SummaryStatistics>::interval(a0) }
-fn c84(a0: &kernel::sweep::LockedSweep<'_>) -> kernel::sweep::SweepHandle { <kernel::sweep::LockedSweep<'_>>::shared_handle(a0) }
-fn c85(a0: &kernel::sweep::LockedSweep<'_>) -> u64 { <kernel::sweep::LockedSweep<'_>>::pending_seed_count(a0) }
-fn c86(a0: &kernel::sweep::SeedListFile, a1: &kernel::session::Session, a2: &[String]) -> Result<(), kernel::error::Error> { <kernel::sweep::SeedListFile>::check_scenario_names(a0, a1, a2) }
-fn c87(a0: &kernel::sweep::SweepHandle, a1: Option<i32>) -> kernel::sweep::SweepResult { <kernel::sweep::SweepHandle>::close_and_collect(a0, a1) }
-fn c88(a0: &kernel::sweep::SweepResult) -> i32 { <kernel::sweep::SweepResult>::exit_code(a0) }
-fn c89(a0: &kernel::sweep::SweepResult) -> i32 { <kernel::sweep::SweepResult>::exit_code_ignoring_seeds(a0) }
-fn c90(a0: &kernel::sweep::SweepTally) -> Option<f64> { <kernel::sweep::SweepTally>::failure_rate_bound(a0) }
-fn c91(a0: &kernel::sweep::SweepTally) -> Option<f64> { <kernel::sweep::SweepTally>::idle_share(a0) }
-fn c92(a0: &kernel::sweep::SweepTally) -> Option<f64> { <kernel::sweep::SweepTally>::ineffective_fault_share(a0) }
-fn c93(a0: &kernel::sweep::SweepTally) -> bool { <kernel::sweep::SweepTally>::too_many_hidden(a0) }
-fn c94(a0: &kernel::sweep::SweepTally) -> bool { <kernel::sweep::SweepTally>::too_many_unknown(a0) }
-fn c95(a0: &kernel::sweep::SweepTally) -> bool { <kernel::sweep::SweepTally>::too_many_vacuous(a0) }
-fn c96(a0: &kernel::sweep::SweepTally) -> host::unit::Ratio { <kernel::sweep::SweepTally>::hidden_ratio_max(a0) }
-fn c97(a0: &kernel::sweep::SweepTally) -> u64 { <kernel::sweep::SweepTally>::passed_count(a0) }
-fn c98(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> Option<bool> { <kernel::sweep::SweepTally>::enough_seeds_show_symptoms(a0, a1) }
-fn c99(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> bool { <kernel::sweep::SweepTally>::faults_had_no_effect(a0, a1) }
-fn c100(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> bool { <kernel::sweep::SweepTally>::has_compared_nothing(a0, a1) }
-fn c101(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> bool { <kernel::sweep::SweepTally>::timed_out_before_min_seeds(a0, a1) }
-fn c102(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> i32 { <kernel::sweep::SweepTally>::exit_code(a0, a1) }
-fn c103(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> i32 { <kernel::sweep::SweepTally>::exit_code_ignoring_seeds(a0, a1) }
-fn c104(a0: &kernel::sweep::tally::FailedSeed) -> bool { <kernel::sweep::tally::FailedSeed>::rerun_shows_violation(a0) }
-fn c105(a0: &kernel::verify::VerifyResult) -> i32 { <kernel::verify::VerifyResult>::exit_code(a0) }
-fn c106(a0: &mut kernel::changes::RunOverrides) { <kernel::changes::RunOverrides>::merge_plan_settings(a0) }
-fn c107(a0: &seed::outcome::Outcome, a1: &seed::scenario::Scenario) -> Option<kernel::shrink::FailureIdentity> { <kernel::shrink::FailureIdentity>::of(a0, a1) }
-fn c108(a0: &seed::outcome::OutcomeWithEvidence) -> kernel::result::SeedResult { <kernel::result::SeedResult>::of(a0) }
-fn c109(a0: &seed::scenario::Scenario) -> kernel::origin::RunProvenance { <kernel::origin::RunProvenance>::current(a0) }
-fn c110(a0: &std::collections::BTreeMap<String, String>) -> kernel::origin::RunProvenance { <kernel::origin::RunProvenance>::from_plan_envelope(a0) }
-fn c111(a0: &std::path::Path) -> Result<kernel::sweep::SeedListFile, kernel::error::Error> { <kernel::sweep::SeedListFile>::read(a0) }
-fn c112(a0: &std::path::Path, a1: &std::io::Error) -> kernel::error::Error { <kernel::error::Error>::io(a0, a1) }
-fn c113(a0: &std::path::Path, a1: &std::io::Error) -> kernel::error::Error { <kernel::error::Error>::unreadable_input(a0, a1) }
-fn c114(a0: &str) -> Result<kernel::origin::RunProvenance, String> { <kernel::origin::RunProvenance>::parse(a0) }
-fn c115(a0: &str) -> Result<kernel::result::SeedResult, serde_json::Error> { <kernel::result::SeedResult>::parse(a0) }
-fn c116(a0: &str) -> kernel::study::StudyConfig { <kernel::study::StudyConfig>::new(a0) }
-fn c117(a0: &str) -> kernel::study::StudySpec { <kernel::study::StudySpec>::new(a0) }
-fn c118(a0: &str) -> kernel::sweep::ScenarioRunSpec { <kernel::sweep::ScenarioRunSpec>::new(a0) }
-fn c119(a0: &str) -> kernel::sweep::SweepConfig { <kernel::sweep::SweepConfig>::new(a0) }
-fn c120(a0: &str, a1: &host::doc::TomlDoc, a2: &seed::registry::Registry) -> Result<kernel::study::Study, Vec<host::doc::Problem>> { <kernel::study::Study>::read(a0, a1, a2) }
-fn c121(a0: &str, a1: &str) -> Result<kernel::study::column::Column, String> { <kernel::study::column::Column>::parse(a0, a1) }
-fn c122(a0: &str, a1: &str, a2: &[&seed::claims::ClaimRow]) -> Result<kernel::claims::layout::ReportLayout, Vec<host::doc::Problem>> { <kernel::claims::layout::ReportLayout>::read(a0, a1, a2) }
-fn c123(a0: Option<&kernel::origin::RunProvenance>, a1: Option<&seed::plan::ExpectedOutcome>, a2: &seed::scenario::Scenario, a3: &seed::outcome::Outcome) -> Option<kernel::replay::ReplayComparison> { <kernel::replay::ReplayComparison>::of(a0, a1, a2, a3) }
-fn c124(a0: Vec<(String, String)>) -> kernel::changes::RunOverrides { <kernel::changes::RunOverrides>::from_settings(a0) }
-fn c125(a0: Vec<String>, a1: Vec<Vec<Option<f64>>>) -> kernel::study::advice::StudyCell { <kernel::study::advice::StudyCell>::of(a0, a1) }
-fn c126(a0: Vec<f64>) -> Option<kernel::claims::accept::Spread> { <kernel::claims::accept::Spread>::of(a0) }
-fn c127(a0: i32, a1: impl Into<String>) -> kernel::error::Error { <kernel::error::Error>::new(a0, a1) }
-fn c128(a0: impl Into<String>) -> kernel::error::Error { <kernel::error::Error>::invalid_data(a0) }
-fn c129(a0: impl Into<String>) -> kernel::error::Error { <kernel::error::Error>::usage(a0) }
-fn c130(a0: kernel::claims::accept::ClaimAgreement) -> &'static str { <kernel::claims::accept::ClaimAgreement>::keyword(a0) }
-fn c131(a0: kernel::claims::accept::ClaimAgreement) -> bool { <kernel::claims::accept::ClaimAgreement>::is_good(a0) }
-fn c132(a0: kernel::claims::accept::Spread, a1: f64) -> kernel::claims::accept::Spread { <kernel::claims::accept::Spread>::times(a0, a1) }
-fn c133(a0: kernel::session::Session, a1: fn(&str)) -> kernel::session::Session { <kernel::session::Session>::with_diagnostic_sink(a0, a1) }
-fn c134(a0: kernel::study::statistics::Estimate) -> kernel::study::statistics::Estimate { <kernel::study::statistics::Estimate>::negated(a0) }
-fn c135(a0: std::ops::Range<u64>, a1: kernel::seeds::Shard) -> kernel::seeds::SeedSet { <kernel::seeds::SeedSet>::from_range(a0, a1) }
-fn c136(a0: std::time::Duration, a1: usize) -> kernel::shrink::ShrinkBudget { <kernel::shrink::ShrinkBudget>::new(a0, a1) }
-fn c137(x: kernel::cause::BranchPoint) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c138(x: kernel::cause::CauseSearchConfig) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c139(x: kernel::cause::CauseSearchResult) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c140(x: kernel::cause::EarlyStopReason) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c141(x: kernel::cause::FailureToExplain) -> impl Send + Sync + Unpin { x }
-fn c142(x: kernel::cause::KneeSearchResult) -> impl Send + Sync + Unpin + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c143(x: kernel::changes::RunOverrides) -> impl Clone + Default + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c144(x: kernel::claims::accept::ClaimAgreement) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c145(x: kernel::claims::accept::Spread) -> impl Clone + Copy + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c146(x: kernel::claims::layout::Explanation) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c147(x: kernel::claims::layout::ReportLayout) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c148(x: kernel::claims::layout::ReportTable) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c149(x: kernel::error::Error) -> impl From<host::text::ReadError> + From<kernel::library::LoadError> + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c150(x: kernel::library::IncidentEntry) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c151(x: kernel::library::Library) -> impl Send + Sync + Unpin { x }
-fn c152(x: kernel::library::LoadError) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c153(x: kernel::origin::RunProvenance) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c154(x: kernel::replay::ReplayComparison) -> impl Clone + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c155(x: kernel::replay::SavedPlan) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c156(x: kernel::result::BranchResult) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c157(x: kernel::result::BranchTotals) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c158(x: kernel::result::CheckedItemCount) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c159(x: kernel::result::RerunComparison) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c160(x: kernel::result::SeedDetails) -> impl Clone + Default + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c161(x: kernel::result::SeedNote) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c162(x: kernel::result::SeedResult) -> impl Clone + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c163(x: kernel::result::SometimesCount) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c164(x: kernel::saved_plans::PlanReplayReport) -> impl Clone + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c165(x: kernel::saved_plans::PlanReplayStatus) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + host::settings::Setting + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c166(x: kernel::seeds::SeedSet) -> impl Clone + Eq + From<std::ops::Range<u64>> + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c167(x: kernel::seeds::Shard) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c168(x: kernel::session::Session) -> impl Send + Sync + Unpin { x }
-fn c169(x: kernel::shrink::ClientActivity) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c170(x: kernel::shrink::FailingCase) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c171(x: kernel::shrink::FailingRunSize) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c172(x: kernel::shrink::FailureIdentity) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c173(x: kernel::shrink::ShrinkBudget) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c174(x: kernel::shrink::ShrinkCase) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c175(x: kernel::shrink::ShrinkResult) -> impl Clone + Send + Sync + Unpin { x }
-fn c176(x: kernel::shrink::ShrinkStep) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c177(x: kernel::shrink::Shrinker) -> impl Send + Sync + Unpin { x }
-fn c178(x: kernel::study::Constraint) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c179(x: kernel::study::FailedRunGroup) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c180(x: kernel::study::HeatMapSpec) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c181(x: kernel::study::LoadedStudy) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c182(x: kernel::study::RecommendationRule) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c183(x: kernel::study::Study) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c184(x: kernel::study::StudyConfig) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c185(x: kernel::study::StudyProgress) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c186(x: kernel::study::StudyResult) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c187(x: kernel::study::StudySpec) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c188(x: kernel::study::advice::Advice) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c189(x: kernel::study::advice::StudyCell) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c190(x: kernel::study::advice::StudyTable) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c191(x: kernel::study::column::Column) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c192(x: kernel::study::column::RateUnit) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c193(x: kernel::study::design::Param) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c194(x: kernel::study::design::StudyDesign) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c195(x: kernel::study::statistics::Estimate) -> impl Clone + Copy + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c196(x: kernel::study::statistics::SummaryStatistics) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c197(x: kernel::study::turns::ParamEffect) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c198(x: kernel::sweep::BuildMismatch) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c199(x: kernel::sweep::FailurePolicy) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c200(x: kernel::sweep::InconclusiveTolerance) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c201(x: kernel::sweep::MissingSweepPart) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c202(x: kernel::sweep::PeakUsage) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c203(x: kernel::sweep::ResultsDirectory) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c204(x: kernel::sweep::ResumeMode) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c205(x: kernel::sweep::ScenarioRunSpec) -> impl Clone + Default + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c206(x: kernel::sweep::SeedIsolation) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c207(x: kernel::sweep::SeedListFile) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c208(x: kernel::sweep::SweepConfig) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c209(x: kernel::sweep::SweepHandle) -> impl Clone + Send + Sync + Unpin + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c210(x: kernel::sweep::SweepResult) -> impl Clone + Send + Sync + Unpin { x }
-fn c211(x: kernel::sweep::SweepTally) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c212(x: kernel::sweep::WorkerConfig) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c213(x: kernel::sweep::coverage::StateFaultCoverage) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c214(x: kernel::sweep::tally::CheckFailures) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c215(x: kernel::sweep::tally::FailedSeed) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c216(x: kernel::sweep::tally::FailureExample) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c217(x: kernel::sweep::tally::FailuresOfKind) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c218(x: kernel::sweep::tally::InconclusiveSeeds) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c219(x: kernel::sweep::tally::RecurringNote) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c220(x: kernel::sweep::tally::SometimesCounts) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c221(x: kernel::sweep::tally::SurvivedCrashes) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c222(x: kernel::verify::Difference) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c223(x: kernel::verify::Divergence) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c224(x: kernel::verify::DivergencePoint) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c225(x: kernel::verify::HostDivergence) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c226(x: kernel::verify::RerunMismatch) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c227(x: kernel::verify::RunFingerprint) -> impl Clone + Eq + From<&'static seed::outcome::Outcome> + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c228(x: kernel::verify::VerifyResult) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c229<'a>() { let _ = <kernel::study::ValidatedStudy<'a>>::run; }
-fn c230<'a>(a0: &'a kernel::session::Session, a1: kernel::study::StudyConfig) -> Result<kernel::study::ValidatedStudy<'a>, kernel::error::Error> { <kernel::study::ValidatedStudy<'a>>::new(a0, a1) }
-fn c231<'a>(a0: &'a kernel::session::Session, a1: kernel::sweep::SweepConfig) -> Result<kernel::sweep::Sweep<'a>, kernel::error::Error> { <kernel::sweep::Sweep<'a>>::new(a0, a1) }
-fn c232<'a>(a0: &kernel::study::ValidatedStudy<'a>) -> u64 { <kernel::study::ValidatedStudy<'a>>::seed_count(a0) }
-fn c233<'a>(a0: &kernel::study::advice::StudyTable, a1: &'a kernel::study::Study, a2: usize) -> Vec<&'a kernel::study::Constraint> { <kernel::study::advice::StudyTable>::violated_constraints(a0, a1, a2) }
-fn c234<'a>(a0: &kernel::sweep::Sweep<'a>) -> Result<kernel::sweep::SweepResult, kernel::error::Error> { <kernel::sweep::Sweep<'a>>::run(a0) }
-fn c235<'a>(x: kernel::claims::audit::ScenarioPair<'a>) -> impl Send + Sync + Unpin { x }
-fn c236<'a>(x: kernel::study::ValidatedStudy<'a>) -> impl Send + Sync + Unpin { x }
-fn c237<'a>(x: kernel::sweep::LockedSweep<'a>) -> impl Send + Sync + Unpin { x }
-fn c238<'a>(x: kernel::sweep::Sweep<'a>) -> impl Send + Sync + Unpin { x }
-fn c239<'a>(x: kernel::sweep::SweepEvent<'a>) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c240<'a>(x: kernel::sweep::tally::MetricSummary<'a>) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c241<'de>(x: kernel::result::BranchResult) -> impl serde::Deserialize<'de> { x }
-fn c242<'de>(x: kernel::result::BranchTotals) -> impl serde::Deserialize<'de> { x }
-fn c243<'de>(x: kernel::result::CheckedItemCount) -> impl serde::Deserialize<'de> { x }
-fn c244<'de>(x: kernel::result::RerunComparison) -> impl serde::Deserialize<'de> { x }
-fn c245<'de>(x: kernel::result::SeedDetails) -> impl serde::Deserialize<'de> { x }
-fn c246<'de>(x: kernel::result::SeedNote) -> impl serde::Deserialize<'de> { x }
-fn c247<'de>(x: kernel::result::SeedResult) -> impl serde::Deserialize<'de> { x }
-fn c248<'de>(x: kernel::result::SometimesCount) -> impl serde::Deserialize<'de> { x }
-fn c249<'s, 'a>(a0: &'s kernel::study::ValidatedStudy<'a>) -> &'s std::path::Path { <kernel::study::ValidatedStudy<'a>>::results_dir(a0) }
-fn c250<'s, 'a>(a0: &'s kernel::study::ValidatedStudy<'a>) -> &'s str { <kernel::study::ValidatedStudy<'a>>::name(a0) }
-fn c251<'s, 'a>(a0: &'s kernel::sweep::Sweep<'a>) -> &'s kernel::seeds::SeedSet { <kernel::sweep::Sweep<'a>>::seeds(a0) }
-fn c252<'s, 'a>(a0: &'s kernel::sweep::Sweep<'a>) -> &'s seed::scenario::Scenario { <kernel::sweep::Sweep<'a>>::scenario(a0) }
-fn c253<'s, 'a>(a0: &'s kernel::sweep::Sweep<'a>) -> Result<kernel::sweep::LockedSweep<'s>, kernel::error::Error> { <kernel::sweep::Sweep<'a>>::open(a0) }
-fn c254<'s>(a0: &'s kernel::claims::layout::ReportLayout) -> Vec<&'s str> { <kernel::claims::layout::ReportLayout>::placeholder_rows(a0) }
-fn c255<'s>(a0: &'s kernel::library::Library) -> Option<&'s std::path::Path> { <kernel::library::Library>::root(a0) }
-fn c256<'s>(a0: &'s kernel::result::SeedResult) -> Option<&'s seed::evidence::TestMistake> { <kernel::result::SeedResult>::test_mistake(a0) }
-fn c257<'s>(a0: &'s kernel::result::SeedResult, a1: host::NoteKind) -> impl Iterator<Item = &'s str> { <kernel::result::SeedResult>::notes(a0, a1) }
-fn c258<'s>(a0: &'s kernel::shrink::Shrinker) -> &'s kernel::shrink::ShrinkResult { <kernel::shrink::Shrinker>::initial_result(a0) }
-fn c259<'s>(a0: &'s kernel::sweep::SweepTally) -> impl Iterator<Item = &'s str> { <kernel::sweep::SweepTally>::metric_names(a0) }
-fn c260<'s>(a0: &'s kernel::sweep::SweepTally) -> impl Iterator<Item = &'s str> { <kernel::sweep::SweepTally>::unmatched_patterns(a0) }
-fn c261<'s>(a0: &'s kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> Vec<&'s str> { <kernel::sweep::SweepTally>::unreached_checks(a0, a1) }
-fn c262<'s>(a0: &'s kernel::sweep::SweepTally, a1: &str) -> Option<kernel::sweep::tally::MetricSummary<'s>> { <kernel::sweep::SweepTally>::metric_summary(a0, a1) }
-fn c263<'s>(a0: &'s kernel::sweep::SweepTally, a1: host::NoteKind) -> impl Iterator<Item = &'s kernel::sweep::tally::RecurringNote> { <kernel::sweep::SweepTally>::recurring_notes(a0, a1) }
+fn c4() { let _ = <kernel::sweep::SweepTally>::is_excused; }
+fn c5(a0: &'static seed::registry::Registry) -> kernel::library::Library { <kernel::library::Library>::builtin(a0) }
+fn c6(a0: &'static seed::registry::Registry) -> kernel::library::Library { <kernel::library::Library>::discover(a0) }
+fn c7(a0: &'static seed::registry::Registry) -> kernel::session::Session { <kernel::session::Session>::new(a0) }
+fn c8(a0: &[f64]) -> Option<kernel::study::statistics::SummaryStatistics> { <kernel::study::statistics::SummaryStatistics>::of(a0) }
+fn c9(a0: &[f64], a1: f64) -> Option<kernel::study::statistics::SummaryStatistics> { <kernel::study::statistics::SummaryStatistics>::of_bounded(a0, a1) }
+fn c10(a0: &kernel::cause::BranchPoint) -> (f64, f64, f64) { <kernel::cause::BranchPoint>::failure_rate(a0) }
+fn c11(a0: &kernel::cause::CauseSearchConfig) -> u64 { <kernel::cause::CauseSearchConfig>::max_instants(a0) }
+fn c12(a0: &kernel::changes::RunOverrides) -> String { <kernel::changes::RunOverrides>::to_shell_arguments(a0) }
+fn c13(a0: &kernel::changes::RunOverrides) -> Vec<String> { <kernel::changes::RunOverrides>::to_arguments(a0) }
+fn c14(a0: &kernel::claims::accept::Spread) -> bool { <kernel::claims::accept::Spread>::is_narrow(a0) }
+fn c15(a0: &kernel::library::Library) -> Option<std::path::PathBuf> { <kernel::library::Library>::results_dir(a0) }
+fn c16(a0: &kernel::library::Library) -> Result<Vec<kernel::library::IncidentEntry>, kernel::library::LoadError> { <kernel::library::Library>::incidents(a0) }
+fn c17(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::profile_names(a0) }
+fn c18(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::published_report_names(a0) }
+fn c19(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::scenario_names(a0) }
+fn c20(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::study_names(a0) }
+fn c21(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::study_names_for_listing(a0) }
+fn c22(a0: &kernel::library::Library) -> Vec<String> { <kernel::library::Library>::suite_names(a0) }
+fn c23(a0: &kernel::library::Library, a1: &str) -> Option<String> { <kernel::library::Library>::report_title(a0, a1) }
+fn c24(a0: &kernel::library::Library, a1: &str) -> Option<String> { <kernel::library::Library>::scenario_title(a0, a1) }
+fn c25(a0: &kernel::library::Library, a1: &str) -> Option<String> { <kernel::library::Library>::study_title(a0, a1) }
+fn c26(a0: &kernel::library::Library, a1: &str) -> Result<(String, String), kernel::library::LoadError> { <kernel::library::Library>::profile_text(a0, a1) }
+fn c27(a0: &kernel::library::Library, a1: &str) -> Result<(String, String), kernel::library::LoadError> { <kernel::library::Library>::report_layout_text(a0, a1) }
+fn c28(a0: &kernel::library::Library, a1: &str) -> Result<String, kernel::library::LoadError> { <kernel::library::Library>::study_text(a0, a1) }
+fn c29(a0: &kernel::library::Library, a1: &str) -> Result<host::doc::TomlDoc, kernel::library::LoadError> { <kernel::library::Library>::profile(a0, a1) }
+fn c30(a0: &kernel::library::Library, a1: &str) -> Result<kernel::study::Study, kernel::library::LoadError> { <kernel::library::Library>::study(a0, a1) }
+fn c31(a0: &kernel::library::Library, a1: &str) -> bool { <kernel::library::Library>::is_study(a0, a1) }
+fn c32(a0: &kernel::library::Library, a1: &str, a2: &[(String, String)]) -> Result<seed::scenario::Scenario, kernel::library::LoadError> { <kernel::library::Library>::load(a0, a1, a2) }
+fn c33(a0: &kernel::origin::RunProvenance) -> String { <kernel::origin::RunProvenance>::to_recorded_by_arg(a0) }
+fn c34(a0: &kernel::origin::RunProvenance, a1: &str, a2: &kernel::origin::RunProvenance) -> String { <kernel::origin::RunProvenance>::not_reproduced_warning(a0, a1, a2) }
+fn c35(a0: &kernel::replay::ReplayComparison) -> Option<String> { <kernel::replay::ReplayComparison>::not_reproduced_warning(a0) }
+fn c36(a0: &kernel::result::SeedResult) -> bool { <kernel::result::SeedResult>::has_run(a0) }
+fn c37(a0: &kernel::result::SeedResult) -> i32 { <kernel::result::SeedResult>::exit_code(a0) }
+fn c38(a0: &kernel::seeds::SeedSet) -> u64 { <kernel::seeds::SeedSet>::count(a0) }
+fn c39(a0: &kernel::seeds::SeedSet, a1: u64) -> Option<u64> { <kernel::seeds::SeedSet>::first_at_or_after(a0, a1) }
+fn c40(a0: &kernel::seeds::SeedSet, a1: u64) -> bool { <kernel::seeds::SeedSet>::contains(a0, a1) }
+fn c41(a0: &kernel::session::Session) -> std::path::PathBuf { <kernel::session::Session>::project_root(a0) }
+fn c42(a0: &kernel::session::Session, a1: &kernel::study::StudySpec) -> Result<kernel::study::LoadedStudy, kernel::error::Error> { <kernel::study::LoadedStudy>::new(a0, a1) }
+fn c43(a0: &kernel::session::Session, a1: &seed::scenario::Scenario) -> Result<Option<std::sync::Arc<seed::scenario::Scenario>>, kernel::error::Error> { <kernel::session::Session>::load_fix_scenario(a0, a1) }
+fn c44(a0: &kernel::session::Session, a1: &seed::scenario::Scenario, a2: &seed::outcome::Outcome) -> Result<(), kernel::error::Error> { <kernel::session::Session>::check_metric_columns(a0, a1, a2) }
+fn c45(a0: &kernel::session::Session, a1: &seed::scenario::Scenario, a2: Option<u64>, a3: &kernel::changes::RunOverrides, a4: seed::history::Trace) -> Result<seed::run::Options, kernel::error::Error> { <kernel::session::Session>::run_options(a0, a1, a2, a3, a4) }
+fn c46(a0: &kernel::session::Session, a1: &std::path::Path, a2: &seed::scenario::Scenario) -> Result<seed::plan::Plan, kernel::error::Error> { <kernel::session::Session>::load_plan(a0, a1, a2) }
+fn c47(a0: &kernel::session::Session, a1: &std::sync::Arc<seed::scenario::Scenario>, a2: &seed::run::Options, a3: &seed::outcome::Outcome, a4: kernel::shrink::FailureIdentity) -> Result<kernel::shrink::Shrinker, kernel::error::Error> { <kernel::shrink::Shrinker>::new(a0, a1, a2, a3, a4) }
+fn c48(a0: &kernel::session::Session, a1: &str) -> std::path::PathBuf { <kernel::session::Session>::state_dir(a0, a1) }
+fn c49(a0: &kernel::session::Session, a1: &str) { <kernel::session::Session>::emit_diagnostic(a0, a1) }
+fn c50(a0: &kernel::session::Session, a1: &str, a2: &[(String, String)]) -> Result<std::sync::Arc<seed::scenario::Scenario>, kernel::error::Error> { <kernel::session::Session>::load_scenario(a0, a1, a2) }
+fn c51(a0: &kernel::session::Session, a1: &str, a2: &seed::scenario::Scenario) -> bool { <kernel::session::Session>::is_fix_scenario(a0, a1, a2) }
+fn c52(a0: &kernel::shrink::FailingCase) -> (usize, usize) { <kernel::shrink::FailingCase>::size(a0) }
+fn c53(a0: &kernel::shrink::FailingCase) -> kernel::shrink::FailingRunSize { <kernel::shrink::FailingRunSize>::of(a0) }
+fn c54(a0: &kernel::study::Constraint, a1: f64) -> bool { <kernel::study::Constraint>::holds(a0, a1) }
+fn c55(a0: &kernel::study::LoadedStudy) -> Vec<usize> { <kernel::study::LoadedStudy>::fixed_inputs(a0) }
+fn c56(a0: &kernel::study::LoadedStudy, a1: &[String]) -> Vec<String> { <kernel::study::LoadedStudy>::param_labels(a0, a1) }
+fn c57(a0: &kernel::study::LoadedStudy, a1: &kernel::session::Session, a2: usize) -> Result<std::sync::Arc<seed::scenario::Scenario>, kernel::error::Error> { <kernel::study::LoadedStudy>::load_cell_scenario(a0, a1, a2) }
+fn c58(a0: &kernel::study::LoadedStudy, a1: usize) -> Vec<(String, String)> { <kernel::study::LoadedStudy>::cell_overrides(a0, a1) }
+fn c59(a0: &kernel::study::Study, a1: &[(usize, String)]) -> Vec<Vec<String>> { <kernel::study::Study>::cells(a0, a1) }
+fn c60(a0: &kernel::study::Study, a1: &[String]) -> Vec<(String, String)> { <kernel::study::Study>::cell_overrides(a0, a1) }
+fn c61(a0: &kernel::study::Study, a1: &str) -> Option<usize> { <kernel::study::Study>::param_index(a0, a1) }
+fn c62(a0: &kernel::study::StudyResult) -> Vec<bool> { <kernel::study::StudyResult>::pareto_front(a0) }
+fn c63(a0: &kernel::study::StudyResult) -> Vec<kernel::study::advice::Advice> { <kernel::study::StudyResult>::advice(a0) }
+fn c64(a0: &kernel::study::StudyResult, a1: &kernel::study::Constraint) -> String { <kernel::study::StudyResult>::describe_where_bound_holds(a0, a1) }
+fn c65(a0: &kernel::study::StudyResult, a1: usize, a2: usize) -> bool { <kernel::study::StudyResult>::is_lower_bound(a0, a1, a2) }
+fn c66(a0: &kernel::study::StudySpec, a1: &kernel::session::Session) -> Result<kernel::study::Study, kernel::error::Error> { <kernel::study::StudySpec>::load(a0, a1) }
+fn c67(a0: &kernel::study::advice::Advice, a1: usize) -> bool { <kernel::study::advice::Advice>::recommends(a0, a1) }
+fn c68(a0: &kernel::study::advice::StudyCell, a1: usize) -> Option<f64> { <kernel::study::advice::StudyCell>::mean(a0, a1) }
+fn c69(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study) -> Option<String> { <kernel::study::advice::StudyTable>::constraint_unit_error(a0, a1) }
+fn c70(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study) -> Vec<bool> { <kernel::study::advice::StudyTable>::pareto_front(a0, a1) }
+fn c71(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study) -> Vec<kernel::study::advice::Advice> { <kernel::study::advice::StudyTable>::advice(a0, a1) }
+fn c72(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study, a2: &kernel::study::Constraint) -> String { <kernel::study::advice::StudyTable>::describe_where_bound_holds(a0, a1, a2) }
+fn c73(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study, a2: usize) -> String { <kernel::study::advice::StudyTable>::unit(a0, a1, a2) }
+fn c74(a0: &kernel::study::advice::StudyTable, a1: &kernel::study::Study, a2: usize) -> Vec<kernel::study::turns::ParamEffect> { <kernel::study::advice::StudyTable>::cumulative_param_effects(a0, a1, a2) }
+fn c75(a0: &kernel::study::column::Column) -> String { <kernel::study::column::Column>::prose_name(a0) }
+fn c76(a0: &kernel::study::column::Column, a1: kernel::study::column::RawMetric, a2: seed::Time) -> Option<f64> { <kernel::study::column::Column>::convert_raw_value(a0, a1, a2) }
+fn c77(a0: &kernel::study::column::Column, a1: seed::check::MetricUnit) -> String { <kernel::study::column::Column>::unit(a0, a1) }
+fn c78(a0: &kernel::study::design::StudyDesign, a1: &[kernel::study::design::Param]) -> usize { <kernel::study::design::StudyDesign>::count(a0, a1) }
+fn c79(a0: &kernel::study::design::StudyDesign, a1: &[kernel::study::design::Param], a2: &[(usize, String)]) -> Vec<Vec<String>> { <kernel::study::design::StudyDesign>::cells(a0, a1, a2) }
+fn c80(a0: &kernel::study::statistics::Estimate) -> bool { <kernel::study::statistics::Estimate>::has_interval(a0) }
+fn c81(a0: &kernel::study::statistics::Estimate) -> bool { <kernel::study::statistics::Estimate>::may_be_zero(a0) }
+fn c82(a0: &kernel::study::statistics::SummaryStatistics) -> Option<[f64; 2]> { <kernel::study::statistics::SummaryStatistics>::interval(a0) }
+fn c83(a0: &kernel::sweep::LockedSweep<'_>) -> kernel::sweep::SweepHandle { <kernel::sweep::LockedSweep<'_>>::shared_handle(a0) }
+fn c84(a0: &kernel::sweep::LockedSweep<'_>) -> u64 { <kernel::sweep::LockedSweep<'_>>::pending_seed_count(a0) }
+fn c85(a0: &kernel::sweep::SeedListFile, a1: &kernel::session::Session, a2: &[String]) -> Result<(), kernel::error::Error> { <kernel::sweep::SeedListFile>::check_scenario_names(a0, a1, a2) }
+fn c86(a0: &kernel::sweep::SweepHandle, a1: Option<i32>) -> kernel::sweep::SweepResult { <kernel::sweep::SweepHandle>::close_and_collect(a0, a1) }
+fn c87(a0: &kernel::sweep::SweepResult) -> i32 { <kernel::sweep::SweepResult>::exit_code(a0) }
+fn c88(a0: &kernel::sweep::SweepResult) -> i32 { <kernel::sweep::SweepResult>::exit_code_ignoring_seeds(a0) }
+fn c89(a0: &kernel::sweep::SweepTally) -> Option<f64> { <kernel::sweep::SweepTally>::failure_rate_bound(a0) }
+fn c90(a0: &kernel::sweep::SweepTally) -> Option<f64> { <kernel::sweep::SweepTally>::idle_share(a0) }
+fn c91(a0: &kernel::sweep::SweepTally) -> Option<f64> { <kernel::sweep::SweepTally>::ineffective_fault_share(a0) }
+fn c92(a0: &kernel::sweep::SweepTally) -> bool { <kernel::sweep::SweepTally>::too_many_hidden(a0) }
+fn c93(a0: &kernel::sweep::SweepTally) -> bool { <kernel::sweep::SweepTally>::too_many_unknown(a0) }
+fn c94(a0: &kernel::sweep::SweepTally) -> bool { <kernel::sweep::SweepTally>::too_many_vacuous(a0) }
+fn c95(a0: &kernel::sweep::SweepTally) -> host::unit::Ratio { <kernel::sweep::SweepTally>::hidden_ratio_max(a0) }
+fn c96(a0: &kernel::sweep::SweepTally) -> u64 { <kernel::sweep::SweepTally>::passed_count(a0) }
+fn c97(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> Option<bool> { <kernel::sweep::SweepTally>::enough_seeds_show_symptoms(a0, a1) }
+fn c98(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> bool { <kernel::sweep::SweepTally>::faults_had_no_effect(a0, a1) }
+fn c99(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> bool { <kernel::sweep::SweepTally>::has_compared_nothing(a0, a1) }
+fn c100(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> bool { <kernel::sweep::SweepTally>::timed_out_before_min_seeds(a0, a1) }
+fn c101(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> i32 { <kernel::sweep::SweepTally>::exit_code(a0, a1) }
+fn c102(a0: &kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> i32 { <kernel::sweep::SweepTally>::exit_code_ignoring_seeds(a0, a1) }
+fn c103(a0: &kernel::sweep::tally::FailedSeed) -> bool { <kernel::sweep::tally::FailedSeed>::rerun_shows_violation(a0) }
+fn c104(a0: &kernel::verify::VerifyResult) -> i32 { <kernel::verify::VerifyResult>::exit_code(a0) }
+fn c105(a0: &mut kernel::changes::RunOverrides) { <kernel::changes::RunOverrides>::merge_plan_settings(a0) }
+fn c106(a0: &seed::outcome::Outcome, a1: &seed::scenario::Scenario) -> Option<kernel::shrink::FailureIdentity> { <kernel::shrink::FailureIdentity>::of(a0, a1) }
+fn c107(a0: &seed::outcome::OutcomeWithEvidence) -> kernel::result::SeedResult { <kernel::result::SeedResult>::of(a0) }
+fn c108(a0: &seed::scenario::Scenario) -> kernel::origin::RunProvenance { <kernel::origin::RunProvenance>::current(a0) }
+fn c109(a0: &std::collections::BTreeMap<String, String>) -> kernel::origin::RunProvenance { <kernel::origin::RunProvenance>::from_plan_envelope(a0) }
+fn c110(a0: &std::path::Path) -> Result<kernel::sweep::SeedListFile, kernel::error::Error> { <kernel::sweep::SeedListFile>::read(a0) }
+fn c111(a0: &std::path::Path, a1: &std::io::Error) -> kernel::error::Error { <kernel::error::Error>::io(a0, a1) }
+fn c112(a0: &std::path::Path, a1: &std::io::Error) -> kernel::error::Error { <kernel::error::Error>::unreadable_input(a0, a1) }
+fn c113(a0: &str) -> Result<kernel::origin::RunProvenance, String> { <kernel::origin::RunProvenance>::parse(a0) }
+fn c114(a0: &str) -> Result<kernel::result::SeedResult, serde_json::Error> { <kernel::result::SeedResult>::parse(a0) }
+fn c115(a0: &str) -> kernel::study::StudyConfig { <kernel::study::StudyConfig>::new(a0) }
+fn c116(a0: &str) -> kernel::study::StudySpec { <kernel::study::StudySpec>::new(a0) }
+fn c117(a0: &str) -> kernel::sweep::ScenarioRunSpec { <kernel::sweep::ScenarioRunSpec>::new(a0) }
+fn c118(a0: &str) -> kernel::sweep::SweepConfig { <kernel::sweep::SweepConfig>::new(a0) }
+fn c119(a0: &str, a1: &host::doc::TomlDoc, a2: &seed::registry::Registry) -> Result<kernel::study::Study, Vec<host::doc::Problem>> { <kernel::study::Study>::read(a0, a1, a2) }
+fn c120(a0: &str, a1: &str) -> Result<kernel::study::column::Column, String> { <kernel::study::column::Column>::parse(a0, a1) }
+fn c121(a0: &str, a1: &str, a2: &[&seed::claims::ClaimRow]) -> Result<kernel::claims::layout::ReportLayout, Vec<host::doc::Problem>> { <kernel::claims::layout::ReportLayout>::read(a0, a1, a2) }
+fn c122(a0: Option<&kernel::origin::RunProvenance>, a1: Option<&seed::plan::ExpectedOutcome>, a2: &seed::scenario::Scenario, a3: &seed::outcome::Outcome) -> Option<kernel::replay::ReplayComparison> { <kernel::replay::ReplayComparison>::of(a0, a1, a2, a3) }
+fn c123(a0: Vec<(String, String)>) -> kernel::changes::RunOverrides { <kernel::changes::RunOverrides>::from_settings(a0) }
+fn c124(a0: Vec<String>, a1: Vec<Vec<Option<f64>>>) -> kernel::study::advice::StudyCell { <kernel::study::advice::StudyCell>::of(a0, a1) }
+fn c125(a0: Vec<f64>) -> Option<kernel::claims::accept::Spread> { <kernel::claims::accept::Spread>::of(a0) }
+fn c126(a0: i32, a1: impl Into<String>) -> kernel::error::Error { <kernel::error::Error>::new(a0, a1) }
+fn c127(a0: impl Into<String>) -> kernel::error::Error { <kernel::error::Error>::invalid_data(a0) }
+fn c128(a0: impl Into<String>) -> kernel::error::Error { <kernel::error::Error>::usage(a0) }
+fn c129(a0: kernel::claims::accept::ClaimAgreement) -> &'static str { <kernel::claims::accept::ClaimAgreement>::keyword(a0) }
+fn c130(a0: kernel::claims::accept::ClaimAgreement) -> bool { <kernel::claims::accept::ClaimAgreement>::is_good(a0) }
+fn c131(a0: kernel::claims::accept::Spread, a1: f64) -> kernel::claims::accept::Spread { <kernel::claims::accept::Spread>::times(a0, a1) }
+fn c132(a0: kernel::session::Session, a1: fn(&str)) -> kernel::session::Session { <kernel::session::Session>::with_diagnostic_sink(a0, a1) }
+fn c133(a0: kernel::study::statistics::Estimate) -> kernel::study::statistics::Estimate { <kernel::study::statistics::Estimate>::negated(a0) }
+fn c134(a0: std::ops::Range<u64>, a1: kernel::seeds::Shard) -> kernel::seeds::SeedSet { <kernel::seeds::SeedSet>::from_range(a0, a1) }
+fn c135(a0: std::time::Duration, a1: usize) -> kernel::shrink::ShrinkBudget { <kernel::shrink::ShrinkBudget>::new(a0, a1) }
+fn c136(x: kernel::cause::BranchPoint) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c137(x: kernel::cause::CauseSearchConfig) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c138(x: kernel::cause::CauseSearchResult) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c139(x: kernel::cause::EarlyStopReason) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c140(x: kernel::cause::FailureToExplain) -> impl Send + Sync + Unpin { x }
+fn c141(x: kernel::cause::KneeSearchResult) -> impl Send + Sync + Unpin + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c142(x: kernel::changes::RunOverrides) -> impl Clone + Default + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c143(x: kernel::claims::accept::ClaimAgreement) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c144(x: kernel::claims::accept::Spread) -> impl Clone + Copy + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c145(x: kernel::claims::layout::Explanation) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c146(x: kernel::claims::layout::ReportLayout) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c147(x: kernel::claims::layout::ReportTable) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c148(x: kernel::error::Error) -> impl From<host::text::ReadError> + From<kernel::library::LoadError> + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c149(x: kernel::library::IncidentEntry) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c150(x: kernel::library::Library) -> impl Send + Sync + Unpin { x }
+fn c151(x: kernel::library::LoadError) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c152(x: kernel::origin::RunProvenance) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c153(x: kernel::replay::ReplayComparison) -> impl Clone + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c154(x: kernel::replay::SavedPlan) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c155(x: kernel::result::BranchResult) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c156(x: kernel::result::BranchTotals) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c157(x: kernel::result::CheckedItemCount) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c158(x: kernel::result::RerunComparison) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c159(x: kernel::result::SeedDetails) -> impl Clone + Default + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c160(x: kernel::result::SeedNote) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c161(x: kernel::result::SeedResult) -> impl Clone + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c162(x: kernel::result::SometimesCount) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c163(x: kernel::saved_plans::PlanReplayReport) -> impl Clone + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c164(x: kernel::saved_plans::PlanReplayStatus) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + host::settings::Setting + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c165(x: kernel::seeds::SeedSet) -> impl Clone + Eq + From<std::ops::Range<u64>> + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c166(x: kernel::seeds::Shard) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c167(x: kernel::session::Session) -> impl Send + Sync + Unpin { x }
+fn c168(x: kernel::shrink::ClientActivity) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c169(x: kernel::shrink::FailingCase) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c170(x: kernel::shrink::FailingRunSize) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c171(x: kernel::shrink::FailureIdentity) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c172(x: kernel::shrink::ShrinkBudget) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c173(x: kernel::shrink::ShrinkCase) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c174(x: kernel::shrink::ShrinkResult) -> impl Clone + Send + Sync + Unpin { x }
+fn c175(x: kernel::shrink::ShrinkStep) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c176(x: kernel::shrink::Shrinker) -> impl Send + Sync + Unpin { x }
+fn c177(x: kernel::study::Constraint) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c178(x: kernel::study::FailedRunGroup) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c179(x: kernel::study::HeatMapSpec) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c180(x: kernel::study::LoadedStudy) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c181(x: kernel::study::RecommendationRule) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c182(x: kernel::study::Study) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c183(x: kernel::study::StudyConfig) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c184(x: kernel::study::StudyProgress) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c185(x: kernel::study::StudyResult) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c186(x: kernel::study::StudySpec) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c187(x: kernel::study::advice::Advice) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c188(x: kernel::study::advice::StudyCell) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c189(x: kernel::study::advice::StudyTable) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c190(x: kernel::study::column::Column) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c191(x: kernel::study::column::RateUnit) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c192(x: kernel::study::design::Param) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c193(x: kernel::study::design::StudyDesign) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c194(x: kernel::study::statistics::Estimate) -> impl Clone + Copy + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c195(x: kernel::study::statistics::SummaryStatistics) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c196(x: kernel::study::turns::ParamEffect) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c197(x: kernel::sweep::BuildMismatch) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c198(x: kernel::sweep::FailurePolicy) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c199(x: kernel::sweep::InconclusiveTolerance) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c200(x: kernel::sweep::MissingSweepPart) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c201(x: kernel::sweep::PeakUsage) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c202(x: kernel::sweep::ResultsDirectory) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c203(x: kernel::sweep::ResumeMode) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c204(x: kernel::sweep::ScenarioRunSpec) -> impl Clone + Default + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c205(x: kernel::sweep::SeedIsolation) -> impl Clone + Copy + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c206(x: kernel::sweep::SeedListFile) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c207(x: kernel::sweep::SweepConfig) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c208(x: kernel::sweep::SweepHandle) -> impl Clone + Send + Sync + Unpin + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c209(x: kernel::sweep::SweepResult) -> impl Clone + Send + Sync + Unpin { x }
+fn c210(x: kernel::sweep::SweepTally) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c211(x: kernel::sweep::WorkerConfig) -> impl Clone + Copy + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c212(x: kernel::sweep::coverage::StateFaultCoverage) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c213(x: kernel::sweep::tally::CheckFailures) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c214(x: kernel::sweep::tally::FailedSeed) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c215(x: kernel::sweep::tally::FailureExample) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c216(x: kernel::sweep::tally::FailuresOfKind) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c217(x: kernel::sweep::tally::InconclusiveSeeds) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c218(x: kernel::sweep::tally::RecurringNote) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c219(x: kernel::sweep::tally::SometimesCounts) -> impl Clone + Default + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c220(x: kernel::sweep::tally::SurvivedCrashes) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + serde::Serialize + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c221(x: kernel::verify::Difference) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c222(x: kernel::verify::Divergence) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c223(x: kernel::verify::DivergencePoint) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c224(x: kernel::verify::HostDivergence) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c225(x: kernel::verify::RerunMismatch) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c226(x: kernel::verify::RunFingerprint) -> impl Clone + Eq + From<&'static seed::outcome::Outcome> + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c227(x: kernel::verify::VerifyResult) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c228<'a>() { let _ = <kernel::study::ValidatedStudy<'a>>::run; }
+fn c229<'a>(a0: &'a kernel::session::Session, a1: kernel::study::StudyConfig) -> Result<kernel::study::ValidatedStudy<'a>, kernel::error::Error> { <kernel::study::ValidatedStudy<'a>>::new(a0, a1) }
+fn c230<'a>(a0: &'a kernel::session::Session, a1: kernel::sweep::SweepConfig) -> Result<kernel::sweep::Sweep<'a>, kernel::error::Error> { <kernel::sweep::Sweep<'a>>::new(a0, a1) }
+fn c231<'a>(a0: &kernel::study::ValidatedStudy<'a>) -> u64 { <kernel::study::ValidatedStudy<'a>>::seed_count(a0) }
+fn c232<'a>(a0: &kernel::study::advice::StudyTable, a1: &'a kernel::study::Study, a2: usize) -> Vec<&'a kernel::study::Constraint> { <kernel::study::advice::StudyTable>::violated_constraints(a0, a1, a2) }
+fn c233<'a>(a0: &kernel::sweep::Sweep<'a>) -> Result<kernel::sweep::SweepResult, kernel::error::Error> { <kernel::sweep::Sweep<'a>>::run(a0) }
+fn c234<'a>(x: kernel::claims::audit::ScenarioPair<'a>) -> impl Send + Sync + Unpin { x }
+fn c235<'a>(x: kernel::study::ValidatedStudy<'a>) -> impl Send + Sync + Unpin { x }
+fn c236<'a>(x: kernel::sweep::LockedSweep<'a>) -> impl Send + Sync + Unpin { x }
+fn c237<'a>(x: kernel::sweep::Sweep<'a>) -> impl Send + Sync + Unpin { x }
+fn c238<'a>(x: kernel::sweep::SweepEvent<'a>) -> impl Clone + Copy + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c239<'a>(x: kernel::sweep::tally::MetricSummary<'a>) -> impl Clone + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
+fn c240<'de>(x: kernel::result::BranchResult) -> impl serde::Deserialize<'de> { x }
+fn c241<'de>(x: kernel::result::BranchTotals) -> impl serde::Deserialize<'de> { x }
+fn c242<'de>(x: kernel::result::CheckedItemCount) -> impl serde::Deserialize<'de> { x }
+fn c243<'de>(x: kernel::result::RerunComparison) -> impl serde::Deserialize<'de> { x }
+fn c244<'de>(x: kernel::result::SeedDetails) -> impl serde::Deserialize<'de> { x }
+fn c245<'de>(x: kernel::result::SeedNote) -> impl serde::Deserialize<'de> { x }
+fn c246<'de>(x: kernel::result::SeedResult) -> impl serde::Deserialize<'de> { x }
+fn c247<'de>(x: kernel::result::SometimesCount) -> impl serde::Deserialize<'de> { x }
+fn c248<'s, 'a>(a0: &'s kernel::study::ValidatedStudy<'a>) -> &'s std::path::Path { <kernel::study::ValidatedStudy<'a>>::results_dir(a0) }
+fn c249<'s, 'a>(a0: &'s kernel::study::ValidatedStudy<'a>) -> &'s str { <kernel::study::ValidatedStudy<'a>>::name(a0) }
+fn c250<'s, 'a>(a0: &'s kernel::sweep::Sweep<'a>) -> &'s kernel::seeds::SeedSet { <kernel::sweep::Sweep<'a>>::seeds(a0) }
+fn c251<'s, 'a>(a0: &'s kernel::sweep::Sweep<'a>) -> &'s seed::scenario::Scenario { <kernel::sweep::Sweep<'a>>::scenario(a0) }
+fn c252<'s, 'a>(a0: &'s kernel::sweep::Sweep<'a>) -> Result<kernel::sweep::LockedSweep<'s>, kernel::error::Error> { <kernel::sweep::Sweep<'a>>::open(a0) }
+fn c253<'s>(a0: &'s kernel::claims::layout::ReportLayout) -> Vec<&'s str> { <kernel::claims::layout::ReportLayout>::placeholder_rows(a0) }
+fn c254<'s>(a0: &'s kernel::library::Library) -> Option<&'s std::path::Path> { <kernel::library::Library>::root(a0) }
+fn c255<'s>(a0: &'s kernel::result::SeedResult) -> Option<&'s seed::evidence::TestMistake> { <kernel::result::SeedResult>::test_mistake(a0) }
+fn c256<'s>(a0: &'s kernel::result::SeedResult, a1: host::NoteKind) -> impl Iterator<Item = &'s str> { <kernel::result::SeedResult>::notes(a0, a1) }
+fn c257<'s>(a0: &'s kernel::shrink::Shrinker) -> &'s kernel::shrink::ShrinkResult { <kernel::shrink::Shrinker>::initial_result(a0) }
+fn c258<'s>(a0: &'s kernel::sweep::SweepTally) -> impl Iterator<Item = &'s str> { <kernel::sweep::SweepTally>::metric_names(a0) }
+fn c259<'s>(a0: &'s kernel::sweep::SweepTally) -> impl Iterator<Item = &'s str> { <kernel::sweep::SweepTally>::unmatched_patterns(a0) }
+fn c260<'s>(a0: &'s kernel::sweep::SweepTally, a1: &seed::scenario::Scenario) -> Vec<&'s str> { <kernel::sweep::SweepTally>::unreached_checks(a0, a1) }
+fn c261<'s>(a0: &'s kernel::sweep::SweepTally, a1: &str) -> Option<kernel::sweep::tally::MetricSummary<'s>> { <kernel::sweep::SweepTally>::metric_summary(a0, a1) }
+fn c262<'s>(a0: &'s kernel::sweep::SweepTally, a1: host::NoteKind) -> impl Iterator<Item = &'s kernel::sweep::tally::RecurringNote> { <kernel::sweep::SweepTally>::recurring_notes(a0, a1) }

@@ -18,7 +18,7 @@ async fn c13(a0: &wavetank_tokio::net::TcpListener) -> std::io::Result<(wavetank
 async fn c14(a0: &wavetank_tokio::net::TcpStream) -> std::io::Result<()> { send(<wavetank_tokio::net::TcpStream>::readable(a0)).await }
 async fn c15(a0: &wavetank_tokio::net::TcpStream) -> std::io::Result<()> { send(<wavetank_tokio::net::TcpStream>::writable(a0)).await }
 async fn c16(a0: &wavetank_tokio::net::TcpStream, a1: &mut [u8]) -> std::io::Result<usize> { send(<wavetank_tokio::net::TcpStream>::peek(a0, a1)).await }
-async fn c17(a0: &wavetank_tokio::net::TcpStream, a1: tokio::io::interest::Interest) -> std::io::Result<tokio::io::ready::Ready> { send(<wavetank_tokio::net::TcpStream>::ready(a0, a1)).await }
+async fn c17(a0: &wavetank_tokio::net::TcpStream, a1: tokio::io::Interest) -> std::io::Result<tokio::io::Ready> { send(<wavetank_tokio::net::TcpStream>::ready(a0, a1)).await }
 async fn c18(a0: &wavetank_tokio::net::UdpSocket) -> std::io::Result<()> { send(<wavetank_tokio::net::UdpSocket>::readable(a0)).await }
 async fn c19(a0: &wavetank_tokio::net::UdpSocket) -> std::io::Result<()> { send(<wavetank_tokio::net::UdpSocket>::writable(a0)).await }
 async fn c20(a0: &wavetank_tokio::net::UdpSocket, a1: &[u8]) -> std::io::Result<usize> { send(<wavetank_tokio::net::UdpSocket>::send(a0, a1)).await }
@@ -27,14 +27,14 @@ async fn c22(a0: &wavetank_tokio::net::UdpSocket, a1: &mut [u8]) -> std::io::Res
 async fn c23(a0: &wavetank_tokio::net::UdpSocket, a1: &mut [u8]) -> std::io::Result<usize> { send(<wavetank_tokio::net::UdpSocket>::recv(a0, a1)).await }
 async fn c24(a0: &wavetank_tokio::net::tcp::OwnedReadHalf) -> std::io::Result<()> { send(<wavetank_tokio::net::tcp::OwnedReadHalf>::readable(a0)).await }
 async fn c25(a0: &wavetank_tokio::net::tcp::OwnedReadHalf, a1: &mut [u8]) -> std::io::Result<usize> { send(<wavetank_tokio::net::tcp::OwnedReadHalf>::peek(a0, a1)).await }
-async fn c26(a0: &wavetank_tokio::net::tcp::OwnedReadHalf, a1: tokio::io::interest::Interest) -> std::io::Result<tokio::io::ready::Ready> { send(<wavetank_tokio::net::tcp::OwnedReadHalf>::ready(a0, a1)).await }
+async fn c26(a0: &wavetank_tokio::net::tcp::OwnedReadHalf, a1: tokio::io::Interest) -> std::io::Result<tokio::io::Ready> { send(<wavetank_tokio::net::tcp::OwnedReadHalf>::ready(a0, a1)).await }
 async fn c27(a0: &wavetank_tokio::net::tcp::OwnedWriteHalf) -> std::io::Result<()> { send(<wavetank_tokio::net::tcp::OwnedWriteHalf>::writable(a0)).await }
-async fn c28(a0: &wavetank_tokio::net::tcp::OwnedWriteHalf, a1: tokio::io::interest::Interest) -> std::io::Result<tokio::io::ready::Ready> { send(<wavetank_tokio::net::tcp::OwnedWriteHalf>::ready(a0, a1)).await }
+async fn c28(a0: &wavetank_tokio::net::tcp::OwnedWriteHalf, a1: tokio::io::Interest) -> std::io::Result<tokio::io::Ready> { send(<wavetank_tokio::net::tcp::OwnedWriteHalf>::ready(a0, a1)).await }
 async fn c29(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>) -> std::io::Result<()> { send(<wavetank_tokio::net::tcp::ReadHalf<'_>>::readable(a0)).await }
 async fn c30(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>, a1: &mut [u8]) -> std::io::Result<usize> { send(<wavetank_tokio::net::tcp::ReadHalf<'_>>::peek(a0, a1)).await }
-async fn c31(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>, a1: tokio::io::interest::Interest) -> std::io::Result<tokio::io::ready::Ready> { send(<wavetank_tokio::net::tcp::ReadHalf<'_>>::ready(a0, a1)).await }
+async fn c31(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>, a1: tokio::io::Interest) -> std::io::Result<tokio::io::Ready> { send(<wavetank_tokio::net::tcp::ReadHalf<'_>>::ready(a0, a1)).await }
 async fn c32(a0: &wavetank_tokio::net::tcp::WriteHalf<'_>) -> std::io::Result<()> { send(<wavetank_tokio::net::tcp::WriteHalf<'_>>::writable(a0)).await }
-async fn c33(a0: &wavetank_tokio::net::tcp::WriteHalf<'_>, a1: tokio::io::interest::Interest) -> std::io::Result<tokio::io::ready::Ready> { send(<wavetank_tokio::net::tcp::WriteHalf<'_>>::ready(a0, a1)).await }
+async fn c33(a0: &wavetank_tokio::net::tcp::WriteHalf<'_>, a1: tokio::io::Interest) -> std::io::Result<tokio::io::Ready> { send(<wavetank_tokio::net::tcp::WriteHalf<'_>>::ready(a0, a1)).await }
 async fn c34(a0: impl std::convert::AsRef<std::path::Path>) -> std::io::Result<()> { wavetank_tokio::fs::create_dir(a0).await }
 async fn c35(a0: impl std::convert::AsRef<std::path::Path>) -> std::io::Result<()> { wavetank_tokio::fs::create_dir_all(a0).await }
 async fn c36(a0: impl std::convert::AsRef<std::path::Path>) -> std::io::Result<()> { wavetank_tokio::fs::remove_dir(a0).await }
@@ -108,7 +108,7 @@ fn c103(a0: &wavetank_tokio::net::TcpStream, a1: &[u8]) -> std::io::Result<usize
 fn c104(a0: &wavetank_tokio::net::TcpStream, a1: &mut [u8]) -> std::io::Result<usize> { <wavetank_tokio::net::TcpStream>::try_read(a0, a1) }
 fn c105(a0: &wavetank_tokio::net::TcpStream, a1: &mut std::task::Context<'_>) -> std::task::Poll<std::io::Result<()>> { <wavetank_tokio::net::TcpStream>::poll_read_ready(a0, a1) }
 fn c106(a0: &wavetank_tokio::net::TcpStream, a1: &mut std::task::Context<'_>) -> std::task::Poll<std::io::Result<()>> { <wavetank_tokio::net::TcpStream>::poll_write_ready(a0, a1) }
-fn c107(a0: &wavetank_tokio::net::TcpStream, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::read_buf::ReadBuf<'_>) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::TcpStream>::poll_peek(a0, a1, a2) }
+fn c107(a0: &wavetank_tokio::net::TcpStream, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::ReadBuf<'_>) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::TcpStream>::poll_peek(a0, a1, a2) }
 fn c108(a0: &wavetank_tokio::net::TcpStream, a1: Option<std::time::Duration>) -> std::io::Result<()> { <wavetank_tokio::net::TcpStream>::set_linger(a0, a1) }
 fn c109(a0: &wavetank_tokio::net::TcpStream, a1: bool) -> std::io::Result<()> { <wavetank_tokio::net::TcpStream>::set_nodelay(a0, a1) }
 fn c110(a0: &wavetank_tokio::net::TcpStream, a1: bool) -> std::io::Result<()> { <wavetank_tokio::net::TcpStream>::set_quickack(a0, a1) }
@@ -121,14 +121,14 @@ fn c116(a0: &wavetank_tokio::net::UdpSocket, a1: &mut [u8]) -> std::io::Result<(
 fn c117(a0: &wavetank_tokio::net::UdpSocket, a1: &mut [u8]) -> std::io::Result<usize> { <wavetank_tokio::net::UdpSocket>::try_recv(a0, a1) }
 fn c118(a0: &wavetank_tokio::net::UdpSocket, a1: &mut std::task::Context<'_>, a2: &[u8]) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::UdpSocket>::poll_send(a0, a1, a2) }
 fn c119(a0: &wavetank_tokio::net::UdpSocket, a1: &mut std::task::Context<'_>, a2: &[u8], a3: std::net::SocketAddr) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::UdpSocket>::poll_send_to(a0, a1, a2, a3) }
-fn c120(a0: &wavetank_tokio::net::UdpSocket, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::read_buf::ReadBuf<'_>) -> std::task::Poll<std::io::Result<()>> { <wavetank_tokio::net::UdpSocket>::poll_recv(a0, a1, a2) }
-fn c121(a0: &wavetank_tokio::net::UdpSocket, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::read_buf::ReadBuf<'_>) -> std::task::Poll<std::io::Result<std::net::SocketAddr>> { <wavetank_tokio::net::UdpSocket>::poll_recv_from(a0, a1, a2) }
+fn c120(a0: &wavetank_tokio::net::UdpSocket, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::ReadBuf<'_>) -> std::task::Poll<std::io::Result<()>> { <wavetank_tokio::net::UdpSocket>::poll_recv(a0, a1, a2) }
+fn c121(a0: &wavetank_tokio::net::UdpSocket, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::ReadBuf<'_>) -> std::task::Poll<std::io::Result<std::net::SocketAddr>> { <wavetank_tokio::net::UdpSocket>::poll_recv_from(a0, a1, a2) }
 fn c122(a0: &wavetank_tokio::net::UdpSocket, a1: bool) -> std::io::Result<()> { <wavetank_tokio::net::UdpSocket>::set_broadcast(a0, a1) }
 fn c123(a0: &wavetank_tokio::net::UdpSocket, a1: u32) -> std::io::Result<()> { <wavetank_tokio::net::UdpSocket>::set_ttl(a0, a1) }
 fn c124(a0: &wavetank_tokio::net::tcp::OwnedReadHalf) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::OwnedReadHalf>::local_addr(a0) }
 fn c125(a0: &wavetank_tokio::net::tcp::OwnedReadHalf) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::OwnedReadHalf>::peer_addr(a0) }
 fn c126(a0: &wavetank_tokio::net::tcp::OwnedReadHalf, a1: &mut [u8]) -> std::io::Result<usize> { <wavetank_tokio::net::tcp::OwnedReadHalf>::try_read(a0, a1) }
-fn c127(a0: &wavetank_tokio::net::tcp::OwnedReadHalf, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::read_buf::ReadBuf<'_>) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::tcp::OwnedReadHalf>::poll_peek(a0, a1, a2) }
+fn c127(a0: &wavetank_tokio::net::tcp::OwnedReadHalf, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::ReadBuf<'_>) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::tcp::OwnedReadHalf>::poll_peek(a0, a1, a2) }
 fn c128(a0: &wavetank_tokio::net::tcp::OwnedWriteHalf) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::OwnedWriteHalf>::local_addr(a0) }
 fn c129(a0: &wavetank_tokio::net::tcp::OwnedWriteHalf) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::OwnedWriteHalf>::peer_addr(a0) }
 fn c130(a0: &wavetank_tokio::net::tcp::OwnedWriteHalf, a1: &[std::io::IoSlice<'_>]) -> std::io::Result<usize> { <wavetank_tokio::net::tcp::OwnedWriteHalf>::try_write_vectored(a0, a1) }
@@ -136,7 +136,7 @@ fn c131(a0: &wavetank_tokio::net::tcp::OwnedWriteHalf, a1: &[u8]) -> std::io::Re
 fn c132(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::ReadHalf<'_>>::local_addr(a0) }
 fn c133(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::ReadHalf<'_>>::peer_addr(a0) }
 fn c134(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>, a1: &mut [u8]) -> std::io::Result<usize> { <wavetank_tokio::net::tcp::ReadHalf<'_>>::try_read(a0, a1) }
-fn c135(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::read_buf::ReadBuf<'_>) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::tcp::ReadHalf<'_>>::poll_peek(a0, a1, a2) }
+fn c135(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>, a1: &mut std::task::Context<'_>, a2: &mut tokio::io::ReadBuf<'_>) -> std::task::Poll<std::io::Result<usize>> { <wavetank_tokio::net::tcp::ReadHalf<'_>>::poll_peek(a0, a1, a2) }
 fn c136(a0: &wavetank_tokio::net::tcp::WriteHalf<'_>) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::WriteHalf<'_>>::local_addr(a0) }
 fn c137(a0: &wavetank_tokio::net::tcp::WriteHalf<'_>) -> std::io::Result<std::net::SocketAddr> { <wavetank_tokio::net::tcp::WriteHalf<'_>>::peer_addr(a0) }
 fn c138(a0: &wavetank_tokio::net::tcp::WriteHalf<'_>, a1: &[std::io::IoSlice<'_>]) -> std::io::Result<usize> { <wavetank_tokio::net::tcp::WriteHalf<'_>>::try_write_vectored(a0, a1) }
@@ -183,32 +183,32 @@ fn c178(a0: wavetank_tokio::sim::Sim, a1: &str, a2: impl std::string::ToString) 
 fn c179(a0: wavetank_tokio::sim::Sim, a1: std::ops::Range<u64>) -> wavetank_tokio::sim::Sim { <wavetank_tokio::sim::Sim>::seeds(a0, a1) }
 fn c180(a0: wavetank_tokio::sim::Sim, a1: std::time::Duration) -> wavetank_tokio::sim::Sim { <wavetank_tokio::sim::Sim>::duration(a0, a1) }
 fn c181(a0: wavetank_tokio::sim::Sim, a1: wavetank_tokio::sim::Fault) -> wavetank_tokio::sim::Sim { <wavetank_tokio::sim::Sim>::fault(a0, a1) }
-fn c182(x: (&str, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c183(x: ()) -> impl wavetank_tokio::sim::HostResult { x }
-fn c184(x: (String, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c185(x: (std::net::IpAddr, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c186(x: (std::net::Ipv4Addr, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c187(x: (std::net::Ipv6Addr, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c188(x: String) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c189(x: [std::net::SocketAddr]) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c190(x: std::net::SocketAddr) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c191(x: std::net::SocketAddrV4) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c192(x: std::net::SocketAddrV6) -> impl wavetank_tokio::net::ToSocketAddrs { x }
-fn c193(x: str) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c182(x: &'static [std::net::SocketAddr]) -> &'static (impl wavetank_tokio::net::ToSocketAddrs + ?Sized) { x }
+fn c183(x: &'static str) -> &'static (impl wavetank_tokio::net::ToSocketAddrs + ?Sized) { x }
+fn c184(x: (&str, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c185(x: ()) -> impl wavetank_tokio::sim::HostResult { x }
+fn c186(x: (String, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c187(x: (std::net::IpAddr, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c188(x: (std::net::Ipv4Addr, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c189(x: (std::net::Ipv6Addr, u16)) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c190(x: String) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c191(x: std::net::SocketAddr) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c192(x: std::net::SocketAddrV4) -> impl wavetank_tokio::net::ToSocketAddrs { x }
+fn c193(x: std::net::SocketAddrV6) -> impl wavetank_tokio::net::ToSocketAddrs { x }
 fn c194(x: wavetank_tokio::fs::DirBuilder) -> impl Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
 fn c195(x: wavetank_tokio::fs::DirEntry) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c196(x: wavetank_tokio::fs::File) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::async_read::AsyncRead + tokio::io::async_seek::AsyncSeek + tokio::io::async_write::AsyncWrite { x }
+fn c196(x: wavetank_tokio::fs::File) -> impl Send + Sync + Unpin + std::fmt::Debug + tokio::io::AsyncRead + tokio::io::AsyncSeek + tokio::io::AsyncWrite { x }
 fn c197(x: wavetank_tokio::fs::OpenOptions) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
 fn c198(x: wavetank_tokio::fs::ReadDir) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
 fn c199(x: wavetank_tokio::net::TcpListener) -> impl Send + Sync + Unpin + std::fmt::Debug { x }
 fn c200(x: wavetank_tokio::net::TcpSocket) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
-fn c201(x: wavetank_tokio::net::TcpStream) -> impl Send + Sync + Unpin + std::convert::AsRef<wavetank_tokio::net::TcpStream> + std::fmt::Debug + tokio::io::async_read::AsyncRead + tokio::io::async_write::AsyncWrite { x }
+fn c201(x: wavetank_tokio::net::TcpStream) -> impl Send + Sync + Unpin + std::convert::AsRef<wavetank_tokio::net::TcpStream> + std::fmt::Debug + tokio::io::AsyncRead + tokio::io::AsyncWrite { x }
 fn c202(x: wavetank_tokio::net::UdpSocket) -> impl Send + Sync + Unpin + std::fmt::Debug { x }
-fn c203(x: wavetank_tokio::net::tcp::OwnedReadHalf) -> impl Send + Sync + Unpin + std::convert::AsRef<wavetank_tokio::net::TcpStream> + std::fmt::Debug + tokio::io::async_read::AsyncRead { x }
-fn c204(x: wavetank_tokio::net::tcp::OwnedWriteHalf) -> impl Send + Sync + Unpin + std::convert::AsRef<wavetank_tokio::net::TcpStream> + std::fmt::Debug + tokio::io::async_write::AsyncWrite { x }
-fn c205(x: wavetank_tokio::net::tcp::ReadHalf<'_>) -> impl std::convert::AsRef<wavetank_tokio::net::TcpStream> + tokio::io::async_read::AsyncRead { x }
+fn c203(x: wavetank_tokio::net::tcp::OwnedReadHalf) -> impl Send + Sync + Unpin + std::convert::AsRef<wavetank_tokio::net::TcpStream> + std::fmt::Debug + tokio::io::AsyncRead { x }
+fn c204(x: wavetank_tokio::net::tcp::OwnedWriteHalf) -> impl Send + Sync + Unpin + std::convert::AsRef<wavetank_tokio::net::TcpStream> + std::fmt::Debug + tokio::io::AsyncWrite { x }
+fn c205(x: wavetank_tokio::net::tcp::ReadHalf<'_>) -> impl std::convert::AsRef<wavetank_tokio::net::TcpStream> + tokio::io::AsyncRead { x }
 fn c206(x: wavetank_tokio::net::tcp::ReuniteError) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { x }
-fn c207(x: wavetank_tokio::net::tcp::WriteHalf<'_>) -> impl std::convert::AsRef<wavetank_tokio::net::TcpStream> + tokio::io::async_write::AsyncWrite { x }
+fn c207(x: wavetank_tokio::net::tcp::WriteHalf<'_>) -> impl std::convert::AsRef<wavetank_tokio::net::TcpStream> + tokio::io::AsyncWrite { x }
 fn c208(x: wavetank_tokio::signal::unix::Signal) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { x }
 fn c209(x: wavetank_tokio::sim::Client) -> impl Clone + Send + Sync + Unpin { x }
 fn c210(x: wavetank_tokio::sim::Client) { let _: u64 = x.number; let _: Vec<String> = x.hosts; let _: bool = x.after; let _: u64 = x.run; }
@@ -238,7 +238,7 @@ fn c233<B: bytes::BufMut>(a0: &wavetank_tokio::net::UdpSocket, a1: &mut B) -> st
 fn c234<B: bytes::BufMut>(a0: &wavetank_tokio::net::tcp::OwnedReadHalf, a1: &mut B) -> std::io::Result<usize> { <wavetank_tokio::net::tcp::OwnedReadHalf>::try_read_buf::<B>(a0, a1) }
 fn c235<B: bytes::BufMut>(a0: &wavetank_tokio::net::tcp::ReadHalf<'_>, a1: &mut B) -> std::io::Result<usize> { <wavetank_tokio::net::tcp::ReadHalf<'_>>::try_read_buf::<B>(a0, a1) }
 fn c236<E: std::fmt::Display>(x: wavetank_tokio::sim::Error) -> impl From<E> { x }
-fn c237<F, R>(a0: F) -> tokio::runtime::task::join::JoinHandle<R> where F: FnOnce() -> R + Send + 'static, R: Send + 'static { wavetank_tokio::task::spawn_blocking::<F, R>(a0) }
+fn c237<F, R>(a0: F) -> tokio::task::JoinHandle<R> where F: FnOnce() -> R + Send + 'static, R: Send + 'static { wavetank_tokio::task::spawn_blocking::<F, R>(a0) }
 fn c238<F: FnOnce() -> R, R>(a0: F) -> R { wavetank_tokio::task::block_in_place::<F, R>(a0) }
 fn c239<F>(a0: wavetank_tokio::sim::Sim, a1: &str, a2: impl Fn(wavetank_tokio::sim::Host) -> F + Send + Sync + 'static) -> wavetank_tokio::sim::Sim where F: Future<Output: wavetank_tokio::sim::HostResult> + 'static { <wavetank_tokio::sim::Sim>::host::<F>(a0, a1, a2) }
 fn c240<F>(a0: wavetank_tokio::sim::Sim, a1: impl Fn(wavetank_tokio::sim::Client) -> F + Send + Sync + 'static) -> wavetank_tokio::sim::Sim where F: Future<Output = wavetank_tokio::sim::Result> + 'static { <wavetank_tokio::sim::Sim>::client::<F>(a0, a1) }
@@ -249,8 +249,6 @@ fn c244<F>(a0: wavetank_tokio::sim::Sim, a1: u64, a2: impl Fn(wavetank_tokio::si
 fn c245<T, E: std::fmt::Debug>(x: Result<T, E>) -> impl wavetank_tokio::sim::HostResult { x }
 fn c246<T: wavetank_tokio::net::ToSocketAddrs + ?Sized>(x: &T) -> impl wavetank_tokio::net::ToSocketAddrs { x }
 fn c247<T>(x: *mut wavetank_tokio::sim::Result<T>) { let _: *mut Result<T, wavetank_tokio::sim::Error> = x; }
-struct c248<X>(X); impl<X: wavetank_tokio::net::ToSocketAddrs> wavetank_tokio::net::ToSocketAddrs for c248<X> {  }
-struct c249<X>(X); impl<X: wavetank_tokio::sim::HostResult> wavetank_tokio::sim::HostResult for c249<X> {  }
 use wavetank_tokio::fs as _;
 use wavetank_tokio::fs::DirBuilder as _;
 use wavetank_tokio::fs::DirEntry as _;
@@ -263,7 +261,6 @@ use wavetank_tokio::net::TcpSocket as _;
 use wavetank_tokio::net::TcpStream as _;
 use wavetank_tokio::net::ToSocketAddrs as _;
 use wavetank_tokio::net::UdpSocket as _;
-use wavetank_tokio::net::net as _;
 use wavetank_tokio::net::tcp as _;
 use wavetank_tokio::net::tcp::OwnedReadHalf as _;
 use wavetank_tokio::net::tcp::OwnedWriteHalf as _;
@@ -284,5 +281,3 @@ use wavetank_tokio::sim::HostResult as _;
 use wavetank_tokio::sim::Operation as _;
 use wavetank_tokio::sim::Sim as _;
 use wavetank_tokio::task as _;
-use wavetank_tokio::task::task as _;
-use wavetank_tokio::tokio as _;
