@@ -5,7 +5,7 @@
 //! - `quotes PATH`: the block must be part of that file of the repository.
 //! - `exit N` is the expected exit code, instead of 0.
 //! - `slow` and `not run (REASON)`: only the flags of `wavetank` commands are checked. A slow block
-//!   does run in `.ci/run --full`.
+//!   does run in CI's step `guide`.
 //!
 //! In output, `...` stands for any text, and line breaks do not count. Neither do numbers in a
 //! chapter with `<!-- numbers vary -->`, whose runs depend on the programs that are installed.

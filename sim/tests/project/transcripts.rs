@@ -251,7 +251,7 @@ fn extract_commands(text: &str) -> Vec<Vec<String>> {
 }
 
 /// Commands with these arguments are not run here, because they write to the work tree, need a file
-/// or take minutes. `.ci/run --full` runs `update-results --check`, which reproduces each report,
+/// or take minutes. CI's step `results` runs `update-results --check`, which reproduces each report,
 /// and other tests cover the rest.
 const ARGS_TESTED_ELSEWHERE: [&str; 5] =
     ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];

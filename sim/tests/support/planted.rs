@@ -11,7 +11,7 @@
 //!
 //! `sim/regenerate` records in `seeds.txt` a seed that isolates each check. A normal run tests that
 //! seed, and searches only if it misses the bug. With `WAVETANK_SEARCH_PLANTS=1`, as in
-//! `.ci/run --full`, it always searches.
+//! CI's step `plants`, it always searches.
 //!
 //! A test case can declare two exceptions. If the bug can stop a node, the kernel reports that, and
 //! the report cannot be muted. If another check detects the bug at an earlier event, that check is
