@@ -2,6 +2,7 @@
 //! change in any version.
 
 pub mod invariants;
+pub mod minimise;
 pub mod nagle;
 pub mod services;
 

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use host::internal::minimise::minimise;
+
 use super::enumerate::Candidate;
 use super::explanation::{Call, Cause, Explanation, Milestone, describe_part};
 use super::state::CrashState;
@@ -76,7 +78,7 @@ impl<'a> Reducer<'a> {
         if !candidate.loss.is_empty() && !fails(point, &no_loss) {
             // The cause may be an operation that is lost only because it requires another.
             let loss = self.recording.replay(self.model, point).complete(&candidate.loss);
-            let loss = self.minimise(&loss, &mut |loss| Some(fails(point, loss)));
+            let loss = self.reduce_loss(&loss, &mut |loss| Some(fails(point, loss)));
             let (last_lost, remains) =
                 loss.0.last_key_value().expect("a loss is not reduced to nothing");
             let earliest = self.operations[last_lost].0;
@@ -111,7 +113,7 @@ impl<'a> Reducer<'a> {
         {
             return None;
         }
-        let loss = self.minimise(loss, &mut try_loss);
+        let loss = self.reduce_loss(loss, &mut try_loss);
         let first_lost = *loss.0.keys().next()?;
         let complete = persistence.complete(&loss);
         let pending = persistence.pending().into_iter().map(|operation| operation.id);
@@ -139,30 +141,18 @@ impl<'a> Reducer<'a> {
         Some(format!("{part} `{}`", write.text))
     }
 
-    /// Finds a part of `loss` that still fails, and from which no operation can be removed. Source:
-    /// Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002.
-    fn minimise(&self, loss: &Loss, fails: &mut dyn FnMut(&Loss) -> Option<bool>) -> Loss {
+    /// Finds a part of `loss` that still fails, and from which no operation can be removed.
+    fn reduce_loss(&self, loss: &Loss, fails: &mut dyn FnMut(&Loss) -> Option<bool>) -> Loss {
         let has_effect =
             |id: &OperationId| !matches!(self.operations[id].1.change, Change::CloseTruncated);
-        let mut lost: Vec<(OperationId, Remains)> =
+        let lost: Vec<(OperationId, Remains)> =
             loss.0.clone().into_iter().filter(|(id, _)| has_effect(id)).collect();
-        let mut parts = 2;
-        while parts <= lost.len() {
-            let bound = |part: usize| part * lost.len() / parts;
-            // Later operations are tried first, since fewer others require them.
-            let without =
-                (0..parts).map(|part| [&lost[..bound(part)], &lost[bound(part + 1)..]].concat());
-            let mut tried = without.map(|it| (fails(&Loss(it.iter().cloned().collect())), it));
-            match tried.find(|(answer, _)| *answer != Some(false)) {
-                Some((None, _)) => break, // The caller is out of time.
-                Some((_, rest)) => {
-                    lost = rest;
-                    parts = 2.max(parts - 1);
-                }
-                None if parts == lost.len() => break,
-                None => parts = lost.len().min(2 * parts),
-            }
-        }
+        // The caller knows that the state without any loss passes.
+        let mut fails_with = |lost: &[(OperationId, Remains)]| {
+            if lost.is_empty() { Some(false) } else { fails(&Loss(lost.iter().cloned().collect())) }
+        };
+        // Later operations are kept for longest, since fewer others require them.
+        let lost = minimise(&lost, &mut fails_with).items;
         // A write that need not be torn is simply lost.
         let whole = Loss::of(lost.iter().map(|(id, _)| *id));
         let suffices = !lost.iter().any(|(_, it)| it.is_torn()) || fails(&whole) == Some(true);

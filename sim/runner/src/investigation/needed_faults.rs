@@ -4,6 +4,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use host::internal::minimise::{Minimised, minimise};
 use seed::history::Trace;
 use seed::internal::FinalLoss;
 use seed::observe::RunObservers;
@@ -55,7 +56,8 @@ pub fn find_needed_faults(
         let fault = &outcome.fired[*index];
         !fault.hosts.is_empty() && fault.at <= until_ns
     };
-    let suspects: Vec<usize> = (0..outcome.fired.len()).filter(is_suspect).collect();
+    // The latest faults are dropped first, because that leaves the run the same for longest.
+    let suspects: Vec<usize> = (0..outcome.fired.len()).rev().filter(is_suspect).collect();
     if replays.is_empty() && !suspects.is_empty() {
         return None;
     }
@@ -64,9 +66,9 @@ pub fn find_needed_faults(
     };
     let deadline = Instant::now() + SEARCH_TIME_MAX;
     let mut other_failing_node = None;
-    let fails_with = |indices: &[usize]| {
+    let mut fails_with = |indices: &[usize]| {
         replays.next().filter(|_| Instant::now() < deadline)?;
-        let exact = indices.iter().map(|index| outcome.fired[*index].clone()).collect();
+        let exact = indices.iter().rev().map(|index| outcome.fired[*index].clone()).collect();
         let mut plan =
             Plan { drawn: Vec::new(), exact, ..options.plan.clone().unwrap_or_default() };
         options.plan.as_ref().and_then(FinalLoss::of_plan).unwrap_or_default().record_in(&mut plan);
@@ -89,7 +91,8 @@ pub fn find_needed_faults(
         }
         Some(is_same)
     };
-    let (indices, is_minimal) = minimise(suspects, fails_with);
+    let Minimised { items: mut indices, is_minimal } = minimise(&suspects, &mut fails_with);
+    indices.reverse();
     Some(NeededFaults { indices, is_minimal, other_failing_node })
 }
 
@@ -114,56 +117,4 @@ fn subject(violation: &Violation) -> Option<&str> {
     let words = violation.text.split(|c: char| !c.is_alphanumeric());
     let mut names = violation.hosts.iter().map(String::as_str).chain(words);
     names.find(|name| name.strip_prefix('n').is_some_and(|number| number.parse::<u16>().is_ok()))
-}
-
-/// Drops all faults, then halves, quarters and so on. The latest go first, because that leaves the run
-/// the same for longest. `fails_with` returns `None` once no replays are left. Returns the rest, and
-/// whether it is minimal.
-fn minimise(
-    mut indices: Vec<usize>,
-    mut fails_with: impl FnMut(&[usize]) -> Option<bool>,
-) -> (Vec<usize>, bool) {
-    let mut passing: Vec<Vec<usize>> = Vec::new();
-    let mut size = indices.len();
-    while size > 0 {
-        let count_before = indices.len();
-        let mut end = count_before;
-        while end > 0 {
-            let start = end.saturating_sub(size);
-            let candidate = [&indices[..start], &indices[end..]].concat();
-            end = start;
-            if passing.contains(&candidate) {
-                continue;
-            }
-            match fails_with(&candidate) {
-                Some(true) => indices = candidate,
-                Some(false) => passing.push(candidate),
-                None => return (indices, false),
-            }
-        }
-        size = if size > 1 { size.div_ceil(2) } else { usize::from(indices.len() < count_before) };
-    }
-    (indices, true)
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn result_fails_and_is_minimal_if_it_says_so(
-            needed in prop::collection::btree_set(0..20usize, 0..4),
-            replays_max in 0..80,
-        ) {
-            let fails = |kept: &[usize]| needed.iter().all(|index| kept.contains(index));
-            let mut replays = 0..replays_max;
-            let (indices, is_minimal) = minimise((0..20).collect(), |kept| replays.next().map(|_| fails(kept)));
-            prop_assert!(fails(&indices));
-            prop_assert!(is_minimal || replays_max < 40);
-            prop_assert!(!is_minimal || indices.len() == needed.len());
-        }
-    }
 }

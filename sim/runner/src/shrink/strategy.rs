@@ -10,9 +10,8 @@
 //!
 //! If runs are slow, `slow_runs` orders these steps differently.
 //!
-//! Dropping uses delta debugging (Zeller and Hildebrandt 2002): it removes halves, quarters and so
-//! on down to single items, until nothing can be removed. The result may be a local minimum of one
-//! interleaving, so a last round also tries other interleavings.
+//! Dropping uses delta debugging. The result may be a local minimum of one interleaving, so a last round
+//! also tries other interleavings.
 //!
 //! Candidates have a fixed order, and the first that fails wins, however many run concurrently. The
 //! result therefore depends only on the judge's results and the budget.
@@ -25,6 +24,7 @@ mod slow_runs;
 use std::collections::BTreeSet;
 
 use events::ProgramEvent;
+use host::internal::minimise::{Oracle, minimise};
 use seed::Time;
 use seed::internal::TriggerSource;
 use seed::outcome::RunTraceLine;
@@ -217,6 +217,31 @@ struct ShrinkState<'a> {
     interleavings_per_case: usize,
 }
 
+/// Tests plans that are built from some of the parts of the best plan, and adopts those that fail.
+struct PlanOracle<'a, 'judge, T> {
+    state: &'a mut ShrinkState<'judge>,
+    build: &'a dyn Fn(&Plan, &[T]) -> Plan,
+    is_relevant: &'a dyn Fn(&T, &FailingCase) -> bool,
+}
+
+impl<T> Oracle<T> for PlanOracle<'_, '_, T> {
+    fn first_failing(&mut self, candidates: &[Vec<T>]) -> Option<Option<usize>> {
+        let plan = self.state.best_plan();
+        let plans = candidates.iter().map(|parts| (self.build)(&plan, parts)).collect();
+        let adopted =
+            if self.state.out_of_budget { None } else { self.state.adopt_first_failing(plans) };
+        (!self.state.out_of_budget).then_some(adopted)
+    }
+
+    fn width(&self) -> usize {
+        self.state.judge.width()
+    }
+
+    fn has_used(&self, part: &T) -> bool {
+        (self.is_relevant)(part, &self.state.smallest_case)
+    }
+}
+
 impl ShrinkState<'_> {
     /// Runs a step, and notifies the judge if it improved the plan. Returns whether it did.
     fn run_step(&mut self, name: &'static str, act: impl FnOnce(&mut Self) -> bool) -> bool {
@@ -304,7 +329,7 @@ impl ShrinkState<'_> {
         let faults = self.best_plan().exact;
         let build =
             |plan: &Plan, faults: &[FiredFault]| Plan { exact: faults.to_vec(), ..plan.clone() };
-        self.delta_debug(faults, &build, &|_, _| true)
+        self.drop_parts(&faults, &build, &|_, _| true)
     }
 
     /// The operations of the best case that a plan can skip.
@@ -333,60 +358,25 @@ impl ShrinkState<'_> {
         if groups.is_empty() {
             return false;
         }
-        self.delta_debug(groups, &build, &was_issued);
+        self.drop_parts(&groups, &build, &was_issued);
         let singles: Vec<BTreeSet<ClientOpId>> =
             self.skippable_ops().into_iter().map(|op| BTreeSet::from([op])).collect();
-        self.delta_debug(singles, &build, &was_issued);
+        self.drop_parts(&singles, &build, &was_issued);
         // A candidate is also adopted if its workload ignores the mask. That is no progress, and
         // repeating the step for it would never end.
         !before.is_subset(&self.smallest_case.asked)
     }
 
-    /// Delta debugging: tries to remove all parts, then halves, quarters and so on down to single
-    /// parts, until none can be removed. After each removal, the parts for which `is_relevant` is
-    /// false are dropped too.
-    fn delta_debug<T: Clone>(
+    /// Removes parts of the plan until none can be removed, and returns whether any was. After each
+    /// removal, the parts for which `is_relevant` is false are dropped too.
+    fn drop_parts<T: Clone>(
         &mut self,
-        mut parts: Vec<T>,
+        parts: &[T],
         build: &dyn Fn(&Plan, &[T]) -> Plan,
         is_relevant: &dyn Fn(&T, &FailingCase) -> bool,
     ) -> bool {
-        let mut improved = false;
-        let mut size = parts.len();
-        while size > 0 && !self.out_of_budget {
-            let mut at = 0;
-            let mut dropped = false;
-            while at < parts.len() && !self.out_of_budget {
-                let plan = self.best_plan();
-                let starts: Vec<usize> =
-                    (at..parts.len()).step_by(size).take(self.judge.width().max(1)).collect();
-                let without = |from: &usize| {
-                    let to = (from + size).min(parts.len());
-                    build(&plan, &[&parts[..*from], &parts[to..]].concat())
-                };
-                match self.adopt_first_failing(starts.iter().map(without).collect()) {
-                    Some(i) => {
-                        at = starts[i];
-                        parts.drain(at..(at + size).min(parts.len()));
-                        // The parts before `at` have been tried. Move `at` back by the number of
-                        // them that are dropped.
-                        let gone = parts[..at]
-                            .iter()
-                            .filter(|p| !is_relevant(p, &self.smallest_case))
-                            .count();
-                        parts.retain(|p| is_relevant(p, &self.smallest_case));
-                        at -= gone;
-                        (improved, dropped) = (true, true);
-                    }
-                    None => at = starts.last().map_or(parts.len(), |last| last + size),
-                }
-            }
-            size = match (size, dropped) {
-                (1, true) => 1,
-                _ => (size / 2).min(parts.len()),
-            };
-        }
-        improved
+        minimise(parts, &mut PlanOracle { state: self, build, is_relevant }).items.len()
+            < parts.len()
     }
 
     /// Counts the other interleavings under which a case also fails.
